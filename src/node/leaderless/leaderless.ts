@@ -30,6 +30,7 @@ import { SharedTombstoneCollector } from './anti-entropy/shared-tombstone-collec
 import { SyncClient } from './anti-entropy/sync-client.js';
 import { SyncServer } from './anti-entropy/sync-server.js';
 import { TombstoneCollector } from './anti-entropy/tombstone-collector.js';
+import type { LeaderlessContext } from './context.js';
 import { type CoordinatedRequest, keyOf, refusalResult } from './coordinator/coordinated-request.js';
 import { LargeObjectAdmission, type LargeObjectAdmissionDeps } from './coordinator/large-objects.js';
 import { ReadCoordinator } from './coordinator/reads.js';
@@ -104,11 +105,13 @@ function unsupportedReason(
 /** No client waits longer than this for one attempt. */
 const maxAttemptWaitMs = 3200;
 
-/** The local replicas, the links to other nodes and the clocks, which all other components depend on. */
-function buildCommonDeps(deps: LeaderlessDeps, options: LeaderlessServiceOptions) {
-  const { clock, bus, localMap } = deps;
+function buildContext(
+  deps: LeaderlessDeps,
+  options: LeaderlessServiceOptions,
+  fence: PlacementFence,
+): LeaderlessContext {
+  const { clock, random, logger, bus, store, localMap, memory } = deps;
   const layout = new LeaderlessLayout(localMap);
-  const fence = new PlacementFence(deps, options.nodeId);
   const preferenceList: PreferenceList = new PreferenceList(layout, options.nodeId, clock, fence, (node) =>
     peers.isUnreachable(node),
   );
@@ -130,62 +133,52 @@ function buildCommonDeps(deps: LeaderlessDeps, options: LeaderlessServiceOptions
     ...options,
     sendsParts: () => preferenceList.supports('largeValues'),
   });
-  const hybridClock = new HybridClock(clock);
-  // An unreadable value is not fatal. Its replica has already been marked as damaged, and the requester tries another
-  // one.
-  const onFatal = (error: unknown): void => {
-    if (!isUnreadable(error)) deps.onFatal(error);
-  };
-  const clockPoll = new ClockPoll({ ...deps, clusterTime: clock, peers, preferenceList });
   return {
-    ...deps,
-    localMap: layout,
-    layout,
-    fence,
-    onFatal,
+    clock,
+    random,
+    logger,
+    store,
     journal,
     localReplicas,
+    layout,
     peers,
     preferenceList,
     clusterTime: clock,
-    hybridClock,
-    clockPoll,
-    acceptsUpdate: (bytes: number) => deps.memory?.acceptsUpdate(bytes, deps.store.pendingWriteBytes) ?? true,
-    isDiskBehind: () => deps.memory?.isDiskBehind(deps.store.pendingWriteBytes) ?? false,
+    hybridClock: new HybridClock(clock),
+    clockPoll: new ClockPoll({ logger, clusterTime: clock, peers, preferenceList }),
+    buckets: () => localMap.current.buckets.filter((bucket) => isLeaderless(bucket) && !bucket.isRemoved),
+    acceptsUpdate: (bytes) => memory?.acceptsUpdate(bytes, store.pendingWriteBytes) ?? true,
+    isDiskBehind: () => memory?.isDiskBehind(store.pendingWriteBytes) ?? false,
+    // The replica of an unreadable value has already been marked as damaged, and the requester tries another one.
+    onFatal: (error) => {
+      if (!isUnreadable(error)) deps.onFatal(error);
+    },
   };
 }
 
 /** The components that make replicas converge in the background, and that collect tombstones once they have. */
-function buildAntiEntropy(
-  commonDeps: ReturnType<typeof buildCommonDeps>,
-  localMap: LeaderlessMapSource,
-  readCoordinator: ReadCoordinator,
-) {
-  const { layout } = commonDeps;
-  const buckets = (): readonly MapBucket[] =>
-    localMap.current.buckets.filter((bucket) => isLeaderless(bucket) && !bucket.isRemoved);
+function buildAntiEntropy(context: LeaderlessContext, localMap: LeaderlessMapSource, reads: ReadCoordinator) {
   const clockExchange: ClockExchange = new ClockExchange({
-    ...commonDeps,
+    ...context,
     onBehind: (replica, node) => syncClient.scheduleSync(replica, node),
   });
   const syncClient = new SyncClient({
-    ...commonDeps,
+    ...context,
     maxBytesPerSecond: () => localMap.current.settings.snapshotBytesPerSecond,
-    buckets,
     clockOf: (node, shardId) => clockExchange.peerClockOf(node, shardId),
     onIgnored: (node, shardId) => clockExchange.onSyncIgnored(node, shardId),
   });
-  new SyncServer(commonDeps);
-  const scrubScheduler = new ScrubScheduler({ ...commonDeps, reads: readCoordinator, buckets });
-  readCoordinator.onContradiction = (shardId) => scrubScheduler.reportContradiction(shardId);
-  const stability = new CausalStability(commonDeps);
-  const tombstoneCollector = new TombstoneCollector({ ...commonDeps, stability });
-  const siteTombstones = new SharedTombstoneCollector({ ...commonDeps, stability, shards: () => layout.arcs.shards });
-  const handoffBacklog = new HandoffBacklog(commonDeps);
-  const maintenance = new ReplicaMaintenance({ ...commonDeps, handoffBacklog, map: () => layout.current });
+  new SyncServer(context);
+  const scrubScheduler = new ScrubScheduler({ ...context, reads });
+  reads.onContradiction = (shardId) => scrubScheduler.reportContradiction(shardId);
+  const stability = new CausalStability(context);
+  const tombstoneCollector = new TombstoneCollector({ ...context, stability });
+  const siteTombstones = new SharedTombstoneCollector({ ...context, stability });
+  const handoffBacklog = new HandoffBacklog(context);
+  const maintenance = new ReplicaMaintenance({ ...context, handoffBacklog });
   const repairTasks = [syncClient, maintenance, scrubScheduler, tombstoneCollector, siteTombstones];
-  const handoffSurvey = new HandoffSurvey({ ...commonDeps, stability });
-  return { exchange: clockExchange, handoffBacklog, handoffSurvey, scrubScheduler, siteTombstones, repairTasks };
+  const handoffSurvey = new HandoffSurvey({ ...context, stability });
+  return { clockExchange, handoffBacklog, handoffSurvey, scrubScheduler, siteTombstones, repairTasks };
 }
 
 export class LeaderlessService {
@@ -216,30 +209,24 @@ export class LeaderlessService {
     private readonly deps: LeaderlessDeps,
     options: LeaderlessServiceOptions,
   ) {
-    const { clock, store } = deps;
-    const commonDeps = buildCommonDeps(deps, options);
-    const { layout, fence, preferenceList, journal, localReplicas, peers, clockPoll } = commonDeps;
+    const fence = new PlacementFence(deps, options.nodeId);
+    const context = buildContext(deps, options, fence);
+    const { store, layout, preferenceList, journal, localReplicas, peers, clockPoll } = context;
     const largeObjectAdmission = new LargeObjectAdmission({
       ...deps,
       maxPendingWriteBytes: options.limits.maxPendingWriteBytes,
     });
-    const readCoordinator = new ReadCoordinator({ ...commonDeps, largeObjectAdmission });
-    const writeCoordinator = new WriteCoordinator({ ...commonDeps, largeObjectAdmission, reads: readCoordinator });
-    const {
-      exchange: clockExchange,
-      handoffBacklog,
-      handoffSurvey,
-      scrubScheduler,
-      siteTombstones,
-      repairTasks,
-    } = buildAntiEntropy(commonDeps, deps.localMap, readCoordinator);
+    const readCoordinator = new ReadCoordinator({ ...context, largeObjectAdmission });
+    const writeCoordinator = new WriteCoordinator({ ...context, largeObjectAdmission, reads: readCoordinator });
+    const { clockExchange, handoffBacklog, handoffSurvey, scrubScheduler, siteTombstones, repairTasks } =
+      buildAntiEntropy(context, deps.localMap, readCoordinator);
     store.setArcResolver((shardId) => {
       // A child shard is opened just before the layout has it.
       const shard = layout.shard(shardId) ?? layout.nextLayout?.shard(shardId);
       return { start: shard?.arcStart ?? 0, end: shard?.arcEnd ?? 0 };
     });
     journal.onFlush = () => writeCoordinator.flush();
-    const receiver = new UpdateReceiver(commonDeps);
+    const receiver = new UpdateReceiver(context);
     peers.onReachable = () => clockExchange.sendSoon();
     const onSplit = (): void => {
       clockExchange.onSplit();
@@ -247,12 +234,12 @@ export class LeaderlessService {
       localReplicas.createMissing(layout.current);
       this.onMap();
     };
-    const replicaSplitter = new ReplicaSplitter({ ...commonDeps, onFatal: deps.onFatal, onSplit });
+    const replicaSplitter = new ReplicaSplitter({ ...deps, journal, localReplicas, layout, onSplit });
     this.layout = layout;
     this.fence = fence;
     this.handoffSurvey = handoffSurvey;
     this.replicaSplitter = replicaSplitter;
-    this.scans = new SplitScans({ ...commonDeps, wallMs: () => clock.wallMs() });
+    this.scans = new SplitScans(context);
     this.preferenceList = preferenceList;
     this.peers = peers;
     this.clockPoll = clockPoll;
@@ -260,8 +247,8 @@ export class LeaderlessService {
     this.readCoordinator = readCoordinator;
     this.writeCoordinator = writeCoordinator;
     this.scrubScheduler = scrubScheduler;
-    this.watchedReplicas = new WatchedReplicas(commonDeps);
-    this.backupReader = new BackupReader(commonDeps);
+    this.watchedReplicas = new WatchedReplicas(context);
+    this.backupReader = new BackupReader(context);
     this.siteTombstones = siteTombstones;
     this.components = [peers, clockPoll, journal, clockExchange, ...repairTasks, replicaSplitter, fence];
     this.counterSources = [

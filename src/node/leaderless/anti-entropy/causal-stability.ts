@@ -6,14 +6,13 @@
  * Invariant: once a node has reported a time, it rejects every update batch that was sent before that time and that its
  * sender may have lost since.
  */
-import type { Clock, NodeId, ShardId } from '../../../base/index.js';
+
+import type { NodeId, ShardId } from '../../../base/index.js';
+import type { LeaderlessContext } from '../context.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import { maxSkewMs, maxUpdateAgeMs } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
-import type { PreferenceList } from '../nodes/preference-list.js';
-import type { Journal } from '../replicas/journal.js';
-import type { ReplicaSet } from '../replicas/replica-set.js';
+import { PeerRequest } from '../nodes/peers.js';
 import type { StabilityReport } from '../replicas/tombstone-rule.js';
 
 const timeoutMs = 2000;
@@ -22,19 +21,11 @@ export const maxShardsPerReport = 64;
 /** The state of a shard in a report. Release 0.4 and earlier ones send no 2, and read it as 1. */
 const [noReplica, incompleteReplica, completeReplica] = [0, 1, 2];
 
-export type CausalStabilityDeps = {
-  readonly clock: Clock;
-  readonly localReplicas: ReplicaSet;
-  readonly journal: Journal;
-  readonly peers: LeaderlessPeers;
-  readonly preferenceList: PreferenceList;
-};
-
 type ReplicaReport = StabilityReport & { readonly isComplete: boolean };
 export type NodeStabilityReport = { readonly wallMs: number; readonly shards: ReadonlyMap<ShardId, ReplicaReport> };
 
 export class CausalStability {
-  constructor(private readonly deps: CausalStabilityDeps) {
+  constructor(private readonly deps: LeaderlessContext) {
     deps.peers.registerHandler(PeerRequest.StabilityReport, (_, request, respond) => {
       const shards: ShardId[] = [];
       for (let remaining = request.itemCount(1); remaining > 0; remaining--) shards.push(request.varint() as ShardId);

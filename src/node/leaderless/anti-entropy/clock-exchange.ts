@@ -11,16 +11,12 @@
  * 2. A fallback replica is removed only after every replica of the shard has reported all of its dots.
  * 3. Clocks are exchanged only between nodes with the same layout, and are forgotten when the layout changes.
  */
-import { type NodeId, type Runtime, randomBetween, type ShardId, type Timer } from '../../../base/index.js';
+
+import { type NodeId, randomBetween, type ShardId, type Timer } from '../../../base/index.js';
+import type { LeaderlessContext } from '../context.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
-import type { ClockPoll } from '../nodes/clock-poll.js';
-import type { ClusterTime } from '../nodes/cluster-time.js';
-import type { HybridClock } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, PeerRequest, type RequestOrigin } from '../nodes/peers.js';
-import type { PreferenceList } from '../nodes/preference-list.js';
-import type { Journal } from '../replicas/journal.js';
-import type { ReplicaSet } from '../replicas/replica-set.js';
+import { PeerRequest, type RequestOrigin } from '../nodes/peers.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 
 const intervalMs = 500;
@@ -29,14 +25,7 @@ const sendSoonDelayMs = 5;
 const resendMs = 20_000;
 const timeoutMs = 400;
 
-export type ClockExchangeDeps = Pick<Runtime, 'clock' | 'random'> & {
-  readonly localReplicas: ReplicaSet;
-  readonly journal: Journal;
-  readonly peers: LeaderlessPeers;
-  readonly preferenceList: PreferenceList;
-  readonly clusterTime: ClusterTime;
-  readonly hybridClock: HybridClock;
-  readonly clockPoll: ClockPoll;
+export type ClockExchangeDeps = LeaderlessContext & {
   /** Called when the local replica lacks dots that `node` has, or is damaged and needs a full sync. */
   readonly onBehind: (replica: StoredReplica, node: NodeId) => void;
 };

@@ -2,29 +2,19 @@
  * Periodic maintenance of the local replicas: removes expired values, the leftover causal contexts of deleted keys, and
  * the data of removed buckets.
  */
-import type { Clock, ShardId, Timer } from '../../../base/index.js';
-import type { ClusterMap } from '../../../protocol/wire/index.js';
+
+import type { ShardId, Timer } from '../../../base/index.js';
 import { removedBucketsOf } from '../../../protocol/wire/index.js';
-import type { ExpiredKey, LeaderlessStore } from '../../../storage/state-machine/index.js';
-import type { ClockPoll } from '../nodes/clock-poll.js';
-import { type ClusterTime, clockToleranceMs } from '../nodes/cluster-time.js';
-import type { PreferenceList } from '../nodes/preference-list.js';
-import type { ReplicaSet } from '../replicas/replica-set.js';
+import type { ExpiredKey } from '../../../storage/state-machine/index.js';
+import type { LeaderlessContext } from '../context.js';
+import { clockToleranceMs } from '../nodes/cluster-time.js';
 import type { HandoffBacklog } from './handoff-backlog.js';
 
 const intervalMs = 1000;
 const maxKeysPerRound = 512;
 
-export type ReplicaMaintenanceDeps = {
-  readonly clock: Clock;
-  readonly localReplicas: ReplicaSet;
-  readonly preferenceList: PreferenceList;
-  readonly clusterTime: ClusterTime;
-  readonly clockPoll: ClockPoll;
+export type ReplicaMaintenanceDeps = LeaderlessContext & {
   readonly handoffBacklog: HandoffBacklog;
-  readonly store: LeaderlessStore;
-  readonly map: () => ClusterMap;
-  readonly onFatal: (error: unknown) => void;
 };
 
 export class ReplicaMaintenance {
@@ -48,14 +38,14 @@ export class ReplicaMaintenance {
   }
 
   private runRound(): void {
-    const { localReplicas, handoffBacklog, clock, clusterTime, store, map, onFatal } = this.deps;
+    const { localReplicas, handoffBacklog, clock, clusterTime, store, layout, onFatal } = this.deps;
     handoffBacklog.sample();
-    const { epoch } = map();
-    if (epoch !== this.epoch) localReplicas.createMissing(map());
+    const { epoch } = layout.current;
+    if (epoch !== this.epoch) localReplicas.createMissing(layout.current);
     this.epoch = epoch;
     if (localReplicas.size === 0) return;
     const wallMs = clock.wallMs();
-    const removedBuckets = removedBucketsOf(map());
+    const removedBuckets = removedBucketsOf(layout.current);
     for (const replica of localReplicas) {
       replica.dropBuckets(removedBuckets);
       replica.compactContextOnlyKeys(maxKeysPerRound);

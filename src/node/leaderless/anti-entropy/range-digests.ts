@@ -4,9 +4,9 @@
  * compares the digest of the whole range first, then that of each group, and single keys only in the groups that
  * differ.
  */
+
 import {
   type BucketId,
-  type Clock,
   emptyBytes,
   isRingraftError,
   type NodeId,
@@ -14,14 +14,12 @@ import {
   TokenBucket,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import { isUnreadable, type LeaderlessStore, type ShardRangeQuery } from '../../../storage/state-machine/index.js';
+import { isUnreadable, type ShardRangeQuery } from '../../../storage/state-machine/index.js';
+import type { LeaderlessContext } from '../context.js';
 import { type ByteReader, type ByteWriter, hashBytes } from '../crdt/bytes.js';
 import { decodeObject } from '../crdt/crdt-object.js';
 import { beforeAnyExpiryMs } from '../crdt/expiry.js';
-import type { HybridClock } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
-import type { PreferenceList } from '../nodes/preference-list.js';
-import type { ReplicaSet } from '../replicas/replica-set.js';
+import { PeerRequest } from '../nodes/peers.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { hashOfObject } from './key-digest.js';
 
@@ -64,20 +62,10 @@ export type PeerDigest = {
 
 export type DigestDetail = 'sum' | 'sums' | readonly number[];
 
-export type RangeDigestsDeps = {
-  readonly clock: Clock;
-  readonly localReplicas: ReplicaSet;
-  readonly peers: LeaderlessPeers;
-  readonly preferenceList: Pick<PreferenceList, 'nodeId'>;
-  readonly store: LeaderlessStore;
-  readonly hybridClock: Pick<HybridClock, 'fastestWallClockMs'>;
-  readonly onFatal: (error: unknown) => void;
-};
-
 export class RangeDigests {
   private readonly rateLimiter: TokenBucket;
 
-  constructor(private readonly deps: RangeDigestsDeps) {
+  constructor(private readonly deps: LeaderlessContext) {
     this.rateLimiter = new TokenBucket(deps.clock, scrubBytesPerSecond);
     deps.peers.registerHandler(PeerRequest.Digests, (_, request, respond) => {
       this.onRequest(request, respond).catch(deps.onFatal);

@@ -6,14 +6,12 @@
  * 1. A scrub triggers a full sync of a replica only if that replica contradicts a majority of the shard's replicas.
  * 2. That replica keeps its objects and discards only its clock, so data that no other replica has is not lost.
  */
-import { Backoff, type NodeId, type Runtime, randomBetween, type ShardId, type Timer } from '../../../base/index.js';
-import type { MapBucket, ShardComparisons } from '../../../protocol/wire/index.js';
-import type { LeaderlessStore } from '../../../storage/state-machine/index.js';
+
+import { Backoff, type NodeId, randomBetween, type ShardId, type Timer } from '../../../base/index.js';
+import type { ShardComparisons } from '../../../protocol/wire/index.js';
+import type { LeaderlessContext } from '../context.js';
 import type { ReadCoordinator } from '../coordinator/reads.js';
-import type { HybridClock } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
-import type { PreferenceList } from '../nodes/preference-list.js';
-import type { ReplicaSet } from '../replicas/replica-set.js';
+import { PeerRequest } from '../nodes/peers.js';
 import { RangeDigests } from './range-digests.js';
 import { Scrub } from './scrub.js';
 import { type ScheduledShard, ScrubSchedule, scrubDelays } from './scrub-schedule.js';
@@ -29,16 +27,8 @@ const timeoutMs = 5000;
  */
 const [reportIntervalMs, minRescrubDelayMs] = [60_000, 10 * 60_000];
 
-export type ScrubSchedulerDeps = Runtime & {
-  readonly localReplicas: ReplicaSet;
-  readonly peers: LeaderlessPeers;
-  readonly preferenceList: PreferenceList;
-  readonly store: LeaderlessStore;
-  readonly hybridClock: HybridClock;
+export type ScrubSchedulerDeps = LeaderlessContext & {
   readonly reads: Pick<ReadCoordinator, 'readAllReplicas'>;
-  /** The existing leaderless buckets. */
-  readonly buckets: () => readonly MapBucket[];
-  readonly onFatal: (error: unknown) => void;
 };
 
 /** The schedule of a shard that this node scrubs. */

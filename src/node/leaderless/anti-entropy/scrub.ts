@@ -2,11 +2,12 @@
  * Scrub: one comparison of the replicas of a shard. It walks through the keys range by range and compares digests. Keys
  * whose digests differ are read repeatedly from all replicas until their verdict is certain (`key-verdict.ts`).
  */
-import { type BucketId, type Clock, emptyBytes, type NodeId, pause, type ShardId } from '../../../base/index.js';
+
+import { type BucketId, emptyBytes, type NodeId, pause, type ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import type { MapBucket, ReplicaDifference } from '../../../protocol/wire/index.js';
+import type { ReplicaDifference } from '../../../protocol/wire/index.js';
+import type { LeaderlessContext } from '../context.js';
 import type { KeyReplicaView, ReadCoordinator } from '../coordinator/reads.js';
-import type { HybridClock } from '../nodes/hybrid-clock.js';
 import type { ObjectKey } from '../replicas/object-key.js';
 import { hashOfObject } from './key-digest.js';
 import { compareKeyReplicas, type KeyVerdict, laggingNodes } from './key-verdict.js';
@@ -27,13 +28,9 @@ const maxUndecidedReads = 8;
 /** The scrub stops after this many damaged keys, which is enough for a diagnosis. */
 const maxDamagedKeys = 8;
 
-export type ScrubDeps = {
-  readonly clock: Clock;
-  readonly hybridClock: Pick<HybridClock, 'fastestWallClockMs'>;
+export type ScrubDeps = LeaderlessContext & {
   readonly rangeDigests: Pick<RangeDigests, 'fullDigest' | 'requestDigest' | 'isReplicaComplete'>;
   readonly reads: Pick<ReadCoordinator, 'readAllReplicas'>;
-  /** The existing leaderless buckets. */
-  readonly buckets: () => readonly MapBucket[];
   readonly isStopped: () => boolean;
 };
 

@@ -8,15 +8,13 @@
  *    reappear. An unreachable site delays collection.
  * 2. A tombstone that was written or changed since then stays.
  */
-import { type BucketId, type Clock, emptyBytes, pause, pauseUnlessAborted, type ShardId } from '../../../base/index.js';
-import type { LeaderlessStore } from '../../../storage/state-machine/index.js';
+
+import { type BucketId, emptyBytes, pause, pauseUnlessAborted, type ShardId } from '../../../base/index.js';
+import type { LeaderlessContext } from '../context.js';
 import { decodeObject } from '../crdt/crdt-object.js';
 import { NodeClock } from '../crdt/node-clock.js';
-import type { ClusterTime } from '../nodes/cluster-time.js';
 import { maxSkewMs } from '../nodes/hybrid-clock.js';
 import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
-import type { PreferenceList } from '../nodes/preference-list.js';
-import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import type { CausalStability } from './causal-stability.js';
 import { scanKeyRange } from './key-ranges.js';
@@ -28,16 +26,8 @@ const pageBytes = 512 * 1024;
 /** A pause between pages, so that the scan does not delay client requests. */
 const pagePauseMs = 100;
 
-export type SharedTombstoneCollectorDeps = {
-  readonly clock: Clock;
-  readonly localReplicas: ReplicaSet;
-  readonly peers: LeaderlessPeers;
-  readonly preferenceList: PreferenceList;
+export type SharedTombstoneCollectorDeps = LeaderlessContext & {
   readonly stability: CausalStability;
-  readonly clusterTime: ClusterTime;
-  readonly store: LeaderlessStore;
-  readonly shards: () => readonly ShardId[];
-  readonly onFatal: (error: unknown) => void;
 };
 
 /** The dots of each shard at one moment. */
@@ -65,11 +55,11 @@ export class SharedTombstoneCollector {
    * before the call. Returns those dots, or undefined if the wait was aborted.
    */
   async waitUntilStable(signal: AbortSignal): Promise<SiteDots | undefined> {
-    const { clock, stability, shards } = this.deps;
+    const { clock, stability, layout } = this.deps;
     let dots: Map<ShardId, NodeClock> | undefined;
     let sinceUs = 0;
     for (; !signal.aborted && !this.isStopped; await pauseUnlessAborted(clock, intervalMs, signal)) {
-      const reportsByShard = await stability.collectReports(shards());
+      const reportsByShard = await stability.collectReports(layout.arcs.shards);
       if (reportsByShard === undefined) continue;
       // After a split the wait starts again, with the dots of the halves.
       if (dots?.size !== reportsByShard.size) {

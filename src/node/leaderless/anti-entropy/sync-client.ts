@@ -8,15 +8,14 @@
  * 2. After a full sync the replica adopts the clock that the peer had before the first range, and only once the last
  *    range is in its log.
  */
-import { type BucketId, emptyBytes, type NodeId, pause, type Runtime, type ShardId } from '../../../base/index.js';
+
+import { type BucketId, emptyBytes, type NodeId, pause, type ShardId } from '../../../base/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
-import type { LeaderlessStore } from '../../../storage/state-machine/index.js';
+import type { LeaderlessContext } from '../context.js';
 import { ByteReader } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import { type LeaderlessPeers, type PeerFailure, PeerRequest } from '../nodes/peers.js';
-import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ObjectKey } from '../replicas/object-key.js';
-import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { readUpdateBatch, type UpdateBatchItem } from '../replicas/update-batch.js';
 import { scanKeys } from './key-ranges.js';
@@ -32,21 +31,12 @@ const maxCatchUpRounds = 5;
 
 const fullSyncNameOf = (node: NodeId): string => `${node} full`;
 
-export type SyncClientDeps = Runtime & {
-  readonly localReplicas: ReplicaSet;
-  readonly peers: LeaderlessPeers;
-  readonly preferenceList: PreferenceList;
-  readonly store: LeaderlessStore;
+export type SyncClientDeps = LeaderlessContext & {
   readonly maxBytesPerSecond: () => number;
-  /** Whether the memory limit allows nothing more to wait for the disk. */
-  readonly isDiskBehind: () => boolean;
-  /** The existing leaderless buckets. */
-  readonly buckets: () => readonly MapBucket[];
   /** The last node clock that `node` reported for the shard. */
   readonly clockOf: (node: NodeId, shardId: ShardId) => NodeClock | undefined;
   /** Called when a reachable node has not responded to a request for the shard's missing dots. */
   readonly onIgnored: (node: NodeId, shardId: ShardId) => void;
-  readonly onFatal: (error: unknown) => void;
 };
 
 export class SyncClient {

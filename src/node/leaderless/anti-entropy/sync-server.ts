@@ -2,16 +2,14 @@
  * The sending side of anti-entropy and of hinted handoff: answers the requests of `sync-client.ts` with the objects
  * that a peer lacks.
  */
+
 import { type BucketId, emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
-import type { LeaderlessStore } from '../../../storage/state-machine/index.js';
+import type { LeaderlessContext } from '../context.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CrdtObject, decodeObject } from '../crdt/crdt-object.js';
 import { NodeClock } from '../crdt/node-clock.js';
-import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
-import type { PreferenceList } from '../nodes/preference-list.js';
-import type { Journal } from '../replicas/journal.js';
+import { PeerRequest } from '../nodes/peers.js';
 import { keyNameOf, keyOfName, type ObjectKey } from '../replicas/object-key.js';
-import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { encodeUpdateBatch, type UpdateBatch, type UpdateBatchItem } from '../replicas/update-batch.js';
 import { scanKeyRange } from './key-ranges.js';
@@ -20,15 +18,6 @@ const maxRangeKeys = 2000;
 const maxResponseBytes = 256 * 1024;
 /** The maximum number of sent keys that a session remembers. Further objects may be sent more than once. */
 const maxSentKeys = 200_000;
-
-export type SyncServerDeps = {
-  readonly localReplicas: ReplicaSet;
-  readonly journal: Journal;
-  readonly peers: LeaderlessPeers;
-  readonly preferenceList: PreferenceList;
-  readonly store: LeaderlessStore;
-  readonly onFatal: (error: unknown) => void;
-};
 
 type Respond = (write: (writer: ByteWriter) => void) => void;
 
@@ -50,7 +39,7 @@ type SyncSession = {
 export class SyncServer {
   private readonly sessions = new Map<string, SyncSession>();
 
-  constructor(private readonly deps: SyncServerDeps) {
+  constructor(private readonly deps: LeaderlessContext) {
     const { peers, onFatal } = deps;
     peers.registerHandler(PeerRequest.MissingDots, (from, request, respond) => {
       this.serveMissingDots(from, request, respond).catch(onFatal);

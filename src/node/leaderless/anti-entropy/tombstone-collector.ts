@@ -4,10 +4,10 @@
  * the shard, and removes nothing unless all respond. `shared-tombstone-collector.ts` collects the tombstones of buckets
  * that two sites write.
  */
-import type { Clock, ShardId, Timer } from '../../../base/index.js';
+
+import type { ShardId, Timer } from '../../../base/index.js';
+import type { LeaderlessContext } from '../context.js';
 import { beforeAnyExpiryMs } from '../crdt/expiry.js';
-import type { PreferenceList } from '../nodes/preference-list.js';
-import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { collectableRule, type StabilityReport } from '../replicas/tombstone-rule.js';
 import type { CausalStability } from './causal-stability.js';
@@ -15,12 +15,8 @@ import type { CausalStability } from './causal-stability.js';
 const intervalMs = 20_000;
 const maxKeysPerRound = 2000;
 
-export type TombstoneCollectorDeps = {
-  readonly clock: Clock;
-  readonly localReplicas: ReplicaSet;
-  readonly preferenceList: PreferenceList;
+export type TombstoneCollectorDeps = LeaderlessContext & {
   readonly stability: CausalStability;
-  readonly onFatal: (error: unknown) => void;
 };
 
 export class TombstoneCollector {

@@ -10,7 +10,8 @@
  *    seen its dot.
  * 3. A read is judged by the placement with which it began. A node that has fenced that placement off does not count.
  */
-import { type Clock, emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
+
+import { emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
 import {
   ConsistencyLevel,
   type LeaderlessPlacement,
@@ -18,18 +19,16 @@ import {
   OperationKind,
   type OperationResult,
 } from '../../../protocol/wire/index.js';
+import type { LeaderlessContext } from '../context.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CausalContext, contextOf, contextOfEntries, encodeCausalContext } from '../crdt/causal-context.js';
 import { type CrdtObject, decodeStored, emptyObject, hasSameEntries, mergeObjects } from '../crdt/crdt-object.js';
 import { validateOperation } from '../crdt/operation-rules.js';
 import { contains, readViewOf } from '../crdt/read-view.js';
 import { emptyVector, joinVectors, type VersionVector } from '../crdt/version-vector.js';
-import type { ClusterTime } from '../nodes/cluster-time.js';
-import type { HybridClock } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
+import { PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ObjectKey } from '../replicas/object-key.js';
-import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { encodeUpdateBatch, type UpdateBatch } from '../replicas/update-batch.js';
 import { withoutContradictions } from './contradictions.js';
@@ -46,16 +45,8 @@ import {
   writeRequestedKeys,
 } from './read-messages.js';
 
-export type ReadCoordinatorDeps = {
-  readonly clock: Clock;
-  readonly clusterTime: ClusterTime;
-  readonly hybridClock: Pick<HybridClock, 'fastestWallClockMs'>;
-  readonly localReplicas: ReplicaSet;
-  readonly peers: LeaderlessPeers;
-  readonly preferenceList: PreferenceList;
+export type ReadCoordinatorDeps = LeaderlessContext & {
   readonly largeObjectAdmission: LargeObjectAdmission;
-  /** Whether the node has the memory for an update of this size. */
-  readonly acceptsUpdate: (bytes: number) => boolean;
 };
 
 /** The state of a key on one node. */

@@ -1,4 +1,5 @@
 /** Scans of a leaderless bucket. A page is read from this node's replicas only, so it may be stale. */
+
 import { emptyBytes, type ShardId } from '../../../base/index.js';
 import {
   emptyScanPage,
@@ -9,28 +10,15 @@ import {
   type ScanRequest,
   type ShardScanPage,
 } from '../../../protocol/wire/index.js';
-import {
-  type LeaderlessStore,
-  type PageBudget,
-  pairOverheadBytes,
-  visibleUntilIn,
-} from '../../../storage/state-machine/index.js';
+import { type PageBudget, pairOverheadBytes, visibleUntilIn } from '../../../storage/state-machine/index.js';
+import type { LeaderlessContext } from '../context.js';
 import { decodeObject } from '../crdt/crdt-object.js';
 import { memberExpiries } from '../crdt/member-expiries.js';
 import { readViewOf } from '../crdt/read-view.js';
-import type { PreferenceList } from '../nodes/preference-list.js';
-import type { ReplicaSet } from '../replicas/replica-set.js';
 
 const maxPageKeys = 10_000;
 /** The assumed fraction of keys that match a filter. */
 const assumedFilterMatchRate = 1 / 16;
-
-export type LeaderlessScanDeps = {
-  readonly store: LeaderlessStore;
-  readonly localReplicas: ReplicaSet;
-  readonly preferenceList: PreferenceList;
-  readonly wallMs: () => number;
-};
 
 export type ScanPageCallback = (error: Error | undefined, page: ShardScanPage) => void;
 
@@ -49,7 +37,7 @@ export function pairsWithin(pairs: ScanPair[], maxBytes: number): ScanPair[] {
 }
 
 export function scanReplicas(
-  { store, localReplicas, preferenceList, wallMs }: LeaderlessScanDeps,
+  { store, localReplicas, preferenceList, clock }: LeaderlessContext,
   request: ScanRequest,
   { merging }: MapBucket & { readonly merging: Merging },
   { maxBytes, budget }: ScanPageLimits,
@@ -65,7 +53,7 @@ export function scanReplicas(
     respond(undefined, page);
     return;
   }
-  const nowMs = wallMs();
+  const nowMs = clock.wallMs();
   const filter = parseFilterField(request);
   store.scan(
     request.bucketId,

@@ -4,6 +4,7 @@
  *
  * Invariant: a shard is served only if all its halves are, because the client would not ask for the missing keys again.
  */
+
 import { emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
@@ -18,24 +19,13 @@ import {
   type ShardScanPage,
 } from '../../../protocol/wire/index.js';
 import { PageBudget } from '../../../storage/state-machine/index.js';
-import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
-import type { LeaderlessLayout } from '../replicas/shard-layout.js';
-import {
-  type LeaderlessScanDeps,
-  pairsWithin,
-  type ScanPageCallback,
-  type ScanPageLimits,
-  scanReplicas,
-} from './scans.js';
+import type { LeaderlessContext } from '../context.js';
+import { PeerRequest } from '../nodes/peers.js';
+import { pairsWithin, type ScanPageCallback, type ScanPageLimits, scanReplicas } from './scans.js';
 
 const timeoutMs = 1000;
 
 type Bucket = MapBucket & { readonly merging: Merging };
-
-export type SplitScansDeps = LeaderlessScanDeps & {
-  readonly layout: LeaderlessLayout;
-  readonly peers: LeaderlessPeers;
-};
 
 /** A decoded request has its default values on its prototype, which a spread would lose. */
 const withShards = (request: ScanRequest, shards: readonly ShardId[]): ScanRequest =>
@@ -45,7 +35,7 @@ const endOf = ({ resumeAfter, pairs }: ShardScanPage): Buffer =>
   resumeAfter.length > 0 ? resumeAfter : (pairs.at(-1)?.key ?? emptyBytes);
 
 export class SplitScans {
-  constructor(private readonly deps: SplitScansDeps) {
+  constructor(private readonly deps: LeaderlessContext) {
     const { peers, layout } = deps;
     peers.registerHandler(PeerRequest.Scan, (_, reader, respond) => {
       const request = decodeScanRequest(Buffer.from(reader.lengthPrefixed()));

@@ -1,26 +1,13 @@
 /** The receiving side of replication and read repair: stores a peer's update batches, and responds once they are durable. */
-import type { Clock } from '../../../base/index.js';
+import type { LeaderlessContext } from '../context.js';
 import { ByteReader } from '../crdt/bytes.js';
-import { type HybridClock, maxUpdateAgeMs } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, notStoredCode, PeerRequest, type PeerRequestHandler } from '../nodes/peers.js';
-import type { PreferenceList } from '../nodes/preference-list.js';
-import type { Journal, Urgency } from '../replicas/journal.js';
-import type { ReplicaSet } from '../replicas/replica-set.js';
+import { maxUpdateAgeMs } from '../nodes/hybrid-clock.js';
+import { notStoredCode, PeerRequest, type PeerRequestHandler } from '../nodes/peers.js';
+import type { Urgency } from '../replicas/journal.js';
 import { readUpdateBatch } from '../replicas/update-batch.js';
 
 /** The limits on requests that wait for this node to split. Anti-entropy makes up for those that are refused or dropped. */
 const [maxRequestsAwaitingSplit, maxSplitWaitMs] = [256, 2000];
-
-export type UpdateReceiverDeps = {
-  readonly clock: Clock;
-  readonly localReplicas: ReplicaSet;
-  readonly journal: Journal;
-  readonly peers: LeaderlessPeers;
-  readonly preferenceList: PreferenceList;
-  readonly hybridClock: HybridClock;
-  /** Whether the node has the memory for an update of this size. */
-  readonly acceptsUpdate: (bytes: number) => boolean;
-};
 
 type HandlerArgs = Parameters<PeerRequestHandler>;
 
@@ -31,7 +18,7 @@ export class UpdateReceiver {
    */
   private requestsAwaitingSplit: { readonly atMs: number; readonly retry: () => void }[] = [];
 
-  constructor(private readonly deps: UpdateReceiverDeps) {
+  constructor(private readonly deps: LeaderlessContext) {
     deps.peers.registerHandler(PeerRequest.Store, (...request) => this.storeBatches(request, 'now'));
     deps.peers.registerHandler(PeerRequest.StoreDeferred, (...request) => this.storeBatches(request, 'later'));
   }

@@ -13,8 +13,10 @@
  *    leave it without effect.
  * 5. A merge from the other site succeeds only if a second node has it, unless the write quorum is 1.
  */
-import { type Clock, isRingraftError, levelFor, lowest, type NodeId } from '../../../base/index.js';
+
+import { isRingraftError, levelFor, lowest, type NodeId } from '../../../base/index.js';
 import { maxPartitionSides, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
+import type { LeaderlessContext } from '../context.js';
 import {
   type CausalContext,
   contextOf,
@@ -25,14 +27,8 @@ import {
 import { type CrdtObject, hasSameEntries } from '../crdt/crdt-object.js';
 import { beforeAnyExpiryMs } from '../crdt/expiry.js';
 import { emptyVector } from '../crdt/version-vector.js';
-import type { ClockPoll } from '../nodes/clock-poll.js';
-import type { ClusterTime } from '../nodes/cluster-time.js';
-import type { HybridClock } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
-import type { PreferenceList } from '../nodes/preference-list.js';
-import type { Journal } from '../replicas/journal.js';
+import { PeerRequest } from '../nodes/peers.js';
 import type { ObjectKey } from '../replicas/object-key.js';
-import type { ReplicaSet } from '../replicas/replica-set.js';
 import { isRefusal, type LocalWriteResult } from '../replicas/replica-state.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { encodeUpdateBatch } from '../replicas/update-batch.js';
@@ -41,15 +37,7 @@ import type { LargeObjectAdmission } from './large-objects.js';
 import { type PendingQuorumWrite, QuorumRound } from './quorum-round.js';
 import type { KeyReplicaView, ReadCoordinator } from './reads.js';
 
-export type WriteCoordinatorDeps = {
-  readonly clock: Clock;
-  readonly localReplicas: ReplicaSet;
-  readonly journal: Journal;
-  readonly peers: LeaderlessPeers;
-  readonly preferenceList: PreferenceList;
-  readonly hybridClock: HybridClock;
-  readonly clusterTime: ClusterTime;
-  readonly clockPoll: ClockPoll;
+export type WriteCoordinatorDeps = LeaderlessContext & {
   readonly reads: Pick<ReadCoordinator, 'readAndMerge'>;
   readonly largeObjectAdmission: LargeObjectAdmission;
 };

@@ -2,30 +2,21 @@
  * Reads a whole leaderless bucket for a backup, merged from every node. Unlike a quorum read it asks all nodes, because
  * a fallback replica may hold writes that no replica has yet.
  */
+
 import { type BucketId, type NodeId, pause, RingraftError, type ShardId } from '../../../base/index.js';
-import type { MapShard } from '../../../protocol/wire/index.js';
 import { scanKeyRange } from '../anti-entropy/key-ranges.js';
+import type { LeaderlessContext } from '../context.js';
 import { type CrdtObject, decodeObject, emptyObject, mergeObjects } from '../crdt/crdt-object.js';
 import { emptyVector, joinVectors, type VersionVector } from '../crdt/version-vector.js';
 import { type PeerFailure, PeerRequest } from '../nodes/peers.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
-import {
-  type KeyWithObject,
-  readWatchResult,
-  type WatchedReplicasDeps,
-  type WatchReadResult,
-  writeWatchResult,
-} from './watched-replicas.js';
+import { type KeyWithObject, readWatchResult, type WatchReadResult, writeWatchResult } from './watched-replicas.js';
 
 const timeoutMs = 2000;
 /** While nodes split their replicas, a page is requested again this often, at this interval. */
 const [maxAttempts, retryMs] = [20, 100];
 const maxKeys = 1000;
 const maxBytes = 256 * 1024;
-
-export type BackupReaderDeps = WatchedReplicasDeps & {
-  readonly localMap: { readonly current: { readonly shards: readonly MapShard[] } };
-};
 
 export type LeaderlessBackupPage = {
   /** Sorted by key. */
@@ -48,7 +39,7 @@ export class BackupReader {
   /** The nodes that did not respond for the last page. */
   private silentNodes: readonly NodeId[] = [];
 
-  constructor(private readonly deps: BackupReaderDeps) {
+  constructor(private readonly deps: LeaderlessContext) {
     deps.peers.registerHandler(PeerRequest.BackupPage, (_, request, respond) => {
       const bucketId = request.varint() as BucketId;
       const after = Buffer.from(request.lengthPrefixed());
@@ -119,8 +110,8 @@ export class BackupReader {
   }
 
   private async readLocal(bucketId: BucketId, after: Buffer): Promise<WatchReadResult> {
-    const { localReplicas, journal, localMap, store } = this.deps;
-    const replicas = localMap.current.shards.flatMap(
+    const { localReplicas, journal, layout, store } = this.deps;
+    const replicas = layout.current.shards.flatMap(
       ({ id }): StoredReplica | readonly StoredReplica[] => localReplicas.get(id) ?? [],
     );
     const shards = replicas.map(({ shardId, state }) => ({ shardId, seen: state.clock.base, needsFullListing: false }));

@@ -7,10 +7,10 @@
  * 1. Every dot that a response reports as seen is reflected in that response or an earlier one, and is on disk.
  * 2. If some dots since the watcher's position are no longer in memory, the response sets `needsFullListing`.
  */
+
 import {
   append,
   type BucketId,
-  type Clock,
   emptyBytes,
   keyAfter,
   type NodeId,
@@ -18,16 +18,14 @@ import {
   type ShardId,
 } from '../../../base/index.js';
 import { WildcardFilter } from '../../../protocol/wire/index.js';
-import { type LeaderlessStore, PageBudget } from '../../../storage/state-machine/index.js';
+import { PageBudget } from '../../../storage/state-machine/index.js';
 import { scanKeyRange } from '../anti-entropy/key-ranges.js';
+import type { LeaderlessContext } from '../context.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CrdtObject, decodeObject, encodeObject } from '../crdt/crdt-object.js';
 import { readVersionVector, type VersionVector, writeVersionVector } from '../crdt/version-vector.js';
-import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
-import type { PreferenceList } from '../nodes/preference-list.js';
-import type { Journal } from '../replicas/journal.js';
+import { PeerRequest } from '../nodes/peers.js';
 import { keyNameOf, type ObjectKey } from '../replicas/object-key.js';
-import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { LayoutArcs } from '../replicas/shard-layout.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { LostDotDetector, type SeenShard } from './lost-dots.js';
@@ -57,17 +55,6 @@ export type WatchReadResult = {
   readonly hasMore?: boolean;
 };
 
-export type WatchedReplicasDeps = {
-  readonly clock: Clock;
-  readonly store: LeaderlessStore;
-  readonly localReplicas: ReplicaSet;
-  readonly journal: Journal;
-  readonly peers: LeaderlessPeers;
-  readonly preferenceList: PreferenceList;
-  readonly layout: { readonly arcs: LayoutArcs };
-  readonly onFatal: (error: unknown) => void;
-};
-
 const timeoutMs = 1000;
 const maxKeys = 1000;
 const maxBytes = 256 * 1024;
@@ -93,7 +80,7 @@ export class WatchedReplicas {
   /** The cluster's time, by which expired values are hidden. */
   readonly wallMs = (): number => this.deps.clock.wallMs();
 
-  constructor(private readonly deps: WatchedReplicasDeps) {
+  constructor(private readonly deps: LeaderlessContext) {
     this.lostDotDetector = new LostDotDetector(deps);
     deps.peers.registerHandler(PeerRequest.WatchChanges, (_, request, respond) => {
       this.readLocal(readPosition(request), deps.peers.maxBytes).then(

@@ -1,31 +1,35 @@
 /** Goal: under a memory limit, no leaderless write piles up behind a slow disk. Method: fake replicas and peers. */
 import test from '#ava';
-import { nodeId, seededRandom, shardId } from '../../../../src/base/index.js';
+import { nodeId, shardId } from '../../../../src/base/index.js';
 import { SyncClient } from '../../../../src/node/leaderless/anti-entropy/sync-client.js';
 import { LargeObjectAdmission } from '../../../../src/node/leaderless/coordinator/large-objects.js';
 import { UpdateReceiver } from '../../../../src/node/leaderless/coordinator/update-receiver.js';
 import { ByteReader, ByteWriter } from '../../../../src/node/leaderless/crdt/bytes.js';
+import { NodeClock } from '../../../../src/node/leaderless/crdt/node-clock.js';
 import { emptyVector } from '../../../../src/node/leaderless/crdt/version-vector.js';
 import { PeerRequest, type PeerRequestHandler } from '../../../../src/node/leaderless/nodes/peers.js';
 import { encodeUpdateBatch } from '../../../../src/node/leaderless/replicas/update-batch.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
+import { fakeLeaderlessContext } from '../../../support/fakes/contexts.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 function receive(request: PeerRequest, hasMemory: boolean): readonly string[] {
   const events: string[] = [];
   const handlers = new Map<PeerRequest, PeerRequestHandler>();
-  new UpdateReceiver({
-    acceptsUpdate: () => hasMemory,
-    peers: { registerHandler: handlers.set.bind(handlers) },
-    preferenceList: { shardCount: 1 },
-    journal: { afterDurable: (done: () => void) => done() },
-    localReplicas: {
-      applyUpdateBatch(_batch: unknown, _encoded: Buffer, _shardCount: number, done: () => void) {
-        events.push('stored');
-        done();
+  new UpdateReceiver(
+    fakeLeaderlessContext({
+      acceptsUpdate: () => hasMemory,
+      peers: { registerHandler: handlers.set.bind(handlers) },
+      preferenceList: { shardCount: 1 },
+      journal: { afterDurable: (done: () => void) => done() },
+      localReplicas: {
+        applyUpdateBatch(_batch: unknown, _encoded: Buffer, _shardCount: number, done: () => void) {
+          events.push('stored');
+          done();
+        },
       },
-    },
-  } as never);
+    }),
+  );
   const writer = new ByteWriter();
   writer.uint53(0);
   writer.lengthPrefixed(encodeUpdateBatch({ shardId: shardId(1), seenDots: emptyVector, items: [] }));
@@ -58,12 +62,15 @@ test('a sync fetches nothing while the disk is behind, and goes on afterwards', 
   let isBehind = true;
   const requests: PeerRequest[] = [];
   const syncClient = new SyncClient({
-    clock,
-    random: seededRandom(1),
-    isDiskBehind: () => isBehind,
-    clockOf: () => ({}),
-    peers: { sendRequest: (_node: unknown, request: PeerRequest) => requests.push(request) },
-  } as never);
+    ...fakeLeaderlessContext({
+      clock,
+      isDiskBehind: () => isBehind,
+      peers: { sendRequest: (_node, request) => void requests.push(request) },
+    }),
+    maxBytesPerSecond: () => Number.POSITIVE_INFINITY,
+    clockOf: () => new NodeClock(),
+    onIgnored: () => {},
+  });
   syncClient.scheduleSync({ shardId: shardId(1), state: { clock: { includes: () => false } } } as never, nodeId('n2'));
   await clock.advance(5000);
   t.deepEqual(requests, []);

@@ -1,16 +1,14 @@
 /** Goal: a page of a leaderless watch has a budget too. Method: in-memory replicas that hold only deleted keys. */
 import test from '#ava';
-import type { BucketId, ShardId } from '../../../../../src/base/index.js';
+import type { BucketId, NodeId, ShardId } from '../../../../../src/base/index.js';
 import type { WatchReadResult } from '../../../../../src/node/leaderless/index.js';
-import {
-  WatchedReplicas,
-  type WatchedReplicasDeps,
-} from '../../../../../src/node/leaderless/watching/watched-replicas.js';
+import { WatchedReplicas } from '../../../../../src/node/leaderless/watching/watched-replicas.js';
 import { LeaderlessRequest } from '../../../../../src/node/watch/leaderless/leaderless-request.js';
 import { KeyChangeListener } from '../../../../../src/node/watch/leaderless/listeners.js';
 import { maxRecordsPerPage, ReadAdmission, ReadQueues } from '../../../../../src/node/watch/read-admission.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import { pageFormatOf } from '../../../../simulation/workloads/watch-load.js';
+import { fakeLeaderlessContext } from '../../../../support/fakes/contexts.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
 const shardId = 1 as ShardId;
@@ -66,11 +64,13 @@ test('a replica that leaves the node while a request waits for its turn is not r
     readObject: (_: unknown, done: (object: unknown) => void) => done(deleted.object),
   };
   let isHeld = true;
-  const copies = new WatchedReplicas({
-    localReplicas: { get: () => (isHeld ? copy : undefined), isComplete: () => isHeld },
-    peers: { registerHandler: () => {}, maxBytes: 100_000 },
-    preferenceList: { nodeId: 'n1', isReplica: () => isHeld, shardOf: () => shardId },
-  } as unknown as WatchedReplicasDeps);
+  const copies = new WatchedReplicas(
+    fakeLeaderlessContext({
+      localReplicas: { get: () => (isHeld ? (copy as never) : undefined), isComplete: () => isHeld },
+      peers: { registerHandler: () => {}, maxBytes: 100_000 },
+      preferenceList: { nodeId: 'n1' as NodeId, isReplica: () => isHeld, shardOf: () => shardId },
+    }),
+  );
   const asked = { keys: { bucketId: key.bucketId, prefix: key.key, isExact: true }, shards, after: undefined };
   const found = await copies.read(asked, async () => {
     isHeld = false;

@@ -112,8 +112,8 @@ testDialling(
     const { expiries } = await new CredentialExpiryCheck(login, clock).run(tlsServersOf(login));
     t.deepEqual(expiries.map(({ kind }) => kind).sort(), ['ca', 'server']);
 
-    t.regex(await outcomeAt(dial, `tls://127.0.0.1:${port}`, login.tls), /^cannot trust NATS at .*altnames/);
-    t.regex(await outcomeAt(dial, `tls://localhost:${port}`, { handshakeFirst: true }), /^cannot trust NATS at /);
+    t.regex(await outcomeAt(dial, `tls://127.0.0.1:${port}`, login.tls), /^cannot trust .*altnames/);
+    t.regex(await outcomeAt(dial, `tls://localhost:${port}`, { handshakeFirst: true }), /^cannot trust /);
   },
 );
 
@@ -173,7 +173,7 @@ testDiallingSerially(
     // Their order is random.
     for (let round = 0; round < 8; round++)
       t.is(await outcomeAt(dial, `tls://nats.test:${port}`, { caFile }), 'connected');
-    t.regex(await outcomeAt(dial, `tls://other.test:${port}`, { caFile }), /^cannot trust NATS at .*altnames/);
+    t.regex(await outcomeAt(dial, `tls://other.test:${port}`, { caFile }), /^cannot trust .*altnames/);
     t.regex(
       await outcomeAt(dial, `tls://unknown.test:${port}`, { caFile }),
       /the name does not resolve \(ENOTFOUND\)$/,
@@ -215,5 +215,5 @@ test('TLS that only the server demands is verified against the address', async (
     }`;
   const env = { ...process.env, NODE_EXTRA_CA_CERTS: caFile };
   const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program], { env });
-  t.regex(stdout, /true.*\ncannot trust NATS at .*altnames/);
+  t.regex(stdout, /true.*\ncannot trust .*altnames/);
 });

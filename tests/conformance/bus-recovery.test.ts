@@ -15,6 +15,7 @@ import { freePort } from '../support/free-port.js';
 import { testDialling, testDiallingSerially } from '../support/nats/bus-kinds.js';
 import { startNatsServer } from '../support/nats/nats-server.js';
 import { until as untilSo } from '../support/until.js';
+import { errorTexts } from '../support/wordings.js';
 
 const patient = { name: 'test', connectTimeoutMs: 60_000 };
 
@@ -112,7 +113,7 @@ testDialling(
     const options = { name: 'test', connectTimeoutMs: 1500 };
     await t.throwsAsync(connectBus({ ...options, servers: [url] }, ['client']), {
       code: 'UNREACHABLE',
-      message: new RegExp(`no NATS server answers at ${url}: the port accepts connections`),
+      message: new RegExp(`${errorTexts.noServer} at ${url}: the port accepts connections`),
     });
     await until(() => sockets.every((socket) => socket.closed));
     const server = await startNatsServer();
@@ -174,7 +175,7 @@ testDialling('a certificate must match the host of the address', async (t, { con
           await bus.close();
           return true;
         } catch (error) {
-          if (/^cannot trust NATS at tls:.*altnames/.test((error as Error).message)) return false;
+          if (/^cannot trust .* tls:.*altnames/.test((error as Error).message)) return false;
           if (connectTimeoutMs > 10_000) throw error;
         }
       }

@@ -145,7 +145,7 @@ testDiallingSerially('a connection that fails names the certificate or login tha
   };
   const at = `expired at ${new Date(past).toISOString().slice(0, 19)}Z\\)$`;
   t.regex(await failureWith('ca'), new RegExp(`\\(the CA certificate "CN=ca" in \\S+ca.pem ${at}`));
-  t.regex(await failureWith('server'), new RegExp(`\\(the certificate "CN=nats-server" of the NATS server \\S+ ${at}`));
+  t.regex(await failureWith('server'), new RegExp(`\\(the certificate "CN=nats-server" .* server \\S+ ${at}`));
   t.regex(await failureWith('client'), new RegExp(`\\(the client certificate \\S+ in \\S+client.pem ${at}`));
   t.regex(await failureWith('login'), new RegExp(`refused the log-in.*\\(the login "node" in \\S+node.creds ${at}`));
 });

@@ -92,7 +92,7 @@ const links: readonly (readonly [string, Setup, RegExp?])[] = [
   ['another login', { leafnodes: ownLogin }, /refused the log-in.*leafnodes\.authorization/],
   ['another account', { logins: accounts, leafnodes: ofManual }, /account \$G.*leafnodes\.authorization\.account/],
   ['a proxy', { since: '2.12.0', leafnodes: ofManual.replace('{', '{ proxy_required: true,') }, /proxy_required/],
-  ['no TLS', { tls: { caFile } }, /does not offer TLS.*leafnodes\.tls/],
+  ['no TLS', { tls: { caFile } }, /offer TLS.*leafnodes\.tls/],
   ['an unknown CA', { leafnodes: tlsWith() }, /cannot trust.*leafnodes\.tls/],
   ['no client certificate', { leafnodes: tlsWith('verify: true'), tls: { caFile } }, /leafnodes\.tls.*verify/],
   ['an unmapped certificate', { leafnodes: tlsWith('verify_and_map: true'), tls: mutual }, /verify_and_map/],

@@ -12,6 +12,7 @@ import { authorityUntil, certificateUntil, timeInDays } from '../support/nats/cr
 import { leafListen, startNatsServer } from '../support/nats/nats-server.js';
 import { silentLogger } from '../support/silent-logger.js';
 import { until } from '../support/until.js';
+import { logLines } from '../support/wordings.js';
 
 const connection = { name: 'test', connectTimeoutMs: 60_000 };
 
@@ -43,7 +44,10 @@ test('remotes and the leaf link use a reloaded password, and a bad reload change
   const leafOptions = { ...config.nats, ...connection, servers: config.jetstreamLeafServers };
   await t.throwsAsync(connectNats(remoteOptions, ['client']), { code: 'DENIED' });
   t.is(await reload(() => configWith('right')), '');
-  t.regex(await reload(() => configWith('wrong')), /cannot use the new credentials.*remotes.paris.*refused the log-in/);
+  t.regex(
+    await reload(() => configWith('wrong')),
+    new RegExp(`${logLines.credentialsUnusable}.*remotes.paris.*refused the log-in`),
+  );
   t.regex(await reload(() => JSON.parse('{')), /^cannot reload the configuration.*$/);
   t.regex(await reload(() => ({ ...configWith('right'), jetstreamLeafServers: [] })), /restart the node/);
   const bus = await connectNats(remoteOptions, ['client']);
@@ -79,7 +83,10 @@ test('a reloaded certificate replaces the expiry date, and a missing one is repo
   t.teardown(() => watch.stop());
   const firstExpiryMs = () => watch.status.credentials?.expiries[0]?.expiresAtMs;
   await until('the old date', () => firstExpiryMs() === ends.old);
-  t.regex(await reload(() => configWith('missing')), /cannot use the new credentials.*cannot read .*missing/);
+  t.regex(
+    await reload(() => configWith('missing')),
+    new RegExp(`${logLines.credentialsUnusable}.*cannot read .*missing`),
+  );
   t.is(await reload(() => configWith('renewed')), '');
   await until('the new date', () => firstExpiryMs() === ends.renewed);
 });

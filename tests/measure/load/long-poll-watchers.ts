@@ -57,7 +57,7 @@ export async function startWatchers(options: LongPollWatcherOptions): Promise<Lo
       const { events, since } = JSON.parse(text) as WatchResponse;
       if (since === undefined) {
         // A burst of first requests may wait for longer than a node keeps them in its queue.
-        if (text.includes('watchers are catching up')) sendRequest(watcher, tokens.get(watcher));
+        if (text.includes('catching up')) sendRequest(watcher, tokens.get(watcher));
         else fail(new Error(`a watch was refused: ${text}`));
         return;
       }

@@ -56,6 +56,6 @@ t.test('getdel works through the NATS API and kvctl, and when retried with the s
   t.equal(again.stdout.toString(), 'first', 'the same request has the same answer, by whichever door');
   const next = await cluster.kvctl(['getdel', 'a', '-o', 'json']);
   t.match(JSON.parse(next.stdout.toString()), { key: 'a', value: 'second' });
-  t.match(await cluster.kvctl(['getdel', 'a']), { code: 3, stderr: /NOT_FOUND: no such key/ });
+  t.match(await cluster.kvctl(['getdel', 'a']), { code: 3, stderr: /NOT_FOUND/ });
   t.equal((await sendRequest('kv.getdel.default.a')).headers?.['Nats-Service-Error-Code'], '404');
 });

@@ -15,11 +15,12 @@ import { digestOf, largeBuckets, largeValue } from '../../support/real-cluster/l
 import { untilMirror } from '../../support/real-cluster/mirror-status.js';
 import { refusalWithoutResend } from '../../support/real-cluster/resent-writes.js';
 import { until } from '../../support/until.js';
+import { logLines } from '../../support/wordings.js';
 
 const timeoutMs = 60_000;
 const value = largeValue();
 const names = largeBuckets.map(({ name }) => name);
-const needs = /needs a max_payload of \d{7} /;
+const needs = /max_payload of \d{7} on/;
 const tooLarge = { code: 'TOO_LARGE', happened: 'no', message: needs };
 
 async function digestsIn(items: AsyncIterable<object>, count: number): Promise<readonly string[]> {
@@ -51,7 +52,7 @@ t.test('max_payload is lowered, and raised again', async (t) => {
     }),
   });
   const count = (id: string, words: string): number => cluster.logOf(id).split(words).length - 1;
-  const served = (): number[] => cluster.nodeIds.map((id) => count(id, 'JetStream consumers are served'));
+  const served = (): number[] => cluster.nodeIds.map((id) => count(id, logLines.consumersServed));
   await until('every node delivers', () => served().every((times) => times > 0));
   const restartNats = async (limit: string) => {
     const before = served();

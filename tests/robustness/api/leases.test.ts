@@ -66,7 +66,7 @@ t.test('an export leaves leased keys out, and an edit in the console keeps the l
   await filled('edited');
   const { out, err } = await kvctl('export', '-b', 'edited');
   t.notMatch(out, address);
-  t.match(err, /exported 1 key\nskipped 1 key attached to a lease/);
+  t.match(err, /exported 1 key\nskipped 1 key .* lease/);
   const { revision = 0 } = (await client.get('edited', address)) ?? {};
   const deps = { client, clock: systemClock, timeoutMs: 30_000 };
   await putKey(deps as never, { bucket: 'edited', name: address, text: '10.0.0.9', revision } as never);

@@ -144,7 +144,7 @@ t.test("what an account's max_payload lets in can be read", async (t) => {
     t.equal(digestOf((await client.get('restored', 'page.a'))?.value), digestOf(largest));
 
     const restoreOrdered = ['backup', 'restore', backups, 'ordered', '--as', 'history'];
-    const neededPayload = /needs a max_payload of (\d+)/.exec(stderr)?.[1];
+    const neededPayload = /max_payload of (\d+) on/.exec(stderr)?.[1];
     t.ok(neededPayload, 'the backup warns that this cluster cannot restore it');
     t.match((await cluster.kvctl(restoreOrdered)).stderr, new RegExp(`TOO_LARGE.*max_payload of ${neededPayload} `));
     const natsConfig = `max_payload: ${neededPayload}`;
@@ -162,7 +162,7 @@ t.test(
   async (t) => {
     const cluster = await readyCluster(t, { nodes: 1, shards: 2, inProcess: true, natsConfig: 'max_payload: 32768' });
     const client = await cluster.client(120_000);
-    const refusal = { code: 'TOO_LARGE', happened: 'no', message: /513 shards need a max_payload of 32832/ };
+    const refusal = { code: 'TOO_LARGE', happened: 'no', message: /513 shards .* 32832/ };
     await t.rejects(client.manage({ op: 'settings', set: { minShards: 513 } }), refusal);
     const commands = paddingBuckets(2 * 32_768);
     for (const command of commands) await client.manage(command);

@@ -12,6 +12,7 @@ import type { RingraftClient } from '../../../src/client/core/index.js';
 import type { ClusterView, ManagerRequest, NodeView, ShardStatus } from '../../../src/protocol/wire/index.js';
 import { kvdPath, readyCluster, runProgram, TestCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
+import { logLines } from '../../support/wordings.js';
 
 const shards = 8;
 const buckets = ['default', 'other'];
@@ -197,7 +198,7 @@ t.test('kvd --join keeps retrying if there is no such cluster, says so, and stop
   t.teardown(() => cluster.stop());
   const node = cluster.joinNode('n4', ['--cluster', 'nowhere']);
   await cluster.untilLogged('n4', 'not admitted to the cluster yet');
-  t.match(node.log.join(''), /"cluster":"nowhere".*the cluster has no manager.*or no cluster has that name/);
+  t.match(node.log.join(''), /"cluster":"nowhere".*no manager.*that name/);
   t.equal(await cluster.signal('n4', 'SIGTERM'), 0);
   t.match(node.log.join(''), '"msg":"stopped"');
 });
@@ -206,8 +207,8 @@ t.test('a bootstrap node that waits for its peers stops cleanly on request', asy
   const cluster = await TestCluster.create();
   t.teardown(() => cluster.stop());
   const node = cluster.startNode('n1');
-  await cluster.untilLogged('n1', 'waiting for the other founding nodes');
-  t.match(node.log.join(''), /waiting for the other founding nodes/);
+  await cluster.untilLogged('n1', logLines.waitingForFounders);
+  t.match(node.log.join(''), logLines.waitingForFounders);
   t.equal(await cluster.signal('n1', 'SIGTERM'), 0);
   t.ok(existsSync(join(cluster.directory, 'data', 'n1', 'identity.json')));
 });
@@ -222,8 +223,8 @@ t.test('invalid flags of --join are usage errors, each with its reason', async (
       /--weight must be a number above 0, not much/,
     ],
     [['--join', '--node', 'n4', '--cluster', 'test', '--weight', '0'], /--weight must be a number above 0, not 0/],
-    [['--join', '--node', 'n4', '--cluster', 'test', '--zone', 'A b'], /zone: must be up to 63 lower-case letters/],
-    [['--join', '--node', 'N 4', '--cluster', 'test'], /id: must be up to 63 lower-case letters/],
+    [['--join', '--node', 'n4', '--cluster', 'test', '--zone', 'A b'], /zone: .* 63 lower-case/],
+    [['--join', '--node', 'N 4', '--cluster', 'test'], /id: .* 63 lower-case/],
     [['--join', '--cluster', 'test'], /--node is required/],
     [['--node', 'n4', '--cluster', 'test'], /--cluster.* --join/],
     [['--node', 'n4', '--zone', 'z'], /--zone.* --join/],

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
 import { kvdPath, readyCluster, runProgram, TestCluster } from '../../support/cluster.js';
+import { errorTexts } from '../../support/wordings.js';
 
 t.test('a configuration with mistakes is refused with every mistake named', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-'));
@@ -54,7 +55,7 @@ t.test('a node that starts before NATS says so, waits for it, and can be stopped
   const cluster = await TestCluster.create({ nodes: 1, shards: 1 });
   t.teardown(() => cluster.stop());
   await cluster.nats.stop();
-  const why = `"code":"UNREACHABLE","msg":"waiting for NATS: no NATS server answers at ${cluster.nats.url}"`;
+  const why = `"code":"UNREACHABLE","msg":"waiting for NATS: ${errorTexts.noServer} at ${cluster.nats.url}"`;
   cluster.startNode('n1');
   await cluster.untilLogged('n1', why);
   t.equal(await cluster.signal('n1', 'SIGTERM'), 0);

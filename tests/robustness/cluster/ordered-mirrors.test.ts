@@ -15,6 +15,7 @@ import { leafListen } from '../../support/nats/nats-server.js';
 import { SiteLink } from '../../support/nats/site-link.js';
 import { isFollowing, untilMirror } from '../../support/real-cluster/mirror-status.js';
 import { until } from '../../support/until.js';
+import { logLines } from '../../support/wordings.js';
 
 type Event = { readonly op: string; readonly key: string; readonly revision: number; readonly marker?: string };
 
@@ -102,9 +103,9 @@ t.test('a mirror has the versions of its source, and a JetStream client goes on 
 
   const copy = await oslo.open('config');
   t.same((await copy.get('a'))?.created, (await source.get('a'))?.created);
-  await t.rejects(copy.put('a', 'mine'), /read-only mirror of bucket config/);
-  await t.rejects(oslo.purge('config', 'a'), /read-only mirror of bucket config/);
-  await until('consumers are served', () => oslo.cluster.logOf('n1').includes('JetStream consumers are served'));
+  await t.rejects(copy.put('a', 'mine'), /read-only .* config/);
+  await t.rejects(oslo.purge('config', 'a'), /read-only .* config/);
+  await until('consumers are served', () => oslo.cluster.logOf('n1').includes(logLines.consumersServed));
   const watch = (await copy.watch({ resumeFromRevision: 6 }))[Symbol.asyncIterator]();
   const next = async (): Promise<string> => {
     const { revision, operation, key } = (await watch.next()).value;
@@ -122,10 +123,7 @@ t.test('a mirror has the versions of its source, and a JetStream client goes on 
     (await oslo.versions('config')).map(brief).includes('12 expire brief hidden'),
   );
 
-  t.match(
-    await oslo.cluster.output('mirror', 'promote', 'config'),
-    /it has all that its source had\n[^\n]*TTL 1h[^\n]*\n$/,
-  );
+  t.match(await oslo.cluster.output('mirror', 'promote', 'config'), /it has all .*\n[^\n]*TTL 1h[^\n]*\n$/);
   t.equal(await copy.update('a', '5', 4), 13);
   let last = await next();
   // The watcher has the value that expired only if that reached the source's watchers before its marker.

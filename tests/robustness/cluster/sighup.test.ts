@@ -6,6 +6,7 @@ import t from '#tap';
 import { kvctlPath, kvdPath, TestCluster } from '../../support/cluster.js';
 import { TestProcess } from '../../support/test-process.js';
 import { until } from '../../support/until.js';
+import { logLines } from '../../support/wordings.js';
 
 const natsConfigWith = (...users: string[]): string => {
   const logins = ['test', ...users].map((user) => `{ user: ${user}, password: secret }`);
@@ -37,7 +38,7 @@ t.test('every process of a kvd reloads its login, also while it waits for NATS',
   await cluster.untilLogged('n1', 'refused the log-in');
   await reloadAs('first', '"serving"', 2);
   await reloadAs('second', 'reloaded the credentials', 2);
-  await reloadAs('unknown', 'cannot use the new credentials', 2);
+  await reloadAs('unknown', logLines.credentialsUnusable, 2);
   await cluster.nats.stop();
   cluster.nats.reload(natsConfigWith('second'));
   await cluster.nats.start();

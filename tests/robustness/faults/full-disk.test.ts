@@ -11,6 +11,7 @@ import { SmallDisk } from '../../../src/tools/faults/index.js';
 import { isAtNewestLevel, TestCluster } from '../../support/cluster.js';
 import { smallDiskSkipReason as skip } from '../../support/storage/small-disk.js';
 import { until } from '../../support/until.js';
+import { logLines } from '../../support/wordings.js';
 
 const mebibyte = 1024 * 1024;
 const noise = randomBytes(mebibyte / 8);
@@ -182,7 +183,7 @@ t.test('a node without a configured reserve frees deleted keys after its engine 
     // Enough for the node to take writes, however much of its log it has trimmed meanwhile.
     for (const disk of disks) leaveFree(disk, 12 * mebibyte);
     await Promise.allSettled(Array.from({ length: 128 }, putText));
-    return cluster.logOf('n1').includes('the storage engine found the disk full');
+    return cluster.logOf('n1').includes(logLines.engineDiskFull);
   });
   await small.fill();
   await small.remove('default', removed);

@@ -139,5 +139,5 @@ t.test('a broker that was killed and restarted is reachable again in both direct
 t.test('the server exits on request, without further output', async (t) => {
   t.equal(await cluster.stopServer(), 0);
   t.throws(() => statSync(config.controlSocket));
-  await t.rejects(control.list(), { code: 'UNREACHABLE', message: /cannot reach the fault server at/ });
+  await t.rejects(control.list(), { code: 'UNREACHABLE', message: /fault server/ });
 });

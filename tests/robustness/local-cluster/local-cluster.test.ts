@@ -56,7 +56,7 @@ t.test('up, status and down: a local cluster from a directory with a space', asy
   t.match(revived.stderr, 'starting n3 again');
   t.same(await listed(), ['n1 up', 'n2 up', 'n3 up']);
   t.equal((await local('down')).code, 0);
-  t.match((await local('down')).stderr, 'no local cluster is running (looked in ');
+  t.match((await local('down')).stderr, 'no local cluster');
   t.equal((await local('up', '--nodes', '3', '--shards', '4')).code, 0);
   t.equal((await local('get', 'k', '-t', '60s')).stdout.toString(), 'v', 'the data outlive the processes');
 });

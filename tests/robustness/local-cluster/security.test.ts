@@ -11,6 +11,7 @@ import { connectNats } from '../../../src/protocol/transport/index.js';
 import { readState, startLocalCluster, systemProcesses } from '../../../src/tools/local-cluster/index.js';
 import { inProject, smallClusterArgs } from '../../support/real-cluster/local-project.js';
 import { until } from '../../support/until.js';
+import { errorTexts } from '../../support/wordings.js';
 
 t.test('the advice and the logins of a secured local cluster lead to that cluster', (t) =>
   inProject(async ({ cwd, kvctl, kvctlIn }) => {
@@ -32,7 +33,7 @@ t.test('the advice and the logins of a secured local cluster lead to that cluste
         (bus) => bus.close().then(() => 'connected'),
         String,
       );
-      return !outcome.includes('no NATS server answers') && outcome;
+      return !outcome.includes(errorTexts.noServer) && outcome;
     });
     t.match(refusal, /cannot trust NATS at .*set tls\.caFile to the certificate of its CA, or use a config file/);
 

@@ -14,6 +14,7 @@ import {
   untilStatus,
   type WrittenValues,
 } from '../../support/real-cluster/repair-fixture.js';
+import { logLines } from '../../support/wordings.js';
 
 t.test('a node from an older copy of its data directory is rebuilt, and says so', async (t) => {
   const cluster = await readyCluster(t, {
@@ -39,8 +40,8 @@ t.test('a node from an older copy of its data directory is rebuilt, and says so'
 
   cluster.startNode('n3');
   const rebuilt = await untilStatus(cluster, client, 'n3', areRebuilt(old));
-  t.match(cluster.logOf('n3'), 'this node runs on an older copy of its disk: its replicas are rebuilt');
-  t.notMatch(cluster.logOf('n3'), 'stopping after a fatal error');
+  t.match(cluster.logOf('n3'), logLines.olderDisk);
+  t.notMatch(cluster.logOf('n3'), logLines.fatalError);
   t.match(await client.metrics('n3'), /^ringraft_rollbacks_found_total\{.*\} 1$/m);
   const { stdout } = await cluster.kvctl(['status']);
   t.match(String(stdout), 'warning: n3 was started from an older copy of its disk: no replicas remain to be rebuilt');

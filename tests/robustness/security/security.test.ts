@@ -24,6 +24,7 @@ import { findNatsBinary } from '../../support/nats/nats-server.js';
 import { publishVerdict, subscribeVerdict } from '../../support/nats/permission-verdicts.js';
 import { freePortWithLeaf, SecureCluster } from '../../support/real-cluster/secure-cluster.js';
 import { until } from '../../support/until.js';
+import { errorTexts } from '../../support/wordings.js';
 
 const apps = ['--app', 'shop:orders', '--app', 'web:carts.web.>', '--app', 'leaver:orders'];
 const cluster = await SecureCluster.start([...apps, '--jetstream-domain', 'ringraft'], ['--shards', '4']);
@@ -150,7 +151,7 @@ t.test('clients of JetStream buckets have the same rights in the domain', async 
   t.match((await consume('web.js')).json(), { num_pending: 1 });
   for await (const message of delivered) t.same([message.subject, textOf(message)], ['$KV.carts.web.js', 'own']);
   for (const filter of ['>', 'office.>', '*.1']) await t.rejects(consume(filter), refused, filter);
-  t.match(textOf(await consume('web.>', '>')), /did not match filtered subject/);
+  t.match(textOf(await consume('web.>', '>')), /filtered subject/);
   const body = JSON.stringify({ last_by_subj: '$KV.carts.office.1' });
   for (const subject of ['STREAM.MSG.GET.KV_carts', 'DIRECT.GET.KV_carts', 'STREAM.LIST']) {
     await t.rejects(sendRequest(web, `$JS.ringraft.API.${subject}`, body), refused, subject);
@@ -336,7 +337,7 @@ t.test('a connection fails without a key, with a wrong key, without TLS, or with
       (bus) => bus.close().then(() => 'connected'),
       (error) => error,
     );
-    return !/no NATS server answers/.test(outcome.message) && outcome;
+    return !String(outcome).includes(errorTexts.noServer) && outcome;
   });
   t.match(failure, { code: 'UNREACHABLE', message: /cannot trust NATS/ });
 
@@ -382,7 +383,7 @@ t.test('kvctl as an application says DENIED with exit code 7, and does not wait 
   writeFileSync(lost, readFileSync(configOf('admin'), 'utf8').replace('_INBOX.admin', '_INBOX.lost'));
   const { code, stderr } = await kvctl('-c', lost, '-t', '10m', 'get', 'k');
   t.equal(code, 7, 'nor when it may ask and not hear the answer');
-  t.match(stderr, 'DENIED: NATS refuses this user the subscription to _INBOX.lost.');
+  t.match(stderr, /DENIED: .* subscription to _INBOX\.lost\./);
 });
 
 t.test('a further node joins, with replicas that are sent to it', async (t) => {

@@ -18,7 +18,7 @@ export async function historyOf(
 }
 
 const isVersionNotKept = (error: unknown): boolean =>
-  isRingraftError(error, 'NOT_FOUND') && /^no value of revision \d+ is kept for this key$/.test(error.message);
+  isRingraftError(error, 'NOT_FOUND') && error.fields.missing === 'version';
 
 export const versionChecks: Readonly<Record<string, KeyClientCheck>> = {
   async 'versions are listed, the newest last, and read by their revisions'(client, bucket, root) {

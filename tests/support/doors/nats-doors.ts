@@ -4,6 +4,7 @@
  */
 import { headers, type Msg, type NatsConnection } from 'nats';
 import { type Random, randomBetween, toJsonBytes } from '../../../src/base/index.js';
+import { errorTexts } from '../wordings.js';
 import { ignoredListOptions } from './client-doors.js';
 import {
   bytesOf,
@@ -61,12 +62,11 @@ async function request(
 ): Promise<Msg> {
   const requestHeaders = headers();
   for (const [name, value] of Object.entries(headerFields)) requestHeaders.set(name, String(value));
+  const snapshotNotTaken = new RegExp(`^(BUSY|TIMEOUT|NO_LEADER): ${errorTexts.snapshotNotTaken}`);
   for (;;) {
     const response = await nats.request(subject, body, { headers: requestHeaders, timeout: 2 * hangTimeoutMs });
     // A node retries a snapshot only briefly, which may not be enough on a slow machine.
-    if (!/^(BUSY|TIMEOUT|NO_LEADER): cannot take a snapshot/.test(response.headers?.get('Nats-Service-Error') ?? '')) {
-      return response;
-    }
+    if (!snapshotNotTaken.test(response.headers?.get('Nats-Service-Error') ?? '')) return response;
   }
 }
 

@@ -8,6 +8,7 @@ import type { TestCluster } from '../cluster.js';
 import { readyCluster } from '../cluster.js';
 import { leafListen, startNatsServer } from '../nats/nats-server.js';
 import { until } from '../until.js';
+import { logLines } from '../wordings.js';
 
 type Test = { teardown(end: () => Promise<void>): unknown };
 
@@ -46,7 +47,7 @@ export async function startRingraft(t: Test): Promise<ComparedServer & { readonl
       jetstreamLeafServers: [`nats://${leafAddress}`],
     }),
   });
-  const lines = ['served without a domain', 'JetStream consumers are served'];
+  const lines = [logLines.servedWithoutDomain, logLines.consumersServed];
   await until('every node serves', () =>
     cluster.nodeIds.every((id) => lines.every((line) => cluster.logOf(id).includes(line))),
   );

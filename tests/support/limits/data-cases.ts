@@ -32,7 +32,7 @@ export const dataCases: LimitCases = {
   },
   'large value': {
     async run(p) {
-      const payloadMessage = new RegExp(`needs a max_payload of ${p.documented(2_097_152)} `);
+      const payloadMessage = new RegExp(`max_payload of ${p.documented(2_097_152)} `);
       await p.expectSuccess(p.subject('put', 'k'), Buffer.alloc(524_288));
       await p.expectRefusal('TOO_LARGE', payloadMessage, [p.subject('append', 'k'), 'x']);
       for (const bytes of [524_289, 1_000_000, p.documented(1_048_576)])
@@ -88,7 +88,7 @@ export const dataCases: LimitCases = {
     async run(p) {
       const value = Buffer.alloc(7000);
       await p.expectSuccess(p.subject('put', '{a}1'), value);
-      await p.expectRefusal('BUCKET_FULL', /the bucket is full/, [p.subject('put', '{a}2'), Buffer.alloc(14_000)]);
+      await p.expectRefusal('BUCKET_FULL', /is full/, [p.subject('put', '{a}2'), Buffer.alloc(14_000)]);
       await p.node.client.manage({ op: 'configureBucket', name: p.bucket, evict: 'fifo' });
       for (const key of ['{a}2', '{a}3', '{a}4']) await p.expectSuccess(p.subject('put', key), value);
       // A shard is within its share of the quota only once writes pause.

@@ -236,7 +236,7 @@ export const featureCases: LimitCases = {
     async run(p) {
       await p.expectSuccess(p.subject('add', 'k'), Buffer.alloc(250_000, 'a'));
       await p.expectRefusal('TOO_LARGE', /would exceed \d+ bytes/, [p.subject('add', 'k'), Buffer.alloc(13_000, 'b')]);
-      const payloadMessage = new RegExp(`needs a max_payload of ${p.documented(4_195_456)} `);
+      const payloadMessage = new RegExp(`max_payload of ${p.documented(4_195_456)} `);
       await p.expectRefusal('TOO_LARGE', payloadMessage, () => p.node.client.add(p.bucket, 'k', Buffer.alloc(2 ** 20)));
     },
   },

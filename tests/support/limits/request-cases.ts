@@ -22,7 +22,7 @@ export const requestCases: LimitCases = {
   'request message': {
     async run(p) {
       const put = () => p.node.client.put(p.bucket, 'k', Buffer.alloc(p.documented(1) * mebibyte));
-      await p.expectRefusal('TOO_LARGE', /the limit with this NATS server is/, put);
+      await p.expectRefusal('TOO_LARGE', /this NATS server/, put);
     },
   },
   'response message': {

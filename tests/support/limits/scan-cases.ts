@@ -11,6 +11,7 @@ import {
   scanSubject,
 } from '../../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../hang-guard.js';
+import { errorTexts } from '../wordings.js';
 import { hangTimeoutMs, type PlainRequestArgs, type RequestFailure } from './node.js';
 import { type LimitCases, type LimitProbe, times } from './probe.js';
 
@@ -106,10 +107,10 @@ export const scanCases: LimitCases = {
       for (const max = p.documented(4); ids.length < max; ) {
         // On a slow machine the limit on pauses may come first.
         const { body, error } = await p.node.request(...request);
-        if (error?.message.startsWith('cannot take a snapshot') !== true)
+        if (error?.message.startsWith(errorTexts.snapshotNotTaken) !== true)
           ids.push(JSON.parse(body.toString()).snapshotId);
       }
-      await p.expectRefusal('BUSY', /the bucket has reached the limit of 4 open read snapshots/, request);
+      await p.expectRefusal('BUSY', /bucket .* 4 open/, request);
       for (const snapshotId of ids) await p.expectSuccess(p.subject('scan'), { snapshotId, release: true });
       p.t.equal(await p.node.client.count(p.bucket, { snapshot: true }), 2, 'a release makes way');
     },

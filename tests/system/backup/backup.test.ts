@@ -156,7 +156,7 @@ t.test('a damaged backup is named, is not used as a base, and is not silently re
   t.match(await kvctl(cluster, 'backup', 'ls', directory), new RegExp(`${id} .* damaged: the manifest of ${sound.id}`));
   t.match(await cluster.kvctl(['backup', 'restore', directory, '--id', sound.id]), {
     code: 1,
-    stderr: /CORRUPT: .*invalid JSON\)\. Nothing was restored\. Look for another backup/,
+    stderr: /CORRUPT: .*invalid JSON\)\..* `kvctl backup ls`/,
   });
   const whole = await take();
   await kvctl(cluster, 'put', 'key-1', 'newest');

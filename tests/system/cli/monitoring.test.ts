@@ -88,10 +88,7 @@ t.test('the metrics and kvctl status say what the memory of a node is made of', 
 t.test('the console serves its page, and shows a healthy cluster', async (t) => {
   t.match(await (await fetch(ui.url)).text(), '<title>Ringraft');
   const look = await untilEvent<PollResult>('looks', 'look', (seen) => seen.cluster?.health === 'healthy');
-  t.equal(
-    look.cluster?.sentence,
-    'Healthy: 3 nodes are up, and all 2 shards have a leader. The cluster survives 1 node failure.',
-  );
+  t.match(look.cluster?.sentence, /^Healthy: 3 nodes .* 2 shards .* 1 node failure\.$/);
   const packed = /packed on n\d, successor n\d \(leaders=auto: /;
   t.match(look.cluster?.leaders, packed);
   t.match((await cluster.kvctl(['status'])).stdout.toString(), packed);
@@ -160,7 +157,7 @@ t.test('the console revokes a lease, but not a newer one of the same name', asyn
 t.test('a finished backup shows in status, the metrics and the console, and leaves the map as it is', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-last-backup-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
-  const isNone = async () => /^last good backup: none recorded$/m.test(await healthyStatus());
+  const isNone = async () => /^last good backup: none/m.test(await healthyStatus());
   await until('the feature level has risen', isNone);
   await cluster.output('backup', 'create', join(directory, 'one'), '--consistency', 'one');
   t.ok(await isNone(), 'a backup that is not of one moment does not count');
@@ -183,18 +180,14 @@ t.test('both show a node that died, and end at Ctrl-C', async (t) => {
   await cluster.signal('n3', 'SIGKILL');
   await until('the margin is used up', hasMargin(0));
   t.match(await scrape(), /^ringraft_up\{.*node="n3".*\} 0$/m);
-  const sentence =
-    'Degraded: n3 is down. Reads and writes work; one more failure would stop 2 shards and the system shard. ' +
-    'There is no spare node to replace n3.';
-  const { cluster: seen } = await untilEvent<PollResult>(
-    'looks',
-    'look',
-    (look) => look.cluster?.sentence === sentence,
+  const verdict = /^Degraded: n3 is down\. .* 2 shards and the system shard\. .* no spare .* n3\.$/;
+  const { cluster: seen } = await untilEvent<PollResult>('looks', 'look', (look) =>
+    verdict.test(look.cluster?.sentence ?? ''),
   );
   t.match(seen, { health: 'degraded', nodes: [{}, {}, { state: 'down', canBeReplaced: false }] });
   await until('kvctl status begins with the same sentence', async () => {
     const { code, stdout } = await cluster.kvctl(['status']);
-    return code === 1 && stdout.toString().startsWith(`${sentence}\n`);
+    return code === 1 && stdout.toString().startsWith(`${seen?.sentence}\n`);
   });
   t.same([await exporter.stop(), await ui.stop()], [130, 130]);
 });

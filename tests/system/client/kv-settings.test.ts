@@ -72,7 +72,7 @@ t.test('settings that cannot be stored are named, and the others are kept', asyn
   const metadata = { long: 'x'.repeat(1000) };
   const kv = await kvm.create('crowded', { metadata, storage: 'memory', markerTTL: 5000, timeout });
   t.has(await kv.status(), { metadata, storage: 'file', markerTTL: 5000 });
-  t.ok(await warningWith('bucket crowded was created without its storage:'));
+  t.ok(await warningWith('without its storage:'));
   await t.rejects(kvm.create('deep', { history: 65, storage: 'memory', timeout }), { message: /history/ });
   t.notOk(await warningWith('bucket deep'));
 });

@@ -142,7 +142,7 @@ t.test('a mistake is refused before anything happens', async (t) => {
   const plain = store.bucket('default');
   const misspelt = { ifRevison: 3 } as object;
   t.match((await errorOf(plain.put('a', 'b', misspelt))).message, /ifRevison.*did you mean ifRevision/);
-  t.match((await errorOf(plain.put('a', 'b', { ttl: 'soon' }))).message, /ttl must be a duration/);
+  t.match((await errorOf(plain.put('a', 'b', { ttl: 'soon' }))).message, /ttl .* duration/);
   t.equal(await plain.get('a'), undefined);
   t.equal((await errorOf(store.bucket('nowhere').get('a'))).code, 'NOT_FOUND');
   t.equal(

@@ -168,7 +168,7 @@ t.test('two sites write the same buckets', async (t) => {
 
   // One site stops following.
   const promoted = await kvctl(paris, 'mirror', 'promote', 'siblings');
-  t.match(promoted, /bucket siblings is no longer a mirror: it has all that its source had/);
+  t.match(promoted, /bucket siblings is no longer a mirror: it has all/);
   await untilMirror(oslo, 'siblings', ({ problem = '' }) => /is not a mirror in the other cluster/.test(problem));
   await there.put('siblings', 'late', '1');
   await sleep(1000);

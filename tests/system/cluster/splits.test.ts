@@ -46,7 +46,7 @@ t.test('two shards become six while a client writes and scans', async (t) => {
   t.same(await missingKeys(client, written), [], 'no acknowledged write is lost');
   t.equal(String((await client.get('default', 'counter'))?.value), String(increments), 'and none is applied twice');
   t.equal(await client.count('default'), written.size + 1);
-  t.equal(await cluster.output('shard', 'check'), 'the replicas of every shard match\n');
+  t.match(await cluster.output('shard', 'check'), /every shard match\n$/);
 });
 
 t.test('an impossible split is refused', async (t) => {

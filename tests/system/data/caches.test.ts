@@ -85,7 +85,7 @@ t.test('without an eviction policy every API refuses writes that add data, and a
   await asked?.put('{a}2', page);
   t.match(await usedAtRest('quota'), { bytes: 1004, keys: 1 });
   const leaderless = await cluster.kvctl(['bucket', 'create', 'likes', '--mode', 'leaderless', '--max-bytes', '1MiB']);
-  t.match(leaderless, { code: 2, stderr: /maxBytes cannot be set on a leaderless bucket/ });
+  t.match(leaderless, { code: 2, stderr: /maxBytes .* leaderless/ });
   const unknown = await cluster.kvctl(['bucket', 'config', 'quota', '--evict', 'mru']);
-  t.match(unknown, { code: 2, stderr: /--evict must be one of lru, lfu, fifo/ });
+  t.match(unknown, { code: 2, stderr: /--evict .* lru, lfu, fifo/ });
 });

@@ -26,7 +26,7 @@ t.test('history is a setting of each bucket', async (t) => {
     bucket: { history: 2 },
   });
   const leaderless = ['bucket', 'create', 'likes', '--mode', 'leaderless', '--history', '2'];
-  t.match(await cluster.kvctl(leaderless), { code: 2, stderr: /a leaderless bucket cannot keep a history/ });
+  t.match(await cluster.kvctl(leaderless), { code: 2, stderr: /leaderless .* history/ });
   t.match(await cluster.kvctl(['bucket', 'config', 'notes', '--history', '65']), { code: 2, stderr: /1 to 64/ });
 });
 
@@ -148,7 +148,7 @@ t.test('the NATS API serves history in all its forms', async (t) => {
   });
   const ops = `{"ops":[{"op":"history","key":"api"},{"op":"get","key":"api","atRevision":999999}]}`;
   t.match(JSON.parse((await sendRequest('kv.batch.notes', ops)).text), {
-    results: [{ versions: [{ value: 'one' }, {}] }, { error: { code: 'NOT_FOUND', message: /no value of revision/ } }],
+    results: [{ versions: [{ value: 'one' }, {}] }, { error: { code: 'NOT_FOUND', missing: 'version' } }],
   });
   t.equal((await sendRequest('kv.del.notes.api', '', { 'Kv-Purge': 'true' })).headers['Kv-Found'], 'true');
   t.equal((await sendRequest('kv.history.notes.api')).headers['Nats-Service-Error-Code'], '404');

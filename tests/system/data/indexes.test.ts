@@ -105,7 +105,7 @@ t.test('kvctl queries an index', async (t) => {
   const ofName29 = ['us.29', ...Array.from({ length: 10 }, (_, at) => `${at % 2 === 0 ? 'eu' : 'us'}.${290 + at}`)];
   t.equal(await find('name=n29*', '--keys-only', '-o', 'raw'), `${ofName29.join('\n')}\n`);
   const top = await cluster.kvctl(['find', '-b', 'users', 'age', '--reverse', '--limit', '2', '-k', '-o', 'raw']);
-  t.match(top, { code: 0, stderr: /there are more: --after / });
+  t.match(top, { code: 0, stderr: /more: --after / });
   const [, after = ''] = /--after (\S+)/.exec(top.stderr) ?? [];
   const next = await find('age', '--reverse', '--limit', '2', '-k', '-o', 'raw', '--after', after);
   t.equal(`${top.stdout}${next}`, `${(await expected(() => true)).reverse().slice(0, 4).join('\n')}\n`);

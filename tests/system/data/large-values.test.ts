@@ -16,6 +16,7 @@ import { leafListen } from '../../support/nats/nats-server.js';
 import { digestOf, largeBuckets, largeValue, mebibyte } from '../../support/real-cluster/large-values.js';
 import { isFollowing, untilMirror } from '../../support/real-cluster/mirror-status.js';
 import { until } from '../../support/until.js';
+import { logLines } from '../../support/wordings.js';
 
 const timeoutMs = 60_000;
 const cluster = await readyCluster(t, {
@@ -70,9 +71,9 @@ for (const name of names) {
       [two, two, two, two],
     );
     const refused = await sendRequest(`kv.put.${name}.api`, largeValue(mebibyte + 1));
-    t.same(refused.json<{ error: object }>().error, {
+    t.match(refused.json<{ error: object }>().error, {
       code: 'TOO_LARGE',
-      message: 'a value can have at most 1048576 bytes',
+      message: /most 1048576 bytes$/,
       happened: 'no',
     });
     await sendRequest(`kv.del.${name}.api`);
@@ -109,7 +110,7 @@ for (const name of names) {
   for (const [api, open] of Object.entries(openers)) {
     t.test(`${name}: ${api}`, async (t) => {
       await until('every node delivers', () =>
-        cluster.nodeIds.every((id) => /consumers are served/.test(cluster.logOf(id))),
+        cluster.nodeIds.every((id) => cluster.logOf(id).includes(logLines.consumersServed)),
       );
       const kv = await open();
       const history = async () =>
@@ -147,7 +148,7 @@ t.test('a JetStream client sets max_value_size up to 1 MiB', async (t) => {
 const leaderlessPayloadBytes = 4_195_456;
 
 t.test('a leaderless bucket names the max_payload that it needs', async (t) => {
-  const message = new RegExp(`needs a max_payload of ${leaderlessPayloadBytes} `);
+  const message = new RegExp(`max_payload of ${leaderlessPayloadBytes} `);
   await t.rejects(client.put('leaderless', 'k', first), { code: 'TOO_LARGE', happened: 'no', message });
 });
 

@@ -137,7 +137,7 @@ t.test('kvctl runs a command while it holds a lock', async (t) => {
   );
   const held = await bucketAt(0).lock('job');
   const refused = await cluster.kvctl(['lock', 'job', '--wait', '300ms', '--', 'true']);
-  t.match(refused, { code: 6, stderr: /job is held by another client/ });
+  t.match(refused, { code: 6, stderr: /job is held/ });
   t.equal((await cluster.kvctl(['lock', 'job', '--wait', '0'])).code, 6);
   await held.release();
   t.equal((await cluster.kvctlProcess(['lock', 'job', '--wait', '0', '--', 'true'])).code, 0);

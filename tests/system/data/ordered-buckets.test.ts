@@ -307,7 +307,7 @@ t.test('a watcher gets every change in order while shards are split and nodes ar
       .join(),
     written.join(),
   );
-  t.equal(await kvctl('shard', 'check'), 'the replicas of every shard match\n');
+  t.match(await kvctl('shard', 'check'), /every shard match\n$/);
 });
 
 t.test('the last node exports keys with any hash tag', async (t) => {

@@ -7,6 +7,7 @@ import t from '#tap';
 import { connect } from '../../../src/client/sdk/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { accounts, openAccounts, withTransfers } from '../../support/real-cluster/bank-workload.js';
+import { errorTexts } from '../../support/wordings.js';
 
 type SnapshotPage = {
   readonly items: readonly { readonly value: string }[];
@@ -53,7 +54,7 @@ t.test('a snapshot scan has the same total through every door while money moves'
     for (let next: object | undefined = { snapshot: true }; next !== undefined; ) {
       const body = JSON.stringify({ ...next, limit: 2, timeoutMs: 50_000 });
       const page: SnapshotPage = (await nats.request('kv.scan.bank', body, { timeout: 60_000 })).json();
-      if (page.error?.message.startsWith('cannot take a snapshot')) continue;
+      if (page.error?.message.startsWith(errorTexts.snapshotNotTaken)) continue;
       if (page.error !== undefined) throw new Error(JSON.stringify(page.error));
       values.push(...page.items.map(({ value }) => value));
       next = page.more ? { snapshotId: page.snapshotId, after: page.resumeAfter } : undefined;

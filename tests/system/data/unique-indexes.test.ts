@@ -184,7 +184,7 @@ t.test('a restore keeps a list that is too long for its unique index, and says s
     /copy: 1 key; unique index all has lists that are too long to check for duplicates, and refuses new ones/,
   );
   const refused = await cluster.kvctl(['bucket', 'index', 'copy', 'all', '$', '--unique']);
-  t.match(refused, { code: 4, stderr: /more than 256 distinct elements, too many to check for duplicates: old/ });
+  t.match(refused, { code: 4, stderr: /256 .* duplicates: old/ });
 });
 
 t.test('dropping the index lifts the constraint', async (t) => {

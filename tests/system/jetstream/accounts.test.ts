@@ -9,6 +9,7 @@ import t from '#tap';
 import { readyCluster } from '../../support/cluster.js';
 import { collect } from '../../support/collect.js';
 import { leafListen } from '../../support/nats/nats-server.js';
+import { logLines } from '../../support/wordings.js';
 
 // A write to `store.$KV.>` matches both service imports, so it arrives twice, under two subjects.
 const natsConfig = `
@@ -39,7 +40,7 @@ const cluster = await readyCluster(t, {
     jetstreamLeafServers: [`nats://${leafAddress}`],
   }),
 });
-await cluster.untilLogged('n1', 'served without a domain');
+await cluster.untilLogged('n1', logLines.servedWithoutDomain);
 const servers = cluster.nats.url;
 const owner = await connect({ servers });
 const guest = await connect({ servers, user: 'guest', pass: 'guest', inboxPrefix: 'guest' });

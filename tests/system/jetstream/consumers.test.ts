@@ -15,6 +15,7 @@ import { hangGuardMs } from '../../support/hang-guard.js';
 import { createConsumer } from '../../support/jetstream-comparison/create-consumer.js';
 import { leafListen } from '../../support/nats/nats-server.js';
 import { until } from '../../support/until.js';
+import { logLines } from '../../support/wordings.js';
 
 const buckets = ['Rooms', 'versions', 'large', 'failover', '_gone', 'renamed'].map((name, at) => ({
   name,
@@ -46,7 +47,7 @@ const openers = {
   '@nats-io/kv 3': async (name: string) => (await new Kvm(jetstream(current, domain)).open(name)) as unknown as KV,
 };
 
-const timesServed = (id: string): number => cluster.logOf(id).split('JetStream consumers are served').length - 1;
+const timesServed = (id: string): number => cluster.logOf(id).split(logLines.consumersServed).length - 1;
 await until('every node delivers', () => cluster.nodeIds.every((id) => timesServed(id) === 1));
 
 for (const [at, [client, open]] of Object.entries(openers).entries()) {

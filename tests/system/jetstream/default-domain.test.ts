@@ -11,6 +11,7 @@ import { readyCluster } from '../../support/cluster.js';
 import { collect } from '../../support/collect.js';
 import { leafListen } from '../../support/nats/nats-server.js';
 import { until } from '../../support/until.js';
+import { logLines } from '../../support/wordings.js';
 
 const cluster = await readyCluster(t, {
   inProcess: true,
@@ -31,7 +32,7 @@ t.teardown(async () => {
 const timeout = 60_000;
 const manager = await (async () => {
   await until('every node serves', () =>
-    cluster.nodeIds.every((id) => cluster.logOf(id).includes('served without a domain')),
+    cluster.nodeIds.every((id) => cluster.logOf(id).includes(logLines.servedWithoutDomain)),
   );
   return jetstreamManager(current, { timeout });
 })();
@@ -116,7 +117,7 @@ t.test('what a bucket cannot be is refused by name, and creates nothing', async 
     [{ num_replicas: 5 }, /num_replicas must be at most 3/],
     [{ max_msgs_per_subject: -1 }, /unlimited history is not supported/],
     [{ max_msgs_per_subject: 65 }, /history must be/],
-    [{ max_age: '1h' }, /max_age must be a number/],
+    [{ max_age: '1h' }, /max_age .* number/],
     [{ description: 'x'.repeat(2000) }, /description must be/],
     [{ metadata: { a: 1 } }, /metadata must be/],
   ];

@@ -16,6 +16,7 @@ import { collect } from '../../support/collect.js';
 import { JwtOperator } from '../../support/nats/credentials.js';
 import { leafListen, type NatsServer } from '../../support/nats/nats-server.js';
 import { until } from '../../support/until.js';
+import { logLines } from '../../support/wordings.js';
 
 const timeout = 60_000;
 const roots = { cluster: 'test', subjectPrefix: 'kv', jetstreamDefault: true };
@@ -68,8 +69,7 @@ const webKeys = Array.from({ length: 8 }, (_, at) => `web.${at}`);
 const allKeys = ['office.a', ...webKeys];
 
 async function fill(cluster: TestCluster, shop: NatsConnection): Promise<void> {
-  for (const words of ['served without a domain', 'JetStream consumers are served'])
-    await cluster.untilLogged('n1', words);
+  for (const words of [logLines.servedWithoutDomain, logLines.consumersServed]) await cluster.untilLogged('n1', words);
   const kvm = new Kvm(jetstream(shop, { timeout }));
   const carts = await until('the bucket is created', () => kvm.create('carts'));
   for (const key of allKeys) await carts.put(key, Buffer.alloc(140_000));

@@ -12,6 +12,7 @@ import t from '#tap';
 import { collect } from '../../support/collect.js';
 import { type ComparedServer, startJetStream, startRingraft } from '../../support/jetstream-comparison/servers.js';
 import { until } from '../../support/until.js';
+import { logLines } from '../../support/wordings.js';
 
 // An ordered consumer of nats 2 can leave its heartbeat interval running after it was stopped and its connection was
 // closed. This process would then never exit.
@@ -378,7 +379,7 @@ t.test('ordered consumers miss nothing while nodes and the nats-server go', asyn
     await cluster.signal(id, id === 'n1' ? 'SIGTERM' : 'SIGKILL');
     await write(`the end of ${id}`);
     cluster.startNode(id);
-    await cluster.untilLogged(id, 'JetStream consumers are served');
+    await cluster.untilLogged(id, logLines.consumersServed);
     await cluster.untilLed();
   }
   await cluster.nats.stop();

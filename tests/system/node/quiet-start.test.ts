@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import test from '#ava';
 import { TestCluster } from '../../support/cluster.js';
 import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
+import { logLines } from '../../support/wordings.js';
 
 const warningsIn = (log: string): readonly string[] => log.split('\n').filter((line) => /"level":[4-6]0\b/.test(line));
 
@@ -15,7 +16,7 @@ test.serial('nodes that start one after another log no warning, at the first sta
   t.teardown(() => cluster.stop());
   for (const isFirst of [true, false]) {
     cluster.startNode('n1');
-    await cluster.untilLogged('n1', isFirst ? 'waiting for the other founding nodes' : '"serving"');
+    await cluster.untilLogged('n1', isFirst ? logLines.waitingForFounders : '"serving"');
     for (const id of ['n2', 'n3']) cluster.startNode(id);
     await cluster.untilSettled();
     for (const id of cluster.nodeIds) t.is(await cluster.signal(id, 'SIGTERM'), 0);

@@ -19,6 +19,7 @@ import {
   type WrittenValues,
 } from '../../support/real-cluster/repair-fixture.js';
 import { until } from '../../support/until.js';
+import { logLines } from '../../support/wordings.js';
 
 const minSegments = 4;
 
@@ -61,7 +62,7 @@ t.test('a node with a bit flipped in the middle of its log is rebuilt while writ
   const status = await untilStatus(cluster, client, 'n3', areRebuilt(old));
   const acknowledged = await stopWriting();
   t.ok(acknowledged > 0, `writes went on meanwhile: ${acknowledged}`);
-  t.match(cluster.logOf('n3'), 'a replica is unusable and will be rebuilt from its leader');
+  t.match(cluster.logOf('n3'), logLines.replicaUnusable);
   t.match(cluster.logOf('n3'), `${segment} is unreadable`, 'the log names the file');
   t.equal(status.counters.replicasRebuilt, shards + 1, 'that of the system shard as well');
   const kept = readdirSync(logDirectoryOf(cluster, 'n3'));

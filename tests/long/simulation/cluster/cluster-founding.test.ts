@@ -8,6 +8,7 @@ import test from '#ava';
 import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
 import { type ClusterScenario, clusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
 import type { SimNode } from '../../../simulation/world/sim-node.js';
+import { logLines } from '../../../support/wordings.js';
 
 /** A bootstrap takes about a second. Each seed picks one moment, mostly an early one. */
 const everyMoment = Array.from({ length: 14 }, (_, at) => at);
@@ -59,7 +60,7 @@ test(
     for (const node of others) node.start();
     await s.runFor(10_000);
     t.is(s.changesOf('founded').length, 0);
-    t.true(s.logCount('waiting for the other founding nodes') >= 3);
+    t.true(s.logCount(logLines.waitingForFounders) >= 3);
     late.start();
     await s.runFor(5000);
     t.is(s.changesOf('founded').length, 0);

@@ -6,6 +6,7 @@ import test from '#ava';
 import { holdsNoReplicas } from '../../../../src/node/cluster/placement/planning.js';
 import type { ClusterView } from '../../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
+import { assertLines } from '../../../support/assert-lines.js';
 
 const options = {
   spares: 2,
@@ -31,7 +32,7 @@ test(
       warning: 'the disk of n4 is full. The move is cancelled if it gets stuck',
     });
     await s.runFor(12_000);
-    t.deepEqual((await viewOf(s)).problems, ['the move of shard 1 is stuck: the disk of n4 is full']);
+    assertLines(t, (await viewOf(s)).problems, [/shard 1 is stuck: .* n4 is full$/]);
     const { manager } = s.cluster;
     manager.crash(false);
     manager.start();

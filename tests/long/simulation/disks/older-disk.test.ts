@@ -22,6 +22,7 @@ import {
   threeFoundersOf,
 } from '../../../simulation/scenarios/disks/older-disk-scenarios.js';
 import type { SimNode } from '../../../simulation/world/sim-node.js';
+import { logLines } from '../../../support/wordings.js';
 
 const ignoreLogs = ({ cluster }: ClusterScenario): void =>
   void Object.assign(cluster.checks, { observe: () => {}, onApply: () => {} });
@@ -121,7 +122,7 @@ test(
     await s.runFor(2000);
     for (const each of nodes) each.start();
     await s.untilSettled('the node has caught up');
-    t.is(s.logCount('found a stale replica'), 1);
+    t.is(s.logCount(logLines.staleReplicaFound), 1);
     await s.expectFilled(t, keyCount);
   }),
 );

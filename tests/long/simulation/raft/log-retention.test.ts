@@ -6,6 +6,7 @@ import test from '#ava';
 import { untilCaughtUp } from '../../../simulation/scenarios/raft/snapshot-scenario.js';
 import { scenario } from '../../../simulation/scenarios/scenario.js';
 import type { SimNode } from '../../../simulation/world/sim-node.js';
+import { logLines } from '../../../support/wordings.js';
 
 const options = {
   limits: { retainedLogBytes: 1_000_000, trailingLogBytes: 0, trimEveryBytes: 2000 },
@@ -27,7 +28,7 @@ test(
     t.true(raft.firstIndex <= lastHeld + 1, 'what it lacks is there');
     node.start();
     await untilCaughtUp(s, node);
-    t.is(s.logCount('installed a snapshot'), 0);
+    t.is(s.logCount(logLines.snapshotInstalled), 0);
     await s.fill(20, 1000);
     await s.until(() => raft.firstIndex > lastHeld + 20, 5000, 'it goes once nobody needs it');
   }),
@@ -45,7 +46,7 @@ test(
     t.true(raft.lastIndex - raft.firstIndex >= 3, 'not all of it goes');
     node.start();
     await untilCaughtUp(s, node);
-    t.is(s.logCount('installed a snapshot'), 1);
+    t.is(s.logCount(logLines.snapshotInstalled), 1);
   }),
 );
 
@@ -62,7 +63,7 @@ test(
       for (const node of s.nodes) node.start();
       await s.wait(filled);
     }
-    t.is(s.logCount('a replica is unusable and will be rebuilt from its leader'), 0);
+    t.is(s.logCount(logLines.replicaUnusable), 0);
   }),
 );
 
@@ -84,7 +85,7 @@ test(
       old.crash(true);
       await untilCaughtUp(s, lagging);
       t.is(s.leader(), other);
-      t.is(s.logCount('installed a snapshot'), 0);
+      t.is(s.logCount(logLines.snapshotInstalled), 0);
       t.is(await s.get(s.keyOf(s.shard, 14)), 'missed-3-4-'.padEnd(1000, 'x'));
     },
   ),

@@ -24,6 +24,7 @@ import {
   writeUntilRetained,
 } from '../../../simulation/scenarios/raft/snapshot-scenario.js';
 import { scenario } from '../../../simulation/scenarios/scenario.js';
+import { logLines } from '../../../support/wordings.js';
 
 test(
   'the learner of a move catches up with one snapshot',
@@ -39,11 +40,11 @@ test(
       s.sendCommand({ op: 'move', shard: shard.id, from: holders[0] as string, to });
       const count = (text: string): number =>
         s.traceLines.filter((line) => line.includes(`${text} {"shardId":${shard.id},`)).length;
-      for (let n = 0; n < 200 && count('promoting a new replica to voter') === 0; n++) {
+      for (let n = 0; n < 200 && count(logLines.replicaPromoted) === 0; n++) {
         await s.put('a', `${n}`.padEnd(3277, 'x'));
         await s.runFor(100);
       }
-      t.deepEqual([count('installed a snapshot'), count('promoting a new replica to voter')], [1, 1]);
+      t.deepEqual([count(logLines.snapshotInstalled), count(logLines.replicaPromoted)], [1, 1]);
     },
   ),
 );
@@ -52,7 +53,7 @@ test(
   'a follower that restarts after its installation resumes behind the snapshot',
   scenario(snapshotScenarioOptions, async (t, s) => {
     const node = await restartFarBehind(s);
-    s.whenLogged('installed a snapshot', () => {
+    s.whenLogged(logLines.snapshotInstalled, () => {
       node.crash(true);
       s.world.schedule(2000, () => node.start());
     });

@@ -10,6 +10,7 @@ import { hasCaughtUp } from '../../../simulation/scenarios/raft/snapshot-scenari
 import { type Scenario, scenario } from '../../../simulation/scenarios/scenario.js';
 import { scenarioBucket } from '../../../simulation/scenarios/scenario-client.js';
 import type { SimNode } from '../../../simulation/world/sim-node.js';
+import { logLines } from '../../../support/wordings.js';
 
 const options = {
   level: newestFeatureLevel,
@@ -90,7 +91,7 @@ test.serial(
     const leader = s.leader();
     lateInTransfer(s, () => leader.crash(true));
     await s.until(() => !leader.isUp, 20_000, 'the leader dies');
-    t.is(s.logCount('installed a snapshot'), 0);
+    t.is(s.logCount(logLines.snapshotInstalled), 0);
     leader.start();
     await untilRebuilt(s, node);
     t.is(s.group(node, s.shard).preload?.isActive, false);
@@ -110,7 +111,7 @@ test.serial(
     await untilRebuilt(s, node).finally(() => {
       SnapshotPreload.prototype.add = add;
     });
-    t.is(s.logCount('a snapshot transfer failed'), 0);
+    t.is(s.logCount(logLines.snapshotTransferFailed), 0);
     t.is(preloads(s), 1);
   }),
 );
@@ -125,12 +126,12 @@ test.serial(
     lateInTransfer(s, () => {
       heal = s.traffic.dropMatching(({ lane }) => lane === 'snapshot');
     });
-    await s.until(() => s.logCount('a snapshot transfer failed') > 0, 30_000, 'the sender gives up');
+    await s.until(() => s.logCount(logLines.snapshotTransferFailed) > 0, 30_000, 'the sender gives up');
     t.true(s.group(node, s.shard).preload?.isActive);
     for (const key of doomed) await s.wait(s.client.raw.delete(scenarioBucket, key));
     heal();
     await untilRebuilt(s, node);
-    t.is(s.logCount('installed a snapshot'), 1);
+    t.is(s.logCount(logLines.snapshotInstalled), 1);
     t.true(s.group(node, s.shard).isReadable);
   }),
 );

@@ -9,6 +9,7 @@ import { hasCaughtUp, untilCaughtUp } from '../../../simulation/scenarios/raft/s
 import { type Scenario, scenario } from '../../../simulation/scenarios/scenario.js';
 import type { SimDelivery } from '../../../simulation/world/network.js';
 import type { SimNode } from '../../../simulation/world/sim-node.js';
+import { logLines } from '../../../support/wordings.js';
 
 /** The log is trimmed at once, so that a node that missed a few writes needs a snapshot. */
 const options = { limits: { retainedLogBytes: 0, trimEveryBytes: 2000 }, segmentBytes: 64 * 1024 };
@@ -26,7 +27,7 @@ async function leaveBehind(s: Scenario, nodes: readonly SimNode[]): Promise<void
   await s.until(() => raft.firstIndex > lastHeld + 1, 5000, 'the log is trimmed');
 }
 
-const installed = (s: Scenario): number => s.logCount('installed a snapshot');
+const installed = (s: Scenario): number => s.logCount(logLines.snapshotInstalled);
 
 test(
   'a follower is away until the log is trimmed: it gets the state as a snapshot',
@@ -36,7 +37,7 @@ test(
     node.start();
     await untilCaughtUp(s, node);
     t.is(installed(s), 1);
-    t.is(s.logCount('sent a snapshot'), 1);
+    t.is(s.logCount(logLines.snapshotSent), 1);
   }),
 );
 
@@ -76,7 +77,7 @@ test(
     t.true(tookMs < 500, `${tookMs} ms`);
     // The last response is still in flight.
     await s.runFor(100);
-    t.is(s.logCount('sent a snapshot'), 1);
+    t.is(s.logCount(logLines.snapshotSent), 1);
   }),
 );
 
@@ -113,7 +114,7 @@ test(
     const written = await writeOn(s, 20_000, () => hasCaughtUp(s, node));
     t.true(written > 50, `${written} written`);
     await untilCaughtUp(s, node);
-    t.is(s.logCount('sent a snapshot'), 1);
+    t.is(s.logCount(logLines.snapshotSent), 1);
     t.is(installed(s), 1);
     const { raft } = s.group(s.leader(), s.shard);
     await s.fill(10, 3000);
@@ -132,8 +133,8 @@ test(
     const written = await writeOn(s, 20_000, () => hasCaughtUp(s, node));
     t.true(written > 50, `${written} written`);
     await untilCaughtUp(s, node);
-    t.is(s.logCount('sent a snapshot'), 1);
-    t.is(s.logCount('a snapshot transfer failed'), 0);
+    t.is(s.logCount(logLines.snapshotSent), 1);
+    t.is(s.logCount(logLines.snapshotTransferFailed), 0);
     t.is(installed(s), 1);
   }),
 );
@@ -160,7 +161,7 @@ for (const [what, isIt] of Object.entries(losses)) {
       await untilCaughtUp(s, node);
       t.true(lost > 0);
       t.is(installed(s), 1);
-      t.is(s.logCount('a snapshot transfer failed'), 0);
+      t.is(s.logCount(logLines.snapshotTransferFailed), 0);
     }),
   );
 }
@@ -265,7 +266,7 @@ test(
     await untilCaughtUp(s, node, 60_000);
     t.is(changed, 1);
     t.is(s.logCount('could not store an incoming Raft snapshot'), 1);
-    t.is(s.logCount('a snapshot transfer failed'), 1);
+    t.is(s.logCount(logLines.snapshotTransferFailed), 1);
     t.is(installed(s), 1);
     t.true(node.isUp);
   }),
@@ -342,7 +343,7 @@ const moments: Readonly<Record<string, (s: Scenario, node: SimNode, dies: () => 
     };
     exists();
   },
-  'it is installed and the log does not say so yet': (s, _node, dies) => s.whenLogged('installed a snapshot', dies),
+  'it is installed and the log does not say so yet': (s, _node, dies) => s.whenLogged(logLines.snapshotInstalled, dies),
 };
 
 for (const [moment, arm] of Object.entries(moments)) {

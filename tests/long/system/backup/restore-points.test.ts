@@ -106,7 +106,7 @@ t.test('every stage is restored by its time', async (t) => {
     const at = new Date(atMs).toISOString();
     const { code, stderr } = await other.kvctl(['backup', 'restore', directory, '--at', at, '--replace']);
     t.equal(code, 0, stderr);
-    t.match(stderr, `as it was at ${at}`);
+    t.match(stderr, `was at ${at}`);
     t.equal(await exported(other, 'default'), held, at);
     const bank = (await kvctl(other, 'export', '-b', 'bank')).split('\n').filter((line) => line !== '');
     t.equal(

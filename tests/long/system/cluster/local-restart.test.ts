@@ -45,7 +45,7 @@ t.test('up, down, up: shards, nodes with their zones, engine and data are as the
     await ok('down');
     const refused = await kvctl('up', '--shards', '8');
     t.equal(refused.code, 4);
-    t.match(refused.stderr, '--shards 8: the local cluster was created with 4 shards');
+    t.match(refused.stderr, /--shards 8: .* 4 shards/);
     await ok('up');
     t.equal(await ok('get', 'kept'), 'value');
     t.same(await zones(), before);

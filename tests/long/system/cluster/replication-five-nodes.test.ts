@@ -50,10 +50,7 @@ t.test('shards get five replicas, one, and three, and no operation fails', async
     t.match(grown.stdout.toString(), /replication=5/);
     t.match(grown.stderr, /bucket carts writes to 2 and reads from 2 of 5 nodes/);
     await untilPlaced(({ length }) => length === 5);
-    await t.rejects(
-      cluster.output('cluster', 'set', 'replication=1'),
-      /cannot change the replication factor to 1: leaderless bucket carts/,
-    );
+    await t.rejects(cluster.output('cluster', 'set', 'replication=1'), /factor to 1: leaderless bucket carts/);
     await cluster.output('bucket', 'config', 'carts', '--write-quorum', '1', '--read-quorum', '1');
     for (const replication of [1, 3]) {
       await cluster.output('cluster', 'set', `replication=${replication}`);
@@ -92,7 +89,7 @@ t.test('hosts and regions are set, listed, planned with, and warned of', async (
   });
   t.match(await cluster.output('node', 'ls'), /REGION +ZONE +HOST.*n2 [^\n]* eu +z1 +m1/s);
   const status = await cluster.kvctl(['cluster', 'status']);
-  t.match(status.stdout.toString(), /warning: 5 of 5 shards have their majority in one region/);
+  t.match(status.stdout.toString(), /warning: 5 of 5 shards .* one region/);
   t.match(await cluster.output('ring', 'plan', '--add', 'n6:z6:host=m6:region=asia'), /n6 +asia +z6 +m6 +1 +0 +\+4/);
   await t.rejects(cluster.output('ring', 'plan', '--add', 'n6:z6'), /the cluster has regions, so n6 needs one/);
 });

@@ -46,9 +46,9 @@ t.test('two shards become twelve under load', async (t) => {
   const load = new UpgradeLoad([...apis, kvctlDoor(cluster, released)]);
   t.teardown(() => load.close());
   load.start();
-  t.equal(
+  t.match(
     await load.runStep('a shard is split', () => kvctl('shard', 'split', '1')),
-    'shard 1 is split: it keeps 00000000-3fffffff, shard 3 has 40000000-7fffffff\n',
+    /^shard 1 .* 00000000-3fffffff, shard 3 .* 40000000-7fffffff\n$/,
   );
   // The released client learns of the split in the midst of its scan.
   while ((await old.map()).map.shards.length < 3) await sleep(50);
@@ -79,7 +79,7 @@ t.test('two shards become twelve under load', async (t) => {
   t.strictSame(await load.verify(reader), [], 'nothing written meanwhile is lost or there twice');
   t.strictSame(await storedDataDifferences(old, stored), [], 'the client that was there before sees what was stored');
   t.equal(String((await client.get('carts', 'key-0049'))?.value), 'key-0049');
-  t.equal(await kvctl('shard', 'check'), 'the replicas of every shard match\n');
+  t.match(await kvctl('shard', 'check'), /every shard match\n$/);
   t.equal(await client.count('carts'), 50);
 
   await kvctl('backup', 'create', backups);

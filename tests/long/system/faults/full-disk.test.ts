@@ -16,6 +16,7 @@ import { isAtNewestLevel, TestCluster } from '../../../support/cluster.js';
 import { hangGuardMs } from '../../../support/hang-guard.js';
 import { smallDiskSkipReason as skip } from '../../../support/storage/small-disk.js';
 import { until } from '../../../support/until.js';
+import { logLines } from '../../../support/wordings.js';
 
 const mebibyte = 1024 * 1024;
 const bucket = 'default';
@@ -106,7 +107,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
     // The engine's memtable is then nearly full, and too large to flush to a file.
     await write(60, hangGuardMs);
     await sleep(4000);
-    const engineIsFull = (): boolean => cluster.logOf('n1').includes('the storage engine found the disk full');
+    const engineIsFull = (): boolean => cluster.logOf('n1').includes(logLines.engineDiskFull);
     // Sometimes the log alone takes all remaining space.
     await until('the engine has found the disk full', async () => {
       disk.removeFiller();

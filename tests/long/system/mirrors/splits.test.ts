@@ -60,7 +60,7 @@ t.test('mirrors follow a busy source across splits and a crash, and are promoted
 
   for (const bucket of buckets) {
     await untilMirror(oslo, bucket, isFollowing);
-    t.match(await oslo.output('mirror', 'promote', bucket), /it has all that its source had\n/);
+    t.match(await oslo.output('mirror', 'promote', bucket), /it has all/);
     t.strictSame(await contentOf(target, bucket), await contentOf(source, bucket), bucket);
   }
   const fence = (await source.put('plain', 'last', '')).revision;

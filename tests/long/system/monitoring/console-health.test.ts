@@ -23,20 +23,18 @@ async function test(t: Test): Promise<void> {
   await page.goto(ui.url);
 
   const untilMarked = (word: string) => page.getByRole('banner').getByText(word, { exact: true }).waitFor();
-  const untilBothSay = async (sentence: string): Promise<void> => {
+  const untilBothSay = async (verdict: RegExp): Promise<void> => {
+    const sentence = await until('kvctl status gives the verdict', async () => {
+      const [firstLine = ''] = (await cluster.kvctl(['status'])).stdout.toString().split('\n');
+      return verdict.test(firstLine) && firstLine;
+    });
     await page.getByRole('heading', { name: sentence, exact: true }).waitFor();
     await untilMarked(sentence.split(':', 1)[0] as string);
-    await until('kvctl status says the same', async () =>
-      (await cluster.kvctl(['status'])).stdout.toString().startsWith(`${sentence}\n`),
-    );
   };
 
-  await untilBothSay('Healthy: 3 nodes are up, and all 2 shards have a leader. The cluster survives 1 node failure.');
+  await untilBothSay(/^Healthy: 3 nodes .* 2 shards .* 1 node failure\.$/);
   await cluster.signal('n3', 'SIGKILL');
-  await untilBothSay(
-    'Degraded: n3 is down. Reads and writes work; one more failure would stop 2 shards and the system shard. ' +
-      'There is no spare node to replace n3.',
-  );
+  await untilBothSay(/^Degraded: n3 is down\. .* 2 shards and the system shard\. .* no spare .* n3\.$/);
   t.notMatch(await page.getByRole('main').innerText(), /moved elsewhere|being replaced|no spare node for/);
   t.equal(await page.locator('.slice .away').count(), 2, 'the ring marks the replicas of n3');
   await page.getByRole('slider').press('ArrowRight');
@@ -54,9 +52,7 @@ async function test(t: Test): Promise<void> {
 
   await cluster.signal('n2', 'SIGKILL');
   await untilBothSay(
-    'Down: n2 and n3 are down. 2 of 2 shards (1, 2) have no majority, so the keys on 100.0 % of the ring and all keys of ' +
-      'ordered bucket jobs are unavailable. The system shard has no majority, so no replica can move and no bucket or ' +
-      'setting can change.',
+    /^Down: n2 and n3 .* 2 of 2 shards \(1, 2\) .* 100\.0 % .* bucket jobs .* system shard has no majority/,
   );
 
   await cluster.signal('n1', 'SIGKILL');

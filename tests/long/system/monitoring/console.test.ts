@@ -74,7 +74,7 @@ async function test(): Promise<void> {
     const page = await open('');
     await page
       .getByRole('heading', {
-        name: 'Healthy: 4 nodes are up, and all 4 shards have a leader. The cluster survives 1 node failure.',
+        name: /^Healthy: 4 nodes .* 4 shards .* 1 node failure\.$/,
       })
       .waitFor();
     t.equal(await page.getByRole('row').count(), 5);

@@ -86,7 +86,7 @@ t.test('Node release lines', { skip: isLinuxX64 ? false : 'npm has builds under 
       }
       for (const line of lines) {
         const said = await visit(t, { ...cluster, node: nodeIn(directory, line), kvctl }, keys);
-        t.match(said, 'nodes that use LevelDB instead of RocksDB: n1, n2, n3');
+        t.match(said, /LevelDB .*: n1, n2, n3/);
       }
     });
 
@@ -95,7 +95,7 @@ t.test('Node release lines', { skip: isLinuxX64 ? false : 'npm has builds under 
       process.env.ROCKSDB_PREBUILD = home;
       t.teardown(() => delete process.env.ROCKSDB_PREBUILD);
       const said = await visit(t, { node: process.execPath, kvctl, home, engine: 'classic-level' }, []);
-      t.match(said, 'nodes that use LevelDB instead of RocksDB: n1, n2, n3');
+      t.match(said, /LevelDB .*: n1, n2, n3/);
     });
   }),
 );

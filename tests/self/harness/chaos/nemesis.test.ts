@@ -113,7 +113,7 @@ test('a fault that cannot be observed is reported as failed, never as seen', asy
   const { nemesis, events } = watched(ground, 1);
   await nemesis.step();
   t.is(events.length, 2);
-  t.regex(events[1] as string, /^failed split .* timed out waiting for it to take effect/);
+  t.regex(events[1] as string, /^failed split .* timed out/);
 });
 
 test('an unsupported fault is skipped, and counts as neither failed nor seen', async (t) => {

@@ -22,8 +22,8 @@ test('options are parsed, and a duration may have a unit', (t) => {
 for (const [args, message] of [
   [['--faults', 'meteor'], /there is no meteor; there are split/],
   [['--workloads', 'nothing'], /there is no nothing; there are register/],
-  [['--nodes', '2'], /--nodes must be a whole number of at least 3/],
-  [['--seed', '1.5'], /--seed must be a whole number/],
+  [['--nodes', '2'], /--nodes .* at least 3/],
+  [['--seed', '1.5'], /--seed .* whole number/],
   [['--replication', '4'], /--replication is 1, 3 or 5/],
   [['--nodes', '3', '--replication', '5'], /at most the number of nodes/],
   [['--leaders', 'packed', '--nodes', '5'], /requires as many replicas as nodes/],

@@ -20,6 +20,7 @@ import { defaultSplitPosition, type MapShard, type ScanSnapshotStep } from '../.
 import type { LedShard } from '../../../../src/protocol/wire/scan-snapshots.js';
 import { takeCut } from '../../../../src/tools/backup/create/cut.js';
 import { removePatch, setReadonly } from '../../../support/patching.js';
+import { errorTexts } from '../../../support/wordings.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { startScenarioService } from '../scenario-service.js';
 
@@ -131,7 +132,7 @@ test(
       s.cluster.network.cutLink(id, leader, Number.POSITIVE_INFINITY);
     }
     const once = snapshotsOf(s.client.raw).take('default', { leftMs: () => 5000, retryForMs: 0 });
-    await t.throwsAsync(s.wait(once), { message: /^cannot take a snapshot/ });
+    await t.throwsAsync(s.wait(once), { message: new RegExp(`^${errorTexts.snapshotNotTaken}`) });
     t.is(counted(s, 'scanSnapshotsTaken'), 0);
   }),
 );

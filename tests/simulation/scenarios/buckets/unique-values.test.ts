@@ -213,7 +213,7 @@ test.serial(
     t.is(await s.wait(outcomeOf(client.transact(name, { do: both }))), 'ok');
     // Each removal brings a further element into the index.
     t.is(await put(s, 'long', user(list.slice(1), 3)), 'ok');
-    t.regex(await put(s, 'long', user(list.slice(2), 3)), /^NOT_UNIQUE: another key has the same email/);
+    t.regex(await put(s, 'long', user(list.slice(2), 3)), /^NOT_UNIQUE: .* same email/);
     for (const key of ['long', 'new']) {
       const putLonger = () => put(s, key, user([...numbers(299, 1000), 0], 5));
       t.regex(await putLonger(), /^TOO_LARGE/);

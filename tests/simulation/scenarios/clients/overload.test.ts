@@ -3,6 +3,7 @@
  * Method: nodes whose work takes simulated time. Throughput is measured once the backlog is as old as the timeout.
  */
 import test from '#ava';
+import { logLines } from '../../../support/wordings.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { startNodeServices } from '../scenario-service.js';
 import { type Door, SlowCluster } from './overload.js';
@@ -39,10 +40,10 @@ test(
   'a leader with seconds of work waiting keeps leading, and serves it all',
   clusterScenario(options, async (t, s) => {
     const cluster = await startSlowCluster(s, 'direct', 'default');
-    const elections = s.logCount('became leader');
+    const elections = s.logCount(logLines.becameLeader);
     await cluster.offer(2500, 0.3);
     await s.runFor(4000);
-    t.is(s.logCount('became leader'), elections);
+    t.is(s.logCount(logLines.becameLeader), elections);
     t.like(cluster.counts, { served: 750, failed: 0 });
     t.true(cluster.counts.executed < 1.2 * 750, JSON.stringify(cluster.counts));
   }),

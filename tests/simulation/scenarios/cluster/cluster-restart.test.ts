@@ -3,6 +3,7 @@
  * Method: simulated scenarios (`cluster-scenario.ts`).
  */
 import test from '#ava';
+import { logLines } from '../../../support/wordings.js';
 import { clusterScenario } from '../cluster-scenario.js';
 
 test(
@@ -16,7 +17,7 @@ test(
     if (shard === undefined || from === undefined || to === undefined) throw new Error('no move is possible');
     s.cluster.wasShardMoved = true;
     let happened = false;
-    s.whenLogged('promoting a new replica to voter', () => {
+    s.whenLogged(logLines.replicaPromoted, () => {
       s.world.schedule(8, () => {
         for (const node of s.cluster.nodes) node.crash(true);
         happened = true;

@@ -8,6 +8,7 @@ import { emptyBytes } from '../../../../src/base/index.js';
 import type { LanePlacer } from '../../../../src/node/cluster/index.js';
 import { leadingNodeOf, passRequestPayload } from '../../../../src/protocol/wire/index.js';
 import { receiversOf } from '../../../../src/tools/health/index.js';
+import { logLines } from '../../../support/wordings.js';
 import type { SimDelivery, SimEndpoint } from '../../world/network.js';
 import { SimLeaf } from '../../world/sim-leaf.js';
 import type { SimNode } from '../../world/sim-node.js';
@@ -421,9 +422,9 @@ for (const leaders of ['packed', 'spread'] as const) {
       const ends = [story.leading.id, other?.id].sort().join();
       story.isDropped = ({ from, to, lane }) => lane === 'client' && [from, to].sort().join() === ends;
       await s.runFor(8000);
-      const elections = s.logCount('became leader');
+      const elections = s.logCount(logLines.becameLeader);
       await s.runFor(3000);
-      t.is(s.logCount('became leader'), elections);
+      t.is(s.logCount(logLines.becameLeader), elections);
       t.deepEqual(
         third?.host?.status.shards.map(({ role }) => role),
         ['leader', 'leader'],
@@ -437,11 +438,11 @@ test(
   clusterScenario({ ...packed, management: { leaders: 'spread', level: 16 } }, async (t, s) => {
     await new Story(s).begin();
     await s.runFor(3000);
-    const elections = s.logCount('became leader');
+    const elections = s.logCount(logLines.becameLeader);
     s.cluster.network.cutLink('n1', 'n2', 0);
     await s.runFor(6000);
     t.like(s.node('n1').host?.status.reception, { role: 'withdrawn' });
-    t.is(s.logCount('became leader'), elections);
+    t.is(s.logCount(logLines.becameLeader), elections);
   }),
 );
 

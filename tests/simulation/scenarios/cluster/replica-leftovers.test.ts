@@ -7,6 +7,7 @@ import { ringHash } from '../../../../src/protocol/ring/index.js';
 import type { MapShard } from '../../../../src/protocol/wire/index.js';
 import { leaderlessTag } from '../../../../src/storage/state-machine/leaderless-namespace.js';
 import { dataKey, SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
+import { logLines } from '../../../support/wordings.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import { benchBucket, LeaderlessBench } from '../leaderless/leaderless-bench.js';
@@ -46,7 +47,7 @@ test(
     await s.manage({ op: 'move', shard, from: to, to: from });
     await s.runFor(500);
     s.healPartitions();
-    await s.until(() => s.logCount('found a stale replica') > 0, 20_000, 'the node gives its old replica up');
+    await s.until(() => s.logCount(logLines.staleReplicaFound) > 0, 20_000, 'the node gives its old replica up');
     await s.manage({ op: 'cancelMove', shard });
   }),
 );

@@ -10,6 +10,7 @@ import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { gzip } from '../../../../src/tools/backup/data-files/gzip.js';
 import { createBackup } from '../../../../src/tools/backup/index.js';
 import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';
+import { logLines } from '../../../support/wordings.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { clusterScenario } from '../cluster-scenario.js';
 
@@ -30,7 +31,7 @@ test(
     await s.fill(10);
     await s.runFor(1000);
     damage(s.node('n1'));
-    await s.until(() => s.logCount('started a new replica') > 0, 30_000, 'another replica takes its place');
+    await s.until(() => s.logCount(logLines.replicaStarted) > 0, 30_000, 'another replica takes its place');
     t.is(s.logCount('fatal'), 0);
     await s.expectFilled(t, 10);
   }),
@@ -48,10 +49,10 @@ for (const isFoundAgain of [true, false]) {
       if (isFoundAgain) damage(node);
       else node.process?.run(() => node.store?.damagedShards.markDamaged(systemShardId, 'it was found'));
       await s.until(() => s.cluster.nodes.some(hasLearner), 30_000, 'its successor has a place');
-      t.is(s.logCount('started a new replica'), 0);
+      t.is(s.logCount(logLines.replicaStarted), 0);
       node.crash(false);
       node.start();
-      await s.until(() => s.logCount('started a new replica') > 0, 30_000, 'another replica takes its place');
+      await s.until(() => s.logCount(logLines.replicaStarted) > 0, 30_000, 'another replica takes its place');
       await s.expectFilled(t, 10);
     }),
   );
@@ -95,6 +96,6 @@ test(
       files.map(({ records }) => records),
       [10],
     );
-    await s.until(() => s.logCount('started a new replica') > 0, 30_000, 'another replica takes its place');
+    await s.until(() => s.logCount(logLines.replicaStarted) > 0, 30_000, 'another replica takes its place');
   }),
 );

@@ -5,6 +5,7 @@
  */
 import test from '#ava';
 import type { ReplicaId, ShardId } from '../../../../src/base/index.js';
+import { logLines } from '../../../support/wordings.js';
 import { hasAllVoters } from '../../checkers/convergence.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { type Scenario, scenario } from '../scenario.js';
@@ -49,7 +50,7 @@ for (const whose of ['follower', 'leader'] as const) {
       t.true(tookMs < 1500, `${tookMs} ms`);
       await untilRebuilt(s, node, before);
       t.is(node.host?.status.counters.replicasRebuilt, 1);
-      t.is(s.logCount('a replica is unusable'), 1);
+      t.is(s.logCount(logLines.replicaUnusable), 1);
     }),
   );
 }
@@ -69,7 +70,7 @@ test(
       const isWholeAgain = (): boolean => s.nodes.every((one) => hasAllVoters(one));
       await s.until(isWholeAgain, 15_000, 'the cluster is whole again');
     }
-    t.true(s.logCount('started a new replica') > 0);
+    t.true(s.logCount(logLines.replicaStarted) > 0);
   }),
 );
 
@@ -81,7 +82,7 @@ test(
     if (node === undefined) throw new Error('three nodes');
     const before = new Map(s.shardIds.map((shardId) => [shardId, s.group(node, shardId).replicaId]));
     damage(node, [0.3, 0.5, 0.6]);
-    await s.until(() => s.logCount('a replica is unusable') >= 2, 1000, 'damage is found');
+    await s.until(() => s.logCount(logLines.replicaUnusable) >= 2, 1000, 'damage is found');
     for (const shardId of s.shardIds) await s.put(s.keyOf(shardId), 'meanwhile');
     for (const shardId of s.shardIds) await s.until(() => isVoter(s, node, shardId), 15_000, 'whole again');
     const rebuilt = s.shardIds.filter((shardId) => replicaOn(s, node, shardId) !== before.get(shardId));
@@ -142,8 +143,8 @@ const points: Readonly<Record<string, (s: Scenario, node: SimNode, dies: () => v
     };
     wrap();
   },
-  'after beginning the new replica': (s, _node, dies) => s.whenLogged('started a new replica', dies),
-  'before it was swapped in': (s, _node, dies) => s.whenLogged('promoting a new replica', dies),
+  'after beginning the new replica': (s, _node, dies) => s.whenLogged(logLines.replicaStarted, dies),
+  'before it was swapped in': (s, _node, dies) => s.whenLogged(logLines.replicaPromoted, dies),
 };
 
 for (const [point, arm] of Object.entries(points)) {
@@ -195,7 +196,7 @@ test(
     const leader = s.leader();
     const node = s.follower();
     const before = s.group(node, s.shard).replicaId;
-    s.whenLogged('started a new replica', () => leader.crash(true));
+    s.whenLogged(logLines.replicaStarted, () => leader.crash(true));
     damage(node, [0.5]);
     await s.until(() => !leader.isUp, 5000, 'the leader dies');
     await untilRebuilt(s, node, before);
@@ -210,7 +211,7 @@ test(
     const leader = s.leader();
     const node = s.follower();
     const before = s.group(node, s.shard).replicaId;
-    s.whenLogged('started a new replica', () => leader.crash(true));
+    s.whenLogged(logLines.replicaStarted, () => leader.crash(true));
     damage(node, [0.5]);
     await s.until(() => !leader.isUp, 5000, 'the leader dies');
     // The damaged replica's data is gone, and the one healthy replica is not a majority.

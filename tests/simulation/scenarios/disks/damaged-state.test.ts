@@ -8,6 +8,7 @@ import test from '#ava';
 import { type BucketId, isRingraftError, type ShardId } from '../../../../src/base/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
+import { logLines } from '../../../support/wordings.js';
 import { hasAllVoters } from '../../checkers/convergence.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { type Scenario, scenario } from '../scenario.js';
@@ -77,7 +78,7 @@ test(
     await s.runFor(400);
     const found = await s.wait(Promise.all(reads));
     t.deepEqual([...new Set(found)], ['good']);
-    await s.until(() => s.logCount('started a new replica') === 1, 20_000, 'it is replaced');
+    await s.until(() => s.logCount(logLines.replicaStarted) === 1, 20_000, 'it is replaced');
   }),
 );
 
@@ -101,11 +102,11 @@ test(
     t.is(status?.role, 'damaged');
     t.regex(status?.damage ?? '', /checksum/);
     t.true((node.host?.status.counters.damageFound ?? 0) > 0);
-    t.is(s.logCount('started a new replica'), 0);
+    t.is(s.logCount(logLines.replicaStarted), 0);
     const one = await s.wait(s.client.lookUp('a', { consistency: 'one' }));
     t.is(one.item?.value.toString(), 'good');
     third.start();
-    await s.until(() => s.logCount('started a new replica') === 1, 20_000, 'it can be spared, and is replaced');
+    await s.until(() => s.logCount(logLines.replicaStarted) === 1, 20_000, 'it can be spared, and is replaced');
   }),
 );
 
@@ -147,7 +148,7 @@ test(
     await leadFrom(s, node);
     const sum = await s.wait(s.client.raw.incr(scenarioBucket, 'count', 1));
     t.is(sum.value, 8);
-    await s.until(() => s.logCount('started a new replica') === 1, 20_000, 'it is replaced');
+    await s.until(() => s.logCount(logLines.replicaStarted) === 1, 20_000, 'it is replaced');
     t.is(s.logCount('fatal'), 0);
     t.is((await s.wait(s.client.raw.get(scenarioBucket, 'count')))?.value.toString(), '8');
   }),

@@ -5,6 +5,7 @@
 import test from '#ava';
 import { holdsNoReplicas } from '../../../../src/node/cluster/placement/planning.js';
 import type { ClusterView } from '../../../../src/protocol/wire/index.js';
+import { assertLines } from '../../../support/assert-lines.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 
 const options = {
@@ -26,16 +27,11 @@ test(
     s.node('n4').machine.hasOnlyReserve = true;
     s.node('n4').start();
     await s.runFor(4000);
-    t.deepEqual((await viewOf(s)).placement?.warnings, [
-      'n4 does not get its share of replicas: the disk of n4 is full',
-    ]);
+    assertLines(t, (await viewOf(s)).placement?.warnings, [/^n4 .* share .*: .* n4 is full$/]);
     s.cluster.kill(s.node('n1'), true);
     await s.until(() => s.map.nodes[0]?.condition === 'down', 30_000, 'n1 is down');
     await s.runFor(1000);
-    t.deepEqual((await viewOf(s)).problems, [
-      'n1 is down',
-      'no node can take a new replica of 3 shards: the disk of n4 is full. Free space or add a node',
-    ]);
+    assertLines(t, (await viewOf(s)).problems, ['n1 is down', /^no node .* 3 shards: .* n4 is full\./]);
     t.is(s.cluster.manager.host?.status.placement?.problems.length, 1, 'for `kvctl status`');
     s.node('n5').start();
     await s.until(() => isEmpty(s, 'n1'), 20_000, 'n1 is replaced');

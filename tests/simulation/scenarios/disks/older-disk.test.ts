@@ -8,6 +8,7 @@ import type { ExecutionContext } from 'ava';
 import test from '#ava';
 import { RollbackDetector } from '../../../../src/node/multiraft/replicas/rollback-detector.js';
 import { setReadonly } from '../../../support/patching.js';
+import { logLines } from '../../../support/wordings.js';
 import type { SimNode } from '../../world/sim-node.js';
 import {
   keyCount,
@@ -43,7 +44,7 @@ for (const [part, pauseMs] of [
       await s.runFor(pauseMs);
       putBack();
       await startAndRebuild(s, node, old);
-      t.is(s.logCount('this node runs on an older copy of its disk: its replicas are rebuilt'), 1);
+      t.is(s.logCount(logLines.olderDisk), 1);
       const rebuilt = replicasOf(node).toSorted();
       await restart(s, node);
       t.deepEqual([rollbacksFound(node), replicasOf(node).toSorted()], [0, rebuilt]);

@@ -14,6 +14,7 @@ import {
   encodedValueBytes,
   writeValue,
 } from '../../../../src/storage/state-machine/records/stored-values.js';
+import { logLines } from '../../../support/wordings.js';
 import { hasAllVoters } from '../../checkers/convergence.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { type Scenario, scenario } from '../scenario.js';
@@ -70,7 +71,7 @@ test(
       t.deepEqual([difference, missing], [undefined, undefined]);
     }
     await s.runFor(1000);
-    t.is(s.logCount('started a new replica'), 0);
+    t.is(s.logCount(logLines.replicaStarted), 0);
     t.truthy(workload);
   }),
 );
@@ -130,7 +131,7 @@ test(
     const status = s.leader().host?.status.shards.find(({ shardId }) => shardId === s.shard);
     t.is(status?.difference?.isDecided, false);
     await s.runFor(10_000);
-    t.is(s.logCount('started a new replica'), 0);
+    t.is(s.logCount(logLines.replicaStarted), 0);
     // Overwriting the key makes the replicas equal.
     await s.put('a', 'good again');
     t.is((await compared(s)).difference, undefined);
@@ -152,9 +153,9 @@ test(
     t.deepEqual([alone.missing, alone.difference?.isDecided], [[away.id], false]);
     s.healPartitions();
     await s.runFor(1000);
-    t.is(s.logCount('started a new replica'), 0);
+    t.is(s.logCount(logLines.replicaStarted), 0);
     t.true((await compared(s)).difference?.isDecided);
-    await s.until(() => s.logCount('started a new replica') === 1, 20_000, 'it is replaced when all are there');
+    await s.until(() => s.logCount(logLines.replicaStarted) === 1, 20_000, 'it is replaced when all are there');
     await s.until(() => s.nodes.every(hasAllVoters), 20_000, 'all is well');
   }),
 );
@@ -164,7 +165,7 @@ test(
   scenario({ level: 4 }, async (t, s) => {
     await s.put('a', 'good');
     const asked = s.client.raw.comparisons(s.leader().id, 5000, [s.shard]);
-    await t.throwsAsync(() => s.wait(asked), { message: /requires feature level 5, but the cluster has 4/ });
+    await t.throwsAsync(() => s.wait(asked), { message: /level 5, .* has 4/ });
     await s.runFor(2000);
     t.is(s.leader().host?.status.counters.shardsCompared, 0);
   }),

@@ -6,6 +6,7 @@
 import test from '#ava';
 import { RollbackDetector } from '../../../../src/node/multiraft/replicas/rollback-detector.js';
 import { undoable } from '../../../support/patching.js';
+import { logLines } from '../../../support/wordings.js';
 import type { ClusterScenario } from '../cluster-scenario.js';
 import {
   keyCount,
@@ -54,7 +55,7 @@ test.serial(
     const rebuilt = replicasOf(node).toSorted();
     // The disk could also be a copy that was taken before these replicas voted.
     t.false(rebuilt.some((replica) => emptyReplicas.includes(replica)));
-    t.deepEqual([rollbacksFound(node), s.logCount('a replica is unusable')], [0, 0]);
+    t.deepEqual([rollbacksFound(node), s.logCount(logLines.replicaUnusable)], [0, 0]);
     await restart(s, node);
     t.deepEqual(replicasOf(node).toSorted(), rebuilt);
     await s.expectFilled(t, keyCount);

@@ -4,6 +4,7 @@
  * Method: simulated scenarios (`scenario.ts`) in which NATS reports "no responders" at once, later or never.
  */
 import test from '#ava';
+import { logLines } from '../../../support/wordings.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { scenario } from '../scenario.js';
 import { scenarioBucket } from '../scenario-client.js';
@@ -195,7 +196,7 @@ test(
     // The write is acknowledged, and its leader dies before the followers learn of the commit.
     await s.put('a', 'new');
     old.crash(true);
-    s.whenLogged('became leader', () => {
+    s.whenLogged(logLines.becameLeader, () => {
       for (const node of others) s.hangDisk(node, 1000);
     });
     const read = s.client.get('a');

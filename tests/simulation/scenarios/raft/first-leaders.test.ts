@@ -4,6 +4,7 @@
  * Method: simulated scenarios (`scenario.ts`) with twelve shards on three nodes.
  */
 import test from '#ava';
+import { logLines } from '../../../support/wordings.js';
 import { type Scenario, scenario } from '../scenario.js';
 
 const shards = 12;
@@ -17,14 +18,14 @@ test(
   scenario({ shards }, async (t, s) => {
     // `begin` waited for the preferred leaders, so any further election was wasted.
     t.is(s.checks.electionCount, shards);
-    t.is(s.logCount('transferring leadership to the preferred node'), 0);
+    t.is(s.logCount(logLines.preferredLeaderTransfer), 0);
     for (const node of s.nodes) node.crash(true);
     await s.runFor(500);
     for (const node of s.nodes) node.start();
     await s.until(() => areAllLed(s), 5000, 'all shards are led');
     await s.runFor(3000);
     t.is(s.checks.electionCount, 2 * shards);
-    t.is(s.logCount('transferring leadership to the preferred node'), 0);
+    t.is(s.logCount(logLines.preferredLeaderTransfer), 0);
   }),
 );
 
@@ -54,7 +55,7 @@ test(
     await s.until(isHome, 10_000, 'every shard is led where it should be');
     const moved = s.map.shards.filter(({ replicas }) => replicas[0]?.nodeId === node.id).length;
     t.is(s.checks.electionCount - before, moved);
-    t.is(s.logCount('transferring leadership to the preferred node'), moved);
+    t.is(s.logCount(logLines.preferredLeaderTransfer), moved);
   }),
 );
 
@@ -74,8 +75,8 @@ test(
     await s.until(isSending, 10_000, 'a snapshot is being sent');
     preferred.start();
     await s.until(() => s.leaderOf(s.shard) === preferred, 60_000, 'the preferred node leads');
-    t.is(s.logCount('sent a snapshot'), 1);
+    t.is(s.logCount(logLines.snapshotSent), 1);
     await s.runFor(2000);
-    t.is(s.logCount('a snapshot transfer failed'), 0);
+    t.is(s.logCount(logLines.snapshotTransferFailed), 0);
   }),
 );

@@ -2,6 +2,7 @@
 
 import { pause } from '../../../../src/base/index.js';
 import { setReadonly } from '../../../support/patching.js';
+import { logLines } from '../../../support/wordings.js';
 import type { SimNode } from '../../world/sim-node.js';
 import type { Scenario } from '../scenario.js';
 
@@ -20,8 +21,8 @@ export const longRunOptions = {
 export const snapshotBytesPerSecond = 65_536;
 
 export const counterOf = ({ host }: SimNode, name: string): number => host?.status.counters[name] ?? 0;
-export const installedCount = (s: Scenario): number => s.logCount('installed a snapshot');
-export const failedTransferCount = (s: Scenario): number => s.logCount('a snapshot transfer failed');
+export const installedCount = (s: Scenario): number => s.logCount(logLines.snapshotInstalled);
+export const failedTransferCount = (s: Scenario): number => s.logCount(logLines.snapshotTransferFailed);
 export const logFileCount = async ({ machine }: SimNode): Promise<number> => (await machine.disk.list('/log')).length;
 
 /** Restarts a node that has missed 300 KB of every shard. A snapshot takes about 5 s. */

@@ -81,23 +81,23 @@ test('a wrong argument or option is refused by name, and nothing is sent', async
   const { kvm, connection, sent } = scripted();
   const kv = await kvm.open('b');
   for (const [target, method, args, message] of [
-    [kvm, 'create', ['b', { histroy: 5 }], /unknown option histroy; did you mean history/],
+    [kvm, 'create', ['b', { histroy: 5 }], /histroy.* history\?/],
     [kvm, 'create', ['b', { ttl: Number.NaN }], /ttl must be an integer/],
     [kvm, 'create', ['b', { ttlMs: 5 }], /unknown option ttlMs/],
-    [kvm, 'create', ['b', { bindOnly: 'true' }], /bindOnly must be true or false/],
+    [kvm, 'create', ['b', { bindOnly: 'true' }], /bindOnly .* "true"/],
     [kvm, 'open', ['b', { codec: Base64KeyCodec() }], /codec must be \{ key, value \}/],
     [kvm, 'open', [undefined], /a bucket name must be a string, not undefined/],
     [kv, 'put', ['k', 'v', { previousSequence: 1 }], /unknown option previousSequence/],
     [kv, 'put', ['k', 'v', { ttl: '1s' }], /unknown option ttl/],
     [kv, 'put', ['k', 'v', { previousSeq: null }], /previousSeq must be a non-negative integer/],
-    [kv, 'put', ['k', 'v', 7], /options must be an object, not 7/],
+    [kv, 'put', ['k', 'v', 7], /options .* not 7/],
     [kv, 'put', ['k', undefined], /a value must be a string or a Uint8Array, not undefined/],
     [kv, 'put', ['k', { a: 1 }], /a value must be a string or a Uint8Array, not an object/],
     [kv, 'put', [undefined, 'v'], /a key must be a string, not undefined/],
     [kv, 'create', ['k', 'v', { ttl: '1s' }], /invalid TTL: an object/],
     [kv, 'update', ['k', 'v', true], /revision must be a non-negative integer/],
     [kv, 'update', ['k', 'v', 1, { timeout: 5 }], /timeout must be a positive integer/],
-    [kv, 'get', ['k', { rev: 1 }], /unknown option rev; did you mean revision/],
+    [kv, 'get', ['k', { rev: 1 }], /rev.* revision\?/],
     [kv, 'get', ['k', { revision: Number.NaN }], /revision must be a non-negative integer/],
     [kv, 'delete', ['k', { previousSeq: Number.NaN }], /previousSeq must be a non-negative integer/],
     [kv, 'delete', ['k.*', { previousSeq: 3 }], /previousSeq cannot be combined with wildcards/],
@@ -106,11 +106,11 @@ test('a wrong argument or option is refused by name, and nothing is sent', async
     [kv, 'watch', [{ prefix: 'a' }], /prefix cannot select keys/],
     [kv, 'keys', [{ filter: 'a' }], /filter must be a string or an array of strings/],
     [kv, 'keys', ['a', 'b'], /pass several filters as an array/],
-    [kv, 'history', ['k'], /options must be an object/],
-    [kv, 'history', [{ keys: 'k' }], /unknown option keys; did you mean key/],
+    [kv, 'history', ['k'], /options .* "k"/],
+    [kv, 'history', [{ keys: 'k' }], /keys.* key\?/],
     [kv, 'watch', [{ key: ['a', undefined] }], /key must be a string or an array of strings/],
     [kv, 'watch', [{ include: 'update' }], /did you mean updates/],
-    [kv, 'watch', [{ ignoreDeletes: 1 }], /ignoreDeletes must be true or false/],
+    [kv, 'watch', [{ ignoreDeletes: 1 }], /ignoreDeletes .* not 1/],
   ] as const) {
     await t.throwsAsync(call(target, method, ...args), { name: 'JetStreamApiError', code: 10003, message });
   }

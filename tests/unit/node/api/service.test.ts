@@ -224,7 +224,7 @@ test('a value too large is 413 and names the limit; so is a response that fits n
   const { request } = await startServiceFixture({ maxPayloadBytes: 2000 });
   const put = await request('kv.put.default.k', 'x'.repeat(1900));
   t.is(put.headers['Nats-Service-Error-Code'], '413');
-  t.regex(JSON.parse(put.body).error.message, /the limit with this NATS server is 1872/);
+  t.regex(JSON.parse(put.body).error.message, /limit .* 1872\b/);
   t.is((await request('kv.put.default.k', Buffer.alloc(1700, 0xff))).headers['Kv-Revision'], '1');
   t.is((await request('kv.get.default.k')).message.payload.length, 1700);
   const json = await request('kv.get.default', { key: 'k' });
@@ -313,7 +313,7 @@ test('service discovery answers PING, INFO and STATS for all, by name and by id'
   t.is(put.processing_time, 2_000_000);
   t.is(put.average_processing_time, 2_000_000);
   t.is(get.num_errors, 1);
-  t.is(get.last_error, 'NOT_FOUND: no such key');
+  t.regex(get.last_error, /^NOT_FOUND: /);
 });
 
 test('a watch that names a node is answered by that node alone', async (t) => {

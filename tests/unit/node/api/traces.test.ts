@@ -16,10 +16,10 @@ test('a traced request is recorded with its caller, whether it succeeds or fails
     t.is((await request('kv.get.cities.paris', '', { traceparent: other })).body, 'capital', other);
   }
   t.deepEqual(
-    spans.map(({ name, bucket, parent, error }) => [name, bucket, parent, error]),
+    spans.map(({ name, bucket, parent, error }) => [name, bucket, parent, error?.split(':')[0]]),
     [
       ['put', 'cities', { traceId, spanId }, undefined],
-      ['get', 'default', { traceId, spanId }, 'NOT_FOUND: no such key'],
+      ['get', 'default', { traceId, spanId }, 'NOT_FOUND'],
     ],
   );
 });

@@ -352,7 +352,7 @@ test('a leaderless bucket waits for a rising level, and is refused if a node is 
   const [created] = await asked(5);
   t.like(created, { done: true, bucket: { name: 'carts', mode: 'leaderless' } });
   const [refused, atMs] = await asked(4);
-  t.regex(messageOf(refused), /require feature level 5, but the cluster is at \d/);
+  t.regex(messageOf(refused), /level 5, .* at \d/);
   t.true(atMs < 1000, 'it is known by then that one is behind');
 });
 

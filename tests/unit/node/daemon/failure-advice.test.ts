@@ -3,6 +3,7 @@ import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import { decodeSavedMap } from '../../../../src/node/cluster/index.js';
 import { fatalErrorText, startFailureText } from '../../../../src/node/daemon/failure-advice.js';
+import { logLines } from '../../../support/wordings.js';
 
 const damageAdvice =
   'Check the disk, and start the node again. If this recurs on this node only, and other nodes have its data, move its data directory away and start it empty';
@@ -11,12 +12,12 @@ const noSpace = Object.assign(new Error('ENOSPC: no space left on device, write'
 test('the error of a decoder gets the advice for damage', (t) => {
   const error = new RingraftError('CORRUPT', 'a Raft configuration is truncated');
   t.is(startFailureText(error), `a Raft configuration is truncated. ${damageAdvice}`);
-  t.is(fatalErrorText(error), `stopping after a fatal error. ${damageAdvice}`);
+  t.is(fatalErrorText(error), `${logLines.fatalError}. ${damageAdvice}`);
 });
 
 test('a write that fails on a full disk is not treated as damage', (t) => {
   const error = new RingraftError('CORRUPT', 'the write-ahead log failed', { cause: noSpace });
-  t.is(fatalErrorText(error), 'stopping after a fatal error. Free disk space, and start the node again');
+  t.is(fatalErrorText(error), `${logLines.fatalError}. Free disk space, and start the node again`);
 });
 
 test('an error with its own advice gets no other', (t) => {
@@ -30,14 +31,14 @@ test('an error with its own advice gets no other', (t) => {
 test('an unexpected error is called a bug', (t) => {
   t.is(
     fatalErrorText(new TypeError('x')),
-    'stopping after a fatal error. Start the node again, and report this error as a bug',
+    `${logLines.fatalError}. Start the node again, and report this error as a bug`,
   );
 });
 
 test('a write that fails on a read-only mount is not treated as damage', (t) => {
   const cause = Object.assign(new Error('EROFS: read-only file system, write'), { code: 'EROFS', syscall: 'write' });
   const error = new RingraftError('CORRUPT', 'the write-ahead log failed', { cause, fields: { isWriteFailure: true } });
-  t.is(fatalErrorText(error), 'stopping after a fatal error. Correct the cause, and start the node again');
+  t.is(fatalErrorText(error), `${logLines.fatalError}. Correct the cause, and start the node again`);
 });
 
 test('the limit on open files is blamed on neither the disk nor a bug', (t) => {

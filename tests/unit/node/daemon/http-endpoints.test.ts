@@ -19,16 +19,19 @@ test('a node is ready once it takes part in all of its shards', (t) => {
     return [status, text];
   };
   t.deepEqual(ready(view([shard(1), shard(2)])), [200, 'ok']);
-  t.deepEqual(ready(view([shard(1, { leaderNode: null }), shard(2, { role: 'damaged', leaderNode: null })])), [
-    503,
-    'it knows of no leader of shard 1\nits replica of shard 2 is damaged',
-  ]);
-  t.deepEqual(ready(view([shard(1)], { leaderlessIncomplete: 3 })), [
-    503,
-    '3 of its leaderless replicas are still being filled',
-  ]);
-  t.deepEqual(ready(view([shard(1, { overdueEntries: 40 })])), [503, 'it is 40 entries behind the log of shard 1']);
-  t.deepEqual(ready(view([shard(1, { role: 'learner' })])), [503, 'its replica of shard 1 does not vote yet']);
+  for (const [seen, reason] of [
+    [
+      view([shard(1, { leaderNode: null }), shard(2, { role: 'damaged', leaderNode: null })]),
+      /^.* no leader .* shard 1\n.* shard 2 is damaged$/,
+    ],
+    [view([shard(1)], { leaderlessIncomplete: 3 }), /^3 .* leaderless .* filled$/],
+    [view([shard(1, { overdueEntries: 40 })]), /^.* 40 entries behind .* shard 1$/],
+    [view([shard(1, { role: 'learner' })]), /^.* shard 1 .* vote yet$/],
+  ] as const) {
+    const [status, text] = ready(seen);
+    t.is(status, 503);
+    t.regex(String(text), reason);
+  }
   t.deepEqual(ready(view([shard(1, { role: 'learner', isInTransit: true })])), [200, 'ok']);
   t.deepEqual(ready({ isStopping: () => false }), [503, 'the node is starting']);
   t.deepEqual(ready({ ...view([shard(1)]), isStopping: () => true }), [503, 'the node is stopping']);

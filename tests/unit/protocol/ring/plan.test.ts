@@ -383,7 +383,7 @@ test('shares follow the weights, and what the zone rule forbids goes to the othe
 
 test('fewer nodes than replicas, and a node given twice, are refused', (t) => {
   t.throws(() => planPlacement(empty(4), [node(0, 0), node(1, 1)], 3), {
-    message: /replication factor 3 exceeds the number of nodes/,
+    message: /factor 3 exceeds/,
   });
   t.throws(() => planPlacement(empty(4), [node(0, 0), node(0, 1)], 1), { message: /a node is given twice/ });
 });

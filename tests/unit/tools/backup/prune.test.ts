@@ -93,7 +93,7 @@ test('an interrupted removal leaves nothing that counts as a backup, and the nex
   t.is((await findChainAt(files, takenAtMs)).newestLayer.manifest.id, (last as typeof old).id);
   await t.throwsAsync(findChainAt(files, takenAtMs - 1), {
     code: 'NOT_FOUND',
-    message: /no backup found at or before \d{4}-/,
+    message: /no backup .* before \d{4}-/,
   });
 });
 

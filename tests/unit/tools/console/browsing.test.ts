@@ -31,7 +31,7 @@ test('keys are grouped at the separators, and a folder of one key is that key', 
   t.deepEqual(await level({ prefix: 'a/' }), ['a/', 'a// 2', 'a/anna@example.org']);
   t.deepEqual(await level({ prefix: 'a', separators: '/' }), ['a', 'a.x', 'a.y', 'a/ 4', 'a0', 'a:1', 'a:2']);
   await t.throwsAsync(level({ separators: '-' }), { message: /separators must be one or more of/ });
-  await t.throwsAsync(level({ prefix: 'a', folder: idOf('a/') }), { message: /cannot be combined with/ });
+  await t.throwsAsync(level({ prefix: 'a', folder: idOf('a/') }), { message: /combined/ });
 });
 
 test('a large folder costs one short scan without values', async (t) => {

@@ -81,7 +81,7 @@ test('only the given settings are sent, and a wrong one is refused by name', asy
   for (const [fields, message] of [
     [{ ttlMs: 'soon' }, /^ttl: invalid duration/],
     [{ ttlMs: 5 }, /ttlMs must be well-formed text/],
-    [{ history: '0' }, /^history must be a whole number/],
+    [{ history: '0' }, /^history .* whole number/],
     [{ mode: 'fast' }, /^mode must be one of/],
     [{ mirror: 'x' }, /unknown field mirror/],
     [{}, /at least one setting is required/],

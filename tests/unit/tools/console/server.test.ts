@@ -135,7 +135,7 @@ test.serial('an unknown, repeated, mistyped or conflicting field of a body is re
   const merge = '"bucket":"default","name":"k"';
   const calls = client.calls.length;
   for (const [path, members, field, message] of [
-    ['put', `${put},"text":"v","tll":"1m"`, 'tll', /unknown field tll; did you mean ttl/],
+    ['put', `${put},"text":"v","tll":"1m"`, 'tll', /tll.* ttl\?/],
     ['put', `${put},"text":"v","constructor":1`, 'constructor', /unknown field constructor/],
     ['put', `${put},"text":"v","__proto__":{}`, '__proto__', /unknown field __proto__/],
     ['put', `${put},"text":"\\":{","\\u0074ext":"w"`, 'text', /"text" is given twice/],

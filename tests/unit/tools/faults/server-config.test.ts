@@ -44,9 +44,9 @@ test('an invalid field is named by its path', (t) => {
   const wrong: readonly (readonly [object, RegExp])[] = [
     [{ ...proxy, backEnd: 'magic' }, /config\.backEnd: must be proxy or netns/],
     [{ ...proxy, hosts: [{ node: 'n1', address: 'a', clientPort: 70_000 }] }, /config\.hosts\[0\]\.clientPort/],
-    [{ ...proxy, pairs: undefined }, /config\.pairs: must be an array/],
-    [{ ...proxy, nodes: [{}] }, /config\.nodes\[0\]\.node: must be a non-empty string/],
-    [{ ...common, backEnd: 'netns' }, /config\.netns: must be an object/],
+    [{ ...proxy, pairs: undefined }, /config\.pairs: .*array/],
+    [{ ...proxy, nodes: [{}] }, /config\.nodes\[0\]\.node: .*string/],
+    [{ ...common, backEnd: 'netns' }, /config\.netns: .*object/],
   ];
   for (const [value, message] of wrong) {
     const error = t.throws(() => parseFaultServerConfig(value), { message });

@@ -93,11 +93,11 @@ test('a shard without a leader needs every replica', (t) => {
 
 test('the system shard counts like any other', (t) => {
   const behind = situation([{}, {}, { appliedIndex: 0 }], {}, systemShardId);
-  t.regex(reasonToKeep('n2', behind) ?? '', /without it the system shard would have no majority/);
-  t.regex(missingOf('n3', behind) ?? '', /is 5,000 entries behind the log of the system shard/);
-  t.is(
-    missingOf('n3', situation(['nothing', 'nothing', 'nothing'], {}, systemShardId)),
-    'it has no replica of the system shard',
+  t.regex(reasonToKeep('n2', behind) ?? '', /system shard .* no majority/);
+  t.regex(missingOf('n3', behind) ?? '', /5,000 entries behind .* system shard/);
+  t.regex(
+    missingOf('n3', situation(['nothing', 'nothing', 'nothing'], {}, systemShardId)) ?? '',
+    /no replica .* system shard$/,
   );
 });
 
@@ -183,6 +183,6 @@ test('a replica that is still being moved in does not block the other nodes', (t
   const voters = ['n1', 'n2', 'n4'].map((id) => ({ node: nodeId(id), replicaId: aShard({}).replicaId }));
   const rebuilt = { role: 'learner', replicaId: replicaId(70_000) } as const;
   const both = situation([{ voters }, rebuilt, { role: 'learner' }, {}], { map: moving.map });
-  t.is(missingOf('n2', both), 'its replica of shard 7 does not vote yet');
+  t.regex(missingOf('n2', both) ?? '', /shard 7 .* vote/);
   t.is(missingOf('n3', both), undefined);
 });

@@ -5,6 +5,7 @@ import { ClusterHealth } from '../../../../src/protocol/health/index.js';
 import type { StrayNode } from '../../../../src/protocol/wire/index.js';
 import { findingText } from '../../../../src/tools/cli/diagnostics/findings.js';
 import { checkStrays, verdictOf } from '../../../../src/tools/health/index.js';
+import { assertLines } from '../../../support/assert-lines.js';
 import { aClusterMap } from '../../../support/builders/maps.js';
 import { aNode, aShard } from '../../../support/builders/statuses.js';
 
@@ -23,8 +24,8 @@ test('withdrawn strays are one warning', (t) => {
 });
 
 test('a second majority is a problem, even if only one node sees it', (t) => {
-  t.deepEqual(linesOf([{ ...n2, state: 'serving', hasMajority: true }], [n2]), [
-    'problem: stray node n2 of another cluster named main (id ab): it has a majority, and accepts writes',
+  assertLines(t, linesOf([{ ...n2, state: 'serving', hasMajority: true }], [n2]), [
+    /^problem: stray node n2 .* main \(id ab\): it has a majority, and accepts writes$/,
   ]);
 });
 

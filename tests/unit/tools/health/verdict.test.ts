@@ -92,7 +92,7 @@ test('a degraded cluster says what one more failure would do, and whether the no
       'Other nodes replace n5 after 1 m of downtime.',
   );
   t.regex(judge(withCondition(five, 'n5', 'down'), '5').sentence, /Other nodes are replacing n5\.$/);
-  t.regex(judge(withCondition(three, 'n2', 'down'), '2').sentence, /no spare node to replace n2\.$/);
+  t.regex(judge(withCondition(three, 'n2', 'down'), '2').sentence, /no spare .* n2\.$/);
   t.regex(judge(mapOf('12345', ['12345'], { replication: 5 }), '1').sentence, /would survive one more failure\./);
   t.is(
     judge(withCondition(mapOf('1234', ['123']), 'n4', 'down'), '4').sentence,

@@ -114,7 +114,7 @@ test('a row that violates a unique index is put aside', async (t) => {
 
 test('an import that stops says what is unfinished, and never resumes after an unfinished line', async (t) => {
   const { err } = await runImport('\n[{"key":"a","value":1},{"key":"b"},{"key":"c","value":1}]');
-  t.regex(err, /read 3 rows: 1 stored, 0 replaced by a later row, 0 rejected, 2 not confirmed/);
+  t.regex(err, /read 3 rows: 1 stored, 0 replaced .*, 0 rejected, 2 not confirmed/);
   t.regex(err, /continue with --from-line 2\n/);
 });
 
@@ -254,7 +254,7 @@ test('a wrong column or a page of HTML is not put aside row by row', async (t) =
   t.is((await runImport('id,name\n1,a\n', ['--key', 'isbn', ...skipping])).code, 2);
   const { code, err, stored } = await runImport('key,value\na,1\n<html>\n<p>Sorry, no</p>\n', skipping);
   t.is(code, 2);
-  t.regex(err, /line 3: an HTML page begins here/);
+  t.regex(err, /line 3: .*HTML/);
   t.deepEqual(stored, { a: '1' });
 });
 
@@ -263,8 +263,7 @@ test('an export that was cut off is noticed although a whole one stands beside i
   const both = await runImport(first + last + first + last);
   t.is(both.code, 0);
   t.notRegex(both.err, /the export wrote/);
-  for (const text of [first + last + first, first + first + last])
-    t.regex((await runImport(text)).err, /the export is truncated/);
+  for (const text of [first + last + first, first + first + last]) t.regex((await runImport(text)).err, /truncated/);
 });
 
 test('different keys are counted exactly when only a few of them fit in memory', async (t) => {

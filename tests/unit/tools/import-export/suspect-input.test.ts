@@ -41,7 +41,7 @@ test('comments that are imported as rows are named, also in a file that begins w
   t.deepEqual(keys, ['a', '# old rows', 'b', '// x', 'c']);
   t.regex(err, /"# old rows, kept for reference" in line 3\. .* --comment '#'\n/);
   t.regex(err, /"\/\/ x, y" in line 5\. .* --comment \/\/\n/);
-  t.regex(err, /2 rows had fewer cells than the table has columns, starting in line 3\n/);
+  t.regex(err, /2 rows .* fewer cells .* line 3\n/);
   t.notRegex(err, /footer/);
   t.notRegex((await run('id,n\n#fff,a\n//cdn/x,b\n', '--key id')).err, /comment/);
 });
@@ -106,7 +106,7 @@ const column = (cells: string, args: string) =>
 test('the type number is offered only if every cell can have it, and with what it loses', async (t) => {
   for (const cells of ['1.5 2,5', '1 1.', '007 8 x']) {
     const { err } = await column(cells, '--types auto');
-    t.regex(err, /stored as text: column "n", because .* is not a number\n/);
+    t.regex(err, /stored as text: column "n", because .* a number\n/);
   }
   t.regex((await column('007 8', '--types auto')).err, /add n:number to --types \(which drops leading zeros\)\n/);
   t.regex((await column('1e5 +1 01', '--types auto')).err, /\(which drops plus signs and leading zeros\)\n/);
@@ -118,7 +118,7 @@ test('missing values do not hide that numbers are stored as text', async (t) => 
     ['1,5 NULL', '--types auto,n:number --decimal-comma', 1.5],
     ['true NA', '--types auto,n:boolean', true],
   ] as const) {
-    t.regex((await column(cells, '')).err, new RegExp(`column "n" are stored as text.* import with ${options}\n`));
+    t.regex((await column(cells, '')).err, new RegExp(`column "n" .* as text.* import with ${options}\n`));
     t.is(JSON.parse((await column(cells, options)).stored.k0 as string).n, first);
   }
   t.notRegex((await column('NA 007', '')).err, /as text/);

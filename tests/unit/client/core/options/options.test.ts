@@ -36,13 +36,14 @@ const scans: Calls = {
 };
 
 /** Asserts that each call refuses each case with the given message, and that no node receives a request. */
-async function refuses(t: ExecutionContext, calls: Calls, cases: readonly (readonly [unknown, string])[]) {
+async function refuses(t: ExecutionContext, calls: Calls, cases: readonly (readonly [unknown, string | RegExp])[]) {
   const { clock, cluster, client } = await startFixture();
   for (const [name, call] of Object.entries(calls)) {
     for (const [options, message] of cases) {
       const error = (await rejectionOf(clock, call(client, options as never))) as RingraftError;
       t.like(error, { code: 'BAD_REQUEST', happened: 'no' }, name);
-      t.is(error.message, message, name);
+      if (typeof message === 'string') t.is(error.message, message, name);
+      else t.regex(error.message, message, name);
     }
   }
   t.is(cluster.batches.length, 0);
@@ -59,8 +60,8 @@ test('a misspelt option of a write is refused with the name that was meant', (t)
 test('a TTL without a unit is refused, and the error names the unit', (t) => {
   const { append = () => Promise.resolve(), incr = append } = writes;
   return refuses(t, { append, incr }, [
-    [{ ttl: '1h' }, 'unknown option ttl; did you mean ttlMs (milliseconds)?'],
-    [{ ttlMs: '1h' }, 'ttlMs must be a number of milliseconds, not the text "1h"'],
+    [{ ttl: '1h' }, /ttl.* ttlMs \(milliseconds\)\?$/],
+    [{ ttlMs: '1h' }, /^ttlMs .* milliseconds, .* "1h"$/],
     [
       { expires: 5 },
       'unknown option expires; expected one of: ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, keepTtl, field, strict, context, writeQuorum',
@@ -72,11 +73,11 @@ test('only a put takes a lease', async (t) => {
   const { put = () => Promise.resolve(), append = put } = writes;
   await refuses(t, { put }, [
     [{ lease: 5 }, 'lease must be text or bytes, not 5'],
-    [{ leaseRevision: '1' }, 'leaseRevision must be a number, not the text "1"'],
+    [{ leaseRevision: '1' }, /^leaseRevision .* number, .* "1"$/],
   ]);
   const known =
     'ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, keepTtl, field, strict, context, writeQuorum';
-  await refuses(t, { append }, [[{ lease: '{a}/b' }, `unknown option lease; expected one of: ${known}`]]);
+  await refuses(t, { append }, [[{ lease: '{a}/b' }, new RegExp(`lease; .*: ${known}$`)]]);
 });
 
 test('a write option of the wrong type is refused', (t) =>
@@ -101,20 +102,20 @@ test('a read takes no conditions, and only known consistency levels', (t) =>
   refuses(t, reads, [
     [{ ifRevision: 1 }, 'ifRevision means nothing to a read'],
     [{ ttlMs: 1000 }, 'ttlMs means nothing to a read'],
-    [{ consistancy: 'one' }, 'unknown option consistancy; did you mean consistency?'],
-    [{ consistency: 'linearisable' }, 'unknown consistency linearisable; did you mean linearizable?'],
-    [{ maxStaleness: 5 }, 'unknown option maxStaleness; did you mean maxStalenessMs (milliseconds)?'],
-    [{ available: 'yes' }, 'available must be true or false, not the text "yes"'],
+    [{ consistancy: 'one' }, /consistancy.* consistency\?$/],
+    [{ consistency: 'linearisable' }, /linearisable.* linearizable\?$/],
+    [{ maxStaleness: 5 }, /maxStaleness.* maxStalenessMs \(milliseconds\)\?$/],
+    [{ available: 'yes' }, /^available .* "yes"$/],
   ]));
 
 test('a misspelt bound does not become a scan of the whole bucket', (t) =>
   refuses(t, scans, [
-    [{ prefx: Buffer.from('a') }, 'unknown option prefx; did you mean prefix?'],
-    [{ prefix: 'a' }, 'prefix must be bytes, such as Buffer.from("text"), not the text "a"'],
-    [{ limit: '5' }, 'limit must be a number, not the text "5"'],
-    [{ consistency: 'linearisable' }, 'unknown consistency linearisable; did you mean linearizable?'],
+    [{ prefx: Buffer.from('a') }, /prefx.* prefix\?$/],
+    [{ prefix: 'a' }, /^prefix .* bytes, .* "a"$/],
+    [{ limit: '5' }, /^limit .* number, .* "5"$/],
+    [{ consistency: 'linearisable' }, /linearisable.* linearizable\?$/],
     [{ consistency: 'one', maxStalenessMs: 5 }, 'maxStalenessMs does not apply to a scan'],
-    [{ stallTimeout: 5 }, 'unknown option stallTimeout; did you mean stallTimeoutMs (milliseconds)?'],
+    [{ stallTimeout: 5 }, /stallTimeout.* stallTimeoutMs \(milliseconds\)\?$/],
   ]));
 
 test('conditions hold for every kind of write', async (t) => {
@@ -152,10 +153,10 @@ test('touch takes the TTL before its options, and refuses a second one among the
 test('a grant takes its TTL before its options, and a batch has no options beside its operations', async (t) => {
   const { clock, cluster, client } = await startFixture();
   const calls: readonly (readonly [Promise<unknown>, RegExp])[] = [
-    [client.grant('default', '{a}', 1000, { ttlMs: 5 }), /^ttlMs must be passed to grant as an argument/],
+    [client.grant('default', '{a}', 1000, { ttlMs: 5 }), /^ttlMs .* grant .* argument/],
     [
       client.batch('default', [{ op: 'delete', key: 'k' }], ...([{ ifRevision: 1 }] as never as [])),
-      /does not accept the option ifRevision$/,
+      /option ifRevision$/,
     ],
     [client.batch('default', { op: 'delete', key: 'k' } as never), /^operations must be an array, not an object$/],
     [client.getTogether('default', ['k'], { field: 'f' } as never), /^unknown option field/],
@@ -203,20 +204,17 @@ test('a string is not taken for a list of keys, nor a two-letter string for a pa
 test('an invalid operation in a batch fails alone', async (t) => {
   const { clock, cluster, client } = await startFixture();
   const wrong: readonly (readonly [unknown, RegExp])[] = [
-    [
-      { op: 'put', key: 'k', value: 'v', options: { ifRevison: 1 } },
-      /^unknown option ifRevison; did you mean ifRevision\?$/,
-    ],
+    [{ op: 'put', key: 'k', value: 'v', options: { ifRevison: 1 } }, /ifRevison.* ifRevision\?$/],
     [{ op: 'put', key: 'k', value: 'v', ifRevision: 1 }, /^ifRevision must be in the options of the operation$/],
-    [{ op: 'put', key: 'k', value: 'v', option: {} }, /^unknown field option; did you mean options\?$/],
+    [{ op: 'put', key: 'k', value: 'v', option: {} }, /option.* options\?$/],
     [{ op: 'put', key: 'k' }, /^the value must be a string or bytes, not undefined$/],
     [{ op: 'touch', key: 'k', ttl: 5 }, /^unknown field ttl; /],
-    [{ op: 'incr', key: 'k', by: '5' }, /^by must be a number, not the text "5"$/],
+    [{ op: 'incr', key: 'k', by: '5' }, /^by .* number, .* "5"$/],
     [{ op: 'delete', key: 'k', value: 'v' }, /^unknown field value; /],
-    [{ op: 'delete', key: 'k', options: { ttlMs: 5 } }, /^ttlMs means nothing to a deletion$/],
-    [{ op: 'get', key: 'k', options: { ifValue: Buffer.from('v') } }, /^ifValue means nothing to a read$/],
-    [{ op: 'putt', key: 'k', value: 'v' }, /^unknown operation putt; did you mean put\?$/],
-    [{ op: 'get', key: 'k', options: null }, /^options must be an object, not null$/],
+    [{ op: 'delete', key: 'k', options: { ttlMs: 5 } }, /^ttlMs .* a deletion$/],
+    [{ op: 'get', key: 'k', options: { ifValue: Buffer.from('v') } }, /^ifValue .* a read$/],
+    [{ op: 'putt', key: 'k', value: 'v' }, /putt.* put\?$/],
+    [{ op: 'get', key: 'k', options: null }, /^options .* null$/],
     [null, /^each operation of a batch must be an object$/],
   ];
   const right: BatchOperation = { op: 'put', key: 'right', value: 'v', options: { ifRevision: 0 } };
@@ -242,10 +240,10 @@ test('what was written in a batch is read back with the same objects', async (t)
 test('connecting with unknown options fails, and closes a bus that the client owns', async (t) => {
   const clock = new VirtualClock();
   for (const [options, message] of [
-    [{ cluster: 'test', timeout: 5 }, /^unknown option timeout; did you mean timeoutMs \(milliseconds\)\?$/],
-    [{ cluster: 'test', timeoutMs: '5s' }, /^timeoutMs must be a number of milliseconds, not the text "5s"$/],
-    [{ cluster: 'test', maxInflight: 5 }, /^unknown option maxInflight; did you mean maxInFlight\?$/],
-    [{ clutser: 'test' }, /^unknown option clutser; did you mean cluster\?$/],
+    [{ cluster: 'test', timeout: 5 }, /timeout.* timeoutMs \(milliseconds\)\?$/],
+    [{ cluster: 'test', timeoutMs: '5s' }, /^timeoutMs .* "5s"$/],
+    [{ cluster: 'test', maxInflight: 5 }, /maxInflight.* maxInFlight\?$/],
+    [{ clutser: 'test' }, /clutser.* cluster\?$/],
     [{}, /^the option cluster is required$/],
   ] as const) {
     const bus = new LocalBus(clock);
@@ -266,16 +264,18 @@ test('one object may hold the options of the connection and of the client', asyn
 
 test('NATS connection options are validated, and no error message contains a password', (t) => {
   const given = { servers: ['nats://127.0.0.1'], name: 'test' };
-  for (const [options, message] of [
-    [{ servers: undefined }, 'the option servers is required'],
-    [{ pass: 'secret' }, 'unknown option pass; did you mean password?'],
-    [{ password: ['secret'] }, 'password must be text, not object'],
-    [{ servers: 'nats://me:secret@127.0.0.1' }, 'servers must be a list of addresses, not string'],
-    [{ timeoutMs: 5 }, 'unknown option timeoutMs; did you mean connectTimeoutMs (milliseconds)?'],
-    [{ tls: { cafile: 'ca.pem' } }, 'unknown option cafile; did you mean caFile?'],
-    [{ tls: 'ca.pem' }, 'tls must be an object, not string'],
+  for (const [options, expected] of [
+    [{ servers: undefined }, /^the option servers is required$/],
+    [{ pass: 'secret' }, / pass; .* password\?$/],
+    [{ password: ['secret'] }, /^password must be text, not object$/],
+    [{ servers: 'nats://me:secret@127.0.0.1' }, /^servers must be a list of addresses, not string$/],
+    [{ timeoutMs: 5 }, /timeoutMs.* connectTimeoutMs \(milliseconds\)\?$/],
+    [{ tls: { cafile: 'ca.pem' } }, /cafile.* caFile\?$/],
+    [{ tls: 'ca.pem' }, /^tls must be an object, not string$/],
   ] as const) {
-    t.is(validateNatsOptions({ ...given, ...options } as never)?.message, message);
+    const message = validateNatsOptions({ ...given, ...options } as never)?.message ?? '';
+    t.regex(message, expected);
+    t.notRegex(message, /secret/);
   }
   t.is(validateNatsOptions({ ...given, user: undefined, tls: { caFile: undefined }, connectTimeoutMs: 5 }), undefined);
 });

@@ -110,11 +110,7 @@ test('protobuf: inapplicable fields, and fields of an unknown number or the wron
     ['an unknown number', Buffer.concat([valid, Buffer.from([0xf8, 0x01, 0x01])]), /unknown number/],
     ['another type', Buffer.concat([valid, Buffer.from([0x32, 0x00])]), /the wrong type/],
     ['cut off', valid.subarray(0, valid.length - 1), /not a valid protobuf KvRequest/],
-    [
-      'a revision beyond 2^53',
-      Buffer.concat([valid, Buffer.from('30ffffffffffffffff7f', 'hex')]),
-      /must be an integer/,
-    ],
+    ['a revision beyond 2^53', Buffer.concat([valid, Buffer.from('30ffffffffffffffff7f', 'hex')]), /an integer/],
     ['no key', Buffer.from(KvRequest.encode({ value: Buffer.from('v') }).finish()), /key is missing/],
   ];
   for (const [what, body, message] of wrong) {

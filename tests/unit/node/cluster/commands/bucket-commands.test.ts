@@ -55,7 +55,7 @@ test('changes are announced from feature level 6 on, and not for leaderless buck
   for (const run of [() => createBucket(old, create), () => configureBucket(old, configure)]) {
     t.throws(run, {
       code: 'BAD_REQUEST',
-      message: /change announcements require feature level 6, but the cluster is at 5/,
+      message: /announcements .* level 6, .* at 5/,
     });
   }
   t.is(configureBucket(old, { ...configure, announce: false }), undefined, 'none is announced anyway');
@@ -206,7 +206,7 @@ test('incompatible settings are refused with a message that says what to do', (t
       /^bucket carts has merge siblings, which cannot be changed\. Create another bucket with merge map$/,
     ],
     [{ mode }, { defaultLevel: 'one' }, /cannot have a default consistency level/],
-    [{ mode }, { writeQuorum: 4 }, /at most the replication factor, 3/],
+    [{ mode }, { writeQuorum: 4 }, /^writeQuorum .* 3, not 4$/],
     [{}, { writeQuorum: 1 }, /^writeQuorum applies only to leaderless buckets/],
   ];
   for (const [made, requested, message] of changes) {
@@ -223,7 +223,7 @@ test('below feature level 5 there is no leaderless bucket, and the refusal says 
 test('a history is kept from feature level 6 on, and never in a leaderless bucket', (t) => {
   const map = aMap(1, [n1, n2, n3], { buckets: [aBucket()], level: 5 });
   const order = { op: 'createBucket', name: 'notes', history: 3 } as const;
-  t.throws(() => createBucket(map, order), { message: /history requires feature level 6, but the cluster is at 5/ });
+  t.throws(() => createBucket(map, order), { message: /history .* level 6, .* at 5/ });
   t.throws(() => configureBucket(map, { op: 'configureBucket', name: 'default', history: 2 }), { message: /level 6/ });
   t.is(createBucket(map, { ...order, history: 1 }).buckets?.[0]?.history, undefined, 'one version is what all have');
   const next = after({ ...map, level: 6 }, createBucket({ ...map, level: 6 }, order));

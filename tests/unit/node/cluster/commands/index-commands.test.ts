@@ -57,7 +57,7 @@ test('an invalid index definition is refused', (t) => {
 test('an index becomes unique in steps that cannot be skipped, and a plain index can become unique', (t) => {
   const unique = { ...create('email', '$.email'), unique: true };
   t.throws(() => createIndex(map, unique), {
-    message: /unique indexes require feature level 8, but the cluster is at 7/,
+    message: /unique indexes .* level 8, .* at 7/,
   });
   const newer = { ...map, level: levelFor('uniqueIndexes') };
   const plain = after(newer, createIndex(newer, create('email', '$.email')));

@@ -93,8 +93,7 @@ test('changes that older nodes would handle differently wait for the feature lev
     () => orders.setNodeAttributes(map, { op: 'setNode', node: 'n1', host: 'm1' }),
     () => joined(map, { region: 'eu' }),
   ];
-  for (const order of all)
-    t.regex(respond(order), /^BAD_REQUEST .* requires feature level 13, but the cluster is at 12/);
+  for (const order of all) t.regex(respond(order), /^BAD_REQUEST .* level 13, .* at 12/);
   t.is(founded(onHosts('a', 'b', 'c')).level, levelFor('hostsAndRegions'));
 });
 

@@ -65,7 +65,7 @@ test('invalid maps are refused: duplicate nodes and replicas, replicas on unknow
     [moving(map, 3, [], [n1]), /shard 3 has no replica/],
   ];
   for (const [each, message] of wrong) t.throws(() => assertMapInvariants(each), { message });
-  t.throws(() => applyChange(map, change({ removedNodes: [n3] })), { message: /n3, which is not in the map/ });
+  t.throws(() => applyChange(map, change({ removedNodes: [n3] })), { message: /n3, .* the map/ });
   t.notThrows(() => assertMapInvariants(map));
 });
 

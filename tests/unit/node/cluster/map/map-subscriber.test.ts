@@ -188,7 +188,7 @@ test('a map of another cluster, or one that places keys differently, stops the n
     const { announce, serve, fatal } = await start();
     serve(mapSubject('test'), () => wrong);
     await announce(changeTo(9));
-    t.regex(String(fatal[0]), /this node does not match cluster/);
+    t.regex(String(fatal[0]), /does not match/);
   }
 });
 

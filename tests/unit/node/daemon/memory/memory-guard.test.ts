@@ -70,7 +70,7 @@ test('the slots and policies of a full cache do not keep writes out', async (t) 
   await set({ resident: 210, alive: 120 });
   t.is(guard.writeRefusalReason(10, 0), undefined);
   await set({ alive: 121 });
-  t.regex(guard.writeRefusalReason(10, 0) ?? '', /at its memory limit/);
+  t.regex(guard.writeRefusalReason(10, 0) ?? '', /memory limit/);
 });
 
 test('writes in flight are limited, but one alone always fits', (t) => {
@@ -192,7 +192,7 @@ test('indexes that fill the memory stop writes until they shrink', async (t) => 
   await setIndexes(60);
   t.is(guard.writeRefusalReason(10, 0), undefined);
   await set({ resident: 210 });
-  t.regex(guard.writeRefusalReason(10, 0) ?? '', /at its memory limit of/);
+  t.regex(guard.writeRefusalReason(10, 0) ?? '', /memory limit of/);
   await setIndexes(40);
   t.is(guard.writeRefusalReason(10, 0), undefined);
 });

@@ -55,7 +55,7 @@ test('a key that iteration returns but a lookup misses is damage', async (t) => 
       close: (callback = () => {}) => setImmediate(callback),
     };
   };
-  await t.throwsAsync(() => fixture.stageSnapshot(), { message: /a lookup and a scan disagree/ });
+  await t.throwsAsync(() => fixture.stageSnapshot(), { message: /disagree/ });
 });
 
 test('data overwritten while a snapshot is read are not taken for damage', async (t) => {

@@ -173,7 +173,7 @@ test('an unusable baseline gives exit code 2 before anything is sent', async (t)
   const path = join(directory, 'other.json');
   writeFileSync(path, '{"operation":"put"}');
   for (const [file, reason] of [
-    [path, /kvctl: BAD_REQUEST: .*other\.json must be the output of kvctl bench -o json: format: /],
+    [path, /kvctl: BAD_REQUEST: .*other\.json .*: format: /],
     [join(directory, 'missing.json'), /kvctl: BAD_REQUEST: cannot read .*missing\.json: /],
   ] as const) {
     const { code, err, client, requests } = await bench(['--compare-to', file]);

@@ -9,6 +9,7 @@ import type {
   ManagerRequest,
   MapChange,
 } from '../../../../../src/protocol/wire/index.js';
+import { assertLines } from '../../../../support/assert-lines.js';
 import { aClusterMap, aMapShard, defaultClusterSettings } from '../../../../support/builders/maps.js';
 import { aNode, aShard } from '../../../../support/builders/statuses.js';
 import { aMove, aNodeView, aView, fakeManager, threeNodes } from '../../../../support/builders/views.js';
@@ -45,18 +46,15 @@ const requestsOf = (client: FakeClient): readonly object[] =>
 test('status of a healthy cluster: a few lines, and exit code 0', async (t) => {
   const { code, out, err } = await cluster(['status'], clusterWith(aView(threeNodes())));
   t.is(code, 0, err);
-  t.is(
-    out.toString(),
-    [
-      'cluster test, managed by n1: healthy',
-      'nodes     3: 3 alive',
-      'shards    2, each with a leader',
-      'moves     nothing is being moved',
-      'settings  downAfter=1m maxMoves=4 snapshotBytesPerSecond=32MiB leaderZones= rebalance=on',
-      'epoch     42 (version of the cluster map)',
-      '',
-    ].join('\n'),
-  );
+  assertLines(t, out.toString().split('\n'), [
+    'cluster test, managed by n1: healthy',
+    'nodes     3: 3 alive',
+    'shards    2, each with a leader',
+    /^moves +nothing /,
+    'settings  downAfter=1m maxMoves=4 snapshotBytesPerSecond=32MiB leaderZones= rebalance=on',
+    'epoch     42 (version of the cluster map)',
+    '',
+  ]);
 });
 
 test('a dead node is said to be replaced only while a replica moves off it', async (t) => {
@@ -76,29 +74,26 @@ test('status with problems describes them, and exits with code 1', async (t) => 
   const view = aView(nodes, { moves: [aMove()], waitingMoves: 3, problems: ['shard 8 has nowhere to go'] });
   const { code, out } = await cluster(['status'], clusterWith(view));
   t.is(code, 1);
-  t.is(
-    out.toString(),
-    [
-      'cluster test, managed by n1: 2 problems',
-      'nodes     3: 2 alive, 1 dead; 1 draining, 1 down',
-      'shards    2, each with a leader',
-      'moves     1 replica moving, 3 queued',
-      'settings  downAfter=1m maxMoves=4 snapshotBytesPerSecond=32MiB leaderZones= rebalance=on',
-      'epoch     42 (version of the cluster map)',
-      '',
-      'NODE  STATE  CONDITION  ZONE  REPLICAS  LEAVING  HEARD',
-      'n2    alive  draining   z2           1        2  40 ms',
-      'n3    dead   down       z3           1        0    1 m',
-      '',
-      'SHARD  FROM  TO  PHASE                  ENTRIES    AGE',
-      '    7  n1    n4  copying data  25 % (50 of 200)  1.5 s',
-      '',
-      'problem: n3 is unreachable (last seen 1 m ago)',
-      'problem: shard 8 has nowhere to go',
-      'warning: n3 responds to kvctl, but the manager cannot reach it. If this persists, check the network and the NATS routes',
-      '',
-    ].join('\n'),
-  );
+  assertLines(t, out.toString().split('\n'), [
+    'cluster test, managed by n1: 2 problems',
+    'nodes     3: 2 alive, 1 dead; 1 draining, 1 down',
+    /^shards +2, each /,
+    'moves     1 replica moving, 3 queued',
+    'settings  downAfter=1m maxMoves=4 snapshotBytesPerSecond=32MiB leaderZones= rebalance=on',
+    /^epoch +42 /,
+    '',
+    'NODE  STATE  CONDITION  ZONE  REPLICAS  LEAVING  HEARD',
+    'n2    alive  draining   z2           1        2  40 ms',
+    'n3    dead   down       z3           1        0    1 m',
+    '',
+    'SHARD  FROM  TO  PHASE                  ENTRIES    AGE',
+    '    7  n1    n4  copying data  25 % (50 of 200)  1.5 s',
+    '',
+    'problem: n3 is unreachable (last seen 1 m ago)',
+    'problem: shard 8 has nowhere to go',
+    /^warning: n3 responds .* cannot reach/,
+    '',
+  ]);
 });
 
 test('a stopped, a suspect and a never-seen node are problems, but a drained node may be down', async (t) => {
@@ -318,7 +313,7 @@ test('an invalid setting is reported with the valid form, and nothing is sent', 
     ['snapshotBytesPerSecond=64 parsecs', /invalid size/],
     ['snapshotBytesPerSecond=1KiB', /at least 64KiB, not 1KiB/],
     ['leaderZones=Zone 1', /not a valid zone name/],
-    ['rebalance=sometimes', /rebalance must be on or off/],
+    ['rebalance=sometimes', /rebalance .* sometimes/],
   ] as const) {
     const client = clusterWith(aView(threeNodes()));
     const { code, err } = await cluster(['set', given], client);

@@ -77,9 +77,7 @@ test('every error code maps to its exit code', async (t) => {
     client.failure = new RingraftError(code, 'the reason');
     const ran = await kvctl(['get', 'k'], { client });
     t.is(ran.code, exit, code);
-    const advice = ['NO_LEADER', 'NO_QUORUM', 'TIMEOUT'].includes(code)
-      ? '; run `kvctl status` and start the nodes that are down .*'
-      : '';
+    const advice = ['NO_LEADER', 'NO_QUORUM', 'TIMEOUT'].includes(code) ? '; .*`kvctl status`.*' : '';
     t.regex(ran.err, new RegExp(`^kvctl: ${code}: the reason${advice}\n$`));
     t.is(client.closeCount, 1, 'the client is closed');
   }
@@ -134,7 +132,10 @@ test('success is 0 and a missing key is 3', async (t) => {
 test('a write whose outcome is unknown says so', async (t) => {
   const client = new FakeClient();
   client.failure = new RingraftError('TIMEOUT', 'no answer', { happened: 'unknown' });
-  t.regex((await kvctl(['put', 'k', 'v'], { client })).err, /outcome unknown: it may have taken effect/);
+  t.regex(
+    (await kvctl(['put', 'k', 'v'], { client })).err,
+    /\(outcome unknown: it may have taken effect, or may still do so\)\n$/,
+  );
 });
 
 test('with -o json errors are JSON on standard error', async (t) => {

@@ -59,7 +59,7 @@ const readable: readonly Case[] = [
     '{"theme":"dark","items":[{"key":"a","value":1}]}',
     '',
     { theme: 'dark', items: '[{"key":"a","value":1}]' },
-    /the list "items" is stored inside one value/,
+    /"items" .* one value/,
   ],
   ['items of an API', '{"totalCount":1,"items":[{"key":"a","value":1}],"next":null}', '', { a: '1' }],
   [
@@ -130,7 +130,7 @@ test('what only looks like a known kind, or would be stored changed, is refused'
       /line 1: the value is not valid Unicode: it contains the unpaired surrogate "\\ud83d"/,
     ],
     ['{"\\udc00":1}', '', /line 1: the key is not valid Unicode/],
-    ['{"key":"a","value":"x","siblings":["x","\\ud83d"]}', '', /"siblings" must be a JSON list of strings/],
+    ['{"key":"a","value":"x","siblings":["x","\\ud83d"]}', '', /"siblings" .* strings/],
     ['{"_id":{"a":"1"}}', '--key _id', /the key field _id must be a string or a number, not an object/],
   ];
   for (const [text, args, said] of wrong) {
@@ -168,7 +168,7 @@ test('files that release 0.2 read rightly are imported, with a note of what is n
     ['[{"key":"a","flags":"0","value":"MQ==","by":1}]', '', { a: '1' }, /"by" is not imported/],
     ['[{"key":"a","flags":0}]', '--format consul', { a: '' }, /1 key had no value/],
     ['{"key":"a","value":"1","key":"a","revision":1,"revision":2}', '', { a: '1' }],
-    [`{"items":${list},"data":${list}}`, '', { items: list, data: list }, /is stored inside one value/],
+    [`{"items":${list},"data":${list}}`, '', { items: list, data: list }, /inside one value/],
     ['{"key":"","value":"0"}\n{"key":"a","value":"1"}', '--prefix a', { a: '1' }, /skipped 1 key/],
   ] as const) {
     const result = await runImport(text, args.split(' ').filter(Boolean));

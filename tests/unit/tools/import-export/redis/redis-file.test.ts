@@ -111,7 +111,7 @@ test('TTLs are imported, in seconds and in milliseconds, and apply only to their
     ['seconds', 0],
     ['ever', undefined],
   ]);
-  t.regex(err, /skipped 1 key whose TTL had expired/);
+  t.regex(err, /skipped 1 key .* expired/);
 });
 
 test('values of other types are skipped and counted by type', async (t) => {

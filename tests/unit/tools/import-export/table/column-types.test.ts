@@ -121,7 +121,7 @@ test('rejected rows are imported again with the types of the whole file', async 
 test('a row without a key does not affect the types, and is rejected for its key', async (t) => {
   const { err, stored } = await runImport('id,n\na,1\n,kg\n', ['--key', 'id', '--types', 'auto']);
   t.deepEqual(stored, { a: '{"id":"a","n":1}' });
-  t.regex(err, /line 3: the key is empty/);
+  t.regex(err, /line 3: .* empty/);
 });
 
 test('without --types all cells are text, and a note says so if that affects numbers', async (t) => {

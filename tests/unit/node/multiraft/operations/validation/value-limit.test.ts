@@ -28,7 +28,7 @@ test('the limit follows the setting, the feature level and max_payload', (t) => 
     [node(15, 2 * mebibyte, 100), 100],
   ] as const) {
     t.is(validateValueSize(deps, limit, bucket), undefined);
-    t.regex(validateValueSize(deps, limit + 1, bucket) ?? '', new RegExp(`^a value can have at most ${limit} bytes`));
+    t.regex(validateValueSize(deps, limit + 1, bucket) ?? '', new RegExp(`^a value .* ${limit} bytes`));
     t.is(appendLimitOf(deps, bucket, key), limit);
   }
 });

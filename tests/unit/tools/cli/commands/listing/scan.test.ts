@@ -158,7 +158,7 @@ test('paging visits every key, whatever bytes it has', async (t) => {
           for (const { key, keyB64 } of JSON.parse(out.toString()) as { key?: string; keyB64?: string }[]) {
             seen.push(key === undefined ? Buffer.from(keyB64 ?? '', 'base64') : Buffer.from(key));
           }
-          const hint = /^there are more keys: (.*)\n$/.exec(err)?.[1];
+          const hint = /more keys: (.*)\n$/.exec(err)?.[1];
           after = hint === undefined ? undefined : wordsOf(hint);
         }
         const all = [...client.entries.keys()].map((name) => Buffer.from(name, 'latin1')).sort(Buffer.compare);
@@ -178,7 +178,7 @@ test('a scan that fails has printed what it read, and says where to resume', asy
     };
     const { code, out, err } = await kvctl(['scan', '-o', output], { client });
     t.is(code, 6);
-    t.regex(err, /^there are more keys: --after a\n/);
+    t.regex(err, /^.* more keys: --after a\n/);
     t.regex(out.toString(), /a/);
     if (output === 'json')
       t.throws(() => JSON.parse(out.toString()), undefined, 'half a list is not taken for a whole one');

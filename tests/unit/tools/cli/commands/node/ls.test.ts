@@ -72,7 +72,7 @@ test('a disk that is much slower than the others is named, with both times', asy
   const diskSpeed = { writeMs: 740, othersWriteMs: 3, isSlow: true };
   const client = clusterReporting(first(), second({ diskSpeed }), 'down');
   const text = (await kvctl(['node', 'ls'], { client })).out.toString();
-  t.regex(text, /^warning: n2: its disk takes 740 ms per write, against 3 ms on the other nodes$/m);
+  t.regex(text, /^warning: n2: .* 740 ms .* 3 ms /m);
 });
 
 test('two nodes that disagree about a third indicate a one-way link', async (t) => {

@@ -196,7 +196,7 @@ test('Ctrl-C does not wait for a response that never comes', async (t) => {
   };
   const { code, err } = await node(['drain', 'n2', '--wait'], client, { signal: interrupt.signal });
   t.is(code, 130);
-  t.regex(err, /stopped waiting, but n2 is still being drained/);
+  t.regex(err, /stopped waiting, .* n2 .* drained/);
 });
 
 test('a drain that is cancelled meanwhile is a conflict, but is done if the node was removed', async (t) => {
@@ -252,7 +252,7 @@ test('decommission --wait succeeds if another client removed the node, and fails
     clientWith([draining(1, 0), aView([aNodeView('n1')], { epoch: 60 })], removingAt(9).onOrder),
   );
   t.is(gone.code, 0);
-  t.regex(gone.out.toString(), /n2 was removed from the cluster/);
+  t.regex(gone.out.toString(), /n2 was removed/);
   const back = await node(['decommission', 'n2', '--wait'], clientWith([viewWith({})], removingAt(9).onOrder));
   t.is(back.code, 4);
 });

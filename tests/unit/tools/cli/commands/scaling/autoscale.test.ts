@@ -43,7 +43,7 @@ test('autoscale --dry-run names the step, sends no admin command and writes noth
 test('autoscale refuses what cannot work', async (t) => {
   for (const [words, refusal] of [
     ['--min 3 --max 9', /--add and --remove/],
-    ['--min 5 --max 4 --dry-run', /--max must be a whole number of at least 5/],
+    ['--min 5 --max 4 --dry-run', /--max .* at least 5/],
     ['--min 2 --max 4 --dry-run', /--min must be at least 3/],
     ['--min 3 --max 4 --dry-run --prefix a;b', /--prefix/],
     ['--min 3 --max 4 --dry-run --zones a,$b', /--zones/],

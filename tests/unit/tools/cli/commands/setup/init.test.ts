@@ -66,10 +66,7 @@ test('init says if JetStream KV clients are not served, and what serves them', a
   const plain = async (...argv: string[]) => (await kvctl(['init', '-c', join(root, 'plain.json'), ...argv])).err;
   t.regex(await plain(), /nodes that you start yourself do not.*--force and --jetstream-default/);
   const again = await plain('--force', '--jetstream-default');
-  t.regex(
-    again,
-    /^.* already exists, and was not changed\nnote: .* only if it has these settings:\nleafnodes \{\n {2}port: 7422\n/,
-  );
+  t.regex(again, /^.* already exists, .*\nnote: .* only if it has these settings:\nleafnodes \{\n {2}port: 7422\n/);
   t.notRegex(again, /do not/);
   t.regex((await run()).err, /JetStream KV clients are not served.*"jetstreamDefault": true.*--refresh/);
   t.notRegex((await run('--force', '--jetstream-domain', 'store')).err, /not served/);

@@ -177,8 +177,10 @@ const buildScripts = [
   'bundled-packages',
   'declarations',
   'generate-codecs',
+  'generate-types',
   'hide-regex-symbols',
   'native-builds',
+  'proto-schema',
 ].map((name) => `scripts/${name}.mjs`);
 
 const compilerConfigs = ['tsconfig.json', 'tsconfig.build.json', 'tsconfig.pages.json', 'tsconfig.types.json'];

@@ -1,12 +1,14 @@
 /**
- * The code that is generated from the .proto files, and the only module that imports protobufjs. Other modules use the
- * domain types of src/protocol/wire. The messages on the hot path have their own codecs (scripts/generate-codecs.mjs),
- * which produce the same bytes with `WireWriter` and `WireReader`.
+ * The code that is generated from the .proto files, and the only module that imports protobufjs. Other modules get the
+ * message types from src/protocol/wire. The messages on the hot path have their own codecs
+ * (scripts/generate-codecs.mjs), which produce the same bytes with `WireWriter` and `WireReader`.
  */
 import protobuf from 'protobufjs/minimal.js';
 
 export * from './generated/codecs.js';
 export { ringraft as messages } from './generated/messages.js';
+export * from './generated/typed-messages.js';
+export * from './generated/types.js';
 export * from './wire-reader.js';
 export * from './wire-writer.js';
 

@@ -1,6 +1,6 @@
-/** The kinds of change to a key. The numbers are on the wire and on disk: never change them. */
-export const KeyChange = { Put: 1, Delete: 2, Expire: 3 } as const;
-export type KeyChange = (typeof KeyChange)[keyof typeof KeyChange];
+import { KeyChange } from '../proto/index.js';
+
+export { KeyChange };
 
 /** The names of the changes in the public API. */
 export const changeNames = {

@@ -1,6 +1,8 @@
 /** The encodings of leases that clients, nodes and the log share (src/protocol/proto/kv.proto). */
-import { emptyBytes, messageOf, RingraftError } from '../../base/index.js';
-import { encodeWith, messages } from '../proto/index.js';
+import { type LeaseDetails, typedMessages } from '../proto/index.js';
+import { decode, encode } from './codecs/message-codec.js';
+
+export type { LeaseDetails };
 
 export const minLeaseTtlMs = 1000;
 /** The maximum lease TTL. It bounds how long a crashed client can block other clients before its lease expires. */
@@ -36,29 +38,10 @@ export const decodeLease = (bytes: Buffer): LeaseReference => ({
   revision: bytes.readUIntBE(0, revisionBytes),
 });
 
-export type LeaseDetails = {
-  readonly ttlMs: number;
-  /** The time until the lease expires unless it is renewed. */
-  readonly leftMs: number;
-  /** The attached keys, as many as fit into a message. */
-  readonly keys: readonly Buffer[];
-  readonly keyCount: number;
-};
-
-export const encodeLeaseDetails = (details: LeaseDetails): Buffer =>
-  encodeWith((writer) => messages.LeaseFacts.encode({ ...details, keys: [...details.keys] }, writer));
+export const encodeLeaseDetails = (details: LeaseDetails): Buffer => encode(typedMessages.LeaseFacts, details);
 
 /** Keys are views of the input. Throws BAD_REQUEST. */
 export function decodeLeaseDetails(bytes: Buffer): LeaseDetails {
-  try {
-    const { ttlMs, leftMs, keys, keyCount } = messages.LeaseFacts.decode(bytes);
-    return {
-      ttlMs: ttlMs ?? 0,
-      leftMs: leftMs ?? 0,
-      keys: (keys ?? []).map((key) => (key ?? emptyBytes) as Buffer),
-      keyCount: keyCount ?? 0,
-    };
-  } catch (cause) {
-    throw new RingraftError('BAD_REQUEST', `malformed lease details: ${messageOf(cause)}`, { cause });
-  }
+  const { ttlMs, leftMs, keys, keyCount } = decode(typedMessages.LeaseFacts, bytes, 'malformed lease details');
+  return { ttlMs, leftMs, keys, keyCount };
 }

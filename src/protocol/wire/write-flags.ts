@@ -5,12 +5,10 @@
  *
  * The functions run for every write, so they name each flag instead of looping over that table.
  */
+import type { Operation } from '../proto/index.js';
 
 /** A flag is absent instead of false, so that the many writes without it do not pay for it. */
-export type WriteFlags = {
-  /** An existing key keeps its expiry time, and the write's TTL applies only to a new key. */
-  keepsTtl?: boolean;
-};
+export type WriteFlags = Pick<Operation, 'keepsTtl'>;
 
 export const hasWriteFlags = (write: WriteFlags): boolean => write.keepsTtl === true;
 

@@ -8,33 +8,21 @@
 import { crc32 } from 'node:zlib';
 import { type NodeId, RingraftError, type ShardId } from '../../../base/index.js';
 import type { RaftMessage } from '../../../raft/index.js';
-import { type RaftMessageFields, readEnvelope, WireWriter, writeEnvelope } from '../../proto/index.js';
+import { type EnvelopeOf, type RaftMessageFields, readEnvelope, WireWriter, writeEnvelope } from '../../proto/index.js';
 import { fieldsOfMessage, messageOfFields } from './raft-message-fields.js';
 
 export type EnvelopeItem = { readonly shardId: ShardId; readonly message: RaftMessage };
+export type Envelope = EnvelopeOf<EnvelopeItem>;
 
 /** The sender's disk speed. Only some envelopes carry it, and those of older nodes never do. */
-export type DiskReport = {
-  /** 0: unknown. */
-  readonly diskWriteMs: number;
-  readonly diskState: number;
-};
+export type DiskReport = Pick<Envelope, 'diskWriteMs' | 'diskState'>;
 
 export const DiskState = { Untold: 0, Well: 1, Slow: 2, Stalled: 3 } as const;
 const emptyDiskReport: DiskReport = { diskWriteMs: 0, diskState: DiskState.Untold };
 
 /** Counters that reveal a disk that was rolled back (see raft.proto). 0: not sent. */
-export type LogCounters = { readonly logMark: number; readonly heardLogMark: number; readonly earlierLogMark: number };
+export type LogCounters = Pick<Envelope, 'logMark' | 'heardLogMark' | 'earlierLogMark'>;
 const noLogMarks: LogCounters = { logMark: 0, heardLogMark: 0, earlierLogMark: 0 };
-
-export type Envelope = DiskReport &
-  LogCounters & {
-    readonly fromNode: NodeId;
-    readonly fromIncarnation: number;
-    /** 0: the sender does not know the receiver's incarnation yet. */
-    readonly toIncarnation: number;
-    readonly items: readonly EnvelopeItem[];
-  };
 
 /** Upper bounds for the tags and numeric fields of one message, and of one entry in it. */
 const messageOverheadBytes = 96;
@@ -62,7 +50,7 @@ const fieldsOfItem = ({ shardId, message }: EnvelopeItem): RaftMessageFields => 
 
 function itemOfFields(fields: RaftMessageFields): EnvelopeItem | undefined {
   const message = messageOfFields(fields);
-  return message && { shardId: fields.shard as ShardId, message };
+  return message && { shardId: fields.shard, message };
 }
 
 /**
@@ -78,17 +66,7 @@ export function encodeEnvelopeChunks(
 ): readonly Buffer[] {
   const zeroCopyBytes = items.reduce(addZeroCopyBytes, 0);
   const writer = writeEnvelope(
-    {
-      fromNode,
-      fromIncarnation,
-      toIncarnation,
-      messages: items,
-      diskWriteMs,
-      diskState,
-      logMark,
-      heardLogMark,
-      earlierLogMark,
-    },
+    { fromNode, fromIncarnation, toIncarnation, items, diskWriteMs, diskState, logMark, heardLogMark, earlierLogMark },
     (size) => new WireWriter(Buffer.allocUnsafe(size - zeroCopyBytes + 1 + checksumBytes), minZeroCopyBytes),
     fieldsOfItem,
   );
@@ -116,18 +94,5 @@ function hasValidChecksum(payload: Buffer): boolean {
 export function decodeEnvelope(payload: Buffer): Envelope {
   if (!hasValidChecksum(payload))
     throw new RingraftError('BAD_REQUEST', 'malformed Raft message: the checksum does not match');
-  const fields = readEnvelope(payload, itemOfFields);
-  const { fromIncarnation, toIncarnation, diskWriteMs, diskState, logMark, heardLogMark, earlierLogMark } = fields;
-  const fromNode = fields.fromNode as NodeId;
-  return {
-    fromNode,
-    fromIncarnation,
-    toIncarnation,
-    items: fields.messages,
-    diskWriteMs,
-    diskState,
-    logMark,
-    heardLogMark,
-    earlierLogMark,
-  };
+  return readEnvelope(payload, itemOfFields);
 }

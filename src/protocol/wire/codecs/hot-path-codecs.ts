@@ -13,9 +13,8 @@ import {
   readTermCheckRequest,
   readTransactionAnswer,
   readTransactionStep,
-  type TermCheckAnswerFields,
-  type TermCheckFields,
-  type TermCheckRequestFields,
+  type TermCheckAnswer,
+  type TermCheckRequest,
   WireWriter,
   writeCommandBatch,
   writeOperationBatch,
@@ -25,20 +24,22 @@ import {
   writeTransactionAnswer,
   writeTransactionStep,
 } from '../../proto/index.js';
-import type { CommandBatch, OperationBatch, OperationResult, ResultBatch } from '../operations.js';
+import type { CommandBatch, OperationBatch, ResultBatch } from '../operations.js';
 import type { TransactionStep, TransactionStepResponse } from '../transactions.js';
+
+export type { TermCheck } from '../../proto/index.js';
 
 export const encodeOperationBatch = (batch: OperationBatch): Buffer =>
   writeOperationBatch(batch, pooledWriter).finish();
 
-export const decodeOperationBatch = readOperationBatch as (payload: Buffer) => OperationBatch;
+export const decodeOperationBatch = readOperationBatch;
 
 /** A result with default values. Results that start from it have the same V8 shape as decoded ones. */
-export const blankResult = blankOperationResult as () => OperationResult;
+export const blankResult = blankOperationResult;
 
 export const encodeResultBatch = (batch: ResultBatch): Buffer => writeResultBatch(batch, pooledWriter).finish();
 
-export const decodeResultBatch = readResultBatch as (payload: Buffer) => ResultBatch;
+export const decodeResultBatch = readResultBatch;
 
 /** A batch of commands stays in the log for long. A slice of Node's buffer pool would keep all 8 KiB of the pool alive. */
 const unpooledWriter = (size: number): WireWriter => new WireWriter(Buffer.allocUnsafeSlow(size));
@@ -54,29 +55,26 @@ export function withFailoverNumber(batch: Buffer, failoverNumber: number): Buffe
   return writer.finish();
 }
 
-export const decodeCommandBatch = readCommandBatch as (payload: Buffer) => CommandBatch;
+export const decodeCommandBatch = readCommandBatch;
 
 /** Omitted fields have their default values. */
 export const encodeTransactionStep = (step: Partial<TransactionStep>): Buffer =>
   writeTransactionStep(step, pooledWriter).finish();
 
-export const decodeTransactionStep = readTransactionStep as (payload: Buffer) => TransactionStep;
+export const decodeTransactionStep = readTransactionStep;
 
 /** Omitted fields have their default values. */
 export const encodeTransactionResponse = (response: Partial<TransactionStepResponse>): Buffer =>
   writeTransactionAnswer(response, pooledWriter).finish();
 
-export const decodeTransactionResponse = readTransactionAnswer as (payload: Buffer) => TransactionStepResponse;
+export const decodeTransactionResponse = readTransactionAnswer;
 
-/** The replica `from` is in `term`, and either it or the replica `to` leads the shard. */
-export type TermCheck = Readonly<TermCheckFields>;
-
-export const encodeTermCheckRequest = (request: TermCheckRequestFields): Buffer =>
+export const encodeTermCheckRequest = (request: TermCheckRequest): Buffer =>
   writeTermCheckRequest(request, pooledWriter).finish();
 
 export const decodeTermCheckRequest = readTermCheckRequest;
 
-export const encodeTermCheckResponse = (response: TermCheckAnswerFields): Buffer =>
+export const encodeTermCheckResponse = (response: TermCheckAnswer): Buffer =>
   writeTermCheckAnswer(response, pooledWriter).finish();
 
 export const decodeTermCheckResponse = readTermCheckAnswer;

@@ -1,21 +1,7 @@
 /** Maps each type of Raft message to and from the fields of protobuf's `RaftMessage` (src/protocol/proto/raft.proto). */
-import type { ReplicaId, ShardId } from '../../../base/index.js';
-import type { HeartbeatRequest, RaftEntry, RaftMessage, SnapshotMetadata } from '../../../raft/index.js';
-import { blankRaftMessage, blankRaftSnapshot, type RaftMessageFields } from '../../proto/index.js';
-
-/** The numbers are on the wire: never change them. */
-const typeNumbers = {
-  AppendRequest: 1,
-  AppendResponse: 2,
-  HeartbeatRequest: 3,
-  HeartbeatResponse: 4,
-  VoteRequest: 5,
-  VoteResponse: 6,
-  SnapshotRequest: 7,
-  TimeoutNow: 8,
-} as const satisfies Record<RaftMessage['type'], number>;
-
-type AddressedFields = RaftMessageFields & { readonly from: ReplicaId; readonly to: ReplicaId };
+import type { ShardId } from '../../../base/index.js';
+import type { HeartbeatRequest, RaftEntry, RaftMessage } from '../../../raft/index.js';
+import { blankRaftMessage, blankRaftSnapshot, type RaftMessageFields, RaftMessageType } from '../../proto/index.js';
 
 const reusedFields = blankRaftMessage();
 const noEntries = reusedFields.entries;
@@ -27,7 +13,7 @@ export function fieldsOfMessage(shardId: ShardId, message: RaftMessage): RaftMes
   fields.verdict = fields.preVote = fields.leadershipTransfer = false;
   fields.entries = noEntries;
   fields.snapshot = null;
-  fields.type = typeNumbers[message.type];
+  fields.type = RaftMessageType[message.type];
   fields.shard = shardId;
   fields.from = message.from;
   fields.to = message.to;
@@ -78,23 +64,22 @@ export function fieldsOfMessage(shardId: ShardId, message: RaftMessage): RaftMes
 
 /** Returns undefined for a message type that a newer version added. */
 export function messageOfFields(fields: RaftMessageFields): RaftMessage | undefined {
-  const { from, to } = fields as AddressedFields;
-  const { term, index, logTerm, commitIndex, round, verdict, preVote, hintIndex, hintTerm } = fields;
+  const { from, to, term, index, logTerm, commitIndex, round, verdict, preVote, hintIndex, hintTerm } = fields;
   switch (fields.type) {
-    case typeNumbers.AppendRequest: {
+    case RaftMessageType.AppendRequest: {
       let entryIndex = index;
       // Indexes are not sent: the entries follow `prevIndex` without gaps.
       for (const entry of fields.entries) entry.index = ++entryIndex;
       const entries = fields.entries as readonly RaftEntry[];
       return { type: 'AppendRequest', from, to, term, prevIndex: index, prevTerm: logTerm, entries, commitIndex };
     }
-    case typeNumbers.AppendResponse:
+    case RaftMessageType.AppendResponse:
       return { type: 'AppendResponse', from, to, term, index, rejected: verdict, hintIndex, hintTerm };
-    case typeNumbers.HeartbeatRequest:
+    case RaftMessageType.HeartbeatRequest:
       return heartbeatOf(fields);
-    case typeNumbers.HeartbeatResponse:
+    case RaftMessageType.HeartbeatResponse:
       return { type: 'HeartbeatResponse', from, to, term, round, asksAge: verdict };
-    case typeNumbers.VoteRequest: {
+    case RaftMessageType.VoteRequest: {
       const { leadershipTransfer } = fields;
       return {
         type: 'VoteRequest',
@@ -107,17 +92,11 @@ export function messageOfFields(fields: RaftMessageFields): RaftMessage | undefi
         leadershipTransfer,
       };
     }
-    case typeNumbers.VoteResponse:
+    case RaftMessageType.VoteResponse:
       return { type: 'VoteResponse', from, to, term, preVote, granted: verdict };
-    case typeNumbers.SnapshotRequest:
-      return {
-        type: 'SnapshotRequest',
-        from,
-        to,
-        term,
-        snapshot: (fields.snapshot ?? blankRaftSnapshot()) as SnapshotMetadata,
-      };
-    case typeNumbers.TimeoutNow:
+    case RaftMessageType.SnapshotRequest:
+      return { type: 'SnapshotRequest', from, to, term, snapshot: fields.snapshot ?? blankRaftSnapshot() };
+    case RaftMessageType.TimeoutNow:
       return { type: 'TimeoutNow', from, to, term };
     default:
       return undefined;
@@ -125,8 +104,7 @@ export function messageOfFields(fields: RaftMessageFields): RaftMessage | undefi
 }
 
 function heartbeatOf(fields: RaftMessageFields): HeartbeatRequest {
-  const { from, to } = fields as AddressedFields;
-  const { term, commitIndex, round, index: answeredRound, logTerm: confirmedRound } = fields;
+  const { from, to, term, commitIndex, round, index: answeredRound, logTerm: confirmedRound } = fields;
   const message = {
     type: 'HeartbeatRequest',
     from,

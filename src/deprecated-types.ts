@@ -72,6 +72,7 @@ export type {
   ErrorBody,
   FollowerStatus,
   FreeSpaceState,
+  LastBackup,
   LeasePosition,
   ListedLease,
   ListedLeases,
@@ -82,8 +83,13 @@ export type {
   ShardDetail,
 } from './protocol/wire/admin.js';
 export type {
-  BackupAnswer,
   BackupRequest,
+  RecoveryRequest,
+  ScanSnapshotRequest,
+  ScanSnapshotStep,
+} from './protocol/wire/admin-requests.js';
+export type {
+  BackupAnswer,
   CheckpointFacts,
   CheckpointPieceHead,
   CutShard,
@@ -113,7 +119,7 @@ export type {
   RaftTimings,
 } from './protocol/wire/cluster/cluster-map.js';
 export type { MapLineage } from './protocol/wire/cluster/lineage.js';
-export type { LoadReport, LoadView, NodeLoad, ShardLoad, ShardSize, ShardWork } from './protocol/wire/cluster/loads.js';
+export type { LoadView, NodeLoad, ShardLoad } from './protocol/wire/cluster/loads.js';
 export type {
   ClusterView,
   LevelView,
@@ -122,12 +128,17 @@ export type {
   MoveView,
   NodeFacts,
   NodeView,
-  ShardReport,
 } from './protocol/wire/cluster/management.js';
+export type {
+  FinishedBackup,
+  LoadReport,
+  ShardReport,
+  ShardSize,
+  ShardWork,
+} from './protocol/wire/cluster/manager-requests.js';
 export type {
   PreparedKey,
   RecoveryAnswer,
-  RecoveryRequest,
   SurveyedReplica,
 } from './protocol/wire/cluster/recovery.js';
 export type { KeyChange } from './protocol/wire/key-change.js';
@@ -158,8 +169,6 @@ export type {
   LedShard,
   ScanSnapshotAnswer,
   ScanSnapshotNotice,
-  ScanSnapshotRequest,
-  ScanSnapshotStep,
 } from './protocol/wire/scan-snapshots.js';
 export type {
   NodeComparisons,
@@ -169,7 +178,6 @@ export type {
 } from './protocol/wire/status/comparisons.js';
 export type { ComparedDiskSpeed, DiskSpeed } from './protocol/wire/status/disk-speed.js';
 export type { CredentialKind, Credentials, Expiry, UnreadableCredential } from './protocol/wire/status/expiries.js';
-export type { FinishedBackup, LastBackup } from './protocol/wire/status/last-backup.js';
 export type { MemoryParts } from './protocol/wire/status/memory-parts.js';
 export type {
   KeyTraffic,

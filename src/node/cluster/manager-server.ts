@@ -4,7 +4,6 @@
  */
 import {
   append,
-  assertNever,
   type Feature,
   isRingraftError,
   messageOf,
@@ -24,13 +23,18 @@ import {
   encodeJsonResponse,
   errorResponse,
   featureLevelOf,
+  handlerOf,
   type ManagerAnswer,
+  type ManagerRequest,
   type MapBucket,
   type MapChange,
+  managerEntryOf,
   managerSubject,
   mapChangeSubject,
   membersOnlyError,
   type NodeStatus,
+  parseManagerRequest,
+  type RequestHandlers,
   slowDiskMessage,
   splitIntoParts,
   usesScopedSubjects,
@@ -43,7 +47,6 @@ import * as bucketCommands from './commands/bucket-commands.js';
 import * as indexCommands from './commands/index-commands.js';
 import { FeatureLevelUpgrader } from './feature-levels.js';
 import { Manager } from './manager.js';
-import { parseManagerRequest, type ReceivedRequest } from './manager-requests.js';
 import type { ChangeDraft } from './map/map-keeper.js';
 import { validateMapSize } from './map/map-size.js';
 import type { NodeWatch } from './node-watch.js';
@@ -76,18 +79,10 @@ export type ManagerServerDeps = BusRuntime & {
   readonly onFatal: (error: unknown) => void;
 };
 
-type RequestOf<Op> = ReceivedRequest['request'] & { readonly op: Op };
+type RequestOf<Op> = Extract<ManagerRequest, { readonly op: Op }>;
 
-/** The commands that change one bucket. */
-type BucketOp =
-  | 'createBucket'
-  | 'configureBucket'
-  | 'renameBucket'
-  | 'renewMirror'
-  | 'removeBucket'
-  | 'createIndex'
-  | 'setUnique'
-  | 'dropIndex';
+/** `orderId` identifies a bucket command across its retries. */
+type RequestContext = { readonly manager: Manager; readonly orderId: string | undefined };
 
 /** Returns undefined if the command changes nothing in this map. */
 type MapChangeDrafter = (map: ClusterMap) => ChangeDraft | undefined;
@@ -274,13 +269,12 @@ export class ManagerServer {
 
   private async handleRequest({ payload, isFromOutside }: BusMessage): Promise<ManagerAnswer> {
     try {
-      const received = parseManagerRequest(payload);
-      const { op } = received.request;
-      if (isFromOutside && (op === 'report' || op === 'load')) throw membersOnlyError(op);
+      const { request, orderId } = parseManagerRequest(payload);
+      if (isFromOutside && managerEntryOf(request.op)?.isNodeOnly) throw membersOnlyError(request.op);
       const { manager } = this;
       if (manager === undefined)
         throw new RingraftError('NOT_LEADER', 'this node is no longer the manager. Retry the command');
-      return await this.execute(manager, received);
+      return await handlerOf(this.handlers, request)(request, { manager, orderId });
     } catch (error) {
       if (isRingraftError(error)) return errorResponse(error);
       this.deps.logger.warn(
@@ -342,10 +336,9 @@ export class ManagerServer {
     return { done: true, epoch };
   }
 
-  /** Responds with the bucket `name` as the change leaves it. `orderId` identifies the command across its retries. */
+  /** Responds with the bucket `name` as the change leaves it. */
   private async changeBucket(
-    manager: Manager,
-    orderId: ReceivedRequest['orderId'],
+    { manager, orderId }: RequestContext,
     name: string,
     draft: MapChangeDrafter,
   ): Promise<ManagerAnswer> {
@@ -363,102 +356,84 @@ export class ManagerServer {
     return bucket === undefined ? { done: true, epoch } : { done: true, epoch, bucket };
   }
 
-  private async execute(manager: Manager, { request, orderId }: ReceivedRequest): Promise<ManagerAnswer> {
-    const change = (draft: MapChangeDrafter) => this.changeMap(manager, draft);
-    switch (request.op) {
-      case 'report':
-        manager.recordReports(request.shards, manager.map.nodes.find(({ id }) => id === request.node)?.id);
-        return { done: true, epoch: manager.map.epoch };
-      case 'load':
-        manager.loads.recordReport(request.node as NodeId, request);
-        return { done: true, epoch: manager.map.epoch };
-      case 'recordBackup':
-        await this.waitForFeature(manager, 'lastBackup');
-        await this.backupRecord.record(request, this.term);
-        return { done: true, epoch: manager.map.epoch };
-      case 'view':
-        return { view: this.view(manager) };
-      case 'map':
-        // The caller acts on this map, so confirm that this manager has not been replaced.
-        await this.deps.host.systemShard.confirmLeadership(this.term);
-        return { map: manager.map };
-      case 'history':
-        return { changes: manager.mapKeeper.history(Math.min(request.limit, maxHistoryChanges), request.before) };
-      case 'join':
-        await this.waitForFeature(manager, adminCommands.requiredFeatureOf(request.node));
-        this.checkNameUnused(manager.map, request.node.id);
-        await change((map) => adminCommands.joinNode(map, request, this.deps.directoryLevel.current));
-        return { map: manager.map };
-      case 'releaseLocks':
-        return change(adminCommands.releaseLocks);
-      case 'drain':
-        return change((map) => adminCommands.drainNode(map, request.node));
-      case 'recommission':
-        return change((map) => adminCommands.recommission(map, request.node));
-      case 'decommission':
-        return this.decommission(manager, request);
-      case 'setNode':
-        await this.waitForFeature(manager, adminCommands.requiredFeatureOf(request));
-        return change((map) => adminCommands.setNodeAttributes(map, request));
-      case 'move':
-        return this.moveReplica(manager, request);
-      case 'cancelMove':
-        return change((map) =>
-          dropFromPlanIfChanged(
-            manager,
-            request.shard,
-            adminCommands.cancelMove(map, request.shard, manager.reports.get(request.shard as ShardId)),
-          ),
-        );
-      case 'split':
-        await this.waitForFeature(manager, 'splits');
-        return change((map) =>
-          dropFromPlanIfChanged(manager, request.shard, splitShard(map, request.shard, request.at)),
-        );
-      case 'settings':
-        return this.changeSettings(manager, request);
-      case 'renewBuckets':
-        return change((map) =>
-          bucketCommands.replaceWithEmptyBuckets(map, request, Math.floor(this.deps.clock.wallMs())),
-        );
-      default:
-        return this.executeOnBucket(manager, request, orderId);
-    }
-  }
+  private readonly handlers: RequestHandlers<ManagerRequest, ManagerAnswer | Promise<ManagerAnswer>, RequestContext> = {
+    report: ({ node, shards }, { manager }) => {
+      manager.recordReports(shards, manager.map.nodes.find(({ id }) => id === node)?.id);
+      return { done: true, epoch: manager.map.epoch };
+    },
+    load: (request, { manager }) => {
+      manager.loads.recordReport(request.node as NodeId, request);
+      return { done: true, epoch: manager.map.epoch };
+    },
+    recordBackup: async (request, { manager }) => {
+      await this.waitForFeature(manager, 'lastBackup');
+      await this.backupRecord.record(request, this.term);
+      return { done: true, epoch: manager.map.epoch };
+    },
+    view: (_, { manager }) => ({ view: this.view(manager) }),
+    map: async (_, { manager }) => {
+      // The caller acts on this map, so confirm that this manager has not been replaced.
+      await this.deps.host.systemShard.confirmLeadership(this.term);
+      return { map: manager.map };
+    },
+    history: ({ limit, before }, { manager }) => ({
+      changes: manager.mapKeeper.history(Math.min(limit, maxHistoryChanges), before),
+    }),
+    join: async (request, { manager }) => {
+      await this.waitForFeature(manager, adminCommands.requiredFeatureOf(request.node));
+      this.checkNameUnused(manager.map, request.node.id);
+      await this.changeMap(manager, (map) => adminCommands.joinNode(map, request, this.deps.directoryLevel.current));
+      return { map: manager.map };
+    },
+    releaseLocks: (_, { manager }) => this.changeMap(manager, adminCommands.releaseLocks),
+    drain: ({ node }, { manager }) => this.changeMap(manager, (map) => adminCommands.drainNode(map, node)),
+    recommission: ({ node }, { manager }) => this.changeMap(manager, (map) => adminCommands.recommission(map, node)),
+    decommission: (request, { manager }) => this.decommission(manager, request),
+    setNode: async (request, { manager }) => {
+      await this.waitForFeature(manager, adminCommands.requiredFeatureOf(request));
+      return this.changeMap(manager, (map) => adminCommands.setNodeAttributes(map, request));
+    },
+    move: (request, { manager }) => this.moveReplica(manager, request),
+    cancelMove: ({ shard }, { manager }) =>
+      this.changeMap(manager, (map) => {
+        const draft = adminCommands.cancelMove(map, shard, manager.reports.get(shard as ShardId));
+        return dropFromPlanIfChanged(manager, shard, draft);
+      }),
+    split: async ({ shard, at }, { manager }) => {
+      await this.waitForFeature(manager, 'splits');
+      return this.changeMap(manager, (map) => dropFromPlanIfChanged(manager, shard, splitShard(map, shard, at)));
+    },
+    settings: (request, { manager }) => this.changeSettings(manager, request),
+    renewBuckets: (request, { manager }) =>
+      this.changeMap(manager, (map) => bucketCommands.replaceWithEmptyBuckets(map, request, this.wallMs())),
+    createBucket: async (request, context) => {
+      await this.waitForFeature(context.manager, bucketCommands.featureRequiredByBucket(request));
+      return this.changeBucket(context, request.name, (map) =>
+        bucketCommands.createBucket(map, request, this.wallMs()),
+      );
+    },
+    configureBucket: async (request, context) => {
+      await this.waitForFeature(context.manager, bucketCommands.featureRequiredByBucket(request));
+      return this.changeBucket(context, request.name, (map) => bucketCommands.configureBucket(map, request));
+    },
+    renameBucket: (request, context) =>
+      this.changeBucket(context, request.to, (map) => bucketCommands.renameBucket(map, request)),
+    renewMirror: (request, context) =>
+      this.changeBucket(context, request.name, (map) => bucketCommands.recreateMirror(map, request, this.wallMs())),
+    removeBucket: (request, context) =>
+      this.changeBucket(context, request.name, (map) => bucketCommands.removeBucket(map, request)),
+    createIndex: async (request, context) => {
+      await this.waitForFeature(context.manager, request.unique === true ? 'uniqueIndexes' : 'indexes');
+      return this.changeBucket(context, request.name, (map) => indexCommands.createIndex(map, request));
+    },
+    setUnique: (request, context) =>
+      this.changeBucket(context, request.name, (map) => indexCommands.setUnique(map, request)),
+    dropIndex: (request, context) =>
+      this.changeBucket(context, request.name, (map) => indexCommands.dropIndex(map, request)),
+  };
 
-  private async executeOnBucket(
-    manager: Manager,
-    request: RequestOf<BucketOp>,
-    orderId: ReceivedRequest['orderId'],
-  ): Promise<ManagerAnswer> {
-    const changeBucket = (name: string, draft: MapChangeDrafter) => this.changeBucket(manager, orderId, name, draft);
-    switch (request.op) {
-      case 'createBucket':
-        await this.waitForFeature(manager, bucketCommands.featureRequiredByBucket(request));
-        return changeBucket(request.name, (map) =>
-          bucketCommands.createBucket(map, request, Math.floor(this.deps.clock.wallMs())),
-        );
-      case 'configureBucket':
-        await this.waitForFeature(manager, bucketCommands.featureRequiredByBucket(request));
-        return changeBucket(request.name, (map) => bucketCommands.configureBucket(map, request));
-      case 'renameBucket':
-        return changeBucket(request.to, (map) => bucketCommands.renameBucket(map, request));
-      case 'renewMirror':
-        return changeBucket(request.name, (map) =>
-          bucketCommands.recreateMirror(map, request, Math.floor(this.deps.clock.wallMs())),
-        );
-      case 'removeBucket':
-        return changeBucket(request.name, (map) => bucketCommands.removeBucket(map, request));
-      case 'createIndex':
-        await this.waitForFeature(manager, request.unique === true ? 'uniqueIndexes' : 'indexes');
-        return changeBucket(request.name, (map) => indexCommands.createIndex(map, request));
-      case 'setUnique':
-        return changeBucket(request.name, (map) => indexCommands.setUnique(map, request));
-      case 'dropIndex':
-        return changeBucket(request.name, (map) => indexCommands.dropIndex(map, request));
-      default:
-        return assertNever(request, 'request to the manager');
-    }
+  private wallMs(): number {
+    return Math.floor(this.deps.clock.wallMs());
   }
 
   private async decommission(manager: Manager, request: RequestOf<'decommission'>): Promise<ManagerAnswer> {

@@ -1,18 +1,18 @@
-/** The admin API of a single node: JSON requests and responses on `adminSubject`. */
+/** The JSON responses on a node's `adminSubject`. admin-requests.ts has the requests. */
 
 import type { ErrorCode, Happened, LatencySnapshot, NodeId, ReplicaId, ShardId } from '../../base/index.js';
-import type { BackupAnswer, BackupRequest } from './backups.js';
+import type { BackupAnswer } from './backups.js';
 import type { bucketLevels } from './buckets/bucket-settings.js';
 import type { BucketUse } from './buckets/quotas.js';
 import type { ClusterMap } from './cluster/cluster-map.js';
-import type { RecoveryAnswer, RecoveryRequest } from './cluster/recovery.js';
+import type { FinishedBackup } from './cluster/manager-requests.js';
+import type { RecoveryAnswer } from './cluster/recovery.js';
 import type { StrayNode } from './cluster/strays.js';
 import type { FollowedMirror, InspectedSource } from './mirrors/mirror-sources.js';
-import type { ScanSnapshotAnswer, ScanSnapshotRequest } from './scan-snapshots.js';
+import type { ScanSnapshotAnswer } from './scan-snapshots.js';
 import type { DigestResponse, NodeComparisons, ReplicaDifference } from './status/comparisons.js';
 import type { ComparedDiskSpeed } from './status/disk-speed.js';
 import type { Credentials } from './status/expiries.js';
-import type { LastBackup } from './status/last-backup.js';
 import type { MemoryParts } from './status/memory-parts.js';
 import type { NatsPathsStatus } from './status/nats-paths.js';
 import type { ReceptionStatus } from './status/reception.js';
@@ -123,6 +123,9 @@ export type NodeLatencies = {
   readonly eventLoop: LatencySnapshot;
 };
 
+/** The newest point in time to which a backup can restore every bucket, as the system shard records it. */
+export type LastBackup = FinishedBackup & { readonly takenAtMs: number };
+
 export type NodeStatus = {
   readonly nodeId: NodeId;
   readonly cluster: string;
@@ -187,92 +190,6 @@ export type NodeStatus = {
   /** Monotonic counters since the node started, by name. */
   readonly counters: Readonly<Record<string, number>>;
 };
-
-export type AdminRequest =
-  /** With `shardId`, reports only that shard, in detail. An older node reports all shards, without detail. */
-  | { readonly op: 'status'; readonly shardId?: number; readonly withVoters?: boolean }
-  | { readonly op: 'transferLeader'; readonly shardId: number; readonly to: string }
-  /**
-   * Sent to the leader when a node's replica cannot continue: adds a new replica with this id on that node in its
-   * place.
-   */
-  | {
-      readonly op: 'replaceReplica';
-      readonly shardId: number;
-      readonly nodeId: string;
-      readonly newReplicaId: number;
-      /** The highest feature level that the node supports; absent: the first level. */
-      readonly level?: number;
-    }
-  /**
-   * The shard's leader requests that a node start a replica. `members` is the configuration at `configurationIndex` of
-   * the leader's log. If the node has a replica that is not among them, that replica is obsolete.
-   */
-  | {
-      readonly op: 'hostReplica';
-      readonly shardId: number;
-      readonly term: number;
-      readonly configurationIndex: number;
-      readonly members: readonly number[];
-    }
-  /** Returns the node's copy of the cluster map. With `onlyOldReleases`, a node that knows that field returns none. */
-  | { readonly op: 'map'; readonly onlyOldReleases?: boolean }
-  /** Returns how far a bootstrap node has come with its first start. Sent before a cluster is bootstrapped. */
-  | { readonly op: 'founding' }
-  /**
-   * The manager requests the feature levels that the node supports, for a rolling upgrade. With `prepare`, the next
-   * records may be of that level, so the node durably marks its data directory for it before it responds. An older node
-   * does not know this operation, which means that it supports only the first level.
-   */
-  | { readonly op: 'featureLevel'; readonly prepare?: number }
-  /** Discards this node's replica of a shard and builds a new one from the leader. */
-  | { readonly op: 'rebuildReplica'; readonly shardId: number }
-  /**
-   * The shard's leader requests this replica's digest as of the `Digest` entry at `index`. `isWhole`: all hashes, not
-   * only the root.
-   */
-  | { readonly op: 'digest'; readonly shardId: number; readonly index: number; readonly isWhole?: boolean }
-  /**
-   * The shard's leader reports that this replica differed from a majority of replicas after the entry at `index`.
-   * `mayGo`: all of that majority are reachable, healthy and equal right now, so this replica is to be replaced. The
-   * leader repeats the message while that holds.
-   */
-  | {
-      readonly op: 'outvoted';
-      readonly shardId: number;
-      readonly replicaId: number;
-      readonly index: number;
-      readonly mayGo: boolean;
-    }
-  /**
-   * Returns the results of replica comparisons, for the shards that this node leads and for leaderless replicas.
-   * `order` lists shards whose Raft replicas are to be compared again, and `leaderlessOrder` those whose leaderless
-   * replicas are.
-   */
-  | { readonly op: 'comparisons'; readonly order?: readonly number[]; readonly leaderlessOrder?: readonly number[] }
-  /** Lists a bucket's leases in the shards that this node leads. `after` is the `last` of the previous page. */
-  | { readonly op: 'leases'; readonly bucket: number; readonly after?: LeasePosition }
-  /**
-   * Reads an ordered bucket's retained versions above a revision, from the shard's leader. Unless it is an error, the
-   * response is a `ChangeFeedResponse` in protobuf.
-   */
-  | {
-      readonly op: 'versions';
-      readonly shardId: number;
-      readonly bucket: number;
-      readonly ringTag: number;
-      readonly after: number;
-      readonly maxCount: number;
-    }
-  /** Describes a bucket of another cluster that a mirror is to follow. Older nodes do not know this operation. */
-  | { readonly op: 'inspectSource'; readonly from: string; readonly bucket: string }
-  | BackupRequest
-  | ScanSnapshotRequest
-  | RecoveryRequest
-  /** Returns metrics in the Prometheus text format. */
-  | { readonly op: 'metrics' }
-  /** Returns hot keys and slow operations. Older nodes do not know this operation. */
-  | { readonly op: 'traffic' };
 
 export type ListedLease = {
   /** The lease's name in base64. */

@@ -1,7 +1,7 @@
 /**
  * The messages of a point-in-time consistent backup across all shards (docs/internals/protocol.md, "Backups"). Every
  * leader pauses its writes; then each appends a write barrier to its log and resumes. A "cut" is that point in time,
- * and a "copy" is a replica's checkpoint at the barrier.
+ * and a "copy" is a replica's checkpoint at the barrier. admin-requests.ts has the requests.
  */
 import { emptyBytes, type NodeId, type ShardId } from '../../base/index.js';
 import { decodeVersions, encodeVersions, type Version } from './buckets/versions.js';
@@ -31,47 +31,6 @@ export type CheckpointPart = (typeof checkpointParts)[number];
 
 /** A committed transaction: its attempt id in base64, and the branch that is executed. */
 export type DecidedAttempt = readonly [attempt: string, branch: number];
-
-export type BackupRequest =
-  /** Pauses the writes of all shards that this node leads, for at most `forMs`. */
-  | { readonly op: 'hold'; readonly cut: string; readonly forMs: number }
-  /**
-   * Appends barriers to the logs of these shards, and resumes all writes. `nodeId` names a node that should keep the
-   * checkpoint.
-   */
-  | {
-      readonly op: 'cut';
-      readonly cut: string;
-      readonly shards: readonly { readonly shardId: number; readonly term: number; readonly nodeId?: string }[];
-      readonly over?: readonly string[];
-    }
-  /**
-   * Lists the node's checkpoints for the backup's point in time `cut`. `base` is the earlier one on which an
-   * incremental backup builds.
-   */
-  | { readonly op: 'copies'; readonly cut: string; readonly base?: string }
-  | {
-      readonly op: 'copyPart';
-      readonly cut: string;
-      readonly shardId: number;
-      readonly part: string;
-      /** Where the previous response ended; absent: start at the beginning. */
-      readonly after?: string;
-      /** The decisions of the transactions that hold locks in this shard. */
-      readonly decided?: readonly DecidedAttempt[];
-      /**
-       * Returns only what was written after this revision, except for the buckets in `whole`, which are returned in
-       * full.
-       */
-      readonly since?: number;
-      readonly whole?: readonly number[];
-      /** Returns only the keys and leases of these buckets; absent: of all buckets. */
-      readonly buckets?: readonly number[];
-    }
-  /** Reads the keys of a leaderless bucket, merged from the replicas on all nodes. Any node can respond. */
-  | { readonly op: 'mergedKeys'; readonly bucket: number; readonly after?: string }
-  /** Releases the checkpoints for the backup's point in time `cut`. */
-  | { readonly op: 'letGo'; readonly cut: string };
 
 export type HeldShard = { readonly shardId: ShardId; readonly term: number };
 /** The log index of a shard's barrier, and the node that keeps the checkpoint. */

@@ -1,36 +1,12 @@
 /**
- * The admin requests that take and release the snapshot of a scan (docs/internals/protocol.md, "Snapshot scans"). Each
- * node that leads shards keeps one part of the snapshot.
+ * The snapshot of a scan (docs/internals/protocol.md, "Snapshot scans"), which the admin operation `scanSnapshot` takes
+ * and releases. Each node that leads shards keeps one part of the snapshot.
  */
 import { isNodeId, type NodeId } from '../../base/index.js';
 import type { DecidedAttempt } from './backups.js';
 
-export type ScanSnapshotStep =
-  /** Reserves a place for the snapshot, and lists the shards that the node leads. */
-  | { readonly step: 'prepare'; readonly mapEpoch: number }
-  /** Pauses writes, and captures these shards once their logs are applied. */
-  | { readonly step: 'hold'; readonly shards: readonly { readonly shardId: number; readonly term: number }[] }
-  /** Resumes writes, and fails unless they were paused since `hold`. TTLs are judged at `atMs`. */
-  | { readonly step: 'resume'; readonly atMs: number; readonly decided: readonly DecidedAttempt[] }
-  | { readonly step: ScanSnapshotNotice };
-
-/**
- * `renew` restarts the idle timeout. `finish` lets the next snapshot take this one's place: the last page was sent, but
- * the reader may request it again. `release` ends the snapshot.
- */
+/** The steps of `scanSnapshot` that have no fields of their own. */
 export type ScanSnapshotNotice = 'renew' | 'finish' | 'release';
-
-export const scanSnapshotSteps: readonly ScanSnapshotStep['step'][] = [
-  ...(['prepare', 'hold', 'resume'] as const),
-  ...(['renew', 'finish', 'release'] as const),
-];
-
-export type ScanSnapshotRequest = ScanSnapshotStep & {
-  readonly op: 'scanSnapshot';
-  /** The snapshot's id. Before `resume` it consists of the random part alone. */
-  readonly snapshot: string;
-  readonly bucket: number;
-};
 
 export type LedShard = {
   readonly shardId: number;

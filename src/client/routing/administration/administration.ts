@@ -22,6 +22,7 @@ import { type Inbox, isNoResponders } from '../../../protocol/transport/index.js
 import {
   type AdminRequest,
   type AdminResponse,
+  adminEntryOf,
   adminSubject,
   type BackupAnswer,
   type BackupRequest,
@@ -68,9 +69,7 @@ export class Administration {
 
   async nodeStatus(nodeId: string, timeoutMs: number, shardId?: number): Promise<NodeStatus> {
     const request: AdminRequest = { op: 'status', withVoters: true, ...(shardId !== undefined && { shardId }) };
-    const response = await this.requestAdmin(asNodeId(nodeId), request, timeoutMs);
-    if ('status' in response) return response.status;
-    throw unexpectedResponse(nodeId);
+    return (await this.query(nodeId, request, 'status', timeoutMs)).status;
   }
 
   async comparisons(
@@ -84,48 +83,33 @@ export class Administration {
       ...(order.length === 0 ? {} : { order }),
       ...(leaderlessOrder.length === 0 ? {} : { leaderlessOrder }),
     };
-    const response = await this.requestAdmin(asNodeId(nodeId), request, timeoutMs);
-    if ('comparisons' in response) return response;
-    throw unexpectedResponse(nodeId);
+    return this.query(nodeId, request, 'comparisons', timeoutMs);
   }
 
   async leases(nodeId: string, timeoutMs: number, bucket: number): Promise<ListedLeases> {
     const pages: ListedLeases[] = [];
     for (;;) {
       const after = pages.at(-1)?.last;
-      const response = await this.requestAdmin(
-        asNodeId(nodeId),
-        { op: 'leases', bucket, ...(after && { after }) },
-        timeoutMs,
-      );
-      if (!('leases' in response)) throw unexpectedResponse(nodeId);
+      const response = await this.query(nodeId, { op: 'leases', bucket, ...(after && { after }) }, 'leases', timeoutMs);
       pages.push(response);
       if (response.last === undefined) return { leases: pages.flatMap(({ leases }) => leases), more: response.more };
     }
   }
 
   async inspectSource(nodeId: string, { from, bucket }: Mirroring, timeoutMs: number): Promise<InspectedSource> {
-    const response = await this.requestAdmin(asNodeId(nodeId), { op: 'inspectSource', from, bucket }, timeoutMs);
-    if ('source' in response) return response;
-    throw unexpectedResponse(nodeId);
+    return this.query(nodeId, { op: 'inspectSource', from, bucket }, 'source', timeoutMs);
   }
 
   async metrics(nodeId: string, timeoutMs: number): Promise<string> {
-    const response = await this.requestAdmin(asNodeId(nodeId), { op: 'metrics' }, timeoutMs);
-    if ('metrics' in response) return response.metrics;
-    throw unexpectedResponse(nodeId);
+    return (await this.query(nodeId, { op: 'metrics' }, 'metrics', timeoutMs)).metrics;
   }
 
   async traffic(nodeId: string, timeoutMs: number): Promise<NodeTraffic> {
-    const response = await this.requestAdmin(asNodeId(nodeId), { op: 'traffic' }, timeoutMs);
-    if ('traffic' in response) return response.traffic;
-    throw unexpectedResponse(nodeId);
+    return (await this.query(nodeId, { op: 'traffic' }, 'traffic', timeoutMs)).traffic;
   }
 
   async mapEpoch(nodeId: string, timeoutMs: number): Promise<number> {
-    const response = await this.requestAdmin(asNodeId(nodeId), { op: 'map' }, timeoutMs);
-    if ('map' in response) return response.map.epoch;
-    throw unexpectedResponse(nodeId);
+    return (await this.query(nodeId, { op: 'map' }, 'map', timeoutMs)).map.epoch;
   }
 
   async backup(nodeId: string, request: BackupRequest, timeoutMs: number): Promise<BackupAnswer> {
@@ -141,13 +125,26 @@ export class Administration {
     return parseResponse<RecoveryAnswer>(await this.send(asNodeId(nodeId), request, timeoutMs));
   }
 
+  /** Sends a request whose response must have `field`. */
+  private async query<Field extends string>(
+    nodeId: string,
+    request: AdminRequest,
+    field: Field,
+    timeoutMs: number,
+  ): Promise<Extract<AdminResponse, Record<Field, unknown>>> {
+    const response = await this.requestAdmin(asNodeId(nodeId), request, timeoutMs);
+    if (field in response) return response as Extract<AdminResponse, Record<Field, unknown>>;
+    const message = `unexpected response from node ${nodeId}; check that the client and the node run compatible releases`;
+    throw new RingraftError('BAD_REQUEST', message);
+  }
+
   private async requestAdmin(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<AdminResponse> {
     return parseResponse<AdminResponse>(await this.send(nodeId, request, timeoutMs));
   }
 
   private async send(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<BusMessage> {
     const payload = Buffer.from(JSON.stringify(request));
-    const isCommand = request.op === 'rebuildReplica' || request.op === 'transferLeader';
+    const isCommand = adminEntryOf(request.op)?.isCommand === true;
     const subject = this.inbox.route(adminSubject(this.cluster, nodeId));
     try {
       return await this.inbox.requestInParts(subject, payload, timeoutMs, isCommand);
@@ -304,12 +301,6 @@ function transferNotStartedError(shard: number, timeoutMs: number, refusal: unkn
   const message = `no leader of shard ${shard} accepted the transfer within ${timeoutMs} ms: ${messageOf(refusal)}`;
   return new RingraftError('NO_LEADER', message, { cause: refusal });
 }
-
-const unexpectedResponse = (nodeId: string): RingraftError =>
-  new RingraftError(
-    'BAD_REQUEST',
-    `unexpected response from node ${nodeId}; check that the client and the node run compatible releases`,
-  );
 
 /** The direct client's admin methods, which send requests to single nodes and to the manager. */
 export abstract class AdministeredClient extends CoreClient {

@@ -10,9 +10,9 @@
 import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import { type Inbox, isNoResponders } from '../../../protocol/transport/index.js';
 import {
-  acceptsOrderId,
   type ManagerAnswer,
   type ManagerRequest,
+  managerEntryOf,
   managerSubject,
 } from '../../../protocol/wire/index.js';
 import { abortedError, abortSignalOf } from '../../core/index.js';
@@ -35,7 +35,7 @@ type ManagerAttemptOutcome =
   | { readonly answer: ManagerAnswer }
   | { readonly error: unknown; readonly hadOrderId: boolean };
 
-const isQuery = ({ op }: ManagerRequest): boolean => op === 'view' || op === 'map' || op === 'history';
+const isQuery = ({ op }: ManagerRequest): boolean => managerEntryOf(op)?.isQuery === true;
 
 const isNoManagerError = (error: RingraftError): boolean =>
   isNoResponders(error) || error.code === 'NOT_LEADER' || error.code === 'NO_LEADER';
@@ -65,7 +65,7 @@ export class ManagerCall {
     // Every attempt encodes the request again, and the caller may have changed it by then.
     this.request = JSON.parse(JSON.stringify({ ...request }));
     this.signal = abortSignalOf(request);
-    this.orderId = acceptsOrderId(request.op) ? deps.newCommandId() : undefined;
+    this.orderId = managerEntryOf(request.op)?.acceptsOrderId ? deps.newCommandId() : undefined;
   }
 
   async run(timeoutMs: number): Promise<ManagerAnswer> {

@@ -3,12 +3,12 @@ import {
   type ClusterMap,
   clusterIdOf,
   generationOf,
-  isBoolean,
   isNonNegativeInteger,
   isText,
   optional,
   parseRequest,
   required,
+  requiredFlag,
 } from '../../../protocol/wire/index.js';
 
 /** Where an operator finds a process. Releases before 0.4 report only the pid. */
@@ -39,22 +39,19 @@ export type NameClaimMessage = Claimant & { readonly inResponseTo?: string | und
 
 const optionalText = optional('a string', isText);
 const requiredCount = required('a whole number', isNonNegativeInteger);
-const requiredFlag = required('true or false', isBoolean);
-const claimChecks = {
-  claim: {
-    startId: required('a string', isText),
-    phase: required('a string', isText),
-    clusterId: optionalText,
-    directoryId: optionalText,
-    host: optionalText,
-    directory: optionalText,
-    inResponseTo: optionalText,
-    generation: requiredCount,
-    epoch: requiredCount,
-    incarnation: requiredCount,
-    isStopping: requiredFlag,
-    pid: optional('a process id', isNonNegativeInteger),
-  },
+const claimFields = {
+  startId: required('a string', isText),
+  phase: required('a string', isText),
+  clusterId: optionalText,
+  directoryId: optionalText,
+  host: optionalText,
+  directory: optionalText,
+  inResponseTo: optionalText,
+  generation: requiredCount,
+  epoch: requiredCount,
+  incarnation: requiredCount,
+  isStopping: requiredFlag,
+  pid: optional('a process id', isNonNegativeInteger),
 };
 
 export const encodeClaim = (claim: NameClaimMessage): Buffer => Buffer.from(JSON.stringify({ op: 'claim', ...claim }));
@@ -62,7 +59,7 @@ export const encodeClaim = (claim: NameClaimMessage): Buffer => Buffer.from(JSON
 /** Returns undefined if the payload is malformed. */
 export function decodeClaim(payload: Buffer): NameClaimMessage | undefined {
   try {
-    return parseRequest(payload, 'a claim', claimChecks, () => false) as unknown as NameClaimMessage;
+    return parseRequest(payload, 'a claim', { claim: { fields: claimFields } }) as NameClaimMessage;
   } catch {
     return undefined;
   }

@@ -1,12 +1,15 @@
 /** What nodes tell each other about the receiver of JetStream writes (docs/internals/protocol.md). */
 import { isNodeId, type NodeId } from '../../../base/index.js';
 import {
-  isBoolean,
   isNonNegativeInteger,
   isText,
+  listOf,
   optional,
+  optionalFlag,
   parseRequest,
   required,
+  requiredFlag,
+  type ValueCheck,
 } from '../../../protocol/wire/index.js';
 
 /** A node's state. Every node sends it to the receivers, which respond with their own. */
@@ -34,25 +37,20 @@ export type HandOverStep = {
   readonly epoch: number;
 };
 
-const node = required('a node id', (value) => isText(value) && isNodeId(value as string));
-const optionalText = optional('a string', isText);
+const node = required('a node id', (value): value is NodeId => isText(value) && isNodeId(value));
 const epoch = optional('a non-negative integer', isNonNegativeInteger);
-const stepChecks = { node, epoch: required('a non-negative integer', isNonNegativeInteger) };
-const messageChecks = {
-  report: {
-    node,
-    subjects: required('a list of subjects', (value) => Array.isArray(value) && value.every(isText)),
-    isEligible: required('true or false', isBoolean),
-    epoch,
-    replaces: epoch,
-    isEstablished: optional('true or false', isBoolean),
-    server: optionalText,
-    successor: optionalText,
-  },
-  invite: stepChecks,
-  forward: stepChecks,
-  release: stepChecks,
+const reportFields = {
+  node,
+  subjects: required('a list of subjects', listOf(isText)),
+  isEligible: requiredFlag,
+  epoch,
+  replaces: epoch,
+  isEstablished: optionalFlag,
+  server: optional('a string', isText),
+  successor: optional('a string', isText as ValueCheck<NodeId>),
 };
+const step = { fields: { node, epoch: required('a non-negative integer', isNonNegativeInteger) } };
+const operations = { report: { fields: reportFields }, invite: step, forward: step, release: step };
 
 export const encodeReceiverMessage = (message: ReceiverReport | HandOverStep): Buffer =>
   Buffer.from(JSON.stringify(message));
@@ -61,9 +59,7 @@ export const encodeReceiverMessage = (message: ReceiverReport | HandOverStep): B
 export function decodeReceiverMessage(payload: Buffer): ReceiverReport | HandOverStep | undefined {
   if (payload.length === 0) return undefined;
   try {
-    return parseRequest(payload, 'a receiver message', messageChecks, () => false) as unknown as
-      | ReceiverReport
-      | HandOverStep;
+    return parseRequest(payload, 'a receiver message', operations);
   } catch {
     return undefined;
   }

@@ -1,7 +1,6 @@
 /** Serves this node's admin subject. Requests are JSON, and so are the responses that carry no keys or values. */
 
 import {
-  assertNever,
   type BucketId,
   fileErrorAdvice,
   firstFeatureLevel,
@@ -28,15 +27,19 @@ import {
   encodeJsonResponse,
   errorResponse,
   type FollowedMirror,
+  handlerOf,
   type InspectedSource,
+  isNodeOnlyRequest,
   type Mirroring,
   membersOnlyError,
   type NodeLevel,
   type NodeStatus,
   type NodeTraffic,
   noHistoryClaim,
+  parseAdminRequest,
   type RecoveryAnswer,
   type RecoveryRequest,
+  type RequestHandlers,
   slowDiskMessage,
   splitResponse,
   withPartJoining,
@@ -55,7 +58,6 @@ import type { LocalMap } from '../map/local-map.js';
 import type { DirectoryLevel } from '../replicas/directory-level.js';
 import { addLearner } from '../replicas/membership.js';
 import type { Replicas } from '../replicas/replicas.js';
-import { parseAdminRequest } from './admin-requests.js';
 import { withoutVoters } from './status.js';
 import type { SystemShard } from './system-shard.js';
 
@@ -93,10 +95,7 @@ export type NodeMirrors = {
   inspect(source: Mirroring): Promise<InspectedSource>;
 };
 
-/** Whether the request changes a node, and only other nodes send it. */
-const isNodeOnlyRequest = (request: AdminRequest): boolean =>
-  ['replaceReplica', 'hostReplica', 'outvoted'].includes(request.op) ||
-  (request.op === 'featureLevel' && request.prepare !== undefined);
+type AnyResponse = AdminResponse | ChangeFeedResponse;
 
 export class AdminServer {
   private subscription: BusSubscription | undefined;
@@ -122,7 +121,7 @@ export class AdminServer {
     this.subscription?.unsubscribe();
   }
 
-  private encode(response: AdminResponse | ChangeFeedResponse): readonly Buffer[] {
+  private encode(response: AnyResponse): readonly Buffer[] {
     const { maxPayloadBytes } = this.deps.bus;
     if ('lines' in response)
       return splitResponse(encodeCheckpointChunk(response.piece, response.lines), maxPayloadBytes, 'raise max_payload');
@@ -136,85 +135,70 @@ export class AdminServer {
     return [Buffer.from(JSON.stringify(errorResponse(error)))];
   }
 
-  private async respond(payload: Buffer, isFromOutside = false): Promise<AdminResponse | ChangeFeedResponse> {
+  private async respond(payload: Buffer, isFromOutside = false): Promise<AnyResponse> {
     try {
       const request = parseAdminRequest(payload);
       if (isFromOutside && isNodeOnlyRequest(request)) throw membersOnlyError(request.op);
-      return await this.execute(request);
+      return await handlerOf(this.handlers, request)(request);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       return errorResponse(error);
     }
   }
 
-  private async execute(request: AdminRequest): Promise<AdminResponse | ChangeFeedResponse> {
-    switch (request.op) {
-      case 'status': {
-        const status = this.deps.status(request.shardId as ShardId | undefined);
-        return { status: request.withVoters === true ? status : withoutVoters(status) };
-      }
-      case 'metrics':
-        return { metrics: await metricsText([this.deps.status()]) };
-      case 'traffic':
-        return { traffic: this.deps.traffic() };
-      case 'transferLeader':
-        this.transferLeader(request.shardId, request.to);
-        return { done: true };
-      case 'replaceReplica':
-        return this.replaceReplica(request);
-      case 'rebuildReplica':
-        this.deps.replicas.rebuild(request.shardId as ShardId, 'requested by an administrator');
-        return { done: true };
-      case 'digest': {
-        const { shardId, index, isWhole = false } = request;
-        return { digest: buildDigestResponse(this.deps.store, this.requireGroup(shardId), index, isWhole) };
-      }
-      case 'outvoted': {
-        const group = this.requireGroup(request.shardId);
-        if (group.replicaId === request.replicaId) this.deps.onOutvoted(group, request.index, request.mayGo);
-        return { done: true };
-      }
-      case 'comparisons': {
-        const { order = [], leaderlessOrder = [] } = request;
-        const raftComparisons = this.deps.comparisons.scheduleAndReport(order as readonly ShardId[]);
-        return { ...raftComparisons, leaderless: this.deps.compareLeaderless(leaderlessOrder as readonly ShardId[]) };
-      }
-      case 'hold':
-      case 'cut':
-      case 'copies':
-      case 'copyPart':
-      case 'mergedKeys':
-      case 'letGo':
-        return this.deps.backupServer.respond(request);
-      case 'scanSnapshot':
-        return this.deps.scanSnapshots.respond(request);
-      case 'leases':
-        return this.deps.leaseKeeper.list(request.bucket as BucketId, request.after ?? undefined);
-      case 'versions':
-        return this.readVersions(request);
-      case 'inspectSource':
-        return this.deps.mirrors()?.inspect(request) ?? { source: null, problem: 'the node is still starting' };
-      case 'recovery':
-        return (
-          this.deps.recovery()?.respond(request) ??
-          Promise.reject(new RingraftError('BUSY', 'the node is still starting; retry shortly'))
-        );
-      case 'hostReplica':
-        this.deps.replicas.acceptInvitation(request);
-        return { done: true };
-      case 'map':
-        return request.onlyOldReleases === true ? { done: true } : { map: this.deps.localMap.current };
-      case 'founding':
-        return {
-          founding: this.deps.localMap.isFounded || this.deps.systemShard.hasRecords ? 'established' : 'founding',
-          clusterId: this.deps.localMap.clusterId,
-        };
-      case 'featureLevel':
-        return this.prepareFeatureLevel(request.prepare ?? firstFeatureLevel);
-      default:
-        return assertNever(request, 'admin request');
-    }
-  }
+  private readonly handlers: RequestHandlers<AdminRequest, AnyResponse | Promise<AnyResponse>> = {
+    status: ({ shardId, withVoters }) => {
+      const status = this.deps.status(shardId as ShardId | undefined);
+      return { status: withVoters === true ? status : withoutVoters(status) };
+    },
+    metrics: async () => ({ metrics: await metricsText([this.deps.status()]) }),
+    traffic: () => ({ traffic: this.deps.traffic() }),
+    transferLeader: ({ shardId, to }) => {
+      this.transferLeader(shardId, to);
+      return { done: true };
+    },
+    replaceReplica: (request) => this.replaceReplica(request),
+    hostReplica: (request) => {
+      this.deps.replicas.acceptInvitation(request);
+      return { done: true };
+    },
+    rebuildReplica: ({ shardId }) => {
+      this.deps.replicas.rebuild(shardId as ShardId, 'requested by an administrator');
+      return { done: true };
+    },
+    digest: ({ shardId, index, isWhole = false }) => ({
+      digest: buildDigestResponse(this.deps.store, this.requireGroup(shardId), index, isWhole),
+    }),
+    outvoted: ({ shardId, replicaId, index, mayGo }) => {
+      const group = this.requireGroup(shardId);
+      if (group.replicaId === replicaId) this.deps.onOutvoted(group, index, mayGo);
+      return { done: true };
+    },
+    comparisons: ({ order = [], leaderlessOrder = [] }) => ({
+      ...this.deps.comparisons.scheduleAndReport(order as readonly ShardId[]),
+      leaderless: this.deps.compareLeaderless(leaderlessOrder as readonly ShardId[]),
+    }),
+    leases: ({ bucket, after }) => this.deps.leaseKeeper.list(bucket as BucketId, after ?? undefined),
+    versions: (request) => this.readVersions(request),
+    inspectSource: (request) =>
+      this.deps.mirrors()?.inspect(request) ?? { source: null, problem: 'the node is still starting' },
+    hold: (request) => this.deps.backupServer.respond(request),
+    cut: (request) => this.deps.backupServer.respond(request),
+    copies: (request) => this.deps.backupServer.respond(request),
+    copyPart: (request) => this.deps.backupServer.respond(request),
+    mergedKeys: (request) => this.deps.backupServer.respond(request),
+    letGo: (request) => this.deps.backupServer.respond(request),
+    scanSnapshot: (request) => this.deps.scanSnapshots.respond(request),
+    recovery: (request) =>
+      this.deps.recovery()?.respond(request) ??
+      Promise.reject(new RingraftError('BUSY', 'the node is still starting; retry shortly')),
+    map: ({ onlyOldReleases }) => (onlyOldReleases === true ? { done: true } : { map: this.deps.localMap.current }),
+    founding: () => ({
+      founding: this.deps.localMap.isFounded || this.deps.systemShard.hasRecords ? 'established' : 'founding',
+      clusterId: this.deps.localMap.clusterId,
+    }),
+    featureLevel: ({ prepare }) => this.prepareFeatureLevel(prepare ?? firstFeatureLevel),
+  };
 
   private replaceReplica(request: Extract<AdminRequest, { readonly op: 'replaceReplica' }>): AdminResponse {
     const group = this.requireGroup(request.shardId);

@@ -1,6 +1,6 @@
 /**
- * The requests and responses of a forced recovery after the loss of a majority (docs/internals/architecture.md, "Forced
- * recovery").
+ * The responses to the admin operation `recovery`, which forces a recovery after the loss of a majority
+ * (docs/internals/architecture.md, "Forced recovery").
  */
 import type { BucketId, IdRange, ReplicaId, ShardId } from '../../../base/index.js';
 import type { Configuration } from '../../../raft/index.js';
@@ -42,19 +42,6 @@ export type SurveyedReplica = {
   readonly prepared: readonly PreparedKey[];
   readonly preparedCount: number;
 };
-
-export type RecoveryRequest = { readonly op: 'recovery' } & (
-  | { readonly step: 'map' }
-  /**
-   * Lists the replicas from this shard id on, as many as fit into a message. With `attempt`, the node must be frozen
-   * for that attempt.
-   */
-  | { readonly step: 'replicas'; readonly from: number; readonly attempt?: string }
-  /** Stops all replicas of the node until it restarts, which it does by itself unless `commit` follows in time. */
-  | { readonly step: 'freeze'; readonly attempt: string; readonly generation: number }
-  /** The node saves the map and restarts with it. */
-  | { readonly step: 'commit'; readonly attempt: string; readonly incarnation: number; readonly map: ClusterMap }
-);
 
 export type RecoveryAnswer =
   /** The newest map that the node has, in its own copy or in its replica of the system shard. */

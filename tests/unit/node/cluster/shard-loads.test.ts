@@ -5,10 +5,10 @@
 import test from '#ava';
 import { levelFor, shardId } from '../../../../src/base/index.js';
 import { LoadReporter } from '../../../../src/node/cluster/load-reporter.js';
-import { parseManagerRequest } from '../../../../src/node/cluster/manager-requests.js';
 import { ShardLoads } from '../../../../src/node/cluster/shard-loads.js';
 import { WorkMeter } from '../../../../src/node/multiraft/operations/metrics/work-meter.js';
 import type { ClusterMap, LoadReport } from '../../../../src/protocol/wire/index.js';
+import { parseManagerRequest } from '../../../../src/protocol/wire/index.js';
 import { aMap, n1, n2, n3, spreadShards } from './fake-system.js';
 
 const [first, second] = [shardId(1), shardId(2)];

@@ -6,9 +6,9 @@ import test from '#ava';
 import { levelFor, nodeId } from '../../../../../src/base/index.js';
 import { configureBucket, createBucket } from '../../../../../src/node/cluster/commands/bucket-commands.js';
 import { foundingMap } from '../../../../../src/node/cluster/index.js';
-import { parseManagerRequest } from '../../../../../src/node/cluster/manager-requests.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import type { ClusterMap, RequestedBucketSettings } from '../../../../../src/protocol/wire/index.js';
+import { parseManagerRequest } from '../../../../../src/protocol/wire/index.js';
 import { defaultClusterSettings, defaultRaftTimings } from '../../../../support/builders/maps.js';
 
 await initHash();

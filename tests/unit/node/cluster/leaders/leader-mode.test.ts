@@ -4,7 +4,6 @@ import { levelFor, type NodeId } from '../../../../../src/base/index.js';
 import { changeSettings, drainNode, joinNode } from '../../../../../src/node/cluster/commands/admin-commands.js';
 import { leaderOf } from '../../../../../src/node/cluster/leaders/leader-choice.js';
 import { LoadReporter } from '../../../../../src/node/cluster/load-reporter.js';
-import { parseManagerRequest } from '../../../../../src/node/cluster/manager-requests.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import {
   type ClusterMap,
@@ -12,6 +11,7 @@ import {
   type LoadReport,
   leadersViewOf,
   type NodeMachine,
+  parseManagerRequest,
 } from '../../../../../src/protocol/wire/index.js';
 import { defaultClusterSettings } from '../../../../support/builders/maps.js';
 import { aMap, n1, n2, n3, n4 } from '../fake-system.js';

@@ -251,7 +251,7 @@ export class Applier {
     deduplicator?: EntryDeduplicator,
   ): Outcome {
     if (step !== undefined) {
-      const previousValueOf = (name: KeyName): StoredValue | undefined => this.previousValueOf(name, prefetched);
+      const previousValueOf = this.previousValueLookup(prefetched);
       return this.transactionApplier.apply({ shard, command, step, previousValueOf, deduplicator });
     }
     const { isPage, hasKey, outlivesBucket } = definitionOf(command.kind);
@@ -265,6 +265,11 @@ export class Applier {
       return this.applyWithOldValue(shard, command, prefetched);
     }
     return (isPut ? put : effectOf(command.kind))(this.writer, shard, command);
+  }
+
+  /** A separate method, so that `applyCommand` allocates no closure context for a plain write. */
+  private previousValueLookup(prefetched: Prefetched): (name: KeyName) => StoredValue | undefined {
+    return (name) => this.previousValueOf(name, prefetched);
   }
 
   private applyPage(shard: ShardState, command: LogCommand, prefetched: Prefetched): Outcome {

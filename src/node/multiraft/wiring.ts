@@ -35,7 +35,7 @@ import { MapSaver } from './map/map-saver.js';
 import { OperationMetrics } from './operations/metrics/operation-metrics.js';
 import { OperationResponder } from './operations/operation-responder.js';
 import { OperationServer } from './operations/operation-server.js';
-import { FollowerReads } from './operations/reads/follower-reads.js';
+import { ReadBarrier } from './operations/reads/read-barrier.js';
 import { ReadIndexes } from './operations/reads/read-indexes.js';
 import { ShardReads } from './operations/reads/shard-reads.js';
 import { TermChecks } from './operations/reads/term-checks.js';
@@ -135,6 +135,11 @@ export function buildRequestPath(
   const writes = new ShardWrites({ ...sharedDeps, responder, quotas });
   const leaseKeeper = new LeaseKeeper({ ...sharedDeps, responder });
   const termChecks = new TermChecks(sharedDeps);
+  const readIndexes = new ReadIndexes({
+    ...sharedDeps,
+    confirm: (group, done) => readBarrier.confirm(group, 'wholeShard', done),
+  });
+  const readBarrier: ReadBarrier = new ReadBarrier({ ...sharedDeps, lockResolver, termChecks, readIndexes });
   const reads = new ShardReads({
     ...sharedDeps,
     largeResponses,
@@ -142,9 +147,9 @@ export function buildRequestPath(
     lockResolver,
     leases: leaseKeeper,
     quotas,
+    readBarrier,
     termChecks,
   });
-  const followerReads = new FollowerReads({ ...sharedDeps, largeResponses, responder, reads, termChecks });
   const validator = new OperationValidator({ ...sharedDeps, responder });
   const stepValidator = new TransactionStepValidator(sharedDeps);
   const operationServer = new OperationServer({
@@ -154,18 +159,16 @@ export function buildRequestPath(
     responder,
     writes,
     reads,
-    followerReads,
     leaderless,
     quotas,
   });
-  const readIndexes = new ReadIndexes({ ...sharedDeps, reads, termChecks });
-  const changeServer = new ChangeServer({ ...sharedDeps, reads, peers });
-  const scanSnapshots = new ScanSnapshots({ ...sharedDeps, reads });
+  const changeServer = new ChangeServer({ ...sharedDeps, readBarrier, peers });
+  const scanSnapshots = new ScanSnapshots({ ...sharedDeps, readBarrier });
   const pointOperationCount = (): number => outbox.results;
   const scanServer = new ScanServer({
     ...sharedDeps,
     largeResponses,
-    readIndexes,
+    readBarrier,
     scanSnapshots,
     leaderless,
     pointOperationCount,
@@ -180,7 +183,7 @@ export function buildRequestPath(
     leaseKeeper,
     termChecks,
     reads,
-    followerReads,
+    readBarrier,
     operationServer,
     readIndexes,
     changeServer,
@@ -192,13 +195,13 @@ export function buildRequestPath(
 /** The lifecycle of the local replicas: opening, repair, comparison, placement and snapshots. */
 export function buildReplication(
   sharedDeps: SharedDeps,
-  { peers, leaderTransfers, writes, reads, leaseKeeper }: WithRequestPath,
+  { peers, leaderTransfers, writes, readBarrier, leaseKeeper }: WithRequestPath,
   hooks: HostHooks,
 ) {
   const { clock, store, localMap, options } = sharedDeps;
   const mapSaver = new MapSaver(localMap, sharedDeps.saveMap);
   const persistMap = (): Promise<void> => mapSaver.save();
-  const listeners = { removalListeners: [writes, reads, leaseKeeper], splitListeners: [leaseKeeper] };
+  const listeners = { removalListeners: [writes, readBarrier, leaseKeeper], splitListeners: [leaseKeeper] };
   const hasRecentContact = (node: NodeId): boolean =>
     clock.nowMs() - peers.lastContactMs(node) < options.raft.electionTimeoutMs;
   const replicas = new Replicas({ ...sharedDeps, ...listeners, persistMap, hasRecentContact }, options);
@@ -207,7 +210,7 @@ export function buildReplication(
   const { claims, splitReplicas } = replicas;
   store.setArcResolver((shardId) => claims.claimedArcOf(shardId));
   store.splitter.listener = splitReplicas;
-  const damageHandler = new StateDamageHandler({ ...sharedDeps, replicas, reads, peers });
+  const damageHandler = new StateDamageHandler({ ...sharedDeps, replicas, readBarrier, peers });
   const onOutvoted = (group: RaftGroup, index: number, canReplace: boolean): void =>
     damageHandler.onOutvoted(group, index, canReplace, clock.nowMs());
   const comparisons = new ReplicaComparisons({ ...sharedDeps, onOutvoted });
@@ -265,7 +268,7 @@ export function buildEventLoop(sharedDeps: SharedDeps, components: WithMaintenan
     readIndexes,
     changeServer,
   } = components;
-  const { termChecks, followerReads, rollbackDetector, damageHandler, comparisons, placement, snapshotTransport } =
+  const { termChecks, readBarrier, rollbackDetector, damageHandler, comparisons, placement, snapshotTransport } =
     components;
   const { trimmer, bucketDropProposer, uniqueRuleProposer, splitProposer, announcer, shardLocations } = components;
   const turnLoop = new TurnLoop({
@@ -279,15 +282,15 @@ export function buildEventLoop(sharedDeps: SharedDeps, components: WithMaintenan
     beforeVote: (node) => hooks.leaderless()?.clockPoll.pollBeforeVoteRequest(node),
     subscribers: {
       proposers: [writes],
-      readIndexRequester: reads,
+      readIndexRequester: readBarrier,
       // Writes come first, because their clients have already waited for the log and a majority.
-      appliedListeners: [writes, reads, leaseKeeper, changeServer, announcer, quotas],
+      appliedListeners: [writes, readBarrier, leaseKeeper, changeServer, announcer, quotas],
       roleListeners: [writes, leaseKeeper, changeServer, announcer, quotas],
       leaderListeners: [shardLocations],
       membershipListeners: [peers],
       // Reads produce responses, so they precede the outbox. Raft messages leave before client responses, because
       // the node waits for the replies to them.
-      flushers: [writes, reads, followerReads, termChecks, peers, outbox, operationMetrics, changeServer],
+      flushers: [writes, reads, termChecks, peers, outbox, operationMetrics, changeServer],
     },
   });
   // Local faults are detected before those of peers, and both before replicas and leaders are moved.
@@ -299,6 +302,7 @@ export function buildEventLoop(sharedDeps: SharedDeps, components: WithMaintenan
     peers,
     termChecks,
     readIndexes,
+    readBarrier,
     changeServer,
     leaseKeeper,
     bucketDropProposer,
@@ -321,10 +325,10 @@ export function buildEventLoop(sharedDeps: SharedDeps, components: WithMaintenan
 
 /** The services for backups, the manager, operators and map requests. */
 export function buildAdministration(sharedDeps: SharedDeps, components: WithEventLoop, hooks: HostHooks) {
-  const { diskHealth, reads, leaseKeeper, changeServer, replicas, comparisons, onOutvoted } = components;
+  const { diskHealth, readBarrier, leaseKeeper, changeServer, replicas, comparisons, onOutvoted } = components;
   const { leaderless, compareLeaderless, status, traffic, mirrors, recovery } = hooks;
   const backupServer = new BackupServer({ ...sharedDeps, leaderless });
-  const systemShard = new SystemShard({ ...sharedDeps, reads });
+  const systemShard = new SystemShard({ ...sharedDeps, readBarrier });
   const slowDisks = (): readonly NodeDiskSpeed[] => diskHealth.slowDisks;
   const adminServer = new AdminServer({
     ...sharedDeps,
@@ -428,7 +432,6 @@ export function counterSourcesOf(deps: HostDeps, components: HostComponents): Co
     components.backupServer,
     components.quotas,
     components.termChecks,
-    components.followerReads,
     components.scanSnapshots,
     components.retention,
     ...(deps.memory === undefined ? [] : [deps.memory]),

@@ -1,6 +1,7 @@
 /** Mutants of follower reads and term checks; see `mutants.ts`. */
 
-import { FollowerReads } from '../../../src/node/multiraft/operations/reads/follower-reads.js';
+import { ReadBarrier } from '../../../src/node/multiraft/operations/reads/read-barrier.js';
+import { ShardReads } from '../../../src/node/multiraft/operations/reads/shard-reads.js';
 import { TermChecks } from '../../../src/node/multiraft/operations/reads/term-checks.js';
 import { PairedReads } from '../../../src/raft/reads/paired-reads.js';
 import { undoable } from '../../support/patching.js';
@@ -8,9 +9,9 @@ import { undoable } from '../../support/patching.js';
 /** A follower serves gets as soon as it has a read index, whatever it has committed and applied. */
 function readBeforeCommit(): void {
   PairedReads.prototype.commitForRead = () => true;
-  const awaitApplied = FollowerReads.prototype['awaitApplied'];
-  FollowerReads.prototype['awaitApplied'] = function (this: FollowerReads, group, reads, _index, round) {
-    awaitApplied.call(this, group, reads, 0, round);
+  const awaitApplied = ReadBarrier.prototype['awaitApplied'];
+  ReadBarrier.prototype['awaitApplied'] = function (this: ReadBarrier, batch, index) {
+    awaitApplied.call(this, batch, batch.policy.role === 'follower' ? 0 : index);
   };
 }
 
@@ -31,13 +32,16 @@ function anyTermConfirms(): void {
 
 /** A follower serves a key that a transaction has locked. */
 function locksIgnored(): void {
-  FollowerReads.prototype['redirectIfLocked'] = () => false;
+  const lockHidingWrite = ShardReads.prototype['lockHidingWrite'];
+  ShardReads.prototype['lockHidingWrite'] = function (this: ShardReads, read) {
+    return read.batch.policy.role === 'follower' ? undefined : lockHidingWrite.call(this, read);
+  };
 }
 
 /** Each returns a function that undoes it. */
 export const followerMutants = {
-  'follower-ignores-locks': () => undoable([FollowerReads], locksIgnored),
-  'follower-read-before-commit': () => undoable([PairedReads, FollowerReads], readBeforeCommit),
+  'follower-ignores-locks': () => undoable([ShardReads], locksIgnored),
+  'follower-read-before-commit': () => undoable([PairedReads, ReadBarrier], readBeforeCommit),
   'follower-commits-other-entry': () => undoable([PairedReads], commitsOtherEntry),
   'any-term-confirms': () => undoable([TermChecks], anyTermConfirms),
 } as const;

@@ -8,6 +8,7 @@
 
 import { noReplica, type ShardId } from '../../../src/base/index.js';
 import { DiskSpaceMonitor } from '../../../src/node/multiraft/disks/disk-space-monitor.js';
+import { ReadBarrier } from '../../../src/node/multiraft/operations/reads/read-barrier.js';
 import { ReadIndexes } from '../../../src/node/multiraft/operations/reads/read-indexes.js';
 import { LocalReplicaReads } from '../../../src/node/multiraft/operations/reads/replica-reads.js';
 import { ReplicaRepair } from '../../../src/node/multiraft/replicas/replica-repair.js';
@@ -263,7 +264,10 @@ function touchingEntriesIgnored(): void {
 
 /** A replica serves a scan as soon as it has the read index, without waiting to apply up to it. */
 function scanNotWaitedFor(): void {
-  ReadIndexes.prototype['awaitApplied'] = (query) => query.resolve(true);
+  const awaitApplied = ReadBarrier.prototype['awaitApplied'];
+  ReadBarrier.prototype['awaitApplied'] = function (this: ReadBarrier, batch, index) {
+    awaitApplied.call(this, batch, batch.policy.role === 'any' ? 0 : index);
+  };
 }
 
 /** A leader returns its read index without confirming its leadership with a quorum. */

@@ -15,7 +15,7 @@ import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { ProposalOutcome } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { ShardReads } from '../operations/reads/shard-reads.js';
+import type { ReadBarrier } from '../operations/reads/read-barrier.js';
 
 /** An undefined `value` deletes the record. */
 export type SystemRecord = { readonly key: string; readonly value: string | undefined };
@@ -25,7 +25,7 @@ export type SystemShardDeps = {
   readonly store: StateMachine;
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;
-  readonly reads: Pick<ShardReads, 'confirmReadIndex'>;
+  readonly readBarrier: Pick<ReadBarrier, 'confirm'>;
 };
 
 const emptyKey = Buffer.alloc(0);
@@ -114,7 +114,7 @@ export class SystemShard {
     const { group } = this;
     if (group === undefined || this.leaderTerm !== term) throw notLeaderError('no');
     const index = await new Promise<number | undefined>((resolve) => {
-      this.deps.reads.confirmReadIndex(group, resolve);
+      this.deps.readBarrier.confirm(group, 'wholeShard', resolve);
     });
     if (index === undefined || this.leaderTerm !== term) throw notLeaderError('no');
   }

@@ -32,8 +32,8 @@ import {
 import type { Arc, BucketView, StateMachine } from '../../../storage/state-machine/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import type { ReadIndexCallback } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
+import type { ReadBarrier } from '../operations/reads/read-barrier.js';
 import { type ScanPause, ScanWritePauses } from './scan-pauses.js';
 import { leadsDataShard } from './write-barrier.js';
 
@@ -52,7 +52,7 @@ export type ScanSnapshotsDeps = {
   readonly groups: RaftGroups;
   readonly options: { readonly nodeId: NodeId };
   readonly store: Pick<StateMachine, 'bucketViews' | 'arcOf' | 'transactionsIn' | 'damagedShards'>;
-  readonly reads: { confirmIgnoringLocks(group: RaftGroup, confirmation: ReadIndexCallback): void };
+  readonly readBarrier: Pick<ReadBarrier, 'confirm'>;
   readonly diskSpace?: { readonly isFull: boolean };
 };
 
@@ -285,14 +285,16 @@ export class ScanSnapshots {
     part: SnapshotPart,
     { snapshot: id, atMs = this.deps.clock.wallMs(), decided = [] }: StepRequest<'resume'>,
   ): Promise<void> {
-    const { reads, groups, options } = this.deps;
+    const { readBarrier, groups, options } = this.deps;
     const { holdState, view } = part;
     const wasHeld = holdState?.pause.isIntact() === true;
     holdState?.pause.end();
     // A deposed leader may not know that another one has accepted writes.
     const confirmLeadership = ({ group, term }: LedGroup): Promise<boolean> =>
       new Promise((resolve) =>
-        reads.confirmIgnoringLocks(group, (index) => resolve(index !== undefined && group.raft.currentTerm === term)),
+        readBarrier.confirm(group, 'leadership', (index) =>
+          resolve(index !== undefined && group.raft.currentTerm === term),
+        ),
       );
     if (
       !wasHeld ||

@@ -44,7 +44,7 @@ import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { ShardReads } from '../operations/reads/shard-reads.js';
+import type { ReadBarrier } from '../operations/reads/read-barrier.js';
 import { ChangePollIndex } from './change-poll-index.js';
 import {
   bytesOf,
@@ -105,7 +105,7 @@ export type ChangeServerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly groups: RaftGroups;
   readonly store: StateMachine;
   readonly localMap: LocalMap;
-  readonly reads: Pick<ShardReads, 'confirmReadIndex'>;
+  readonly readBarrier: Pick<ReadBarrier, 'confirm'>;
   readonly peers: { lastContactMs(node: NodeId): number };
 };
 
@@ -270,7 +270,7 @@ export class ChangeServer {
       const group = this.ledGroup(shard);
       if (group === undefined) continue;
       pendingConfirmations++;
-      this.deps.reads.confirmReadIndex(group, (index) => {
+      this.deps.readBarrier.confirm(group, 'wholeShard', (index) => {
         if (index !== undefined && this.ledGroup(shard) !== undefined) ledShards.add(shard);
         finishOne();
       });

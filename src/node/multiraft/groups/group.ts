@@ -3,24 +3,16 @@
  *
  * Invariants:
  * 1. `proposals` is in log order. The core accepted each one in `leaderTerm`.
- * 2. `waitingReads` is sorted by `index`.
- * 3. While `isInstallingSnapshot`, the core's output is not taken, because the state machine is being replaced.
- * 4. Once `isRemoved`, none of its output reaches the log, the state machine or the network.
+ * 2. While `isInstallingSnapshot`, the core's output is not taken, because the state machine is being replaced.
+ * 3. Once `isRemoved`, none of its output reaches the log, the state machine or the network.
  */
-import {
-  type CompactTimestamp,
-  type NodeId,
-  noReplica,
-  pushOrCreate,
-  type ReplicaId,
-  type ShardId,
-} from '../../../base/index.js';
+import { type CompactTimestamp, type NodeId, noReplica, type ReplicaId, type ShardId } from '../../../base/index.js';
 import type { ReplicaDifference } from '../../../protocol/wire/index.js';
 import type { BacklogState, Configuration, Raft } from '../../../raft/index.js';
 import type { AppliedEntry } from '../../../storage/state-machine/index.js';
 import { CommandBuilder } from './command-builder.js';
 import { LeaderHandOver } from './hand-over.js';
-import type { LockedWrite, PendingNodeOperation, PendingProposal, ReadIndexCallback, WaitingReads } from './pending.js';
+import type { LockedWrite, PendingProposal } from './pending.js';
 import type { FailoverStamper } from './span-opener.js';
 
 /** How the repair of a follower by a snapshot advances, as its leader sees it. */
@@ -33,15 +25,9 @@ export type FollowerSnapshotProgress = {
 
 export class RaftGroup {
   readonly commandBuilder: CommandBuilder;
-  /** The reads that arrived in this turn, one list per consistency level. */
-  newReads: PendingNodeOperation[] = [];
-  newLeaseReads: PendingNodeOperation[] = [];
-  newConfirmations: ReadIndexCallback[] = [];
-  newFollowerReads: PendingNodeOperation[] = [];
-  /** When this follower last failed to serve gets (`follower-reads.ts`). Undefined if that was not recently. */
+  /** When this follower last failed to serve gets (`shard-reads.ts`). Undefined if that was not recently. */
   lastLaggedMs: number | undefined = undefined;
   readonly proposals: PendingProposal[] = [];
-  waitingReads: WaitingReads[] = [];
   /** Writes that had no effect because a transaction had locked their keys (`locked-writes.ts`). */
   lockedWrites: LockedWrite[] = [];
   /** The on-disk log has been released at least up to this index. */
@@ -127,15 +113,6 @@ export class RaftGroup {
     this.refreshMemberNodes();
   }
 
-  /** Inserts in index order, because read indexes from leaders may arrive out of order. */
-  addWaitingReads(newWaitingReads: WaitingReads): void {
-    const { waitingReads } = this;
-    let position = waitingReads.length;
-    while (position > 0 && (waitingReads[position - 1] as WaitingReads).index > newWaitingReads.index) position--;
-    if (position < waitingReads.length) waitingReads.splice(position, 0, newWaitingReads);
-    else this.waitingReads = pushOrCreate(waitingReads, newWaitingReads);
-  }
-
   /** Records when the proposals up to `index` became durable in the local log. Hot path. */
   recordDurable(index: number, timestamp: CompactTimestamp): void {
     const { proposals } = this;
@@ -162,14 +139,16 @@ export class RaftGroup {
     }
   }
 
-  /**
-   * Whether the state machine matches the applied index. False while the state is being replaced, or if it is damaged
-   * and another replica can serve reads.
-   */
-  get isReadable(): boolean {
+  /** Whether the state machine matches the applied index. False once the state is being replaced or removed. */
+  get hasWholeState(): boolean {
     const isBeingReplaced =
       this.isInstallingSnapshot || this.raft.isInstallingSnapshot || this.preload?.isActive === true;
-    return !this.isRemoved && !isBeingReplaced && !this.defersToReplacement;
+    return !this.isRemoved && !isBeingReplaced;
+  }
+
+  /** Like `hasWholeState`, but also false if the state is damaged and another replica can serve reads. */
+  get isReadable(): boolean {
+    return this.hasWholeState && !this.defersToReplacement;
   }
 
   /** Whether this replica is damaged and other replicas serve reads, lead and send snapshots in its place. */

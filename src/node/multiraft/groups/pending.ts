@@ -4,13 +4,7 @@
  */
 import type { CompactTimestamp } from '../../../base/index.js';
 import type { ReplyTo } from '../../../protocol/transport/index.js';
-import {
-  type ConsistencyLevel,
-  type KeyName,
-  type Operation,
-  type SessionReference,
-  writerIdOfClient,
-} from '../../../protocol/wire/index.js';
+import { type KeyName, type Operation, type SessionReference, writerIdOfClient } from '../../../protocol/wire/index.js';
 
 export type PendingNodeOperation = {
   readonly operation: Operation;
@@ -41,24 +35,16 @@ export type WriteStepTimestamps = {
   committedAt: CompactTimestamp | undefined;
 };
 
-/** When the reads of one ReadIndex round reached each step. Undefined for a step not yet reached. */
+/** When the reads that share a read index reached each step. Undefined for a step not yet reached. */
 export type ReadStepTimestamps = {
-  /** When it was confirmed that this replica was the leader when the reads arrived. */
+  /** When the read index was confirmed. */
   readonly confirmedAt: CompactTimestamp;
   /** When the local state had reached the read index. */
   appliedAt: CompactTimestamp | undefined;
   /** Only for a large value: when it was found and queued for sending. */
   readonly foundAt?: CompactTimestamp;
-  /** Present if a follower serves the reads. */
-  readonly followerRound?: FollowerRound;
-};
-
-/** What a follower needs to validate the results of the gets that share one read index. */
-export type FollowerRound = {
-  /** The number of snapshot installations that the replica had started when it asked for the index. */
-  readonly installCount: number;
-  /** Added to the monotonic clock, it gives an upper bound of the leader's wall clock. */
-  readonly leaderAheadMs: number;
+  /** Whether a follower serves the reads. */
+  readonly isAtFollower: boolean;
 };
 
 /** A write that had no effect when it was applied, because a transaction had locked its key. */
@@ -85,24 +71,8 @@ export type PendingProposal = {
 /** `lost` means that the entry never took effect and never will. */
 export type ProposalOutcome = 'applied' | 'lost' | 'unknown';
 
-/** Reads that may be served once the state machine has applied `index`. */
-export type WaitingReads = {
-  readonly index: number;
-  readonly level: ConsistencyLevel;
-  readonly reads: readonly PendingNodeOperation[];
-  readonly confirmations: readonly ReadIndexCallback[];
-  /** The timestamps shared by its reads. */
-  readonly stepTimestamps?: ReadStepTimestamps;
-};
-
 /**
- * Called with the read index once it is applied. A read of the whole shard that arrived before the index was requested
- * may then be served. Called with undefined if leadership could not be confirmed.
+ * Called with the read index once it is applied. A read that arrived before the index was requested may then be served.
+ * Called with undefined if the read barrier refuses.
  */
 export type ReadIndexCallback = (index: number | undefined) => void;
-
-/** The context of one ReadIndex request: every read of one group in one turn. */
-export type ReadRound = {
-  readonly reads: readonly PendingNodeOperation[];
-  readonly confirmations: readonly ReadIndexCallback[];
-};

@@ -31,7 +31,6 @@ import type { LocalMap } from '../map/local-map.js';
 import type { BucketQuotas } from '../quotas/bucket-quotas.js';
 import { OperationIntake } from './operation-intake.js';
 import type { OperationResponder } from './operation-responder.js';
-import type { FollowerReads } from './reads/follower-reads.js';
 import type { ShardReads } from './reads/shard-reads.js';
 import { errorResult } from './results.js';
 import {
@@ -53,7 +52,6 @@ export type OperationServerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> &
   readonly responder: OperationResponder;
   readonly writes: ShardWrites;
   readonly reads: ShardReads;
-  readonly followerReads: FollowerReads;
   readonly quotas?: Pick<BucketQuotas, 'quotaDelayReason'>;
   /** Returns undefined until leaderless storage has started on this node. */
   readonly leaderless: () => LeaderlessService | undefined;
@@ -92,7 +90,7 @@ export class OperationServer {
 
   /** The in-process channel for this node's own client. */
   get localChannel(): LocalChannel {
-    const { followerReads, groups, options, writes } = this.deps;
+    const { groups, options, reads, writes } = this.deps;
     return {
       nodeId: options.nodeId,
       get isOpen() {
@@ -101,7 +99,7 @@ export class OperationServer {
       beforeTurn: (action) => groups.beforeTurn(action),
       pacesWrites: () => writes.pacing.isActive,
       take: (batch, onResults) => this.intake.add(batch, onResults),
-      servesAsFollower: (operation, shardId) => followerReads.canServeAsFollower(operation, shardId),
+      servesAsFollower: (operation, shardId) => reads.canServeAsFollower(operation, shardId),
       map: () => this.deps.localMap.current,
       leaderOf: (shardId) => groups.get(shardId)?.leaderNode,
       followBuckets: (onMap) => void this.bucketListeners.push(onMap),
@@ -205,7 +203,7 @@ export class OperationServer {
 
   private acceptOperation(pendingOp: PendingNodeOperation, batch: OperationBatch, wallMs: number): void {
     const { operation, replyTo } = pendingOp;
-    const { localMap, groups, validator, responder, reads, followerReads } = this.deps;
+    const { localMap, groups, validator, responder, reads } = this.deps;
     const bucket = localMap.bucket(operation.bucketId);
     const refusal = validator.checkNodeAccepts(operation, bucket, batch.mapEpoch);
     if (refusal !== undefined) {
@@ -249,8 +247,8 @@ export class OperationServer {
     )
       return;
     // A client elsewhere gains nothing from a follower, and is told the leader instead.
-    if (typeof replyTo !== 'string' && followerReads.canServeAsFollower(operation, group.shardId)) {
-      followerReads.enqueue(group, pendingOp);
+    if (typeof replyTo !== 'string' && reads.canServeAsFollower(operation, group.shardId)) {
+      reads.enqueueAsFollower(group, pendingOp);
       return;
     }
     const { isShuttingDown } = groups;

@@ -7,7 +7,6 @@ import {
   codeNumber,
   errorCodeOf,
   locksSuspendedMessage,
-  maxReturnedValueBytes,
   missingVersionMessage,
   type Operation,
   OperationKind,
@@ -15,7 +14,7 @@ import {
   RefusalReason,
   refusalMessage,
 } from '../../../protocol/wire/index.js';
-import type { PointReadKey, PointReadResult, StateMachine } from '../../../storage/state-machine/index.js';
+import type { PointReadResult } from '../../../storage/state-machine/index.js';
 
 /** A successful result (`code` 0). */
 export function okResult(
@@ -32,31 +31,6 @@ export function okResult(
   result.value = value;
   result.servedLevel = servedLevel;
   return result;
-}
-
-/** Tries to serve a read from memory, with the result of `StateMachine.getCached`. History reads always need a lookup. */
-export function readFromCache(
-  store: StateMachine,
-  operation: Operation,
-  nowMs: number,
-  maxBytes: number | undefined,
-): ReturnType<StateMachine['getCached']> {
-  const { kind, bucketId, key } = operation;
-  if (kind === OperationKind.History) return undefined;
-  if (kind === OperationKind.Exists) return store.valueReader.getCachedHead(operation, nowMs);
-  return store.getCached(bucketId, key, nowMs, maxBytes);
-}
-
-/** Converts a read operation into the store's lookup key. */
-export function readKeyOf(operation: Operation, maxPayloadBytes: number): PointReadKey {
-  const { kind, bucketId, key, condition, expectedRevision } = operation;
-  if (kind !== OperationKind.History) return operation;
-  if (condition === ConditionKind.LastRevision) return { bucketId, key, versions: { isLast: true } };
-  const isSingleRevision = condition === ConditionKind.Revision;
-  const versions = isSingleRevision
-    ? { revision: expectedRevision }
-    : { upTo: expectedRevision, maxBytes: maxReturnedValueBytes(maxPayloadBytes) };
-  return { bucketId, key, versions };
 }
 
 /** The message for a read of one revision that found nothing. */

@@ -17,7 +17,7 @@ import type { RaftPeers } from '../event-loop/peers.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { ShardReads } from '../operations/reads/shard-reads.js';
+import type { ReadBarrier } from '../operations/reads/read-barrier.js';
 import type { Replicas } from './replicas.js';
 import { SuccessorReservations, type SuccessorReservationsDeps } from './successors.js';
 
@@ -27,7 +27,7 @@ export type StateDamageHandlerDeps = SuccessorReservationsDeps & {
   readonly store: Pick<StateMachine, 'damagedShards' | 'isApplyHalted' | 'digests'>;
   readonly groups: RaftGroups;
   readonly replicas: Pick<Replicas, 'isReplacing' | 'replaceWithSuccessor'>;
-  readonly reads: Pick<ShardReads, 'failWaitingReads'>;
+  readonly readBarrier: Pick<ReadBarrier, 'onApplyStuck'>;
   readonly peers: RaftPeers;
   /**
    * Rebuilds the engine, because compactions would fail on its damaged files forever. Called once, when every local
@@ -174,7 +174,7 @@ export class StateDamageHandler {
   }
 
   private handleDamagedGroup(group: RaftGroup, nowMs: number): void {
-    const { store, reads, options, groups } = this.deps;
+    const { store, readBarrier, options, groups } = this.deps;
     const { shardId, raft, handOver } = group;
     if (group.isInstallingSnapshot) return;
     const { outvoted } = group;
@@ -188,7 +188,7 @@ export class StateDamageHandler {
     }
     group.isApplyStuck = store.isApplyHalted(shardId);
     // Repeated at every check, because more reads may have been confirmed since the last one.
-    if (group.isApplyStuck && group.waitingReads.length > 0) reads.failWaitingReads(group);
+    if (group.isApplyStuck) readBarrier.onApplyStuck(group);
     // A replica that nothing can replace returns errors to clients. An election or a brief silence must not cause that.
     if (raft.leader !== noReplica || group.leaderLastSeenMs === undefined) group.leaderLastSeenMs = nowMs;
     if (!raft.isLeader) {

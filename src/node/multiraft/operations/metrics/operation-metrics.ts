@@ -91,7 +91,8 @@ export class OperationMetrics implements TurnFlusher {
     const { level, bucketId } = operation;
     const isWeakLevel = level === ConsistencyLevel.Quorum || level === ConsistencyLevel.One;
     const isAnyReplicaRead =
-      isRead(operation) && (isWeakLevel || (typeof steps === 'object' && 'followerRound' in steps));
+      isRead(operation) &&
+      (isWeakLevel || (typeof steps === 'object' && 'isAtFollower' in steps && steps.isAtFollower));
     if (isAnyReplicaRead || this.deps.localMap.bucket(bucketId)?.merging !== undefined)
       this.workMeter.recordAnyReplicaOperation();
     else this.workMeter.recordLeaderOperation(shardId, position, isRead(operation));

@@ -12,7 +12,6 @@
  *    them.
  */
 import { bytesToMapKey, type Clock } from '../../../../base/index.js';
-import type { Bus, LargeResponsePacer, ResponseTurn } from '../../../../protocol/transport/index.js';
 import {
   CommandKind,
   ConsistencyLevel,
@@ -23,38 +22,26 @@ import {
   keysOfStep,
   type LogCommand,
   type Operation,
-  OperationKind,
   type OperationResult,
 } from '../../../../protocol/wire/index.js';
 import { EntryType, type RaftEntry } from '../../../../raft/index.js';
-import type { PointReadResult, StateMachine } from '../../../../storage/state-machine/index.js';
+import type { PointReadResult } from '../../../../storage/state-machine/index.js';
 import type { RaftGroup } from '../../groups/group.js';
-import type { RaftGroups } from '../../groups/groups.js';
 import type { PendingNodeOperation } from '../../groups/pending.js';
 import type { BucketQuotas } from '../../quotas/bucket-quotas.js';
 import { mayHideWrite } from '../../transactions/lock-resolver.js';
 import type { OperationResponder } from '../operation-responder.js';
-import { largeValueBytes } from '../result-outbox.js';
-import {
-  damagedReadMessage,
-  errorResult,
-  keyMovedResult,
-  readFromCache,
-  readKeyOf,
-  readResult,
-  sendQueueFullResult,
-  stateReplacedResult,
-} from '../results.js';
+import { errorResult, keyMovedResult, readResult, sendQueueFullResult, stateReplacedResult } from '../results.js';
+import { type PointRead, PointReader, type PointReaderDeps } from './point-reader.js';
 
-export type LocalReplicaReadsDeps = {
-  readonly bus: Pick<Bus, 'maxPayloadBytes'>;
+export type LocalReplicaReadsDeps = PointReaderDeps & {
   readonly clock: Clock;
-  readonly store: StateMachine;
-  readonly largeResponses: LargeResponsePacer;
   readonly responder: Pick<OperationResponder, 'respond'>;
-  readonly groups: RaftGroups;
   readonly quotas?: Pick<BucketQuotas, 'recordRead'>;
 };
+
+/** `admit` sets the mutable fields, which describe the replica just before the value is read. */
+type ReplicaRead = PointRead & { appliedIndex: number; metadata: Partial<OperationResult> | undefined };
 
 /** The `touchedIndex` of a locked key. The transaction's outcome will appear in a future entry. */
 const lockedKeyTouchedIndex = 2 ** 48 - 1;
@@ -65,74 +52,64 @@ const qualifiedKeyOf = (bucketId: number, key: Buffer): string => `${bucketId} $
 export class LocalReplicaReads {
   /** Caches the keys that each entry touches. */
   private readonly keysByEntry = new WeakMap<RaftEntry, ReadonlySet<string>>();
+  private readonly reader: PointReader<ReplicaRead>;
 
-  constructor(private readonly deps: LocalReplicaReadsDeps) {}
+  constructor(private readonly deps: LocalReplicaReadsDeps) {
+    this.reader = new PointReader(deps, {
+      expiryTimeMs: () => deps.clock.wallMs(),
+      recheck: (read) => {
+        const refusal = this.admit(read);
+        return refusal === 'needs confirmation' ? sendQueueFullResult(read.pendingOp.operation.requestId) : refusal;
+      },
+      valueResult: (read, value, wasLookedUp) => this.valueResult(read, value, wasLookedUp),
+      damageResult: ({ pendingOp, group }, message) =>
+        errorResult(pendingOp.operation.requestId, group.hasHealthyReplacement ? 'BUSY' : 'CORRUPT', message),
+      respond: ({ pendingOp }, result, shouldSendNow) => deps.responder.respond(pendingOp, result, shouldSendNow),
+    });
+  }
 
   /** Returns true if the operation was or will be answered, and false if it needs confirmation by the leader. */
-  serve(group: RaftGroup, pendingOp: PendingNodeOperation, turn?: ResponseTurn): boolean {
-    const shouldSendNow = turn !== undefined;
-    const { clock, store, responder } = this.deps;
-    const { operation } = pendingOp;
+  serve(group: RaftGroup, pendingOp: PendingNodeOperation): boolean {
+    const read = { pendingOp, group, installCount: group.installCount, appliedIndex: 0, metadata: undefined };
+    const refusal = this.admit(read);
+    if (refusal === 'needs confirmation') return false;
+    if (refusal === undefined) {
+      this.reader.read(read, this.deps.clock.wallMs());
+      this.reader.lookUpMisses();
+    } else this.deps.responder.respond(pendingOp, refusal);
+    return true;
+  }
+
+  /** Returns undefined if this replica may serve the read now. */
+  private admit(read: ReplicaRead): OperationResult | 'needs confirmation' | undefined {
+    const { clock, store } = this.deps;
+    const { group } = read;
+    const { operation } = read.pendingOp;
     const { requestId, level } = operation;
     if (!group.isReadable) {
       const stateText = group.defersToReplacement ? 'is damaged' : 'is still catching up';
-      responder.respond(
-        pendingOp,
-        errorResult(requestId, 'BUSY', `this replica ${stateText}; retry, so that another replica can serve the read`),
+      return errorResult(
+        requestId,
+        'BUSY',
+        `this replica ${stateText}; retry, so that another replica can serve the read`,
       );
-      return true;
     }
-    if (store.hasMovedKey(group.shardId, operation.key)) {
-      responder.respond(pendingOp, keyMovedResult(requestId), shouldSendNow);
-      return true;
-    }
+    if (store.hasMovedKey(group.shardId, operation.key)) return keyMovedResult(requestId);
     const isHiddenByLock = mayHideWrite(store.transactionsIn(group.shardId).lockOf(operation));
-    const { appliedIndex } = group.raft;
     const ageMs = group.raft.maxStalenessMs(clock.nowMs());
-    const refusal =
-      level === ConsistencyLevel.One ? this.checkFreshness(group, operation, ageMs, isHiddenByLock) : undefined;
-    if (refusal === 'needs confirmation') return false;
-    if (refusal !== undefined) {
-      responder.respond(pendingOp, refusal);
-      return true;
-    }
-    const replicaMetadata = this.replicaMetadataOf(group, operation, ageMs, isHiddenByLock);
-    const cacheHit = readFromCache(store, operation, clock.wallMs(), shouldSendNow ? undefined : largeValueBytes);
-    if (typeof cacheHit === 'number') {
-      this.queueLargeRead(group, pendingOp, cacheHit);
-      return true;
-    }
-    if (cacheHit !== undefined) {
-      this.deps.quotas?.recordRead(group, operation, cacheHit.value);
-      responder.respond(
-        pendingOp,
-        { ...readResult(operation, cacheHit.value, level, appliedIndex), ...replicaMetadata },
-        shouldSendNow,
-      );
-      return true;
-    }
-    const { installCount } = group;
-    this.lookUp(group, pendingOp, turn, (error, value) => {
-      if (store.hasMovedKey(group.shardId, operation.key)) responder.respond(pendingOp, keyMovedResult(requestId));
-      else if (error === undefined && (!group.isReadable || group.installCount !== installCount)) {
-        responder.respond(pendingOp, stateReplacedResult(requestId), shouldSendNow);
-      } else if (error === undefined) {
-        this.deps.quotas?.recordRead(group, operation, value);
-        const shownIndex = group.raft.appliedIndex;
-        responder.respond(
-          pendingOp,
-          { ...readResult(operation, value, level, appliedIndex), ...replicaMetadata, shownIndex },
-          shouldSendNow,
-        );
-      } else
-        responder.respond(
-          pendingOp,
-          errorResult(requestId, group.hasHealthyReplacement ? 'BUSY' : 'CORRUPT', damagedReadMessage(error)),
-        );
-      // This response is produced outside a turn, so a turn is needed to send it.
-      this.deps.groups.scheduleTurn();
-    });
-    return true;
+    read.appliedIndex = group.raft.appliedIndex;
+    read.metadata = this.replicaMetadataOf(group, operation, ageMs, isHiddenByLock);
+    return level === ConsistencyLevel.One ? this.checkFreshness(group, operation, ageMs, isHiddenByLock) : undefined;
+  }
+
+  private valueResult(read: ReplicaRead, value: PointReadResult, wasLookedUp: boolean): OperationResult {
+    const { group, appliedIndex, metadata } = read;
+    const { operation } = read.pendingOp;
+    if (!group.isReadable) return stateReplacedResult(operation.requestId);
+    this.deps.quotas?.recordRead(group, operation, value);
+    const result = Object.assign(readResult(operation, value, operation.level, appliedIndex), metadata);
+    if (wasLookedUp) result.shownIndex = group.raft.appliedIndex;
+    return result;
   }
 
   /** Checks a read at consistency `one` against the client's bounds. Returns undefined if this replica meets them. */
@@ -164,48 +141,6 @@ export class LocalReplicaReads {
       );
     }
     return undefined;
-  }
-
-  /**
-   * Looks up the value. `turn` is set once the read has reached the front of the queue of large responses. Without it,
-   * a large value does not reach `done`: the read is queued, and served again when it can be sent.
-   */
-  private lookUp(
-    group: RaftGroup,
-    pendingOp: PendingNodeOperation,
-    turn: ResponseTurn | undefined,
-    done: (damage: Error | undefined, value: PointReadResult) => void,
-  ): void {
-    const { bus, clock, store } = this.deps;
-    const keys = [readKeyOf(pendingOp.operation, bus.maxPayloadBytes)];
-    const onSent = turn?.defer();
-    let largeBytes: number | undefined;
-    const onSkipped = (_: number, bytes: number): void => {
-      largeBytes = bytes;
-    };
-    const onFound = (damage: Error | undefined, [value]: readonly PointReadResult[]): void => {
-      if (largeBytes === undefined) done(damage, value);
-      else this.queueLargeRead(group, pendingOp, largeBytes);
-      onSent?.();
-    };
-    if (pendingOp.operation.kind === OperationKind.Exists) store.valueReader.getHeads(keys, clock.wallMs(), onFound);
-    else
-      store.getMany(
-        keys,
-        clock.wallMs(),
-        onFound,
-        turn === undefined ? { maxBytes: largeValueBytes, onSkipped } : undefined,
-      );
-  }
-
-  /** Queues a large value to be read when it can be sent, as `LeaderReads` does. */
-  private queueLargeRead(group: RaftGroup, pendingOp: PendingNodeOperation, bytes: number): void {
-    const refuse = (): void =>
-      this.deps.responder.respond(pendingOp, sendQueueFullResult(pendingOp.operation.requestId), true);
-    const send = (turn: ResponseTurn): void => {
-      if (!this.serve(group, pendingOp, turn)) refuse();
-    };
-    this.deps.largeResponses.add(pendingOp.replyTo, { bytes, bufferedBytes: 0, send, refuse });
   }
 
   private replicaMetadataOf(

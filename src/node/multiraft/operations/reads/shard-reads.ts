@@ -1,71 +1,80 @@
 /**
- * The read path of a node. Reads at weak consistency levels are served at once by any replica. Linearizable and lease
- * reads wait until leadership is confirmed and the read index is applied.
+ * Reads of single keys at levels `linearizable` and `lease`. A read waits at the barrier (`read-barrier.ts`). At the end
+ * of the turn in which it passes, its key is checked for a transaction's lock, and then read (`point-reader.ts`).
+ *
+ * The leader serves all of them. A follower serves the linearizable gets of its own node's API, instead of forwarding
+ * each one to the leader (thesis §6.4).
  *
  * Invariants:
- * 1. A linearizable or lease read is served only after the Raft core has confirmed an index (by ReadIndex, a term check
- *    or the leader lease) and that index is applied.
- * 2. It sees every write to its key that was committed before it arrived, including a transaction decided in another
+ * 1. A read sees every write to its key that was committed before it arrived, including a transaction decided in another
  *    shard.
+ * 2. A follower never waits for its disk or for missing entries. Such a get is redirected to the leader.
+ * 3. Whatever only the leader can decide is redirected too: a key that a transaction has locked, a key that may have
+ *    expired by the leader's clock, and every error.
  */
-import { append, type Clock, type CompactTimestamp, compactTimestampOf, pushOrCreate } from '../../../../base/index.js';
-import type { Bus, LargeResponsePacer } from '../../../../protocol/transport/index.js';
+import { type Clock, compactTimestampOf, emptyBytes, pushOrCreate, type ShardId } from '../../../../base/index.js';
 import {
   ConsistencyLevel,
-  gatesBucket,
   isExistingLeaseOperation,
   type KeyLock,
+  type Operation,
+  OperationKind,
+  type OperationResult,
+  okCode,
 } from '../../../../protocol/wire/index.js';
-import type { ReadState } from '../../../../raft/index.js';
-import type { StateMachine } from '../../../../storage/state-machine/index.js';
-import type { AppliedListener, ReadIndexRequester, TurnFlusher } from '../../event-loop/subscribers.js';
+import type { PointReadResult } from '../../../../storage/state-machine/index.js';
+import type { TurnFlusher } from '../../event-loop/subscribers.js';
 import type { RaftGroup } from '../../groups/group.js';
-import type { RaftGroups } from '../../groups/groups.js';
-import type { PendingNodeOperation, ReadIndexCallback, ReadRound, ReadStepTimestamps } from '../../groups/pending.js';
+import type { PendingNodeOperation } from '../../groups/pending.js';
 import type { LocalMap } from '../../map/local-map.js';
 import type { BucketQuotas } from '../../quotas/bucket-quotas.js';
 import { type LockResolver, mayHideWrite } from '../../transactions/lock-resolver.js';
 import type { OperationResponder } from '../operation-responder.js';
-import { errorResult } from '../results.js';
-import { LeaderReads, type ServableRead } from './leader-reads.js';
+import { errorResult, keyMovedResult, okResult, readResult } from '../results.js';
+import { type PointRead, PointReader, type PointReaderDeps } from './point-reader.js';
+import type { BarrierListener, ReadBarrier, ReadBatch, ReadRefusal } from './read-barrier.js';
 import { LocalReplicaReads } from './replica-reads.js';
 import type { TermChecks } from './term-checks.js';
 
-const noDroppedReads: readonly unknown[] = [];
+/** A key that expires within this time goes to the leader. It covers clock drift and small corrections. */
+const nearExpiryMs = 1000;
+/** After a follower has lagged, its gets go straight to the leader for this long, since writes tend to continue. */
+const lagPauseMs = 100;
 const undecidedLockMessage =
   'the key is locked by a transaction, and the shard that decides its outcome is not responding; retry later';
 
-/** Serves lease operations for the shards led here. */
-type LeaseServer = { serve(group: RaftGroup, pendingOp: PendingNodeOperation): void };
-
-export type ShardReadsDeps = {
-  readonly leases: LeaseServer;
-  readonly bus: Pick<Bus, 'maxPayloadBytes'>;
+export type ShardReadsDeps = PointReaderDeps & {
   readonly clock: Clock;
-  readonly store: StateMachine;
-  readonly largeResponses: LargeResponsePacer;
-  readonly groups: RaftGroups;
-  readonly localMap: Pick<LocalMap, 'bucket'>;
+  /** Serves lease operations for the shards led here. */
+  readonly leases: { serve(group: RaftGroup, pendingOp: PendingNodeOperation): void };
+  readonly localMap: Pick<LocalMap, 'bucket' | 'isFounded'>;
   readonly quotas?: Pick<BucketQuotas, 'recordRead'>;
   readonly responder: OperationResponder;
   readonly lockResolver: Pick<LockResolver, 'resolveOutcomes'>;
-  readonly termChecks: Pick<TermChecks, 'beginTermCheck'>;
+  readonly readBarrier: Pick<ReadBarrier, 'wait'>;
+  readonly termChecks: Pick<TermChecks, 'canCheckTerm'>;
 };
 
-/** Creates the shared timestamps for reads that are confirmed to have arrived while this replica led. */
-function stampReadsConfirmed(
-  reads: readonly PendingNodeOperation[],
-  confirmedAt: CompactTimestamp,
-): ReadStepTimestamps {
-  const steps: ReadStepTimestamps = { confirmedAt, appliedAt: undefined };
-  for (const pendingOp of reads) pendingOp.steps = steps;
-  return steps;
-}
+type GetBatch = ReadBatch<PendingNodeOperation>;
+type PassedRead = PointRead & { readonly batch: GetBatch };
 
-export class ShardReads implements ReadIndexRequester, AppliedListener, TurnFlusher {
-  readonly counters = { gets: 0 };
+const levelOf = ({ isByLease }: GetBatch): ConsistencyLevel =>
+  isByLease ? ConsistencyLevel.Lease : ConsistencyLevel.Linearizable;
+
+/**
+ * The current applied index is reported. The value may reflect entries applied during the lookup, and the client must not
+ * read an older state later.
+ */
+const valueResult = ({ pendingOp, group, batch }: PassedRead, value: PointReadResult): OperationResult =>
+  readResult(pendingOp.operation, value, levelOf(batch), group.raft.appliedIndex);
+
+export class ShardReads implements BarrierListener<PendingNodeOperation>, TurnFlusher {
+  readonly counters = { gets: 0, followerReads: 0, followerReadsRedirected: 0 };
   private readonly replicaReads: LocalReplicaReads;
-  private readonly leaderReads: LeaderReads;
+  private readonly leaderReader: PointReader<PassedRead>;
+  private readonly followerReader: PointReader<PassedRead>;
+  /** The batches that have passed the barrier in this turn. */
+  private passedBatches: GetBatch[] = [];
   /**
    * For each read of a locked key, how many times the transaction's primary shard was queried. After a query, the
    * decisions made before it are visible here.
@@ -73,11 +82,25 @@ export class ShardReads implements ReadIndexRequester, AppliedListener, TurnFlus
   private readonly primaryQueryCounts = new WeakMap<PendingNodeOperation, number>();
 
   constructor(private readonly deps: ShardReadsDeps) {
+    const { clock, quotas, responder } = deps;
+    const damageResult = ({ pendingOp, group }: PassedRead, message: string): OperationResult =>
+      responder.unreadableResult(pendingOp.operation.requestId, group, message);
     this.replicaReads = new LocalReplicaReads(deps);
-    this.leaderReads = new LeaderReads({
-      ...deps,
-      respond: ({ pendingOp }, result, shouldSendNow) => deps.responder.respond(pendingOp, result, shouldSendNow),
-      deferIfLocked: (read) => this.deferIfLocked(read),
+    this.leaderReader = new PointReader(deps, {
+      expiryTimeMs: () => clock.wallMs(),
+      valueResult: (read, value) => {
+        quotas?.recordRead(read.group, read.pendingOp.operation, value);
+        return valueResult(read, value);
+      },
+      damageResult,
+      respond: ({ pendingOp }, result, shouldSendNow) => responder.respond(pendingOp, result, shouldSendNow),
+    });
+    this.followerReader = new PointReader(deps, {
+      // At time 0 nothing has expired, so `respondAsFollower` sees the expiry time of every stored value.
+      expiryTimeMs: () => 0,
+      valueResult,
+      damageResult,
+      respond: (read, result, shouldSendNow) => this.respondAsFollower(read, result, shouldSendNow),
     });
   }
 
@@ -98,25 +121,106 @@ export class ShardReads implements ReadIndexRequester, AppliedListener, TurnFlus
   enqueue(group: RaftGroup, pendingOp: PendingNodeOperation): void {
     this.deps.responder.inflightCount++;
     this.counters.gets++;
-    if (pendingOp.operation.level === ConsistencyLevel.Lease) group.newLeaseReads.push(pendingOp);
-    else group.newReads = pushOrCreate(group.newReads, pendingOp);
+    const policy = pendingOp.operation.level === ConsistencyLevel.Lease ? 'leaseGet' : 'leaderGet';
+    this.deps.readBarrier.wait(group, policy, pendingOp, this);
   }
 
-  private deferIfLocked({ pendingOp, group }: ServableRead): boolean {
-    const { store, lockResolver, responder } = this.deps;
-    const table = store.transactionsIn(group.shardId);
-    if (!table.hasLocks) return false;
-    const lock = table.lockOf(pendingOp.operation);
-    if (!mayHideWrite(lock)) return false;
+  /** Whether the local replica of the shard is a follower that would try to serve the operation now. Hot path. */
+  canServeAsFollower({ kind, level, bucketId }: Operation, shardId: ShardId): boolean {
+    if (kind !== OperationKind.Get || level > ConsistencyLevel.Linearizable) return false;
+    const { clock, groups, localMap, termChecks } = this.deps;
+    const group = groups.get(shardId);
+    if (group === undefined || group.raft.isLeader || groups.isShuttingDown || !localMap.isFounded) return false;
+    if (!group.isReadable || group.damage !== undefined || group.isApplyStuck) return false;
+    if (group.lastLaggedMs !== undefined && Math.abs(clock.nowMs() - group.lastLaggedMs) < lagPauseMs) return false;
+    group.lastLaggedMs = undefined;
+    // The leader chooses which keys to evict by the reads that it sees.
+    return localMap.bucket(bucketId)?.evict === undefined && termChecks.canCheckTerm(group);
+  }
+
+  /** Requires `canServeAsFollower`. */
+  enqueueAsFollower(group: RaftGroup, pendingOp: PendingNodeOperation): void {
+    this.deps.responder.inflightCount++;
+    this.deps.readBarrier.wait(group, 'followerGet', pendingOp, this);
+  }
+
+  onPassed(batch: GetBatch): void {
+    for (const pendingOp of batch.reads) {
+      pendingOp.steps = batch.steps;
+      if (isExistingLeaseOperation(pendingOp.operation.kind)) this.deps.leases.serve(batch.group, pendingOp);
+    }
+    this.passedBatches = pushOrCreate(this.passedBatches, batch);
+  }
+
+  onRefused({ group, policy, reads, steps }: GetBatch, refusal: ReadRefusal): void {
+    const { clock, responder } = this.deps;
+    if (refusal === 'behind') group.lastLaggedMs = clock.nowMs();
+    for (const pendingOp of reads) pendingOp.steps = steps ?? pendingOp.steps;
+    if (policy.role === 'follower') for (const pendingOp of reads) this.redirect(pendingOp, group);
+    else if (refusal === 'stuck') responder.respondToAll(reads, (id) => responder.stuckResult(id, group));
+    else responder.respondNotLeader(reads, group);
+  }
+
+  flush(): void {
+    const batches = this.passedBatches;
+    if (batches.length === 0) return;
+    this.passedBatches = [];
+    const wallMs = this.deps.clock.wallMs();
+    for (const batch of batches) {
+      const { group, installCount, policy } = batch;
+      for (const pendingOp of batch.reads) {
+        const read = { pendingOp, group, installCount, batch };
+        if (policy.role === 'follower') this.serveAsFollower(read);
+        else if (!isExistingLeaseOperation(pendingOp.operation.kind)) this.serveAsLeader(read, wallMs);
+      }
+    }
+    this.leaderReader.lookUpMisses();
+    this.followerReader.lookUpMisses();
+  }
+
+  private serveAsLeader(read: PassedRead, wallMs: number): void {
+    const { pendingOp } = read;
+    // A request for a transaction's decision waits for no lock, because shards with locked keys may query each other.
+    if (pendingOp.operation.kind === OperationKind.Decision)
+      this.deps.responder.respond(pendingOp, this.decisionResult(read));
+    else if (!this.deferIfLocked(read)) this.leaderReader.read(read, wallMs);
+  }
+
+  private decisionResult({ pendingOp, group, batch }: PassedRead): OperationResult {
+    const { store } = this.deps;
+    const { requestId, key, value } = pendingOp.operation;
+    if (store.hasMovedKey(group.shardId, key)) return keyMovedResult(requestId);
+    const decision = store.transactionsIn(group.shardId).decisionFor(value);
+    const result = okResult(requestId, 0, decision !== undefined, emptyBytes, levelOf(batch));
+    result.number = decision?.branch ?? 0;
+    return result;
+  }
+
+  /** The key's lock, if its transaction may have committed a write that is not visible here yet. */
+  private lockHidingWrite({ pendingOp, group }: PassedRead): KeyLock | undefined {
+    const table = this.deps.store.transactionsIn(group.shardId);
+    const lock = table.hasLocks ? table.lockOf(pendingOp.operation) : undefined;
+    return mayHideWrite(lock) ? lock : undefined;
+  }
+
+  /** Returns true if the read must wait for a transaction's outcome. It is then requeued or answered later. */
+  private deferIfLocked(read: PassedRead): boolean {
+    const lock = this.lockHidingWrite(read);
+    if (lock === undefined) return false;
+    const { clock, lockResolver, readBarrier, responder } = this.deps;
+    const { pendingOp, group } = read;
     const queryCount = this.primaryQueryCounts.get(pendingOp) ?? 0;
     // One query of the primary shard is enough if the key has a value. If it has none, the old value may have expired
     // after that query, with a new one committed in between. A second query, made after the expiry, settles it.
     if (queryCount > 1 || (queryCount === 1 && this.hasCachedValue(pendingOp))) return false;
     lockResolver.resolveOutcomes(group, [lock], (isOutcomeKnown) => {
-      pendingOp.unlockedAt = this.now;
+      pendingOp.unlockedAt = compactTimestampOf(clock.nowMs());
       this.primaryQueryCounts.set(pendingOp, queryCount + 1);
-      if (isOutcomeKnown) this.requeue(group, pendingOp);
-      else responder.respond(pendingOp, errorResult(pendingOp.operation.requestId, 'NO_QUORUM', undecidedLockMessage));
+      if (!isOutcomeKnown)
+        responder.respond(pendingOp, errorResult(pendingOp.operation.requestId, 'NO_QUORUM', undecidedLockMessage));
+      else if (group.isRemoved) responder.respondNotLeader([pendingOp], group);
+      // The read waits at the barrier again, because only a newer leader may know the transaction's outcome.
+      else readBarrier.wait(group, 'leaderGet', pendingOp, this);
     });
     return true;
   }
@@ -127,174 +231,28 @@ export class ShardReads implements ReadIndexRequester, AppliedListener, TurnFlus
     return typeof cachedEntry === 'number' || cachedEntry?.value !== undefined;
   }
 
-  /** Repeats ReadIndex for the read, because only a newer leader may know the transaction's outcome. */
-  private requeue(group: RaftGroup, pendingOp: PendingNodeOperation): void {
-    if (group.isRemoved) this.deps.responder.respondNotLeader([pendingOp], group);
-    else {
-      group.newReads = pushOrCreate(group.newReads, pendingOp);
-      this.deps.groups.markForTurn(group);
-    }
+  private serveAsFollower(read: PassedRead): void {
+    if (read.group.isReadable && this.lockHidingWrite(read) === undefined) this.followerReader.read(read, 0);
+    else this.redirect(read.pendingOp, read.group);
   }
 
-  /**
-   * Calls back with a current read index once it is applied, along with all transactions decided by now. Calls back
-   * with undefined if this replica does not lead the shard.
-   */
-  confirmReadIndex(group: RaftGroup, confirmation: ReadIndexCallback): void {
-    const { lockResolver } = this.deps;
-    this.confirmIgnoringLocks(group, (index) => {
-      const blockingLocks = index === undefined ? [] : this.locksHidingWrites(group);
-      if (blockingLocks.length === 0) confirmation(index);
-      else
-        lockResolver.resolveOutcomes(group, blockingLocks, (isOutcomeKnown) => {
-          if (isOutcomeKnown) this.confirmIgnoringLocks(group, confirmation);
-          else confirmation(undefined);
-        });
-    });
-  }
-
-  /**
-   * The locks that may hide a committed write. Locks on gates (the internal keys on which writes of the same unique
-   * value conflict) are excluded, because no scan, find or watch shows those keys.
-   */
-  locksHidingWrites({ shardId }: RaftGroup): readonly KeyLock[] {
-    const { store, localMap } = this.deps;
-    const table = store.transactionsIn(shardId);
-    if (!table.hasLocks) return [];
-    const gatesId = localMap.bucket(gatesBucket.id) === gatesBucket ? gatesBucket.id : undefined;
-    const locks: KeyLock[] = [];
-    for (const { bucketId, lock } of table.locks) if (bucketId !== gatesId && mayHideWrite(lock)) locks.push(lock);
-    return locks;
-  }
-
-  /** Like `confirmReadIndex`, but does not wait for the outcome of transactions that have locked keys. */
-  confirmIgnoringLocks(group: RaftGroup, confirmation: ReadIndexCallback): void {
-    const { groups } = this.deps;
-    if (!group.raft.isLeader || groups.isShuttingDown) {
-      confirmation(undefined);
+  private respondAsFollower(read: PassedRead, result: OperationResult, shouldSendNow: boolean): void {
+    const { responder, clock, groups } = this.deps;
+    const { pendingOp, group, batch } = read;
+    const { code, expiresAtMs } = result;
+    const mayBeExpired = expiresAtMs > 0 && expiresAtMs < clock.nowMs() + batch.leaderAheadMs + nearExpiryMs;
+    if (code === okCode && group.isReadable && !mayBeExpired) {
+      this.counters.followerReads++;
+      this.counters.gets++;
+      responder.respond(pendingOp, result, shouldSendNow);
       return;
     }
-    group.newConfirmations.push(confirmation);
-    groups.markForTurn(group);
-  }
-
-  /** Combines this turn's reads into one term check or, failing that, one ReadIndex round. */
-  requestReadIndex(group: RaftGroup, nowMs: number): void {
-    // Only a round renews the lease, and tells a follower that waits for a confirmation what is committed.
-    const isLeaseMissing = group.newLeaseReads.length > 0 && !this.tryLeaseReads(group, nowMs);
-    const needsHeartbeatRound = isLeaseMissing || group.newConfirmations.length > 0;
-    if (group.newReads.length > 0 || group.newConfirmations.length > 0) this.beginRound(group, needsHeartbeatRound);
-  }
-
-  private beginRound(group: RaftGroup, needsHeartbeatRound: boolean): void {
-    const { raft } = group;
-    const round: ReadRound = { reads: group.newReads, confirmations: group.newConfirmations };
-    group.newReads = [];
-    group.newConfirmations = [];
-    const onTermChecked = (index: number): void => this.onTermChecked(group, round, index);
-    if (needsHeartbeatRound || !raft.isLeader || !this.deps.termChecks.beginTermCheck(group, onTermChecked))
-      this.requestHeartbeatRound(group, round);
-  }
-
-  private requestHeartbeatRound(group: RaftGroup, round: ReadRound): void {
-    if (group.isRemoved || group.raft.readIndex(round) === 'notLeader') this.rejectRound(round, group);
-  }
-
-  private onTermChecked(group: RaftGroup, round: ReadRound, index: number): void {
-    if (index > 0) this.onReadStates(group, [{ context: round, index }], noDroppedReads);
-    else {
-      this.requestHeartbeatRound(group, round);
-      this.deps.groups.markForTurn(group);
-    }
-  }
-
-  /** Serves lease reads under the leader lease. Without a valid lease, they fall back to ReadIndex, and it returns false. */
-  private tryLeaseReads(group: RaftGroup, nowMs: number): boolean {
-    const { raft, newLeaseReads: reads } = group;
-    group.newLeaseReads = [];
-    if (!raft.tryUseLeaseForRead(nowMs)) {
-      append(group.newReads, reads);
-      return false;
-    }
-    const now = compactTimestampOf(nowMs);
-    const stepTimestamps = stampReadsConfirmed(reads, now);
-    group.addWaitingReads({
-      index: raft.leaseReadIndex,
-      level: ConsistencyLevel.Lease,
-      reads,
-      confirmations: [],
-      stepTimestamps,
-    });
-    this.serveAppliedReads(group, now);
-    return true;
-  }
-
-  onReadStates(group: RaftGroup, readStates: readonly ReadState[], droppedContexts: readonly unknown[]): void {
-    for (const context of droppedContexts) this.rejectRound(context as ReadRound, group);
-    if (readStates.length === 0) return;
-    const { now } = this;
-    for (const { context, index } of readStates) {
-      const { reads, confirmations } = context as ReadRound;
-      const stepTimestamps = stampReadsConfirmed(reads, now);
-      group.addWaitingReads({ index, level: ConsistencyLevel.Linearizable, reads, confirmations, stepTimestamps });
-    }
-    this.serveAppliedReads(group, now);
-  }
-
-  onApplied(group: RaftGroup): void {
-    if (group.waitingReads.length > 0) this.serveAppliedReads(group, this.now);
-  }
-
-  private get now(): CompactTimestamp {
-    return compactTimestampOf(this.deps.clock.nowMs());
-  }
-
-  /** Dequeues the reads whose index is applied. They are served at the end of the turn. */
-  serveAppliedReads(group: RaftGroup, now = this.now): void {
-    const { waitingReads } = group;
-    const { appliedIndex } = group.raft;
-    let readyCount = 0;
-    for (const readBatch of waitingReads) {
-      if (readBatch.index > appliedIndex) break;
-      readyCount++;
-    }
-    if (readyCount === 0) return;
-    for (const readBatch of waitingReads.splice(0, readyCount)) {
-      if (readBatch.stepTimestamps !== undefined) readBatch.stepTimestamps.appliedAt = now;
-      for (const pendingOp of readBatch.reads) {
-        if (isExistingLeaseOperation(pendingOp.operation.kind)) this.deps.leases.serve(group, pendingOp);
-        else this.leaderReads.add({ pendingOp, level: readBatch.level, group });
-      }
-      for (const confirmation of readBatch.confirmations) confirmation(readBatch.index);
-    }
-  }
-
-  flush(): void {
-    this.leaderReads.serve();
-  }
-
-  /** Fails or redirects the waiting reads of a replica that can apply no more entries. */
-  failWaitingReads(group: RaftGroup): void {
-    const { responder, groups } = this.deps;
-    for (const { reads, confirmations } of group.waitingReads.splice(0)) {
-      responder.respondToAll(reads, (id) => responder.stuckResult(id, group));
-      for (const confirmation of confirmations) confirmation(undefined);
-    }
+    this.redirect(pendingOp, group);
     groups.scheduleTurn();
   }
 
-  onRemoved(group: RaftGroup): void {
-    for (const context of group.raft.takePendingReads()) this.rejectRound(context as ReadRound, group);
-    const rounds = [...group.waitingReads.splice(0), { reads: group.newReads, confirmations: group.newConfirmations }];
-    for (const round of rounds) this.rejectRound(round, group);
-    this.deps.responder.respondNotLeader(group.newLeaseReads, group);
-    group.newReads = [];
-    group.newLeaseReads = [];
-    group.newConfirmations = [];
-  }
-
-  private rejectRound(round: ReadRound, group: RaftGroup): void {
-    this.deps.responder.respondNotLeader(round.reads, group);
-    for (const confirmation of round.confirmations) confirmation(undefined);
+  private redirect(pendingOp: PendingNodeOperation, group: RaftGroup): void {
+    this.counters.followerReadsRedirected++;
+    this.deps.responder.redirect(pendingOp, group);
   }
 }

@@ -2,7 +2,7 @@
  * Serves the pages of scans: the keys, in order, of the requested shards that have a replica on this node.
  *
  * Invariants:
- * 1. Every shard in a page was confirmed by its leader's ReadIndex during that page's request. At level `one`, a
+ * 1. Every shard in a page has passed the read barrier during that page's request. At level `one`, a
  *    complete local replica is enough, even one that has not applied a split yet. Any other shard is listed in
  *    `notLed`, and none of its keys is in the page.
  * 2. No replica's state was replaced, even in part, while the page was read.
@@ -41,7 +41,7 @@ import type { RaftGroups } from '../../groups/groups.js';
 import type { HostOptions } from '../../groups/options.js';
 import { MapHistoryCheck, otherHistoryMessage } from '../../map/history-check.js';
 import type { LocalMap } from '../../map/local-map.js';
-import type { ReadIndexes } from '../reads/read-indexes.js';
+import type { ReadBarrier } from '../reads/read-barrier.js';
 import { damagedReadMessage } from '../results.js';
 import { validateKeyPrefix } from '../validation/ordered-checks.js';
 import { IndexQueries, type ResolvedIndexQuery } from './index-queries.js';
@@ -66,7 +66,7 @@ export type ScanServerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly options: HostOptions;
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;
-  readonly readIndexes: Pick<ReadIndexes, 'confirm'>;
+  readonly readBarrier: Pick<ReadBarrier, 'confirm'>;
   readonly scanSnapshots: Pick<ScanSnapshots, 'acquire'>;
   readonly leaderless: () => LeaderlessService | undefined;
   /** A count that rises with every point operation. */
@@ -204,7 +204,7 @@ export class ScanServer {
   }
 
   private scanShards({ request, respond, whenAdmitted }: ReceivedScan, shardCount: number): void {
-    const { localMap, groups, readIndexes } = this.deps;
+    const { localMap, groups, readBarrier } = this.deps;
     const indexQuery = this.indexQueries.resolveQuery(request);
     const mayBeUnsplit = request.level === ConsistencyLevel.One && indexQuery === undefined;
     const confirmedReplicas: ConfirmedReplicas = new Map();
@@ -244,7 +244,7 @@ export class ScanServer {
         if (group?.isReadable !== true || this.shouldDeferToOthers(group)) settle(false);
         else if (indexQuery !== undefined && !this.indexQueries.canServe(group, indexQuery)) settle(false);
         else if (request.level === ConsistencyLevel.One) settle(true);
-        else readIndexes.confirm(group, settle);
+        else readBarrier.confirm(group, 'scan', (index) => settle(index !== undefined));
       }
     }
   }

@@ -73,7 +73,7 @@ function fixture() {
     store: store as never,
     localMap: { featureLevel: 0 } as never,
     groups: { get: () => held.group, markForTurn: () => void marked++ } as never,
-    reads: { confirmReadIndex: (_, done) => void confirmations.push(done) },
+    readBarrier: { confirm: (_group, _policy, done) => void confirmations.push(done) },
   });
   return {
     clock,

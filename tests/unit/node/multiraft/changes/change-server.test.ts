@@ -21,8 +21,8 @@ test('a request for the committed position gets every shard that can be confirme
     groups: { get: (shardId: number) => groups.get(shardId) },
     localMap: { hasSplits: false },
     store: { setKeepsChangeValues: () => {}, revisionOf: () => 7, changesSince: () => [] },
-    reads: {
-      confirmReadIndex: ({ shardId }: RaftGroup, tell: (index: number) => void) => {
+    readBarrier: {
+      confirm: ({ shardId }: RaftGroup, _policy: string, tell: (index: number) => void) => {
         if (shardId === 1) tell(3);
         else late.push(tell);
       },

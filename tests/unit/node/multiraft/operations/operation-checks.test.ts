@@ -81,6 +81,7 @@ async function outcomeOf(
       featureLevel,
     },
     wal: { fullSinceMs },
+    readBarrier: { wait: () => {} },
     leaderless: () => ({
       coordinate: () => {
         accepted = true;
@@ -91,7 +92,6 @@ async function outcomeOf(
         raft: { isLeader: true, unappliedEntries: [] },
         commandBuilder: { add: () => true, forEach: () => {} },
         fullDiskPolicy,
-        newReads: [],
         proposals: [],
         lockedWrites: [],
       }),

@@ -34,7 +34,6 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
       raft,
       nodes,
       handOver: new LeaderHandOver({ raft, replicaId: 1, nodes } as never),
-      waitingReads: [],
       leaderNode: 'n2',
     };
     return group as unknown as RaftGroup & { raft: typeof raft };

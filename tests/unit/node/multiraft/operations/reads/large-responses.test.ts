@@ -3,13 +3,12 @@
  * whose flushes the test completes; large values are read from a store that counts what it copies.
  */
 import test from '#ava';
-import { type ReplicaId, replicaId } from '../../../../../../src/base/index.js';
-import type { RaftGroup } from '../../../../../../src/node/multiraft/groups/group.js';
 import {
-  LeaderReads,
-  type LeaderReadsDeps,
-  type ServableRead,
-} from '../../../../../../src/node/multiraft/operations/reads/leader-reads.js';
+  type PointRead,
+  PointReader,
+  type PointReaderDeps,
+} from '../../../../../../src/node/multiraft/operations/reads/point-reader.js';
+import { errorResult, readResult } from '../../../../../../src/node/multiraft/operations/results.js';
 import { type LargeResponse, LargeResponsePacer } from '../../../../../../src/protocol/transport/index.js';
 import { ConsistencyLevel, codeNumber, type OperationResult } from '../../../../../../src/protocol/wire/index.js';
 import { groupsOf } from '../../../../../support/builders/groups.js';
@@ -173,31 +172,28 @@ function reads(isReadable = true) {
       return { value: { value: Buffer.alloc(bytes), revision: 1, expiresAtMs: 0 } };
     },
   };
-  const group = { isReadable, raft: { appliedIndex: 7 }, replicaId: replicaId(1) as ReplicaId } as unknown as RaftGroup;
-  const deps = {
-    clock: line.clock,
-    store,
-    largeResponses: line.responses,
-    groups: groupsOf(),
-    respond: (_: unknown, result: OperationResult) => void answered.push(result),
-    deferIfLocked: () => false,
-  };
-  const served = new LeaderReads(deps as unknown as LeaderReadsDeps);
+  const group = { isReadable, hasWholeState: isReadable, installCount: 0 };
+  const deps = { clock: line.clock, store, largeResponses: line.responses, groups: groupsOf() };
+  const reader = new PointReader<PointRead>(deps as unknown as PointReaderDeps, {
+    expiryTimeMs: () => 0,
+    valueResult: ({ pendingOp }, value) => readResult(pendingOp.operation, value, ConsistencyLevel.Linearizable, 7),
+    damageResult: ({ pendingOp }, message) => errorResult(pendingOp.operation.requestId, 'CORRUPT', message),
+    respond: (_, result) => void answered.push(result),
+  });
   const add = (requester: string, key: string, requestId: number): void => {
     const operation = { key: Buffer.from(key), bucketId: 1, requestId };
     const pendingOp = { operation, replyTo: `_INBOX.${requester}.0` };
-    served.add({ pendingOp, level: ConsistencyLevel.Linearizable, group } as unknown as ServableRead);
+    reader.read({ pendingOp, group, installCount: 0 } as unknown as PointRead, 0);
   };
-  return { line, answered, copied, served, add, group };
+  return { line, answered, copied, add };
 }
 
 test('400 reads of 500 KB at once: a turn copies little, and small reads among them are answered in it', async (t) => {
-  const { line, answered, copied, served, add } = reads();
+  const { line, answered, copied, add } = reads();
   for (let at = 0; at < 400; at++) {
     add('greedy', 'large', at);
     if (at % 4 === 0) add('modest', 'small', 1000 + at);
   }
-  served.serve();
   t.is(answered.filter(({ requestId }) => requestId >= 1000).length, 100);
   t.true(copied.bytes <= 1e6 + largeBytes, `${copied.bytes} bytes copied in one turn`);
   for (let round = 0; answered.length < 500 && round < 400; round++) {
@@ -210,9 +206,8 @@ test('400 reads of 500 KB at once: a turn copies little, and small reads among t
 });
 
 test("a replica that is being replaced when a large value's turn comes tells the client to retry", async (t) => {
-  const { answered, served, add } = reads(false);
+  const { answered, add } = reads(false);
   add('a', 'large', 1);
-  served.serve();
   t.deepEqual(
     answered.map(({ code, value }) => [code, value.length]),
     [[codeNumber('BUSY'), 0]],

@@ -7,10 +7,7 @@ import test from '#ava';
 import { emptyBytes, replicaId, shardId } from '../../../../../../src/base/index.js';
 import type { RaftGroup } from '../../../../../../src/node/multiraft/groups/group.js';
 import type { PendingNodeOperation } from '../../../../../../src/node/multiraft/groups/pending.js';
-import {
-  LeaderReads,
-  type LeaderReadsDeps,
-} from '../../../../../../src/node/multiraft/operations/reads/leader-reads.js';
+import type { ReadBatch } from '../../../../../../src/node/multiraft/operations/reads/read-barrier.js';
 import { LocalReplicaReads } from '../../../../../../src/node/multiraft/operations/reads/replica-reads.js';
 import { ShardReads, type ShardReadsDeps } from '../../../../../../src/node/multiraft/operations/reads/shard-reads.js';
 import { LargeResponsePacer } from '../../../../../../src/protocol/transport/index.js';
@@ -56,7 +53,14 @@ function surroundings() {
     configuration: { voters: [replicaId(1)], outgoing: [] },
     maxStalenessMs: () => undefined,
   };
-  const group = { raft, isReadable: true, replicaId: replicaId(1), shardId: shardId(1), waitingReads: [] };
+  const group = {
+    raft,
+    isReadable: true,
+    hasWholeState: true,
+    installCount: 0,
+    replicaId: replicaId(1),
+    shardId: shardId(1),
+  };
   const store = {
     hasMovedKey: () => false,
     getCached: () => undefined,
@@ -71,6 +75,14 @@ function surroundings() {
     },
   };
   return { clock, raft, group: group as unknown as RaftGroup, store: store as unknown as ShardReadsDeps['store'] };
+}
+
+/** Serves a read that has passed the barrier on the leader. */
+function serveAsLeader(deps: unknown, group: RaftGroup, pendingOp: PendingNodeOperation): void {
+  const reads = new ShardReads(deps as ShardReadsDeps);
+  const batch = { group, policy: { role: 'leader' }, reads: [pendingOp], index: 9, installCount: 0 };
+  reads.onPassed(batch as ReadBatch<PendingNodeOperation>);
+  reads.flush();
 }
 
 for (const level of [ConsistencyLevel.One, ConsistencyLevel.Quorum]) {
@@ -101,48 +113,38 @@ test('a linearizable read names what was applied when it was served, not when it
     responder: { respond: (_: PendingNodeOperation, result: OperationResult) => responses.push(result) },
     groups: groupsOf(),
   };
-  const served = new ShardReads(deps as unknown as ShardReadsDeps);
-  const reads = [aRead(ConsistencyLevel.Linearizable)];
-  group.waitingReads.push({ index: 9, level: ConsistencyLevel.Linearizable, reads, confirmations: [] });
-  served.serveAppliedReads(group);
-  served.flush();
+  serveAsLeader(deps, group, aRead(ConsistencyLevel.Linearizable));
   t.like(responses[0], { appliedIndex: 12, revision: 5 });
 });
 
-for (const change of [{ isReadable: false }, { installCount: 1 }]) {
-  test(`exists does not call a key absent that a snapshot cleared between its look-ups: ${Object.keys(change)}`, (t) => {
-    const { clock, group, store } = surroundings();
-    const getHeads: typeof store.valueReader.getHeads = (_keys, _nowMs, done) => {
-      Object.assign(group, change);
-      done(undefined, [undefined], new Map());
-    };
-    Object.assign(store, { valueReader: { getCachedHead: () => undefined, getHeads } });
-    const results: OperationResult[] = [];
-    const responses = { respond: (_: PendingNodeOperation, result: OperationResult) => results.push(result) };
-    const bus = new LocalBus(clock);
-    const deps = {
-      bus,
-      clock,
-      store,
-      responder: responses,
-      groups: groupsOf(),
-      largeResponses: new LargeResponsePacer(bus, clock),
-    };
-    const read = aRead(ConsistencyLevel.One);
-    const pendingOp = { ...read, operation: { ...read.operation, kind: OperationKind.Exists } };
-    Object.assign(group, { isReadable: true, installCount: 0 });
-    new LocalReplicaReads(deps).serve(group, pendingOp);
-    Object.assign(group, { isReadable: true, installCount: 0 });
-    const leaderReads = new LeaderReads({
-      ...deps,
-      ...responses,
-      deferIfLocked: () => false,
-    } as unknown as LeaderReadsDeps);
-    leaderReads.add({ pendingOp, level: ConsistencyLevel.Linearizable, group });
-    leaderReads.serve();
-    t.deepEqual(
-      results.map(({ code }) => errorCodeOf(code)),
-      ['BUSY', 'BUSY'],
-    );
-  });
+for (const kind of ['Exists', 'Get'] as const) {
+  for (const change of [{ hasWholeState: false }, { installCount: 1 }]) {
+    test(`${kind} does not call a key absent that a snapshot cleared before its look-up: ${Object.keys(change)}`, (t) => {
+      const { clock, group, store } = surroundings();
+      const lookUp: typeof store.valueReader.getHeads = (_keys, _nowMs, done) => {
+        Object.assign(group, change);
+        done(undefined, [undefined], new Map());
+      };
+      Object.assign(store, { getMany: lookUp, valueReader: { getCachedHead: () => undefined, getHeads: lookUp } });
+      const results: OperationResult[] = [];
+      const bus = new LocalBus(clock);
+      const deps = {
+        bus,
+        clock,
+        store,
+        responder: { respond: (_: PendingNodeOperation, result: OperationResult) => results.push(result) },
+        groups: groupsOf(),
+        largeResponses: new LargeResponsePacer(bus, clock),
+      };
+      const read = aRead(ConsistencyLevel.One);
+      const pendingOp = { ...read, operation: { ...read.operation, kind: OperationKind[kind] } };
+      new LocalReplicaReads(deps).serve(group, pendingOp);
+      Object.assign(group, { hasWholeState: true, installCount: 0 });
+      serveAsLeader(deps, group, pendingOp);
+      t.deepEqual(
+        results.map(({ code }) => errorCodeOf(code)),
+        ['BUSY', 'BUSY'],
+      );
+    });
+  }
 }

@@ -4,18 +4,12 @@
  */
 import test from '#ava';
 import { emptyBytes } from '../../../../../../src/base/index.js';
-import {
-  LeaderReads,
-  type LeaderReadsDeps,
-  type ServableRead,
-} from '../../../../../../src/node/multiraft/operations/reads/leader-reads.js';
-import {
-  Branch,
-  ConsistencyLevel,
-  OperationKind,
-  type OperationResult,
-} from '../../../../../../src/protocol/wire/index.js';
+import type { PendingNodeOperation } from '../../../../../../src/node/multiraft/groups/pending.js';
+import type { ReadBatch } from '../../../../../../src/node/multiraft/operations/reads/read-barrier.js';
+import { ShardReads, type ShardReadsDeps } from '../../../../../../src/node/multiraft/operations/reads/shard-reads.js';
+import { Branch, OperationKind, type OperationResult } from '../../../../../../src/protocol/wire/index.js';
 import { TransactionTable } from '../../../../../../src/storage/state-machine/shards/transaction-table.js';
+import { setGetter } from '../../../../../support/patching.js';
 import { VirtualClock } from '../../../../../support/virtual-clock.js';
 
 test('a decision is returned although a transaction has locked the key in the request', (t) => {
@@ -27,15 +21,17 @@ test('a decision is returned although a transaction has locked the key in the re
   const deps = {
     clock: new VirtualClock(),
     store: { transactionsIn: () => table, hasMovedKey: () => false },
-    respond: (_: unknown, result: OperationResult) => void responses.push(result),
-    deferIfLocked: () => true,
+    responder: { respond: (_: unknown, result: OperationResult) => void responses.push(result) },
+    lockResolver: { resolveOutcomes: () => t.fail('the request waits for the lock') },
   };
-  const reads = new LeaderReads(deps as unknown as LeaderReadsDeps);
-  for (const value of [attempt, Buffer.from('attempt2')]) {
-    const operation = { ...home, kind: OperationKind.Decision, requestId: 1, value, expectedValue: emptyBytes };
-    reads.add({ pendingOp: { operation }, level: ConsistencyLevel.Linearizable, group: {} } as unknown as ServableRead);
-  }
-  reads.serve();
+  setGetter(table, 'hasLocks', () => true);
+  table.lockOf = () => ({ attempt: Buffer.from('attempt3'), thenPlan: {} }) as never;
+  const shardReads = new ShardReads(deps as unknown as ShardReadsDeps);
+  const reads = [attempt, Buffer.from('attempt2')].map((value) => ({
+    operation: { ...home, kind: OperationKind.Decision, requestId: 1, value, expectedValue: emptyBytes },
+  }));
+  shardReads.onPassed({ group: {}, policy: { role: 'leader' }, reads } as unknown as ReadBatch<PendingNodeOperation>);
+  shardReads.flush();
   t.deepEqual(
     responses.map(({ found, number }) => [found, number]),
     [

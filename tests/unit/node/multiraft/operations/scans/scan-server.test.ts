@@ -51,7 +51,9 @@ function fixture() {
     } as never,
     // Twice as many shards as a scan requests.
     groups: groupsOf([...groups, { shardId: shardId(3) }, { shardId: shardId(4) }]),
-    readIndexes: { confirm: (_, done) => void confirmations.push(done) },
+    readBarrier: {
+      confirm: (_group, _policy, done) => void confirmations.push((isConfirmed) => done(isConfirmed ? 1 : undefined)),
+    },
     scanSnapshots: undefined as never,
     leaderless: () => undefined,
     pointOperationCount: () => 0,

@@ -2,7 +2,6 @@
  * The operations on a node's `adminSubject`, each declared once. The request types, their validation and the keys of
  * the handlers in `AdminServer` are derived from the table. admin.ts has the responses.
  */
-import type { LeasePosition } from './admin.js';
 import type { DecidedAttempt } from './backups.js';
 import { maxLifetimeBuckets } from './buckets/buckets.js';
 import type { ClusterMap } from './cluster/cluster-map.js';
@@ -196,8 +195,8 @@ const adminOperations = {
   leases: {
     fields: {
       bucket,
-      /** The `last` of the previous page. It is not validated. */
-      after: optional('a position', (_value): _value is LeasePosition => true),
+      /** The `last` of the previous page. */
+      after: optional('a position', objectWith({ shard: isNonNegativeInteger, revision: isNonNegativeInteger })),
     },
   },
   /**

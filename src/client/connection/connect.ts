@@ -15,7 +15,13 @@ import {
   type StreamAddress,
   tlsServersOf,
 } from '../../protocol/transport/index.js';
-import { clusterIdOf, managerSubject, noClusterId, parseEstablishedMap } from '../../protocol/wire/index.js';
+import {
+  clusterIdOf,
+  establishedMapOf,
+  managerSubject,
+  noClusterId,
+  parseNodeResponse,
+} from '../../protocol/wire/index.js';
 import {
   type ChangePage,
   type ChangeReader,
@@ -178,7 +184,7 @@ async function discoverClusterIds(bus: Bus, clock: Clock, cluster: string, waitM
     timeoutMs: waitMs,
     joinsParts: true,
     ignoresDenial: true,
-    parse: ({ payload }) => parseEstablishedMap(payload),
+    parse: (message) => establishedMapOf(parseNodeResponse(message)),
   });
   return [...new Set(maps.map((map) => clusterIdOf(map) ?? noClusterId))].sort();
 }

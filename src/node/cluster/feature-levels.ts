@@ -13,16 +13,16 @@
  * 4. A cluster without an id first rises to the level that gives it one. Its nodes need the id for their subjects.
  */
 import { firstFeatureLevel, levelFor, lowest, type NodeId, type Timer } from '../../base/index.js';
-import type { BusMessage, BusRuntime, BusSubscription } from '../../protocol/transport/index.js';
+import { type BusRuntime, NodeCalls } from '../../protocol/transport/index.js';
 import {
   type AdminRequest,
-  type AdminResponse,
   adminSubject,
   type ClusterMap,
   clusterIdOf,
   featureLevelOf,
   type LevelView,
   type NodeLevel,
+  type NodeResponse,
 } from '../../protocol/wire/index.js';
 import type { ChangeDraft } from './map/map-keeper.js';
 
@@ -43,10 +43,9 @@ export type FeatureLevelUpgraderDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
 const levelCapOf = ({ settings }: ClusterMap): number | undefined => settings.level || undefined;
 
 export class FeatureLevelUpgrader {
-  private readonly inbox: string;
-  private readonly subscription: BusSubscription;
+  /** The calls of the current round. A response to an earlier round must not count (invariant 2). */
+  private calls: NodeCalls | undefined;
   private timer: Timer | undefined;
-  private round = 0;
   private queriedNodes: readonly NodeId[] = [];
   /** The responses of the current round. Undefined means that the node is down or still starting. */
   private responses = new Map<NodeId, NodeLevel | undefined>();
@@ -59,15 +58,12 @@ export class FeatureLevelUpgrader {
   private confirmedRaise: { readonly level: number; readonly nodes: ReadonlySet<NodeId> } | undefined;
 
   constructor(private readonly deps: FeatureLevelUpgraderDeps) {
-    const { bus } = deps;
-    this.inbox = bus.newInbox();
-    this.subscription = bus.subscribe('client', `${this.inbox}.*.*`, (message) => this.onResponse(message));
     this.startRound();
   }
 
   stop(): void {
     this.timer?.cancel();
-    this.subscription.unsubscribe();
+    this.calls?.close();
   }
 
   /**
@@ -75,21 +71,18 @@ export class FeatureLevelUpgrader {
    * sooner.
    */
   startRound(): void {
-    const { bus, clock } = this.deps;
+    const { clock } = this.deps;
     const map = this.deps.map();
     this.timer?.cancel();
-    this.round++;
+    this.calls?.close();
+    this.calls = new NodeCalls(this.deps);
     this.confirmedRaise = undefined;
     this.responses = new Map();
     this.queriedNodes = map.nodes.map(({ id }) => id);
     const isPreparing = this.targetLevel > featureLevelOf(map);
     const request: AdminRequest = { op: 'featureLevel', ...(isPreparing ? { prepare: this.targetLevel } : {}) };
-    const payload = Buffer.from(JSON.stringify(request));
-    for (const node of this.queriedNodes) {
-      bus.publish('client', adminSubject(map.cluster, node), payload, {
-        replyTo: `${this.inbox}.${this.round}.${node}`,
-      });
-    }
+    for (const node of this.queriedNodes)
+      this.calls.call(adminSubject(map.cluster, node), request, (response) => this.onResponse(node, response));
     this.timer = clock.after(this.mayLevelRise(map) ? pollMs : idlePollMs, () => this.onRoundTimeout());
   }
 
@@ -103,10 +96,9 @@ export class FeatureLevelUpgrader {
     this.startRound();
   }
 
-  private onResponse({ subject, payload, noResponders }: BusMessage): void {
-    const [round, node] = subject.slice(this.inbox.length + 1).split('.') as [string, NodeId];
-    if (Number(round) !== this.round || this.responses.has(node)) return;
-    this.responses.set(node, noResponders ? undefined : parseNodeLevel(payload));
+  private onResponse(node: NodeId, response: NodeResponse): void {
+    if (this.responses.has(node)) return;
+    this.responses.set(node, nodeLevelOf(response));
     if (this.responses.size === this.queriedNodes.length) this.finishRound();
   }
 
@@ -176,15 +168,8 @@ export class FeatureLevelUpgrader {
 }
 
 /** Returns undefined if the node cannot report its level yet. */
-function parseNodeLevel(payload: Buffer): NodeLevel | undefined {
-  try {
-    const response = JSON.parse(payload.toString()) as AdminResponse;
-    // The first release does not know this request.
-    if ('error' in response && response.error.code === 'BAD_REQUEST') {
-      return { level: firstFeatureLevel, prepared: firstFeatureLevel };
-    }
-    return 'prepared' in response ? response : undefined;
-  } catch {
-    return undefined;
-  }
+function nodeLevelOf({ error, level, prepared }: NodeResponse): NodeLevel | undefined {
+  // The first release does not know this request.
+  if (error?.code === 'BAD_REQUEST') return { level: firstFeatureLevel, prepared: firstFeatureLevel };
+  return level === undefined || prepared === undefined ? undefined : { level, prepared };
 }

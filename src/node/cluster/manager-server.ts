@@ -14,8 +14,15 @@ import {
   supports,
   type Timer,
 } from '../../base/index.js';
-import type { Bus, BusMessage, BusRuntime, BusSubscription } from '../../protocol/transport/index.js';
 import {
+  type Bus,
+  type BusMessage,
+  type BusRuntime,
+  type BusSubscription,
+  NodeCalls,
+} from '../../protocol/transport/index.js';
+import {
+  adminSubject,
   type ClusterMap,
   type ClusterView,
   clusterIdHeader,
@@ -32,6 +39,7 @@ import {
   managerSubject,
   mapChangeSubject,
   membersOnlyError,
+  type NodeResponse,
   type NodeStatus,
   parseManagerRequest,
   type RequestHandlers,
@@ -55,7 +63,6 @@ import { isReachable } from './placement/move-targets.js';
 import { placementView } from './placement/placement-view.js';
 import { holdsNoReplicas, isFormerReplica } from './placement/planning.js';
 import { checkNoMirror, splitShard } from './placement/splits.js';
-import { StatusRequests } from './status-requests.js';
 import { clusterView } from './views.js';
 
 const pollIntervalMs = 100;
@@ -99,7 +106,8 @@ function dropFromPlanIfChanged(
 
 export class ManagerServer {
   readonly backupRecord: BackupRecord;
-  private readonly statusRequests: StatusRequests;
+  /** The status requests of the current term's manager to the leaders of moving shards. */
+  private statusCalls: NodeCalls | undefined;
   private manager: Manager | undefined;
   private featureLevels: FeatureLevelUpgrader | undefined;
   /** The term in which the manager is running or starting, or 0 if it is neither. */
@@ -110,7 +118,6 @@ export class ManagerServer {
 
   constructor(private readonly deps: ManagerServerDeps) {
     this.backupRecord = new BackupRecord(deps);
-    this.statusRequests = new StatusRequests(deps, (status) => this.manager?.moveWatch.recordStatus(status));
   }
 
   start(): void {
@@ -147,7 +154,7 @@ export class ManagerServer {
   private stopManager(): void {
     this.manager?.stop();
     this.manager = undefined;
-    this.statusRequests.close();
+    this.statusCalls?.close();
     this.featureLevels?.stop();
     this.featureLevels = undefined;
     this.subscription?.unsubscribe();
@@ -157,6 +164,7 @@ export class ManagerServer {
   private async startManager(term: number): Promise<void> {
     const { clock, logger, host, nodeWatch, bus, cluster, highestLevel, onFatal } = this.deps;
     const onChange = (change: MapChange, map: ClusterMap): void => this.announce(change, map);
+    this.statusCalls = new NodeCalls(this.deps);
     try {
       const keeperDeps = {
         clock,
@@ -166,7 +174,10 @@ export class ManagerServer {
         onChange,
         ownMap: () => host.localMap.current,
       };
-      const requestStatus = (node: NodeId, shardId: ShardId): void => this.statusRequests.request(node, shardId);
+      const requestStatus = (node: NodeId, shardId: ShardId): void =>
+        this.statusCalls?.call(adminSubject(cluster, node), { op: 'status', shardId }, (response) =>
+          this.onStatusResponse(response),
+        );
       const findHandedOff: FindHandedOff = async (...args) => (await host.handoffSurvey?.findHandedOff(...args)) ?? [];
       const deps = { clock, logger, nodeWatch, raftView: host, bus, onFatal, requestStatus, findHandedOff };
       const manager = await Manager.start(deps, keeperDeps, () => this.awaitFoundingMap(term));
@@ -202,6 +213,15 @@ export class ManagerServer {
       // The next `syncWithLeadership` retries, unless the term has ended by then.
       if (this.term === term) this.term = 0;
     }
+  }
+
+  private onStatusResponse({ status, problem }: NodeResponse): void {
+    if (status !== undefined) this.manager?.moveWatch.recordStatus(status);
+    else if (problem !== undefined)
+      this.deps.logger.warn(
+        { error: `the response ${problem}` },
+        'dropped an invalid status response: if this recurs, check what else publishes on the subjects of the cluster',
+      );
   }
 
   private async raiseLevel(manager: Manager): Promise<void> {

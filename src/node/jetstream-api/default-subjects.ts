@@ -7,7 +7,7 @@
  */
 import { emptyBytes, type Timer } from '../../base/index.js';
 import { flowControlPrefix, jetStreamApiPrefix } from '../../protocol/config/index.js';
-import type { BusMessage, BusRuntime, BusSubscription } from '../../protocol/transport/index.js';
+import { type BusMessage, type BusRuntime, type BusSubscription, NodeCalls } from '../../protocol/transport/index.js';
 import type { Reception } from '../reception/index.js';
 import type { WriteSubjects } from './receiver/write-subjects.js';
 
@@ -29,14 +29,12 @@ const serverHasJetStream = 'nats-server has JetStream';
 
 export class DefaultSubjects {
   private subscriptions: BusSubscription[] = [];
-  private readonly inbox: string;
-  private readonly responseSubscription: BusSubscription;
+  private readonly calls: NodeCalls;
   private timer: Timer | undefined;
 
   constructor(private readonly deps: DefaultSubjectsDeps) {
     deps.writeSubjects.markUndecided(writeSubject);
-    this.inbox = deps.bus.newInbox();
-    this.responseSubscription = deps.bus.subscribe('client', this.inbox, (message) => this.onResponse(message));
+    this.calls = new NodeCalls(deps);
     this.probeForOtherResponders();
   }
 
@@ -46,7 +44,7 @@ export class DefaultSubjects {
       this.stopServing(serverHasJetStream);
       return;
     }
-    bus.publish('client', probeSubject, emptyBytes, { replyTo: this.inbox, headers: { [probeHeader]: '?' } });
+    this.calls.callRaw(probeSubject, emptyBytes, (message) => this.onResponse(message), { [probeHeader]: '?' });
     this.timer = clock.after(probeTimeoutMs, () => {
       this.startServing();
       this.timer = clock.after(probeIntervalMs, () => this.probeForOtherResponders());
@@ -87,7 +85,7 @@ export class DefaultSubjects {
   /** Returns the subscriptions to the default subjects, which the caller must end. */
   private stopProbing(): readonly BusSubscription[] {
     this.timer?.cancel();
-    this.responseSubscription.unsubscribe();
+    this.calls.close();
     return this.subscriptions.splice(0);
   }
 

@@ -140,7 +140,7 @@ export class Host {
     if (store !== undefined)
       host.leaderless = await LeaderlessService.start({ ...deps, store, persistMap: () => host.saveMap() }, options);
     deps.wal.forgetRecovered();
-    for (const component of startOrderOf(host.components)) component.start();
+    for (const component of startOrderOf(host.components)) component.start?.();
     return host;
   }
 

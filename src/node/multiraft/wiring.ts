@@ -77,8 +77,8 @@ type WithMaintenance = WithReplication & ReturnType<typeof buildMaintenance>;
 type WithEventLoop = WithMaintenance & ReturnType<typeof buildEventLoop>;
 export type HostComponents = WithEventLoop & ReturnType<typeof buildAdministration>;
 
-/** A component that must be started, and possibly stopped. */
-type Startable = { start(): void; stop?(): void };
+/** A component that must be started, stopped, or both. */
+type Startable = { start?(): void; stop?(): void };
 
 /** Receives every adopted map, after the local replicas have been updated for it. */
 export type AdoptedMapListener = { onMap(map: ClusterMap): void };

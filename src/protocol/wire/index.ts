@@ -53,6 +53,7 @@ export * from './nats-api/session-header.js';
 export * from './nats-api/traces.js';
 export * from './nats-api/transaction-scope.js';
 export * from './nats-api/watched-versions.js';
+export * from './node-responses.js';
 export * from './operations.js';
 export * from './request-checks.js';
 export * from './responses.js';

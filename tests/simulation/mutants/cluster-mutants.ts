@@ -48,9 +48,9 @@ function levelRaisedUnprepared(): void {
     end.call(this);
   };
   FeatureLevelUpgrader.prototype['onRoundTimeout'] = function () {
-    const round = this['round'];
+    const roundCalls = this['calls'];
     this['finishRound']();
-    if (this['round'] === round && this['confirmedRaise'] === undefined) this.startRound();
+    if (this['calls'] === roundCalls && this['confirmedRaise'] === undefined) this.startRound();
   };
 }
 

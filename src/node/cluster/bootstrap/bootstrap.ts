@@ -22,7 +22,6 @@
 
 import {
   type Clock,
-  emptyBytes,
   type Logger,
   levelFor,
   type NodeId,
@@ -33,17 +32,22 @@ import {
   supports,
   waitLogLevel,
 } from '../../../base/index.js';
-import type { BusMessage, BusRuntime } from '../../../protocol/transport/index.js';
+import {
+  type BusMessage,
+  type BusRuntime,
+  type BusSubscription,
+  NodeCalls,
+} from '../../../protocol/transport/index.js';
 import {
   type AdminResponse,
   adminSubject,
   type ClusterMap,
   errorResponse,
+  establishedMapOf,
   type FoundingResponse,
   isForeignMap,
   mapSubject,
-  withNormalizedBuckets,
-  withPartJoining,
+  type NodeResponse,
 } from '../../../protocol/wire/index.js';
 import type { FirstStartStage } from '../../../storage/state-machine/index.js';
 import { withInitialLeaders } from '../leaders/packing.js';
@@ -108,8 +112,8 @@ class ClusterDiscovery {
   private readonly id: ClusterIdAgreement;
   private readonly statePoller: FoundingStatePoller;
   private readonly clusterChooser: ClusterChooser;
-  private readonly inbox: string;
-  private readonly subscriptions;
+  private readonly calls: NodeCalls;
+  private readonly subscription: BusSubscription;
   /** A map of the cluster that this node knows to be its own. */
   private map: ClusterMap | undefined;
   /** No node serves a map, or the one that responded has no established map of this node's cluster. */
@@ -126,29 +130,24 @@ class ClusterDiscovery {
       );
     }
     this.clusterChooser = new ClusterChooser(deps, foundingMap.cluster);
-    this.statePoller = new FoundingStatePoller(bus, foundingMap, nodeId, (response) =>
+    this.calls = new NodeCalls(deps);
+    this.statePoller = new FoundingStatePoller(this.calls, foundingMap, nodeId, (response) =>
       this.isForeignResponse(response),
     );
     this.id = new ClusterIdAgreement(foundingMap, nodeId, this.statePoller.responses, mayHaveId ? random : undefined);
-    this.inbox = bus.newInbox();
-    this.subscriptions = [
-      bus.subscribe('client', adminSubject(foundingMap.cluster, nodeId), (message) => this.respondToFounder(message)),
-      bus.subscribe(
-        'client',
-        this.inbox,
-        withPartJoining((message) => this.onMapResponse(message)),
-      ),
-    ];
+    this.subscription = bus.subscribe('client', adminSubject(foundingMap.cluster, nodeId), (message) =>
+      this.respondToFounder(message),
+    );
   }
 
   close(): void {
     this.clusterChooser.close();
-    this.statePoller.close();
-    for (const subscription of this.subscriptions) subscription.unsubscribe();
+    this.calls.close();
+    this.subscription.unsubscribe();
   }
 
   async run(): Promise<BootstrapResult> {
-    const { bus, clock, foundingMap, stopSignal } = this.deps;
+    const { clock, foundingMap, stopSignal } = this.deps;
     const waitLogger = new WaitLogger(this.deps, () => this.statePoller.heard);
     for (;;) {
       const result = this.decide();
@@ -156,9 +155,8 @@ class ClusterDiscovery {
       waitLogger.logIfDue('waiting for the other founding nodes to confirm that no cluster exists yet');
       this.statePoller.poll();
       if (!this.knowsOwnCluster) this.clusterChooser.startRound(foundingMap.nodes.map(({ id }) => id));
-      bus.publish('client', subjectInScope(mapSubject(foundingMap.cluster), this.scope), emptyBytes, {
-        replyTo: this.inbox,
-      });
+      const subject = subjectInScope(mapSubject(foundingMap.cluster), this.scope);
+      this.calls.call(subject, undefined, (response) => this.onMapResponse(response));
       await pause(clock, requestIntervalMs);
       if (stopSignal?.aborted === true)
         throw new RingraftError('CLOSED', 'stopped while waiting for the other founding nodes');
@@ -225,20 +223,13 @@ class ClusterDiscovery {
     this.deps.bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
   }
 
-  private onMapResponse({ payload, noResponders }: BusMessage): void {
-    if (noResponders) {
-      this.isMapMissing = true;
-      return;
-    }
-    try {
-      const { map } = JSON.parse(payload.toString()) as { readonly map?: ClusterMap };
-      if (map === undefined || !(map.epoch > 0) || this.deps.replaces?.includes(clusterIdOrNone(map)))
-        this.isMapMissing = true;
-      else if (!this.knowsOwnCluster) this.clusterChooser.recordMap(withNormalizedBuckets(map));
-      else if (!isForeignMap(map, this.ownClusterId)) this.map = withNormalizedBuckets(map);
-    } catch {
-      // The request is repeated soon.
-    }
+  private onMapResponse(response: NodeResponse): void {
+    // A malformed response does not show that the map is missing. The request is repeated soon.
+    if (response.problem !== undefined) return;
+    const map = establishedMapOf(response);
+    if (map === undefined || this.deps.replaces?.includes(clusterIdOrNone(map))) this.isMapMissing = true;
+    else if (!this.knowsOwnCluster) this.clusterChooser.recordMap(map);
+    else if (!isForeignMap(map, this.ownClusterId)) this.map = map;
   }
 }
 
@@ -259,7 +250,8 @@ export async function awaitAllFounders({
   foundingMap,
   shouldContinue,
 }: AwaitFoundersDeps): Promise<boolean> {
-  const statePoller = new FoundingStatePoller(bus, foundingMap, nodeId);
+  const calls = new NodeCalls({ bus, clock });
+  const statePoller = new FoundingStatePoller(calls, foundingMap, nodeId);
   const waitLogger = new WaitLogger({ clock, logger }, () => statePoller.heard);
   try {
     while (shouldContinue()) {
@@ -272,7 +264,7 @@ export async function awaitAllFounders({
     }
     return false;
   } finally {
-    statePoller.close();
+    calls.close();
   }
 }
 

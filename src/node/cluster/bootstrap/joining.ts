@@ -7,17 +7,14 @@ import {
   RingraftError,
   waitLogLevel,
 } from '../../../base/index.js';
-import type { BusMessage, BusRuntime } from '../../../protocol/transport/index.js';
+import { type BusRuntime, NodeCalls } from '../../../protocol/transport/index.js';
 import {
   type ClusterMap,
   clusterIdHeader,
-  type ErrorBody,
   isForeignMap,
-  type ManagerRequest,
   type MapNode,
   managerSubject,
-  withNormalizedBuckets,
-  withPartJoining,
+  type NodeResponse,
 } from '../../../protocol/wire/index.js';
 import type { NameClaim } from '../node-names/name-claim.js';
 import { type DirectoryMarks, subjectInScope, subjectScopeOf } from './directory-marks.js';
@@ -55,28 +52,23 @@ export async function joinCluster({
   scope = subjectScopeOf(directory),
   stopSignal,
 }: JoiningDeps): Promise<ClusterMap> {
-  const inbox = bus.newInbox();
+  const calls = new NodeCalls({ bus, clock });
   let outcome: ClusterMap | RingraftError | undefined;
   const ownClusterId = directory?.clusterId;
   const subject = subjectInScope(managerSubject(cluster), scope);
-  const options = ownClusterId === undefined ? {} : { headers: { [clusterIdHeader]: ownClusterId } };
+  const headers = ownClusterId === undefined ? undefined : { [clusterIdHeader]: ownClusterId };
   const noManagerReason = ownClusterId === undefined ? noManagerMessage : noOwnManagerMessage(ownClusterId);
   let blocker = noManagerReason;
   const isOwnCluster = (map: ClusterMap): boolean => ownClusterId === undefined || !isForeignMap(map, ownClusterId);
-  const onJoinResponse = ({ payload, noResponders }: BusMessage): void => {
-    const response = noResponders ? noManagerReason : parseManagerResponse(payload);
-    if (typeof response === 'string') blocker = response;
-    else if (isRingraftError(response) || isOwnCluster(response)) outcome ??= response;
+  const onJoinResponse = (response: NodeResponse): void => {
+    const result = response.noResponders ? noManagerReason : joinResultOf(response);
+    if (typeof result === 'string') blocker = result;
+    else if (isRingraftError(result) || isOwnCluster(result)) outcome ??= result;
   };
-  const subscription = bus.subscribe('client', inbox, withPartJoining(onJoinResponse));
   let currentMap: ClusterMap | undefined;
-  const onMapResponse = ({ payload }: BusMessage): void => {
-    const response = parseManagerResponse(payload);
-    if (typeof response !== 'string' && !isRingraftError(response) && isOwnCluster(response)) currentMap = response;
+  const onMapResponse = ({ map }: NodeResponse): void => {
+    if (map !== undefined && isOwnCluster(map)) currentMap = map;
   };
-  const mapSubscription = bus.subscribe('client', `${inbox}.map`, withPartJoining(onMapResponse));
-  const send = (request: ManagerRequest, replyTo: string): void =>
-    bus.publish('client', subject, Buffer.from(JSON.stringify(request)), { ...options, replyTo });
   const startedMs = clock.nowMs();
   try {
     for (let nextLogMs = startedMs + firstLogDelayMs; outcome === undefined; ) {
@@ -84,8 +76,8 @@ export async function joinCluster({
       if (currentMap !== undefined) {
         await nameClaim.acquire(currentMap);
         nameClaim.release();
-      } else if (blocker !== noManagerReason) send({ op: 'map' }, `${inbox}.map`);
-      send({ op: 'join', node }, inbox);
+      } else if (blocker !== noManagerReason) calls.call(subject, { op: 'map' }, onMapResponse, headers);
+      calls.call(subject, { op: 'join', node }, onJoinResponse, headers);
       await pause(clock, requestIntervalMs);
       if (stopSignal?.aborted === true)
         throw new RingraftError('CLOSED', 'stopped before the node had joined the cluster');
@@ -98,8 +90,7 @@ export async function joinCluster({
       }
     }
   } finally {
-    subscription.unsubscribe();
-    mapSubscription.unsubscribe();
+    calls.close();
   }
   if (isRingraftError(outcome)) throw outcome;
   const { host, region } = outcome.nodes.find(({ id }) => id === node.id) ?? node;
@@ -116,17 +107,11 @@ export const noManagerMessage = 'the cluster has no manager at the moment, or no
 const noOwnManagerMessage = (id: string): string =>
   `the data directory belongs to the cluster with id ${id}, which has no manager: to join another one, start the node empty`;
 
-/** Parses the manager's response. A string describes a transient obstacle, so the request should be repeated. */
-function parseManagerResponse(payload: Buffer): ClusterMap | RingraftError | string {
-  let response: Partial<Record<'map' | 'error', unknown>>;
-  try {
-    response = JSON.parse(payload.toString()) as typeof response;
-  } catch {
-    return 'the response of the manager is not valid JSON';
-  }
-  if (response?.map !== undefined) return withNormalizedBuckets(response.map as ClusterMap);
-  if (response?.error === undefined) return 'the response of the manager contains no cluster map';
-  const { code, message } = response.error as ErrorBody;
+/** A string describes a transient obstacle, so the request should be repeated. */
+function joinResultOf({ map, error, problem }: NodeResponse): ClusterMap | RingraftError | string {
+  if (map !== undefined) return map;
+  if (error === undefined) return `the response of the manager ${problem ?? 'contains no cluster map'}`;
+  const { code, message } = error;
   const isTransient = [...noMajorityCodes, 'NOT_LEADER', 'BUSY'].includes(code);
   return isTransient ? message : new RingraftError(code, `the cluster refuses this node: ${message}`);
 }

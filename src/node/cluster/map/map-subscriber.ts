@@ -9,17 +9,22 @@
  * 3. A change is applied only if it names this node's cluster id, or if neither has one.
  */
 import { gunzipSync, gzipSync } from 'node:zlib';
-import { emptyBytes, messageOf, type NodeId, RingraftError, type Timer } from '../../../base/index.js';
-import type { BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
+import { messageOf, type NodeId, RingraftError, type Timer } from '../../../base/index.js';
 import {
-  type AdminRequest,
+  type BusMessage,
+  type BusRuntime,
+  type BusSubscription,
+  NodeCalls,
+} from '../../../protocol/transport/index.js';
+import {
   adminSubject,
   type ClusterMap,
-  type ManagerRequest,
+  establishedMapOf,
   type MapChange,
   managerSubject,
   mapChangeSubject,
   mapSubject,
+  type NodeResponse,
   withNormalizedBuckets,
   withPartJoining,
 } from '../../../protocol/wire/index.js';
@@ -52,8 +57,8 @@ export function decodeSavedMap(bytes: Buffer): ClusterMap {
 }
 
 export class MapSubscriber {
-  private readonly subscriptions: BusSubscription[] = [];
-  private readonly inbox: string;
+  private readonly calls: NodeCalls;
+  private subscription: BusSubscription | undefined;
   /** Changes that arrived too early, keyed by epoch, in arrival order. */
   private readonly earlyChanges = new Map<number, MapChange>();
   /** The manager has sent its map in this incarnation. */
@@ -63,7 +68,7 @@ export class MapSubscriber {
   private stopped = false;
 
   constructor(private readonly deps: MapSubscriberDeps) {
-    this.inbox = deps.bus.newInbox();
+    this.calls = new NodeCalls(deps);
   }
 
   private get map(): ClusterMap {
@@ -76,17 +81,10 @@ export class MapSubscriber {
 
   start(): void {
     const { bus, cluster } = this.deps;
-    this.subscriptions.push(
-      bus.subscribe(
-        'client',
-        mapChangeSubject(cluster),
-        withPartJoining((message) => this.receiveChange(message)),
-      ),
-      bus.subscribe(
-        'client',
-        `${this.inbox}.*`,
-        withPartJoining((message) => this.receiveMap(message)),
-      ),
+    this.subscription = bus.subscribe(
+      'client',
+      mapChangeSubject(cluster),
+      withPartJoining((message) => this.receiveChange(message)),
     );
     this.pollManager();
   }
@@ -94,7 +92,8 @@ export class MapSubscriber {
   stop(): void {
     this.stopped = true;
     this.retryTimer?.cancel();
-    for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
+    this.calls.close();
+    this.subscription?.unsubscribe();
   }
 
   /** Requests the manager's map until it arrives. A saved map may be stale, and a founding map is not committed yet. */
@@ -109,11 +108,7 @@ export class MapSubscriber {
   }
 
   private fetchFromManager(): void {
-    const { bus, cluster } = this.deps;
-    const request: ManagerRequest = { op: 'map' };
-    bus.publish('client', managerSubject(cluster), Buffer.from(JSON.stringify(request)), {
-      replyTo: `${this.inbox}.manager`,
-    });
+    this.calls.call(managerSubject(this.deps.cluster), { op: 'map' }, (response) => this.receiveMap(response, true));
   }
 
   /** Called when the node has adopted a newer map from any source. */
@@ -123,14 +118,11 @@ export class MapSubscriber {
 
   /** Called when another node reports its map epoch. Fetches its map if that is newer. */
   onPeerEpoch(epoch: number, from: NodeId): void {
-    const { bus, clock, cluster } = this.deps;
+    const { clock, cluster } = this.deps;
     const nowMs = clock.nowMs();
-    if (this.stopped || epoch <= this.epoch || nowMs < this.nextFetchMs) return;
+    if (epoch <= this.epoch || nowMs < this.nextFetchMs) return;
     this.nextFetchMs = nowMs + fetchIntervalMs;
-    const request: AdminRequest = { op: 'map' };
-    bus.publish('client', adminSubject(cluster, from), Buffer.from(JSON.stringify(request)), {
-      replyTo: `${this.inbox}.any`,
-    });
+    this.calls.call(adminSubject(cluster, from), { op: 'map' }, (response) => this.receiveMap(response));
   }
 
   private receiveChange({ payload }: BusMessage): void {
@@ -187,30 +179,31 @@ export class MapSubscriber {
 
   /** Requests the map from any node, rate-limited. That node may have nothing newer either. */
   private fetchFromAnyNode(): void {
-    const { bus, clock, cluster } = this.deps;
+    const { clock, cluster } = this.deps;
     const nowMs = clock.nowMs();
     if (nowMs < this.nextFetchMs) return;
     this.nextFetchMs = nowMs + fetchIntervalMs;
-    bus.publish('client', mapSubject(cluster), emptyBytes, { replyTo: `${this.inbox}.any` });
+    this.calls.call(mapSubject(cluster), undefined, (response) => this.receiveMap(response));
   }
 
-  private receiveMap({ subject, payload, noResponders }: BusMessage): void {
-    if (noResponders || this.stopped) return;
+  private receiveMap(response: NodeResponse, isFromManager = false): void {
+    if (response.problem !== undefined) this.logDroppedMap(`the response ${response.problem}`);
+    const map = establishedMapOf(response);
     try {
-      const { map } = JSON.parse(payload.toString()) as { readonly map?: ClusterMap };
-      // Ignore a map of epoch 0, which the other node merely computed from its configuration.
-      if (map === undefined || !Number.isSafeInteger(map.epoch) || map.epoch <= 0) return;
-      if (this.deps.host.localMap.isFromOtherCluster(map)) return;
-      const completeMap = withNormalizedBuckets(map);
-      assertMapInvariants(completeMap);
-      this.adopt(completeMap, subject.endsWith('.manager'));
+      if (map === undefined || this.deps.host.localMap.isFromOtherCluster(map)) return;
+      assertMapInvariants(map);
+      this.adopt(map, isFromManager);
       this.applyBuffered();
     } catch (error) {
-      this.deps.logger.warn(
-        { error: messageOf(error) },
-        'dropped an invalid cluster map: the node keeps its current map; if this recurs, check what else publishes on the subjects of the cluster',
-      );
+      this.logDroppedMap(messageOf(error));
     }
+  }
+
+  private logDroppedMap(error: string): void {
+    this.deps.logger.warn(
+      { error },
+      'dropped an invalid cluster map: the node keeps its current map; if this recurs, check what else publishes on the subjects of the cluster',
+    );
   }
 
   private adopt(map: ClusterMap, isFromManager = false): void {

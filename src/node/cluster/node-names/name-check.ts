@@ -10,14 +10,8 @@
  * 3. Time is counted in ticks with a NATS connection, so a pause or an outage of this process is not taken for silence.
  */
 import { type NodeId, RingraftError, systemShardId } from '../../../base/index.js';
-import type { BusMessage, BusRuntime } from '../../../protocol/transport/index.js';
-import {
-  type AdminRequest,
-  adminSubject,
-  type ClusterMap,
-  type NodeStatus,
-  withPartJoining,
-} from '../../../protocol/wire/index.js';
+import { type BusRuntime, NodeCalls } from '../../../protocol/transport/index.js';
+import { type AdminRequest, adminSubject, type NodeResponse } from '../../../protocol/wire/index.js';
 import { type Claimant, clusterMapVersionOf, describeProcess, mayShareCluster, outranks } from './claimant.js';
 
 const tickMs = 50;
@@ -55,14 +49,9 @@ export class NameCheck {
   /** Resolves if the name is free. Rejects with LOCKED if it is not, and with CLOSED if `stopping` is aborted. */
   async run(sendClaim: () => void): Promise<void> {
     const { bus, clock, cluster, nodeId, stopping } = this.deps;
-    const replyTo = bus.newInbox();
-    const subscription = bus.subscribe(
-      'client',
-      replyTo,
-      withPartJoining((message) => this.onAdminResponse(message)),
-    );
+    const calls = new NodeCalls(this.deps);
     const probe = (request: AdminRequest): void =>
-      bus.publish('client', adminSubject(cluster, nodeId), Buffer.from(JSON.stringify(request)), { replyTo });
+      calls.call(adminSubject(cluster, nodeId), request, (response) => this.onAdminResponse(response));
     try {
       while (this.winningRival === undefined && !this.isNameFree) {
         if (this.elapsedMs < minNoResponders * tickMs || this.elapsedMs % probeIntervalMs === 0) {
@@ -80,7 +69,7 @@ export class NameCheck {
         if (bus.isConnected('client')) this.elapsedMs += tickMs;
       }
     } finally {
-      subscription.unsubscribe();
+      calls.close();
     }
     if (this.winningRival === undefined) return;
     const rivalDescription = describeProcess(this.winningRival, this.self);
@@ -120,17 +109,12 @@ export class NameCheck {
     this.rivalLastSeenMs = this.elapsedMs;
   }
 
-  private onAdminResponse({ payload, noResponders }: BusMessage): void {
+  private onAdminResponse({ map, status, noResponders }: NodeResponse): void {
     this.noResponders = noResponders ? this.noResponders + 1 : 0;
     if (noResponders && this.isNameFree) this.wake();
     if (noResponders || this.hasClaimResponse) return;
-    try {
-      const { map, status } = JSON.parse(payload.toString()) as { map?: ClusterMap; status?: NodeStatus };
-      if (status !== undefined) this.oldReleaseRival = { pid: status.pid };
-      if (map !== undefined && mayShareCluster(this.self, clusterMapVersionOf(map)))
-        this.onRival(this.oldReleaseRival, this.isBootstrapping || this.elapsedMs >= oldReleaseStopMs);
-    } catch {
-      // A malformed response counts as silence.
-    }
+    if (status !== undefined) this.oldReleaseRival = { pid: status.pid };
+    if (map !== undefined && mayShareCluster(this.self, clusterMapVersionOf(map)))
+      this.onRival(this.oldReleaseRival, this.isBootstrapping || this.elapsedMs >= oldReleaseStopMs);
   }
 }

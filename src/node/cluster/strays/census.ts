@@ -6,16 +6,15 @@
  * leadership with ReadIndex before it sends one.
  */
 import { type Clock, emptyBytes, isNodeId, type NodeId } from '../../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import { type Bus, type BusMessage, type BusSubscription, NodeCalls } from '../../../protocol/transport/index.js';
 import {
   type ClusterMap,
   censusSubject,
   clusterIdOf,
+  establishedMapOf,
   isClusterId,
   managerSubject,
   noClusterId,
-  parseEstablishedMap,
-  withPartJoining,
 } from '../../../protocol/wire/index.js';
 import { ExpiringTable } from './expiring-table.js';
 
@@ -42,8 +41,8 @@ export class Census {
   responseCount = 0;
   private readonly nodeReports: ExpiringTable<CensusReport>;
   private readonly managerMaps: ExpiringTable<ClusterMap>;
-  private readonly inbox: string;
-  private readonly subscriptions: BusSubscription[];
+  private readonly calls: NodeCalls;
+  private subscription: BusSubscription | undefined;
 
   constructor(
     private readonly bus: Bus,
@@ -52,22 +51,12 @@ export class Census {
   ) {
     this.nodeReports = new ExpiringTable(clock, retentionMs);
     this.managerMaps = new ExpiringTable(clock, retentionMs);
-    this.inbox = bus.newInbox();
-    const onManagerResponse = ({ payload }: BusMessage): void => {
-      const map = parseEstablishedMap(payload);
-      if (map !== undefined) this.managerMaps.set(clusterIdOrNone(map), map);
-    };
-    this.subscriptions = [
-      bus.subscribe('client', `${this.inbox}.managers`, withPartJoining(onManagerResponse)),
-      bus.subscribe('client', `${this.inbox}.nodes`, ({ payload }) => {
-        this.responseCount++;
-        this.onNodeReport(payload);
-      }),
-    ];
+    this.calls = new NodeCalls({ bus, clock });
   }
 
   close(): void {
-    for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
+    this.calls.close();
+    this.subscription?.unsubscribe();
   }
 
   get reports(): readonly CensusReport[] {
@@ -89,7 +78,7 @@ export class Census {
       if (replyTo === undefined) this.onNodeReport(payload);
       else this.bus.publish('client', replyTo, Buffer.from(JSON.stringify(ownReport())));
     };
-    this.subscriptions.push(this.bus.subscribe('client', censusSubject(this.cluster), receive));
+    this.subscription = this.bus.subscribe('client', censusSubject(this.cluster), receive);
   }
 
   announce(ownReport: CensusReport): void {
@@ -97,12 +86,17 @@ export class Census {
   }
 
   queryNodes(): void {
-    this.bus.publish('client', censusSubject(this.cluster), emptyBytes, { replyTo: `${this.inbox}.nodes` });
+    this.calls.callRaw(censusSubject(this.cluster), emptyBytes, ({ payload }) => {
+      this.responseCount++;
+      this.onNodeReport(payload);
+    });
   }
 
   queryManagers(): void {
-    const replyTo = `${this.inbox}.managers`;
-    this.bus.publish('client', managerSubject(this.cluster), Buffer.from('{"op":"map"}'), { replyTo });
+    this.calls.call(managerSubject(this.cluster), { op: 'map' }, (response) => {
+      const map = establishedMapOf(response);
+      if (map !== undefined) this.managerMaps.set(clusterIdOrNone(map), map);
+    });
   }
 
   private onNodeReport(payload: Buffer): void {

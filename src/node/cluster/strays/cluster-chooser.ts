@@ -6,14 +6,8 @@
  * 2. Of several clusters, only the sole one with a majority is chosen.
  */
 import { type NodeId, pause, RingraftError, waitLogLevel } from '../../../base/index.js';
-import type { BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
-import {
-  adminSubject,
-  type ClusterMap,
-  parseEstablishedMap,
-  usesScopedSubjects,
-  withPartJoining,
-} from '../../../protocol/wire/index.js';
+import { type BusRuntime, NodeCalls } from '../../../protocol/transport/index.js';
+import { adminSubject, type ClusterMap, establishedMapOf, usesScopedSubjects } from '../../../protocol/wire/index.js';
 import { noManagerMessage } from '../bootstrap/joining.js';
 import { Census, clusterIdOrNone } from './census.js';
 import { ExpiringTable } from './expiring-table.js';
@@ -33,8 +27,7 @@ export type ClusterChooserDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & 
 export class ClusterChooser {
   private readonly census: Census;
   private readonly maps: ExpiringTable<ClusterMap>;
-  private readonly inbox: string;
-  private readonly subscription: BusSubscription;
+  private readonly calls: NodeCalls;
   private hadCandidates = false;
   private rounds = 0;
   private roundsWithCandidates = 0;
@@ -46,14 +39,12 @@ export class ClusterChooser {
     const { bus, clock } = deps;
     this.census = new Census(bus, clock, cluster);
     this.maps = new ExpiringTable(clock, retentionMs);
-    this.inbox = bus.newInbox();
-    const onMapResponse = ({ payload }: BusMessage): void => this.recordMap(parseEstablishedMap(payload));
-    this.subscription = bus.subscribe('client', this.inbox, withPartJoining(onMapResponse));
+    this.calls = new NodeCalls(deps);
   }
 
   close(): void {
     this.census.close();
-    this.subscription.unsubscribe();
+    this.calls.close();
   }
 
   recordMap(map: ClusterMap | undefined): void {
@@ -62,12 +53,14 @@ export class ClusterChooser {
 
   /** Begins a round. Nodes are also asked by name, because NATS may give every request for any node to a stray. */
   startRound(nodeIds: readonly NodeId[]): void {
-    const { bus, logger } = this.deps;
+    const { logger } = this.deps;
     this.census.queryNodes();
     this.census.queryManagers();
     if (this.rounds++ % (discoveryRounds / 2) === 1) {
       for (const node of new Set([...nodeIds, ...this.census.reports.map((report) => report.node)]))
-        bus.publish('client', adminSubject(this.cluster, node), Buffer.from('{"op":"map"}'), { replyTo: this.inbox });
+        this.calls.call(adminSubject(this.cluster, node), { op: 'map' }, (response) =>
+          this.recordMap(establishedMapOf(response)),
+        );
     }
     const { candidateClusterIds } = this;
     this.hadCandidates ||= candidateClusterIds.length > 0;

@@ -2,20 +2,19 @@
  * Finds strays of release 0.3 and older, which take no part in the census. The suspects are this node's namesake, the
  * senders of gossip without a cluster id, and the nodes in a stray's map. Each is asked for its map.
  */
-import { type Clock, emptyBytes, isNodeId, type NodeId } from '../../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import { type Clock, isNodeId, type NodeId } from '../../../base/index.js';
+import { type Bus, type BusMessage, type BusSubscription, NodeCalls } from '../../../protocol/transport/index.js';
 import {
-  type AdminRequest,
   adminSubject,
   type ClusterMap,
   clusterIdOf,
+  establishedMapOf,
   gossipAllSubject,
   gossipSubject,
   mapSubject,
-  parseEstablishedMap,
+  type NodeResponse,
   type StrayNode,
   usesScopedSubjects,
-  withPartJoining,
 } from '../../../protocol/wire/index.js';
 import { decodeMessage } from '../swim/message.js';
 import { clusterIdOrNone } from './census.js';
@@ -23,18 +22,14 @@ import { ExpiringTable } from './expiring-table.js';
 
 export const probeIntervalMs = 5000;
 const retentionMs = 2.5 * probeIntervalMs;
-const mapRequest: AdminRequest = { op: 'map', onlyOldReleases: true };
-
-/** A reply token that is no node id. */
-const anyNodeToken = '@';
 
 type OldReleaseStray = Omit<StrayNode, 'hasMajority'>;
 
 export class OldReleaseProbe {
   private readonly foundStrays: ExpiringTable<OldReleaseStray>;
   private readonly suspects: ExpiringTable<NodeId>;
-  private readonly inbox: string;
-  private readonly subscriptions: BusSubscription[];
+  private readonly calls: NodeCalls;
+  private readonly subscriptions: BusSubscription[] = [];
   private isListening = false;
 
   constructor(
@@ -45,12 +40,11 @@ export class OldReleaseProbe {
   ) {
     this.foundStrays = new ExpiringTable(clock, retentionMs);
     this.suspects = new ExpiringTable(clock, retentionMs);
-    this.inbox = bus.newInbox();
-    const onMessage = withPartJoining((message: BusMessage) => this.onMapResponse(message));
-    this.subscriptions = [bus.subscribe('client', `${this.inbox}.*`, onMessage)];
+    this.calls = new NodeCalls({ bus, clock });
   }
 
   close(): void {
+    this.calls.close();
     for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
   }
 
@@ -65,9 +59,7 @@ export class OldReleaseProbe {
 
   /** Requests the map as a client does. In time this finds a stray that shares no node name with this cluster. */
   probeAnyNode(): void {
-    this.bus.publish('client', mapSubject(this.map().cluster), emptyBytes, {
-      replyTo: `${this.inbox}.${anyNodeToken}`,
-    });
+    this.calls.call(mapSubject(this.map().cluster), undefined, (response) => this.onMapResponse(response));
   }
 
   /** A wildcard would match the scoped gossip of this cluster too, so a node listens only under its own name. */
@@ -89,15 +81,15 @@ export class OldReleaseProbe {
 
   private requestMap(node: NodeId): void {
     const subject = adminSubject(this.map().cluster, node);
-    this.bus.publish('client', subject, Buffer.from(JSON.stringify(mapRequest)), { replyTo: `${this.inbox}.${node}` });
+    this.calls.call(subject, { op: 'map', onlyOldReleases: true }, (response) => this.onMapResponse(response, node));
   }
 
-  private onMapResponse({ subject, payload }: BusMessage): void {
-    const map = parseEstablishedMap(payload);
+  /** `node` is absent if the request went to any node. */
+  private onMapResponse(response: NodeResponse, node?: NodeId): void {
+    const map = establishedMapOf(response);
     if (map === undefined || !this.isForeign(map)) return;
     for (const { id } of map.nodes) if (isNodeId(id)) this.addSuspect(id);
-    const node = subject.slice(this.inbox.length + 1);
-    if (!isNodeId(node)) return;
+    if (node === undefined) return;
     const clusterId = clusterIdOrNone(map);
     const host = map.nodes.find(({ id }) => id === node)?.host;
     this.foundStrays.set(`${clusterId} ${node}`, { node, clusterId, ...(host && { host }), state: 'oldRelease' });

@@ -10,7 +10,12 @@
  * Invariant: a node takes part in one takeover at a time. Two would both get each forwarded write.
  */
 import { assert, type NodeId, pause, type Timer } from '../../../base/index.js';
-import type { BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
+import {
+  type BusMessage,
+  type BusRuntime,
+  type BusSubscription,
+  NodeCalls,
+} from '../../../protocol/transport/index.js';
 import { handOverSubject } from '../../../protocol/wire/index.js';
 import { receiveForwarded } from './forwarding.js';
 import type { WriteIntake, WriteSink } from './intake.js';
@@ -140,25 +145,24 @@ export class HandOver {
   }
 
   private sendStep(node: NodeId, op: HandOverStep['op'], epoch: number): Promise<boolean> {
-    const { bus, cluster, nodeId } = this.deps;
+    const { cluster, nodeId } = this.deps;
+    const calls = new NodeCalls(this.deps);
+    const step = encodeReceiverMessage({ op, node: nodeId, epoch });
     return new Promise((resolve) => {
       const end = (isAccepted: boolean): void => {
-        responseSubscription.unsubscribe();
+        calls.close();
         resendTimer.cancel();
         resolve(isAccepted);
       };
-      const replyTo = bus.newInbox();
-      const responseSubscription = bus.subscribe('client', replyTo, ({ payload }) => {
+      const onResponse = ({ payload }: BusMessage): void => {
         const response = payload.toString();
-        if (response !== 'pending') return end(response === 'yes');
-        resendTimer.resetTimeout();
-        this.offer?.resetTimeout();
-      });
+        if (response === 'pending') {
+          resendTimer.resetTimeout();
+          this.offer?.resetTimeout();
+        } else end(response === 'yes');
+      };
       const resendTimer = this.repeat(
-        () =>
-          bus.publish('client', handOverSubject(cluster, node), encodeReceiverMessage({ op, node: nodeId, epoch }), {
-            replyTo,
-          }),
+        () => calls.callRaw(handOverSubject(cluster, node), step, onResponse),
         () => end(false),
       );
     });

@@ -4,10 +4,9 @@
  * the outvoted replica.
  */
 import { levelFor, type ReplicaId, RingraftError, type ShardId, supports } from '../../../base/index.js';
-import type { BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
+import { type BusRuntime, NodeCalls } from '../../../protocol/transport/index.js';
 import {
   type AdminRequest,
-  type AdminResponse,
   adminSubject,
   type DigestResponse,
   featureLevelOf,
@@ -43,23 +42,16 @@ export type ComparisonsDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
 
 export class ReplicaComparisons {
   private readonly scrubbersByShard = new ScrubSchedule<ShardScrubber>();
-  private readonly inbox: string;
-  private subscription: BusSubscription | undefined;
+  private readonly calls: NodeCalls;
   private nextCheckMs = 0;
   readonly counters = { shardsCompared: 0, differencesFound: 0 };
 
   constructor(private readonly deps: ComparisonsDeps) {
-    this.inbox = deps.bus.newInbox();
-  }
-
-  start(): void {
-    this.subscription = this.deps.bus.subscribe('client', `${this.inbox}.*`, (message) =>
-      this.receiveResponse(message),
-    );
+    this.calls = new NodeCalls(deps);
   }
 
   stop(): void {
-    this.subscription?.unsubscribe();
+    this.calls.close();
   }
 
   onTick(nowMs: number): void {
@@ -139,37 +131,29 @@ export class ReplicaComparisons {
   }
 
   private requestDigest(group: RaftGroup, replicaId: ReplicaId, index: number, isFullDigest: boolean): void {
+    const { store, clock, options } = this.deps;
     const { shardId } = group;
-    if (replicaId === group.replicaId) {
-      const response = buildDigestResponse(this.deps.store, group, index, isFullDigest);
-      this.scrubbersByShard.get(shardId)?.onResponse(index, isFullDigest, response, this.deps.clock.nowMs());
-      return;
+    const onDigest = (digest: DigestResponse): void =>
+      this.scrubbersByShard.get(shardId)?.onResponse(index, isFullDigest, digest, clock.nowMs());
+    const node = group.nodes.get(replicaId);
+    if (replicaId === group.replicaId) onDigest(buildDigestResponse(store, group, index, isFullDigest));
+    else if (node !== undefined) {
+      const request: AdminRequest = { op: 'digest', shardId, index, isWhole: isFullDigest };
+      this.calls.call(adminSubject(options.cluster, node), request, ({ digest }) => {
+        // A replica that refuses the request is treated as unreachable.
+        if (digest !== undefined) onDigest(digest);
+      });
     }
-    const replyTo = `${this.inbox}.${shardId}-${index}-${isFullDigest ? 'whole' : 'root'}`;
-    this.send(group, replicaId, { op: 'digest', shardId, index, isWhole: isFullDigest }, replyTo);
-  }
-
-  private receiveResponse({ subject, payload, noResponders }: BusMessage): void {
-    const [shardId, index, digestKind] = subject.slice(this.inbox.length + 1).split('-');
-    const response = noResponders ? undefined : (JSON.parse(payload.toString()) as AdminResponse);
-    // A replica that refuses the request is treated as unreachable.
-    if (response === undefined || !('digest' in response)) return;
-    const scrubber = this.scrubbersByShard.get(Number(shardId) as ShardId);
-    scrubber?.onResponse(Number(index), digestKind === 'whole', response.digest, this.deps.clock.nowMs());
   }
 
   private notifyOutvoted(group: RaftGroup, replicaId: ReplicaId, index: number, canReplace: boolean): void {
-    const { shardId } = group;
-    if (replicaId === group.replicaId) this.deps.onOutvoted(group, index, canReplace);
-    else this.send(group, replicaId, { op: 'outvoted', shardId, replicaId, index, mayGo: canReplace });
-  }
-
-  private send(group: RaftGroup, replicaId: ReplicaId, request: AdminRequest, replyTo?: string): void {
-    const { bus, options } = this.deps;
+    const { bus, options, onOutvoted } = this.deps;
     const node = group.nodes.get(replicaId);
-    if (node === undefined) return;
-    const subject = adminSubject(options.cluster, node);
-    bus.publish('client', subject, Buffer.from(JSON.stringify(request)), replyTo === undefined ? {} : { replyTo });
+    if (replicaId === group.replicaId) onOutvoted(group, index, canReplace);
+    else if (node !== undefined) {
+      const request: AdminRequest = { op: 'outvoted', shardId: group.shardId, replicaId, index, mayGo: canReplace };
+      bus.publish('client', adminSubject(options.cluster, node), Buffer.from(JSON.stringify(request)));
+    }
   }
 
   /**

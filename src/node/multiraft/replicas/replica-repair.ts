@@ -22,8 +22,8 @@ import {
   type ShardId,
   type Timer,
 } from '../../../base/index.js';
-import type { BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
-import { type AdminRequest, type AdminResponse, adminSubject, type MapShard } from '../../../protocol/wire/index.js';
+import { type BusRuntime, NodeCalls } from '../../../protocol/transport/index.js';
+import { type AdminRequest, adminSubject, type MapShard, type NodeResponse } from '../../../protocol/wire/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
@@ -53,15 +53,15 @@ export type ReplicaRepairDeps = BusRuntime & {
 
 export class ReplicaRepair {
   private readonly repairs = new Map<ShardId, PendingRepair>();
-  private readonly inbox: string;
-  private subscription: BusSubscription | undefined;
+  private readonly calls: NodeCalls;
   private timer: Timer | undefined;
   private retries = 0;
+  private isStarted = false;
   private isStopped = false;
   repairedCount = 0;
 
   constructor(private readonly deps: ReplicaRepairDeps) {
-    this.inbox = deps.bus.newInbox();
+    this.calls = new NodeCalls(deps);
   }
 
   /** The replicas that wait to be rebuilt. */
@@ -89,7 +89,7 @@ export class ReplicaRepair {
         { shardId, replicaId, newId, reason },
         'a replica is unusable and will be rebuilt from its leader. This is automatic; check the disk if it recurs',
       );
-    if (this.subscription !== undefined) this.restartRequests();
+    if (this.isStarted) this.restartRequests();
   }
 
   /**
@@ -101,17 +101,14 @@ export class ReplicaRepair {
   }
 
   start(): void {
-    const { bus } = this.deps;
-    this.subscription = bus.subscribe('client', `${this.inbox}.*`, (message) => {
-      if (!message.noResponders) this.onResponse(message.subject, message.payload);
-    });
+    this.isStarted = true;
     this.restartRequests();
   }
 
   stop(): void {
     this.isStopped = true;
     this.timer?.cancel();
-    this.subscription?.unsubscribe();
+    this.calls.close();
   }
 
   /**
@@ -131,34 +128,32 @@ export class ReplicaRepair {
   }
 
   private sendRequests(): void {
-    const { bus, options, localMap } = this.deps;
+    const { options, localMap } = this.deps;
     const { nodeId: ownNodeId } = options;
     for (const { shardId, newId, isCreating } of this.repairs.values()) {
       if (isCreating) continue;
-      const payload = JSON.stringify(replacementRequest(options, shardId, newId));
+      const request = replacementRequest(options, shardId, newId);
       const shard = localMap.shard(shardId);
       const replicaNodes = [...(shard?.replicas ?? []).map(({ nodeId }) => nodeId), ...(shard?.leaving ?? [])];
       for (const nodeId of replicaNodes) {
         if (nodeId === ownNodeId) continue;
-        const subject = adminSubject(options.cluster, nodeId);
-        bus.publish('client', subject, Buffer.from(payload), { replyTo: `${this.inbox}.${shardId}` });
+        this.calls.call(adminSubject(options.cluster, nodeId), request, (response) =>
+          this.onResponse(shardId, response),
+        );
       }
     }
   }
 
-  private onResponse(subject: string, payload: Buffer): void {
-    const shardId = Number(subject.slice(this.inbox.length + 1)) as ShardId;
+  private onResponse(shardId: ShardId, { member, level = firstFeatureLevel }: NodeResponse): void {
     const repair = this.repairs.get(shardId);
-    const response = JSON.parse(payload.toString()) as AdminResponse;
-    if (repair === undefined || repair.isCreating || !('member' in response) || response.member !== repair.newId)
-      return;
+    if (repair === undefined || repair.isCreating || member !== repair.newId) return;
     const { localMap, groups, createReplica, onCreated } = this.deps;
     const shard = localMap.shard(shardId);
     // A node that a forced recovery has frozen must keep the old state, because it may have reported that state to the
     // recovery.
     if (shard === undefined || groups.hasNodeEnded) return;
     repair.isCreating = true;
-    createReplica(shard, repair.newId, response.level ?? firstFeatureLevel).then(
+    createReplica(shard, repair.newId, level).then(
       (group) => {
         this.repairs.delete(shardId);
         if (this.isStopped) return;

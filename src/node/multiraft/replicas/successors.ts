@@ -7,14 +7,14 @@
  * has it discards nothing until the change is complete.
  */
 import { type ReplicaId, randomReplicaId, type ShardId } from '../../../base/index.js';
-import type { BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
-import { type AdminRequest, type AdminResponse, adminSubject } from '../../../protocol/wire/index.js';
+import { type BusRuntime, NodeCalls } from '../../../protocol/transport/index.js';
+import { type AdminRequest, adminSubject, type NodeStatus } from '../../../protocol/wire/index.js';
 import type { Configuration } from '../../../raft/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import { replacementRequest } from './replica-repair.js';
 
-export type SuccessorReservationsDeps = Pick<BusRuntime, 'bus' | 'random'> & {
+export type SuccessorReservationsDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
   readonly options: HostOptions;
 };
 
@@ -28,19 +28,17 @@ type SuccessorState = {
   index: number;
   /** Whether all other voters have that configuration. */
   isKnownToVoters: boolean;
+  /** The calls since that configuration. A status that was requested before it proves nothing. */
+  calls: NodeCalls;
 };
 
 export class SuccessorReservations {
   private readonly successorsByShard = new Map<ShardId, SuccessorState>();
-  private readonly inbox: string;
-  private subscription: BusSubscription | undefined;
 
-  constructor(private readonly deps: SuccessorReservationsDeps) {
-    this.inbox = deps.bus.newInbox();
-  }
+  constructor(private readonly deps: SuccessorReservationsDeps) {}
 
   stop(): void {
-    this.subscription?.unsubscribe();
+    for (const { calls } of this.successorsByShard.values()) calls.close();
   }
 
   /**
@@ -61,13 +59,13 @@ export class SuccessorReservations {
     let successor = this.successorsByShard.get(shardId);
     if (successor === undefined) {
       const id = this.localLearnerOf(group) ?? randomReplicaId(this.deps.random);
-      successor = { id, configuration: undefined, index: 0, isKnownToVoters: false };
+      successor = { id, configuration: undefined, index: 0, isKnownToVoters: false, calls: new NodeCalls(this.deps) };
       this.successorsByShard.set(shardId, successor);
     }
     const { id } = successor;
     if (!learners.includes(id)) {
       // If there is another learner, its membership change comes first.
-      if (learners.length === 0) this.sendToLeader(group, replacementRequest(this.deps.options, shardId, id), 0);
+      if (learners.length === 0) this.callLeader(group, successor, replacementRequest(this.deps.options, shardId, id));
       return undefined;
     }
     if (learners[0] !== id || !raft.isConfigurationCommitted) return undefined;
@@ -75,9 +73,11 @@ export class SuccessorReservations {
       successor.configuration = raft.configuration;
       successor.index = raft.configurationIndex;
       successor.isKnownToVoters = false;
+      successor.calls.close();
+      successor.calls = new NodeCalls(this.deps);
     }
     if (successor.isKnownToVoters) return id;
-    this.sendToLeader(group, { op: 'status', shardId }, successor.index);
+    this.callLeader(group, successor, { op: 'status', shardId });
     return undefined;
   }
 
@@ -93,35 +93,26 @@ export class SuccessorReservations {
 
   /** Called when the replica has been replaced. */
   forget(shardId: ShardId): void {
+    this.successorsByShard.get(shardId)?.calls.close();
     this.successorsByShard.delete(shardId);
   }
 
-  private sendToLeader(group: RaftGroup, request: AdminRequest, index: number): void {
-    const { bus, options } = this.deps;
-    const { leaderNode, shardId } = group;
-    if (leaderNode === undefined) return;
-    this.subscription ??= bus.subscribe('client', `${this.inbox}.*`, ({ payload, noResponders, subject }) => {
-      if (!noResponders) this.onResponse(subject, JSON.parse(payload.toString()) as AdminResponse);
+  private callLeader(group: RaftGroup, successor: SuccessorState, request: AdminRequest): void {
+    if (group.leaderNode === undefined) return;
+    successor.calls.call(adminSubject(this.deps.options.cluster, group.leaderNode), request, ({ status }) => {
+      if (status !== undefined && haveOtherVotersReached(successor.index, group, status))
+        successor.isKnownToVoters = true;
     });
-    const replyTo = `${this.inbox}.${shardId}-${group.replicaId}-${index}`;
-    bus.publish('client', adminSubject(options.cluster, leaderNode), Buffer.from(JSON.stringify(request)), { replyTo });
   }
+}
 
-  /** Checks in the leader's status whether every other voter's log has reached the configuration's index. */
-  private onResponse(subject: string, response: AdminResponse): void {
-    if (!('status' in response)) return;
-    const [shardId, replicaId, index] = subject
-      .slice(this.inbox.length + 1)
-      .split('-')
-      .map(Number) as [number, number, number];
-    const successor = this.successorsByShard.get(shardId as ShardId);
-    const shard = response.status.shards.find((shardStatus) => shardStatus.shardId === shardId);
-    if (successor?.index !== index || shard?.role !== 'leader' || shard.detail === undefined) return;
-    const { voters, followers } = shard.detail;
-    const otherVoters = voters.filter((id) => id !== replicaId && id !== shard.replicaId);
-    const isKnownToVoters = otherVoters.every((id) =>
-      followers.some((follower) => follower.replicaId === id && follower.matchIndex >= index),
-    );
-    if (isKnownToVoters) successor.isKnownToVoters = true;
-  }
+/** Whether the leader's status shows that the log of every voter but the local one has reached `index`. */
+function haveOtherVotersReached(index: number, { shardId, replicaId }: RaftGroup, status: NodeStatus): boolean {
+  const shard = status.shards.find((shardStatus) => shardStatus.shardId === shardId);
+  if (shard?.role !== 'leader' || shard.detail === undefined) return false;
+  const { voters, followers } = shard.detail;
+  const otherVoters = voters.filter((id) => id !== replicaId && id !== shard.replicaId);
+  return otherVoters.every((id) =>
+    followers.some((follower) => follower.replicaId === id && follower.matchIndex >= index),
+  );
 }

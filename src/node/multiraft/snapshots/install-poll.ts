@@ -3,7 +3,7 @@
  * however long that takes. `snapshot-transfer.ts` describes the messages.
  */
 import { type Clock, emptyBytes, type Timer } from '../../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import { type Bus, type BusMessage, NodeCalls } from '../../../protocol/transport/index.js';
 import { responseOf, stepHeaders } from './snapshot-transfer.js';
 
 const pollIntervalMs = 2000;
@@ -11,8 +11,7 @@ const pollIntervalMs = 2000;
 const legacyInstallBytesPerMs = 64;
 
 export class InstallPoll {
-  private readonly inbox: string;
-  private readonly subscription: BusSubscription;
+  private readonly calls: NodeCalls;
   private timer: Timer;
   private readonly assumeProgressUntilMs: number;
   private reportedProgressCounter: number | undefined;
@@ -24,19 +23,18 @@ export class InstallPoll {
     private readonly onProgress: () => void,
   ) {
     this.assumeProgressUntilMs = deps.clock.nowMs() + snapshotBytes / legacyInstallBytesPerMs;
-    this.inbox = deps.bus.newInbox();
-    this.subscription = deps.bus.subscribe('snapshot', this.inbox, (message) => this.receive(message));
+    this.calls = new NodeCalls(deps, 'snapshot');
     this.timer = deps.clock.after(pollIntervalMs, () => this.poll());
   }
 
   close(): void {
     this.timer.cancel();
-    this.subscription.unsubscribe();
+    this.calls.close();
   }
 
   private poll(): void {
     const headers = stepHeaders({ kind: 'poll', sequence: 0, body: emptyBytes });
-    this.deps.bus.publish('snapshot', this.subject, emptyBytes, { replyTo: this.inbox, headers });
+    this.calls.callRaw(this.subject, emptyBytes, (message) => this.receive(message), headers);
     this.timer = this.deps.clock.after(pollIntervalMs, () => this.poll());
   }
 

@@ -1,5 +1,6 @@
 /** Goal: a node answers JetStream's default subjects only while nothing else does. */
 import test from '#ava';
+import { emptyBytes } from '../../../../src/base/index.js';
 import { DefaultSubjects } from '../../../../src/node/jetstream-api/default-subjects.js';
 import { WriteSubjects } from '../../../../src/node/jetstream-api/receiver/write-subjects.js';
 import { alwaysSubscribedReception } from '../../../../src/node/reception/index.js';
@@ -11,12 +12,16 @@ function start(keepsStreams = false) {
   const handlers = new Map<string, Handler>();
   const published: { subject: string; headers?: object }[] = [];
   const handled: string[] = [];
+  let probeReplyTo = '';
   let due = () => {};
   const bus = {
     keepsStreams,
     newInbox: () => 'inbox',
-    publish: (_: string, subject: string, __: Buffer, { headers }: { headers: object }) =>
-      published.push({ subject, headers }),
+    onError: () => {},
+    publish(_: string, subject: string, __: Buffer, { headers, replyTo }: { headers: object; replyTo?: string }) {
+      probeReplyTo = replyTo ?? probeReplyTo;
+      published.push({ subject, headers });
+    },
     subscribe(_: string, subject: string, handler: Handler) {
       handlers.set(subject, handler);
       return { unsubscribe: () => handlers.delete(subject) };
@@ -47,6 +52,7 @@ function start(keepsStreams = false) {
     handled,
     writeSubjects,
     send,
+    respond: (response: object) => send('inbox.*', { subject: probeReplyTo, payload: emptyBytes, ...response }),
     tick: () => due(),
     isServing: () => handlers.has('$KV.>') && handlers.has('$JS.API.>'),
   };
@@ -56,10 +62,10 @@ const from = (cluster: string) => ({ headers: { 'Ringraft-Probe': cluster } });
 
 test('it serves if nothing or its own cluster responds to the probe, and responds to probes itself', (t) => {
   for (const response of [{ noResponders: true }, from('own'), undefined]) {
-    const { send, tick, isServing, published, handled } = start();
+    const { send, respond, tick, isServing, published, handled } = start();
     t.false(isServing());
     if (response === undefined) tick();
-    else send('inbox', response);
+    else respond(response);
     t.true(isServing());
     send('$JS.API.>', { subject: '$JS.API.INFO', replyTo: 'other', ...from('?') });
     send('$JS.API.>', { subject: '$JS.API.INFO', replyTo: 'program' });
@@ -69,10 +75,10 @@ test('it serves if nothing or its own cluster responds to the probe, and respond
 
 test('the write subjects are complete once the first probe has ended, whatever its result', (t) => {
   for (const response of [{ noResponders: true }, from('own'), from('other'), {}, undefined]) {
-    const { send, tick, writeSubjects } = start();
+    const { respond, tick, writeSubjects } = start();
     t.false(writeSubjects.isComplete);
     if (response === undefined) tick();
-    else send('inbox', response);
+    else respond(response);
     t.true(writeSubjects.isComplete);
   }
   t.true(start(true).writeSubjects.isComplete);
@@ -80,12 +86,12 @@ test('the write subjects are complete once the first probe has ended, whatever i
 
 test('it stops for JetStream or another cluster, and does not take over when that is silent', (t) => {
   for (const response of [{}, from('other')]) {
-    const { send, tick, isServing } = start();
-    send('inbox', from('own'));
+    const { respond, tick, isServing } = start();
+    respond(from('own'));
     t.true(isServing());
-    send('inbox', response);
+    respond(response);
     for (let ticks = 0; ticks < 4; ticks++) {
-      send('inbox', { noResponders: true });
+      respond({ noResponders: true });
       tick();
       t.false(isServing());
     }

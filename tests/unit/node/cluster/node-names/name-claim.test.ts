@@ -49,7 +49,7 @@ function fixture() {
   /** Without a map it is silent. */
   const subscriber = (map?: ClusterMap) =>
     bus.subscribe('client', adminSubject('test', n1), ({ payload, replyTo = '' }) => {
-      const response = payload.includes('status') ? { status: { pid: 33 } } : { map };
+      const response = payload.includes('status') ? { status: { pid: 33, shards: [], counters: {} } } : { map };
       if (map !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
     });
   const stateAfter = async (ms: number, process: { readonly state: string }): Promise<string> => {

@@ -4,12 +4,12 @@
  * groups whose digests are ready on request, on a virtual clock.
  */
 import test from '#ava';
-import { type ShardId, seededRandom, shardId } from '../../../../../src/base/index.js';
+import { type NodeId, type ReplicaId, type ShardId, seededRandom, shardId } from '../../../../../src/base/index.js';
 import { type ComparisonsDeps, ReplicaComparisons } from '../../../../../src/node/multiraft/digests/comparisons.js';
 import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
 import { FailoverStamper } from '../../../../../src/node/multiraft/groups/span-opener.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
-import { decodeCommandBatch } from '../../../../../src/protocol/wire/index.js';
+import { adminSubject, decodeCommandBatch } from '../../../../../src/protocol/wire/index.js';
 import { MerkleTree, type ShardDigestState } from '../../../../../src/storage/state-machine/index.js';
 import { groupsOf } from '../../../../support/builders/groups.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
@@ -90,7 +90,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false, i
       await clock.advance(stepMs);
     }
   };
-  return { clock, comparisons, groups, times, run, current, compactionDebt, most: () => maxConcurrent };
+  return { clock, bus: deps.bus, comparisons, groups, times, run, current, compactionDebt, most: () => maxConcurrent };
 }
 
 test('each shard is compared within the first hour, then every 12 to 24 hours, spread over time', async (t) => {
@@ -202,4 +202,21 @@ test('a cluster at an older level gets no digest entries, and the admin command 
   t.throws(() => comparisons.scheduleAndReport([shardId(1)]), {
     message: /requires feature level 5, but the cluster has 4/,
   });
+});
+
+test('a malformed response of a replica counts as no response', async (t) => {
+  const { bus, comparisons, groups, run } = fixture(1);
+  const [group] = groups as [(typeof groups)[number]];
+  const peer = 'n2' as NodeId;
+  group.raft.configuration.voters.push(2 as ReplicaId);
+  Object.assign(group, { nodes: new Map([...group.nodes, [2, peer]]) });
+  let requests = 0;
+  bus.subscribe('client', adminSubject('test', peer), ({ replyTo = '' }) => {
+    requests++;
+    for (const text of ['', '7', '{"digest":null}']) bus.publish('client', replyTo, Buffer.from(text));
+  });
+  comparisons.scheduleAndReport([group.shardId]);
+  await run(3000, 100);
+  t.true(requests > 1);
+  t.is(comparisons.counters.shardsCompared, 0);
 });

@@ -7,9 +7,11 @@ import {
   StateDamageHandler,
   type StateDamageHandlerDeps,
 } from '../../../../../src/node/multiraft/replicas/state-damage.js';
+import { splitIntoParts } from '../../../../../src/protocol/wire/index.js';
 import { DamagedShards } from '../../../../../src/storage/state-machine/shards/damaged-shards.js';
 import { groupsOf } from '../../../../support/builders/groups.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
+import { VirtualClock } from '../../../../support/virtual-clock.js';
 
 const nodes = new Map([1, 2, 3].map((id) => [id as ReplicaId, `n${id}` as NodeId]));
 
@@ -42,6 +44,8 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
   const renewed: string[] = [];
   const rebuilt: ShardId[] = [];
   const others = { matchIndex: 0 };
+  /** The messages that the leader sends for a response. */
+  const leader = { encode: (response: Buffer): readonly Buffer[] => [response] };
   let receive: (message: { subject: string; payload: Buffer }) => void = () => {};
   /** A stub of the leader. */
   const respond = (payload: Buffer, replyTo: string): void => {
@@ -54,11 +58,14 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
       return;
     }
     const followers = [{ replicaId: 3, matchIndex: others.matchIndex }];
-    const status = { shards: [{ shardId, role: 'leader', replicaId: 2, detail: { voters: [1, 2, 3], followers } }] };
-    receive({ subject: replyTo, payload: Buffer.from(JSON.stringify({ status })) });
+    const detail = { voters: [1, 2, 3], learners: [], nodes: {}, followers };
+    const status = { shards: [{ shardId, role: 'leader', replicaId: 2, detail }], counters: {} };
+    for (const message of leader.encode(Buffer.from(JSON.stringify({ status }))))
+      receive({ subject: replyTo, payload: message });
   };
   const deps = {
     logger: silentLogger,
+    clock: new VirtualClock(),
     localMap: {
       shard: (id: number) => ({ replicas: Array(shards.find((shard) => shard.id === id)?.replicas ?? 0).fill({}) }),
     },
@@ -73,6 +80,7 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
     },
     bus: {
       newInbox: () => 'inbox',
+      onError: () => {},
       subscribe: (_lane: string, _subject: string, handler: typeof receive) => {
         receive = handler;
         return { unsubscribe: () => {} };
@@ -87,7 +95,7 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
     renewState: (reason: string) => renewed.push(reason),
     options: { nodeId: 'n1', cluster: 'c', raft: { electionTimeoutMs: 1000 } },
   } as unknown as StateDamageHandlerDeps;
-  return { damage: damagedShards, groups, silent, renewed, rebuilt, others, deps };
+  return { damage: damagedShards, groups, silent, renewed, rebuilt, others, leader, deps };
 }
 
 test('the engine is rebuilt once, when all other replicas of all shards are up and no membership changes', (t) => {
@@ -160,6 +168,20 @@ test('without an engine rebuild the replica is recreated, once every other voter
   others.matchIndex = 7;
   for (const nowMs of [6000, 7000]) watch.onTick(nowMs);
   t.deepEqual(rebuilt, [1 as ShardId]);
+});
+
+test('a malformed status of the leader is ignored, and one in parts confirms the successor', (t) => {
+  const { damage, rebuilt, others, leader, deps } = fixture(t, [{ id: 1, replicas: 3 }]);
+  const watch = new StateDamageHandler({ ...deps, renewState: undefined } as unknown as StateDamageHandlerDeps);
+  watch.start();
+  damage.markDamaged(1 as ShardId, 'a block does not read');
+  others.matchIndex = 7;
+  leader.encode = () => ['', '7', '{"status":{}}'].map((text) => Buffer.from(text));
+  for (const nowMs of [1000, 2000, 3000]) watch.onTick(nowMs);
+  t.deepEqual(rebuilt, []);
+  leader.encode = (response) => splitIntoParts(response, response.length - 1, {});
+  for (const nowMs of [4000, 5000]) watch.onTick(nowMs);
+  t.deepEqual(rebuilt, [1]);
 });
 
 test('a busy shard, whose log is compacted all the time, does not delay a successor', (t) => {

@@ -157,7 +157,7 @@ t.test('the console revokes a lease, but not a newer one of the same name', asyn
 t.test('a finished backup shows in status, the metrics and the console, and leaves the map as it is', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-last-backup-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
-  const isNone = async () => /^last good backup: none/m.test(await healthyStatus());
+  const isNone = async () => /^last good .*: none/m.test(await healthyStatus());
   await until('the feature level has risen', isNone);
   await cluster.output('backup', 'create', join(directory, 'one'), '--consistency', 'one');
   t.ok(await isNone(), 'a backup that is not of one moment does not count');

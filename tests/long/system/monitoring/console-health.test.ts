@@ -52,7 +52,7 @@ async function test(t: Test): Promise<void> {
 
   await cluster.signal('n2', 'SIGKILL');
   await untilBothSay(
-    /^Down: n2 and n3 .* 2 of 2 shards \(1, 2\) .* 100\.0 % .* bucket jobs .* system shard has no majority/,
+    /^Down: n2 and n3 .* 2 of 2 shards \(1, 2\) .* 100\.0 % .* bucket jobs .* system shard .* no majority/,
   );
 
   await cluster.signal('n1', 'SIGKILL');

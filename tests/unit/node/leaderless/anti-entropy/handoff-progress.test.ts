@@ -1,6 +1,6 @@
 /**
  * Goal: read and write quorums overlap while a shard moves, and its handoff ends. Method: random runs of the real rules
- * (`../model/moves.ts`). tests/long/unit/leaderless has more runs, and mistakes that they must detect.
+ * (`../model/moves.ts`). tests/long/unit/node/leaderless has more runs, and mistakes that they must detect.
  */
 import test from '#ava';
 import { sampled } from '../../../../support/sampled.js';

@@ -1,8 +1,8 @@
 /**
  * Goal: a bucket that two sites write converges, loses nothing, counts everything once and resurrects nothing that was
  * replaced or deleted, however long the sites were partitioned, and although both eventually purge their tombstones.
- * Method: random runs of the real rules (`../model/sites-run.ts`). tests/long/unit/leaderless has more runs, and mistakes
- * that they must detect.
+ * Method: random runs of the real rules (`../model/sites-run.ts`). tests/long/unit/node/leaderless has more runs,
+ * and mistakes that they must detect.
  */
 import test from '#ava';
 import type { BucketId } from '../../../../../src/base/index.js';

@@ -1,8 +1,8 @@
 /** How recovery handles truncated and corrupted logs (docs/internals/pitfalls.md 35; "Protocol-Aware Recovery", FAST'18). */
 import test from '#ava';
-import { randomBetween, replicaId, seededRandom } from '../../../../src/base/index.js';
-import { testSeed as seed } from '../../../support/seed.js';
-import { MemoryDisk } from '../../../support/storage/memory-disk.js';
+import { randomBetween, replicaId, seededRandom } from '../../../../../src/base/index.js';
+import { testSeed as seed } from '../../../../support/seed.js';
+import { MemoryDisk } from '../../../../support/storage/memory-disk.js';
 import {
   commitLog,
   entriesOf,
@@ -12,7 +12,7 @@ import {
   snapshotAt,
   textsOf,
   walDirectory,
-} from '../../../support/storage/wal-calls.js';
+} from '../../../../support/storage/wal-calls.js';
 
 const one = shard(1);
 const two = shard(2);

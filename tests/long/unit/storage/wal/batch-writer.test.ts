@@ -1,7 +1,7 @@
 import test from '#ava';
-import { replicaId, type ShardId, shardId } from '../../../../src/base/index.js';
-import { EntryType, type HardState, type RaftEntry } from '../../../../src/raft/index.js';
-import { BatchWriter, type SealedBatch } from '../../../../src/storage/wal/batch-writer.js';
+import { replicaId, type ShardId, shardId } from '../../../../../src/base/index.js';
+import { EntryType, type HardState, type RaftEntry } from '../../../../../src/raft/index.js';
+import { BatchWriter, type SealedBatch } from '../../../../../src/storage/wal/batch-writer.js';
 import {
   batchHeaderBytes,
   type DecodedRecord,
@@ -10,9 +10,9 @@ import {
   recordCrcSeed,
   writeEntries,
   writeHardState,
-} from '../../../../src/storage/wal/record.js';
-import { fc } from '../../../support/fast-check.js';
-import { countReachable } from '../../../support/reachable.js';
+} from '../../../../../src/storage/wal/record.js';
+import { fc } from '../../../../support/fast-check.js';
+import { countReachable } from '../../../../support/reachable.js';
 
 type Write = { readonly shard: ShardId; readonly sizes: readonly number[]; readonly hardState: HardState | undefined };
 

@@ -3,8 +3,8 @@
  * sim:placement`.
  */
 import test from '#ava';
-import { initHash } from '../../../../src/protocol/ring/index.js';
-import { runCase } from '../../../simulation/placement/sequence.js';
+import { initHash } from '../../../../../src/protocol/ring/index.js';
+import { runCase } from '../../../../simulation/placement/sequence.js';
 
 test.before(() => initHash());
 

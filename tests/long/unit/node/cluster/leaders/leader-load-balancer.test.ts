@@ -4,16 +4,16 @@
  * assigns it to lead.
  */
 import test from '#ava';
-import { levelFor, type NodeId, seededRandom } from '../../../../src/base/index.js';
-import * as orders from '../../../../src/node/cluster/commands/admin-commands.js';
-import { leaderOf } from '../../../../src/node/cluster/leaders/leader-choice.js';
-import { reportIntervalMs } from '../../../../src/node/cluster/load-reporter.js';
-import { Manager } from '../../../../src/node/cluster/manager.js';
-import { initHash } from '../../../../src/protocol/ring/index.js';
-import type { ClusterMap, ClusterSettings, MapChange } from '../../../../src/protocol/wire/index.js';
-import { silentLogger } from '../../../support/silent-logger.js';
-import { VirtualClock, wallStartMs } from '../../../support/virtual-clock.js';
-import { aMap, FakeSystem, FakeWatch, n1, n2, n3, n4, n5 } from '../../../unit/node/cluster/fake-system.js';
+import { levelFor, type NodeId, seededRandom } from '../../../../../../src/base/index.js';
+import * as orders from '../../../../../../src/node/cluster/commands/admin-commands.js';
+import { leaderOf } from '../../../../../../src/node/cluster/leaders/leader-choice.js';
+import { reportIntervalMs } from '../../../../../../src/node/cluster/load-reporter.js';
+import { Manager } from '../../../../../../src/node/cluster/manager.js';
+import { initHash } from '../../../../../../src/protocol/ring/index.js';
+import type { ClusterMap, ClusterSettings, MapChange } from '../../../../../../src/protocol/wire/index.js';
+import { silentLogger } from '../../../../../support/silent-logger.js';
+import { VirtualClock, wallStartMs } from '../../../../../support/virtual-clock.js';
+import { aMap, FakeSystem, FakeWatch, n1, n2, n3, n4, n5 } from '../../../../../unit/node/cluster/fake-system.js';
 
 test.before(() => initHash());
 

@@ -3,12 +3,12 @@
  * Method: many random runs of the real rules, which must also find each of a set of mutants.
  */
 import test from '#ava';
-import { sampled } from '../../../support/sampled.js';
-import { moveMistakes, playMoves } from '../../../unit/node/leaderless/model/moves.js';
-import { type Mistake, playRuns } from '../../../unit/node/leaderless/model/play.js';
-import { mistakes } from '../../../unit/node/leaderless/model/rules.js';
-import { type SiteMistake, siteMistakes } from '../../../unit/node/leaderless/model/sites-rules.js';
-import { playSites } from '../../../unit/node/leaderless/model/sites-run.js';
+import { sampled } from '../../../../support/sampled.js';
+import { moveMistakes, playMoves } from '../../../../unit/node/leaderless/model/moves.js';
+import { type Mistake, playRuns } from '../../../../unit/node/leaderless/model/play.js';
+import { mistakes } from '../../../../unit/node/leaderless/model/rules.js';
+import { type SiteMistake, siteMistakes } from '../../../../unit/node/leaderless/model/sites-rules.js';
+import { playSites } from '../../../../unit/node/leaderless/model/sites-run.js';
 
 test('replicas converge', (t) => t.is(playRuns(1, sampled(2000), 'none'), undefined));
 

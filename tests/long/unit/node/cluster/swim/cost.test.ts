@@ -4,8 +4,8 @@
  * Method: simulated failure detectors, on a clock that refuses a second timer.
  */
 import test from '#ava';
-import type { NodeId } from '../../../../src/base/index.js';
-import { factsOf, GossipCluster } from '../../../unit/node/cluster/swim/gossip-cluster.js';
+import type { NodeId } from '../../../../../../src/base/index.js';
+import { factsOf, GossipCluster } from '../../../../../unit/node/cluster/swim/gossip-cluster.js';
 
 const settle = 80;
 

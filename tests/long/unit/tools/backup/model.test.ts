@@ -4,9 +4,9 @@
  * any one rule omitted.
  */
 import test from '#ava';
-import { sampled } from '../../../support/sampled.js';
-import { type Mistake, playRuns } from '../../../unit/tools/backup/model/play.js';
-import { mistakes } from '../../../unit/tools/backup/model/rules.js';
+import { sampled } from '../../../../support/sampled.js';
+import { type Mistake, playRuns } from '../../../../unit/tools/backup/model/play.js';
+import { mistakes } from '../../../../unit/tools/backup/model/rules.js';
 
 test('a backup is a consistent cut', (t) => {
   const { backups, failure } = playRuns(1, sampled(3000));

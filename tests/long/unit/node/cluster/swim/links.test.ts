@@ -3,8 +3,8 @@
  * Method: simulated failure detectors. Every death that any node ever declared counts.
  */
 import test from '#ava';
-import type { NodeId } from '../../../../src/base/index.js';
-import { GossipCluster } from '../../../unit/node/cluster/swim/gossip-cluster.js';
+import type { NodeId } from '../../../../../../src/base/index.js';
+import { GossipCluster } from '../../../../../unit/node/cluster/swim/gossip-cluster.js';
 
 type Names3 = [NodeId, NodeId, NodeId, ...NodeId[]];
 

@@ -4,9 +4,9 @@
  * Method: 5, 20 and 100 simulated failure detectors, over several seeds and failures. The measurements are logged.
  */
 import test from '#ava';
-import type { NodeId } from '../../../../src/base/index.js';
-import { sampled } from '../../../support/sampled.js';
-import { factsOf, GossipCluster, namesOf } from '../../../unit/node/cluster/swim/gossip-cluster.js';
+import type { NodeId } from '../../../../../../src/base/index.js';
+import { sampled } from '../../../../../support/sampled.js';
+import { factsOf, GossipCluster, namesOf } from '../../../../../unit/node/cluster/swim/gossip-cluster.js';
 
 const median = (numbers: readonly number[]): number =>
   [...numbers].sort((a, b) => a - b)[Math.floor(numbers.length / 2)] as number;

@@ -3,15 +3,15 @@
  * Method: simulated failure detectors. Every state that any node ever saw counts.
  */
 import test from '#ava';
-import type { NodeId } from '../../../../src/base/index.js';
-import { gossipSubject } from '../../../../src/protocol/wire/index.js';
-import { sampled } from '../../../support/sampled.js';
+import type { NodeId } from '../../../../../../src/base/index.js';
+import { gossipSubject } from '../../../../../../src/protocol/wire/index.js';
+import { sampled } from '../../../../../support/sampled.js';
 import {
   cluster as clusterName,
   factsOf,
   GossipCluster,
   namesOf,
-} from '../../../unit/node/cluster/swim/gossip-cluster.js';
+} from '../../../../../unit/node/cluster/swim/gossip-cluster.js';
 
 type Names3 = [NodeId, NodeId, NodeId, ...NodeId[]];
 

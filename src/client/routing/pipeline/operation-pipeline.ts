@@ -7,12 +7,14 @@
  * 3. An attempt is not lost while it, or its response, may still be queued on the link to the NATS server.
  * 4. Once the client learns that the cluster was rolled back or bootstrapped again, it sends no operation that was
  *    submitted before.
+ * 5. A batch carries only unsettled operations, and the minimum `ackedBelow` of the shards it writes to at the time it
+ *    is filled. So no write in a batch has a sequence below the batch's `ackedBelow`.
  */
 import { type Happened, pushOrCreate, RingraftError } from '../../../base/index.js';
 import type { BusMessage, BusRuntime } from '../../../protocol/transport/index.js';
 import {
-  decodeResultBatch,
   isStampRefusal,
+  type OperationBatch,
   OperationKind,
   type OperationResult,
   OrderRefusal,
@@ -30,8 +32,7 @@ import {
 } from '../../core/index.js';
 import { avoidSilentNodeMs, type NodeLink } from '../links/node-link.js';
 import type { SeenIndexes } from '../reads/seen-indexes.js';
-import { BatchRouter } from './batch-router.js';
-import { BatchSender } from './batch-sender.js';
+import { BatchDispatcher, type BatchDispatcherDeps } from './batch-dispatcher.js';
 import { LeaderRouting } from './leader-routing.js';
 import { LeaderlessRouting, type LeaderlessRoutingDeps } from './leaderless-routing.js';
 import { OperationAttempts } from './operation-attempts.js';
@@ -44,14 +45,12 @@ import {
 } from './operation-errors.js';
 import { OperationState, type PendingOperation } from './pending-operation.js';
 import type { RoutingStrategy } from './routing-strategy.js';
-import { SendPacing } from './send-pacing.js';
 import { SequenceWindow } from './sequence-window.js';
 import { WindowQueues } from './window-queues.js';
 
 export type PipelineDeps = LeaderlessRoutingDeps &
-  Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
-    /** 8 random bytes as a latin1 string. */
-    readonly clientId: string;
+  BatchDispatcherDeps &
+  Pick<BusRuntime, 'random'> & {
     readonly seenIndexes: SeenIndexes;
     /** Called when the map or its leaders seem out of date. It is called often and must be cheap. */
     readonly onMapMaybeStale: () => void;
@@ -65,17 +64,14 @@ export class OperationPipeline {
   private readonly sequenceWindow = new SequenceWindow();
   private readonly windowQueues = new WindowQueues();
   private sentListeners: (() => void)[] = [];
-  private readonly sender: BatchSender;
-  private readonly pacing: SendPacing;
+  private readonly dispatcher: BatchDispatcher<PendingOperation>;
   private readonly leaderRouting: RoutingStrategy;
   private readonly leaderlessRouting: RoutingStrategy;
-  private outgoing: PendingOperation[] = [];
   /**
    * The operations that were live when the client learned of a rollback or a new bootstrap of the cluster; undefined if
    * it never has.
    */
   private preRollbackOperations: WeakSet<PendingOperation> | undefined;
-  private readonly beginAttempt = (pending: PendingOperation): void => this.attempts.begin(pending);
 
   constructor(private readonly deps: PipelineDeps) {
     this.liveOperations = new Resender(deps, {
@@ -98,16 +94,23 @@ export class OperationPipeline {
     };
     this.leaderRouting = new LeaderRouting(deps.routes, deps.localChannel);
     this.leaderlessRouting = new LeaderlessRouting(deps);
-    const batchRouter = new BatchRouter(deps, (link, batch) => {
-      if (this.liveOperations.isClosed) return;
-      link.hear(deps.clock.nowMs());
-      this.onResults(batch, link.lastHeardMs);
+    this.dispatcher = new BatchDispatcher(deps, {
+      followsLocalNode: true,
+      inFlight: () => this.liveOperations.size,
+      route: (outgoing) => this.route(outgoing),
+      beginBatch: (link) => {
+        link.beginBatch();
+        return link.replyTo;
+      },
+      cancelBatch: (link) => link.cancelBatch(),
+      fill: (batch, outgoing, link) => this.fill(batch, outgoing, link),
+      onTooLarge: (requestId, error) => this.onTooLarge(requestId, error),
+      onResults: (batch, link, isLocal) => {
+        if (isLocal) link.hear(deps.clock.nowMs());
+        else if (batch.wallMs) link.noteWall(batch.wallMs, link.lastHeardMs);
+        this.onResults(batch, link.lastHeardMs);
+      },
     });
-    this.sender = new BatchSender(deps.bus, batchRouter, this.sequenceWindow, (id, error) =>
-      this.onTooLarge(id, error),
-    );
-    const load = () => ({ toSend: this.outgoing.length, inFlight: this.liveOperations.size });
-    this.pacing = new SendPacing(deps.clock, load, () => this.flush(), deps.localChannel);
   }
 
   /** Ignores an operation that has been cancelled. */
@@ -127,7 +130,7 @@ export class OperationPipeline {
 
   /** Resolves when the operations that are queued for the next messages have been published. */
   waitUntilSent(): Promise<void> {
-    return this.outgoing.length === 0 ? Promise.resolve() : new Promise((resolve) => this.sentListeners.push(resolve));
+    return this.dispatcher.hasQueued ? new Promise((resolve) => this.sentListeners.push(resolve)) : Promise.resolve();
   }
 
   private admitWaiting(): void {
@@ -154,18 +157,14 @@ export class OperationPipeline {
       return;
     }
     pending.state = OperationState.Outgoing;
-    this.outgoing = pushOrCreate(this.outgoing, pending);
-    this.pacing.scheduleSend(this.strategyOf(pending).isLocal(pending));
+    this.dispatcher.enqueue(pending, this.strategyOf(pending).isLocal(pending));
   }
 
   private readonly resume = (pending: PendingOperation | undefined): void => {
     if (pending?.state === OperationState.BackingOff && !this.liveOperations.isClosed) this.sendSoon(pending);
   };
 
-  private flush(): void {
-    const { outgoing } = this;
-    if (outgoing.length === 0 || this.liveOperations.isClosed) return;
-    this.outgoing = [];
+  private route(outgoing: readonly PendingOperation[]): void {
     const { routes, bus, clock } = this.deps;
     const nowMs = clock.nowMs();
     const wallMs = clock.wallMs();
@@ -217,9 +216,31 @@ export class OperationPipeline {
 
   private sendTo(link: NodeLink<PendingOperation>, nowMs: number): void {
     const { outgoing } = link;
-    this.sender.send(link, this.beginAttempt);
+    link.outgoing = [];
+    this.dispatcher.send(link, outgoing);
     const position = link.id === this.deps.localChannel?.nodeId ? 0 : this.deps.backlog.trackUplinkPosition(nowMs);
     if (position > 0) for (const pending of outgoing) pending.backlog = { position };
+  }
+
+  /** Begins the attempts of the operations. */
+  private fill(batch: OperationBatch, outgoing: readonly PendingOperation[], link: NodeLink): void {
+    // A node in this process gets copies, because a retry changes the request id of the original.
+    const isLocal = this.dispatcher.isLocal(link);
+    let ackedBelow = this.sequenceWindow.nextSequence;
+    let giveUpAtMs = Number.POSITIVE_INFINITY;
+    for (const pending of outgoing) {
+      // The failure of another operation may have cancelled it.
+      if (pending.state === OperationState.Settled) continue;
+      this.attempts.begin(pending);
+      batch.operations = pushOrCreate(batch.operations, isLocal ? { ...pending.operation } : pending.operation);
+      if (pending.isMerging) giveUpAtMs = Math.min(giveUpAtMs, pending.dueMs);
+      if (pending.takesSequence) ackedBelow = Math.min(ackedBelow, this.sequenceWindow.ackedBelow(pending.shard));
+    }
+    batch.ackedBelow = ackedBelow;
+    if (giveUpAtMs === Number.POSITIVE_INFINITY) return;
+    // A node cannot deduplicate leaderless writes, so it must refuse those that may have been retried elsewhere.
+    const { clock } = this.deps;
+    batch.notAfterMs = link.wallAt(giveUpAtMs, clock.wallMs() - clock.nowMs());
   }
 
   private onTooLarge(requestId: number, { code, message }: RingraftError): void {
@@ -250,19 +271,8 @@ export class OperationPipeline {
       return;
     }
     link.hear(this.deps.clock.nowMs());
-    if (link.isProbe(token)) {
-      this.onPong();
-      return;
-    }
-    let batch: ResultBatch;
-    try {
-      batch = decodeResultBatch(message.payload);
-    } catch {
-      // The message is not from a node. If it was meant as a response, the attempts time out.
-      return;
-    }
-    if (batch.wallMs) link.noteWall(batch.wallMs, link.lastHeardMs);
-    this.onResults(batch, link.lastHeardMs);
+    if (link.isProbe(token)) this.onPong();
+    else this.dispatcher.onResponse(link, message.payload);
   }
 
   private onResults({ results, mapEpoch }: ResultBatch, nowMs: number): void {
@@ -285,7 +295,7 @@ export class OperationPipeline {
     const isReadRefused =
       code === OrderRefusal.ReadTooLarge && (result.appliedIndex > 0 || !(pending.isUncertain || result.maybeHappened));
     if (code === okCode || isStampRefusal(code) || isReadRefused) {
-      if (isCurrent) this.pacing.recordResponseTime(nowMs - pending.sentMs);
+      if (isCurrent) this.dispatcher.pacing.recordResponseTime(nowMs - pending.sentMs);
       if (result.appliedIndex > 0)
         this.deps.seenIndexes.record(this.deps.routes.routeAt(pending.ringPosition).id, result.appliedIndex);
       this.succeed(pending, result);
@@ -396,7 +406,7 @@ export class OperationPipeline {
       const queuedMs = Math.max(link.queueDelay.delayMs(0, nowMs), link.queueDelay.delayMs(1, nowMs));
       if (nowMs - Math.max(link.lastHeardMs, link.lastProbedMs) < Math.max(probeAfterSilenceMs, queuedMs / 4)) continue;
       link.lastProbedMs = nowMs;
-      this.sender.probe(link);
+      this.dispatcher.probe(link);
     }
   }
 
@@ -474,7 +484,7 @@ export class OperationPipeline {
   /** Fails everything with CLOSED; nothing may be submitted afterwards. */
   close(): void {
     this.liveOperations.close();
-    this.pacing.stop();
+    this.dispatcher.close();
     const closedError = (pending: PendingOperation): RingraftError =>
       new RingraftError('CLOSED', 'the client was closed', { happened: happenedSoFar(pending) });
     this.liveOperations.forEach((pending) => {

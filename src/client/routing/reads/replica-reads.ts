@@ -10,10 +10,9 @@
  * 3. There is no timer per read. One sweep runs while any read is live.
  */
 import { lowest, RingraftError } from '../../../base/index.js';
-import type { BusMessage, BusRuntime, LocalChannel } from '../../../protocol/transport/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
   ConsistencyLevel,
-  decodeResultBatch,
   errorCodeOf,
   type Operation,
   type OperationResult,
@@ -23,14 +22,12 @@ import {
 import type { InFlightListItem } from '../../core/index.js';
 import { InFlightRequestList, RequestIdTable, sweepIntervalMs } from '../../core/index.js';
 import { type CallScope, cancelledError } from '../call-scope.js';
-import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
+import type { ShardRoute } from '../cluster-map/routing-table.js';
 import type { LinkBacklog } from '../links/link-backlog.js';
 import { NodeLatency } from '../links/node-latency.js';
 import type { NodeLink } from '../links/node-link.js';
-import { BatchRouter } from '../pipeline/batch-router.js';
-import { splitIntoBatches } from '../pipeline/batch-sender.js';
+import { BatchDispatcher, type BatchDispatcherDeps } from '../pipeline/batch-dispatcher.js';
 import { lostHistoryError } from '../pipeline/operation-errors.js';
-import { SendPacing } from '../pipeline/send-pacing.js';
 import { evaluateQuorum } from './quorum-proof.js';
 import type { SeenIndexes } from './seen-indexes.js';
 
@@ -54,11 +51,7 @@ const noLinks: readonly NodeLink[] = [];
 /** The first letter of reply tokens, which distinguishes these responses from those to the pipeline's batches. */
 export const replicaTokenPrefix = 'q';
 
-export type ReplicaReadsDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
-  readonly routes: RoutingTable;
-  readonly clientId: string;
-  /** The channel to the node in this process, if there is one. */
-  readonly localChannel: LocalChannel | undefined;
+export type ReplicaReadsDeps = BatchDispatcherDeps & {
   readonly seenIndexes: SeenIndexes;
   readonly backlog: LinkBacklog;
   /** The reply subject for a token. */
@@ -101,11 +94,13 @@ type LiveRead = InFlightListItem & {
   corruptLinks: ReadonlySet<NodeLink>;
 };
 
+/** An attempt or a latency probe. */
+type ReplicaRequest = { readonly operation: Operation };
+
 /** One request to one replica for a read. */
-type ReadAttempt = {
+type ReadAttempt = ReplicaRequest & {
   readonly liveRead: LiveRead;
   readonly link: NodeLink;
-  readonly operation: Operation;
   sentMs: number;
 };
 
@@ -115,18 +110,29 @@ export class ReplicaReads {
    * Requests by request id. Only those of live reads are kept, because a request retains its read and its responses.
    */
   private readonly attempts = new RequestIdTable<ReadAttempt>();
-  private operationsByLink = new Map<NodeLink, Operation[]>();
-  private queuedAttempts: ReadAttempt[] = [];
-  private readonly batchRouter: BatchRouter;
-  private readonly pacing: SendPacing;
+  /** The requests for the next batches. Until the queued attempts join them, these are only latency probes. */
+  private requestsByLink = new Map<NodeLink, ReplicaRequest[]>();
+  private readonly dispatcher: BatchDispatcher<ReplicaRequest>;
   private readonly nodeLatency = new NodeLatency();
   private roundRobinCounter = 0;
 
   constructor(private readonly deps: ReplicaReadsDeps) {
     this.liveReads = new InFlightRequestList(deps.clock, (nowMs) => this.sweep(nowMs));
-    this.batchRouter = new BatchRouter(deps, (_, batch) => this.onResults(batch));
-    const load = () => ({ toSend: this.queuedAttempts.length, inFlight: this.attempts.size });
-    this.pacing = new SendPacing(deps.clock, load, () => this.flush());
+    this.dispatcher = new BatchDispatcher(deps, {
+      followsLocalNode: false,
+      inFlight: () => this.attempts.size,
+      route: (queued) => this.sendAttempts(queued),
+      // The reply subject identifies the node, because a "no responders" status carries nothing else.
+      beginBatch: (link) => deps.replySubject(`${replicaTokenPrefix}${link.number}`),
+      fill: (batch, requests) => {
+        batch.operations = requests.map(({ operation }) => operation);
+      },
+      onTooLarge: (requestId, error) => {
+        const attempt = this.attempts.get(requestId);
+        if (attempt !== undefined) this.fail(attempt.liveRead, error);
+      },
+      onResults: (batch) => this.onResults(batch),
+    });
   }
 
   /**
@@ -216,7 +222,7 @@ export class ReplicaReads {
     for (const link of dueLinks) {
       const requestId = this.attempts.nextId();
       this.nodeLatency.recordProbe(link, requestId, nowMs);
-      this.enqueue(link, { ...operation, level: ConsistencyLevel.One, requestId });
+      this.addRequest(link, { operation: { ...operation, level: ConsistencyLevel.One, requestId } });
     }
     return dueLinks.length > 0;
   }
@@ -225,7 +231,7 @@ export class ReplicaReads {
   nearestFor(operation: Operation, { replicas }: ShardRoute): readonly NodeLink[] {
     const nowMs = this.deps.clock.nowMs();
     const reachable = replicas.filter((link) => !link.isDown(nowMs) && !link.isSilent(nowMs));
-    if (this.sendLatencyProbes(operation, reachable, nowMs)) this.flush();
+    if (this.sendLatencyProbes(operation, reachable, nowMs)) this.dispatcher.flush();
     return this.nodeLatency.nearest(reachable);
   }
 
@@ -250,71 +256,42 @@ export class ReplicaReads {
     operation.requestId = this.attempts.add(attempt);
     liveRead.requestIds.push(operation.requestId);
     if (liveRead.requestIds.length > maxTrackedRequests) this.attempts.delete(liveRead.requestIds.shift() as number);
-    this.queuedAttempts.push(attempt);
-    this.pacing.scheduleSend();
+    this.dispatcher.enqueue(attempt);
   }
 
-  private enqueue(link: NodeLink, operation: Operation): void {
-    const batch = this.operationsByLink.get(link) ?? [];
-    batch.push(operation);
-    this.operationsByLink.set(link, batch);
+  private addRequest(link: NodeLink, request: ReplicaRequest): void {
+    const requests = this.requestsByLink.get(link) ?? [];
+    requests.push(request);
+    this.requestsByLink.set(link, requests);
   }
 
-  private flush(): void {
-    const { operationsByLink, queuedAttempts } = this;
-    for (const { liveRead, link, operation } of queuedAttempts)
-      if (this.liveReads.has(liveRead)) this.enqueue(link, operation);
-    this.operationsByLink = new Map();
-    this.queuedAttempts = [];
-    if (this.liveReads.isClosed) return;
+  private sendAttempts(queued: readonly ReplicaRequest[]): void {
     const nowMs = this.deps.clock.nowMs();
-    for (const attempt of queuedAttempts) attempt.sentMs = nowMs;
-    for (const [link, operations] of operationsByLink) {
-      for (const batch of splitIntoBatches(operations, this.deps.bus.maxPayloadBytes)) this.publish(link, batch);
-    }
-  }
-
-  private publish(link: NodeLink, operations: Operation[]): void {
-    // The reply subject identifies the node, because a "no responders" status carries nothing else.
-    const refusal = this.batchRouter.send(
-      link,
-      operations,
-      0,
-      this.deps.replySubject(`${replicaTokenPrefix}${link.number}`),
-    );
-    if (refusal === undefined) return;
-    for (const operation of operations) {
+    for (const { operation } of queued) {
       const attempt = this.attempts.get(operation.requestId);
-      if (operations.length > 1) this.publish(link, [operation]);
-      else if (attempt !== undefined) this.fail(attempt.liveRead, refusal);
+      if (attempt === undefined) continue;
+      attempt.sentMs = nowMs;
+      this.addRequest(attempt.link, attempt);
     }
+    const { requestsByLink } = this;
+    this.requestsByLink = new Map();
+    for (const [link, requests] of requestsByLink) this.dispatcher.send(link, requests);
   }
 
   onMessage(token: string, message: BusMessage): void {
-    if (this.liveReads.isClosed) return;
-    if (message.noResponders) {
-      this.onNoResponders(token);
-      return;
-    }
-    let batch: ResultBatch;
-    try {
-      batch = decodeResultBatch(message.payload);
-    } catch {
-      return;
-    }
-    this.onResults(batch);
+    const link = this.deps.routes.linkOfToken(token.slice(replicaTokenPrefix.length));
+    if (link === undefined || this.liveReads.isClosed) return;
+    if (message.noResponders) this.onNoResponders(link);
+    else this.dispatcher.onResponse(link, message.payload);
   }
 
   private onResults({ results, mapEpoch }: ResultBatch): void {
-    if (this.liveReads.isClosed) return;
     if (mapEpoch < this.deps.routes.map.epoch) this.deps.onMapOutdated();
     for (const result of results) this.onResult(result);
   }
 
   /** The node's subject has no responders, so none of the requests to it will be answered. */
-  private onNoResponders(token: string): void {
-    const link = this.deps.routes.linkOfToken(token.slice(replicaTokenPrefix.length));
-    if (link === undefined) return;
+  private onNoResponders(link: NodeLink): void {
     const nowMs = this.deps.clock.nowMs();
     this.deps.routes.onUnreachable(link, nowMs + roundTimeoutMs);
     this.deps.onMapMaybeStale();
@@ -349,7 +326,7 @@ export class ReplicaReads {
     if (liveRead.roundResponses.get(link) !== null && !(isLevelOne && result.code === okCode)) return;
     link.lastHeardMs = this.deps.clock.nowMs();
     link.silentUntilMs = Number.NEGATIVE_INFINITY;
-    this.pacing.recordResponseTime(link.lastHeardMs - sentMs);
+    this.dispatcher.pacing.recordResponseTime(link.lastHeardMs - sentMs);
     if (result.code !== okCode) {
       this.onRefusal(liveRead, link, result);
       return;
@@ -498,8 +475,7 @@ export class ReplicaReads {
   }
 
   onNewHistory(): void {
-    this.operationsByLink = new Map();
-    this.queuedAttempts = [];
+    this.requestsByLink = new Map();
     this.liveReads.forEach((liveRead) => {
       this.fail(liveRead, lostHistoryError('no'));
     });
@@ -507,7 +483,7 @@ export class ReplicaReads {
 
   close(): void {
     this.liveReads.close();
-    this.pacing.stop();
+    this.dispatcher.close();
     this.liveReads.forEach((liveRead) => {
       this.fail(liveRead, new RingraftError('CLOSED', 'the client was closed'));
     });

@@ -88,7 +88,8 @@ export class OperationAttempts {
       this.operationsByRequestId.delete(operation.requestId);
       link?.abandon(1);
     }
-    for (const attempt of lost ?? []) {
+    if (lost === undefined) return;
+    for (const attempt of lost) {
       this.operationsByRequestId.delete(attempt.requestId);
       attempt.link.abandon(1);
     }

@@ -1,7 +1,7 @@
 /** Routes an operation to the leader of its key's shard. That leader executes a write once, however often it is sent. */
 import type { NodeId, RingraftError, ShardId } from '../../../base/index.js';
 import type { LocalChannel } from '../../../protocol/transport/index.js';
-import { attemptTimeoutMsFor } from '../../core/index.js';
+import { attemptTimeoutBackoff, attemptTimeoutMsFor } from '../../core/index.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import type { NodeLink } from '../links/node-link.js';
 import { deadlineExceededError, lostRangeError, raftDeadlineCauses } from './operation-errors.js';
@@ -38,7 +38,14 @@ export class LeaderRouting implements RoutingStrategy {
     return isLocal ? routes.link(localChannel.nodeId) : routes.choose(shard, pending.link, nowMs);
   }
 
-  onAttempt(): void {}
+  /** A retry at a silent leader is checked again soon, because the leader may be about to leave a broken path. */
+  onAttempt(pending: PendingOperation): void {
+    if (pending.silences === 0) return;
+    const link = pending.link as NodeLink;
+    const firstTimeoutMs = attemptTimeoutBackoff.delayMs(0);
+    pending.isSentIntoSilence = link.outstanding > 0 && pending.sentMs - link.lastHeardMs >= firstTimeoutMs;
+    if (pending.isSentIntoSilence) pending.dueMs = pending.sentMs + firstTimeoutMs;
+  }
 
   classifyRefusal(): 'retry' {
     return 'retry';
@@ -60,10 +67,20 @@ export class LeaderRouting implements RoutingStrategy {
     return attemptTimeoutMsFor(timedOutAttempts, (link as NodeLink).answerMs, timeoutMs);
   }
 
+  /** A leader that is back from a silence has probably left a broken path, on which this attempt was lost too. */
+  isLostWithPath(pending: PendingOperation): boolean {
+    return pending.isSentIntoSilence;
+  }
+
   onAttemptTimeout(pending: PendingOperation, isNodeSilent: boolean): void {
     if (isNodeSilent) this.routes.onSilent(this.routes.routeAt(pending.ringPosition), pending.link as NodeLink);
     // The timeout grows to suit a slow leader.
     pending.silences++;
+  }
+
+  /** Only a leader executes a write. It may have been taken for silent, because its response was slow. */
+  onLateSuccess(pending: PendingOperation, link: NodeLink | undefined): void {
+    if (pending.isWrite) this.routes.routeAt(pending.ringPosition).leader ??= link;
   }
 
   onSweep(): void {}

@@ -100,12 +100,18 @@ export class LeaderlessRouting implements RoutingStrategy {
     return attemptTimeoutBackoff.delayMs(timedOutAttempts);
   }
 
+  isLostWithPath(): boolean {
+    return false;
+  }
+
   onAttemptTimeout(pending: PendingOperation, isNodeSilent: boolean, nowMs: number): void {
     // The node may be waiting for other replicas, so its silence does not invalidate the cached leader.
     if (isNodeSilent) (pending.link as NodeLink).silentUntilMs = nowMs + avoidSilentNodeMs;
     // Several nodes are tried before the timeout grows.
     if (pending.attempts % attemptsPerBackoffStep === 0) pending.silences++;
   }
+
+  onLateSuccess(): void {}
 
   onSweep({ sentMs, timeoutMs, attempts, backOffs, link, sink }: PendingOperation, nowMs: number): void {
     const maxBlockingMs = Math.min(maxBlockingFraction * timeoutMs, attemptTimeoutBackoff.delayMs(0));

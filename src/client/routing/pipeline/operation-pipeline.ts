@@ -197,12 +197,7 @@ export class OperationPipeline {
     pending.state = OperationState.Outgoing;
     pending.link = link;
     pending.sentMs = nowMs;
-    pending.isSentIntoSilence =
-      pending.silences > 0 &&
-      !pending.isMerging &&
-      link.outstanding > 0 &&
-      nowMs - link.lastHeardMs >= attemptTimeoutBackoff.delayMs(0);
-    pending.dueMs = nowMs + attemptTimeoutBackoff.delayMs(pending.isSentIntoSilence ? 0 : pending.silences);
+    pending.dueMs = nowMs + attemptTimeoutBackoff.delayMs(pending.silences);
     link.outgoing = pushOrCreate(link.outgoing, pending);
     this.strategyOf(pending).onAttempt(pending);
   }
@@ -287,9 +282,8 @@ export class OperationPipeline {
     const { code } = result;
     // A node that refuses operations because they have waited too long shows its delay in those refusals.
     if (code === okCode || retryReasonOf(result) === 'busy') this.attempts.recordResponseTime(pending, result, nowMs);
-    // Only a leader executes a write. It may have been taken for silent, because its response was slow.
-    if (code === okCode && pending.lost !== undefined && pending.isWrite && !pending.isMerging)
-      this.deps.routes.routeAt(pending.ringPosition).leader ??= this.attempts.linkOf(pending, result.requestId);
+    if (code === okCode && pending.lost !== undefined)
+      this.strategyOf(pending).onLateSuccess(pending, this.attempts.linkOf(pending, result.requestId));
     const isCurrent = this.attempts.end(pending, result.requestId);
     // A leader with a full disk refuses a logged read without recording that, so another copy may have been decided.
     const isReadRefused =
@@ -430,8 +424,7 @@ export class OperationPipeline {
     const hasFrozen =
       timeoutMs > attemptTimeoutBackoff.delayMs(pending.silences) && nowMs - link.lastHeardMs >= timeoutMs;
     const hasResponded = link.lastHeardMs >= pending.sentMs && !hasFrozen;
-    // A node that is back from a silence has probably left a broken path, on which this attempt was lost too.
-    const isLostWithPath = hasResponded && pending.isSentIntoSilence;
+    const isLostWithPath = hasResponded && strategy.isLostWithPath(pending);
     // Otherwise a node that answers other requests is busy rather than down, so it gets twice the time.
     if (!isLostWithPath && ageMs < (hasResponded ? 2 : 1) * timeoutMs) return false;
     strategy.onAttemptTimeout(pending, !hasResponded, nowMs);

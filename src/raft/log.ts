@@ -4,7 +4,7 @@
  * Invariants, asserted after each change that could break them:
  * 1. snapshot.index <= applied <= committed <= last index, and `committed` and `applied` never decrease. While a
  *    snapshot is being installed (`installingSnapshotIndex`), `applied` and `persisted` may be below its index.
- * 2. persisted <= handedOut <= last index.
+ * 2. handedToApplyIndex <= persisted <= handedToWriteIndex <= last index.
  * 3. No entry at or below `committed` is ever replaced.
  * 4. `configurations` holds the snapshot's configuration and then every configuration entry of the log, ascending by
  *    index. The last of them is `configuration`.
@@ -84,6 +84,10 @@ export class RaftLog {
     assert(committed <= lastIndex, 'a committed entry is in the log');
     assert(persisted <= this.handedToWriteIndex, 'only entries that were handed out can be durable');
     assert(this.handedToWriteIndex <= lastIndex, 'an entry that was handed out is in the log');
+    assert(
+      this.installingSnapshotIndex > 0 || this.handedToApplyIndex <= persisted,
+      'only durable entries are applied',
+    );
     assert(
       this.installingSnapshotIndex > 0 || this.lastPackedIndex <= Math.min(applied, persisted),
       'packed and discarded entries are applied and durable',

@@ -12,7 +12,7 @@
  * 6. Check `rollbackContradiction` after `step`. A replica that has one accepts no more messages.
  */
 
-import type { Random, ReplicaId } from '../base/index.js';
+import { assert, type Random, type ReplicaId } from '../base/index.js';
 import type { ElectionPriority } from './election/election-timer.js';
 import type { LeaderTransferResult } from './election/leader-transfer.js';
 import { receiveMessage } from './inbox.js';
@@ -120,7 +120,10 @@ export class Raft {
     replica.advanceClock(nowMs);
     replica.electionTimer.startCampaignDelay();
     if (this.isLeader) this.tickAsLeader();
-    else if (replica.clock.nowMs >= replica.electionTimer.dueMs) replica.election.campaign('preVote');
+    else if (replica.clock.nowMs >= replica.electionTimer.dueMs) {
+      assert(!replica.electionTimer.withholdsVotes, 'the election timer must not expire during the vote hold');
+      replica.election.campaign('preVote');
+    }
   }
 
   private tickAsLeader(): void {
@@ -392,6 +395,18 @@ export class Raft {
     if (!log.markPersisted(lastIndex, lastTerm) || !this.isLeader) return;
     proposals.maybeCommit();
     if (replication.areAppendsDeferred) replication.requestAppends();
+  }
+
+  /**
+   * Call before sending a message of `Ready`. An acknowledgement of an earlier term is not checked, nor one that waited
+   * while a snapshot arrived, because its entries may have been replaced since they became durable.
+   */
+  assertMayBeSent(message: RaftMessage): void {
+    if (message.type !== 'AppendResponse' || message.rejected) return;
+    assert(
+      message.index <= this.replica.log.persisted || message.term < this.currentTerm || this.isInstallingSnapshot,
+      'only durable entries are acknowledged',
+    );
   }
 
   /** Reports that the snapshot of a batch is installed and durable, so the state machine is at `index`. */

@@ -67,6 +67,7 @@ export class LeaderLease {
 
   private extendFrom(startMs: number): void {
     assert(startMs <= this.replica.clock.nowMs, 'a lease must not start in the future');
+    assert(!this.replica.quiescence.isQuiescent, 'a quiescent group has no lease');
     this.startMs = Math.max(this.startMs, startMs);
   }
 

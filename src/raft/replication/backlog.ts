@@ -14,6 +14,7 @@ export class FollowerBacklog {
   bytes = 0;
   private readonly entries: RaftEntry[] = [];
   private baseTerm: number;
+  private readonly initialLastIndex: number;
 
   /** The follower holds the log up to `baseIndex`, or will once it has installed its snapshot. */
   constructor(
@@ -23,6 +24,7 @@ export class FollowerBacklog {
   ) {
     assert(log.lastTerm === leaderTerm, "a backlog must end with the leader's term");
     this.baseTerm = log.snapshotAt(baseIndex).term;
+    this.initialLastIndex = log.lastIndex;
     this.append(log.slice(baseIndex + 1, log.lastIndex, Number.POSITIVE_INFINITY));
   }
 
@@ -53,6 +55,10 @@ export class FollowerBacklog {
     for (const entry of entries) {
       if (entry.index <= this.lastIndex) continue;
       assert(entry.index === this.lastIndex + 1, 'a backlog has no gaps');
+      assert(
+        entry.index <= this.initialLastIndex || entry.term === this.leaderTerm,
+        "later entries are of the leader's term",
+      );
       this.entries.push(entry);
       this.bytes += entry.data.length + entryOverheadBytes;
     }

@@ -72,6 +72,8 @@ export class GroupSegmentTracker {
     const firstIndex = (entries[0] as RaftEntry).index;
     const lastIndex = (entries[entries.length - 1] as RaftEntry).index;
     const { extents } = group;
+    const previousLastIndex = extents[extents.length - 1]?.lastIndex ?? group.baseIndex;
+    assert(firstIndex <= previousLastIndex + 1, 'entries must reach the log in order, because a gap looks like damage');
     for (
       let newestExtent = extents[extents.length - 1];
       newestExtent !== undefined && newestExtent.lastIndex >= firstIndex;
@@ -93,6 +95,11 @@ export class GroupSegmentTracker {
   trackHardState(shardId: ShardId, hardState: HardState): void {
     const group = this.groupOf(shardId);
     assert(hardState.currentTerm >= group.hardState.currentTerm, 'the term on disk must not decrease');
+    const { currentTerm, votedFor } = group.hardState;
+    // A forced recovery may clear the vote without raising the term.
+    const isSecondVote =
+      hardState.currentTerm === currentTerm && votedFor !== noReplica && hardState.votedFor !== noReplica;
+    assert(!isSecondVote || hardState.votedFor === votedFor, 'the vote on disk must not change within a term');
     const commitIndex = Math.max(group.hardState.commitIndex, hardState.commitIndex);
     group.hardState = { ...hardState, commitIndex };
     group.hardStateSegment = unwrittenSegment;

@@ -368,7 +368,10 @@ class SegmentedWal implements Wal {
 
   /** Removes the segments before `oldestNeeded`. */
   private removeOldSegments(oldestNeeded: number): void {
-    assert(oldestNeeded <= this.currentSegment.sequence, 'the current segment is never removed');
+    assert(
+      oldestNeeded <= this.segmentTracker.oldestNeededSegment(this.currentSegment.sequence),
+      'neither the current segment nor one that a group needs is removed',
+    );
     if (this.segments.isRemovingSegments) this.isSegmentCleanupDue = true;
     else void this.segments.removeBefore(oldestNeeded);
   }

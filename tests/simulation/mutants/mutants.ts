@@ -59,6 +59,11 @@ function trustCommitIndex(): void {
   Proposals.prototype.assertCommittedInTerm = () => {};
 }
 
+/** Like `trustCommitIndex`, for the assertion that only durable entries are acknowledged. */
+function trustAcknowledgements(): void {
+  Raft.prototype.assertMayBeSent = () => {};
+}
+
 /**
  * Commits entries of any term by counting replicas, which Raft §5.4.2 allows only for the current term. It also omits
  * the no-op entry at the start of a term, which would nearly always hide the bug. The paper's Figure 8 has none either.
@@ -95,6 +100,7 @@ function voteWhileHearingLeader(): void {
 }
 
 function acknowledgeBeforeSync(): void {
+  trustAcknowledgements();
   const ready = Raft.prototype.ready;
   Raft.prototype.ready = function (this: Raft) {
     const batch = ready.call(this);
@@ -109,6 +115,7 @@ function suffixNotTruncated(): void {
 }
 
 function truncatedWithoutConflict(): void {
+  trustAcknowledgements();
   RaftLog.prototype.mergeEntries = function (this: RaftLog, entries: readonly RaftEntry[]) {
     const uncommitted = entries.filter(({ index }) => index > this.committed);
     const firstEntry = uncommitted[0];
@@ -120,7 +127,11 @@ function truncatedWithoutConflict(): void {
 
 function leaseKeptOverTransfer(): void {
   LeaderLease.prototype.forbidForTerm = () => {};
-  LeaderLease.prototype.revoke = () => {};
+  const { revoke } = LeaderLease.prototype;
+  LeaderLease.prototype.revoke = function (this: LeaderLease) {
+    // An assertion would find a lease that outlasts quiescence, which is another bug.
+    if (this['replica'].quiescence.isQuiescent) revoke.call(this);
+  };
   LeaderLease.prototype.isValid = function (this: LeaderLease, nowMs: number) {
     return this['replica'].proposals.hasCommittedInTerm && this['covers'](nowMs);
   };

@@ -50,6 +50,8 @@ function writeUnderALock(): void {
 
 /** A late duplicate of a prepare request locks its keys again. */
 function prepareRepeated(): void {
+  // A checker has to find the mutant, not the assertion.
+  EntryDeduplicator.prototype['assertFirstExecution'] = () => {};
   const { recallOutcome } = EntryDeduplicator.prototype;
   EntryDeduplicator.prototype.recallOutcome = function (this: EntryDeduplicator, command: LogCommand) {
     const recalled = recallOutcome.call(this, command);

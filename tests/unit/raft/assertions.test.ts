@@ -6,9 +6,12 @@ import test from '#ava';
 import { AssertionError, noReplica } from '../../../src/base/index.js';
 import { RaftLog } from '../../../src/raft/log.js';
 import { ReadIndexQueue } from '../../../src/raft/reads/read-index.js';
+import { FollowerBacklog } from '../../../src/raft/replication/backlog.js';
 import { FollowerProgress } from '../../../src/raft/replication/progress.js';
 import type { Proposals } from '../../../src/raft/replication/proposals.js';
-import { configuration, core, entry, one } from './one-core.js';
+import type { RaftMessage } from '../../../src/raft/types.js';
+import { setReadonly } from '../../support/patching.js';
+import { append, beat, configuration, core, entry, one, two } from './one-core.js';
 
 const assertion = (message: RegExp) => ({ instanceOf: AssertionError, message });
 
@@ -69,4 +72,42 @@ test('a second probe is not sent while the first is in flight', (t) => {
   const progress = new FollowerProgress(1, 8);
   progress.onAppendSent(1, true, 0);
   t.throws(() => progress.onAppendSent(1, true, 0), assertion(/beyond the window/));
+});
+
+test('an entry that is not durable is not applied', (t) => {
+  const log = shortLog();
+  log.takeEntriesToApply();
+  log.persisted = 0;
+  t.throws(() => log.truncateFrom(2), assertion(/only durable entries are applied/));
+});
+
+test('an entry is acknowledged only once it is durable', (t) => {
+  const raft = core(one, { term: 1 });
+  raft.step(append(two, one, 1, [0, 0], [entry(1, 1)]), 0);
+  const [acknowledgement] = raft.ready().messagesAfterPersist;
+  t.throws(
+    () => raft.assertMayBeSent(acknowledgement as RaftMessage),
+    assertion(/only durable entries are acknowledged/),
+  );
+  raft.persisted(1, 1);
+  t.notThrows(() => raft.assertMayBeSent(acknowledgement as RaftMessage));
+});
+
+test('a follower does not campaign while a lease may depend on it', (t) => {
+  const raft = core(one, { term: 1 });
+  raft.step(beat(two, one, 1), 0);
+  setReadonly(raft['replica'].electionTimer, 'dueMs', 1);
+  t.throws(() => raft.tick(1), assertion(/during the vote hold/));
+});
+
+test('a quiescent leader gets no lease', (t) => {
+  const { lease, quiescence, heartbeats } = newLeader().raft['replica'];
+  quiescence.begin();
+  lease.recordRoundSent(heartbeats.round + 1, 0);
+  t.throws(() => lease.confirmRound(heartbeats.round + 1), assertion(/quiescent group has no lease/));
+});
+
+test("a backlog takes no later entry of another leader's term", (t) => {
+  const backlog = new FollowerBacklog(0, shortLog(), 1);
+  t.throws(() => backlog.append([entry(3, 2)]), assertion(/of the leader's term/));
 });

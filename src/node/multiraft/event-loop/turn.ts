@@ -170,6 +170,7 @@ export class TurnLoop {
         this.deps.snapshots.send(group, message);
         continue;
       }
+      group.raft.assertMayBeSent(message);
       const node = group.nodes.get(message.to);
       if (node === undefined) continue;
       if (message.type === 'VoteRequest') this.deps.beforeVote(node);

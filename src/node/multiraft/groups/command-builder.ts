@@ -259,6 +259,8 @@ export class CommandBuilder {
   /** Returns this turn's entries, stamped with the feature level whose rules apply to them, and empties the builder. */
   takeEntries(featureLevel = 0): readonly BuiltEntry[] {
     const entries = this.drafts.map(({ batch, operations }) => {
+      assert(batch.commands.length === operations.length, 'each command comes from one operation');
+      assert(batch.commands[0]?.predecessor === undefined, 'a command is in the same entry as its predecessor');
       batch.featureLevel = featureLevel;
       return { data: encodeCommandBatch(batch), batch, operations };
     });

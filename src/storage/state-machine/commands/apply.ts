@@ -140,6 +140,7 @@ export class Applier {
       sessions.length > 0 || prepared.commands.some(isKeyFence)
         ? this.applyDeduplicated(shard, prepared, prefetched)
         : this.applyWithoutDeduplication(shard, prepared, prefetched);
+    assert(shard.revision >= revisionBefore, "a shard's revision must not decrease");
     shard.appliedIndex = entry.index;
     shard.appliedTerm = entry.term;
     shard.isEntryPartlyApplied = false;

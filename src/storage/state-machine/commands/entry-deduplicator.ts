@@ -7,7 +7,7 @@
  */
 
 import { createHash } from 'node:crypto';
-import { bytesToMapKey, supports } from '../../../base/index.js';
+import { assert, bytesToMapKey, supports } from '../../../base/index.js';
 import { isApplicationSession, type LogCommand, StepKind, type TransactionStep } from '../../../protocol/wire/index.js';
 import { parkedSessionKey, requestRecordKey } from '../records/deduplication-keys.js';
 import { type Outcome, reusedIdOutcome } from '../sessions/outcome.js';
@@ -191,6 +191,7 @@ export class EntryDeduplicator {
       this.rememberByRequestId(command, lastCaller.clientId, command.sequence, outcome);
       return;
     }
+    this.assertFirstExecution(command);
     // The node sends the same sequence to the bucket that has the name now.
     if (outcome === droppedBucketOutcome && isApplicationSession(lastCaller)) return;
     const { code, revision, found, number, oldValue } = outcome;
@@ -199,6 +200,10 @@ export class EntryDeduplicator {
       : outcome;
     if (session !== undefined) shard.sessions.remember(session, command.sequence, stored);
     shard.outcomeRecord.add(this.clientIndexInRecord, command.sequence, stored);
+  }
+
+  private assertFirstExecution({ sequence }: LogCommand): void {
+    assert(this.session?.recall(sequence) === undefined, 'a repeated or acknowledged command must not be executed');
   }
 
   /** Called once the entry at this index is applied. */

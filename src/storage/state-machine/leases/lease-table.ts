@@ -218,6 +218,7 @@ export class LeaseTable implements Iterable<ShardLease> {
     const lease = this.leases.get(leaseRevision);
     if (lease === undefined) return;
     assert(!lease.isEnded, 'no key may be attached to an ended lease');
+    assert(!this.attachments.has(bucketKeyString(bucketId, key)), 'a key must be attached to at most one lease');
     const attachment = { bucketId, key: copyOf(key), revision, isLegacy, lease };
     this.addAttachment(attachment);
     records.put(this.attachmentRecordKey(attachment), encodeAttachedKey(lease, attachment));

@@ -10,7 +10,7 @@
  * 3. The pairs are written before the snapshot's checksum is known. So only keys that clearing the shard would remove
  *    are accepted, and a defective snapshot cannot touch another shard.
  */
-import { type BulkThrottle, type Pacer, RingraftError, systemBucketId } from '../../../base/index.js';
+import { assert, type BulkThrottle, type Pacer, RingraftError, systemBucketId } from '../../../base/index.js';
 import type { SnapshotMetadata } from '../../../raft/index.js';
 import type { Engine, EngineRange } from '../../engine/index.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
@@ -89,6 +89,7 @@ export class SnapshotPreload {
   /** Durably makes the snapshot the shard's state. The caller must load it, because the `ShardState` is obsolete. */
   async commit(expected: SnapshotMetadata, pacer: Pacer): Promise<void> {
     this.verify(expected);
+    assert(this.deps.shard.appliedIndex === 0, 'a shard must apply nothing while a snapshot is preloaded');
     this.state = 'committing';
     await this.enqueue(async () => {
       await this.writer.commit(pacer);

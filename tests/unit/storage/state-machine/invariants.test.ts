@@ -13,9 +13,10 @@ import {
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { Branch, type CommandKind } from '../../../../src/protocol/wire/index.js';
 import { BackgroundTasks } from '../../../../src/storage/state-machine/background-tasks.js';
+import { EntryDeduplicator } from '../../../../src/storage/state-machine/commands/entry-deduplicator.js';
 import { LeaseTable } from '../../../../src/storage/state-machine/leases/lease-table.js';
 import { TransactionTable } from '../../../../src/storage/state-machine/shards/transaction-table.js';
-import { bucket, StoreFixture, testShard } from '../../../support/storage/store-fixture.js';
+import { bucket, command, StoreFixture, testShard } from '../../../support/storage/store-fixture.js';
 
 const failing = (message: RegExp) => ({ instanceOf: AssertionError, message });
 const name = { bucketId: bucket, key: Buffer.from('a') };
@@ -82,7 +83,7 @@ test('a locked key goes to no other attempt, and an aborted attempt does not com
   t.throws(() => table.decide(decision), failing(/never commit/));
 });
 
-test('a live lease keeps its name, and an ended one takes no key', async (t) => {
+test('a live lease keeps its name, a key has one lease, and an ended lease takes no key', async (t) => {
   await initHash();
   const table = new LeaseTable(testShard);
   const records = { put: () => {}, delete: () => {} };
@@ -91,9 +92,50 @@ test('a live lease keeps its name, and an ended one takes no key', async (t) => 
   t.throws(() => table.grant(records, { ...grant, revision: 2 }), failing(/granted again/));
   const lease = { ...grant, isEnded: false, keys: new Set<never>() };
   table.attach(records, lease, { ...name, revision: 2, isLegacy: false });
+  t.throws(() => table.attach(records, lease, { ...name, revision: 3, isLegacy: false }), failing(/at most one lease/));
   table.end(records, lease);
   const otherKey = { bucketId: bucket, key: Buffer.from('b'), revision: 3, isLegacy: false };
   t.throws(() => table.attach(records, lease, otherKey), failing(/ended lease/));
+});
+
+test("a shard's revision does not fall", async (t) => {
+  const fixture = await startStore();
+  await fixture.apply({ commands: [{ key: 'a', value: '1' }] });
+  fixture.store['writer'].shardedWriter.put = (shard) => --shard.revision;
+  await t.throwsAsync(fixture.apply({ commands: [{ key: 'a', value: '2' }] }), failing(/must not decrease/));
+});
+
+test('a dropped bucket gets no value', async (t) => {
+  const fixture = await startStore();
+  await fixture.apply({ featureLevel: newestFeatureLevel, commands: [{ key: '', drop: true }] });
+  const shard = fixture.store['requireShard'](testShard);
+  t.throws(() => fixture.store['writer'].shardedWriter.put(shard, name, 0, emptyBytes), failing(/no new value/));
+});
+
+test('a command that a session remembers or has acknowledged is not executed again', async (t) => {
+  const fixture = await startStore();
+  const client = 'client-1';
+  await fixture.apply({ client, ackedBelow: 2, commands: [{ key: 'a', value: '1', sequence: 2 }] });
+  const shard = fixture.store['requireShard'](testShard);
+  const callers = [{ clientId: client, ackedBelow: 2 }];
+  const deduplicator = new EntryDeduplicator(shard, callers, 2, new Map(), () => shard.pendingWrites as never);
+  for (const sequence of [1, 2]) {
+    const repeated = command({ key: 'a', value: '1', sequence });
+    deduplicator.recallOutcome(repeated);
+    const outcome = { code: 0, revision: 2, found: true };
+    t.throws(() => deduplicator.rememberOutcome(repeated, outcome), failing(/must not be executed/));
+  }
+});
+
+test('a preloaded snapshot is not committed over an applied entry', async (t) => {
+  const [source, target] = [await StoreFixture.start(), await StoreFixture.start()];
+  await source.apply({ commands: [{ key: 'a', value: '1' }] });
+  const { path, metadata } = await source.stageSnapshot(source.files);
+  const preload = target.store.stateReplacer.preload(testShard);
+  const pacer = { pace: async () => {} } as never;
+  await preload?.add(source.files.staged.get(path) as Buffer, pacer);
+  target.store['requireShard'](testShard).appliedIndex = 1;
+  await t.throwsAsync(async () => preload?.commit(metadata, pacer), failing(/while a snapshot is preloaded/));
 });
 
 test('background tasks stop newest first, and all of them although one fails', async (t) => {

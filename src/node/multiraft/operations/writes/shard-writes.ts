@@ -11,7 +11,7 @@
  * 4. While a backup pauses the shard's writes, they accumulate and nothing is proposed.
  * 5. Every refusal that the shard has not recorded goes through `WriteRefusals`, because the write may have a duplicate.
  */
-import { type Clock, compactTimestampOf, emptyBytes, msBetween } from '../../../../base/index.js';
+import { assert, type Clock, compactTimestampOf, emptyBytes, msBetween } from '../../../../base/index.js';
 import {
   type CommandBatch,
   ConsistencyLevel,
@@ -286,6 +286,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
         proposal.onOutcome?.('lost');
         continue;
       }
+      assert(proposal.index === entry.index, 'proposals are in log order, and each gets the outcomes of its own entry');
       proposal.onOutcome?.('applied');
       const { stepTimestamps } = proposal;
       if (stepTimestamps?.committedAt !== undefined)

@@ -3,7 +3,7 @@
  * its bytes.
  */
 
-import { emptyBytes, supports } from '../../../../base/index.js';
+import { assert, emptyBytes, supports } from '../../../../base/index.js';
 import { KeyChange, withoutTraits } from '../../../../protocol/wire/index.js';
 import type { VersionList } from '../../records/ordered-versions.js';
 import { type StoredValue, storedBytesOf } from '../../records/stored-values.js';
@@ -33,6 +33,7 @@ export class ShardedWriter implements BucketWriter {
   ): number {
     const { values, pipeline, reader, buckets, changeRing } = this.deps;
     const { bucketId, key } = target;
+    assert(!shard.hasDropped(bucketId), 'a dropped bucket must get no new value');
     const valueRef = values.find(bucketId, key);
     const isInMemory = valueRef !== 0 && !values.isDeleted(valueRef);
     const oldExpiresAtMs = isInMemory ? values.expiresAtMs(valueRef) : (previous?.expiresAtMs ?? 0);

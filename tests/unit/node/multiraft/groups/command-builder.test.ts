@@ -3,7 +3,7 @@
  * naive implementation.
  */
 import test from '#ava';
-import { emptyBytes } from '../../../../../src/base/index.js';
+import { AssertionError, emptyBytes } from '../../../../../src/base/index.js';
 import { CommandBuilder } from '../../../../../src/node/multiraft/groups/command-builder.js';
 import { decodeCommandBatch } from '../../../../../src/protocol/wire/index.js';
 import { putOperation } from '../../../../support/builders/put-operation.js';
@@ -67,4 +67,23 @@ test("an entry is cut before a key's batch, and a batch is cut only if it alone 
       ),
     );
   t.deepEqual(entries, [['1 client-1 150'], ['2 client-2 150', '3 client-3 150', '4 client-4 150']]);
+});
+
+test("an entry that lacks an operation, or a command's predecessor, is never proposed", (t) => {
+  for (const lostParts of [['operation'], ['operation', 'command']]) {
+    const builder = new CommandBuilder(1_000_000);
+    for (const callSequence of [1, 2]) {
+      const operation = putOperation({ callSequence, predecessor: callSequence - 1 });
+      builder.add(
+        { operation, replyTo: 'inbox', receivedAt: 0, steps: undefined },
+        { clientId: 'client-1', ackedBelow: 0 },
+        1000,
+        0,
+      );
+    }
+    const [draft] = builder['drafts'];
+    draft?.operations.shift();
+    if (lostParts.includes('command')) draft?.batch.commands.shift();
+    t.throws(() => builder.takeEntries(), { instanceOf: AssertionError });
+  }
 });

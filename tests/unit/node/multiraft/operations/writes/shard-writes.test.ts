@@ -4,6 +4,7 @@
  */
 import test from '#ava';
 import {
+  AssertionError,
   newestFeatureLevel,
   nodeId,
   replicaId,
@@ -15,6 +16,7 @@ import { RaftGroup } from '../../../../../../src/node/multiraft/groups/group.js'
 import { FailoverStamper } from '../../../../../../src/node/multiraft/groups/span-opener.js';
 import { OperationResponder } from '../../../../../../src/node/multiraft/operations/operation-responder.js';
 import { ShardWrites } from '../../../../../../src/node/multiraft/operations/writes/shard-writes.js';
+import { initHash } from '../../../../../../src/protocol/ring/index.js';
 import {
   codeNumber,
   normalizeBucket,
@@ -24,6 +26,8 @@ import {
 } from '../../../../../../src/protocol/wire/index.js';
 import type { AppliedEntry } from '../../../../../../src/storage/state-machine/index.js';
 import { putOperation } from '../../../../../support/builders/put-operation.js';
+
+test.before(initHash);
 
 const [ok, busy, notLeader] = [0, codeNumber('BUSY'), codeNumber('NOT_LEADER')];
 
@@ -133,4 +137,12 @@ test('a put with a request id that exceeds the limit of its bucket leaves no byt
     [operation.kind, answers.inflightCount, answers.bytesAheadOf(putOperation())],
     [OperationKind.Refuse, 0, 0],
   );
+});
+
+test('a write is never answered with the outcome of another entry', (t) => {
+  const { group, writes, take, apply, received } = fixture();
+  take(1);
+  writes.propose(group);
+  t.throws(() => apply(2, 3), { instanceOf: AssertionError });
+  t.deepEqual(received(), []);
 });

@@ -1,31 +1,17 @@
 /** The dependencies of a `Host`. Clock, randomness, bus, log and store are ports, so a simulation can supply its own. */
 import type { ShardId } from '../../base/index.js';
-import type { BusRuntime } from '../../protocol/transport/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
-import type { LeaderlessStore, NodeMetadata, SnapshotFiles, StateMachine } from '../../storage/state-machine/index.js';
-import type { Wal } from '../../storage/wal/index.js';
+import type { SnapshotFiles } from '../../storage/state-machine/index.js';
 import type { ProcessStats } from './administration/status.js';
-import type { DiskSpaceMonitor } from './disks/disk-space-monitor.js';
-import type { MemoryAdmission } from './groups/memory-admission.js';
-import type { LocalMap } from './map/local-map.js';
+import type { HostResources } from './context.js';
 import type { TracedOperation } from './operations/metrics/operation-metrics.js';
 import type { CpuState } from './operations/writes/proposal-pacing.js';
 import type { DirectoryLevel } from './replicas/directory-level.js';
 
-export type HostDeps = BusRuntime & {
-  readonly wal: Wal;
-  readonly store: StateMachine;
-  /** A separate store for leaderless buckets, on the same engine. If absent, they are not served. */
-  readonly leaderlessStore?: LeaderlessStore;
-  readonly nodeMetadata: NodeMetadata;
+export type HostDeps = HostResources & {
   readonly snapshotFiles: SnapshotFiles;
-  /** The disk space monitor. If absent, the disk never counts as full. */
-  readonly diskSpace?: DiskSpaceMonitor;
-  /** Absent if the node has no memory limit. */
-  readonly memory?: MemoryAdmission | undefined;
   /** If absent, the node never competes for a core. */
   readonly cpu?: CpuState | undefined;
-  readonly localMap: LocalMap;
   /** Persists a copy of the map for the next start. Absent if the map never changes. */
   readonly saveMap?: (map: ClusterMap) => Promise<void>;
   /** Returns why a shard's state was dropped when the engine was rebuilt (`renewState`), or undefined if it was not. */

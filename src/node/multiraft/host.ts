@@ -34,12 +34,12 @@ import type { TransactionClient } from './transactions/lock-resolver.js';
 import {
   type AdoptedMapListener,
   buildAdministration,
+  buildContext,
   buildEventLoop,
   buildMaintenance,
   buildPeers,
   buildReplication,
   buildRequestPath,
-  buildSharedDeps,
   type CounterSource,
   counterSourcesOf,
   type HostComponents,
@@ -90,18 +90,18 @@ export class Host {
     private readonly options: HostOptions,
   ) {
     const hooks = this.createHooks();
-    const shared = buildSharedDeps(deps, options);
-    const withPeers = buildPeers(shared);
-    const withRequestPath = { ...withPeers, ...buildRequestPath(shared, withPeers, hooks) };
-    const withReplication = { ...withRequestPath, ...buildReplication(shared, withRequestPath, hooks) };
-    const withMaintenance = { ...withReplication, ...buildMaintenance(shared, withReplication) };
-    const withEventLoop = { ...withMaintenance, ...buildEventLoop(shared, withMaintenance, hooks) };
-    const components = { ...withEventLoop, ...buildAdministration(shared, withEventLoop, hooks) };
+    const context = buildContext(deps, options);
+    const withPeers = buildPeers(context);
+    const withRequestPath = { ...withPeers, ...buildRequestPath(context, withPeers, hooks) };
+    const withReplication = { ...withRequestPath, ...buildReplication(context, withRequestPath, hooks) };
+    const withMaintenance = { ...withReplication, ...buildMaintenance(context, withReplication) };
+    const withEventLoop = { ...withMaintenance, ...buildEventLoop(context, withMaintenance, hooks) };
+    const components = { ...withEventLoop, ...buildAdministration(context, withEventLoop, hooks) };
 
     this.components = components;
     this.mapListeners = mapListenersOf(deps, components, hooks);
     this.counterSources = counterSourcesOf(deps, components);
-    this.groups = shared.groups;
+    this.groups = context.groups;
     this.localMap = deps.localMap;
     this.systemShard = components.systemShard;
     this.localChannel = components.operationServer.localChannel;

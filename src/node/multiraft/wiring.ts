@@ -14,6 +14,7 @@ import { BackupServer } from './backups/backup-server.js';
 import { ScanSnapshots } from './backups/scan-snapshots.js';
 import { ChangeServer } from './changes/change-server.js';
 import { ShardLocations } from './changes/shard-locations.js';
+import type { HostContext } from './context.js';
 import { ReplicaComparisons } from './digests/comparisons.js';
 import { DiskHealth } from './disks/disk-health.js';
 import type { NodeDiskSpeed } from './disks/slow-disk.js';
@@ -69,7 +70,8 @@ export type HostHooks = {
   readonly compareLeaderless: (requestedShardIds: readonly ShardId[]) => ShardComparisons;
 };
 
-type SharedDeps = ReturnType<typeof buildSharedDeps>;
+/** Beside the context, it carries the dependencies of the host that only one component takes. */
+type FullContext = HostContext & HostDeps;
 type WithPeers = ReturnType<typeof buildPeers>;
 type WithRequestPath = WithPeers & ReturnType<typeof buildRequestPath>;
 type WithReplication = WithRequestPath & ReturnType<typeof buildReplication>;
@@ -89,22 +91,21 @@ export type CounterSource = { readonly counters: Readonly<Record<string, number>
 /** The maximum wait of a large response in the send queue. A client retries after 400 ms without a response. */
 const maxLargeResponseWaitMs = 300;
 
-/** The dependencies that every component receives. */
-export function buildSharedDeps(deps: HostDeps & { readonly clock: ClusterTime }, options: HostOptions) {
+export function buildContext(deps: HostDeps & { readonly clock: ClusterTime }, options: HostOptions): FullContext {
   const { directoryLevel = fixedDirectoryLevel } = deps;
   return { ...deps, directoryLevel, options, groups: new RaftGroups(deps) };
 }
 
 /** The links to the other nodes, the disk health that travels over them, and the transfers that follow from it. */
-export function buildPeers(sharedDeps: SharedDeps) {
-  const peers = new RaftPeers(sharedDeps.bus, sharedDeps.clock, sharedDeps.options, sharedDeps.logger);
-  const diskHealth = new DiskHealth({ ...sharedDeps, peers });
-  return { peers, diskHealth, leaderTransfers: new LeaderTransfers({ ...sharedDeps, diskHealth }) };
+export function buildPeers(context: FullContext) {
+  const peers = new RaftPeers(context.bus, context.clock, context.options, context.logger);
+  const diskHealth = new DiskHealth({ ...context, peers });
+  return { peers, diskHealth, leaderTransfers: new LeaderTransfers({ ...context, diskHealth }) };
 }
 
 /** The path of results back to clients. */
-function buildResponsePath(sharedDeps: SharedDeps) {
-  const { bus, clock, localMap, groups, options } = sharedDeps;
+function buildResponsePath(context: FullContext) {
+  const { bus, clock, localMap, groups, options } = context;
   const largeResponses = new LargeResponsePacer(
     bus,
     clock,
@@ -118,30 +119,30 @@ function buildResponsePath(sharedDeps: SharedDeps) {
     groups,
     () => clock.wallMs(),
   );
-  const operationMetrics = new OperationMetrics(sharedDeps);
+  const operationMetrics = new OperationMetrics(context);
   const responder = new OperationResponder({ outbox, options, operationMetrics });
   return { largeResponses, outbox, operationMetrics, responder };
 }
 
 /** The path of client requests: writes, reads, leases, changes and scans, and their responses. */
 export function buildRequestPath(
-  sharedDeps: SharedDeps,
+  context: FullContext,
   { peers }: WithPeers,
   { leaderless, transactionClient }: HostHooks,
 ) {
-  const { largeResponses, outbox, operationMetrics, responder } = buildResponsePath(sharedDeps);
-  const lockResolver = new LockResolver({ ...sharedDeps, client: transactionClient });
-  const quotas = new BucketQuotas(sharedDeps);
-  const writes = new ShardWrites({ ...sharedDeps, responder, quotas });
-  const leaseKeeper = new LeaseKeeper({ ...sharedDeps, responder });
-  const termChecks = new TermChecks(sharedDeps);
+  const { largeResponses, outbox, operationMetrics, responder } = buildResponsePath(context);
+  const lockResolver = new LockResolver({ ...context, client: transactionClient });
+  const quotas = new BucketQuotas(context);
+  const writes = new ShardWrites({ ...context, responder, quotas });
+  const leaseKeeper = new LeaseKeeper({ ...context, responder });
+  const termChecks = new TermChecks(context);
   const readIndexes = new ReadIndexes({
-    ...sharedDeps,
+    ...context,
     confirm: (group, done) => readBarrier.confirm(group, 'wholeShard', done),
   });
-  const readBarrier: ReadBarrier = new ReadBarrier({ ...sharedDeps, lockResolver, termChecks, readIndexes });
+  const readBarrier: ReadBarrier = new ReadBarrier({ ...context, lockResolver, termChecks, readIndexes });
   const reads = new ShardReads({
-    ...sharedDeps,
+    ...context,
     largeResponses,
     responder,
     lockResolver,
@@ -150,10 +151,10 @@ export function buildRequestPath(
     readBarrier,
     termChecks,
   });
-  const validator = new OperationValidator({ ...sharedDeps, responder });
-  const stepValidator = new TransactionStepValidator(sharedDeps);
+  const validator = new OperationValidator({ ...context, responder });
+  const stepValidator = new TransactionStepValidator(context);
   const operationServer = new OperationServer({
-    ...sharedDeps,
+    ...context,
     validator,
     stepValidator,
     responder,
@@ -162,11 +163,11 @@ export function buildRequestPath(
     leaderless,
     quotas,
   });
-  const changeServer = new ChangeServer({ ...sharedDeps, readBarrier, peers });
-  const scanSnapshots = new ScanSnapshots({ ...sharedDeps, readBarrier });
+  const changeServer = new ChangeServer({ ...context, readBarrier, peers });
+  const scanSnapshots = new ScanSnapshots({ ...context, readBarrier });
   const pointOperationCount = (): number => outbox.results;
   const scanServer = new ScanServer({
-    ...sharedDeps,
+    ...context,
     largeResponses,
     readBarrier,
     scanSnapshots,
@@ -194,31 +195,31 @@ export function buildRequestPath(
 
 /** The lifecycle of the local replicas: opening, repair, comparison, placement and snapshots. */
 export function buildReplication(
-  sharedDeps: SharedDeps,
+  context: FullContext,
   { peers, leaderTransfers, writes, readBarrier, leaseKeeper }: WithRequestPath,
   hooks: HostHooks,
 ) {
-  const { clock, store, localMap, options } = sharedDeps;
-  const mapSaver = new MapSaver(localMap, sharedDeps.saveMap);
+  const { clock, store, localMap, options } = context;
+  const mapSaver = new MapSaver(localMap, context.saveMap);
   const persistMap = (): Promise<void> => mapSaver.save();
   const listeners = { removalListeners: [writes, readBarrier, leaseKeeper], splitListeners: [leaseKeeper] };
   const hasRecentContact = (node: NodeId): boolean =>
     clock.nowMs() - peers.lastContactMs(node) < options.raft.electionTimeoutMs;
-  const replicas = new Replicas({ ...sharedDeps, ...listeners, persistMap, hasRecentContact }, options);
+  const replicas = new Replicas({ ...context, ...listeners, persistMap, hasRecentContact });
   const onRollback = (): void => hooks.leaderless()?.localReplicas.onRollback();
-  const rollbackDetector = new RollbackDetector({ ...sharedDeps, peers, replicas, onRollback });
+  const rollbackDetector = new RollbackDetector({ ...context, peers, replicas, onRollback });
   const { claims, splitReplicas } = replicas;
   store.setArcResolver((shardId) => claims.claimedArcOf(shardId));
   store.splitter.listener = splitReplicas;
-  const damageHandler = new StateDamageHandler({ ...sharedDeps, replicas, readBarrier, peers });
+  const damageHandler = new StateDamageHandler({ ...context, replicas, readBarrier, peers });
   const onOutvoted = (group: RaftGroup, index: number, canReplace: boolean): void =>
     damageHandler.onOutvoted(group, index, canReplace, clock.nowMs());
-  const comparisons = new ReplicaComparisons({ ...sharedDeps, onOutvoted });
-  const placement = new PlacementReconciler({ ...sharedDeps, replicas, leaderTransfers, onReports: hooks.onReports });
-  const retention = new LogRetention({ ...sharedDeps, peers });
+  const comparisons = new ReplicaComparisons({ ...context, onOutvoted });
+  const placement = new PlacementReconciler({ ...context, replicas, leaderTransfers, onReports: hooks.onReports });
+  const retention = new LogRetention({ ...context, peers });
   const snapshotTransport = new SnapshotTransport({
-    ...sharedDeps,
-    files: sharedDeps.snapshotFiles,
+    ...context,
+    files: context.snapshotFiles,
     splitReplicas,
     retention,
     hasRecentContact,
@@ -237,15 +238,15 @@ export function buildReplication(
 }
 
 /** Background work on logs and keys, and the components that only observe them. */
-export function buildMaintenance(sharedDeps: SharedDeps, { replicas, retention }: WithReplication) {
+export function buildMaintenance(context: FullContext, { replicas, retention }: WithReplication) {
   return {
-    trimmer: new LogTrimmer({ ...sharedDeps, retention }),
-    sweeper: new ExpirySweeper({ ...sharedDeps, splitReplicas: replicas.splitReplicas }),
-    bucketDropProposer: new BucketDropProposer(sharedDeps),
-    uniqueRuleProposer: new UniqueRuleProposer(sharedDeps),
-    splitProposer: new SplitProposer(sharedDeps),
-    announcer: new Announcer(sharedDeps),
-    shardLocations: new ShardLocations(sharedDeps.localMap, sharedDeps.groups),
+    trimmer: new LogTrimmer({ ...context, retention }),
+    sweeper: new ExpirySweeper({ ...context, splitReplicas: replicas.splitReplicas }),
+    bucketDropProposer: new BucketDropProposer(context),
+    uniqueRuleProposer: new UniqueRuleProposer(context),
+    splitProposer: new SplitProposer(context),
+    announcer: new Announcer(context),
+    shardLocations: new ShardLocations(context.localMap, context.groups),
   };
 }
 
@@ -253,8 +254,7 @@ export function buildMaintenance(sharedDeps: SharedDeps, { replicas, retention }
  * The event loop with the components that it notifies, the periodic tick with its tasks, and the inbox of Raft
  * messages.
  */
-export function buildEventLoop(sharedDeps: SharedDeps, components: WithMaintenance, hooks: HostHooks) {
-  const { clock, logger, groups, wal, store, localMap } = sharedDeps;
+export function buildEventLoop(context: FullContext, components: WithMaintenance, hooks: HostHooks) {
   const {
     peers,
     diskHealth,
@@ -272,11 +272,7 @@ export function buildEventLoop(sharedDeps: SharedDeps, components: WithMaintenan
     components;
   const { trimmer, bucketDropProposer, uniqueRuleProposer, splitProposer, announcer, shardLocations } = components;
   const turnLoop = new TurnLoop({
-    clock,
-    logger,
-    groups,
-    wal,
-    store,
+    ...context,
     snapshots: snapshotTransport,
     links: peers,
     beforeVote: (node) => hooks.leaderless()?.clockPoll.pollBeforeVoteRequest(node),
@@ -312,26 +308,25 @@ export function buildEventLoop(sharedDeps: SharedDeps, components: WithMaintenan
     writes,
     uniqueRuleProposer,
     splitProposer,
-    new LostSplitProposer(sharedDeps),
+    new LostSplitProposer(context),
     quotas,
     components.scanSnapshots,
     components.retention,
   ];
-  const ticker = new Ticker({ clock, groups, peers, tasks });
-  const wasSplit = (shardId: ShardId): boolean => localMap.childShardsOf(shardId).length > 0;
-  const inbox = new GroupInbox({ ...sharedDeps, peers, ticker, diskFitness: diskHealth, wasSplit, rollbackDetector });
+  const ticker = new Ticker({ ...context, peers, tasks });
+  const inbox = new GroupInbox({ ...context, peers, ticker, diskFitness: diskHealth, rollbackDetector });
   return { turnLoop, ticker, inbox };
 }
 
 /** The services for backups, the manager, operators and map requests. */
-export function buildAdministration(sharedDeps: SharedDeps, components: WithEventLoop, hooks: HostHooks) {
+export function buildAdministration(context: FullContext, components: WithEventLoop, hooks: HostHooks) {
   const { diskHealth, readBarrier, leaseKeeper, changeServer, replicas, comparisons, onOutvoted } = components;
   const { leaderless, compareLeaderless, status, traffic, mirrors, recovery } = hooks;
-  const backupServer = new BackupServer({ ...sharedDeps, leaderless });
-  const systemShard = new SystemShard({ ...sharedDeps, readBarrier });
+  const backupServer = new BackupServer({ ...context, leaderless });
+  const systemShard = new SystemShard({ ...context, readBarrier });
   const slowDisks = (): readonly NodeDiskSpeed[] => diskHealth.slowDisks;
   const adminServer = new AdminServer({
-    ...sharedDeps,
+    ...context,
     replicas,
     systemShard,
     leaseKeeper,
@@ -347,7 +342,7 @@ export function buildAdministration(sharedDeps: SharedDeps, components: WithEven
     recovery,
     scanSnapshots: components.scanSnapshots,
   });
-  const mapServer = new MapServer({ ...sharedDeps, hasStrays: hooks.hasStrays });
+  const mapServer = new MapServer({ ...context, hasStrays: hooks.hasStrays });
   return { backupServer, systemShard, adminServer, mapServer };
 }
 

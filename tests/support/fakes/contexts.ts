@@ -1,13 +1,14 @@
 /** The contexts of the node's subsystems, for the unit test of one component. A test supplies what that component uses. */
-import { seededRandom } from '../../../src/base/index.js';
+import { nodeId, seededRandom } from '../../../src/base/index.js';
 import type { LeaderlessContext } from '../../../src/node/leaderless/context.js';
+import type { HostContext } from '../../../src/node/multiraft/context.js';
 import { silentLogger } from '../silent-logger.js';
 import { VirtualClock } from '../virtual-clock.js';
 
-/** Any members of a context, each with any of its own members. */
-type Fakes<Context> = {
-  readonly [Name in keyof Context]?: Context[Name] extends CallableFunction ? Context[Name] : Partial<Context[Name]>;
-};
+/** Any members of an object, at any depth. */
+type Fakes<Real> = Real extends string | number | CallableFunction
+  ? Real
+  : { readonly [Name in keyof Real]?: Fakes<Real[Name]> };
 
 const commonDefaults = () => ({
   clock: new VirtualClock(),
@@ -20,3 +21,10 @@ const commonDefaults = () => ({
 
 export const fakeLeaderlessContext = (fakes: Fakes<LeaderlessContext>): LeaderlessContext =>
   ({ ...commonDefaults(), acceptsUpdate: () => true, isDiskBehind: () => false, ...fakes }) as LeaderlessContext;
+
+export const fakeHostContext = (fakes: Fakes<HostContext> = {}): HostContext =>
+  ({
+    ...commonDefaults(),
+    options: { cluster: 'test', nodeId: nodeId('n1'), limits: {} },
+    ...fakes,
+  }) as unknown as HostContext;

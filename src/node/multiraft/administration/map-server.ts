@@ -1,17 +1,11 @@
 /**
  * Answers requests for the cluster map, which may go to any node. The response includes the leaders known to this node.
  */
-import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
+import type { BusSubscription } from '../../../protocol/transport/index.js';
 import { type ClusterMapAnswer, encodeJsonResponse, mapSubject, queueGroup } from '../../../protocol/wire/index.js';
-import type { RaftGroups } from '../groups/groups.js';
-import type { HostOptions } from '../groups/options.js';
-import type { LocalMap } from '../map/local-map.js';
+import type { HostContext } from '../context.js';
 
-export type MapServerDeps = {
-  readonly bus: Bus;
-  readonly options: Pick<HostOptions, 'cluster'>;
-  readonly localMap: LocalMap;
-  readonly groups: RaftGroups;
+export type MapServerDeps = HostContext & {
   readonly hasStrays: () => boolean;
 };
 

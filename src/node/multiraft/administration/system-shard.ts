@@ -7,24 +7,19 @@
  *    term, therefore never overwrites a record it has not seen: a former leader's entries are either applied before the
  *    first read of the new term or lost.
  */
-import { type Clock, pause, RingraftError, systemBucketId, systemShardId } from '../../../base/index.js';
+import { pause, RingraftError, systemBucketId, systemShardId } from '../../../base/index.js';
 import { CommandKind, encodeCommandBatch, internalCommand, type ScanPair } from '../../../protocol/wire/index.js';
 import { EntryType } from '../../../raft/index.js';
-import { isUnreadable, prepareEntry, type StateMachine } from '../../../storage/state-machine/index.js';
+import { isUnreadable, prepareEntry } from '../../../storage/state-machine/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
 import type { ProposalOutcome } from '../groups/pending.js';
-import type { LocalMap } from '../map/local-map.js';
 import type { ReadBarrier } from '../operations/reads/read-barrier.js';
 
 /** An undefined `value` deletes the record. */
 export type SystemRecord = { readonly key: string; readonly value: string | undefined };
 
-export type SystemShardDeps = {
-  readonly clock: Clock;
-  readonly store: StateMachine;
-  readonly localMap: LocalMap;
-  readonly groups: RaftGroups;
+export type SystemShardDeps = HostContext & {
   readonly readBarrier: Pick<ReadBarrier, 'confirm'>;
 };
 

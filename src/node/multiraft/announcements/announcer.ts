@@ -8,7 +8,6 @@
  * 2. If no bucket announces changes, writes have no extra cost.
  */
 import { type BucketId, isRingraftError, userKeyOf } from '../../../base/index.js';
-import type { BusRuntime } from '../../../protocol/transport/index.js';
 import {
   announcementOf,
   announcementRoot,
@@ -16,20 +15,13 @@ import {
   changeNames,
   isAnnouncement,
 } from '../../../protocol/wire/index.js';
-import type { AppliedEntry, ChangedKey, StateMachine } from '../../../storage/state-machine/index.js';
+import type { AppliedEntry, ChangedKey } from '../../../storage/state-machine/index.js';
+import type { HostContext } from '../context.js';
 import type { AppliedListener, RoleListener } from '../event-loop/subscribers.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { HostOptions } from '../groups/options.js';
-import type { LocalMap } from '../map/local-map.js';
 
 /** The pause after NATS denies an announcement. Every denied attempt adds a line to the NATS server's log. */
 const deniedPauseMs = 10_000;
-
-export type AnnouncerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
-  readonly store: Pick<StateMachine, 'changedKeysSince'>;
-  readonly localMap: LocalMap;
-  readonly options: Pick<HostOptions, 'subjectPrefix'>;
-};
 
 export class Announcer implements AppliedListener, RoleListener {
   /** The numbers of changes that were published and that could not be published. */
@@ -43,7 +35,7 @@ export class Announcer implements AppliedListener, RoleListener {
   private readonly lastLedTerms = new WeakMap<RaftGroup, number>();
   private deniedUntilMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly deps: AnnouncerDeps) {
+  constructor(private readonly deps: HostContext) {
     const { bus, localMap, options } = deps;
     this.subjectRoot = announcementRoot(options.subjectPrefix ?? 'kv');
     this.onMap(localMap.current);

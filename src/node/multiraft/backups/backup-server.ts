@@ -6,7 +6,6 @@
 import { isUtf8 } from 'node:buffer';
 import { gzipSync } from 'node:zlib';
 import { assertNever, emptyBytes, levelFor, RingraftError, type ShardId, supports } from '../../../base/index.js';
-import type { Bus } from '../../../protocol/transport/index.js';
 import {
   type BackupAnswer,
   type BackupRequest,
@@ -19,9 +18,9 @@ import {
   type MapBucket,
   type MergeKind,
 } from '../../../protocol/wire/index.js';
-import type { StateMachine } from '../../../storage/state-machine/index.js';
 import { isLeaderless, type LeaderlessService, memberExpiries, readViewOf } from '../../leaderless/index.js';
-import { WriteBarrier, type WriteBarrierDeps } from './write-barrier.js';
+import type { HostContext } from '../context.js';
+import { WriteBarrier } from './write-barrier.js';
 
 const maxChunkBytes = 256 * 1024;
 /** The space reserved for the header of a response chunk. */
@@ -29,9 +28,7 @@ const chunkHeaderBytes = 8 * 1024;
 
 type CheckpointPartRequest = Extract<BackupRequest, { readonly op: 'copyPart' }>;
 
-export type BackupServerDeps = WriteBarrierDeps & {
-  readonly bus: Pick<Bus, 'maxPayloadBytes'>;
-  readonly store: Pick<StateMachine, 'checkpoints'>;
+export type BackupServerDeps = HostContext & {
   /** Returns undefined until leaderless storage has started on this node. */
   readonly leaderless: () => LeaderlessService | undefined;
 };

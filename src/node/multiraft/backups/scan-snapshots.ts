@@ -13,9 +13,7 @@
 import {
   assertNever,
   type BucketId,
-  type Clock,
   levelFor,
-  type NodeId,
   pause,
   RingraftError,
   type ShardId,
@@ -29,10 +27,9 @@ import {
   type ScanSnapshotAnswer,
   type ScanSnapshotRequest,
 } from '../../../protocol/wire/index.js';
-import type { Arc, BucketView, StateMachine } from '../../../storage/state-machine/index.js';
+import type { Arc, BucketView } from '../../../storage/state-machine/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
-import type { LocalMap } from '../map/local-map.js';
 import type { ReadBarrier } from '../operations/reads/read-barrier.js';
 import { type ScanPause, ScanWritePauses } from './scan-pauses.js';
 import { leadsDataShard } from './write-barrier.js';
@@ -46,14 +43,8 @@ export const maxSnapshotAgeMs = 30 * 60_000;
 const maxCaptureMs = 5000;
 const drainCheckMs = 1;
 
-export type ScanSnapshotsDeps = {
-  readonly clock: Clock;
-  readonly localMap: LocalMap;
-  readonly groups: RaftGroups;
-  readonly options: { readonly nodeId: NodeId };
-  readonly store: Pick<StateMachine, 'bucketViews' | 'arcOf' | 'transactionsIn' | 'damagedShards'>;
+export type ScanSnapshotsDeps = HostContext & {
   readonly readBarrier: Pick<ReadBarrier, 'confirm'>;
-  readonly diskSpace?: { readonly isFull: boolean };
 };
 
 /** What a page is read from. `share` is the fraction of this node's keys that the view has. */

@@ -10,7 +10,6 @@
  * 3. No write is held for longer than `maxWritePauseMs`, even if the backup fails.
  */
 import {
-  type Clock,
   emptyBytes,
   type NodeId,
   noReplica,
@@ -27,21 +26,14 @@ import {
   type HeldShard,
   internalCommand,
 } from '../../../protocol/wire/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { proposeInternal } from '../groups/internal-proposals.js';
-import type { LocalMap } from '../map/local-map.js';
 
 const maxWritePauseMs = 1000;
 
 type CutRequest = Extract<BackupRequest, { readonly op: 'cut' }>;
-
-export type WriteBarrierDeps = {
-  readonly clock: Clock;
-  readonly localMap: LocalMap;
-  readonly groups: RaftGroups;
-  readonly options: { readonly nodeId: NodeId };
-};
 
 /** The name under which snapshot scans hold shards (`ScanWritePauses`). A backup's hold replaces theirs. */
 export const scanHoldId = 'scans';
@@ -71,7 +63,7 @@ export function resumePausedWrites(groups: RaftGroups, cut: string): void {
 export class WriteBarrier {
   readonly counters = { shardsHeld: 0, shardsCut: 0 };
 
-  constructor(private readonly deps: WriteBarrierDeps) {}
+  constructor(private readonly deps: HostContext) {}
 
   private leads(group: RaftGroup): boolean {
     return leadsDataShard(this.deps.groups, group);

@@ -4,7 +4,7 @@
  * the outvoted replica.
  */
 import { levelFor, type ReplicaId, RingraftError, type ShardId, supports } from '../../../base/index.js';
-import { type BusRuntime, NodeCalls } from '../../../protocol/transport/index.js';
+import { NodeCalls } from '../../../protocol/transport/index.js';
 import {
   type AdminRequest,
   adminSubject,
@@ -17,10 +17,8 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { ShardDigest, StateMachine } from '../../../storage/state-machine/index.js';
 import { ScrubSchedule } from '../../leaderless/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
-import type { HostOptions } from '../groups/options.js';
-import type { LocalMap } from '../map/local-map.js';
 import { ShardScrubber } from './shard-scrubber.js';
 
 /** The maximum number of concurrent comparisons. Each one pins an engine snapshot from when it began. */
@@ -31,11 +29,7 @@ const checkIntervalMs = 1000;
 /** The polling interval while a comparison is running or queued. */
 const busyCheckIntervalMs = 100;
 
-export type ComparisonsDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
-  readonly store: Pick<StateMachine, 'digests' | 'damagedShards' | 'compactionDebt'>;
-  readonly localMap: LocalMap;
-  readonly groups: RaftGroups;
-  readonly options: Pick<HostOptions, 'cluster'>;
+export type ComparisonsDeps = HostContext & {
   /** Called when the local replica's digest differs from the majority's. See `StateDamageHandler`. */
   readonly onOutvoted: (group: RaftGroup, index: number, canReplace: boolean) => void;
 };

@@ -8,19 +8,18 @@
  * Invariant: a replica is told that it may be replaced only if it alone differs, the other replicas form a majority,
  * each of them has just confirmed its digest, and no other replica is being added.
  */
-import { type Clock, emptyBytes, type ReplicaId, systemBucketId } from '../../../base/index.js';
+import { emptyBytes, type ReplicaId, systemBucketId } from '../../../base/index.js';
 import {
   CommandKind,
   type DigestResponse,
   internalCommand,
   type ReplicaDifference,
 } from '../../../protocol/wire/index.js';
-import type { ShardDigest, StateMachine } from '../../../storage/state-machine/index.js';
+import type { ShardDigest } from '../../../storage/state-machine/index.js';
 import { type ScheduledShard, scrubDelays } from '../../leaderless/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
 import { proposeInternal } from '../groups/internal-proposals.js';
-import type { LocalMap } from '../map/local-map.js';
 import { DigestRound } from './digest-round.js';
 import { compareDigests, type DigestVerdict, differenceOf } from './verdict.js';
 
@@ -29,11 +28,7 @@ const { normal, soon, retryMs } = scrubDelays;
 /** The interval at which the digests are requested again while an outvoted replica awaits replacement. */
 const recheckIntervalMs = 2000;
 
-export type ShardScrubberDeps = {
-  readonly clock: Pick<Clock, 'wallMs'>;
-  readonly store: Pick<StateMachine, 'digests'>;
-  readonly localMap: LocalMap;
-  readonly groups: RaftGroups;
+export type ShardScrubberDeps = HostContext & {
   /** Requests the digest of a replica, possibly the local one. The response is passed to `onResponse`. */
   readonly requestDigest: (replicaId: ReplicaId, index: number, isFullDigest: boolean) => void;
   /** Notifies a replica, possibly the local one, that its digest differs from the majority's. See `AdminRequest`. */

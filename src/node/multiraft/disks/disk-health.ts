@@ -1,23 +1,14 @@
 /** Tracks whether this node's disk and its peers' disks are stalled, slow or full. `leader-transfers.ts` acts on that. */
-import type { Logger, NodeId } from '../../../base/index.js';
+import type { NodeId } from '../../../base/index.js';
 import type { ComparedDiskSpeed, DiskSpeed } from '../../../protocol/wire/index.js';
-import type { Wal } from '../../../storage/wal/index.js';
+import type { HostContext } from '../context.js';
 import type { DiskFitness } from '../event-loop/group-inbox.js';
 import type { RaftPeers } from '../event-loop/peers.js';
 import type { TickTask } from '../event-loop/ticker.js';
-import type { RaftGroups } from '../groups/groups.js';
-import type { HostOptions } from '../groups/options.js';
-import type { DiskSpaceMonitor } from './disk-space-monitor.js';
 import { isAboutAsSlow, type NodeDiskSpeed, SlowDiskDetector } from './slow-disk.js';
 
-export type DiskHealthDeps = {
-  readonly logger: Logger;
-  readonly wal: Wal;
-  /** If absent, the disk never counts as full. */
-  readonly diskSpace?: DiskSpaceMonitor;
-  readonly groups: RaftGroups;
+export type DiskHealthDeps = HostContext & {
   readonly peers: RaftPeers;
-  readonly options: HostOptions;
 };
 
 /** A write counts as stalled only if the event loop was ready for its result during this share of the time limit. */

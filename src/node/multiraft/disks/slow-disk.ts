@@ -7,11 +7,10 @@
  * 2. A slow disk must be healthy for a probation period before its node leads again. The period grows with each
  *    relapse.
  */
-import type { Logger, NodeId } from '../../../base/index.js';
+import type { NodeId } from '../../../base/index.js';
 import type { ComparedDiskSpeed, DiskSpeed } from '../../../protocol/wire/index.js';
-import type { Wal } from '../../../storage/wal/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftPeers } from '../event-loop/peers.js';
-import type { RaftGroups } from '../groups/groups.js';
 
 const checkIntervalMs = 1000;
 /** A disk that writes faster than this never counts as slow, however fast the other disks are. */
@@ -28,11 +27,8 @@ const recoveredRatio = 2;
 const initialProbationSeconds = 10;
 const maxProbationSeconds = 300;
 
-export type SlowDiskDetectorDeps = {
-  readonly logger: Logger;
-  readonly wal: Wal;
+export type SlowDiskDetectorDeps = HostContext & {
   readonly peers: RaftPeers;
-  readonly groups: RaftGroups;
 };
 
 export type NodeDiskSpeed = ComparedDiskSpeed & { readonly nodeId: NodeId };

@@ -1,11 +1,8 @@
 /** Delivers incoming Raft messages to the local groups, and notifies the groups when a peer node fails or returns. */
 import type { NodeId, ShardId } from '../../../base/index.js';
-import type { BusRuntime } from '../../../protocol/transport/index.js';
 import type { AppendRequest, Contradiction, RaftMessage } from '../../../raft/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
-import type { MemoryAdmission } from '../groups/memory-admission.js';
-import type { HostOptions } from '../groups/options.js';
 import type { PeerEventListener, PeerRollbackListener, RaftPeers } from './peers.js';
 import type { Ticker } from './ticker.js';
 
@@ -30,18 +27,11 @@ export type RollbackPort = PeerRollbackListener & {
   onContradiction(group: RaftGroup, contradiction: Contradiction): void;
 };
 
-export type GroupInboxDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
-  readonly groups: RaftGroups;
+export type GroupInboxDeps = HostContext & {
   readonly peers: RaftPeers;
   readonly ticker: Pick<Ticker, 'tickSoon'>;
   readonly diskFitness: DiskFitness;
   readonly rollbackDetector: RollbackPort;
-  /** Whether the shard was split, so that its earliest log entries cover keys that now belong to other shards. */
-  readonly wasSplit: (shardId: ShardId) => boolean;
-  readonly store: { readonly pendingWriteBytes: number; readonly writtenBytes: number };
-  readonly diskSpace?: { readonly isFull: boolean };
-  readonly options: Pick<HostOptions, 'limits'>;
-  readonly memory?: MemoryAdmission | undefined;
 };
 
 /**
@@ -129,7 +119,8 @@ export class GroupInbox implements PeerEventListener {
    * too. Its leader sends a snapshot once it has applied the split.
    */
   private needsSnapshot({ shardId, raft }: RaftGroup): boolean {
-    return raft.lastIndex === 0 && raft.configuration.voters.length === 0 && this.deps.wasSplit(shardId);
+    const isEmpty = raft.lastIndex === 0 && raft.configuration.voters.length === 0;
+    return isEmpty && this.deps.localMap.childShardsOf(shardId).length > 0;
   }
 
   /**

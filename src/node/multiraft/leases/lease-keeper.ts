@@ -12,7 +12,7 @@
  * 4. The leader proposes to delete the keys of an ended lease until none is left: one entry at a time, with at most
  *    `maxCommandsPerEntry`.
  */
-import { type BucketId, type Clock, supports, systemShardId, userKeyOf } from '../../../base/index.js';
+import { type BucketId, supports, systemShardId, userKeyOf } from '../../../base/index.js';
 import {
   areLocksSuspended,
   CommandKind,
@@ -26,13 +26,12 @@ import {
   OperationKind,
   OrderRefusal,
 } from '../../../protocol/wire/index.js';
-import type { AppliedEntry, LeaseTable, ShardLease, StateMachine } from '../../../storage/state-machine/index.js';
+import type { AppliedEntry, LeaseTable, ShardLease } from '../../../storage/state-machine/index.js';
+import type { HostContext } from '../context.js';
 import type { AppliedListener, RoleListener } from '../event-loop/subscribers.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
 import { proposeInternal } from '../groups/internal-proposals.js';
 import { type PendingNodeOperation, writerOf } from '../groups/pending.js';
-import type { LocalMap } from '../map/local-map.js';
 import { versionRetentionOf } from '../map/version-retention.js';
 import { isSingleUseKey, lockQueuePrefixOf } from '../operations/lock-keys.js';
 import type { OperationResponder } from '../operations/operation-responder.js';
@@ -58,11 +57,7 @@ const maxCommandsPerEntry = 256;
 /** The maximum total size of the keys listed in a response. */
 const maxListedKeyBytes = 64 * 1024;
 
-export type LeaseKeeperDeps = {
-  readonly clock: Clock;
-  readonly store: Pick<StateMachine, 'oldValueBudget' | 'leasesOf' | 'hasMovedKey' | 'isFenced'>;
-  readonly localMap: LocalMap;
-  readonly groups: RaftGroups;
+export type LeaseKeeperDeps = HostContext & {
   readonly responder: OperationResponder;
 };
 

@@ -4,19 +4,12 @@
  */
 import { emptyBytes } from '../../../base/index.js';
 import { CommandKind, internalCommand, type LogCommand } from '../../../protocol/wire/index.js';
-import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { RaftGroup } from '../groups/group.js';
-import { MapChangeProposer, type MapChangeProposerDeps } from './map-change-proposer.js';
+import { MapChangeProposer } from './map-change-proposer.js';
 
 const keepLeasesFlag = Buffer.of(1);
 
-export type BucketDropProposerDeps = MapChangeProposerDeps & { readonly store: Pick<StateMachine, 'droppedBuckets'> };
-
 export class BucketDropProposer extends MapChangeProposer {
-  constructor(private readonly deps: BucketDropProposerDeps) {
-    super(deps);
-  }
-
   protected get mayHaveChanges(): boolean {
     return this.deps.localMap.removedBuckets.size > 0;
   }

@@ -9,14 +9,14 @@
  * 3. Expiry hints are local to a node, and a snapshot brings only those of current values. A follower can therefore
  *    have a stale hint that its leader lacks. It removes such a hint itself once the hint is overdue.
  */
-import type { Clock, NodeId, ShardId, Timer } from '../../../base/index.js';
+import type { ShardId, Timer } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import { CommandKind, internalCommand, type LogCommand, type MapBucket } from '../../../protocol/wire/index.js';
-import type { ExpiredKey, StateMachine } from '../../../storage/state-machine/index.js';
+import type { ExpiredKey } from '../../../storage/state-machine/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
 import { proposeInternal } from '../groups/internal-proposals.js';
-import { isPlacedOn, type LocalMap } from '../map/local-map.js';
+import { isPlacedOn } from '../map/local-map.js';
 import { encodeMarkerTtl, versionRetentionOf } from '../map/version-retention.js';
 
 const sweepIntervalMs = 1000;
@@ -38,12 +38,7 @@ const hintOverdueMs = 10_000;
  */
 const sourceMarkerWaitMs = 10_000;
 
-export type ExpirySweeperDeps = {
-  readonly clock: Clock;
-  readonly options: { readonly nodeId: NodeId };
-  readonly store: StateMachine;
-  readonly localMap: LocalMap;
-  readonly groups: RaftGroups;
+export type ExpirySweeperDeps = HostContext & {
   /** Tells whether a split is about to create a shard's local replica from the keys of another shard. */
   readonly splitReplicas: { isPendingFromSplit(shardId: ShardId): boolean };
 };

@@ -11,25 +11,18 @@
  * 3. Retained entries that every member has are soon packed, that is, copied into a ring buffer. As objects with a
  *    medium lifetime, they would be the most expensive kind for V8 to collect.
  */
-import type { Clock, Timer } from '../../../base/index.js';
+import type { Timer } from '../../../base/index.js';
 import type { Raft } from '../../../raft/index.js';
-import type { ShardPosition, StateMachine } from '../../../storage/state-machine/index.js';
-import type { Wal } from '../../../storage/wal/index.js';
+import type { ShardPosition } from '../../../storage/state-machine/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
-import type { HostOptions } from '../groups/options.js';
 
 const checkIntervalMs = 250;
 /** A group whose oldest record is more segments back than this has its log released up to its applied index. */
 const maxSegmentsBehind = 3;
 
-export type LogTrimmerDeps = {
-  readonly clock: Clock;
-  readonly wal: Wal;
-  readonly store: Pick<StateMachine, 'syncWritten'>;
-  readonly groups: RaftGroups;
+export type LogTrimmerDeps = HostContext & {
   readonly retention: { readonly backlogBytes: number };
-  readonly options: Pick<HostOptions, 'limits'>;
 };
 
 export class LogTrimmer {

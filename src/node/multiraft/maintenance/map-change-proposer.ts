@@ -5,18 +5,15 @@
  *
  * These entries are idempotent, because the next leader may propose them again.
  */
-import { type Clock, systemShardId } from '../../../base/index.js';
+import { systemShardId } from '../../../base/index.js';
 import type { LogCommand } from '../../../protocol/wire/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
 import { proposeInternal } from '../groups/internal-proposals.js';
-import type { LocalMap } from '../map/local-map.js';
 
 const defaultIntervalMs = 1000;
 /** The delay after a round that proposed entries, since other shards may have refused theirs. */
 const retryDelayMs = 100;
-
-export type MapChangeProposerDeps = { readonly clock: Clock; readonly localMap: LocalMap; readonly groups: RaftGroups };
 
 /** `epoch` is that of the map for which the entry was proposed. */
 type ProposedEntry = { readonly term: number; readonly index: number; readonly epoch: number };
@@ -27,7 +24,7 @@ export abstract class MapChangeProposer {
   private readonly lastProposals = new WeakMap<RaftGroup, ProposedEntry>();
 
   constructor(
-    private readonly baseDeps: MapChangeProposerDeps,
+    protected readonly deps: HostContext,
     private readonly intervalMs = defaultIntervalMs,
   ) {}
 
@@ -42,7 +39,7 @@ export abstract class MapChangeProposer {
   }
 
   onTick(nowMs: number): void {
-    const { groups } = this.baseDeps;
+    const { groups } = this.deps;
     if (!this.mayHaveChanges || nowMs < this.dueMs || groups.isShuttingDown) return;
     this.dueMs = nowMs + this.intervalMs;
     for (const group of groups) {
@@ -56,14 +53,14 @@ export abstract class MapChangeProposer {
   private proposeChanges(group: RaftGroup): boolean {
     const { raft } = group;
     const lastProposal = this.lastProposals.get(group);
-    const { epoch } = this.baseDeps.localMap.current;
+    const { epoch } = this.deps.localMap.current;
     if (lastProposal?.term === raft.currentTerm && raft.appliedIndex < lastProposal.index) {
       // The changes of a newer map follow as soon as this entry is applied, not after a whole interval.
       if (lastProposal.epoch < epoch) this.dueMs = 0;
       return false;
     }
     const commands = this.commandsFor(group);
-    const position = commands.length === 0 ? undefined : proposeInternal(this.baseDeps, group, commands);
+    const position = commands.length === 0 ? undefined : proposeInternal(this.deps, group, commands);
     if (position === undefined) return false;
     this.lastProposals.set(group, { term: position.term, index: position.index, epoch });
     return true;

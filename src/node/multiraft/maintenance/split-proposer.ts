@@ -5,21 +5,16 @@
 import { emptyBytes, systemBucketId } from '../../../base/index.js';
 import { CommandKind, encodeSplitRecord, internalCommand, type LogCommand } from '../../../protocol/wire/index.js';
 import { isJoint } from '../../../raft/index.js';
-import type { StateMachine } from '../../../storage/state-machine/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import { MapChangeProposer, type MapChangeProposerDeps } from './map-change-proposer.js';
+import { MapChangeProposer } from './map-change-proposer.js';
 
 /** The interval is short because operations on the upper half wait for the split. */
 const splitCheckIntervalMs = 20;
 const lostSplitCheckIntervalMs = 1000;
 
-export type SplitProposerDeps = MapChangeProposerDeps & { readonly store: Pick<StateMachine, 'positionOf'> };
-
 export class SplitProposer extends MapChangeProposer {
-  constructor(
-    protected readonly deps: SplitProposerDeps,
-    intervalMs = splitCheckIntervalMs,
-  ) {
+  constructor(deps: HostContext, intervalMs = splitCheckIntervalMs) {
     super(deps, intervalMs);
   }
 
@@ -48,7 +43,7 @@ export class SplitProposer extends MapChangeProposer {
  * half survived, and which the map therefore does not show as in progress.
  */
 export class LostSplitProposer extends SplitProposer {
-  constructor(deps: SplitProposerDeps) {
+  constructor(deps: HostContext) {
     super(deps, lostSplitCheckIntervalMs);
   }
 

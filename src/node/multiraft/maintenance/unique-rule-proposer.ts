@@ -4,21 +4,17 @@
  */
 import { type BucketId, supports } from '../../../base/index.js';
 import type { LogCommand, UniqueRule } from '../../../protocol/wire/index.js';
-import type { StateMachine } from '../../../storage/state-machine/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
 import { type UniqueRulesByBucket, uniqueRuleCommand, uniqueRulesOf } from '../map/unique-commands.js';
-import { MapChangeProposer, type MapChangeProposerDeps } from './map-change-proposer.js';
-
-export type UniqueRuleProposerDeps = MapChangeProposerDeps & {
-  readonly store: { readonly indexes: Pick<StateMachine['indexes'], 'uniqueFieldsIn'> };
-};
+import { MapChangeProposer } from './map-change-proposer.js';
 
 const indexIdsOf = (rule: UniqueRule | undefined): string => (rule?.indexes ?? []).map(({ id }) => id).join();
 
 export class UniqueRuleProposer extends MapChangeProposer {
   private rules: UniqueRulesByBucket;
 
-  constructor(private readonly deps: UniqueRuleProposerDeps) {
+  constructor(deps: HostContext) {
     super(deps);
     this.rules = uniqueRulesOf(deps.localMap.current);
   }

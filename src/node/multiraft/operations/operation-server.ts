@@ -1,13 +1,7 @@
 /** The entry point for client operations. Each one is refused, or routed to the write or read path of its group. */
 import { type ErrorCode, isRingraftError } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import type {
-  BusMessage,
-  BusRuntime,
-  BusSubscription,
-  LocalChannel,
-  ReplyTo,
-} from '../../../protocol/transport/index.js';
+import type { BusMessage, BusSubscription, LocalChannel, ReplyTo } from '../../../protocol/transport/index.js';
 import {
   type ClusterMap,
   ConsistencyLevel,
@@ -22,12 +16,10 @@ import {
   type OperationResult,
 } from '../../../protocol/wire/index.js';
 import { type LeaderlessBucket, type LeaderlessService, lateWriteResult } from '../../leaderless/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
-import type { HostOptions } from '../groups/options.js';
 import type { PendingNodeOperation } from '../groups/pending.js';
 import { MapHistoryCheck, otherHistoryMessage } from '../map/history-check.js';
-import type { LocalMap } from '../map/local-map.js';
 import type { BucketQuotas } from '../quotas/bucket-quotas.js';
 import { OperationIntake } from './operation-intake.js';
 import type { OperationResponder } from './operation-responder.js';
@@ -43,10 +35,7 @@ import {
 import type { TransactionStepValidator } from './validation/step-validator.js';
 import type { ShardWrites } from './writes/shard-writes.js';
 
-export type OperationServerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
-  readonly options: Pick<HostOptions, 'cluster' | 'nodeId' | 'limits'>;
-  readonly localMap: LocalMap;
-  readonly groups: RaftGroups;
+export type OperationServerDeps = HostContext & {
   readonly validator: OperationValidator;
   readonly stepValidator: TransactionStepValidator;
   readonly responder: OperationResponder;
@@ -55,7 +44,6 @@ export type OperationServerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> &
   readonly quotas?: Pick<BucketQuotas, 'quotaDelayReason'>;
   /** Returns undefined until leaderless storage has started on this node. */
   readonly leaderless: () => LeaderlessService | undefined;
-  readonly diskSpace?: { readonly isFull: boolean };
 };
 
 type BatchRefusal = { readonly code: ErrorCode; readonly message: string };

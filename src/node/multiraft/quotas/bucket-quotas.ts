@@ -13,9 +13,10 @@ import {
   OperationKind,
 } from '../../../protocol/wire/index.js';
 import type { AppliedEntry, PointReadResult } from '../../../storage/state-machine/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
 import { additionsOf, bytesByBucket } from './additions.js';
-import { ShardQuotaEnforcer, type ShardQuotaEnforcerDeps } from './shard-quota-enforcer.js';
+import { ShardQuotaEnforcer } from './shard-quota-enforcer.js';
 
 const checkIntervalMs = 50;
 
@@ -27,7 +28,7 @@ export class BucketQuotas {
   private dueMs = 0;
   readonly counters = { evictedKeys: 0, droppedHistories: 0 };
 
-  constructor(private readonly deps: ShardQuotaEnforcerDeps) {}
+  constructor(private readonly deps: HostContext) {}
 
   start(): void {
     this.onMap(this.deps.localMap.current);

@@ -13,7 +13,7 @@
  *    No listing shows those keys, so a user could not purge them by name.
  */
 
-import { bytesToMapKey, type Clock, highest, orderedPrefix } from '../../../base/index.js';
+import { bytesToMapKey, highest, orderedPrefix } from '../../../base/index.js';
 import { ringHash, ringSize } from '../../../protocol/ring/index.js';
 import { CommandKind, internalCommand, type LogCommand, type MapBucket } from '../../../protocol/wire/index.js';
 import {
@@ -21,12 +21,10 @@ import {
   type BucketTally,
   EvictionOrder,
   type SizedKey,
-  type StateMachine,
 } from '../../../storage/state-machine/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
 import { proposeInternal } from '../groups/internal-proposals.js';
-import type { LocalMap } from '../map/local-map.js';
 import { encodeMarkerTtl } from '../map/version-retention.js';
 import { type QuotaAddition, versionOverheadOf } from './additions.js';
 
@@ -44,13 +42,6 @@ const maxEvictingBytes = 8 * 1024 * 1024;
 const maxEntryKeyBytes = 64 * 1024;
 /** The backoff after a search of the whole range failed or found nothing. */
 const searchBackoffMs = 1000;
-
-export type ShardQuotaEnforcerDeps = {
-  readonly clock: Clock;
-  readonly localMap: LocalMap;
-  readonly groups: RaftGroups;
-  readonly store: Pick<StateMachine, 'quotaTallies' | 'transactionsIn' | 'leasesOf'>;
-};
 
 /** The expected effect of writes and evictions that are not applied yet. */
 class PendingUsage {
@@ -97,7 +88,7 @@ export class ShardQuotaEnforcer {
   private searchDueMs = Number.NEGATIVE_INFINITY;
 
   constructor(
-    private readonly deps: ShardQuotaEnforcerDeps,
+    private readonly deps: HostContext,
     private readonly group: RaftGroup,
     readonly tally: BucketTally,
     private bucket: MapBucket,

@@ -8,12 +8,11 @@
  *    A disk may be slow only because its node leads, and the leaders would then go round.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { type NodeId, noReplica, type ReplicaId, type Runtime } from '../../../base/index.js';
+import { type NodeId, noReplica, type ReplicaId } from '../../../base/index.js';
 import { type ClusterMap, leadingNodeOf, successorOf } from '../../../protocol/wire/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
 import { isCaughtUp } from '../groups/hand-over.js';
-import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 
 const minStayMs = 60_000;
@@ -44,11 +43,8 @@ type DiskVerdicts = Readonly<Record<'isStalled' | 'isSlow' | 'isFull', boolean>>
   isSlowOn(node: NodeId, leaderNode: NodeId): boolean;
 };
 
-export type LeaderTransfersDeps = Pick<Runtime, 'clock' | 'logger'> & {
-  readonly groups: RaftGroups;
-  readonly localMap: Pick<LocalMap, 'current'>;
+export type LeaderTransfersDeps = HostContext & {
   readonly diskHealth: DiskVerdicts;
-  readonly options: Pick<HostOptions, 'nodeId'>;
 };
 
 const nodeOf = ({ nodes }: RaftGroup, id: ReplicaId): NodeId => nodes.get(id) as NodeId;

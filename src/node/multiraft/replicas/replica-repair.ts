@@ -22,12 +22,11 @@ import {
   type ShardId,
   type Timer,
 } from '../../../base/index.js';
-import { type BusRuntime, NodeCalls } from '../../../protocol/transport/index.js';
+import { NodeCalls } from '../../../protocol/transport/index.js';
 import { type AdminRequest, adminSubject, type MapShard, type NodeResponse } from '../../../protocol/wire/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
-import type { LocalMap } from '../map/local-map.js';
 import type { DamagedReplica } from './open-groups.js';
 
 const backoff = new Backoff(20, 250);
@@ -41,10 +40,7 @@ export const replacementRequest = (
 
 type PendingRepair = DamagedReplica & { readonly newId: ReplicaId; isCreating: boolean };
 
-export type ReplicaRepairDeps = BusRuntime & {
-  readonly options: HostOptions;
-  readonly localMap: LocalMap;
-  readonly groups: RaftGroups;
+export type ReplicaRepairDeps = HostContext & {
   /** Marks the directory for `level` and creates the empty replica. See `createReplica`. */
   readonly createReplica: (shard: MapShard, replicaId: ReplicaId, level: number) => Promise<RaftGroup>;
   /** Called when the new replica exists and can start participating. */

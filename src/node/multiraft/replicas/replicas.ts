@@ -23,7 +23,6 @@ import {
   type ShardId,
   TurnQueue,
 } from '../../../base/index.js';
-import type { BusRuntime } from '../../../protocol/transport/index.js';
 import {
   type AdminRequest,
   adminSubject,
@@ -33,13 +32,9 @@ import {
   type MapShard,
   type ShardReport,
 } from '../../../protocol/wire/index.js';
-import type { LeaderlessStore, NodeMetadata, StateMachine } from '../../../storage/state-machine/index.js';
-import type { Wal } from '../../../storage/wal/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
-import type { HostOptions } from '../groups/options.js';
-import { isPlacedOn, type LocalMap } from '../map/local-map.js';
-import type { DirectoryLevel } from './directory-level.js';
+import { isPlacedOn } from '../map/local-map.js';
 import { applyLeaderPreferences } from './leader-transfers.js';
 import { checkReplicaCanBeSpared, shardReportOf, stepMembership } from './membership.js';
 import { commitLog, createReplica, type DamagedReplica, type DeferredCleanups, openGroups } from './open-groups.js';
@@ -57,17 +52,7 @@ type ReplicaSplitListener = {
   onSplit(group: RaftGroup): void;
 };
 
-export type ReplicasDeps = BusRuntime & {
-  readonly wal: Wal;
-  readonly store: StateMachine;
-  /** The store of the leaderless buckets. */
-  readonly leaderlessStore?: Pick<LeaderlessStore, 'foregroundActivity'>;
-  readonly nodeMetadata: Pick<NodeMetadata, 'firstStartStage' | 'saveFirstStartStage'>;
-  readonly localMap: LocalMap;
-  readonly directoryLevel: DirectoryLevel;
-  readonly groups: RaftGroups;
-  /** See `DiskSpaceMonitor`. */
-  readonly diskSpace?: { readonly state: string };
+export type ReplicasDeps = HostContext & {
   readonly removalListeners: readonly ReplicaRemovalListener[];
   readonly splitListeners?: readonly ReplicaSplitListener[];
   /** Resolves once the map, or a newer one, is durable. */
@@ -97,17 +82,13 @@ export class Replicas {
   private areRemovalsUrgent = false;
   removedCount = 0;
 
-  constructor(
-    private readonly deps: ReplicasDeps,
-    private readonly options: HostOptions,
-  ) {
+  constructor(private readonly deps: ReplicasDeps) {
     this.repair = new ReplicaRepair({
       ...deps,
-      options,
       createReplica: async (shard, replicaId, level) => {
         await deps.persistMap();
         await deps.directoryLevel.raise(level);
-        return createReplica(deps, options, shard, replicaId);
+        return createReplica(deps, deps.options, shard, replicaId);
       },
       onCreated: (group) => this.startReplica(group),
     });
@@ -117,7 +98,6 @@ export class Replicas {
     this.claims = new RangeClaims({ ...deps, isChanging });
     this.splitReplicas = new SplitReplicas({
       ...deps,
-      options,
       claims: this.claims,
       onSplit: (group) => {
         for (const listener of deps.splitListeners ?? []) listener.onSplit(group);
@@ -138,7 +118,7 @@ export class Replicas {
     };
     const { openedGroups, damagedReplicas, dormantGroups } = await openGroups(
       { ...this.deps, claims: this.claims, cleanups },
-      this.options,
+      this.deps.options,
     );
     for (const group of dormantGroups) this.splitReplicas.addDormant(group);
     for (const group of openedGroups) this.add(group);
@@ -193,7 +173,7 @@ export class Replicas {
 
   private add(group: RaftGroup): void {
     const { groups, localMap } = this.deps;
-    applyLeaderPreferences(group, localMap, this.options.nodeId);
+    applyLeaderPreferences(group, localMap, this.deps.options.nodeId);
     groups.add(group);
   }
 
@@ -216,7 +196,7 @@ export class Replicas {
   adoptMap(map: ClusterMap): boolean {
     const { localMap, groups } = this.deps;
     if (!localMap.adopt(map)) return false;
-    for (const group of groups) applyLeaderPreferences(group, localMap, this.options.nodeId);
+    for (const group of groups) applyLeaderPreferences(group, localMap, this.deps.options.nodeId);
     this.removeObsolete();
     return true;
   }
@@ -237,7 +217,7 @@ export class Replicas {
     if (!this.isMapConfirmed || !localMap.isFounded) return;
     for (const group of [...groups]) {
       const shard = localMap.shard(group.shardId);
-      if (shard === undefined || isPlacedOn(shard, this.options.nodeId) || group.isInstallingSnapshot) continue;
+      if (shard === undefined || isPlacedOn(shard, this.deps.options.nodeId) || group.isInstallingSnapshot) continue;
       // A leader that the map places elsewhere is already deposed (invariant 1). It is removed by a later step, once it
       // has noticed. A sole voter from a rolled-back disk would never notice, and is removed now.
       if (group.raft.isLeader && !group.isFromRolledBackDisk) continue;
@@ -250,7 +230,7 @@ export class Replicas {
     }
     for (const { shardId } of [...this.repair.replicasAwaitingRebuild]) {
       const shard = localMap.shard(shardId);
-      if (shard === undefined || isPlacedOn(shard, this.options.nodeId)) continue;
+      if (shard === undefined || isPlacedOn(shard, this.deps.options.nodeId)) continue;
       this.repair.cancel(shardId);
       // The old state is removed, because it would use space and block its child shards.
       if (this.repair.isAwaitingRebuild(shardId) || !store.isShardOpen(shardId)) continue;
@@ -273,7 +253,7 @@ export class Replicas {
     const isBlocked = (id: ShardId): boolean =>
       this.removingShards.has(id) || this.splitReplicas.isPendingFromSplit(id);
     const isMissing = (shard: MapShard): boolean =>
-      groups.get(shard.id) === undefined && isPlacedOn(shard, this.options.nodeId);
+      groups.get(shard.id) === undefined && isPlacedOn(shard, this.deps.options.nodeId);
     return allShards(localMap.current).some((shard) => isMissing(shard) && isBlocked(shard.id));
   }
 
@@ -388,7 +368,7 @@ export class Replicas {
     const id = shardId as ShardId;
     const shard = this.deps.localMap.shard(id);
     const isBlocked = this.removingShards.has(id) || this.splitReplicas.isPendingFromSplit(id);
-    if (shard === undefined || !isPlacedOn(shard, this.options.nodeId) || isBlocked) {
+    if (shard === undefined || !isPlacedOn(shard, this.deps.options.nodeId) || isBlocked) {
       throw new RingraftError(
         'BUSY',
         `this node cannot create a replica of shard ${shardId} yet: its cluster map does not assign the shard to it, or a removal or split is in progress; retry shortly`,
@@ -445,7 +425,10 @@ export class Replicas {
       if (isLost === true) continue;
       if (this.deps.groups.get(id) !== undefined || this.removingShards.has(id) || this.repair.isAwaitingRebuild(id))
         continue;
-      if (replicas.every(({ nodeId }) => nodeId !== this.options.nodeId) || this.splitReplicas.isPendingFromSplit(id))
+      if (
+        replicas.every(({ nodeId }) => nodeId !== this.deps.options.nodeId) ||
+        this.splitReplicas.isPendingFromSplit(id)
+      )
         continue;
       missingShards.add(id);
       if (this.missingShards.has(id)) this.repair.add({ shardId: id, replicaId: noReplica, reason: undefined });
@@ -481,7 +464,7 @@ export class Replicas {
     };
     const { bus, logger } = this.deps;
     try {
-      bus.publish('client', adminSubject(this.options.cluster, node), Buffer.from(JSON.stringify(invitation)));
+      bus.publish('client', adminSubject(this.deps.options.cluster, node), Buffer.from(JSON.stringify(invitation)));
     } catch (error) {
       logger.warn(
         { shardId, node, error: messageOf(error) },

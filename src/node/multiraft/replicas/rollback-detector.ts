@@ -19,24 +19,18 @@
  *    clock, so after a wipe the peers may remember greater ones. Empty replicas are still condemned, because they may be
  *    copies of replicas that have voted since.
  */
-import { assertNever, type NodeId, type ReplicaId, type Runtime } from '../../../base/index.js';
+import { assertNever, type NodeId, type ReplicaId } from '../../../base/index.js';
 import type { LogCounters } from '../../../protocol/wire/index.js';
 import { type Configuration, type Contradiction, membersOf, type RaftMessage } from '../../../raft/index.js';
-import { firstLogMarkOf, logMarksPerIncarnation, type NodeMetadata } from '../../../storage/state-machine/index.js';
-import type { Wal } from '../../../storage/wal/index.js';
+import { firstLogMarkOf, logMarksPerIncarnation } from '../../../storage/state-machine/index.js';
+import type { HostContext } from '../context.js';
 import type { RollbackPort } from '../event-loop/group-inbox.js';
 import type { RaftPeers } from '../event-loop/peers.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
-import type { HostOptions } from '../groups/options.js';
 import type { Replicas } from './replicas.js';
 import { SupersededError } from './superseded-error.js';
 
-export type RollbackDetectorDeps = Pick<Runtime, 'clock' | 'logger'> & {
-  readonly options: HostOptions;
-  readonly wal: Pick<Wal, 'lastDurableBatchNumber'>;
-  readonly nodeMetadata: Pick<NodeMetadata, 'logMarkBase' | 'saveLogMarkBase' | 'saveIncarnation'>;
-  readonly groups: RaftGroups;
+export type RollbackDetectorDeps = HostContext & {
   readonly peers: Pick<RaftPeers, 'haveAllReportedLogMarks'>;
   readonly replicas: Pick<Replicas, 'replicaIds' | 'discardAndRebuild'>;
   /** Called when the local leaderless replicas may lack writes that they acknowledged. */

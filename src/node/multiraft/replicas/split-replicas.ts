@@ -10,19 +10,13 @@
  * 3. Before the child shard participates, the parent's log is released past the split, so no entry is ever replayed on
  *    the child shard's keys.
  */
-import { pause, type ReplicaId, type Runtime, type ShardId } from '../../../base/index.js';
+import { pause, type ReplicaId, type ShardId } from '../../../base/index.js';
 import type { MapShard, SplitRecord } from '../../../protocol/wire/index.js';
 import { type Configuration, decodeConfiguration, EntryType } from '../../../raft/index.js';
-import {
-  type ShardPosition,
-  type SplitListener,
-  type StateMachine,
-  splitRecordOf,
-} from '../../../storage/state-machine/index.js';
+import { type ShardPosition, type SplitListener, splitRecordOf } from '../../../storage/state-machine/index.js';
 import type { RecoveredGroup } from '../../../storage/wal/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
-import type { HostOptions } from '../groups/options.js';
 import { isPlacedOn } from '../map/local-map.js';
 import { isChosenByRecovery } from './forced-replicas.js';
 import {
@@ -37,11 +31,8 @@ import type { RangeClaims } from './range-claims.js';
 
 const mapPollMs = 20;
 
-export type SplitReplicasDeps = OpenGroupsDeps &
-  Pick<Runtime, 'clock' | 'logger'> & {
-    readonly store: StateMachine;
-    readonly options: HostOptions;
-    readonly groups: RaftGroups;
+export type SplitReplicasDeps = HostContext &
+  OpenGroupsDeps & {
     readonly claims: RangeClaims;
     /** Resolves once the map, or a newer one, is durable. */
     readonly persistMap: () => Promise<void>;

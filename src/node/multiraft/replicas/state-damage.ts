@@ -11,21 +11,15 @@
  *    unavailable.
  */
 
-import { type Logger, noReplica, type ReplicaId, type ShardId } from '../../../base/index.js';
-import type { StateMachine } from '../../../storage/state-machine/index.js';
+import { noReplica, type ReplicaId, type ShardId } from '../../../base/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftPeers } from '../event-loop/peers.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
-import type { LocalMap } from '../map/local-map.js';
 import type { ReadBarrier } from '../operations/reads/read-barrier.js';
 import type { Replicas } from './replicas.js';
-import { SuccessorReservations, type SuccessorReservationsDeps } from './successors.js';
+import { SuccessorReservations } from './successors.js';
 
-export type StateDamageHandlerDeps = SuccessorReservationsDeps & {
-  readonly logger: Logger;
-  readonly localMap: LocalMap;
-  readonly store: Pick<StateMachine, 'damagedShards' | 'isApplyHalted' | 'digests'>;
-  readonly groups: RaftGroups;
+export type StateDamageHandlerDeps = HostContext & {
   readonly replicas: Pick<Replicas, 'isReplacing' | 'replaceWithSuccessor'>;
   readonly readBarrier: Pick<ReadBarrier, 'onApplyStuck'>;
   readonly peers: RaftPeers;

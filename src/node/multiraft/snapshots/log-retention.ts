@@ -8,13 +8,11 @@
  * 2. The log is kept only for a follower whose node is alive, and that makes progress and gains on the writers.
  * 3. Segments are kept only while the disk's reserve is safe. Without them, the follower depends on the log in memory.
  */
-import { messageOf, type NodeId, type ReplicaId, type Runtime } from '../../../base/index.js';
+import { messageOf, type NodeId, type ReplicaId } from '../../../base/index.js';
 import type { BacklogState } from '../../../raft/index.js';
-import type { LogReader, Wal } from '../../../storage/wal/index.js';
-import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
+import type { LogReader } from '../../../storage/wal/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
-import type { HostOptions } from '../groups/options.js';
 import { maxStallMs } from './snapshot-transfer.js';
 
 /** Long enough for the follower's node to restart or to reconnect. */
@@ -28,12 +26,8 @@ const maxBacklogBytes = 8 * 1024 * 1024;
 /** One read is parsed in one piece, during which clients wait. */
 const maxReadBytes = 512 * 1024;
 
-export type LogRetentionDeps = Pick<Runtime, 'clock' | 'logger'> & {
-  readonly wal: Wal;
-  readonly diskSpace?: Pick<DiskSpaceMonitor, 'state'>;
-  readonly groups: RaftGroups;
+export type LogRetentionDeps = HostContext & {
   readonly peers: { lastContactMs(nodeId: NodeId): number };
-  readonly options: Pick<HostOptions, 'limits' | 'raft'>;
 };
 
 /** The log that is kept for one follower. */

@@ -11,13 +11,11 @@
  */
 import {
   BackgroundPacer,
-  type CoreGate,
   type ForegroundCounter,
   fileErrorAdvice,
   messageOf,
   type Pacer,
   RingraftError,
-  type Runtime,
   type ShardId,
 } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
@@ -28,9 +26,8 @@ import {
   SnapshotParser,
   type SnapshotPreload,
 } from '../../../storage/state-machine/index.js';
-import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
 import { parseTransferStep, type SnapshotBegin, type SnapshotResponse } from './snapshot-transfer.js';
 
 type IncomingTransfer = {
@@ -45,14 +42,9 @@ type IncomingTransfer = {
   arrivedSequence: number;
 };
 
-export type SnapshotReceiverDeps = Pick<Runtime, 'clock' | 'logger'> & {
+export type SnapshotReceiverDeps = HostContext & {
   readonly files: SnapshotFiles;
-  readonly diskSpace?: Pick<DiskSpaceMonitor, 'isFull'>;
-  readonly groups: RaftGroups;
   readonly foregroundActivity: ForegroundCounter;
-  readonly coreGate: CoreGate | undefined;
-  /** A counter that rises while this node installs snapshots or clears space for them. */
-  readonly installProgressCounter: () => number;
   /** Starts a preload, or returns undefined if the replica's snapshot must be staged. */
   readonly startPreload: (group: RaftGroup) => SnapshotPreload | undefined;
   /** Resolves once a snapshot whose range ends at `arcEnd` may be installed. Rejects if it may not. */
@@ -79,7 +71,7 @@ export class SnapshotReceiver {
   stagedBytes = 0;
 
   constructor(private readonly deps: SnapshotReceiverDeps) {
-    this.pacer = new BackgroundPacer(deps.clock, 'snapshot', deps.foregroundActivity, deps.coreGate);
+    this.pacer = new BackgroundPacer(deps.clock, 'snapshot', deps.foregroundActivity, deps.store.coreGate);
     this.idleSinceMs = deps.clock.nowMs();
   }
 
@@ -102,7 +94,8 @@ export class SnapshotReceiver {
       return;
     }
     const { kind, sequence } = step;
-    const progressCounter = this.stagedBytes + this.deps.installProgressCounter();
+    // The work slices rise while this node installs snapshots or clears space for them.
+    const progressCounter = this.stagedBytes + this.deps.store.stateReplacer.completedWorkSlices;
     if (kind === 'poll' || (kind === 'begin' && this.pendingOffers.has(subject))) {
       respond({ ack: -1, isBusy: true, work: progressCounter });
       return;

@@ -23,20 +23,12 @@ import {
   supports,
   TokenBucket,
 } from '../../../base/index.js';
-import type { BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
+import type { BusSubscription } from '../../../protocol/transport/index.js';
 import { type ClusterMap, type SentSnapshot, snapshotSubject } from '../../../protocol/wire/index.js';
 import type { Ready, SnapshotMetadata, SnapshotRequest } from '../../../raft/index.js';
-import type {
-  LeaderlessStore,
-  SnapshotFiles,
-  SnapshotPreload,
-  StateMachine,
-} from '../../../storage/state-machine/index.js';
-import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
+import type { SnapshotFiles, SnapshotPreload } from '../../../storage/state-machine/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
-import type { HostOptions } from '../groups/options.js';
-import type { LocalMap } from '../map/local-map.js';
 import { InstallPoll } from './install-poll.js';
 import type { FollowerLogRetention, LogRetention } from './log-retention.js';
 import { SnapshotReceiver } from './snapshot-receiver.js';
@@ -46,16 +38,8 @@ const maxOutgoingTransfers = 4;
 /** One slow receiver must not take every slot. */
 const maxTransfersPerNode = 3;
 
-export type SnapshotTransportDeps = BusRuntime & {
-  readonly store: StateMachine;
-  /** The store of the leaderless buckets. */
-  readonly leaderlessStore?: LeaderlessStore;
-  readonly directoryLevel: { readonly current: number };
+export type SnapshotTransportDeps = HostContext & {
   readonly files: SnapshotFiles;
-  readonly diskSpace?: DiskSpaceMonitor;
-  readonly options: HostOptions;
-  readonly localMap: LocalMap;
-  readonly groups: RaftGroups;
   readonly retention: LogRetention;
   /** Whether the node has sent a Raft envelope recently. */
   readonly hasRecentContact: (node: NodeId) => boolean;
@@ -82,14 +66,8 @@ export class SnapshotTransport {
     this.bandwidthLimiter = new TokenBucket(deps.clock, deps.localMap.current.settings.snapshotBytesPerSecond);
     this.pacers = new PacerGroup(deps.clock, 'transfer', this.foregroundActivity, deps.store.coreGate);
     this.receiver = new SnapshotReceiver({
-      clock: deps.clock,
-      logger: deps.logger,
-      files: deps.files,
-      ...(deps.diskSpace === undefined ? {} : { diskSpace: deps.diskSpace }),
-      groups: deps.groups,
+      ...deps,
       foregroundActivity: this.foregroundActivity,
-      coreGate: deps.store.coreGate,
-      installProgressCounter: () => deps.store.stateReplacer.completedWorkSlices,
       startPreload: (group) => this.startPreload(group),
       prepareRange: (group, arcEnd) => this.prepareRange(group, arcEnd),
       onStaged: (group, request) => {

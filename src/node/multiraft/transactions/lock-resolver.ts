@@ -9,7 +9,7 @@
  * 3. Timeouts run on the local monotonic clock from when a lock was first seen. Neither another node's clock nor a
  *    clock jump ends a transaction.
  */
-import { bytesToMapKey, type Clock, messageOf, type Runtime } from '../../../base/index.js';
+import { bytesToMapKey, messageOf } from '../../../base/index.js';
 import {
   Branch,
   CommandKind,
@@ -20,11 +20,10 @@ import {
   StepKind,
   type TransactionStep,
 } from '../../../protocol/wire/index.js';
-import type { AttemptDecision, StateMachine } from '../../../storage/state-machine/index.js';
+import type { AttemptDecision } from '../../../storage/state-machine/index.js';
+import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
 import { proposeInternal } from '../groups/internal-proposals.js';
-import type { LocalMap } from '../map/local-map.js';
 
 /**
  * A client for the other shards of a transaction, on whichever nodes lead them. Each method rejects if a shard is
@@ -39,10 +38,7 @@ export type TransactionClient = {
   finish(decision: AttemptDecision): Promise<void>;
 };
 
-export type LockResolverDeps = Pick<Runtime, 'clock' | 'logger'> & {
-  readonly store: Pick<StateMachine, 'transactionsIn'>;
-  readonly localMap: LocalMap;
-  readonly groups: RaftGroups;
+export type LockResolverDeps = HostContext & {
   /** Returns undefined until the node's client is connected. */
   readonly client: () => TransactionClient | undefined;
 };
@@ -190,14 +186,12 @@ export class LockResolver {
   }
 }
 
-type StepProposalDeps = { readonly clock: Clock; readonly localMap: LocalMap; readonly groups: RaftGroups };
-
 /**
  * Proposes the transaction steps that a shard's leader takes on its own. Resolves with true if the step was applied
  * here. With false its outcome is unknown, and it may be proposed again. `shardKey` is any key of the shard.
  */
 function proposeStep(
-  deps: StepProposalDeps,
+  deps: HostContext,
   group: RaftGroup,
   shardKey: KeyName,
   step: Partial<TransactionStep>,

@@ -11,8 +11,8 @@
  *    version record is therefore read only when it reaches the front of the send queue, whether it is in memory or in a
  *    value file.
  */
-import { type Clock, compactTimestampOf, pushOrCreate } from '../../../../base/index.js';
-import type { Bus, LargeResponsePacer, ResponseTurn } from '../../../../protocol/transport/index.js';
+import { compactTimestampOf, pushOrCreate } from '../../../../base/index.js';
+import type { LargeResponsePacer, ResponseTurn } from '../../../../protocol/transport/index.js';
 import {
   ConditionKind,
   maxReturnedValueBytes,
@@ -21,8 +21,8 @@ import {
   type OperationResult,
 } from '../../../../protocol/wire/index.js';
 import type { PointReadKey, PointReadResult, StateMachine } from '../../../../storage/state-machine/index.js';
+import type { HostContext } from '../../context.js';
 import type { RaftGroup } from '../../groups/group.js';
-import type { RaftGroups } from '../../groups/groups.js';
 import type { PendingNodeOperation, ReadStepTimestamps } from '../../groups/pending.js';
 import { largeValueBytes } from '../result-outbox.js';
 import { damagedReadMessage, keyMovedResult, sendQueueFullResult, stateReplacedResult } from '../results.js';
@@ -34,12 +34,8 @@ export type PointRead = {
   readonly installCount: number;
 };
 
-export type PointReaderDeps = {
-  readonly bus: Pick<Bus, 'maxPayloadBytes'>;
-  readonly clock: Pick<Clock, 'nowMs'>;
-  readonly store: StateMachine;
+export type PointReaderDeps = HostContext & {
   readonly largeResponses: LargeResponsePacer;
-  readonly groups: RaftGroups;
 };
 
 /** What differs between the reads of a leader, of a follower and of any replica. */

@@ -21,15 +21,13 @@
  * and 4, the local state shows it. That state holds only committed entries, so every read that starts after this one has
  * ended gets a read index that covers whatever this one saw.
  */
-import { assert, type Clock, compactTimestampOf, pushOrCreate, withoutFirst } from '../../../../base/index.js';
+import { assert, compactTimestampOf, pushOrCreate, withoutFirst } from '../../../../base/index.js';
 import { gatesBucket, type KeyLock } from '../../../../protocol/wire/index.js';
 import type { ReadState } from '../../../../raft/index.js';
-import type { StateMachine } from '../../../../storage/state-machine/index.js';
+import type { HostContext } from '../../context.js';
 import type { AppliedListener, ReadIndexRequester } from '../../event-loop/subscribers.js';
 import type { RaftGroup } from '../../groups/group.js';
-import type { RaftGroups } from '../../groups/groups.js';
 import type { ReadIndexCallback, ReadStepTimestamps } from '../../groups/pending.js';
-import type { LocalMap } from '../../map/local-map.js';
 import { type LockResolver, mayHideWrite } from '../../transactions/lock-resolver.js';
 import { type ReadIndexes, readIndexTimeoutMs } from './read-indexes.js';
 import type { TermChecks } from './term-checks.js';
@@ -108,11 +106,7 @@ const refuse = (batch: ReadBatch, refusal: ReadRefusal): void => batch.listener.
 const hasRoleFor = ({ group, policy: { role } }: ReadBatch): boolean =>
   !group.isRemoved && (role === 'any' || (role === 'leader') === group.raft.isLeader);
 
-export type ReadBarrierDeps = {
-  readonly clock: Pick<Clock, 'nowMs'>;
-  readonly store: Pick<StateMachine, 'transactionsIn'>;
-  readonly groups: RaftGroups;
-  readonly localMap: Pick<LocalMap, 'bucket'>;
+export type ReadBarrierDeps = HostContext & {
   readonly lockResolver: Pick<LockResolver, 'resolveOutcomes'>;
   readonly termChecks: Pick<TermChecks, 'beginTermCheck'>;
   readonly readIndexes: Pick<ReadIndexes, 'request'>;

@@ -8,7 +8,7 @@
  */
 
 import type { NodeId, ShardId } from '../../../../base/index.js';
-import type { BusMessage, BusRuntime, BusSubscription } from '../../../../protocol/transport/index.js';
+import type { BusMessage, BusSubscription } from '../../../../protocol/transport/index.js';
 import {
   decodeReadIndexRequest,
   decodeReadIndexResponse,
@@ -17,18 +17,15 @@ import {
   type ReadIndexResponse,
   readIndexSubject,
 } from '../../../../protocol/wire/index.js';
+import type { HostContext } from '../../context.js';
 import type { RaftGroup } from '../../groups/group.js';
-import type { RaftGroups } from '../../groups/groups.js';
-import type { HostOptions } from '../../groups/options.js';
 import type { ReadIndexCallback } from '../../groups/pending.js';
 import { decodeOrDrop } from '../decode-or-drop.js';
 
 /** The time that a follower allows from its request until it has applied the index. A round takes about a millisecond. */
 export const readIndexTimeoutMs = 500;
 
-export type ReadIndexesDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
-  readonly options: Pick<HostOptions, 'cluster' | 'nodeId'>;
-  readonly groups: RaftGroups;
+export type ReadIndexesDeps = HostContext & {
   /** Obtains the read index of a local replica for another node's request. */
   readonly confirm: (group: RaftGroup, done: ReadIndexCallback) => void;
 };

@@ -11,7 +11,7 @@
  * 3. A replica serves no reads while its state is being replaced, or while it is damaged and other replicas can serve
  *    them.
  */
-import { bytesToMapKey, type Clock } from '../../../../base/index.js';
+import { bytesToMapKey } from '../../../../base/index.js';
 import {
   CommandKind,
   ConsistencyLevel,
@@ -35,7 +35,6 @@ import { errorResult, keyMovedResult, readResult, sendQueueFullResult, stateRepl
 import { type PointRead, PointReader, type PointReaderDeps } from './point-reader.js';
 
 export type LocalReplicaReadsDeps = PointReaderDeps & {
-  readonly clock: Clock;
   readonly responder: Pick<OperationResponder, 'respond'>;
   readonly quotas?: Pick<BucketQuotas, 'recordRead'>;
 };

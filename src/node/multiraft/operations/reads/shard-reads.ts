@@ -12,7 +12,7 @@
  * 3. Whatever only the leader can decide is redirected too: a key that a transaction has locked, a key that may have
  *    expired by the leader's clock, and every error.
  */
-import { type Clock, compactTimestampOf, emptyBytes, pushOrCreate, type ShardId } from '../../../../base/index.js';
+import { compactTimestampOf, emptyBytes, pushOrCreate, type ShardId } from '../../../../base/index.js';
 import {
   ConsistencyLevel,
   isExistingLeaseOperation,
@@ -26,7 +26,6 @@ import type { PointReadResult } from '../../../../storage/state-machine/index.js
 import type { TurnFlusher } from '../../event-loop/subscribers.js';
 import type { RaftGroup } from '../../groups/group.js';
 import type { PendingNodeOperation } from '../../groups/pending.js';
-import type { LocalMap } from '../../map/local-map.js';
 import type { BucketQuotas } from '../../quotas/bucket-quotas.js';
 import { type LockResolver, mayHideWrite } from '../../transactions/lock-resolver.js';
 import type { OperationResponder } from '../operation-responder.js';
@@ -44,10 +43,8 @@ const undecidedLockMessage =
   'the key is locked by a transaction, and the shard that decides its outcome is not responding; retry later';
 
 export type ShardReadsDeps = PointReaderDeps & {
-  readonly clock: Clock;
   /** Serves lease operations for the shards led here. */
   readonly leases: { serve(group: RaftGroup, pendingOp: PendingNodeOperation): void };
-  readonly localMap: Pick<LocalMap, 'bucket' | 'isFounded'>;
   readonly quotas?: Pick<BucketQuotas, 'recordRead'>;
   readonly responder: OperationResponder;
   readonly lockResolver: Pick<LockResolver, 'resolveOutcomes'>;

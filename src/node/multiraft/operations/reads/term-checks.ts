@@ -16,7 +16,7 @@ import {
   type ShardId,
   supports,
 } from '../../../../base/index.js';
-import type { BusMessage, BusRuntime, BusSubscription } from '../../../../protocol/transport/index.js';
+import type { BusMessage, BusSubscription } from '../../../../protocol/transport/index.js';
 import {
   decodeTermCheckRequest,
   decodeTermCheckResponse,
@@ -25,11 +25,9 @@ import {
   type TermCheck,
   termCheckSubject,
 } from '../../../../protocol/wire/index.js';
+import type { HostContext } from '../../context.js';
 import type { TurnFlusher } from '../../event-loop/subscribers.js';
 import type { RaftGroup } from '../../groups/group.js';
-import type { RaftGroups } from '../../groups/groups.js';
-import type { HostOptions } from '../../groups/options.js';
-import type { LocalMap } from '../../map/local-map.js';
 import { decodeOrDrop } from '../decode-or-drop.js';
 
 /** A response is late after this time plus `timeoutFactor` times the peer's usual response time. */
@@ -66,12 +64,6 @@ type TermCheckPeer = {
   avoidedUntilMs: number;
 };
 
-export type TermChecksDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
-  readonly options: Pick<HostOptions, 'cluster' | 'nodeId'>;
-  readonly groups: RaftGroups;
-  readonly localMap: Pick<LocalMap, 'featureLevel'>;
-};
-
 /** Removes and returns the request with this id, which is nearly always the oldest. */
 function takeRequest(requests: SentTermCheckRequest[], id: number): SentTermCheckRequest | undefined {
   let position = 0;
@@ -88,7 +80,7 @@ export class TermChecks implements TurnFlusher {
   private lastId = 0;
   readonly counters = { termChecks: 0, termChecksFailed: 0 };
 
-  constructor(private readonly deps: TermChecksDeps) {
+  constructor(private readonly deps: HostContext) {
     this.inbox = deps.bus.newInbox();
   }
 

@@ -16,7 +16,6 @@ import { emptyBytes, isRingraftError, RingraftError, type ShardId, userKeyOf } f
 import { ringHash } from '../../../../protocol/ring/index.js';
 import {
   type BusMessage,
-  type BusRuntime,
   type BusSubscription,
   type LargeResponsePacer,
   minLargeResponseBytes,
@@ -33,14 +32,12 @@ import {
   type ShardScanPage,
   scanSubject,
 } from '../../../../protocol/wire/index.js';
-import type { PageBudget, ScanPageResult, ScanQuery, StateMachine } from '../../../../storage/state-machine/index.js';
+import type { PageBudget, ScanPageResult, ScanQuery } from '../../../../storage/state-machine/index.js';
 import type { LeaderlessBucket, LeaderlessService } from '../../../leaderless/index.js';
 import type { ScanSnapshots } from '../../backups/scan-snapshots.js';
+import type { HostContext } from '../../context.js';
 import type { RaftGroup } from '../../groups/group.js';
-import type { RaftGroups } from '../../groups/groups.js';
-import type { HostOptions } from '../../groups/options.js';
 import { MapHistoryCheck, otherHistoryMessage } from '../../map/history-check.js';
-import type { LocalMap } from '../../map/local-map.js';
 import type { ReadBarrier } from '../reads/read-barrier.js';
 import { damagedReadMessage } from '../results.js';
 import { validateKeyPrefix } from '../validation/ordered-checks.js';
@@ -60,12 +57,8 @@ const beforeAnyExpiryMs = 1;
 const assumedFilterSelectivity = 1 / 16;
 const maxKeyBytesInError = 200;
 
-export type ScanServerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
-  readonly store: StateMachine;
+export type ScanServerDeps = HostContext & {
   readonly largeResponses: LargeResponsePacer;
-  readonly options: HostOptions;
-  readonly localMap: LocalMap;
-  readonly groups: RaftGroups;
   readonly readBarrier: Pick<ReadBarrier, 'confirm'>;
   readonly scanSnapshots: Pick<ScanSnapshots, 'acquire'>;
   readonly leaderless: () => LeaderlessService | undefined;

@@ -34,13 +34,11 @@ import {
   replayedValueOf,
   type WriteFlags,
 } from '../../../../protocol/wire/index.js';
-import { parseInteger, type StateMachine } from '../../../../storage/state-machine/index.js';
-import type { Wal } from '../../../../storage/wal/index.js';
+import { parseInteger } from '../../../../storage/state-machine/index.js';
+import type { HostContext } from '../../context.js';
 import { commandKindOf } from '../../groups/command-builder.js';
 import type { RaftGroup } from '../../groups/group.js';
-import type { MemoryAdmission } from '../../groups/memory-admission.js';
-import type { HostLimits, HostOptions } from '../../groups/options.js';
-import type { LocalMap } from '../../map/local-map.js';
+import type { HostLimits } from '../../groups/options.js';
 import { type OperationResponder, writtenBytesOf } from '../operation-responder.js';
 import { errorResult } from '../results.js';
 import { needsLeases, validateLeaseOperation } from './lease-checks.js';
@@ -193,14 +191,8 @@ const countsAgainstMemory = ({ kind, maxOldValueBytes }: Operation): boolean =>
   kind !== OperationKind.FenceKey &&
   kind !== OperationKind.Decision;
 
-export type OperationValidatorDeps = {
-  readonly options: Pick<HostOptions, 'nodeId' | 'limits'>;
-  readonly localMap: LocalMap;
-  readonly bus: ValueLimitDeps['bus'];
-  readonly store: Pick<StateMachine, 'isDropped' | 'pendingWriteBytes'>;
-  readonly wal: Pick<Wal, 'fullSinceMs'>;
+export type OperationValidatorDeps = HostContext & {
   readonly responder: OperationResponder;
-  readonly memory?: MemoryAdmission | undefined;
 };
 
 export class OperationValidator {

@@ -36,15 +36,13 @@ import {
   gatesOfValue,
   isWriteInTransaction,
   parseInteger,
-  type StateMachine,
   validateUniqueLists,
 } from '../../../../storage/state-machine/index.js';
-import type { HostLimits } from '../../groups/options.js';
-import type { LocalMap } from '../../map/local-map.js';
+import type { HostContext } from '../../context.js';
 import { errorResult } from '../results.js';
 import { appliesDefaultTtl, readOnlyMirrorMessage, validateSize, validateWriteFlags } from './operation-validator.js';
 import { validateBucketKey, validateCopyStep } from './ordered-checks.js';
-import { appendLimitOf, type ValueLimitDeps, validateRestoredSize } from './value-limit.js';
+import { appendLimitOf, validateRestoredSize } from './value-limit.js';
 
 const attemptIdBytes = 8;
 const stepKinds: ReadonlySet<number> = new Set(Object.values(StepKind));
@@ -92,15 +90,6 @@ function validateStep(step: TransactionStep, { sequence, maxOldValueBytes }: Ope
   return undefined;
 }
 
-export type TransactionStepValidatorDeps = {
-  /** See `ClusterTime`. */
-  readonly clock: { readonly ttlSkewMarginMs: number };
-  readonly options: { readonly limits: HostLimits };
-  readonly localMap: LocalMap;
-  readonly bus: ValueLimitDeps['bus'];
-  readonly store: Pick<StateMachine, 'isDropped' | 'getCached'>;
-};
-
 /** A mutable view. A decoded step belongs to the validator, which may change it. */
 type MutableView<T> = { -readonly [Name in keyof T]: T[Name] };
 
@@ -118,7 +107,7 @@ function markUniquenessChecked(operation: MutableView<TransactionOperation>, ind
 }
 
 export class TransactionStepValidator {
-  constructor(private readonly deps: TransactionStepValidatorDeps) {}
+  constructor(private readonly deps: HostContext) {}
 
   /**
    * Returns the error if the step is refused. Otherwise it updates the operation to the form in which the step is

@@ -9,6 +9,7 @@ import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.j
 import type { ProposalOutcome } from '../../../../../src/node/multiraft/groups/pending.js';
 import { decodeCommandBatch } from '../../../../../src/protocol/wire/index.js';
 import { EntryType } from '../../../../../src/raft/index.js';
+import { fakeHostContext } from '../../../../support/fakes/contexts.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
 type Proposal = {
@@ -69,10 +70,12 @@ function fixture() {
   };
   const clock = new VirtualClock();
   const system = new SystemShard({
-    clock,
-    store: store as never,
-    localMap: { featureLevel: 0 } as never,
-    groups: { get: () => held.group, markForTurn: () => void marked++ } as never,
+    ...fakeHostContext({
+      clock,
+      store: store as never,
+      localMap: { featureLevel: 0 },
+      groups: { get: () => held.group as never, markForTurn: () => void marked++ },
+    }),
     readBarrier: { confirm: (_group, _policy, done) => void confirmations.push(done) },
   });
   return {

@@ -17,6 +17,7 @@ import { FailoverStamper } from '../../../../../src/node/multiraft/groups/span-o
 import { LocalMap } from '../../../../../src/node/multiraft/index.js';
 import type { RaftEntry } from '../../../../../src/raft/index.js';
 import { aBucket, aClusterMap } from '../../../../support/builders/maps.js';
+import { fakeHostContext } from '../../../../support/fakes/contexts.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { type CommandSpec, entryAt, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
 
@@ -32,14 +33,15 @@ async function fixture(announce = true) {
   const spans = new FailoverStamper({ random: seededRandom(1), clock: { wallMs: () => 0 } });
   const group = new RaftGroup(testShard, replicaId(1), nodeId('n1'), raft as never, 1000, spans);
   const buckets = [aBucket({ id: orders, name: 'orders', announce }), aBucket({ id: quiet, name: 'quiet' })];
-  const announcer = new Announcer({
-    clock: { nowMs: () => nowMs } as never,
-    logger: { warn: (_: object, text: string) => warnings.push(text) } as never,
-    bus,
-    store: store.store,
-    localMap: new LocalMap(aClusterMap([nodeId('n1')], [], { buckets })),
-    options: {},
-  });
+  const announcer = new Announcer(
+    fakeHostContext({
+      clock: { nowMs: () => nowMs },
+      logger: { warn: (_: object, text: string) => warnings.push(text) },
+      bus,
+      store: store.store,
+      localMap: new LocalMap(aClusterMap([nodeId('n1')], [], { buckets })),
+    }),
+  );
   const lead = (term: number, isLeader = true): void => {
     Object.assign(raft, { isLeader, currentTerm: term });
     group.leaderTerm = isLeader ? term : 0;

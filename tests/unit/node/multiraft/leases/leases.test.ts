@@ -21,6 +21,7 @@ import {
 } from '../../../../../src/protocol/wire/index.js';
 import { EntryType } from '../../../../../src/raft/index.js';
 import { putOperation } from '../../../../support/builders/put-operation.js';
+import { fakeHostContext } from '../../../../support/fakes/contexts.js';
 import { type CommandSpec, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
@@ -60,13 +61,11 @@ async function started(history = 0) {
   const bucket = (wanted: number) => buckets.find(({ id }) => id === wanted);
   const maps = { featureLevel: newestFeatureLevel as number, bucket, current: { buckets } };
   const keeper = new LeaseKeeper({
-    clock,
+    ...fakeHostContext({ clock, localMap: maps as never, groups }),
     // A restart of the fixture replaces its store.
     get store() {
       return fixture.store;
     },
-    localMap: maps as never,
-    groups: groups as never,
     responder: responses,
   });
   const sendRequest = (kind: OperationKind, revision = 0): void => {

@@ -12,6 +12,7 @@ import { OperationValidator } from '../../../../../src/node/multiraft/operations
 import { LargeResponsePacer } from '../../../../../src/protocol/transport/index.js';
 import { type Operation, OperationKind } from '../../../../../src/protocol/wire/index.js';
 import { putOperation } from '../../../../support/builders/put-operation.js';
+import { fakeHostContext } from '../../../../support/fakes/contexts.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
@@ -24,12 +25,14 @@ function node() {
       memory.isFull || inflightBytes + bytes > 2_000_000 ? 'no memory' : undefined,
   };
   const judge = new OperationValidator({
-    options: { limits: { maxKeyBytes: 100, maxValueBytes: 100, maxInflightOperations: 1000 } },
-    localMap: { featureLevel: newestFeatureLevel },
-    store: { isDropped: () => false },
+    ...fakeHostContext({
+      options: { limits: { maxKeyBytes: 100, maxValueBytes: 100, maxInflightOperations: 1000 } },
+      localMap: { featureLevel: newestFeatureLevel },
+      store: { isDropped: () => false },
+      memory,
+    }),
     responder: answers,
-    memory,
-  } as never);
+  });
   /** Sends 100 operations at once, answers the accepted ones with a value of this size, and returns their number. */
   const burst = (operation: Operation, valueBytes: number): number => {
     const accepted: PendingNodeOperation[] = [];

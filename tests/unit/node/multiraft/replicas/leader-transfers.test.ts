@@ -5,7 +5,7 @@ import { isAboutAsSlow } from '../../../../../src/node/multiraft/disks/slow-disk
 import { LeaderHandOver } from '../../../../../src/node/multiraft/groups/hand-over.js';
 import { LeaderTransfers } from '../../../../../src/node/multiraft/replicas/leader-transfers.js';
 import { groupsOf } from '../../../../support/builders/groups.js';
-import { silentLogger } from '../../../../support/silent-logger.js';
+import { fakeHostContext } from '../../../../support/fakes/contexts.js';
 
 const aFollower = () => ({ state: 'replicate', matchIndex: 100, isActive: true, isResponsive: true });
 
@@ -34,18 +34,16 @@ function aLeader(shardId = 1) {
 
 const transfersOf = (groups: readonly unknown[], slowNode?: string): LeaderTransfers =>
   new LeaderTransfers({
-    clock: { nowMs: () => 0 },
-    logger: silentLogger,
-    groups: groupsOf(groups),
-    localMap: { current: {} },
-    options: { nodeId: 'n1' },
+    ...fakeHostContext({ clock: { nowMs: () => 0 }, groups: groupsOf(groups), localMap: { current: {} } }),
     diskHealth: {
       isSlow: slowNode === 'n1',
+      isFull: false,
+      isStalled: false,
       isLogBlocked: () => false,
       hasFailedOn: () => false,
       isSlowOn: (node: string) => node === slowNode,
     },
-  } as never);
+  });
 
 /** Runs `check` ten times a second. A transfer times out after `timeoutMs`. */
 function run(

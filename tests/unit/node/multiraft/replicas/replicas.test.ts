@@ -12,7 +12,6 @@ import {
   noReplica,
   type Pacer,
   replicaId,
-  seededRandom,
   shardId,
   supports,
   systemShardId,
@@ -31,9 +30,9 @@ import type { FirstStartStage, StateMachine } from '../../../../../src/storage/s
 import { DamagedShards } from '../../../../../src/storage/state-machine/shards/damaged-shards.js';
 import { groupsOf } from '../../../../support/builders/groups.js';
 import { aClusterMap, aMapShard, defaultRaftTimings } from '../../../../support/builders/maps.js';
+import { fakeHostContext } from '../../../../support/fakes/contexts.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { setReadonly } from '../../../../support/patching.js';
-import { silentLogger } from '../../../../support/silent-logger.js';
 import { MemoryDisk } from '../../../../support/storage/memory-disk.js';
 import { flushTurns, openLog } from '../../../../support/storage/wal-calls.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
@@ -122,23 +121,17 @@ class Fixture {
       raise: async (level: number) =>
         void (supports(level, 'levelInRecords') && this.actions.push(`marked for ${level}`)),
     };
-    const deps = {
+    const context = fakeHostContext({
       clock,
       bus,
       localMap,
       directoryLevel,
-      random: seededRandom(1),
-      logger: silentLogger,
+      groups: this.groups,
       wal,
       store: this.store(),
       leaderlessStore: { foregroundActivity: () => this.leaderlessDemand },
       nodeMetadata: { firstStartStage: async () => reached, saveFirstStartStage: async () => {} },
-    };
-    const removalListeners = [{ onRemoved: (group: RaftGroup): void => void this.abandoned.push(group) }];
-    const persistMap = async (): Promise<void> => void this.actions.push(`map ${localMap.current.epoch} kept`);
-    this.replicas = new Replicas(
-      { ...deps, groups: this.groups, removalListeners, persistMap },
-      {
+      options: {
         nodeId: this.setting.node ?? n1,
         version: 'test',
         incarnation: 1,
@@ -147,7 +140,10 @@ class Fixture {
         raft: { ...defaultRaftTimings, maxAppendBytes: 1000, maxInflightAppends: 4, maxUncommittedBytes: 100_000 },
         limits: {} as never,
       },
-    );
+    });
+    const removalListeners = [{ onRemoved: (group: RaftGroup): void => void this.abandoned.push(group) }];
+    const persistMap = async (): Promise<void> => void this.actions.push(`map ${localMap.current.epoch} kept`);
+    this.replicas = new Replicas({ ...context, removalListeners, persistMap });
     await this.replicas.open();
     this.replicas.start();
   }

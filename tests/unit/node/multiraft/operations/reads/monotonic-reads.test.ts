@@ -21,6 +21,7 @@ import {
 import type { PointReadResult } from '../../../../../../src/storage/state-machine/index.js';
 import { TransactionTable } from '../../../../../../src/storage/state-machine/shards/transaction-table.js';
 import { groupsOf } from '../../../../../support/builders/groups.js';
+import { fakeHostContext } from '../../../../../support/fakes/contexts.js';
 import { LocalBus } from '../../../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../../../support/virtual-clock.js';
 
@@ -91,10 +92,7 @@ for (const level of [ConsistencyLevel.One, ConsistencyLevel.Quorum]) {
     const responses: OperationResult[] = [];
     const bus = new LocalBus(clock);
     const reads = new LocalReplicaReads({
-      bus,
-      clock,
-      store,
-      groups: groupsOf(),
+      ...fakeHostContext({ bus, clock, store, groups: groupsOf() }),
       largeResponses: new LargeResponsePacer(bus, clock),
       responder: { respond: (_, result) => responses.push(result) },
     });
@@ -129,11 +127,8 @@ for (const kind of ['Exists', 'Get'] as const) {
       const results: OperationResult[] = [];
       const bus = new LocalBus(clock);
       const deps = {
-        bus,
-        clock,
-        store,
+        ...fakeHostContext({ bus, clock, store, groups: groupsOf() }),
         responder: { respond: (_: PendingNodeOperation, result: OperationResult) => results.push(result) },
-        groups: groupsOf(),
         largeResponses: new LargeResponsePacer(bus, clock),
       };
       const read = aRead(ConsistencyLevel.One);

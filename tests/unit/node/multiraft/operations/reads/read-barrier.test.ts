@@ -9,14 +9,13 @@ import { type NodeId, nodeId, shardId } from '../../../../../../src/base/index.j
 import type { RaftGroup } from '../../../../../../src/node/multiraft/groups/group.js';
 import {
   ReadBarrier,
-  type ReadBarrierDeps,
   type ReadPolicyName,
 } from '../../../../../../src/node/multiraft/operations/reads/read-barrier.js';
 import { ReadIndexes } from '../../../../../../src/node/multiraft/operations/reads/read-indexes.js';
 import type { OnChecked } from '../../../../../../src/node/multiraft/operations/reads/term-checks.js';
 import { groupsOf } from '../../../../../support/builders/groups.js';
+import { fakeHostContext } from '../../../../../support/fakes/contexts.js';
 import { LocalBus } from '../../../../../support/fakes/local-bus.js';
-import { silentLogger } from '../../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../../support/virtual-clock.js';
 
 const [here, there] = [nodeId('n1'), nodeId('n2')];
@@ -35,20 +34,21 @@ function fixture({ hasTermChecks = false } = {}) {
 
   function aNode(node: NodeId) {
     const groups = groupsOf([], clock);
-    const readIndexes = new ReadIndexes({
+    const context = fakeHostContext({
       bus,
       clock,
-      logger: silentLogger,
       options: { cluster: 'test', nodeId: node },
       groups,
+      store: { transactionsIn: () => transactions as never },
+      localMap: { bucket: () => undefined },
+    });
+    const readIndexes = new ReadIndexes({
+      ...context,
       confirm: (group, done) => barrier.confirm(group, 'wholeShard', done),
     });
     const barrier: ReadBarrier = new ReadBarrier({
-      clock,
-      groups,
+      ...context,
       readIndexes,
-      store: { transactionsIn: () => transactions } as unknown as ReadBarrierDeps['store'],
-      localMap: { bucket: () => undefined },
       lockResolver: { resolveOutcomes: (_group, _locks, done) => void lockResolutions.push(done) },
       termChecks: { beginTermCheck: (_, onChecked) => hasTermChecks && termChecks.push(onChecked) > 0 },
     });

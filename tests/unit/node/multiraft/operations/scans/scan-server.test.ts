@@ -3,7 +3,7 @@
  * over an in-memory bus, and a store whose reads the test completes.
  */
 import test from '#ava';
-import { nodeId, shardId } from '../../../../../../src/base/index.js';
+import { shardId } from '../../../../../../src/base/index.js';
 import { ScanServer } from '../../../../../../src/node/multiraft/operations/scans/scan-server.js';
 import { LargeResponsePacer } from '../../../../../../src/protocol/transport/index.js';
 import {
@@ -14,8 +14,8 @@ import {
   type ShardScanPage,
 } from '../../../../../../src/protocol/wire/index.js';
 import { groupsOf } from '../../../../../support/builders/groups.js';
+import { fakeHostContext } from '../../../../../support/fakes/contexts.js';
 import { LocalBus } from '../../../../../support/fakes/local-bus.js';
-import { silentLogger } from '../../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../../support/virtual-clock.js';
 
 const shards = [1, 2].map(shardId);
@@ -36,13 +36,10 @@ function fixture() {
     scan: (_bucket: number, { share }: { share: number }, done: (error: undefined, found: unknown) => void) =>
       void reads.push({ share, done: () => done(undefined, { ...page, resumeAfter: Buffer.alloc(0) }) }),
   };
-  const server = new ScanServer({
+  const context = fakeHostContext({
     bus,
     clock,
-    logger: silentLogger,
-    largeResponses: new LargeResponsePacer(bus, clock),
     store: store as never,
-    options: { cluster: 'test', nodeId: nodeId('n1'), limits: {} } as never,
     localMap: {
       bucket: () => ({}),
       shard: () => ({}),
@@ -51,6 +48,10 @@ function fixture() {
     } as never,
     // Twice as many shards as a scan requests.
     groups: groupsOf([...groups, { shardId: shardId(3) }, { shardId: shardId(4) }]),
+  });
+  const server = new ScanServer({
+    ...context,
+    largeResponses: new LargeResponsePacer(bus, clock),
     readBarrier: {
       confirm: (_group, _policy, done) => void confirmations.push((isConfirmed) => done(isConfirmed ? 1 : undefined)),
     },

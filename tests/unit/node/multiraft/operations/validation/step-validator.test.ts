@@ -2,10 +2,7 @@
 import test from '#ava';
 import { bucketId, emptyBytes, nodeId, type ShardId, toStoredKey } from '../../../../../../src/base/index.js';
 import { LocalMap } from '../../../../../../src/node/multiraft/map/local-map.js';
-import {
-  TransactionStepValidator,
-  type TransactionStepValidatorDeps,
-} from '../../../../../../src/node/multiraft/operations/validation/step-validator.js';
+import { TransactionStepValidator } from '../../../../../../src/node/multiraft/operations/validation/step-validator.js';
 import { initHash } from '../../../../../../src/protocol/ring/index.js';
 import {
   Branch,
@@ -18,6 +15,7 @@ import {
 } from '../../../../../../src/protocol/wire/index.js';
 import { aBucket, aClusterMap, aMapShard } from '../../../../../support/builders/maps.js';
 import { putOperation } from '../../../../../support/builders/put-operation.js';
+import { fakeHostContext } from '../../../../../support/fakes/contexts.js';
 
 await initHash();
 
@@ -47,11 +45,7 @@ function refusalIn(bucket: MapBucket): string | undefined {
     othersElse: [],
   });
   const operation = putOperation({ ...name, kind: OperationKind.Transaction, value, maxOldValueBytes: 1000 });
-  return new TransactionStepValidator(deps as unknown as TransactionStepValidatorDeps).validateAndComplete(
-    operation,
-    shardId,
-    1,
-  )?.message;
+  return new TransactionStepValidator(fakeHostContext(deps)).validateAndComplete(operation, shardId, 1)?.message;
 }
 
 test('the last revision of a key is compared only in an ordered bucket', (t) => {

@@ -157,10 +157,6 @@ export class FencedBus implements Bus {
     listener.scopedSubscription = this.bus.subscribe(lane, scopedSubject(subject, this.clusterId), receive, options);
   }
 
-  get wrappedBus(): Bus {
-    return this.bus;
-  }
-
   get maxPayloadBytes(): number {
     return this.bus.maxPayloadBytes;
   }

@@ -91,8 +91,6 @@ export type Bus = {
   readonly maxPayloadBytes: number;
   /** @internal Whether other code uses the connection too, so that a denial may be for one of its messages. */
   readonly isShared?: boolean;
-  /** @internal The bus whose connections this one uses, if it only wraps another. */
-  readonly wrappedBus?: Bus;
   /** Whether the server has JetStream. */
   readonly keepsStreams?: boolean;
   /** The server's JetStream domain, if it has one. */

@@ -26,6 +26,7 @@ export type * from './local-channel.js';
 export { connectNats } from './nats-bus.js';
 export { connectionOption, type NatsClient } from './nats-js/nats-client.js';
 export { type NatsOptions, natsLoginOptions, natsOptionNames } from './nats-options.js';
-export { gather, NodeCalls, request } from './request-reply.js';
+export { NodeCalls } from './node-calls.js';
+export { gather, request } from './request-reply.js';
 export { overlapsSubject } from './subject-patterns.js';
 export { connectWire, movableLanesOf } from './wire-client/wire-bus.js';

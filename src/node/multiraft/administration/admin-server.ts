@@ -178,7 +178,7 @@ export class AdminServer {
       ...this.deps.comparisons.scheduleAndReport(order as readonly ShardId[]),
       leaderless: this.deps.compareLeaderless(leaderlessOrder as readonly ShardId[]),
     }),
-    leases: ({ bucket, after }) => this.deps.leaseKeeper.list(bucket as BucketId, after ?? undefined),
+    leases: ({ bucket, after }) => this.deps.leaseKeeper.list(bucket as BucketId, after),
     versions: (request) => this.readVersions(request),
     inspectSource: (request) =>
       this.deps.mirrors()?.inspect(request) ?? { source: null, problem: 'the node is still starting' },

@@ -81,7 +81,6 @@ export class JetStreamRequests {
       mappedSubject: `$JS.API.${subject}`,
       payload: Buffer.from(JSON.stringify(request) ?? ''),
       timeoutMs,
-      hasOwnSubscription: true,
       signal: abortController.signal,
       parse: (message) => message,
       waitMsAfter: (message, count) => (isLast(message, count) ? 0 : idleTimeoutMs),

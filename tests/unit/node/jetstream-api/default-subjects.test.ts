@@ -17,7 +17,6 @@ function start(keepsStreams = false) {
   const bus = {
     keepsStreams,
     newInbox: () => 'inbox',
-    onError: () => {},
     publish(_: string, subject: string, __: Buffer, { headers, replyTo }: { headers: object; replyTo?: string }) {
       probeReplyTo = replyTo ?? probeReplyTo;
       published.push({ subject, headers });

@@ -80,7 +80,6 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
     },
     bus: {
       newInbox: () => 'inbox',
-      onError: () => {},
       subscribe: (_lane: string, _subject: string, handler: typeof receive) => {
         receive = handler;
         return { unsubscribe: () => {} };

@@ -46,9 +46,9 @@ export class FailureDetector {
     this.inbox = bus.newInbox();
     const prober = new Prober(random, settings, roster, gossipSender, this.inbox, counters);
     const exchange = new GossipExchange(random, settings.syncMs, roster, gossipSender, counters);
-    const sharedDeps = { ...deps, settings, ownRecord, roster, gossipSender, prober, exchange, counters };
-    const members = new GossipMembership(sharedDeps);
-    const periods = new ProtocolPeriods({ ...sharedDeps, members });
+    const context = { ...deps, settings, ownRecord, roster, gossipSender, prober, exchange, counters };
+    const members = new GossipMembership(context);
+    const periods = new ProtocolPeriods({ ...context, members });
     this.settings = settings;
     this.bus = bus;
     this.clock = clock;
@@ -56,7 +56,7 @@ export class FailureDetector {
     this.gossipSender = gossipSender;
     this.membership = members;
     this.periods = periods;
-    this.gossipReceiver = new GossipReceiver({ ...sharedDeps, members, periods });
+    this.gossipReceiver = new GossipReceiver({ ...context, members, periods });
     bus.onConnectionChange((lane) => {
       if (lane === 'raft' && periods.isRunning) this.runTimed(() => periods.checkConnection(clock.nowMs()));
     });

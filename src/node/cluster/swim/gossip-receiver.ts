@@ -3,29 +3,18 @@
  *
  * Invariant: no incoming message can stop the node, or make it report anything false about itself.
  */
-import type { NodeId, Runtime } from '../../../base/index.js';
+import type { NodeId } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
-import type { GossipCounters } from './counters.js';
-import type { GossipExchange } from './exchange.js';
-import type { GossipSender } from './gossip-sender.js';
+import type { GossipContext } from './context.js';
 import type { GossipMembership } from './membership.js';
 import { decodeMessage, type GossipMessage } from './message.js';
-import type { OwnMemberRecord } from './own-record.js';
-import type { Prober } from './prober.js';
 import type { ProtocolPeriods } from './protocol-periods.js';
-import type { Roster } from './roster.js';
 
 export type MapEpochListener = (epoch: number, from: NodeId) => void;
 
-export type GossipReceiverDeps = Pick<Runtime, 'clock' | 'logger'> & {
-  readonly ownRecord: OwnMemberRecord;
-  readonly roster: Roster;
-  readonly gossipSender: GossipSender;
-  readonly prober: Prober;
+export type GossipReceiverDeps = GossipContext & {
   readonly members: GossipMembership;
-  readonly exchange: GossipExchange;
   readonly periods: ProtocolPeriods;
-  readonly counters: GossipCounters;
 };
 
 export class GossipReceiver {

@@ -3,15 +3,12 @@
  *
  * Invariant: this node never accepts gossip about itself. It refutes it instead.
  */
-import type { NodeId, Runtime } from '../../../base/index.js';
+import type { NodeId } from '../../../base/index.js';
 import type { NodeFacts } from '../../../protocol/wire/index.js';
-import type { GossipCounters } from './counters.js';
-import type { GossipSender } from './gossip-sender.js';
+import type { GossipContext } from './context.js';
 import type { GossipHeartbeat, GossipType } from './message.js';
-import type { OwnMemberRecord } from './own-record.js';
-import type { Prober } from './prober.js';
 import { isDeadOrLeft, type MemberRecord, type MemberState } from './record.js';
-import type { Roster, RosterMergeResult } from './roster.js';
+import type { RosterMergeResult } from './roster.js';
 
 export type GossipMember = {
   readonly nodeId: NodeId;
@@ -31,20 +28,12 @@ export type GossipMember = {
 
 export type MemberListener = (member: GossipMember, previousState: MemberState | undefined) => void;
 
-export type GossipMembershipDeps = Pick<Runtime, 'clock' | 'logger'> & {
-  readonly ownRecord: OwnMemberRecord;
-  readonly roster: Roster;
-  readonly gossipSender: GossipSender;
-  readonly prober: Prober;
-  readonly counters: GossipCounters;
-};
-
 export class GossipMembership {
   private readonly listeners: MemberListener[] = [];
   private readonly startedMs: number;
   private hasSeenNameConflict = false;
 
-  constructor(private readonly deps: GossipMembershipDeps) {
+  constructor(private readonly deps: GossipContext) {
     this.startedMs = deps.clock.nowMs();
   }
 

@@ -8,28 +8,16 @@
  *    the bus was connected, some message arrived during the probe, and the timers fired on time.
  */
 import type { NodeId, Timer } from '../../../base/index.js';
-import type { BusRuntime } from '../../../protocol/transport/index.js';
-import { type GossipCounters, measureBusyTime } from './counters.js';
-import type { GossipExchange } from './exchange.js';
-import type { GossipSender } from './gossip-sender.js';
+import type { GossipContext } from './context.js';
+import { measureBusyTime } from './counters.js';
 import { LocalLinkHealth } from './local-link-health.js';
 import type { GossipMembership } from './membership.js';
-import { defaultSuspicionMs, type GossipSettings, suspicionTimeoutMs } from './options.js';
-import type { OwnMemberRecord } from './own-record.js';
-import type { Prober } from './prober.js';
+import { defaultSuspicionMs, suspicionTimeoutMs } from './options.js';
 import { randomFraction } from './random-selection.js';
 import { isDeadOrLeft } from './record.js';
-import type { Roster } from './roster.js';
 
-export type ProtocolPeriodsDeps = BusRuntime & {
-  readonly settings: GossipSettings;
-  readonly ownRecord: OwnMemberRecord;
-  readonly roster: Roster;
-  readonly gossipSender: GossipSender;
-  readonly prober: Prober;
+export type ProtocolPeriodsDeps = GossipContext & {
   readonly members: GossipMembership;
-  readonly exchange: GossipExchange;
-  readonly counters: GossipCounters;
 };
 
 const settlePeriods = 2;

@@ -16,7 +16,7 @@ import {
   supports,
 } from '../../../base/index.js';
 import { metricsText } from '../../../protocol/metrics/index.js';
-import type { BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
+import type { BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import {
   type AdminRequest,
   type AdminResponse,
@@ -44,31 +44,22 @@ import {
   splitResponse,
   withPartJoining,
 } from '../../../protocol/wire/index.js';
-import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { BackupServer } from '../backups/backup-server.js';
 import type { ScanSnapshots } from '../backups/scan-snapshots.js';
 import type { ChangeServer } from '../changes/change-server.js';
+import type { HostContext } from '../context.js';
 import { buildDigestResponse, type ReplicaComparisons } from '../digests/comparisons.js';
 import type { NodeDiskSpeed } from '../disks/slow-disk.js';
 import type { RaftGroup } from '../groups/group.js';
-import type { RaftGroups } from '../groups/groups.js';
-import type { HostOptions } from '../groups/options.js';
 import type { LeaseKeeper } from '../leases/lease-keeper.js';
-import type { LocalMap } from '../map/local-map.js';
-import type { DirectoryLevel } from '../replicas/directory-level.js';
 import { addLearner } from '../replicas/membership.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { withoutVoters } from './status.js';
 import type { SystemShard } from './system-shard.js';
 
-export type AdminServerDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
-  readonly options: HostOptions;
-  readonly localMap: LocalMap;
-  readonly directoryLevel: DirectoryLevel;
-  readonly groups: RaftGroups;
+export type AdminServerDeps = HostContext & {
   readonly replicas: Replicas;
   readonly systemShard: SystemShard;
-  readonly store: Pick<StateMachine, 'digests' | 'damagedShards'>;
   readonly comparisons: Pick<ReplicaComparisons, 'scheduleAndReport'>;
   /** Reports and starts comparisons of leaderless replicas, as `comparisons.scheduleAndReport` does for Raft shards. */
   readonly compareLeaderless: ReplicaComparisons['scheduleAndReport'];

@@ -11,7 +11,7 @@
  * 4. While a backup pauses the shard's writes, they accumulate and nothing is proposed.
  * 5. Every refusal that the shard has not recorded goes through `WriteRefusals`, because the write may have a duplicate.
  */
-import { assert, type Clock, compactTimestampOf, emptyBytes, msBetween } from '../../../../base/index.js';
+import { assert, compactTimestampOf, emptyBytes, msBetween } from '../../../../base/index.js';
 import {
   type CommandBatch,
   ConsistencyLevel,
@@ -34,14 +34,11 @@ import {
   lockedOutcome,
   type Outcome,
   reusedIdOutcome,
-  type StateMachine,
 } from '../../../../storage/state-machine/index.js';
+import type { HostContext } from '../../context.js';
 import type { AppliedListener, Proposer, RoleListener, TurnFlusher } from '../../event-loop/subscribers.js';
 import type { RaftGroup } from '../../groups/group.js';
-import type { RaftGroups } from '../../groups/groups.js';
-import type { HostOptions } from '../../groups/options.js';
 import type { PendingNodeOperation, PendingProposal, WriteStepTimestamps } from '../../groups/pending.js';
-import type { LocalMap } from '../../map/local-map.js';
 import type { BucketQuotas } from '../../quotas/bucket-quotas.js';
 import type { OperationResponder } from '../operation-responder.js';
 import {
@@ -58,30 +55,12 @@ import { LeaseRules } from '../validation/lease-rules.js';
 import { appliesDefaultTtl } from '../validation/operation-validator.js';
 import { bucketLimitMessage, convertToRefusal, needsLoggedRefusal } from '../validation/oversized-writes.js';
 import { isPageKind, validatePageAgainstSettings } from '../validation/page-checks.js';
-import { appendAdviceOf, appendLimitOf, type ValueLimitDeps } from '../validation/value-limit.js';
+import { appendAdviceOf, appendLimitOf } from '../validation/value-limit.js';
 import { createLockedWrite, takeTimedOut, takeUnlocked } from './locked-writes.js';
 import { type CpuState, ProposalPacing } from './proposal-pacing.js';
 import { WriteRefusals } from './write-refusals.js';
 
-export type ShardWritesDeps = {
-  /** See `ClusterTime` for `ttlSkewMarginMs`. */
-  readonly clock: Clock & { readonly ttlSkewMarginMs?: number };
-  readonly options: Pick<HostOptions, 'limits'>;
-  readonly store: Pick<
-    StateMachine,
-    | 'prefetch'
-    | 'oldValueBudget'
-    | 'transactionsIn'
-    | 'leasesOf'
-    | 'droppedBuckets'
-    | 'isFencedInUndroppedBucket'
-    | 'isKnownToHaveSucceeded'
-    | 'lookUpRequestOutcome'
-    | 'sessionValueBytes'
-  >;
-  readonly groups: RaftGroups;
-  readonly localMap: LocalMap;
-  readonly bus: ValueLimitDeps['bus'];
+export type ShardWritesDeps = HostContext & {
   readonly responder: OperationResponder;
   readonly cpu?: CpuState | undefined;
   readonly quotas?: Pick<BucketQuotas, 'quotaDelayReason' | 'reserveQuota' | 'proposeEvictions' | 'onProposed'>;
@@ -136,7 +115,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
       operation.ttlMs = this.leaseRules.defaultTtlMs(operation, bucket);
     // A lease's TTL runs on the monotonic clock, so it needs no allowance for disagreeing wall clocks.
     if (operation.ttlMs > 0 && operation.kind !== OperationKind.GrantLease)
-      operation.ttlMs += this.deps.clock.ttlSkewMarginMs ?? 0;
+      operation.ttlMs += this.deps.clock.ttlSkewMarginMs;
     const leaseMemoryError = this.leaseMemory.checkLeaseMemoryLimit(group.shardId, operation);
     if (leaseMemoryError !== undefined) {
       this.refusals.add(group, pendingOp, errorResult(operation.requestId, 'TOO_LARGE', leaseMemoryError));

@@ -26,6 +26,7 @@ import {
 } from '../../../../../../src/protocol/wire/index.js';
 import type { AppliedEntry } from '../../../../../../src/storage/state-machine/index.js';
 import { putOperation } from '../../../../../support/builders/put-operation.js';
+import { fakeHostContext } from '../../../../../support/fakes/contexts.js';
 
 test.before(initHash);
 
@@ -49,19 +50,19 @@ function fixture() {
     options: { nodeId: nodeId('n1') },
     operationMetrics: { record: () => {}, flush: () => {} },
   });
-  const writes = new ShardWrites({
+  const context = fakeHostContext({
     clock: systemClock,
     store: {
       prefetch: () => {},
       oldValueBudget: { estimateBytes: () => 0 },
       isKnownToHaveSucceeded: () => false,
-    } as never,
+    },
     groups: [] as never,
-    options: { limits: { maxValueBytes: 100 } } as never,
+    options: { limits: { maxValueBytes: 100 } },
     bus: { maxPayloadBytes: 2 ** 20 },
-    localMap: { featureLevel: newestFeatureLevel, current: {} } as never,
-    responder: answers,
+    localMap: { featureLevel: newestFeatureLevel, current: {} },
   });
+  const writes = new ShardWrites({ ...context, responder: answers });
   const take = (requestId: number): void => {
     const operation = { ...putOperation(), requestId, sequence: requestId };
     const batch: OperationBatch = { clientId: '12345678', ackedBelow: 0, mapEpoch: 1, operations: [operation] };

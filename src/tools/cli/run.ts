@@ -4,6 +4,7 @@
  */
 import { exitCodes, type Io, withGuardedTerminals } from '../terminal/index.js';
 import { helpGroups, isCommand, loadCommands } from './catalogue.js';
+import { namedArguments } from './frame/arguments.js';
 import { type CliCommand, type CommandGroup, commandNameOf, shortDescription, stringListArg } from './frame/command.js';
 import { commandIndexOf } from './frame/command-index.js';
 import { type CommandNode, commandNodeOf, matchCommand } from './frame/command-tree.js';
@@ -37,6 +38,7 @@ import {
   type Argv,
   applyEnvironmentDefaults,
   createYargs,
+  declareArgument,
   freeTextOptionName,
   parserConfiguration,
   type Shell,
@@ -168,7 +170,8 @@ const exitCodesText =
   '6 timeout (outcome unknown), 7 permission denied, 8 partial export or backup.';
 
 const createParser = ({ maskedArgv, shell }: ParsedCommandLine): Argv =>
-  globalOptions(createYargs(maskedArgv, shell))
+  namedArguments(globalOptions)
+    .reduce((parser, option) => declareArgument(parser, option, true), createYargs(maskedArgv, shell))
     // kvctl's own texts are in English, so yargs must not translate its part of the help.
     .locale('en')
     .scriptName('kvctl')
@@ -218,10 +221,14 @@ export async function run(rawArgv: readonly string[], streams: Io, dependencies:
       return;
     }
     const { typedNames, warnings } = checkArguments(parser, line, args, rawArgs);
-    const context = new Context(io, { ...(args as unknown as GlobalArguments), typedNames }, dependencies);
+    const typedOptions = Object.fromEntries(typedNames.map((name) => [name, args[name]]));
+    const globalArgs = { ...(args as unknown as GlobalArguments), typedNames, typedOptions, invokedAs: String(args._) };
+    const context = new Context(io, globalArgs, dependencies);
     for (const warning of warnings) context.warn(warning);
     try {
       exitCode = (await command.run(context, args)) ?? exitCodes.ok;
+    } catch (error) {
+      throw command.explainFailure?.(error, context) ?? error;
     } finally {
       await context.close();
     }

@@ -1,6 +1,15 @@
 /** The definition of a command (help text, options and handler), and accessors for its parsed arguments. */
+
+import {
+  type Declarations,
+  isOperand,
+  namedArguments,
+  readArguments,
+  type Arguments as TypedArguments,
+} from './arguments.js';
 import type { Context } from './context.js';
-import type { Argv } from './yargs.js';
+import { commonOptions } from './global-options.js';
+import { type Argv, declareArgument } from './yargs.js';
 
 export type Arguments = Readonly<Record<string, unknown>>;
 
@@ -20,6 +29,7 @@ export type CliCommand = OperandRules & {
   readonly commandLineOnly?: readonly string[];
   /** Resolves with the exit code; undefined means 0. */
   readonly run: (context: Context, args: Arguments) => Promise<number | undefined>;
+  readonly explainFailure?: (error: unknown, context: Context) => unknown;
   /** The subcommands. */
   readonly subcommands?: readonly CliCommand[];
 };
@@ -67,4 +77,60 @@ export const optionalFlagArg = (args: Arguments, name: string): boolean | undefi
 export function availableOptionOf(args: Arguments): { readonly available?: boolean } {
   const available = optionalFlagArg(args, 'available');
   return available === undefined ? {} : { available };
+}
+
+export type CommandExample = readonly [commandLine: string, effect: string];
+
+type CommandDefinition<Declared extends Declarations> = {
+  readonly name: string;
+  readonly aliases?: readonly string[];
+  readonly describe: string;
+  /** The operands, including those of subcommands, are users' data, which may look like a request for help. */
+  readonly takesData?: true;
+  /** Even the first operand is data if it is `help`. Only for a command that changes nothing: `del help` may ask for help. */
+  readonly readsHelpAsData?: true;
+  readonly args?: Declared;
+  /** Two options that cannot be combined. */
+  readonly conflicts?: readonly [NoInfer<keyof Declared>, NoInfer<keyof Declared>];
+  readonly examples?: readonly CommandExample[];
+  /** The text at the end of the help. */
+  readonly epilogue?: string;
+  readonly subcommands?: readonly CliCommand[];
+  /** Returns the error to report in place of one that `run` has thrown. */
+  readonly explainFailure?: (error: unknown, context: Context) => unknown;
+  /** Resolves with the exit code, or with nothing for success. A mere group of subcommands, such as `node`, has none. */
+  // biome-ignore lint/suspicious/noConfusingVoidType: a handler that succeeds needs no return statement.
+  readonly run?: (context: Context, args: TypedArguments<Declared>) => Promise<number | void>;
+};
+
+/** Translates a typed definition into a command with a yargs builder, or into a group if it has no handler. */
+export function defineCommand<Declared extends Declarations = Record<never, never>>(
+  definition: CommandDefinition<Declared>,
+): CliCommand {
+  const { name, aliases = [], args, conflicts, examples = [], epilogue, run, ...rest } = definition;
+  if (run === undefined) return { ...rest, name, commands: rest.subcommands } as unknown as CliCommand;
+  const declared = namedArguments(args);
+  const operandTexts = declared.filter(isOperand).map(({ name: operand, kind, isRequired }) => {
+    const text = kind === 'operands' ? `${operand}..` : operand;
+    return isRequired ? `<${text}>` : `[${text}]`;
+  });
+  return {
+    ...rest,
+    command: [[name, ...operandTexts].join(' '), ...aliases],
+    commandLineOnly: declared.filter(({ ignoresEnvironment }) => ignoresEnvironment).map((argument) => argument.name),
+    builder(parser) {
+      for (const argument of declared) {
+        if (!commonOptions.some((common) => common.name === argument.name))
+          declareArgument(parser, argument, rest.subcommands === undefined);
+      }
+      const [first, second] = (conflicts ?? []).map(
+        (conflicting) => declared.find(({ key }) => key === conflicting)?.name,
+      );
+      if (first !== undefined && second !== undefined) parser.conflicts(first, second);
+      for (const [commandLine, effect] of examples) parser.example(commandLine, effect);
+      return epilogue === undefined ? parser : parser.epilogue(epilogue);
+    },
+    run: async (context, parsed) =>
+      (await run(context, readArguments(args ?? ({} as Declared), parsed, context.args.typedNames ?? []))) ?? undefined,
+  };
 }

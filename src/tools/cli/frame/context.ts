@@ -30,12 +30,22 @@ import {
   serverUrlsOf,
   systemProcesses,
 } from '../../local-cluster/index.js';
-import { escapeKeepingLines, type Io } from '../../terminal/index.js';
+import {
+  colorsFor,
+  escapeKeepingLines,
+  type Io,
+  json,
+  jsonLine,
+  type TerminalColumn,
+  type TerminalRow,
+  table,
+  write,
+} from '../../terminal/index.js';
+import { inKebabCase } from './arguments.js';
 import { ClusterSelection, type ConnectionTarget } from './cluster-selection.js';
+import { defaultTimeout, type OutputFormat } from './global-options.js';
 
-export const outputFormats = ['table', 'json', 'raw'] as const;
-
-export type OutputFormat = (typeof outputFormats)[number];
+export type { OutputFormat };
 
 /** The global options as yargs parses them. */
 export type GlobalArguments = {
@@ -51,7 +61,14 @@ export type GlobalArguments = {
   readonly stateDir?: string | undefined;
   /** The value-taking options that appear on the command line, as opposed to defaults and environment variables. */
   readonly typedNames?: readonly string[];
+  /** The name or alias by which the command was called. */
+  readonly invokedAs?: string;
+  /** The value-taking options on the command line, by name and in order, for a message that repeats them. */
+  readonly typedOptions?: Readonly<Record<string, unknown>>;
 };
+
+/** The output without `-o json`. A function is called only if it is needed, and gets the format that the user chose. */
+type PrintedText = string | ((format: 'table' | 'raw' | undefined) => string | Buffer | Promise<string>);
 
 /** A connection that uses only the public subjects. */
 export type ApplicationConnection = Pick<ChangesConnection, 'describe' | 'close'> & { readonly keyClient: KeyClient };
@@ -88,7 +105,6 @@ export type CliDependencies = {
   readonly processes?: LocalProcesses;
 };
 
-export const defaultTimeout = '5s';
 const defaultStallTimeoutMs = 30_000;
 
 const keepAliveMs = 3_600_000;
@@ -112,7 +128,7 @@ export class Context {
    * may be meant for other commands.
    */
   isOnCommandLine(option: string): boolean {
-    return this.args.typedNames?.includes(option) === true;
+    return this.args.typedNames?.includes(inKebabCase(option)) === true;
   }
 
   /**
@@ -125,6 +141,37 @@ export class Context {
 
   warn(message: string): void {
     this.io.err.write(`kvctl: ${message}\n`);
+  }
+
+  get wantsJson(): boolean {
+    return this.args.output === 'json';
+  }
+
+  /** Prints the result of a command: `data` with `-o json`, otherwise `text`. */
+  async print(data: unknown, text: PrintedText): Promise<void> {
+    const { output } = this.args;
+    const printed = output === 'json' ? json(data) : typeof text === 'string' ? text : await text(output);
+    if (printed.length > 0) await write(this.io.out, printed);
+  }
+
+  /** Like `print`, for a text of one line without its newline. */
+  printLine(data: unknown, line: string): Promise<void> {
+    return this.print(data, `${line}\n`);
+  }
+
+  /** Prints one event of a command that keeps running. As JSON, each event is one line. */
+  printEvent(data: unknown, text: string): void {
+    this.io.out.write(this.wantsJson ? jsonLine(data) : text);
+  }
+
+  /** Writes a remark on the text output to standard error. JSON output has its facts as fields instead. */
+  remark(text: string): void {
+    if (!this.wantsJson) this.io.err.write(text);
+  }
+
+  /** Formats a table for standard output. */
+  table(columns: readonly TerminalColumn[], rows: readonly TerminalRow[]): string {
+    return table(columns, rows, colorsFor(this.io.out, this.io.env));
   }
 
   get timeoutMs(): number {

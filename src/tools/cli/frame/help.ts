@@ -1,5 +1,5 @@
 /** The layout of help: the commands in groups, and a command's own options before a brief list of the global ones. */
-import { globalOptionNames } from './global-options.js';
+import { commonOptions } from './global-options.js';
 import type { Argv } from './yargs.js';
 
 export type HelpGroup = { readonly title: string; readonly names: readonly string[] };
@@ -31,6 +31,6 @@ const briefGlobalOptions = [
 
 /** Leaves the global options out of the list of a command's options, and names them at the end of its help instead. */
 export function withBriefGlobalOptions(parser: Argv): Argv {
-  for (const name of [...globalOptionNames, 'help', 'version']) parser.hide(name);
+  for (const { name } of commonOptions) parser.hide(name);
   return parser.epilogue(briefGlobalOptions);
 }

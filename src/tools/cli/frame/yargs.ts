@@ -1,6 +1,7 @@
 /** The only file that imports yargs. */
 import yargs, { type Argv } from 'yargs';
 import { tryParseSwitch } from '../../../base/text/index.js';
+import type { NamedArgument } from './arguments.js';
 
 export type { Argv } from 'yargs';
 
@@ -118,4 +119,25 @@ export function freeTextOptionName(parser: Argv, word: string): string | undefin
   if (typedName === undefined) return undefined;
   const name = Object.keys(key).find((candidate) => candidate === typedName || alias[candidate]?.includes(typedName));
   return name === undefined || boolean.includes(name) || Object.hasOwn(choices, name) ? undefined : name;
+}
+
+/** `isInherited` tells whether the subcommands take the option too. */
+export function declareArgument(parser: Argv, argument: NamedArgument, isInherited: boolean): Argv {
+  const { name, kind, describe, alias, choices, defaultDescription } = argument;
+  if (kind === 'operand') return parser.positional(name, { type: 'string', describe });
+  if (kind === 'operands') {
+    // yargs passes each operand as a repetition of an option, and would keep only the last one.
+    parser.parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true });
+    return parser.positional(name, { type: 'string', describe, default: argument.default });
+  }
+  return parser.option(name, {
+    ...(kind === 'choice' ? { choices } : { type: kind === 'flag' ? 'boolean' : 'string' }),
+    ...(argument.default !== undefined && { default: argument.default }),
+    describe,
+    alias,
+    defaultDescription,
+    demandOption: argument.isRequired,
+    requiresArg: argument.requiresValue,
+    global: isInherited,
+  });
 }

@@ -37,9 +37,9 @@ export function warnIfStale(context: Context, readMetadata: Served): void {
     warnIfQuorumMissed(context, readMetadata, 'read from');
     return;
   }
-  if (!maybeStale || context.args.output === 'json') return;
+  if (!maybeStale) return;
   const ageText = stalenessMs === undefined ? '' : `, at most ${stalenessMs} ms old`;
-  context.io.err.write(`kvctl: possibly stale: read with consistency ${consistency}${ageText}\n`);
+  context.remark(`kvctl: possibly stale: read with consistency ${consistency}${ageText}\n`);
 }
 
 export function reportKeyNotFound(context: Context, key: string): number {

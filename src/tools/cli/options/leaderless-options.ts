@@ -28,8 +28,8 @@ export function warnIfQuorumMissed(
   { quorum, copies }: Partial<Merged>,
   action: 'stored on' | 'read from',
 ): void {
-  if (quorum !== 'missed' || context.args.output === 'json') return;
-  context.io.err.write(
+  if (quorum !== 'missed') return;
+  context.remark(
     `kvctl: quorum missed: ${action} ${pluralize(copies ?? 0, 'node')}, because too few of the key's replicas responded. Check \`kvctl status\`, or use --strict to fail instead\n`,
   );
 }

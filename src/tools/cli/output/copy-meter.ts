@@ -47,7 +47,7 @@ export class CopyMeter {
 
   /** Everything that `newNode` has received counts, also from before the first sample. */
   constructor(
-    private readonly context: Pick<Context, 'clock' | 'io' | 'args'>,
+    private readonly context: Pick<Context, 'clock' | 'io' | 'wantsJson' | 'remark'>,
     private readonly client: Pick<RingraftClient, 'nodeStatus'>,
     newNode?: string,
   ) {
@@ -60,7 +60,7 @@ export class CopyMeter {
   async sample(view: ClusterView, isLast = false): Promise<void> {
     const nowMs = this.context.clock.nowMs();
     // The line that reports a finished move must not repeat old figures.
-    const hasMoveFinished = remainingMoveCount(view) < this.movesAtLastSample && this.context.args.output !== 'json';
+    const hasMoveFinished = remainingMoveCount(view) < this.movesAtLastSample && !this.context.wantsJson;
     const sampleIntervalMs = Math.max(hasMoveFinished ? 0 : sampleEveryMs, sampleMsPerNode * view.nodes.length);
     if (!isLast && nowMs - this.lastSampledMs < sampleIntervalMs) return;
     this.lastSampledMs = nowMs;
@@ -90,10 +90,10 @@ export class CopyMeter {
   /** Writes the totals to standard error, unless they are part of a JSON result. */
   printTotals(): void {
     const { copied } = this.jsonFields;
-    if (copied === undefined || this.context.args.output === 'json') return;
+    if (copied === undefined) return;
     const { bytes, seconds, bytesPerSecond } = copied;
     const rateText = `${formatBytes(bytesPerSecond)}/s`;
-    this.context.io.err.write(`copied ${formatBytes(bytes)} in ${formatAge(1000 * seconds)}, ${rateText}\n`);
+    this.context.remark(`copied ${formatBytes(bytes)} in ${formatAge(1000 * seconds)}, ${rateText}\n`);
   }
 
   private recordStatus({ nodeId, startedAtMs, counters }: NodeStatus): void {
@@ -117,8 +117,7 @@ export class CopyMeter {
   }
 
   private showProgress(bytesPerSecond: number, bytesLeft: number | undefined): void {
-    const { io, args } = this.context;
-    const isJson = args.output === 'json';
+    const { io, wantsJson: isJson } = this.context;
     if ((isJson || io.err.isTTY !== true) && this.lastSampledMs - this.lastShownMs < progressLineIntervalMs) return;
     this.lastShownMs = this.lastSampledMs;
     const { bytes } = this;

@@ -1,0 +1,181 @@
+/**
+ * The declarations of operands and options, and the typed values that a command gets for them. A declaration is the only
+ * place that describes an argument: the help, the environment variable and the checks of the line are derived from it.
+ */
+
+/** Throws for an invalid text. `label` is the argument as a message names it, such as `--limit`. */
+export type ArgumentParser<Value> = (text: string, label: string) => Value;
+
+type ArgumentRules = {
+  /** The name on the command line, if it is not the declaration's key in kebab case. */
+  readonly name?: string;
+  readonly alias?: string | undefined;
+  readonly default?: string | readonly [];
+  /** What the help shows as the default, if the command itself chooses one. */
+  readonly defaultDescription?: string;
+  readonly isRequired?: boolean;
+  /** Whether `--NAME` without a value is a usage error. That is the default, except for a choice. */
+  readonly requiresValue?: boolean;
+  /** `--no-NAME` is allowed although the option takes a value, and gives it the text `false`. */
+  readonly isNegatable?: boolean;
+  /** The `KVCTL_...` variable is ignored, because it may be meant for another command. */
+  readonly ignoresEnvironment?: boolean;
+  /** Repeated values, or those that the function accepts, are joined with commas. Otherwise the last one wins. */
+  readonly repeats?: true | ((text: string) => boolean);
+  /** The option selects what the command acts on. A second value causes a warning, as the user may expect both to apply. */
+  readonly selects?: boolean;
+  /** A second value is refused with this advice. */
+  readonly repetitionAdvice?: string;
+  /** The argument gives the value to store, or a program with its arguments. Either is easily mistaken for an option. */
+  readonly gives?: 'value' | 'program';
+};
+
+type ParsingRules<Value> = ArgumentRules & { readonly parse?: ArgumentParser<Value> };
+
+type AlwaysPresent = { readonly default: string } | { readonly isRequired: true };
+
+export type Argument<Value = unknown> = ArgumentRules & {
+  readonly kind: 'operand' | 'operands' | 'option' | 'choice' | 'flag';
+  readonly describe: string;
+  readonly choices?: readonly string[];
+  /** Converts what yargs has parsed, which is undefined if the argument is absent. */
+  readonly read: (parsed: unknown, label: string) => Value;
+};
+
+/** Arguments by the key under which the command reads them. Operands stand in the order of the command line. */
+export type Declarations = { readonly [key: string]: Argument };
+
+/**
+ * The values of declared arguments. A parser runs when the command reads its value. So the command decides which of two
+ * faults it reports, and an environment variable for an option that it does not need cannot make it fail.
+ */
+export type Arguments<Declared extends Declarations> = {
+  readonly [Key in keyof Declared]: ReturnType<NonNullable<Declared[Key]>['read']>;
+} & {
+  /** Whether a value-taking option is on the command line, as opposed to a default or an environment variable. */
+  readonly isOnCommandLine: (key: keyof Declared) => boolean;
+};
+
+const textArgument = (
+  kind: Argument['kind'],
+  describe: string,
+  { parse = (text) => text, ...rules }: ParsingRules<unknown> & Pick<Argument, 'choices'>,
+): Argument => ({
+  ...rules,
+  kind,
+  describe,
+  read: (parsed, label) => (parsed === undefined ? undefined : parse(String(parsed), label)),
+});
+
+/** `<NAME>` */
+export const operand = <Value = string>(describe: string, rules: ParsingRules<Value> = {}) =>
+  textArgument('operand', describe, { ...rules, isRequired: true }) as Argument<NoInfer<Value>>;
+
+/** `[NAME]` */
+export const optionalOperand = <Value = string>(describe: string, rules: ParsingRules<Value> = {}) =>
+  textArgument('operand', describe, rules) as Argument<NoInfer<Value> | undefined>;
+
+/** `[NAME..]`, or `<NAME..>` if at least one is required. */
+export const operands = (describe: string, rules: ArgumentRules = {}): Argument<readonly string[]> => ({
+  ...rules,
+  kind: 'operands',
+  describe,
+  // yargs returns `[undefined]` for a list that was not given and has no default.
+  read: (parsed) => [parsed].flat().flatMap((item) => (item === undefined ? [] : [String(item)])),
+});
+
+/** `--NAME VALUE` */
+export function option<Value = string>(
+  describe: string,
+  rules: ParsingRules<Value> & AlwaysPresent,
+): Argument<NoInfer<Value>>;
+export function option<Value = string>(
+  describe: string,
+  rules?: ParsingRules<Value>,
+): Argument<NoInfer<Value> | undefined>;
+export function option(describe: string, rules: ParsingRules<unknown> = {}): Argument {
+  return textArgument('option', describe, { requiresValue: true, ...rules });
+}
+
+/** `--NAME A,B`. The list is empty only if the option is absent. */
+export const listOption = (describe: string, rules: ArgumentRules = {}): Argument<readonly string[]> => ({
+  ...option(describe, rules),
+  read: (parsed) => (parsed === undefined ? [] : String(parsed).split(',')),
+});
+
+/** `--NAME WORD`, with one of a fixed set of words. */
+export function choice<Word extends string>(
+  describe: string,
+  choices: readonly Word[],
+  rules: ArgumentRules & { readonly default: NoInfer<Word> },
+): Argument<Word>;
+export function choice<Word extends string>(
+  describe: string,
+  choices: readonly Word[],
+  rules?: ArgumentRules,
+): Argument<Word | undefined>;
+export function choice(describe: string, choices: readonly string[], rules: ArgumentRules = {}): Argument {
+  return textArgument('choice', describe, { ...rules, choices });
+}
+
+/** `--NAME` is true, `--no-NAME` is false, and without either the value is undefined. */
+export const optionalFlag = (describe: string, rules: ArgumentRules = {}): Argument<boolean | undefined> => ({
+  ...rules,
+  kind: 'flag',
+  describe,
+  read: (parsed) => (typeof parsed === 'boolean' ? parsed : undefined),
+});
+
+/** `--NAME`, which is false unless it is given. */
+export const flag = (describe: string, rules: ArgumentRules = {}): Argument<boolean> => ({
+  ...optionalFlag(describe, rules),
+  read: (parsed) => parsed === true,
+});
+
+export const inCamelCase = (name: string): string =>
+  name.replace(/-([a-z])/g, (_, letter: string) => letter.toUpperCase());
+
+export const inKebabCase = (name: string): string => name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
+
+export const envVariableOf = (name: string): string => `KVCTL_${name.replaceAll('-', '_').toUpperCase()}`;
+
+export const isOperand = ({ kind }: Argument): boolean => kind === 'operand' || kind === 'operands';
+
+export type NamedArgument = Argument & { readonly key: string; readonly name: string };
+
+export const namedArguments = (declarations: Declarations = {}): readonly NamedArgument[] =>
+  Object.entries(declarations).map(([key, argument]) => ({
+    ...argument,
+    key,
+    name: argument.name ?? (isOperand(argument) ? key : inKebabCase(key)),
+  }));
+
+export const spellingsOf = ({ name, alias }: NamedArgument): readonly string[] =>
+  alias === undefined ? [name] : [name, alias];
+
+/** Returns the argument that `word` spells, if it takes a value and has no fixed choices. */
+export function findFreeTextArgument(declared: readonly NamedArgument[], word: string): NamedArgument | undefined {
+  const typedName = /^--?([^=]+)$/.exec(word)?.[1] ?? '';
+  const argument = declared.find((candidate) => spellingsOf(candidate).includes(typedName));
+  return argument?.kind === 'flag' || argument?.kind === 'choice' ? undefined : argument;
+}
+
+/** What yargs has parsed, by the names on the command line. Only the frame sees it. */
+export type ParsedWords = Readonly<Record<string, unknown>>;
+
+/** `typedNames` are the names of the value-taking options on the command line. */
+export function readArguments<Declared extends Declarations>(
+  declarations: Declared,
+  parsed: ParsedWords,
+  typedNames: readonly string[],
+): Arguments<Declared> {
+  const declared = namedArguments(declarations);
+  const typedKeys = declared.filter(({ name }) => typedNames.includes(name)).map(({ key }) => key);
+  const values = { isOnCommandLine: (key: string) => typedKeys.includes(key) };
+  for (const argument of declared) {
+    const { key, name, read } = argument;
+    const label = isOperand(argument) ? `the ${name}` : `--${name}`;
+    Object.defineProperty(values, key, { enumerable: true, get: () => read(parsed[name], label) });
+  }
+  return values as Arguments<Declared>;
+}

@@ -2,12 +2,13 @@
  * Goal: the path of a command's file matches the words that are typed, and loading a command lazily gives the same
  * command as loading all of them.
  */
-import { readdirSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import test from '#ava';
 import { packageRoot } from '../../../../src/base/index.js';
 import { commandAliases, generatedCommandNames, loadCommands } from '../../../../src/tools/cli/catalogue.js';
+import { inCamelCase } from '../../../../src/tools/cli/frame/arguments.js';
 import { type CliCommand, type CommandGroup, commandNameOf } from '../../../../src/tools/cli/frame/command.js';
 import { kvctl } from '../../../support/fakes/fake-client.js';
 
@@ -58,6 +59,14 @@ async function wordsOfFiles(): Promise<readonly string[]> {
   return words;
 }
 
+/** A tiny subcommand is defined in the file of its parent: `lease grant` in `lease.ts`. */
+function isInParentFile(words: string): boolean {
+  const [parent, name] = words.split(' ');
+  if (name === undefined) return false;
+  const source = readFileSync(join(packageRoot(), 'src', 'tools', 'cli', 'commands', `${parent}.ts`), 'utf8');
+  return new RegExp(`^const ${inCamelCase(name)} = `, 'm').test(source);
+}
+
 /** The subcommands that the help of a command lists. */
 async function helpWords(words: readonly string[]): Promise<readonly string[]> {
   const help = (await kvctl([...words, '--help'])).out.toString();
@@ -71,7 +80,10 @@ test('every command has a file of its own, at the path that is typed, or a descr
     wordOf(loaded),
     ...belowOf(loaded).map((command) => `${wordOf(loaded)} ${commandNameOf(command)}`),
   ]);
-  t.deepEqual([...listed].sort(), [...(await wordsOfFiles()), ...generatedCommandNames].sort());
+  t.deepEqual(
+    [...listed].sort(),
+    [...(await wordsOfFiles()), ...listed.filter(isInParentFile), ...generatedCommandNames].sort(),
+  );
   const offered = await helpWords([]);
   // yargs provides that command.
   t.deepEqual(

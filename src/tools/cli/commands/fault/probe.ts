@@ -1,17 +1,17 @@
 /** kvctl fault probe: tests connectivity between every pair of nats-servers. */
 import { RingraftError } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
-import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
-import type { CliCommand } from '../../frame/command.js';
+import { colorsFor, table } from '../../../terminal/index.js';
+import { defineCommand } from '../../frame/command.js';
 import { faultTargetOf } from './fault-injection.js';
 
 const probeTimeoutMs = 1000;
 
-export const probe: CliCommand = {
-  command: 'probe',
+export const probe = defineCommand({
+  name: 'probe',
   describe: 'Test connectivity between all nats-servers',
   async run(context) {
-    const { io, args } = context;
+    const { io } = context;
     const faultTarget = faultTargetOf(context);
     if (faultTarget.control === undefined) {
       throw new RingraftError(
@@ -20,10 +20,6 @@ export const probe: CliCommand = {
       );
     }
     const probeResults = await faultTarget.control.probe(probeTimeoutMs);
-    if (args.output === 'json') {
-      await write(io.out, json(probeResults));
-      return exitCodes.ok;
-    }
     const colors = colorsFor(io.out, io.env);
     const serverNames = [...new Set(probeResults.map(({ from }) => from))];
     const cell = (from: string, to: string): string => {
@@ -34,13 +30,12 @@ export const probe: CliCommand = {
     };
     const rows = serverNames.map((from) => [from, ...serverNames.map((to) => cell(from, to))]);
     const columns = [{ name: 'FROM' }, ...serverNames.map((name) => ({ name: `TO ${name}`, right: true }))];
-    await write(io.out, table(columns, rows, colors));
+    await context.print(probeResults, table(columns, rows, colors));
     const unreachedCount = probeResults.filter(({ reached }) => !reached).length;
-    io.err.write(
+    context.remark(
       unreachedCount === 0
         ? 'every nats-server reaches every other\n'
         : `no message arrived in ${pluralize(unreachedCount, 'direction')}\n`,
     );
-    return exitCodes.ok;
   },
-};
+});

@@ -93,3 +93,14 @@ test('link faults are refused when all nodes share one nats-server', async (t) =
   t.is((await local.run(['fault', 'kill', 'leader-of:99'])).code, 1);
   t.is((await local.run(['fault', 'kill', 'n1', '--for', '1s', '--detach'])).code, 2);
 });
+
+test('one-way and split read all their operands', async (t) => {
+  const local = new FakeLocal();
+  t.teardown(() => local.remove());
+  const [separate, joined] = [['n1', 'n2'], ['n1 -> n2']];
+  t.is(
+    (await local.run(['fault', 'one-way', ...separate])).err,
+    (await local.run(['fault', 'one-way', ...joined])).err,
+  );
+  t.is((await local.run(['fault', 'split', 'n1', 'n1'])).err, (await local.run(['fault', 'split', 'n1|n1'])).err);
+});

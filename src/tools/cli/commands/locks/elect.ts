@@ -3,31 +3,31 @@
  * value.
  */
 import { leaderKey, elect as stand } from '../../../../client/locks/index.js';
-import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
+import { exitCodes } from '../../../terminal/index.js';
+import { operand, optionalOperand } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import { keyFields } from '../../options/key-options.js';
 import { writeValue } from '../../output/value-output.js';
-import { holdUntilInterrupted, lockDeps, parseLockOptions, releaseQuietly, withLockOptions } from './held-locks.js';
+import { holdUntilInterrupted, lockDeps, lockOptions, parseLockOptions, releaseQuietly } from './held-locks.js';
 
-export const elect: CliCommand = {
-  command: 'elect <name> [value]',
+export const elect = defineCommand({
+  name: 'elect',
   describe: 'Campaign in a leader election, or show the leader; with a value, lead until Ctrl-C',
   takesData: true,
-  builder: (parser) =>
-    withLockOptions(parser)
-      .positional('name', { type: 'string', describe: 'Election name' })
-      .positional('value', {
-        type: 'string',
-        describe: 'The value to publish as leader; omit it to print the current leader',
-      })
-      .example('$0 elect primary 10.0.0.7', 'print the fencing token, and lead until Ctrl-C')
-      .example('$0 elect primary', 'print the leader; exit code 3 if there is none')
-      .example("$0 watch --key '{primary}/leader'", 'observe leader changes'),
+  args: {
+    name: operand('Election name'),
+    value: optionalOperand('The value to publish as leader; omit it to print the current leader', { gives: 'value' }),
+    ...lockOptions,
+  },
+  examples: [
+    ['kvctl elect primary 10.0.0.7', 'print the fencing token, and lead until Ctrl-C'],
+    ['kvctl elect primary', 'print the leader; exit code 3 if there is none'],
+    ["kvctl watch --key '{primary}/leader'", 'observe leader changes'],
+  ],
   async run(context, args) {
-    const name = stringArg(args, 'name');
-    const value = optionalStringArg(args, 'value');
+    const { name, value } = args;
     if (value === undefined) {
-      for (const ignoredOption of ['ttl', 'wait'].filter((option) => context.isOnCommandLine(option))) {
+      for (const ignoredOption of (['ttl', 'wait'] as const).filter(args.isOnCommandLine)) {
         context.warn(`--${ignoredOption} has no effect without a value, because elect then only prints the leader`);
       }
       const client = await context.connectKeyClient();
@@ -51,10 +51,10 @@ export const elect: CliCommand = {
     try {
       const { fencing } = leadership;
       const jsonFields = { ...keyFields(Buffer.from(leaderKey(name))), fencing };
-      await write(context.io.out, context.args.output === 'json' ? json(jsonFields) : `${fencing}\n`);
+      await context.print(jsonFields, `${fencing}\n`);
       return await holdUntilInterrupted(context, leadership);
     } finally {
       await releaseQuietly(leadership);
     }
   },
-};
+});

@@ -1,39 +1,30 @@
 /**
  * Shared code of `kvctl lock` and `kvctl elect`: their options, waiting, and running a command while a lock is held.
  */
-import { systemRandom } from '../../../../base/index.js';
-import { parseDuration } from '../../../../base/text/index.js';
+import { formatDuration, systemRandom } from '../../../../base/index.js';
 import type { Held, HoldOptions, LockDeps } from '../../../../client/locks/index.js';
 import { locksSuspendedMessage } from '../../../../protocol/wire/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
-import { type Arguments, optionalStringArg } from '../../frame/command.js';
+import { type Arguments, option } from '../../frame/arguments.js';
 import type { Context } from '../../frame/context.js';
-import type { Argv } from '../../frame/yargs.js';
+import { durationMs, durationMsOrZero } from '../../options/parsers.js';
 import { Job } from './job.js';
 
-const defaultTtl = '10s';
+const defaultTtlMs = 10_000;
 
-export const withLockOptions = (parser: Argv): Argv =>
-  parser
-    .option('ttl', {
-      type: 'string',
-      requiresArg: true,
-      describe: `Lease TTL: how long other clients wait if this process dies [default: ${defaultTtl}]`,
-    })
-    .option('wait', {
-      type: 'string',
-      requiresArg: true,
-      describe: 'Give up after this duration (exit code 6); 0 tries once [default: no limit]',
-    });
+export const lockOptions = {
+  ttl: option(
+    `Lease TTL: how long other clients wait if this process dies [default: ${formatDuration(defaultTtlMs)}]`,
+    { parse: durationMs },
+  ),
+  wait: option('Give up after this duration (exit code 6); 0 tries once [default: no limit]', {
+    parse: durationMsOrZero,
+  }),
+};
 
-export function parseLockOptions(context: Context, args: Arguments): HoldOptions {
-  const waitText = optionalStringArg(args, 'wait');
-  return {
-    ttlMs: parseDuration(optionalStringArg(args, 'ttl') ?? defaultTtl),
-    waitMs: waitText === undefined ? undefined : parseDuration(waitText, 0),
-    signal: context.signal,
-  };
+export function parseLockOptions(context: Context, args: Arguments<typeof lockOptions>): HoldOptions {
+  return { ttlMs: args.ttl ?? defaultTtlMs, waitMs: args.wait, signal: context.signal };
 }
 
 export async function lockDeps(context: Context, name: string): Promise<LockDeps> {

@@ -1,6 +1,6 @@
 /** kvctl ring plan: shows which replicas would move if nodes were added or removed. It changes nothing. */
 import { RingraftError } from '../../../../base/index.js';
-import { formatPercent, parseCount, pluralize } from '../../../../base/text/index.js';
+import { formatPercent, pluralize } from '../../../../base/text/index.js';
 import { tryFetchView } from '../../../../client/admin/index.js';
 import {
   type FreeSpace,
@@ -10,11 +10,13 @@ import {
   unlimitedSpace,
 } from '../../../../protocol/ring/index.js';
 import type { RingLayout } from '../../../ring-view/index.js';
-import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
-import { type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
+import { colorsFor, table } from '../../../terminal/index.js';
+import { flag, listOption, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { countFrom } from '../../options/parsers.js';
 import { applyNodeChanges, parseChanges } from './ring-changes.js';
-import { describeLayout, readLayout } from './ring-layout.js';
+import { describeLayout, offlineOption, readLayout } from './ring-layout.js';
 
 const formatFraction = (count: number): string => count.toFixed(1).replace(/\.0$/, '');
 
@@ -52,7 +54,7 @@ function planSummary(plan: PlacementPlan, replicas: number): string {
 }
 
 async function printPlan(
-  { io, args }: Context,
+  context: Context,
   layout: RingLayout,
   nodes: readonly PlacementNode[],
   plan: PlacementPlan,
@@ -62,16 +64,11 @@ async function printPlan(
   const { cluster, source, shards } = layout;
   const replicas = shards.length * replication;
   const rows = nodeRows(plan, [...nodes, ...layout.nodes]);
-  if (args.output === 'json') {
-    const { idealMoves, movedShare, idealShare, moves } = plan;
-    const moved = countMovedReplicas(plan);
-    const ratio = idealMoves === 0 ? null : moved / idealMoves;
-    const stats = { replicas, moved, ideal: idealMoves, ratio, movedShare, idealShare, bytes: null };
-    await write(io.out, json({ cluster, source, replication, ...stats, nodes: rows, moves }));
-    return;
-  }
-  const colors = colorsFor(io.out, io.env);
-  await write(io.out, `${describeLayout(layout)}\n${planSummary(plan, replicas)}\n`);
+  const { idealMoves, movedShare, idealShare, moves } = plan;
+  const moved = countMovedReplicas(plan);
+  const ratio = idealMoves === 0 ? null : moved / idealMoves;
+  const stats = { replicas, moved, ideal: idealMoves, ratio, movedShare, idealShare, bytes: null };
+  const colors = colorsFor(context.io.out, context.io.env);
   const signedCell = (sign: string, count: number, colorize: (text: string) => string): string =>
     count === 0 ? '-' : colorize(`${sign}${count}`);
   const locationKinds = (['region', 'zone', 'host'] as const).filter((kind) => rows.some((row) => kind in row));
@@ -95,20 +92,13 @@ async function printPlan(
     'THEN',
     'FAIR',
   ];
-  await write(
-    io.out,
-    table(
-      columnNames.map((name, index) => ({ name, right: index > locationKinds.length })),
-      tableRows,
-      colors,
-    ),
-  );
-  if (!listMoves || plan.moves.length === 0) return;
-  const moveRows = plan.moves.map(({ shardId, from, to }) => [shardId, from ?? '(new)', to ?? '(dropped)']);
-  await write(
-    io.out,
-    `\n${table([{ name: 'SHARD', right: true }, { name: 'FROM' }, { name: 'TO' }], moveRows, colors)}`,
-  );
+  const columns = columnNames.map((name, index) => ({ name, right: index > locationKinds.length }));
+  const sections = [`${describeLayout(layout)}\n${planSummary(plan, replicas)}\n`, table(columns, tableRows, colors)];
+  if (listMoves && moves.length > 0) {
+    const moveRows = moves.map(({ shardId, from, to }) => [shardId, from ?? '(new)', to ?? '(dropped)']);
+    sections.push(`\n${table([{ name: 'SHARD', right: true }, { name: 'FROM' }, { name: 'TO' }], moveRows, colors)}`);
+  }
+  await context.print({ cluster, source, replication, ...stats, nodes: rows, moves }, sections.join(''));
 }
 
 /** The manager lists the sizes of only some shards. The others count as average ones, and a node to be added as having space. */
@@ -136,38 +126,29 @@ function warnOfInsufficientSpace(context: Context, { withheld, unplaced }: Place
     );
 }
 
-export const plan: CliCommand = {
-  command: 'plan',
+export const plan = defineCommand({
+  name: 'plan',
   describe: 'Preview the replica moves for a change of nodes; changes nothing',
-  builder: (parser) =>
-    parser
-      .option('add', {
-        type: 'string',
-        requiresArg: true,
-        describe:
-          'Node to add: node:zone, node:zone:weight or node:weight:zone, optionally followed by :host=NAME and :region=NAME (repeatable)',
-      })
-      .option('remove', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Node to remove (repeatable)',
-      })
-      .option('replication', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Replication factor [default: the current one]',
-      })
-      .option('moves', { type: 'boolean', describe: 'List every replica that would move' })
-      .example('$0 ring plan --add n4:d', 'add a fourth node in a new zone; FAIR is the ideal number of replicas')
-      .example('$0 ring plan --add n4:a:2 --add n5:b --remove n2 --moves', 'combine several changes and list each move')
-      .example('$0 ring plan --add n4:a:host=m2:region=eu', 'add a node with its host and region')
-      .example('$0 ring plan --offline -c five.json --remove n5', 'plan for a cluster that is not running'),
+  args: {
+    offline: offlineOption,
+    add: listOption(
+      'Node to add: node:zone, node:zone:weight or node:weight:zone, optionally followed by :host=NAME and :region=NAME (repeatable)',
+      { repeats: true },
+    ),
+    remove: listOption('Node to remove (repeatable)', { repeats: true }),
+    replication: option('Replication factor [default: the current one]', { parse: countFrom(1) }),
+    moves: flag('List every replica that would move'),
+  },
+  examples: [
+    ['kvctl ring plan --add n4:d', 'add a fourth node in a new zone; FAIR is the ideal number of replicas'],
+    ['kvctl ring plan --add n4:a:2 --add n5:b --remove n2 --moves', 'combine several changes and list each move'],
+    ['kvctl ring plan --add n4:a:host=m2:region=eu', 'add a node with its host and region'],
+    ['kvctl ring plan --offline -c five.json --remove n5', 'plan for a cluster that is not running'],
+  ],
   async run(context, args) {
-    const changes = parseChanges(optionalStringArg(args, 'add'), optionalStringArg(args, 'remove'));
-    const replicationText = optionalStringArg(args, 'replication');
-    const requestedReplication =
-      replicationText === undefined ? undefined : parseCount(replicationText, '--replication', 1);
-    const layout = await readLayout(context, flagArg(args, 'offline'));
+    const changes = parseChanges(args.add, args.remove);
+    const requestedReplication = args.replication;
+    const layout = await readLayout(context, args.offline);
     const nodes = applyNodeChanges(layout.nodes, changes);
     const replication = requestedReplication ?? layout.replication;
     if (nodes.length < replication) {
@@ -177,7 +158,6 @@ export const plan: CliCommand = {
     const freeSpace = layout.source === 'cluster' ? await readFreeSpace(context) : unlimitedSpace;
     const plan = planPlacement(layout.shards, nodes, replication, { freeSpace });
     warnOfInsufficientSpace(context, plan);
-    await printPlan(context, layout, nodes, plan, replication, flagArg(args, 'moves'));
-    return exitCodes.ok;
+    await printPlan(context, layout, nodes, plan, replication, args.moves);
   },
-};
+});

@@ -5,9 +5,6 @@ import { type PlacementNode, regionsOf } from '../../../../protocol/ring/index.j
 
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
-/** Values are separated by commas. `run` joins a repeated option into such a list. */
-const splitList = (spec: string | undefined): readonly string[] => spec?.split(',') ?? [];
-
 const numberPattern = /^\d+(\.\d+)?$/;
 
 /** Parses the `host=m1` and `region=eu` parts of a node specification. */
@@ -48,9 +45,9 @@ function parseNode(spec: string): PlacementNode {
 
 export type RingNodeChanges = { readonly added: readonly PlacementNode[]; readonly removed: readonly NodeId[] };
 
-export function parseChanges(add: string | undefined, remove: string | undefined): RingNodeChanges {
-  const added = splitList(add).map(parseNode);
-  const removed = splitList(remove).map((id) => {
+export function parseChanges(add: readonly string[], remove: readonly string[]): RingNodeChanges {
+  const added = add.map(parseNode);
+  const removed = remove.map((id) => {
     if (!isNodeId(id)) throw badRequest(`--remove: invalid node name ${JSON.stringify(id)}`);
     return id;
   });

@@ -6,7 +6,10 @@
 import { pluralize } from '../../../../base/text/index.js';
 import { hostOf, initHash, regionsOf } from '../../../../protocol/ring/index.js';
 import { layoutOfConfig, layoutOfMap, type RingLayout } from '../../../ring-view/index.js';
+import { flag } from '../../frame/arguments.js';
 import type { Context } from '../../frame/context.js';
+
+export const offlineOption = flag('Compute the placement of a new cluster from the configuration, without connecting');
 
 export async function readLayout(context: Context, isOffline: boolean): Promise<RingLayout> {
   await initHash();

@@ -13,7 +13,8 @@ import {
 import type { ClusterView } from '../../../../protocol/wire/index.js';
 import { countClusterProblems, fetchHealth, shardsWithoutLeader } from '../../../health/index.js';
 import { exitCodes, write } from '../../../terminal/index.js';
-import { type CliCommand, stringArg } from '../../frame/command.js';
+import { option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 
 const defaultAddress = '127.0.0.1:9717';
 
@@ -64,23 +65,18 @@ async function scrape(client: RingraftClient, timeoutMs: number): Promise<TextPa
 /** Stays well below Prometheus' default scrape timeout of ten seconds. */
 const managerTimeoutMs = 2000;
 
-export const exporter: CliCommand = {
-  command: 'exporter',
+export const exporter = defineCommand({
+  name: 'exporter',
   describe: 'Run a Prometheus exporter for the whole cluster; runs until Ctrl-C',
-  builder: (parser) =>
-    parser
-      .option('http', {
-        type: 'string',
-        requiresArg: true,
-        default: defaultAddress,
-        describe: 'Listen address: PORT or HOST:PORT',
-      })
-      .example('$0 exporter', `serve http://${defaultAddress}/metrics`)
-      .example('$0 exporter --http 0.0.0.0:9717', 'allow scraping from other machines'),
+  args: { http: option('Listen address: PORT or HOST:PORT', { default: defaultAddress }) },
+  examples: [
+    ['kvctl exporter', `serve http://${defaultAddress}/metrics`],
+    ['kvctl exporter --http 0.0.0.0:9717', 'allow scraping from other machines'],
+  ],
   async run(context, args) {
     context.runAsService();
     const client = await context.connect();
-    const endpoint = await openHttpEndpoint(stringArg(args, 'http'), {
+    const endpoint = await openHttpEndpoint(args.http, {
       '/metrics': () => scrape(client, context.timeoutMs),
     });
     await write(context.io.out, `${endpoint.url}/metrics\n`);
@@ -88,4 +84,4 @@ export const exporter: CliCommand = {
     await endpoint.close();
     return exitCodes.interrupted;
   },
-};
+});

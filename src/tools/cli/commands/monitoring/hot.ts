@@ -2,9 +2,9 @@
 
 import { formatCount } from '../../../../base/text/index.js';
 import { bucketNameById, fetchTraffic } from '../../../../client/admin/index.js';
-import { colorsFor, escapeToOneLine, exitCodes, json, table, write } from '../../../terminal/index.js';
+import { colorsFor, escapeToOneLine, table } from '../../../terminal/index.js';
 import { hotSpotAdvice, type Rates, summarizeTraffic } from '../../diagnostics/hot-keys.js';
-import type { CliCommand } from '../../frame/command.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 
 const maxListedKeys = 10;
@@ -15,24 +15,16 @@ const rateCells = ({ readsPerSecond, writesPerSecond }: Rates): readonly string[
 
 const rateColumns = ['READS/S', 'WRITES/S'].map((name) => ({ name, right: true }));
 
-async function run(context: Context): Promise<number> {
-  const { io, args, timeoutMs } = context;
+async function run(context: Context): Promise<void> {
+  const { io, timeoutMs } = context;
   context.warnOfBucketOption();
   const { map, nodes, silent } = await fetchTraffic(await context.connect(), timeoutMs);
   const traffic = summarizeTraffic(nodes);
   const formatKey = (key: Buffer): string => escapeToOneLine(context.keyText(key));
   const advice = hotSpotAdvice(traffic, map, formatKey);
   const keys = traffic.keys.map((item) => ({ ...item, bucket: bucketNameById(map, item.bucketId) }));
-  if (args.output === 'json') {
-    const jsonKeys = keys.map(({ key, bucketId: _, ...rates }) => ({ key: context.keyText(key), ...rates }));
-    const tags = traffic.tags.map(({ key, bucketId: _, ...rates }) => ({ tag: context.keyText(key), ...rates }));
-    await write(io.out, json({ ...traffic, keys: jsonKeys, tags, advice, silent }));
-    return exitCodes.ok;
-  }
-  if (traffic.shards.length === 0) {
-    await write(io.out, 'too little traffic in the last 30 seconds to find hot keys or shards\n');
-    return exitCodes.ok;
-  }
+  const jsonKeys = keys.map(({ key, bucketId: _, ...rates }) => ({ key: context.keyText(key), ...rates }));
+  const tags = traffic.tags.map(({ key, bucketId: _, ...rates }) => ({ tag: context.keyText(key), ...rates }));
   const colors = colorsFor(io.out, io.env);
   const keyRows = keys.slice(0, maxListedKeys).map((item) => [formatKey(item.key), item.bucket, ...rateCells(item)]);
   const shardRows = traffic.shards.slice(0, maxListedShards).map((item) => [String(item.shardId), ...rateCells(item)]);
@@ -43,12 +35,16 @@ async function run(context: Context): Promise<number> {
     ...(advice.length === 0 ? [] : ['\n', ...advice.map((sentence) => `${sentence}\n`)]),
     ...(silent.length === 0 ? [] : [`\nno response from ${silent.join(', ')}, so these results may be incomplete\n`]),
   ];
-  await write(io.out, sections.join(''));
-  return exitCodes.ok;
+  await context.print(
+    { ...traffic, keys: jsonKeys, tags, advice, silent },
+    traffic.shards.length === 0
+      ? 'too little traffic in the last 30 seconds to find hot keys or shards\n'
+      : sections.join(''),
+  );
 }
 
-export const hot: CliCommand = {
-  command: 'hot',
+export const hot = defineCommand({
+  name: 'hot',
   describe: 'Show hot keys and hot shards: over the last 30 seconds, with advice',
   run,
-};
+});

@@ -1,14 +1,14 @@
 /** kvctl metrics: prints the metrics of one node. */
-import { exitCodes, write } from '../../../terminal/index.js';
-import { type CliCommand, stringArg } from '../../frame/command.js';
+import { write } from '../../../terminal/index.js';
+import { operand } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 
-export const metrics: CliCommand = {
-  command: 'metrics <node>',
+export const metrics = defineCommand({
+  name: 'metrics',
   describe: 'Print the metrics of a node in Prometheus format',
-  builder: (parser) => parser.positional('node', { type: 'string', describe: 'Node name' }),
+  args: { node: operand('Node name') },
   async run(context, args) {
     const client = await context.connect();
-    await write(context.io.out, await client.metrics(stringArg(args, 'node'), context.timeoutMs));
-    return exitCodes.ok;
+    await write(context.io.out, await client.metrics(args.node, context.timeoutMs));
   },
-};
+});

@@ -1,12 +1,14 @@
 /** kvctl slow: the slow log. Shows the slowest operations of the last hour, with the time spent in each step. */
 
-import { formatTime, parseCount } from '../../../../base/text/index.js';
+import { formatTime } from '../../../../base/text/index.js';
 import { bucketNameById, fetchTraffic, mainStepsOf, slowestOf } from '../../../../client/admin/index.js';
 import { operationNameOf } from '../../../../protocol/operations/index.js';
 import type { SlowOperation } from '../../../../protocol/wire/index.js';
-import { colorsFor, escapeToOneLine, exitCodes, json, table, write } from '../../../terminal/index.js';
-import { type CliCommand, stringArg } from '../../frame/command.js';
+import { escapeToOneLine } from '../../../terminal/index.js';
+import { option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { countFrom } from '../../options/parsers.js';
 
 const formatMs = (ms: number): string => `${ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`;
 
@@ -15,9 +17,8 @@ const stepsText = (operation: SlowOperation): string =>
     .map(({ ms, text }) => `${formatMs(ms)} ${text}`)
     .join(', ');
 
-async function run(context: Context): Promise<number> {
-  const { io, args, timeoutMs } = context;
-  const limit = parseCount(stringArg(args, 'limit'), '--limit');
+async function run(context: Context, { limit }: { readonly limit: number }): Promise<void> {
+  const { timeoutMs } = context;
   context.warnOfBucketOption();
   const { map, nodes, silent } = await fetchTraffic(await context.connect(), timeoutMs);
   const slowest = slowestOf(nodes, limit).map(({ key, ...slowOperation }) => ({
@@ -26,13 +27,6 @@ async function run(context: Context): Promise<number> {
     operation: operationNameOf(slowOperation.kind),
     bucket: bucketNameById(map, slowOperation.bucketId),
   }));
-  if (args.output === 'json') {
-    await write(
-      io.out,
-      json({ slow: slowest.map(({ kind: _kind, bucketId: _id, ...jsonFields }) => jsonFields), silent }),
-    );
-    return exitCodes.ok;
-  }
   const columnNames = ['TOOK', 'WHEN', 'WHAT', 'KEY', 'BUCKET', 'SHARD', 'NODE', 'WHERE THE TIME WENT'];
   const rows = slowest.map((slowOperation) => [
     formatMs(slowOperation.tookMs),
@@ -45,20 +39,17 @@ async function run(context: Context): Promise<number> {
     stepsText(slowOperation),
   ]);
   const columns = columnNames.map((name) => ({ name, right: name === 'TOOK' }));
-  await write(
-    io.out,
-    rows.length === 0
-      ? 'no operations were recorded in the last hour\n'
-      : table(columns, rows, colorsFor(io.out, io.env)),
+  await context.print(
+    { slow: slowest.map(({ kind: _kind, bucketId: _id, ...jsonFields }) => jsonFields), silent },
+    rows.length === 0 ? 'no operations were recorded in the last hour\n' : context.table(columns, rows),
   );
   if (silent.length > 0)
-    io.err.write(`kvctl: no response from ${silent.join(', ')}, so these results may be incomplete\n`);
-  return exitCodes.ok;
+    context.remark(`kvctl: no response from ${silent.join(', ')}, so these results may be incomplete\n`);
 }
 
-export const slow: CliCommand = {
-  command: 'slow',
+export const slow = defineCommand({
+  name: 'slow',
   describe: 'Show the slowest operations of the last hour: with the time spent in each step',
-  builder: (parser) => parser.option('limit', { type: 'string', default: '20', describe: 'Maximum number of results' }),
+  args: { limit: option('Maximum number of results', { default: '20', requiresValue: false, parse: countFrom(0) }) },
   run,
-};
+});

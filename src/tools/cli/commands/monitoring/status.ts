@@ -41,10 +41,11 @@ import {
   verdictOf,
 } from '../../../health/index.js';
 import { commandLineFor, readMembership, serverUrlsText } from '../../../local-cluster/index.js';
-import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
+import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
 import { findingText } from '../../diagnostics/findings.js';
 import { duplicateClustersText } from '../../diagnostics/stray-findings.js';
-import { type CliCommand, flagArg } from '../../frame/command.js';
+import { flag } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { compactionDebtLine, engineLine, type NodeCompactionDebt } from '../../output/engine-lines.js';
 
@@ -400,23 +401,22 @@ function printStartAdvice({ localCluster, processes, stateDirectory, io }: Conte
   io.err.write(`to start ${names} again, run \`${commandLineFor(stateDirectory, 'up')}\`\n`);
 }
 
-export const status: CliCommand = {
-  command: 'status',
+export const status = defineCommand({
+  name: 'status',
   describe:
     'Show the health of nodes and shards (exit code 1 if a node is down, a shard has no leader, or a replica is rebuilding or has diverged)',
-  builder: (parser) =>
-    parser
-      .option('check', { type: 'boolean', describe: 'Exit with the verdict: 0 if healthy, 1 if degraded, 5 if down' })
-      .option('shards', { type: 'boolean', describe: 'Also list every shard with its replicas' })
-      .option('memory', { type: 'boolean', describe: 'Show a breakdown of the memory use of every node' }),
+  args: {
+    check: flag('Exit with the verdict: 0 if healthy, 1 if degraded, 5 if down'),
+    shards: flag('Also list every shard with its replicas'),
+    memory: flag('Show a breakdown of the memory use of every node'),
+  },
   async run(context, args) {
     const { out, env } = context.io;
     const observation = await fetchStatus(context);
     const { report } = observation;
-    const isJson = context.args.output === 'json';
-    const sections = { withShards: flagArg(args, 'shards'), withMemory: flagArg(args, 'memory') };
-    await write(out, isJson ? json(report) : render(observation, sections, colorsFor(out, env)));
-    if (!isJson) printStartAdvice(context);
-    return flagArg(args, 'check') ? verdictExitCodes[report.verdict.state] : exitCodeOf(report);
+    const sections = { withShards: args.shards, withMemory: args.memory };
+    await context.print(report, () => render(observation, sections, colorsFor(out, env)));
+    if (!context.wantsJson) printStartAdvice(context);
+    return args.check ? verdictExitCodes[report.verdict.state] : exitCodeOf(report);
   },
-};
+});

@@ -1,26 +1,20 @@
 /** kvctl ui: serves the web console. */
 
-import { parseNumericId } from '../../../../base/text/index.js';
 import { exitCodes, write } from '../../../terminal/index.js';
 import { openConsole } from '../../diagnostics/web-console.js';
-import { type CliCommand, stringArg } from '../../frame/command.js';
+import { option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
+import { idFrom } from '../../options/parsers.js';
 
-export const ui: CliCommand = {
-  command: 'ui',
+export const ui = defineCommand({
+  name: 'ui',
   describe: 'Serve the web console on localhost: health, nodes, ring, traffic, keys and buckets, until Ctrl-C',
-  builder: (parser) =>
-    parser
-      .option('port', {
-        type: 'string',
-        requiresArg: true,
-        default: '0',
-        describe: 'Port to listen on; 0 picks a free one',
-      })
-      .example('$0 ui', 'print the URL to open; anyone who has it has your permissions'),
+  args: { port: option('Port to listen on; 0 picks a free one', { default: '0', parse: idFrom(0) }) },
+  examples: [['kvctl ui', 'print the URL to open; anyone who has it has your permissions']],
   async run(context, args) {
     context.runAsService();
     const { io, clock, timeoutMs } = context;
-    const port = parseNumericId(stringArg(args, 'port'), '--port');
+    const { port } = args;
     const client = await context.connect();
     const changes = context.watchBucket.bind(context);
     const webConsole = await openConsole({ client, clock, timeoutMs, changes }, port);
@@ -33,4 +27,4 @@ export const ui: CliCommand = {
     }
     return exitCodes.interrupted;
   },
-};
+});

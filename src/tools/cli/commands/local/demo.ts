@@ -2,9 +2,11 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { parseCount, shellQuote } from '../../../../base/text/index.js';
+import { shellQuote } from '../../../../base/text/index.js';
 import { exitCodes } from '../../../terminal/index.js';
-import { type CliCommand, flagArg, stringArg } from '../../frame/command.js';
+import { flag, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
+import { countFrom } from '../../options/parsers.js';
 import { makeOrders } from '../../quickstart/orders.js';
 import { runTour } from '../../quickstart/tour.js';
 
@@ -33,21 +35,15 @@ function terminationSignal(interruptSignal: AbortSignal): { readonly signal: Abo
   };
 }
 
-export const demo: CliCommand = {
-  command: 'demo',
+export const demo = defineCommand({
+  name: 'demo',
   describe: 'Run a failover demo on a temporary cluster: store records, kill a leader, verify that none is lost',
-  builder: (parser) =>
-    parser
-      .option('records', {
-        type: 'string',
-        requiresArg: true,
-        default: String(defaultRecords),
-        describe: 'Number of records to store',
-      })
-      .option('keep', { type: 'boolean', describe: 'Leave the cluster running, with its data' }),
+  args: {
+    records: option('Number of records to store', { default: String(defaultRecords), parse: countFrom(1) }),
+    keep: flag('Leave the cluster running, with its data'),
+  },
   async run(context, args) {
-    const recordCount = parseCount(stringArg(args, 'records'), '--records', 1);
-    const shouldKeep = flagArg(args, 'keep');
+    const { records: recordCount, keep: shouldKeep } = args;
     const directory = mkdtempSync(join(tmpdir(), 'ringraft-demo-'));
     const configPath = join(directory, 'demo.config.json');
     writeFileSync(configPath, JSON.stringify(demoConfig));
@@ -76,4 +72,4 @@ export const demo: CliCommand = {
       if (!shouldKeep || exitCode !== exitCodes.ok) rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
     }
   },
-};
+});

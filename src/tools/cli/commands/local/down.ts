@@ -1,10 +1,9 @@
 /** kvctl down: stops the local cluster. */
 import { searchLocationText, stopLocalCluster } from '../../../local-cluster/index.js';
-import { exitCodes } from '../../../terminal/index.js';
-import type { CliCommand } from '../../frame/command.js';
+import { defineCommand } from '../../frame/command.js';
 
-export const down: CliCommand = {
-  command: 'down',
+export const down = defineCommand({
+  name: 'down',
   describe: 'Stop the local cluster (its data is kept)',
   async run(context) {
     const { io, stateDirectory } = context;
@@ -16,6 +15,5 @@ export const down: CliCommand = {
         ? `no local cluster is running (${searchLocationText(context.stateSearch)})\n`
         : `stopped ${stoppedCount} ${stoppedCount === 1 ? 'process' : 'processes'}${locationText}\n`,
     );
-    return exitCodes.ok;
   },
-};
+});

@@ -36,15 +36,16 @@ import {
   withStartLock,
 } from '../../../local-cluster/index.js';
 import { fileNames } from '../../../security/index.js';
-import { exitCodes, type Gauge, startProgressGauge, write } from '../../../terminal/index.js';
-import { type Arguments, type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
+import { type Gauge, startProgressGauge, write } from '../../../terminal/index.js';
+import { type Arguments, choice, flag, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { countFrom } from '../../options/parsers.js';
 import { engineLine } from '../../output/engine-lines.js';
 import { writeInitialConfig } from '../setup/initial-config.js';
 import { localJetStreamSettings, securedJetStreamNote } from '../setup/jetstream-access.js';
 import { addressNotes, configuredPortOf, defaultPortOf, preferredPorts } from './local-address.js';
 
-const keepAliveMs = 3_600_000;
 /** Progress is shown only after this delay, which a normal start does not reach. */
 const progressDelayMs = 3000;
 /**
@@ -53,10 +54,11 @@ const progressDelayMs = 3000;
  */
 const waitAfterFailedStartMs = 1000;
 
-const optionalCount = (args: Arguments, name: string, min: number): number | undefined => {
-  const optionText = optionalStringArg(args, name);
-  return optionText === undefined ? undefined : parseCount(optionText, `--${name}`, min);
-};
+function parsePort(text: string): number {
+  const port = parseCount(text, '--port', 0);
+  if (port <= 65_535) return port;
+  throw new RingraftError('BAD_REQUEST', `--port must be at most 65535, not ${port}`);
+}
 
 const topologies = ['single', 'clustered'] as const;
 
@@ -76,29 +78,25 @@ type UpOptions = {
   readonly defaultConfig: string;
 };
 
-function parseUpOptions(context: Context, args: Arguments): Omit<UpOptions, 'defaultConfig'> {
-  const secureOption = optionalStringArg(args, 'secure');
+function parseUpOptions(context: Context, args: UpArgs): Omit<UpOptions, 'defaultConfig'> {
+  const secureOption = args.secure;
   if (secureOption !== undefined && context.args.config !== undefined) {
     throw new RingraftError(
       'BAD_REQUEST',
       '--secure cannot be combined with --config, because the directory has its own configuration',
     );
   }
-  const topology = args.topology as UpOptions['topology'];
-  const backend = args.backend as Backend | undefined;
+  const { topology, backend } = args;
   if (topology !== 'clustered' && backend === 'netns') {
     throw new RingraftError('BAD_REQUEST', '--backend requires --topology clustered');
   }
   if (backend === 'netns' && secureOption !== undefined) throw netnsSecurityError();
-  const port = optionalCount(args, 'port', 0);
-  if (port !== undefined && port > 65_535)
-    throw new RingraftError('BAD_REQUEST', `--port must be at most 65535, not ${port}`);
   return {
-    port,
+    port: args.port,
     firstPort: defaultPortOf(context),
-    nodes: optionalCount(args, 'nodes', 1),
-    shards: optionalCount(args, 'shards', 1),
-    fresh: flagArg(args, 'fresh'),
+    nodes: args.nodes,
+    shards: args.shards,
+    fresh: args.fresh,
     config: context.args.config === undefined ? undefined : context.configPath,
     secureDirectory: secureOption === undefined ? undefined : resolve(secureOption),
     topology,
@@ -120,14 +118,9 @@ function lastSecureDirectory({ stateDirectory, configPath }: Context): string | 
 }
 
 /** A login of a secured local cluster in `--config` selects that cluster. It does not describe a new one. */
-function contextOfLogin(baseContext: Context, args: Arguments): Context | undefined {
+function contextOfLogin(baseContext: Context, args: UpArgs): Context | undefined {
   const { config, stateDir } = baseContext.args;
-  if (
-    config === undefined ||
-    stateDir !== undefined ||
-    flagArg(args, 'fresh') ||
-    existsSync(baseContext.ownStateDirectory)
-  )
+  if (config === undefined || stateDir !== undefined || args.fresh || existsSync(baseContext.ownStateDirectory))
     return undefined;
   const plainContext = baseContext.withoutConfig();
   return lastSecureDirectory(plainContext) === dirname(baseContext.configPath) ? plainContext : undefined;
@@ -137,7 +130,7 @@ function contextOfLogin(baseContext: Context, args: Arguments): Context | undefi
  * A script that runs `kvctl up` goes on to change and to stop that cluster. So unlike other commands, `up` takes a
  * parent's cluster only if one of its logins names it.
  */
-function selectClusterContext(baseContext: Context, args: Arguments): Context {
+function selectClusterContext(baseContext: Context, args: UpArgs): Context {
   const loginContext = contextOfLogin(baseContext, args);
   if (loginContext !== undefined) return loginContext;
   const { stateDirectory, ownStateDirectory, upCommand, io } = baseContext;
@@ -225,17 +218,16 @@ async function restartStoppedNodes(
 }
 
 /** Returns the configuration path for a new cluster. Writes a default configuration if the user has none. */
-function ensureDefaultConfig(context: Context, args: Arguments, defaultConfig: string): string {
+function ensureDefaultConfig(context: Context, { defaultConfig, nodes }: UpOptions): string {
   const { stateDirectory, io } = context;
   if (existsSync(defaultConfig)) return defaultConfig;
   io.err.write(`creating a new cluster, with its data in ${stateDirectory}\n`);
-  return writeInitialConfig(context, args);
+  return writeInitialConfig(context, nodes);
 }
 
 /** An existing cluster starts with the settings that it was bootstrapped with, a new one with the requested options. */
 function startOptions(
   context: Context,
-  args: Arguments,
   bootstrapped: BootstrappedCluster | undefined,
   requested: UpOptions,
 ): StartOptions {
@@ -245,7 +237,7 @@ function startOptions(
   if (backend === 'netns' && secureDirectory !== undefined) throw netnsSecurityError();
   const isSecured = secureDirectory !== undefined;
   const source =
-    config ?? bootstrapped?.source ?? (isSecured ? defaultConfig : ensureDefaultConfig(context, args, defaultConfig));
+    config ?? bootstrapped?.source ?? (isSecured ? defaultConfig : ensureDefaultConfig(context, requested));
   const configPath = isSecured ? join(secureDirectory, fileNames.nodes) : source;
   if (bootstrapped !== undefined) {
     checkShardAndNodeCounts(bootstrapped, requested);
@@ -315,15 +307,15 @@ async function startAtAddress(context: Context, options: StartOptions, { port, f
 
 async function startAllProcesses(
   context: Context,
-  args: Arguments,
+  args: UpArgs,
   bootstrapped: BootstrappedCluster | undefined,
   requested: UpOptions,
 ): Promise<LocalState> {
-  if (flagArg(args, 'installNats')) await installNatsServer(process.env, (text) => context.io.err.write(`${text}\n`));
+  if (args.installNats) await installNatsServer(process.env, (text) => context.io.err.write(`${text}\n`));
   // Throws if nats-server is missing, before anything is started or written.
   findNatsServer(process.env);
   const lastKeysDirectory = lastSecureDirectory(context);
-  const options = startOptions(context, args, bootstrapped, requested);
+  const options = startOptions(context, bootstrapped, requested);
   const warning = securityWarning(options, lastKeysDirectory);
   if (warning !== undefined) context.io.err.write(`warning: ${warning}\n`);
   try {
@@ -346,7 +338,7 @@ async function startAllProcesses(
 }
 
 /** Waits for any other `kvctl up` of this cluster, and then starts what is still missing. */
-function startExclusively(context: Context, args: Arguments, requested: UpOptions): Promise<LocalState> {
+function startExclusively(context: Context, args: UpArgs, requested: UpOptions): Promise<LocalState> {
   const { io, stateDirectory } = context;
   let hasWaited = false;
   const onWait = ({ pid }: LocalProcess): void => {
@@ -365,49 +357,35 @@ function startExclusively(context: Context, args: Arguments, requested: UpOption
   });
 }
 
-export const up: CliCommand = {
-  command: 'up',
+const upArgs = {
+  port: option('Port of nats-server; 0 picks a free one [default: the last one, at first 4222 if it is free]', {
+    parse: parsePort,
+  }),
+  nodes: option('Number of nodes, overriding the configuration', { parse: countFrom(1) }),
+  shards: option('Number of shards, overriding the configuration', { parse: countFrom(1) }),
+  secure: option('Use the keys and permissions that `kvctl init --secure` wrote to this directory'),
+  topology: choice('One shared nats-server, or one per node so that `kvctl fault` can partition them', topologies, {
+    defaultDescription: '"single"',
+  }),
+  backend: choice('How partitions are injected: proxies, or network namespaces (needs root)', backends, {
+    defaultDescription: '"proxy"',
+  }),
+  installNats: flag('Install nats-server first if it is missing (apt, brew)'),
+  fresh: flag('Delete the data of the previous cluster first; the new one is secured only with --secure'),
+  foreground: flag('Run in the foreground, and stop the cluster at Ctrl-C'),
+};
+
+type UpArgs = Arguments<typeof upArgs>;
+
+export const up = defineCommand({
+  name: 'up',
   describe: 'Start a local cluster: a nats-server and three nodes, or the nodes of the configuration',
-  builder: (parser) =>
-    parser
-      .option('port', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Port of nats-server; 0 picks a free one [default: the last one, at first 4222 if it is free]',
-      })
-      .option('nodes', { type: 'string', requiresArg: true, describe: 'Number of nodes, overriding the configuration' })
-      .option('shards', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Number of shards, overriding the configuration',
-      })
-      .option('secure', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Use the keys and permissions that `kvctl init --secure` wrote to this directory',
-      })
-      .option('topology', {
-        choices: topologies,
-        defaultDescription: '"single"',
-        describe: 'One shared nats-server, or one per node so that `kvctl fault` can partition them',
-      })
-      .option('backend', {
-        choices: backends,
-        defaultDescription: '"proxy"',
-        describe: 'How partitions are injected: proxies, or network namespaces (needs root)',
-      })
-      .option('install-nats', {
-        type: 'boolean',
-        describe: 'Install nats-server first if it is missing (apt, brew)',
-      })
-      .option('fresh', {
-        type: 'boolean',
-        describe: 'Delete the data of the previous cluster first; the new one is secured only with --secure',
-      })
-      .option('foreground', { type: 'boolean', describe: 'Run in the foreground, and stop the cluster at Ctrl-C' })
-      .example('$0 up', 'start three nodes in the background, or the stopped nodes of a running cluster')
-      .example('$0 up --nodes 5 --shards 64 --fresh', 'start a larger, empty cluster')
-      .example('$0 up --topology clustered --nodes 5', 'start a cluster for partition tests'),
+  args: upArgs,
+  examples: [
+    ['kvctl up', 'start three nodes in the background, or the stopped nodes of a running cluster'],
+    ['kvctl up --nodes 5 --shards 64 --fresh', 'start a larger, empty cluster'],
+    ['kvctl up --topology clustered --nodes 5', 'start a cluster for partition tests'],
+  ],
   async run(baseContext, args) {
     const context = selectClusterContext(baseContext, args);
     const requested = parseUpOptions(context, args);
@@ -418,11 +396,9 @@ export const up: CliCommand = {
     await write(io.out, `${serverUrlsText(state)}\n`);
     // Print the hint only on a terminal. Scripts want just the address.
     if (io.out.isTTY === true) io.err.write('`kvctl ui` starts the web console\n');
-    if (!flagArg(args, 'foreground')) return exitCodes.ok;
+    if (!args.foreground) return;
     io.err.write('press Ctrl-C to stop the cluster\n');
-    // The timer keeps the event loop alive; nothing else does.
-    while (!io.signal.aborted) await context.pause(keepAliveMs);
+    await context.waitForInterrupt();
     await stopLocalCluster(stateDirectory, context);
-    return exitCodes.ok;
   },
-};
+});

@@ -21,10 +21,9 @@ import {
   type SecuredDirectory,
   type UserName,
 } from '../../../security/index.js';
-import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../../frame/command.js';
+import { type Arguments, inKebabCase, listOption, option, optionalFlag } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { inKebabCase } from '../../frame/yargs.js';
 import { bucketKindHelp, bucketsWithoutKindNote, initialBuckets } from './initial-buckets.js';
 import { defaultPort, initialConfig, leafPortOf, parseHost, portOf, readExistingConfig } from './initial-config.js';
 import { plainJetStreamNote, securedJetStreamNote } from './jetstream-access.js';
@@ -38,6 +37,10 @@ import {
 import { findLocalClusterToSecure, securedStartCommand } from './securing-local.js';
 
 const secureChangeOptions = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
+
+/** Returns the first of these options that is given, also as `--no-NAME`. */
+const findGiven = (args: InitArgs, keys: readonly (keyof typeof initArgs)[]) =>
+  keys.find((key) => [args[key]].flat().some((value) => value !== undefined));
 
 const leafnodeConfig = (port: number): string => `leafnodes {
   port: ${port}
@@ -69,23 +72,23 @@ function writeServerConfig({ configPath, io }: Context, port: number, leafSettin
 }
 
 /** Without `--secure`: writes the cluster configuration, and a nats-server configuration unless one exists. */
-async function writePlainConfig(context: Context, args: Arguments): Promise<void> {
+async function writePlainConfig(context: Context, args: InitArgs): Promise<void> {
   const { configPath, io } = context;
-  if (existsSync(configPath) && !flagArg(args, 'force')) {
+  if (existsSync(configPath) && !args.force) {
     throw new RingraftError('CONFLICT', `${configPath} already exists. Use --force to overwrite it`);
   }
-  const hosts = stringListArg(args, 'host').map(parseHost);
+  const hosts = args.host.map(parseHost);
   const urlsOf = (port: number): string[] =>
     (hosts.length === 0 ? ['127.0.0.1'] : hosts).map((host) => `nats://${host}:${port}`);
   const starterConfig = initialConfig(context, args, undefined);
   // This file may be for an existing server without a leafnode port, so it names one only where clients depend on it.
-  const leafPort = servesJetStream(starterConfig) ? leafPortOf(portOf(args)) : undefined;
+  const leafPort = servesJetStream(starterConfig) ? leafPortOf(portOf(args.port)) : undefined;
   const config = {
     ...starterConfig,
     // Without users, every client may run admin commands anyway.
     ...(starterConfig.jetstreamDefault && { jetstreamManagesBuckets: true }),
     jetstreamLeafServers: leafPort && urlsOf(leafPort),
-    nats: { servers: urlsOf(portOf(args)) },
+    nats: { servers: urlsOf(portOf(args.port)) },
   };
   writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
   // A kvd that is started with this file keeps its data there too.
@@ -93,35 +96,35 @@ async function writePlainConfig(context: Context, args: Arguments): Promise<void
   const next = ['kvctl up'];
   const leafSettings =
     (leafPort ? leafnodeConfig(leafPort) : '') + (starterConfig.jetstreamDefault ? defaultDomainSetting() : '');
-  const serverConfig = writeServerConfig(context, portOf(args), leafSettings);
+  const serverConfig = writeServerConfig(context, portOf(args.port), leafSettings);
   io.err.write(plainJetStreamNote(starterConfig));
-  if (context.args.output === 'json') await write(io.out, json({ config: configPath, serverConfig, next }));
-  else await write(io.out, `wrote ${configPath}; ${next[0]} starts the cluster on this machine\n`);
+  await context.print(
+    { config: configPath, serverConfig, next },
+    `wrote ${configPath}; ${next[0]} starts the cluster on this machine\n`,
+  );
 }
 
 /** `--rotate-key` takes the name of an application, or one of the two built-in users, `node` and `admin`. */
 const userOf = (name: string): UserName => (name === 'node' || name === 'admin' ? name : applicationUser(name));
 
-function parseSecureChange(args: Arguments): SecureChange | undefined {
-  const hosts = stringListArg(args, 'host').map(parseHost);
-  if (secureChangeOptions.every((name) => args[name] === undefined)) return undefined;
+function parseSecureChange(args: InitArgs): SecureChange | undefined {
+  const hosts = args.host.map(parseHost);
+  if (findGiven(args, secureChangeOptions) === undefined) return undefined;
   return {
-    add: parseApplications(stringListArg(args, 'addApp')),
-    remove: stringListArg(args, 'removeApp'),
-    rotate: stringListArg(args, 'rotateKey').map(userOf),
-    renewCertificate: flagArg(args, 'renewCertificate'),
+    add: parseApplications(args.addApp),
+    remove: args.removeApp,
+    rotate: args.rotateKey.map(userOf),
+    renewCertificate: args.renewCertificate === true,
     hosts: hosts.length === 0 ? undefined : hosts,
   };
 }
 
 /** The options about the buckets of a new cluster. */
-const findBucketOption = (args: Arguments): string | undefined =>
-  args.bucketKind !== undefined ? '--bucket-kind' : args.buckets === undefined ? undefined : '--no-buckets';
+const findBucketOption = (args: InitArgs): string | undefined =>
+  args.bucketKind.length > 0 ? '--bucket-kind' : args.buckets === undefined ? undefined : '--no-buckets';
 
-function refuseCreationOptions(args: Arguments): void {
-  const creationOption = ['app', 'port', 'nodes', 'jetstreamDomain', 'jetstreamDefault', 'force'].find(
-    (name) => args[name] !== undefined,
-  );
+function refuseCreationOptions(args: InitArgs): void {
+  const creationOption = findGiven(args, ['app', 'port', 'nodes', 'jetstreamDomain', 'jetstreamDefault', 'force']);
   if (creationOption === undefined) return;
   const messagesByOption: Readonly<Record<string, string>> = {
     app: '--app is only for a new directory. Use --add-app to change an existing one',
@@ -134,8 +137,8 @@ function refuseCreationOptions(args: Arguments): void {
   throw new RingraftError('BAD_REQUEST', message);
 }
 
-async function createSecuredCluster(context: Context, args: Arguments, directory: string): Promise<SecuredDirectory> {
-  const applications = parseApplications(stringListArg(args, 'app'));
+async function createSecuredCluster(context: Context, args: InitArgs, directory: string): Promise<SecuredDirectory> {
+  const applications = parseApplications(args.app);
   const hasConfigFile = context.args.config !== undefined || existsSync(context.configPath);
   const localCandidate = findLocalClusterToSecure(context, args);
   const sourcePath = hasConfigFile ? context.configPath : localCandidate?.source;
@@ -168,12 +171,12 @@ async function createSecuredCluster(context: Context, args: Arguments, directory
   const state = {
     cluster: config.cluster,
     subjectPrefix: config.subjectPrefix ?? 'kv',
-    hosts: stringListArg(args, 'host').map(parseHost),
-    port: clusterWithPorts?.port ?? portOf(args),
-    leafPort: clusterWithPorts?.leafPort ?? leafPortOf(portOf(args)),
+    hosts: args.host.map(parseHost),
+    port: clusterWithPorts?.port ?? portOf(args.port),
+    leafPort: clusterWithPorts?.leafPort ?? leafPortOf(portOf(args.port)),
     applications,
   };
-  const createOptions = { nowMs: context.clock.wallMs(), force: flagArg(args, 'force') };
+  const createOptions = { nowMs: context.clock.wallMs(), force: args.force === true };
   const secured = await createSecureDirectory(directory, state, config, createOptions);
   loadConfig(join(directory, fileNames.nodes));
   const addedBuckets =
@@ -212,11 +215,7 @@ async function printSecuredDirectory(
 ): Promise<void> {
   const { directory, files, users, restartReason, narrowedUsers } = secured;
   printTransactionLimits(context.io, secured.state);
-  if (context.args.output === 'json') {
-    const restarts = { needsRestart: restartReason !== undefined, needsNodeRestart: narrowedUsers.length > 0 };
-    await write(context.io.out, json({ directory, files, users, next, notes, ...restarts }));
-    return;
-  }
+  const restarts = { needsRestart: restartReason !== undefined, needsNodeRestart: narrowedUsers.length > 0 };
   const lines = [
     `wrote ${pluralize(files.length, 'file')} in ${directory}:`,
     ...files.map((name) => `  ${name}`),
@@ -226,14 +225,20 @@ async function printSecuredDirectory(
     ...next.map((command) => `  ${command}`),
     ...notes,
   ];
-  await write(context.io.out, `${lines.join('\n')}\n`);
+  await context.print({ directory, files, users, next, notes, ...restarts }, `${lines.join('\n')}\n`);
 }
 
 /** `--refresh` cannot be combined with other changes. It need not be, because they rewrite all permissions anyway. */
-async function refreshPermissions(context: Context, args: Arguments, directory: string): Promise<void> {
-  const conflictingOption = ['app', 'host', 'port', 'nodes', 'jetstreamDefault', 'force', ...secureChangeOptions].find(
-    (name) => args[name] !== undefined,
-  );
+async function refreshPermissions(context: Context, args: InitArgs, directory: string): Promise<void> {
+  const conflictingOption = findGiven(args, [
+    'app',
+    'host',
+    'port',
+    'nodes',
+    'jetstreamDefault',
+    'force',
+    ...secureChangeOptions,
+  ]);
   if (conflictingOption !== undefined) {
     throw new RingraftError(
       'BAD_REQUEST',
@@ -244,15 +249,15 @@ async function refreshPermissions(context: Context, args: Arguments, directory: 
   await printPermissionRefresh(context, refreshSecureDirectory(directory));
 }
 
-async function initSecureDirectory(context: Context, args: Arguments, directory: string): Promise<void> {
+async function initSecureDirectory(context: Context, args: InitArgs, directory: string): Promise<void> {
   const bucketOption = findBucketOption(args);
-  if (bucketOption !== undefined && ['refresh', ...secureChangeOptions].some((name) => args[name] !== undefined)) {
+  if (bucketOption !== undefined && findGiven(args, ['refresh', ...secureChangeOptions]) !== undefined) {
     throw new RingraftError(
       'BAD_REQUEST',
       `${bucketOption} is only for a new directory. Use \`kvctl bucket create\` instead`,
     );
   }
-  if (flagArg(args, 'refresh')) return refreshPermissions(context, args, directory);
+  if (args.refresh) return refreshPermissions(context, args, directory);
   const change = parseSecureChange(args);
   if (change === undefined) {
     const secured = await createSecuredCluster(context, args, directory);
@@ -283,79 +288,47 @@ async function initSecureDirectory(context: Context, args: Arguments, directory:
   await printSecuredDirectory(context, secured, { ...instructions, notes });
 }
 
-export const init: CliCommand = {
-  command: 'init',
+const initArgs = {
+  secure: option('Write the files for a secured cluster to this directory'),
+  app: listOption('An application and its permissions: NAME:bucket[,bucket.prefix.>...] (repeatable)', {
+    repeats: true,
+  }),
+  bucketKind: listOption(`BUCKET=KIND for a bucket of --app: ${bucketKindHelp} (repeatable) [default: sharded]`, {
+    repeats: true,
+  }),
+  buckets: optionalFlag('With --no-buckets, the buckets of --app are only granted, and you create them later'),
+  host: listOption('Host name or address of nats-server (repeatable) [default: this machine]', { repeats: true }),
+  port: option(`Port of nats-server [default: ${defaultPort}]`),
+  // Names add up, but of several counts the last one wins.
+  nodes: listOption('Node names, or the number of nodes', { repeats: (text) => !/^\d+$/.test(text) }),
+  jetstreamDomain: option('JetStream domain under which to serve JetStream key-value clients'),
+  jetstreamDefault: optionalFlag('Serve JetStream key-value clients without a domain; NATS must have no JetStream'),
+  force: optionalFlag('Overwrite existing files; the old keys stop working'),
+  addApp: listOption('Like --app, for an existing directory: add an application or change its buckets (repeatable)', {
+    repeats: true,
+  }),
+  removeApp: listOption('Remove an application (repeatable)', { repeats: true }),
+  rotateKey: listOption('Rotate the key of node, admin or an application (repeatable)', { repeats: true }),
+  renewCertificate: optionalFlag('Issue a new server certificate from the same CA'),
+  refresh: optionalFlag('Update the permissions after an upgrade or a change of the JetStream settings'),
+};
+
+type InitArgs = Arguments<typeof initArgs>;
+
+export const init = defineCommand({
+  name: 'init',
   describe: 'Write an initial cluster configuration; --secure adds keys, certificates and permissions',
-  builder: (parser) =>
-    parser
-      .option('secure', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Write the files for a secured cluster to this directory',
-      })
-      .option('app', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'An application and its permissions: NAME:bucket[,bucket.prefix.>...] (repeatable)',
-      })
-      .option('bucket-kind', {
-        type: 'string',
-        requiresArg: true,
-        describe: `BUCKET=KIND for a bucket of --app: ${bucketKindHelp} (repeatable) [default: sharded]`,
-      })
-      .option('buckets', {
-        type: 'boolean',
-        describe: 'With --no-buckets, the buckets of --app are only granted, and you create them later',
-      })
-      .option('host', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Host name or address of nats-server (repeatable) [default: this machine]',
-      })
-      .option('port', { type: 'string', requiresArg: true, describe: `Port of nats-server [default: ${defaultPort}]` })
-      .option('nodes', { type: 'string', requiresArg: true, describe: 'Node names, or the number of nodes' })
-      .option('jetstream-domain', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'JetStream domain under which to serve JetStream key-value clients',
-      })
-      .option('jetstream-default', {
-        type: 'boolean',
-        describe: 'Serve JetStream key-value clients without a domain; NATS must have no JetStream',
-      })
-      .option('force', { type: 'boolean', describe: 'Overwrite existing files; the old keys stop working' })
-      .option('add-app', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Like --app, for an existing directory: add an application or change its buckets (repeatable)',
-      })
-      .option('remove-app', { type: 'string', requiresArg: true, describe: 'Remove an application (repeatable)' })
-      .option('rotate-key', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Rotate the key of node, admin or an application (repeatable)',
-      })
-      .option('renew-certificate', { type: 'boolean', describe: 'Issue a new server certificate from the same CA' })
-      .option('refresh', {
-        type: 'boolean',
-        describe: 'Update the permissions after an upgrade or a change of the JetStream settings',
-      })
-      .example('$0 init', 'write cluster.config.json for three nodes')
-      .example(
-        '$0 init --secure secure --app shop:orders,carts',
-        'a secured cluster with one application and two buckets',
-      )
-      .example(
-        '$0 init --secure secure --add-app "web:carts.web.>"',
-        'add an application limited to the key prefix "web."',
-      ),
+  args: initArgs,
+  examples: [
+    ['kvctl init', 'write cluster.config.json for three nodes'],
+    ['kvctl init --secure secure --app shop:orders,carts', 'a secured cluster with one application and two buckets'],
+    ['kvctl init --secure secure --add-app "web:carts.web.>"', 'add an application limited to the key prefix "web."'],
+  ],
   async run(baseContext, args) {
     const context = baseContext.withoutParentSearch();
-    const directory = optionalStringArg(args, 'secure');
+    const directory = args.secure;
     if (directory === undefined) {
-      const secureOnlyOption = ['app', 'bucketKind', 'buckets', 'refresh', ...secureChangeOptions].find(
-        (name) => args[name] !== undefined,
-      );
+      const secureOnlyOption = findGiven(args, ['app', 'bucketKind', 'buckets', 'refresh', ...secureChangeOptions]);
       if (secureOnlyOption !== undefined)
         throw new RingraftError(
           'BAD_REQUEST',
@@ -365,6 +338,5 @@ export const init: CliCommand = {
     } else {
       await initSecureDirectory(context, args, resolve(directory));
     }
-    return exitCodes.ok;
   },
-};
+});

@@ -2,7 +2,6 @@
 import { highest, RingraftError, unknownNameMessage } from '../../../../base/index.js';
 import { mergeKinds, type RequestedBucketSettings } from '../../../../protocol/wire/index.js';
 import type { Application } from '../../../security/index.js';
-import { type Arguments, stringListArg } from '../../frame/command.js';
 
 export type InitialBucket = RequestedBucketSettings & { readonly name: string; readonly id: number };
 
@@ -15,12 +14,15 @@ const settingsByKind = new Map<string, RequestedBucketSettings>([
 
 export const bucketKindHelp = `sharded, ordered, or for a leaderless bucket ${mergeKinds.join(', ')}`;
 
+/** `--bucket-kind`, and `--no-buckets` as false. */
+type BucketChoices = { readonly bucketKind: readonly string[]; readonly buckets: boolean | undefined };
+
 const invalidKindError = (message: string): RingraftError =>
   new RingraftError('BAD_REQUEST', `--bucket-kind: ${message}`);
 
-function parseBucketKinds(args: Arguments, existingNames: readonly string[], addedNames: readonly string[]) {
+function parseBucketKinds(args: BucketChoices, existingNames: readonly string[], addedNames: readonly string[]) {
   const settingsByBucket = new Map<string, RequestedBucketSettings>();
-  for (const item of stringListArg(args, 'bucketKind')) {
+  for (const item of args.bucketKind) {
     const [name = '', kind] = item.split(/=(.*)/s);
     if (kind === undefined) throw invalidKindError(`expected BUCKET=KIND, not ${JSON.stringify(item)}`);
     const settings = settingsByKind.get(kind);
@@ -37,7 +39,7 @@ function parseBucketKinds(args: Arguments, existingNames: readonly string[], add
 
 /** With `--no-buckets`, only the buckets with a `--bucket-kind` are added. `withoutKind` are the others, added or not. */
 export function initialBuckets(
-  args: Arguments,
+  args: BucketChoices,
   existingBuckets: readonly InitialBucket[],
   applications: readonly Application[],
 ): { readonly buckets: readonly InitialBucket[]; readonly withoutKind: readonly string[] } {
@@ -56,7 +58,7 @@ export function initialBuckets(
 }
 
 /** What happens to the buckets whose kind was not chosen. */
-export const bucketsWithoutKindNote = (args: Arguments, withoutKind: readonly string[]): string =>
+export const bucketsWithoutKindNote = (args: BucketChoices, withoutKind: readonly string[]): string =>
   args.buckets === false
     ? `once the cluster runs, create these with \`kvctl bucket create\` or \`store.admin.createBucket\`: ${withoutKind.join(', ')}`
     : `a new cluster starts with these as sharded buckets: ${withoutKind.join(', ')}. To choose another kind, use --bucket-kind, or use --no-buckets and create them yourself`;

@@ -5,7 +5,6 @@ import { parseCount, parseNodeId, parseNumericId } from '../../../../base/text/i
 import { type JetStreamSubjects, loadConfig } from '../../../../protocol/config/index.js';
 import { effectiveConfigPathOf } from '../../../local-cluster/index.js';
 import { parseName } from '../../../security/index.js';
-import { type Arguments, optionalStringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import type { InitialBucket } from './initial-buckets.js';
 
@@ -52,22 +51,26 @@ export function readExistingConfig(path: string): InitialConfig {
   return { ...existingConfig, dataDirectory };
 }
 
+type InitialChoices = {
+  readonly nodes: readonly string[];
+  readonly jetstreamDomain?: string | undefined;
+  readonly jetstreamDefault?: boolean | undefined;
+};
+
 export function initialConfig(
   context: Context,
-  args: Arguments,
+  { nodes, jetstreamDomain: domain, jetstreamDefault }: InitialChoices,
   existingConfig: InitialConfig | undefined,
 ): InitialConfig & Required<Pick<InitialConfig, 'buckets'>> {
   const baseConfig = existingConfig ?? { cluster: 'main', ...membersOf(defaultNodes) };
   const buckets = baseConfig.buckets ?? [{ name: 'default', id: 1 }];
   const { cluster } = context.args;
-  const nodes = stringListArg(args, 'nodes');
-  const domain = optionalStringArg(args, 'jetstreamDomain');
   return {
     ...baseConfig,
     ...(cluster === undefined ? {} : { cluster: parseName(cluster, '--cluster') }),
     ...(nodes.length === 0 ? {} : membersOf(parseNodes(nodes))),
     ...(domain === undefined ? {} : { jetstreamDomain: parseName(domain, '--jetstream-domain') }),
-    ...(args.jetstreamDefault === true && { jetstreamDefault: true }),
+    ...(jetstreamDefault === true && { jetstreamDefault: true }),
     buckets,
   };
 }
@@ -75,17 +78,17 @@ export function initialConfig(
 /**
  * Writes a default configuration for a local cluster into its state directory, where the nodes read it. Returns the path.
  */
-export function writeInitialConfig(context: Context, args: Arguments): string {
+export function writeInitialConfig(context: Context, nodeCount: number | undefined): string {
   const { stateDirectory } = context;
   const path = effectiveConfigPathOf(stateDirectory);
   mkdirSync(stateDirectory, { recursive: true });
-  const config = initialConfig(context, args, undefined);
+  const config = initialConfig(context, { nodes: nodeCount === undefined ? [] : [String(nodeCount)] }, undefined);
   writeFileSync(path, `${JSON.stringify(config, null, 2)}\n`);
   return path;
 }
 
-export const portOf = (args: Arguments): number => {
-  const port = parseNumericId(optionalStringArg(args, 'port') ?? String(defaultPort), '--port', 1);
+export const portOf = (text = String(defaultPort)): number => {
+  const port = parseNumericId(text, '--port', 1);
   if (port <= 65_535) return port;
   throw new RingraftError('BAD_REQUEST', `--port must be at most 65535, not ${port}`);
 };

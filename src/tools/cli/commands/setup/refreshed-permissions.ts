@@ -2,7 +2,6 @@
 import { join } from 'node:path';
 import { pluralize, shellQuote } from '../../../../base/text/index.js';
 import { fileNames, isMultiBucketTxnSubject, type RefreshedUser, type RefreshResult } from '../../../security/index.js';
-import { json, write } from '../../../terminal/index.js';
 import type { Context } from '../../frame/context.js';
 import { printTransactionLimits, reloadInstructions } from './reload-instructions.js';
 
@@ -25,7 +24,7 @@ const permissionChangeLines = (
 ];
 
 export async function printPermissionRefresh(context: Context, refreshed: RefreshResult): Promise<void> {
-  const { io, args } = context;
+  const { io } = context;
   const { directory, files, users, state, unsafeSubjects } = refreshed;
   const { hint, next, notes } = reloadInstructions(context, { directory, state, restartReason: undefined });
   const hasChanged = files.length > 0;
@@ -38,13 +37,6 @@ export async function printPermissionRefresh(context: Context, refreshed: Refres
       `warning: ${fileNames.server} still has ${subject}, which allows writes to every bucket. Edit the file, and replace that wildcard with the subjects that the login needs\n`,
     );
   }
-  if (args.output === 'json') {
-    await write(
-      io.out,
-      json({ directory, files, users, unsafeSubjects, ...(hasChanged ? { next, notes } : { next: [], notes: [] }) }),
-    );
-    return;
-  }
   const path = shellQuote(join(directory, fileNames.server));
   const lines = hasChanged
     ? [
@@ -55,5 +47,8 @@ export async function printPermissionRefresh(context: Context, refreshed: Refres
         ...notes,
       ]
     : [`nothing to change in ${path}: its permissions are up to date`];
-  await write(io.out, `${lines.join('\n')}\n`);
+  await context.print(
+    { directory, files, users, unsafeSubjects, ...(hasChanged ? { next, notes } : { next: [], notes: [] }) },
+    `${lines.join('\n')}\n`,
+  );
 }

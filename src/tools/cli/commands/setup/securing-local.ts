@@ -13,7 +13,6 @@ import {
   stateDirectoryName,
 } from '../../../local-cluster/index.js';
 import { fileNames } from '../../../security/index.js';
-import { type Arguments, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { parseNodes } from './initial-config.js';
 
@@ -23,13 +22,16 @@ export type SecurableLocalCluster = BootstrappedCluster & {
 };
 
 /** Returns undefined if there is no local cluster, or if the options describe another cluster or other machines. */
-export function findLocalClusterToSecure(context: Context, args: Arguments): SecurableLocalCluster | undefined {
+export function findLocalClusterToSecure(
+  context: Context,
+  args: { readonly host: readonly string[]; readonly nodes: readonly string[] },
+): SecurableLocalCluster | undefined {
   const { stateDirectory, configPath } = context;
-  if (args.host !== undefined) return undefined;
+  if (args.host.length > 0) return undefined;
   const local = readBootstrappedCluster(stateDirectory, configPath);
   if (local === undefined || (context.args.cluster ?? local.config.cluster) !== local.config.cluster) return undefined;
   if (context.args.config !== undefined && local.source !== configPath) return undefined;
-  const nodes = parseNodes(stringListArg(args, 'nodes'));
+  const nodes = parseNodes(args.nodes);
   if (nodes.length > 0 && nodes.toSorted().join() !== local.members.toSorted().join()) return undefined;
   const address = readAddress(stateDirectory);
   const ports = address && portsOf(address);

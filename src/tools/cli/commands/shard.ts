@@ -1,5 +1,5 @@
 /** kvctl shard: the subcommands, in help order. */
-import type { CommandGroup } from '../frame/command.js';
+import { defineCommand } from '../frame/command.js';
 import { check } from './shard/check.js';
 import { info } from './shard/info.js';
 import { ls } from './shard/ls.js';
@@ -9,8 +9,8 @@ import { rebuild } from './shard/rebuild.js';
 import { split } from './shard/split.js';
 import { transferLeader } from './shard/transfer-leader.js';
 
-export const shard: CommandGroup = {
+export const shard = defineCommand({
   name: 'shard',
   describe: 'Inspect, move, split and rebuild shards',
-  commands: [ls, info, check, moves, move, split, transferLeader, rebuild],
-};
+  subcommands: [ls, info, check, moves, move, split, transferLeader, rebuild],
+});

@@ -1,12 +1,11 @@
 /** The `--watch` option: prints a command's output once or repeatedly. */
 
 import { failoverCodes, hasCode } from '../../../base/index.js';
-import { json, refreshMs, refreshUntilInterrupted, write } from '../../terminal/index.js';
+import { refreshMs, refreshUntilInterrupted } from '../../terminal/index.js';
+import { flag } from '../frame/arguments.js';
 import type { Context } from '../frame/context.js';
-import type { Argv } from '../frame/yargs.js';
 
-export const withWatchOption = (parser: Argv): Argv =>
-  parser.option('watch', { alias: 'w', type: 'boolean', describe: 'Refresh every second, until Ctrl-C' });
+export const watchOption = flag('Refresh every second, until Ctrl-C', { alias: 'w' });
 
 export type RefreshableView<T> = {
   readonly load: (timeoutMs: number) => Promise<T>;
@@ -17,12 +16,9 @@ export type RefreshableView<T> = {
 };
 
 /** Fetches and prints the result once, and returns it. */
-export async function printOnce<T>(
-  { io, args, timeoutMs }: Context,
-  { load, render, toJson }: RefreshableView<T>,
-): Promise<T> {
-  const result = await load(timeoutMs);
-  await write(io.out, args.output === 'json' ? json(toJson(result)) : render(result));
+export async function printOnce<T>(context: Context, { load, render, toJson }: RefreshableView<T>): Promise<T> {
+  const result = await load(context.timeoutMs);
+  await context.print(toJson(result), () => render(result));
   return result;
 }
 
@@ -31,7 +27,7 @@ export async function printOnce<T>(
  * command, so that the user sees the recovery.
  */
 export function printRepeatedly<T>(context: Context, { load, render, toJson }: RefreshableView<T>): Promise<void> {
-  const isJson = context.args.output === 'json';
+  const isJson = context.wantsJson;
   const nextFrame = async (): Promise<string> => {
     try {
       const result = await load(Math.min(refreshMs, context.timeoutMs));

@@ -1,6 +1,6 @@
 /** kvctl cluster grow-shards: splits the widest shards until the cluster has the requested number. */
 import { RingraftError } from '../../../../base/index.js';
-import { parseCount, parseDuration, pluralize } from '../../../../base/text/index.js';
+import { parseCount, pluralize } from '../../../../base/text/index.js';
 import { fetchMap, runAdminCommand, waitUntil } from '../../../../client/admin/index.js';
 import {
   type ClusterMap,
@@ -8,10 +8,18 @@ import {
   maxShardCount,
   mirrorBlockingSplits,
 } from '../../../../protocol/wire/index.js';
-import { exitCodes, json, startProgressGauge, write } from '../../../terminal/index.js';
-import { type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
+import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
+import { operand, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
+import { durationMs } from '../../options/parsers.js';
 
 const countReadyShards = ({ shards }: ClusterMap): number => shards.filter(({ isSplitting }) => !isSplitting).length;
+
+function parseShardCount(text: string): number {
+  const count = parseCount(text, 'the number of shards', 1);
+  if (count <= maxShardCount) return count;
+  throw new RingraftError('BAD_REQUEST', `the number of shards must be at most ${maxShardCount}, not ${count}`);
+}
 
 function checkShardCount(map: ClusterMap, targetCount: number): void {
   const { length } = map.shards;
@@ -23,27 +31,16 @@ function checkShardCount(map: ClusterMap, targetCount: number): void {
   if (targetCount > length) checkSplitsSupported(map);
 }
 
-export const growShards: CliCommand = {
-  command: 'grow-shards <count>',
+export const growShards = defineCommand({
+  name: 'grow-shards',
   describe: 'Split shards until the cluster has the given number',
-  builder: (parser) =>
-    parser
-      .positional('count', { type: 'string', describe: `Target number of shards, at most ${maxShardCount}` })
-      .option('wait-timeout', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Maximum time to wait [default: no limit]',
-      })
-      .example('$0 cluster grow-shards 64', 'with 16 shards, split each into four'),
+  args: {
+    count: operand(`Target number of shards, at most ${maxShardCount}`, { parse: parseShardCount }),
+    waitTimeout: option('Maximum time to wait [default: no limit]', { parse: durationMs }),
+  },
+  examples: [['kvctl cluster grow-shards 64', 'with 16 shards, split each into four']],
   async run(context, args) {
-    const targetCount = parseCount(stringArg(args, 'count'), 'the number of shards', 1);
-    if (targetCount > maxShardCount)
-      throw new RingraftError(
-        'BAD_REQUEST',
-        `the number of shards must be at most ${maxShardCount}, not ${targetCount}`,
-      );
-    const timeoutText = optionalStringArg(args, 'waitTimeout');
-    const waitTimeoutMs = timeoutText === undefined ? undefined : parseDuration(timeoutText);
+    const { count: targetCount, waitTimeout: waitTimeoutMs } = args;
     const { io, timeoutMs } = context;
     const client = await context.connect();
     let map = await fetchMap(client, timeoutMs);
@@ -85,10 +82,7 @@ export const growShards: CliCommand = {
     }
     const shards = map.shards.length;
     const line = `the cluster has ${pluralize(shards, 'shard')}${shards === before ? ' already' : `; it had ${before}`}\n`;
-    await write(
-      io.out,
-      context.args.output === 'json' ? json({ cluster: map.cluster, shards, before, epoch: map.epoch }) : line,
-    );
+    await context.print({ cluster: map.cluster, shards, before, epoch: map.epoch }, line);
     return exitCodes.ok;
   },
-};
+});

@@ -12,17 +12,17 @@ import {
 } from '../../../recovery/index.js';
 import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
 import { findingText } from '../../diagnostics/findings.js';
-import { type Arguments, type CliCommand, flagArg, stringListArg } from '../../frame/command.js';
+import { type Arguments, flag, listOption } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { printResult } from '../node/node-options.js';
 import { planAsJson, planAsText } from './recovery-plan.js';
 
 /** The timeout for the cluster to serve again. The survivors must restart and apply their logs first. */
 const servingTimeoutMs = 120_000;
 const minRequestTimeoutMs = 10_000;
 
-function parseLostNodes(args: Arguments): readonly NodeId[] {
-  const names = stringListArg(args, 'lost').flatMap((list) => list.split(',').map((name) => name.trim()));
+function parseLostNodes(args: RecoverArgs): readonly NodeId[] {
+  const names = args.lost.map((name) => name.trim());
   const invalidName = names.find((name) => !isNodeId(name));
   if (invalidName !== undefined)
     throw new RingraftError(
@@ -32,14 +32,14 @@ function parseLostNodes(args: Arguments): readonly NodeId[] {
   return [...new Set(names as NodeId[])];
 }
 
-async function releaseLocks(context: Context, args: Arguments): Promise<number> {
-  if (args.lost !== undefined || flagArg(args, 'empty'))
+async function releaseLocks(context: Context, args: RecoverArgs): Promise<number> {
+  if (args.lost.length > 0 || args.empty)
     throw new RingraftError(
       'BAD_REQUEST',
       '--release-locks cannot be combined with --lost or --empty. Run it separately, after the recovery',
     );
   const epoch = await runAdminCommand(await context.connect(), { op: 'releaseLocks' }, context.timeoutMs);
-  await printResult(context, { epoch, locksHeld: false }, 'locks can be acquired again');
+  await context.printLine({ epoch, locksHeld: false }, 'locks can be acquired again');
   return exitCodes.ok;
 }
 
@@ -67,8 +67,8 @@ function postRecoveryLines(
   return [...lines, ...checkPostRecoveryState(map, wallMs).map(findingText)];
 }
 
-async function run(context: Context, args: Arguments): Promise<number> {
-  if (flagArg(args, 'release-locks')) return releaseLocks(context, args);
+async function run(context: Context, args: RecoverArgs): Promise<number> {
+  if (args.releaseLocks) return releaseLocks(context, args);
   const lostNodes = parseLostNodes(args);
   const { io, clock, signal } = context;
   const client = await context.connect();
@@ -80,14 +80,14 @@ async function run(context: Context, args: Arguments): Promise<number> {
     timeoutMs,
     random: systemRandom,
     lost: lostNodes,
-    mayEmptyLostShards: flagArg(args, 'empty'),
+    mayEmptyLostShards: args.empty,
   });
   const keyText = (key: Buffer): string => context.keyText(key);
   let plan = await recovery.plan();
   checkRecoveryNeeded(plan, lostNodes);
-  if (plan.isNeeded && !flagArg(args, 'yes')) {
+  if (plan.isNeeded && !args.yes) {
     const text = `${planAsText(plan, clock.wallMs(), keyText)}nothing was changed. To execute this plan, add --yes`;
-    await printResult(context, { ...planAsJson(plan, keyText), recovered: false }, text);
+    await context.printLine({ ...planAsJson(plan, keyText), recovered: false }, text);
     return exitCodes.ok;
   }
   const generation = generationOf(plan.survey.map) + Number(plan.isNeeded);
@@ -108,29 +108,27 @@ async function run(context: Context, args: Arguments): Promise<number> {
   const duplicates = await findUniqueIndexViolations(client, map);
   const locksHeldUntilMs = map.recovery?.locksHeldUntilMs ?? 0;
   const json = { ...planAsJson(plan, keyText), recovered: true, generation, duplicates, locksHeldUntilMs };
-  await printResult(context, json, postRecoveryLines(map, duplicates, clock.wallMs()).join('\n'));
+  await context.printLine(json, postRecoveryLines(map, duplicates, clock.wallMs()).join('\n'));
   return exitCodes.ok;
 }
 
-export const recover: CliCommand = {
-  command: 'recover',
-  describe: 'Force recovery after the permanent loss of a majority',
-  commandLineOnly: ['lost', 'yes', 'empty', 'release-locks'],
-  builder: (parser) =>
-    parser
-      .option('lost', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Comma-separated nodes that are permanently lost',
-      })
-      .option('yes', { type: 'boolean', describe: 'Execute the plan; without this option nothing changes' })
-      .option('empty', { type: 'boolean', describe: 'Recreate ranges with no surviving replica as empty' })
-      .option('release-locks', {
-        type: 'boolean',
-        describe: 'After a recovery: grant locks again without waiting 24 hours',
-      })
-      .example('$0 cluster recover --lost n2,n3', 'show the plan and what would be lost')
-      .example('$0 cluster recover --lost n2,n3 --yes', 'execute the plan')
-      .example('$0 cluster recover --release-locks', 'run this once no client holds a lock from before the recovery'),
-  run,
+const recoverArgs = {
+  lost: listOption('Comma-separated nodes that are permanently lost', { ignoresEnvironment: true }),
+  yes: flag('Execute the plan; without this option nothing changes', { ignoresEnvironment: true }),
+  empty: flag('Recreate ranges with no surviving replica as empty', { ignoresEnvironment: true }),
+  releaseLocks: flag('After a recovery: grant locks again without waiting 24 hours', { ignoresEnvironment: true }),
 };
+
+type RecoverArgs = Arguments<typeof recoverArgs>;
+
+export const recover = defineCommand({
+  name: 'recover',
+  describe: 'Force recovery after the permanent loss of a majority',
+  args: recoverArgs,
+  examples: [
+    ['kvctl cluster recover --lost n2,n3', 'show the plan and what would be lost'],
+    ['kvctl cluster recover --lost n2,n3 --yes', 'execute the plan'],
+    ['kvctl cluster recover --release-locks', 'run this once no client holds a lock from before the recovery'],
+  ],
+  run,
+});

@@ -3,20 +3,22 @@
  * up.
  */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
-import { parseDuration, pluralize } from '../../../../base/text/index.js';
+import { pluralize } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
-import type { LocalState } from '../../../local-cluster/index.js';
 import {
+  type LocalState,
   memberNodeIds,
   type RestartStep,
   requireLocalNode,
   restartLocalNode,
   waitUntilLeadersBalanced,
 } from '../../../local-cluster/index.js';
-import { exitCodes, json, startProgressGauge, write } from '../../../terminal/index.js';
+import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
 import { localControlOf, requireLocalCluster } from '../../connection/local-cluster.js';
-import { type Arguments, type CliCommand, stringArg, stringListArg } from '../../frame/command.js';
+import { type Arguments, listOption, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { durationMs, durationMsOrZero } from '../../options/parsers.js';
 import { restartStepText } from '../node/restart-steps.js';
 
 const manualRestartAdvice =
@@ -24,14 +26,14 @@ const manualRestartAdvice =
 
 type RollingRestartPlan = { readonly ids: readonly string[]; readonly pauseMs: number; readonly timeoutMs: number };
 
-function parseRestartPlan(context: Context, args: Arguments): RollingRestartPlan {
+function parseRestartPlan(context: Context, args: RollingRestartArgs): RollingRestartPlan {
   const state = requireLocalCluster(context, manualRestartAdvice);
-  const requestedIds = [...new Set(stringListArg(args, 'node'))];
+  const requestedIds = [...new Set(args.node)];
   for (const id of requestedIds) requireLocalNode(context.stateDirectory, state, id);
   return {
     ids: requestedIds.length > 0 ? requestedIds : runningNodeIds(context, state),
-    pauseMs: parseDuration(stringArg(args, 'pause'), 0),
-    timeoutMs: parseDuration(stringArg(args, 'waitTimeout')),
+    pauseMs: args.pause,
+    timeoutMs: args.waitTimeout,
   };
 }
 
@@ -88,24 +90,25 @@ async function restartAll(context: Context, client: RingraftClient, { ids, pause
   return restarted;
 }
 
-export const rollingRestart: CliCommand = {
-  command: 'rolling-restart',
+const rollingRestartArgs = {
+  node: listOption('Restart only this node (repeatable)', { repeats: true }),
+  pause: option('Pause between two nodes', { default: '0s', parse: durationMsOrZero }),
+  waitTimeout: option('Maximum time for a node to catch up; after a timeout no further node is restarted', {
+    default: '2m',
+    parse: durationMs,
+  }),
+};
+
+type RollingRestartArgs = Arguments<typeof rollingRestartArgs>;
+
+export const rollingRestart = defineCommand({
+  name: 'rolling-restart',
   describe: 'Restart the local nodes one at a time; the cluster stays available',
-  builder: (parser) =>
-    parser
-      .option('node', { type: 'string', requiresArg: true, describe: 'Restart only this node (repeatable)' })
-      .option('pause', { type: 'string', default: '0s', requiresArg: true, describe: 'Pause between two nodes' })
-      .option('wait-timeout', {
-        type: 'string',
-        default: '2m',
-        requiresArg: true,
-        describe: 'Maximum time for a node to catch up; after a timeout no further node is restarted',
-      })
-      .example('$0 cluster rolling-restart', 'restart every node, waiting for each to catch up')
-      .example(
-        '$0 cluster rolling-restart --node n2 --node n3 --pause 10s',
-        'restart two nodes with a pause between them',
-      ),
+  args: rollingRestartArgs,
+  examples: [
+    ['kvctl cluster rolling-restart', 'restart every node, waiting for each to catch up'],
+    ['kvctl cluster rolling-restart --node n2 --node n3 --pause 10s', 'restart two nodes with a pause between them'],
+  ],
   async run(context, args) {
     const plan = parseRestartPlan(context, args);
     const client = await context.connect();
@@ -116,15 +119,8 @@ export const rollingRestart: CliCommand = {
     const restarted = await restartAll(context, client, plan);
     const tookMs = Math.round(clock.nowMs() - startedMs);
     const isComplete = restarted.length === plan.ids.length;
-    if (context.args.output === 'json') {
-      await write(io.out, json({ cluster: context.cluster, planned: plan.ids, restarted, tookMs }));
-    } else if (isComplete) {
-      const seconds = (tookMs / 1000).toFixed(1);
-      await write(
-        io.out,
-        `restarted ${pluralize(restarted.length, 'node')}: ${plan.ids.join(', ')}, in ${seconds} s\n`,
-      );
-    }
+    const summary = `restarted ${pluralize(restarted.length, 'node')}: ${plan.ids.join(', ')}, in ${(tookMs / 1000).toFixed(1)} s\n`;
+    await context.print({ cluster: context.cluster, planned: plan.ids, restarted, tookMs }, isComplete ? summary : '');
     if (isComplete) return exitCodes.ok;
     const restartedText = listOrNone(restarted.map(({ node }) => node));
     io.err.write(
@@ -132,4 +128,4 @@ export const rollingRestart: CliCommand = {
     );
     return exitCodes.interrupted;
   },
-};
+});

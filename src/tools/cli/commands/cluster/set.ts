@@ -2,11 +2,11 @@
 import { isRingraftError } from '../../../../base/index.js';
 import { runAdminCommand, tryFetchView } from '../../../../client/admin/index.js';
 import type { ClusterMap, ClusterSettings } from '../../../../protocol/wire/index.js';
-import { colorsFor, exitCodes, json, write } from '../../../terminal/index.js';
+import { colorsFor, write } from '../../../terminal/index.js';
 import { warningLines } from '../../diagnostics/findings.js';
-import { type CliCommand, stringListArg } from '../../frame/command.js';
+import { operands } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { parserConfiguration } from '../../frame/yargs.js';
 import { parseSettings, settingsLine } from '../../options/cluster-settings.js';
 import { levelsUnsupportedError } from './feature-level.js';
 
@@ -38,29 +38,24 @@ const quorumOverlapWarnings = (map: ClusterMap, replication: number): readonly s
     ];
   });
 
-export const set: CliCommand = {
-  command: 'set <settings..>',
+export const set = defineCommand({
+  name: 'set',
   describe: 'Change cluster settings at runtime',
-  builder: (parser) =>
-    parser
-      // Without this, yargs keeps only the last positional argument.
-      .parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true })
-      .positional('settings', { type: 'string', array: true, describe: 'One or more name=value pairs' })
-      .example('$0 cluster set maxMoves=8 downAfter=30s', 'use the names from `cluster settings`; max-moves works too')
-      .example(
-        '$0 cluster set snapshotBytesPerSecond=64MiB rebalance=off',
-        'sizes take a unit, switches take on or off',
-      )
-      .example('$0 cluster set leaders=auto', 'let one node lead every shard until it is saturated')
-      .example('$0 cluster set leaderZones=z1,z2', 'preferred zones for leaders; leaderZones= clears them')
-      .example('$0 cluster set leaderRegions=eu,us', 'preferred regions, which take precedence over zones')
-      .example('$0 cluster set replication=5', 'set the replication factor; `shard moves` shows the progress')
-      .example(
-        '$0 cluster set level=14',
-        'before an upgrade from 0.2: keep rollback possible; level=newest finalizes the upgrade',
-      ),
+  args: { settings: operands('One or more name=value pairs', { isRequired: true, default: [] }) },
+  examples: [
+    ['kvctl cluster set maxMoves=8 downAfter=30s', 'use the names from `cluster settings`; max-moves works too'],
+    ['kvctl cluster set snapshotBytesPerSecond=64MiB rebalance=off', 'sizes take a unit, switches take on or off'],
+    ['kvctl cluster set leaders=auto', 'let one node lead every shard until it is saturated'],
+    ['kvctl cluster set leaderZones=z1,z2', 'preferred zones for leaders; leaderZones= clears them'],
+    ['kvctl cluster set leaderRegions=eu,us', 'preferred regions, which take precedence over zones'],
+    ['kvctl cluster set replication=5', 'set the replication factor; `shard moves` shows the progress'],
+    [
+      'kvctl cluster set level=14',
+      'before an upgrade from 0.2: keep rollback possible; level=newest finalizes the upgrade',
+    ],
+  ],
   async run(context, args) {
-    const set = parseSettings(stringListArg(args, 'settings'));
+    const set = parseSettings(args.settings);
     const { io, timeoutMs } = context;
     const client = await context.connect();
     const { replication } = set;
@@ -70,8 +65,9 @@ export const set: CliCommand = {
     if (warnings.length > 0) await write(io.err, warningLines(warnings, colorsFor(io.err, io.env)));
     // The change is committed, so the command succeeds even if no manager responds now.
     const settings = (await tryFetchView(client, timeoutMs))?.settings ?? null;
-    if (context.args.output === 'json') await write(io.out, json({ cluster: context.cluster, epoch, set, settings }));
-    else await write(io.out, `epoch ${epoch}${settings === null ? '' : `: ${settingsLine(settings)}`}\n`);
-    return exitCodes.ok;
+    await context.print(
+      { cluster: context.cluster, epoch, set, settings },
+      `epoch ${epoch}${settings === null ? '' : `: ${settingsLine(settings)}`}\n`,
+    );
   },
-};
+});

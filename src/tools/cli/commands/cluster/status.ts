@@ -15,11 +15,11 @@ import {
 } from '../../../health/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
 import { findingText, warningLines } from '../../diagnostics/findings.js';
-import { type CliCommand, flagArg } from '../../frame/command.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { settingsLine } from '../../options/cluster-settings.js';
 import { type ViewWithSnapshots, withSnapshotProgress } from '../../output/move-snapshots.js';
-import { printOnce, printRepeatedly, type RefreshableView, withWatchOption } from '../../output/refresh.js';
+import { printOnce, printRepeatedly, type RefreshableView, watchOption } from '../../output/refresh.js';
 import { formatMovesTable, movesSummary } from '../../output/replica-moves.js';
 import { levelText } from './feature-level.js';
 
@@ -158,20 +158,21 @@ async function createStatusView(context: Context): Promise<RefreshableView<Clust
   };
 }
 
-export const status: CliCommand = {
-  command: 'status',
+export const status = defineCommand({
+  name: 'status',
   describe: 'Show the cluster as the manager sees it (exit code 1 if there are problems, 5 if there is no manager)',
-  builder: (parser) =>
-    withWatchOption(parser)
-      .example('$0 cluster status', 'show nodes, replica moves, problems and settings')
-      .example('$0 cluster status --watch', 'refresh every second'),
+  args: { watch: watchOption },
+  examples: [
+    ['kvctl cluster status', 'show nodes, replica moves, problems and settings'],
+    ['kvctl cluster status --watch', 'refresh every second'],
+  ],
   async run(context, args) {
     const statusView = await createStatusView(context);
-    if (flagArg(args, 'watch')) {
+    if (args.watch) {
       await printRepeatedly(context, statusView);
       return exitCodes.ok;
     }
     const { problems } = await printOnce(context, statusView);
     return problems.length === 0 ? exitCodes.ok : exitCodes.error;
   },
-};
+});

@@ -4,8 +4,8 @@ import { parseWeight, parseZone, pluralize } from '../../../../base/text/index.j
 import { fetchView, findNode, remainingMoveCount, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { NodeView } from '../../../../protocol/wire/index.js';
-import type { LocalNode } from '../../../local-cluster/index.js';
 import {
+  type LocalNode,
   nodeCrashedError,
   recordAdded,
   recordNodeRemoved,
@@ -14,11 +14,12 @@ import {
 } from '../../../local-cluster/index.js';
 import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
 import { localControlOf, requireLocalCluster } from '../../connection/local-cluster.js';
-import { type CliCommand, stringArg } from '../../frame/command.js';
+import { option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
+import { parseWaitOptions, waitOptions } from '../../options/wait-options.js';
 import { CopyMeter } from '../../output/copy-meter.js';
-import { manualStartAdvice, parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
+import { manualStartAdvice, nodeOperand } from './node-options.js';
 
 /** A join normally takes seconds, so reaching this timeout means that something is wrong. */
 const joinTimeoutMs = 60_000;
@@ -102,25 +103,22 @@ async function waitUntilRebalanced(
   );
 }
 
-export const add: CliCommand = {
-  command: 'add <node>',
+export const add = defineCommand({
+  name: 'add',
   describe: 'Start a new local node and join it to the cluster',
-  builder: (parser) =>
-    withWaitOptions(withNodeArgument(parser), 'Wait until rebalancing has finished')
-      .option('zone', { type: 'string', default: 'default', requiresArg: true, describe: 'Zone of the node' })
-      .option('weight', {
-        type: 'string',
-        default: '1',
-        requiresArg: true,
-        describe: 'Weight of the node, which sets its share of replicas',
-      })
-      .example('$0 node add n4 --zone z4', 'add a fourth node; replicas rebalance automatically')
-      .example('$0 node add n4 --zone z4 --weight 2 --wait', 'also wait for the rebalancing'),
+  args: {
+    node: nodeOperand,
+    ...waitOptions('Wait until rebalancing has finished'),
+    zone: option('Zone of the node', { default: 'default', parse: parseZone }),
+    weight: option('Weight of the node, which sets its share of replicas', { default: '1', parse: parseWeight }),
+  },
+  examples: [
+    ['kvctl node add n4 --zone z4', 'add a fourth node; replicas rebalance automatically'],
+    ['kvctl node add n4 --zone z4 --weight 2 --wait', 'also wait for the rebalancing'],
+  ],
   async run(context, args) {
-    const node = parseNodeArgument(args);
-    const zone = parseZone(stringArg(args, 'zone'), '--zone');
-    const weight = parseWeight(stringArg(args, 'weight'), '--weight');
-    const waitOptions = parseWaitOptions(args);
+    const { node, zone, weight } = args;
+    const wait = parseWaitOptions(args);
     const { io, timeoutMs } = context;
     requireLocalCluster(
       context,
@@ -140,10 +138,7 @@ export const add: CliCommand = {
       return exitCodes.interrupted;
     }
     const meter = new CopyMeter(context, client, node);
-    if (
-      waitOptions !== undefined &&
-      !(await waitUntilRebalanced(context, client, node, waitOptions.timeoutMs, meter))
-    ) {
+    if (wait !== undefined && !(await waitUntilRebalanced(context, client, node, wait.timeoutMs, meter))) {
       io.err.write(`interrupted: ${node} is in the cluster, and replicas continue to move in the background\n`);
       return exitCodes.interrupted;
     }
@@ -152,21 +147,20 @@ export const add: CliCommand = {
     const replicas = nodes.find(({ id }) => id === node)?.replicas ?? 0;
     const line = `${node} is in the cluster (zone ${member.zone}, weight ${member.weight}, epoch ${epoch})`;
     const replicasText =
-      waitOptions === undefined ? '; replicas move to it automatically' : `, ${pluralize(replicas, 'replica')} on it`;
+      wait === undefined ? '; replicas move to it automatically' : `, ${pluralize(replicas, 'replica')} on it`;
     const { zone: memberZone, weight: memberWeight } = member;
-    await printResult(
-      context,
+    await context.printLine(
       {
         node,
         zone: memberZone,
         weight: memberWeight,
         epoch,
         replicas,
-        settled: waitOptions !== undefined,
+        settled: wait !== undefined,
         ...meter.jsonFields,
       },
       `${line}${replicasText}`,
     );
     return exitCodes.ok;
   },
-};
+});

@@ -5,12 +5,13 @@ import type { RingraftClient } from '../../../../client/core/index.js';
 import type { ManagerRequest } from '../../../../protocol/wire/index.js';
 import { recordNodeRemoved } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
-import { type CliCommand, flagArg } from '../../frame/command.js';
+import { flag } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
+import { parseWaitOptions, waitOptions } from '../../options/wait-options.js';
 import { CopyMeter } from '../../output/copy-meter.js';
 import { drainGauge, problemPrinter, replicasRemaining, warnIfNodeRequired } from './drain-progress.js';
-import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
+import { nodeOperand } from './node-options.js';
 
 type DecommissionRequest = Extract<ManagerRequest, { readonly op: 'decommission' }>;
 
@@ -72,26 +73,27 @@ async function waitUntilRemoved(
   }
 }
 
-export const decommission: CliCommand = {
-  command: 'decommission <node>',
+export const decommission = defineCommand({
+  name: 'decommission',
   describe: 'Permanently remove a node from the cluster; a node with replicas is drained first',
-  builder: (parser) =>
-    withWaitOptions(withNodeArgument(parser), 'Wait until the node is removed')
-      .option('force', {
-        type: 'boolean',
-        describe: 'The node is lost: replace its replicas now instead of waiting for it',
-      })
-      .example('$0 node decommission n4 --wait', 'drain the node, then remove it')
-      .example('$0 node decommission n2 --force --wait', 'remove a node whose machine is lost'),
+  args: {
+    node: nodeOperand,
+    ...waitOptions('Wait until the node is removed'),
+    force: flag('The node is lost: replace its replicas now instead of waiting for it'),
+  },
+  examples: [
+    ['kvctl node decommission n4 --wait', 'drain the node, then remove it'],
+    ['kvctl node decommission n2 --force --wait', 'remove a node whose machine is lost'],
+  ],
   async run(context, args) {
-    const node = parseNodeArgument(args);
+    const { node } = args;
     const wait = parseWaitOptions(args);
     const { io, timeoutMs } = context;
     const client = await context.connect();
     const request: DecommissionRequest = {
       op: 'decommission',
       node,
-      ...(flagArg(args, 'force') ? { force: true } : {}),
+      ...(args.force ? { force: true } : {}),
     };
     let epoch = await tryDecommission(client, request, timeoutMs);
     if (epoch === undefined) await warnIfNodeRequired(context, client, node);
@@ -109,14 +111,13 @@ export const decommission: CliCommand = {
     const isStillRunning = recordLocalRemoval(context, node);
     const advice = isStillRunning ? `. Stop its process with \`kvctl node stop ${node}\`` : '';
     meter.printTotals();
-    await printResult(
-      context,
+    await context.printLine(
       { node, epoch, removed: true, ...meter.jsonFields },
       `${node} was removed from the cluster${advice}`,
     );
     return exitCodes.ok;
   },
-};
+});
 
 /**
  * Records the node as removed, so that `kvctl up` does not restart it. Returns whether its process is still running.

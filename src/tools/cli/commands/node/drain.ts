@@ -3,12 +3,12 @@ import { RingraftError } from '../../../../base/index.js';
 import { fetchView, findNode, runAdminCommand, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import { exitCodes } from '../../../terminal/index.js';
-import type { CliCommand } from '../../frame/command.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
+import { parseWaitOptions, waitOptions } from '../../options/wait-options.js';
 import { CopyMeter } from '../../output/copy-meter.js';
 import { drainGauge, problemPrinter, warnIfNodeRequired } from './drain-progress.js';
-import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
+import { nodeOperand } from './node-options.js';
 
 /** Returns false after Ctrl-C. */
 async function waitUntilDrained(
@@ -43,26 +43,23 @@ async function waitUntilDrained(
   }
 }
 
-export const drain: CliCommand = {
-  command: 'drain <node>',
+export const drain = defineCommand({
+  name: 'drain',
   describe: 'Move all replicas and leaderships off a node; it can then be stopped safely',
-  builder: (parser) =>
-    withWaitOptions(withNodeArgument(parser), 'Wait until the node is drained')
-      .example('$0 node drain n2 --wait', 'afterwards n2 can stay down for any length of time')
-      .example('$0 node recommission n2', 'return it to service'),
+  args: { node: nodeOperand, ...waitOptions('Wait until the node is drained') },
+  examples: [
+    ['kvctl node drain n2 --wait', 'afterwards n2 can stay down for any length of time'],
+    ['kvctl node recommission n2', 'return it to service'],
+  ],
   async run(context, args) {
-    const node = parseNodeArgument(args);
+    const { node } = args;
     const wait = parseWaitOptions(args);
     const { io, timeoutMs } = context;
     const client = await context.connect();
     const epoch = await runAdminCommand(client, { op: 'drain', node }, timeoutMs);
     await warnIfNodeRequired(context, client, node);
     if (wait === undefined) {
-      await printResult(
-        context,
-        { node, epoch },
-        `${node} is being drained. To wait until it can be stopped, add --wait`,
-      );
+      await context.printLine({ node, epoch }, `${node} is being drained. To wait until it can be stopped, add --wait`);
       return exitCodes.ok;
     }
     const meter = new CopyMeter(context, client);
@@ -73,11 +70,10 @@ export const drain: CliCommand = {
       return exitCodes.interrupted;
     }
     meter.printTotals();
-    await printResult(
-      context,
+    await context.printLine(
       { node, epoch, condition: 'drained', ...meter.jsonFields },
       `${node} is drained: it may be stopped now`,
     );
     return exitCodes.ok;
   },
-};
+});

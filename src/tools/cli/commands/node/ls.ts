@@ -22,10 +22,11 @@ import {
   type SurveyedNode,
   surveyNodes,
 } from '../../../health/index.js';
-import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
+import { type Colors, colorsFor, table } from '../../../terminal/index.js';
 import { findingText, warningLines } from '../../diagnostics/findings.js';
-import { type CliCommand, flagArg } from '../../frame/command.js';
-import { printOnce, printRepeatedly, withWatchOption } from '../../output/refresh.js';
+import { flag } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
+import { printOnce, printRepeatedly, watchOption } from '../../output/refresh.js';
 
 /** The timeout for the manager's view. It is short so that the listing stays fast when there is no manager. */
 const managerTimeoutMs = 1000;
@@ -289,26 +290,25 @@ function mapReader(client: RingraftClient): (timeoutMs: number) => Promise<Clust
   };
 }
 
-export const ls: CliCommand = {
-  command: ['ls', 'list'],
+export const ls = defineCommand({
+  name: 'ls',
+  aliases: ['list'],
   describe: 'List nodes: their health, replicas and last contact',
-  builder: (parser) =>
-    withWatchOption(parser)
-      .option('wide', { type: 'boolean', describe: 'Show all columns' })
-      .example('$0 node ls', 'list all nodes')
-      .example('$0 node ls --watch', 'refresh every second, such as during a rolling restart')
-      .example('$0 node ls --watch -o json', 'print one line of JSON every second')
-      .epilog(
-        [
-          'Columns:',
-          '  STATE      alive, suspect, dead, or left (shut down). Without a manager: up, down, or silent',
-          '             (connected but not responding). Out of reach: runs, but not reachable from this server',
-          '  CONDITION  up, draining, drained, or down (unreachable for longer than the setting downAfter)',
-          '  GROUPS     the replicas on the node, including that of the system shard',
-          '  HEARD      the time since the last contact',
-          '',
-        ].join('\n'),
-      ),
+  args: { watch: watchOption, wide: flag('Show all columns') },
+  examples: [
+    ['kvctl node ls', 'list all nodes'],
+    ['kvctl node ls --watch', 'refresh every second, such as during a rolling restart'],
+    ['kvctl node ls --watch -o json', 'print one line of JSON every second'],
+  ],
+  epilogue: [
+    'Columns:',
+    '  STATE      alive, suspect, dead, or left (shut down). Without a manager: up, down, or silent',
+    '             (connected but not responding). Out of reach: runs, but not reachable from this server',
+    '  CONDITION  up, draining, drained, or down (unreachable for longer than the setting downAfter)',
+    '  GROUPS     the replicas on the node, including that of the system shard',
+    '  HEARD      the time since the last contact',
+    '',
+  ].join('\n'),
   async run(context, args) {
     const { io } = context;
     const client = await context.connect();
@@ -324,11 +324,10 @@ export const ls: CliCommand = {
         ]);
         return buildListing(map, await confirmAbsences(client, context.clock, nodes, timeoutMs), view);
       },
-      render: (listing: NodeListing): string => render(listing, flagArg(args, 'wide'), colors),
+      render: (listing: NodeListing): string => render(listing, args.wide, colors),
       toJson: (listing: NodeListing): NodeListing => listing,
     };
-    if (flagArg(args, 'watch')) await printRepeatedly(context, listingView);
+    if (args.watch) await printRepeatedly(context, listingView);
     else await printOnce(context, listingView);
-    return exitCodes.ok;
   },
-};
+});

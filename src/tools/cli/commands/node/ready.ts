@@ -7,11 +7,11 @@ import { parseNodeId } from '../../../../base/text/index.js';
 import { fetchView, tryFetchView, waitUntil } from '../../../../client/admin/index.js';
 import { marginText, shortfallText } from '../../../../protocol/health/index.js';
 import { fetchConfirmedHealth, notRejoinedReason } from '../../../health/index.js';
-import { exitCodes, json, startProgressGauge, write } from '../../../terminal/index.js';
-import { type CliCommand, stringListArg } from '../../frame/command.js';
+import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
+import { operands } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { parserConfiguration } from '../../frame/yargs.js';
-import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
+import { parseWaitOptions, waitOptions } from '../../options/wait-options.js';
 import { notRejoinedText } from './restart-steps.js';
 
 /** `reason` is null if the node is ready. */
@@ -57,9 +57,9 @@ function clusterLines({ nodes, cluster }: ReadinessReport): readonly string[] {
   return cluster.margin <= 0 ? [marginText(0)] : [];
 }
 
-async function printReadiness({ io, args }: Context, readiness: ReadinessReport): Promise<void> {
+async function printReadiness(context: Context, readiness: ReadinessReport): Promise<void> {
   const lines = [...readiness.nodes.map(lineOf), ...clusterLines(readiness)];
-  await write(io.out, args.output === 'json' ? json(readiness) : lines.map((line) => `${line}\n`).join(''));
+  await context.print(readiness, lines.map((line) => `${line}\n`).join(''));
 }
 
 /** Waits until the nodes are ready, even if the cluster is not up yet. Returns undefined after Ctrl-C. */
@@ -91,25 +91,19 @@ async function waitUntilReady(
   return isDone ? readiness : undefined;
 }
 
-export const ready: CliCommand = {
-  command: 'ready [nodes..]',
+export const ready = defineCommand({
+  name: 'ready',
   describe: 'Check that nodes have caught up and vote in all their shards (exit code 1 if one is not ready)',
-  builder: (parser) =>
-    withWaitOptions(
-      parser
-        // Without this, yargs keeps only the last positional argument.
-        .parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true })
-        .positional('nodes', {
-          type: 'string',
-          array: true,
-          describe: 'Nodes to check [default: all nodes, and the replicas of every shard]',
-        }),
-      'Wait until the nodes are ready',
-    )
-      .example('$0 node ready', 'check all nodes before stopping one')
-      .example('$0 node ready n2 --wait', 'wait for n2 after its restart, before stopping the next node'),
+  args: {
+    nodes: operands('Nodes to check [default: all nodes, and the replicas of every shard]', { default: [] }),
+    ...waitOptions('Wait until the nodes are ready'),
+  },
+  examples: [
+    ['kvctl node ready', 'check all nodes before stopping one'],
+    ['kvctl node ready n2 --wait', 'wait for n2 after its restart, before stopping the next node'],
+  ],
   async run(context, args) {
-    const ids = stringListArg(args, 'nodes').flatMap((list) => list.split(','));
+    const ids = args.nodes.flatMap((list) => list.split(','));
     const requestedNodes = ids.map((id) => parseNodeId(id, 'the node'));
     const wait = parseWaitOptions(args);
     const readiness =
@@ -120,4 +114,4 @@ export const ready: CliCommand = {
     await printReadiness(context, readiness);
     return readiness.ready ? exitCodes.ok : exitCodes.error;
   },
-};
+});

@@ -2,28 +2,17 @@
 import { type RestartStep, requireLocalNode, restartLocalNode } from '../../../local-cluster/index.js';
 import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
 import { localControlOf, requireLocalCluster } from '../../connection/local-cluster.js';
-import type { CliCommand } from '../../frame/command.js';
-import {
-  manualStopAdvice,
-  parseNodeArgument,
-  parseWaitTimeout,
-  printResult,
-  withNodeArgument,
-  withWaitTimeout,
-} from './node-options.js';
+import { defineCommand } from '../../frame/command.js';
+import { manualStopAdvice, nodeOperand, waitTimeoutOption } from './node-options.js';
 import { restartStepText } from './restart-steps.js';
 
-export const restart: CliCommand = {
-  command: 'restart <node>',
+export const restart = defineCommand({
+  name: 'restart',
   describe: 'Restart a local node; waits until no shard needs it for a quorum',
-  builder: (parser) =>
-    withWaitTimeout(withNodeArgument(parser), '2m').example(
-      '$0 node restart n2',
-      'restart n2 and wait until it has caught up',
-    ),
+  args: { node: nodeOperand, waitTimeout: waitTimeoutOption('2m') },
+  examples: [['kvctl node restart n2', 'restart n2 and wait until it has caught up']],
   async run(context, args) {
-    const id = parseNodeArgument(args);
-    const waitTimeoutMs = parseWaitTimeout(args);
+    const { node: id, waitTimeout: waitTimeoutMs } = args;
     const { io, clock } = context;
     const state = requireLocalCluster(context, `${manualStopAdvice} and start it again`);
     requireLocalNode(context.stateDirectory, state, id);
@@ -40,7 +29,7 @@ export const restart: CliCommand = {
       return exitCodes.interrupted;
     }
     const tookMs = Math.round(clock.nowMs() - startedMs);
-    await printResult(context, { node: id, tookMs }, `${id} is back after ${(tookMs / 1000).toFixed(1)} s`);
+    await context.printLine({ node: id, tookMs }, `${id} is back after ${(tookMs / 1000).toFixed(1)} s`);
     return exitCodes.ok;
   },
-};
+});

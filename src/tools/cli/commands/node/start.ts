@@ -4,24 +4,16 @@ import { waitUntil } from '../../../../client/admin/index.js';
 import { nodeCrashedError, requireLocalNode, startLocalNode } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { localControlOf, requireLocalCluster } from '../../connection/local-cluster.js';
-import type { CliCommand } from '../../frame/command.js';
-import {
-  manualStartAdvice,
-  parseNodeArgument,
-  parseWaitTimeout,
-  printResult,
-  withNodeArgument,
-  withWaitTimeout,
-} from './node-options.js';
+import { defineCommand } from '../../frame/command.js';
+import { manualStartAdvice, nodeOperand, waitTimeoutOption } from './node-options.js';
 
-export const start: CliCommand = {
-  command: 'start <node>',
+export const start = defineCommand({
+  name: 'start',
   describe: 'Start a stopped local node',
-  builder: (parser) =>
-    withWaitTimeout(withNodeArgument(parser), '60s').example('$0 node start n2', 'start n2 with its previous settings'),
+  args: { node: nodeOperand, waitTimeout: waitTimeoutOption('60s') },
+  examples: [['kvctl node start n2', 'start n2 with its previous settings']],
   async run(context, args) {
-    const id = parseNodeArgument(args);
-    const waitTimeoutMs = parseWaitTimeout(args);
+    const { node: id, waitTimeout: waitTimeoutMs } = args;
     const { io, processes, stateDirectory } = context;
     const previousProcess = requireLocalNode(stateDirectory, requireLocalCluster(context, manualStartAdvice), id);
     const wasRunning = previousProcess !== undefined && processes.isRunning(previousProcess);
@@ -48,7 +40,7 @@ export const start: CliCommand = {
       return exitCodes.interrupted;
     }
     const line = `${id} ${wasRunning ? 'is already running' : 'is running'} (process ${node.pid})`;
-    await printResult(context, { node: id, pid: node.pid, wasRunning }, line);
+    await context.printLine({ node: id, pid: node.pid, wasRunning }, line);
     return exitCodes.ok;
   },
-};
+});

@@ -1,7 +1,7 @@
 /** kvctl autoscale: adds and removes nodes according to the load, by running shell commands that the user supplies. */
 
 import { failoverCodes, hasCode, isNodeId, isRingraftError, RingraftError } from '../../../../base/index.js';
-import { formatTime, parseCount, parseDuration, parseZone } from '../../../../base/text/index.js';
+import { formatTime, parseCount, parseZone } from '../../../../base/text/index.js';
 import { fetchBucket, fetchMap, runAdminCommand } from '../../../../client/admin/index.js';
 import { type Held, lock } from '../../../../client/locks/index.js';
 import { shortfallText } from '../../../../protocol/health/index.js';
@@ -17,18 +17,13 @@ import {
   scalingAdviceFor,
 } from '../../../autoscale/index.js';
 import { fetchHealth } from '../../../health/index.js';
-import { exitCodes, json, jsonLine, write } from '../../../terminal/index.js';
-import {
-  type Arguments,
-  type CliCommand,
-  flagArg,
-  optionalStringArg,
-  stringArg,
-  stringListArg,
-} from '../../frame/command.js';
+import { exitCodes } from '../../../terminal/index.js';
+import { type Arguments, flag, listOption, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { countFrom, durationMs } from '../../options/parsers.js';
 import { lockDeps, releaseQuietly } from '../locks/held-locks.js';
-import { clusterLoadPoller, parseLoadTargets, withTargetOptions } from './load-targets.js';
+import { clusterLoadPoller, parseLoadTargets, targetOptions } from './load-targets.js';
 import { runMachineCommand } from './machine-command.js';
 
 const lockName = '{ringraft-autoscale}';
@@ -42,25 +37,27 @@ type ScalingCommands = Readonly<Record<'add' | 'remove', string>>;
 
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
-function parseAutoscalePolicy(args: Arguments): AutoscalePolicy {
-  const minNodes = parseCount(stringArg(args, 'min'), '--min', 1);
-  const prefix = stringArg(args, 'prefix');
-  if (!isNodeId(prefix) || prefix.length > maxPrefixLength)
-    throw badRequest(`--prefix must be at most ${maxPrefixLength} lower-case letters, digits, - and _, not ${prefix}`);
+function parseNamePrefix(prefix: string): string {
+  if (isNodeId(prefix) && prefix.length <= maxPrefixLength) return prefix;
+  throw badRequest(`--prefix must be at most ${maxPrefixLength} lower-case letters, digits, - and _, not ${prefix}`);
+}
+
+function parseAutoscalePolicy(args: AutoscaleArgs): AutoscalePolicy {
+  const { min: minNodes, prefix } = args;
   return {
     minNodes,
-    maxNodes: parseCount(stringArg(args, 'max'), '--max', minNodes),
+    maxNodes: parseCount(args.max, '--max', minNodes),
     targets: parseLoadTargets(args),
     prefix,
-    zones: stringListArg(args, 'zones').map((zone) => parseZone(zone, '--zones')),
-    growAfterMs: parseDuration(stringArg(args, 'growAfter')),
-    shrinkAfterMs: parseDuration(stringArg(args, 'shrinkAfter')),
-    stepTimeoutMs: parseDuration(stringArg(args, 'stepTimeout')),
+    zones: args.zones.map((zone) => parseZone(zone, '--zones')),
+    growAfterMs: args.growAfter,
+    shrinkAfterMs: args.shrinkAfter,
+    stepTimeoutMs: args.stepTimeout,
   };
 }
 
-function parseScalingCommands(args: Arguments): ScalingCommands {
-  const [add = '', remove = ''] = [optionalStringArg(args, 'add'), optionalStringArg(args, 'remove')];
+function parseScalingCommands(args: AutoscaleArgs): ScalingCommands {
+  const { add = '', remove = '' } = args;
   if (add.trim() !== '' && remove.trim() !== '') return { add, remove };
   throw badRequest(
     'autoscale requires --add and --remove, the shell commands that start and stop a node. To preview without them, use --dry-run',
@@ -113,15 +110,14 @@ async function printNextStep(
       : { step: stepInProgress, why: 'this step is already in progress' };
   const verdict = `would ${step === undefined ? 'do nothing' : describeStep(step)}: ${why}`;
   const lines = [verdict, ...advice.reasons.map((reason) => `  ${reason}`), ...advice.hints];
-  const isJson = context.args.output === 'json';
-  await write(context.io.out, isJson ? json({ step: step ?? null, why, ...advice }) : `${lines.join('\n')}\n`);
+  await context.print({ step: step ?? null, why, ...advice }, `${lines.join('\n')}\n`);
 }
 
 const loggerFor =
-  ({ io, clock, args }: Context) =>
+  (context: Context) =>
   (message: string): void => {
-    const atMs = clock.wallMs();
-    io.out.write(args.output === 'json' ? jsonLine({ atMs, message }) : `${formatTime(atMs)}  ${message}\n`);
+    const atMs = context.clock.wallMs();
+    context.printEvent({ atMs, message }, `${formatTime(atMs)}  ${message}\n`);
   };
 
 async function autoscalerDeps(
@@ -191,48 +187,44 @@ async function scaleUntilStopped(context: Context, policy: AutoscalePolicy, comm
   }
 }
 
-const stringOption = { type: 'string', requiresArg: true } as const;
+const autoscaleArgs = {
+  ...targetOptions,
+  min: option('Minimum number of nodes', { isRequired: true, parse: countFrom(1) }),
+  max: option('Maximum number of nodes', { isRequired: true }),
+  add: option('Shell command that starts node $KV_NODE in zone $KV_ZONE', { repeats: true }),
+  remove: option('Shell command that shuts down $KV_NODE after it has left the cluster', { repeats: true }),
+  prefix: option('Name prefix for new nodes; only nodes with this prefix are ever removed', {
+    default: 'auto',
+    selects: true,
+    parse: parseNamePrefix,
+  }),
+  zones: listOption('Comma-separated zones for new nodes [default: the zones in use]', { selects: true }),
+  growAfter: option('How long the load must stay high before a node is added', { default: '1m', parse: durationMs }),
+  shrinkAfter: option('How long the load must stay low before a node is removed', {
+    default: '10m',
+    parse: durationMs,
+  }),
+  stepTimeout: option('Timeout for each shell command, and for a new node to join', {
+    default: '10m',
+    parse: durationMs,
+  }),
+  dryRun: flag('Print the next scaling step and exit'),
+};
 
-export const autoscale: CliCommand = {
-  command: 'autoscale',
+type AutoscaleArgs = Arguments<typeof autoscaleArgs>;
+
+export const autoscale = defineCommand({
+  name: 'autoscale',
   describe: 'Add and remove nodes automatically based on load: one node at a time, until Ctrl-C',
-  builder: (parser) =>
-    withTargetOptions(parser)
-      .option('min', { ...stringOption, demandOption: true, describe: 'Minimum number of nodes' })
-      .option('max', { ...stringOption, demandOption: true, describe: 'Maximum number of nodes' })
-      .option('add', { ...stringOption, describe: 'Shell command that starts node $KV_NODE in zone $KV_ZONE' })
-      .option('remove', {
-        ...stringOption,
-        describe: 'Shell command that shuts down $KV_NODE after it has left the cluster',
-      })
-      .option('prefix', {
-        ...stringOption,
-        default: 'auto',
-        describe: 'Name prefix for new nodes; only nodes with this prefix are ever removed',
-      })
-      .option('zones', { ...stringOption, describe: 'Comma-separated zones for new nodes [default: the zones in use]' })
-      .option('grow-after', {
-        ...stringOption,
-        default: '1m',
-        describe: 'How long the load must stay high before a node is added',
-      })
-      .option('shrink-after', {
-        ...stringOption,
-        default: '10m',
-        describe: 'How long the load must stay low before a node is removed',
-      })
-      .option('step-timeout', {
-        ...stringOption,
-        default: '10m',
-        describe: 'Timeout for each shell command, and for a new node to join',
-      })
-      .option('dry-run', { type: 'boolean', describe: 'Print the next scaling step and exit' })
-      .example('$0 autoscale --min 3 --max 9 --dry-run', 'show what it would do')
-      .example('$0 autoscale --min 3 --max 9 --add ./add.sh --remove ./remove.sh', 'scale between 3 and 9 nodes'),
+  args: autoscaleArgs,
+  examples: [
+    ['kvctl autoscale --min 3 --max 9 --dry-run', 'show what it would do'],
+    ['kvctl autoscale --min 3 --max 9 --add ./add.sh --remove ./remove.sh', 'scale between 3 and 9 nodes'],
+  ],
   async run(context, args) {
     context.runAsService();
     const policy = parseAutoscalePolicy(args);
-    const commands = flagArg(args, 'dryRun') ? undefined : parseScalingCommands(args);
+    const commands = args.dryRun ? undefined : parseScalingCommands(args);
     const observation = await clusterLoadPoller(await context.connect(), context.timeoutMs)();
     await checkAutoscaleSupported(context, observation, policy);
     if (commands === undefined) {
@@ -242,4 +234,4 @@ export const autoscale: CliCommand = {
     await scaleUntilStopped(context, policy, commands);
     return exitCodes.interrupted;
   },
-};
+});

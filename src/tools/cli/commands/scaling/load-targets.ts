@@ -5,24 +5,19 @@ import { fetchMap, fetchView } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import { type ClusterMap, minReportedOpsPerSecond } from '../../../../protocol/wire/index.js';
 import type { AutoscaleObservation, LoadTargets } from '../../../autoscale/index.js';
-import { type Arguments, optionalStringArg } from '../../frame/command.js';
-import type { Argv } from '../../frame/yargs.js';
+import { type Arguments, option } from '../../frame/arguments.js';
+import { countFrom } from '../../options/parsers.js';
 
 const defaultCpuPercent = 60;
 const minCpuPercent = 20;
 
-export const withTargetOptions = (parser: Argv): Argv =>
-  parser
-    .option('target-cpu', {
-      type: 'string',
-      requiresArg: true,
-      describe: `Target maximum CPU usage per node, in percent of one core [default: ${defaultCpuPercent}, unless --target-ops is given]`,
-    })
-    .option('target-ops', {
-      type: 'string',
-      requiresArg: true,
-      describe: 'Target maximum operations per second per node',
-    });
+export const targetOptions = {
+  targetCpu: option(
+    `Target maximum CPU usage per node, in percent of one core [default: ${defaultCpuPercent}, unless --target-ops is given]`,
+    { parse: parseCpuTarget },
+  ),
+  targetOps: option('Target maximum operations per second per node', { parse: countFrom(minReportedOpsPerSecond) }),
+};
 
 function parseCpuTarget(text: string): number {
   const percent = parseCount(text.replace(/ ?%$/, ''), '--target-cpu', minCpuPercent);
@@ -34,12 +29,12 @@ function parseCpuTarget(text: string): number {
   return percent / 100;
 }
 
-export function parseLoadTargets(args: Arguments): LoadTargets {
-  const [cpu, ops] = [optionalStringArg(args, 'targetCpu'), optionalStringArg(args, 'targetOps')];
+export function parseLoadTargets(args: Arguments<typeof targetOptions>): LoadTargets {
+  const { targetCpu: cpu, targetOps: ops } = args;
   if (cpu === undefined && ops === undefined) return { processorShare: defaultCpuPercent / 100 };
   return {
-    ...(cpu === undefined ? {} : { processorShare: parseCpuTarget(cpu) }),
-    ...(ops === undefined ? {} : { operationsPerSecond: parseCount(ops, '--target-ops', minReportedOpsPerSecond) }),
+    ...(cpu === undefined ? {} : { processorShare: cpu }),
+    ...(ops === undefined ? {} : { operationsPerSecond: ops }),
   };
 }
 

@@ -1,6 +1,6 @@
 /** kvctl shard check: starts a consistency check of the replicas of shards, and waits for the result. */
 import { notInClusterError, type ShardId } from '../../../../base/index.js';
-import { formatList, parseDuration, parseNumericId } from '../../../../base/text/index.js';
+import { formatList, parseNumericId } from '../../../../base/text/index.js';
 import {
   allShards,
   type ClusterMap,
@@ -9,10 +9,11 @@ import {
   supportsLeaderlessSplits,
 } from '../../../../protocol/wire/index.js';
 import { type ComparisonKind, fetchComparisons } from '../../../health/index.js';
-import { exitCodes, json, write } from '../../../terminal/index.js';
+import { exitCodes } from '../../../terminal/index.js';
 import { differenceText } from '../../diagnostics/replica-differences.js';
-import { type CliCommand, optionalStringArg, stringListArg } from '../../frame/command.js';
-import { parserConfiguration } from '../../frame/yargs.js';
+import { operands, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
+import { durationMs } from '../../options/parsers.js';
 import { compareShards } from './shard-comparison.js';
 
 /** Returns the named shards, or all shards if none is named. */
@@ -64,24 +65,19 @@ const raftComparisonFields = (comparison: ShardComparison): object => {
   return { shard, equal, index: comparison.index, ...otherFields };
 };
 
-export const check: CliCommand = {
-  command: 'check [ids..]',
+export const check = defineCommand({
+  name: 'check',
   describe: 'Check that the replicas of shards match (waits for the result; exit code 1 if any differ)',
-  builder: (parser) =>
-    parser
-      // Without this, yargs keeps only the last positional argument.
-      .parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true })
-      .positional('ids', { type: 'string', array: true, describe: 'Shard ids [default: all]' })
-      .option('wait-timeout', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Maximum time to wait [default: no limit]',
-      })
-      .example('$0 shard check', 'check all shards; every node reads its data incrementally')
-      .example('$0 shard check 3 7 -o json', 'check two shards and print JSON'),
+  args: {
+    ids: operands('Shard ids [default: all]', { default: [] }),
+    waitTimeout: option('Maximum time to wait [default: no limit]', { parse: durationMs }),
+  },
+  examples: [
+    ['kvctl shard check', 'check all shards; every node reads its data incrementally'],
+    ['kvctl shard check 3 7 -o json', 'check two shards and print JSON'],
+  ],
   async run(context, args) {
-    const requestedIds = stringListArg(args, 'ids').map((id) => parseNumericId(id, 'the shard'));
-    const timeoutText = optionalStringArg(args, 'waitTimeout');
+    const requestedIds = args.ids.map((id) => parseNumericId(id, 'the shard'));
     const client = await context.connect();
     const { map } = await client.map(context.timeoutMs);
     const shards = selectShards(map, requestedIds);
@@ -94,7 +90,7 @@ export const check: CliCommand = {
     }
     const idsOf = (selectedShards: readonly MapShard[]): readonly ShardId[] => selectedShards.map(({ id }) => id);
     const shardsToCompare = { led: idsOf(shards), leaderless: canCompareLeaderless ? idsOf(leaderlessShards) : [] };
-    const waitTimeoutMs = timeoutText === undefined ? undefined : parseDuration(timeoutText);
+    const waitTimeoutMs = args.waitTimeout;
     const comparisons = await compareShards(context, client, map, shardsToCompare, previousComparisons, waitTimeoutMs);
     if (comparisons === undefined) {
       context.io.err.write(
@@ -113,13 +109,12 @@ export const check: CliCommand = {
       ...comparisons.led.flatMap(problemsOf('led')),
       ...comparisons.leaderless.flatMap(problemsOf('leaderless')),
     ];
-    const isJson = context.args.output === 'json';
     const data = {
       equal: equal === shards.length,
       shards: comparisons.led.map(raftComparisonFields),
       leaderless: comparisons.leaderless.map(comparisonFields),
     };
-    await write(context.io.out, isJson ? json(data) : lines.map((line) => `${line}\n`).join(''));
+    await context.print(data, lines.map((line) => `${line}\n`).join(''));
     return equal === shards.length ? exitCodes.ok : exitCodes.error;
   },
-};
+});

@@ -1,6 +1,5 @@
 /** kvctl shard info: shows the Raft state of every replica of one shard, side by side. */
 import { notInClusterError, type ReplicaId } from '../../../../base/index.js';
-import { parseNumericId } from '../../../../base/text/index.js';
 import { allShards, type ShardDetail, type ShardStatus } from '../../../../protocol/wire/index.js';
 import {
   checkShardHealth,
@@ -11,10 +10,12 @@ import {
   type ShardReplicaReport,
   surveyNodes,
 } from '../../../health/index.js';
-import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
+import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
 import { warningLines } from '../../diagnostics/findings.js';
 import { replicaLabel, shardFindingText } from '../../diagnostics/shard-findings.js';
-import { type CliCommand, stringArg } from '../../frame/command.js';
+import { operand } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
+import { idFrom } from '../../options/parsers.js';
 import { arcText } from '../../output/ring-arcs.js';
 
 /** Names the node that hosts a replica. */
@@ -109,19 +110,16 @@ function followerTable({ nodeId, replica }: ShardReplicaReport, colors: Colors):
   return `\nfollowers of leader ${nodeId}:\n${table(columns, rows, colors)}`;
 }
 
-export const info: CliCommand = {
-  command: 'info <shard>',
+export const info = defineCommand({
+  name: 'info',
   describe: 'Show the Raft state of all replicas of a shard (exit code 5 if it has no leader)',
-  builder: (parser) =>
-    parser
-      .positional('shard', {
-        type: 'string',
-        describe: 'Shard id; 0 is the system shard, which stores the cluster map',
-      })
-      .example('$0 shard info 7', 'compare the replicas of shard 7, and show any warnings')
-      .example('$0 shard info 7 -o json', 'print JSON'),
+  args: { shard: operand('Shard id; 0 is the system shard, which stores the cluster map', { parse: idFrom(0) }) },
+  examples: [
+    ['kvctl shard info 7', 'compare the replicas of shard 7, and show any warnings'],
+    ['kvctl shard info 7 -o json', 'print JSON'],
+  ],
   async run(context, args) {
-    const id = parseNumericId(stringArg(args, 'shard'), 'the shard');
+    const id = args.shard;
     const { io, timeoutMs } = context;
     const client = await context.connect();
     const { map } = await client.map(timeoutMs);
@@ -142,15 +140,11 @@ export const info: CliCommand = {
     const leader = leaderAmong(observedReplicas.flatMap(({ replica }) => (replica === undefined ? [] : [replica])));
     const warnings = checkShardHealth(observedReplicas).map(shardFindingText);
     const preferred = shard.replicas[0]?.nodeId ?? null;
-    if (context.args.output === 'json') {
-      const leaderNode =
-        observedReplicas.find(({ replica }) => replica !== undefined && replica === leader)?.nodeId ?? null;
-      const nodes = observedReplicas.map(({ nodeId, state, replica }) => ({ nodeId, state, replica: replica ?? null }));
-      await write(
-        io.out,
-        json({ shard: id, arc: arcText(shard), preferred, leader: leaderNode, leaving, nodes, warnings }),
-      );
-    } else {
+    const leaderNode =
+      observedReplicas.find(({ replica }) => replica !== undefined && replica === leader)?.nodeId ?? null;
+    const nodes = observedReplicas.map(({ nodeId, state, replica }) => ({ nodeId, state, replica: replica ?? null }));
+    const data = { shard: id, arc: arcText(shard), preferred, leader: leaderNode, leaving, nodes, warnings };
+    await context.print(data, () => {
       const colors = colorsFor(io.out, io.env);
       const leaders = observedReplicas.filter(({ replica }) => replica?.role === 'leader');
       const sections = [
@@ -162,8 +156,8 @@ export const info: CliCommand = {
         ...(warnings.length > 0 ? ['\n'] : []),
         warningLines(warnings, colors),
       ];
-      await write(io.out, sections.join(''));
-    }
+      return sections.join('');
+    });
     return leader === undefined ? exitCodes.noLeaderOrQuorum : exitCodes.ok;
   },
-};
+});

@@ -2,8 +2,9 @@
 import { RingraftError } from '../../../../base/index.js';
 import type { MapShard, ShardStatus } from '../../../../protocol/wire/index.js';
 import { leaderAmong, replicaOf, type SurveyedNode, surveyNodes } from '../../../health/index.js';
-import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
-import { type CliCommand, optionalStringArg } from '../../frame/command.js';
+import { type Colors, colorsFor, table } from '../../../terminal/index.js';
+import { option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import { arcText } from '../../output/ring-arcs.js';
 
 type ShardListReplica = {
@@ -116,17 +117,21 @@ function render(rows: readonly ShardListRow[], colors: Colors): string {
   return `${tableText}${legend.map(({ mark, meaning }) => `${mark} ${meaning}`).join('   ')}\n`;
 }
 
-export const ls: CliCommand = {
-  command: ['ls', 'list'],
+export const ls = defineCommand({
+  name: 'ls',
+  aliases: ['list'],
   describe: 'List shards: their leaders, log positions and replicas',
-  builder: (parser) =>
-    parser
-      .option('node', { type: 'string', requiresArg: true, describe: 'Only shards with a replica on this node' })
-      .example('$0 shard ls', 'list all shards; ARC is the range of the ring that a shard owns')
-      .example('$0 shard ls --node n2 -o json', 'list the shards of one node as JSON'),
+  args: {
+    // Two names are joined into one that is refused, so that neither is dropped silently.
+    node: option('Only shards with a replica on this node', { repeats: true }),
+  },
+  examples: [
+    ['kvctl shard ls', 'list all shards; ARC is the range of the ring that a shard owns'],
+    ['kvctl shard ls --node n2 -o json', 'list the shards of one node as JSON'],
+  ],
   async run(context, args) {
     const { io, timeoutMs } = context;
-    const nodeFilter = optionalStringArg(args, 'node');
+    const nodeFilter = args.node;
     const client = await context.connect();
     const { map } = await client.map(timeoutMs);
     const ids = map.nodes.map(({ id }) => id);
@@ -145,8 +150,6 @@ export const ls: CliCommand = {
     const system = isSystemShardReported ? [rowOf(map.system, nodes)].filter(matchesFilter) : [];
     const { cluster, epoch } = map;
     const data = { cluster, epoch, system: system[0] ?? null, shards: rows };
-    const isJson = context.args.output === 'json';
-    await write(io.out, isJson ? json(data) : render([...system, ...rows], colorsFor(io.out, io.env)));
-    return exitCodes.ok;
+    await context.print(data, () => render([...system, ...rows], colorsFor(io.out, io.env)));
   },
-};
+});

@@ -1,22 +1,24 @@
 /** kvctl shard move: moves a replica from one node to another. */
 import { RingraftError } from '../../../../base/index.js';
-import { parseNodeId, parseNumericId } from '../../../../base/text/index.js';
+import { parseNodeId } from '../../../../base/text/index.js';
 import { fetchMap, fetchView, runAdminCommand, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import { allShards, type ClusterView, type MoveView } from '../../../../protocol/wire/index.js';
 import type { MoveSnapshotProgress } from '../../../health/index.js';
-import { exitCodes, json, startProgressGauge, write } from '../../../terminal/index.js';
-import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
+import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
+import { type Arguments, flag, operand, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
+import { idFrom } from '../../options/parsers.js';
+import { parseWaitOptions, waitOptions } from '../../options/wait-options.js';
 import { sampleEveryMs, sampleMsPerNode } from '../../output/copy-meter.js';
 import { withSnapshotProgress } from '../../output/move-snapshots.js';
 import { copiedText, phaseText } from '../../output/replica-moves.js';
 
 type ReplicaMoveRequest = { readonly shard: number; readonly from: string; readonly to: string };
 
-function parseMove(args: Arguments, shard: number): ReplicaMoveRequest {
-  const [from, to] = [optionalStringArg(args, 'from'), optionalStringArg(args, 'to')];
+function parseMove(args: MoveArgs, shard: number): ReplicaMoveRequest {
+  const { from, to } = args;
   if (from === undefined || to === undefined) {
     throw new RingraftError(
       'BAD_REQUEST',
@@ -105,37 +107,41 @@ async function waitUntilMoved(
   }
 }
 
-async function cancelMove(context: Context, args: Arguments, shard: number): Promise<number> {
-  if (optionalStringArg(args, 'from') !== undefined || optionalStringArg(args, 'to') !== undefined) {
+async function cancelMove(context: Context, args: MoveArgs, shard: number): Promise<number> {
+  if (args.from !== undefined || args.to !== undefined) {
     throw new RingraftError('BAD_REQUEST', '--cancel cannot be combined with --from or --to');
   }
-  if (context.isOnCommandLine('wait-timeout') || (flagArg(args, 'wait') && context.io.env.KVCTL_WAIT === undefined)) {
+  if (args.isOnCommandLine('waitTimeout') || (args.wait && context.io.env.KVCTL_WAIT === undefined)) {
     context.warn('--cancel does not wait: --wait and --wait-timeout have no effect');
   }
   const client = await context.connect();
   const epoch = await runAdminCommand(client, { op: 'cancelMove', shard }, context.timeoutMs);
   const line = `cancelled the move of shard ${shard}\n`;
-  await write(context.io.out, context.args.output === 'json' ? json({ shard, epoch, cancelled: true }) : line);
+  await context.print({ shard, epoch, cancelled: true }, line);
   return exitCodes.ok;
 }
 
-export const move: CliCommand = {
-  command: 'move <shard>',
+const moveArgs = {
+  shard: operand('Shard id', { parse: idFrom(0) }),
+  from: option('Source node', { selects: true }),
+  to: option('Target node', { selects: true }),
+  cancel: flag('Cancel the move in progress'),
+  ...waitOptions('Wait until the move has finished'),
+};
+
+type MoveArgs = Arguments<typeof moveArgs>;
+
+export const move = defineCommand({
+  name: 'move',
   describe: 'Move a replica to another node, or cancel a move',
-  builder: (parser) =>
-    withWaitOptions(
-      parser
-        .positional('shard', { type: 'string', describe: 'Shard id' })
-        .option('from', { type: 'string', requiresArg: true, describe: 'Source node' })
-        .option('to', { type: 'string', requiresArg: true, describe: 'Target node' })
-        .option('cancel', { type: 'boolean', describe: 'Cancel the move in progress' }),
-      'Wait until the move has finished',
-    )
-      .example('$0 shard move 7 --from n1 --to n4 --wait', 'move the replica of shard 7 from n1 to n4, and wait for it')
-      .example('$0 shard move --cancel 7', 'the replica stays on its original node'),
+  args: moveArgs,
+  examples: [
+    ['kvctl shard move 7 --from n1 --to n4 --wait', 'move the replica of shard 7 from n1 to n4, and wait for it'],
+    ['kvctl shard move --cancel 7', 'the replica stays on its original node'],
+  ],
   async run(context, args) {
-    const shard = parseNumericId(stringArg(args, 'shard'), 'the shard');
-    if (flagArg(args, 'cancel')) return cancelMove(context, args, shard);
+    const { shard } = args;
+    if (args.cancel) return cancelMove(context, args, shard);
     const move = parseMove(args, shard);
     const wait = parseWaitOptions(args);
     const { io, timeoutMs } = context;
@@ -150,7 +156,7 @@ export const move: CliCommand = {
     }
     const routeText = `from ${move.from} to ${move.to}`;
     const line = isDone ? `shard ${shard} has moved ${routeText}\n` : `shard ${shard} is moving ${routeText}\n`;
-    await write(io.out, context.args.output === 'json' ? json({ ...move, epoch, done: isDone }) : line);
+    await context.print({ ...move, epoch, done: isDone }, line);
     return exitCodes.ok;
   },
-};
+});

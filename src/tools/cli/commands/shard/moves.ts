@@ -1,18 +1,19 @@
 /** kvctl shard moves: shows the replica moves in progress. */
 import { fetchView } from '../../../../client/admin/index.js';
-import { colorsFor, exitCodes } from '../../../terminal/index.js';
-import { type CliCommand, flagArg } from '../../frame/command.js';
+import { colorsFor } from '../../../terminal/index.js';
+import { defineCommand } from '../../frame/command.js';
 import { type ViewWithSnapshots, withSnapshotProgress } from '../../output/move-snapshots.js';
-import { printOnce, printRepeatedly, withWatchOption } from '../../output/refresh.js';
+import { printOnce, printRepeatedly, watchOption } from '../../output/refresh.js';
 import { formatMovesTable, movesSummary } from '../../output/replica-moves.js';
 
-export const moves: CliCommand = {
-  command: 'moves',
+export const moves = defineCommand({
+  name: 'moves',
   describe: 'Show the progress of replica moves',
-  builder: (parser) =>
-    withWatchOption(parser)
-      .example('$0 shard moves', 'list the active moves and count the queued ones')
-      .example('$0 shard moves --watch', 'refresh every second'),
+  args: { watch: watchOption },
+  examples: [
+    ['kvctl shard moves', 'list the active moves and count the queued ones'],
+    ['kvctl shard moves --watch', 'refresh every second'],
+  ],
   async run(context, args) {
     const client = await context.connect();
     const colors = colorsFor(context.io.out, context.io.env);
@@ -35,8 +36,7 @@ export const moves: CliCommand = {
         problems,
       }),
     };
-    if (flagArg(args, 'watch')) await printRepeatedly(context, movesView);
+    if (args.watch) await printRepeatedly(context, movesView);
     else await printOnce(context, movesView);
-    return exitCodes.ok;
   },
-};
+});

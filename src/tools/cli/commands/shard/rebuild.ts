@@ -1,43 +1,42 @@
 /** kvctl shard rebuild: discards a replica and rebuilds it from the shard's leader. */
 import { hasCode, noResponseCodes, RingraftError } from '../../../../base/index.js';
-import { formatCount, parseNumericId } from '../../../../base/text/index.js';
+import { formatCount } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { ShardStatus } from '../../../../protocol/wire/index.js';
 import { escapeToOneLine, exitCodes, type Io, unguardedStream } from '../../../terminal/index.js';
-import { type CliCommand, flagArg, stringArg } from '../../frame/command.js';
+import { flag, operand, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { idFrom } from '../../options/parsers.js';
 
 const pollMs = 100;
 
-export const rebuild: CliCommand = {
-  command: 'rebuild <shard>',
+export const rebuild = defineCommand({
+  name: 'rebuild',
   describe: 'Rebuild a replica from the leader of its shard',
-  builder: (parser) =>
-    parser
-      .positional('shard', { type: 'string', describe: 'Shard id' })
-      .option('node', {
-        type: 'string',
-        requiresArg: true,
-        demandOption: true,
-        describe: 'Node whose replica is rebuilt',
-      })
-      .option('wait', { type: 'boolean', describe: 'Wait until the new replica votes, for at most --timeout' })
-      .example('$0 shard rebuild 7 --node n2', 'replace a replica that may be corrupt')
-      .example('$0 shard rebuild 7 --node n2 --wait -t 2m', 'also wait until it votes again'),
+  args: {
+    shard: operand('Shard id', { parse: idFrom(1) }),
+    // Two names are joined into one that is refused, so that neither is dropped silently.
+    node: option('Node whose replica is rebuilt', { isRequired: true, repeats: true }),
+    wait: flag('Wait until the new replica votes, for at most --timeout'),
+  },
+  examples: [
+    ['kvctl shard rebuild 7 --node n2', 'replace a replica that may be corrupt'],
+    ['kvctl shard rebuild 7 --node n2 --wait -t 2m', 'also wait until it votes again'],
+  ],
   async run(context, args) {
-    const shard = parseNumericId(stringArg(args, 'shard'), 'the shard', 1);
-    const node = stringArg(args, 'node');
+    const { shard, node } = args;
     const { timeoutMs, io } = context;
     const client = await context.connect();
     const deadlineMs = performance.now() + timeoutMs;
     const oldReplica = await fetchReplicaStatus(client, node, shard, timeoutMs);
     await client.rebuildReplica(shard, node, timeoutMs);
     io.err.write(`shard ${shard}: ${node} is discarding its replica and rebuilding it from the leader\n`);
-    if (flagArg(args, 'wait'))
+    if (args.wait)
       await waitUntilVoting(context, client, { shard, node, oldReplicaId: oldReplica?.replicaId, deadlineMs });
     return io.signal.aborted ? exitCodes.interrupted : exitCodes.ok;
   },
-};
+});
 
 async function fetchReplicaStatus(
   client: RingraftClient,

@@ -1,29 +1,29 @@
 /** kvctl shard split: turns the upper part of a shard's range into a new shard. */
 import { notInClusterError } from '../../../../base/index.js';
-import { parseNumericId } from '../../../../base/text/index.js';
 import { fetchMap, runAdminCommand, waitUntil } from '../../../../client/admin/index.js';
 import { allShards, defaultSplitPosition, type MapShard } from '../../../../protocol/wire/index.js';
-import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
+import { exitCodes } from '../../../terminal/index.js';
+import { operand, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
+import { idFrom } from '../../options/parsers.js';
 import { formatArcRange, parsePosition } from '../../output/ring-arcs.js';
 
-export const split: CliCommand = {
-  command: 'split <shard>',
+export const split = defineCommand({
+  name: 'split',
   describe: 'Split a shard in two; it stays available, and no data is moved',
-  builder: (parser) =>
-    parser
-      .positional('shard', { type: 'string', describe: 'Shard id' })
-      .option('at', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'First ring position of the new shard, in hex as `shard ls` prints it [default: the middle]',
-      })
-      .example('$0 shard split 7', 'the upper half gets the next free shard id')
-      .example('$0 shard split 7 --at 6c000000', 'shard 7 keeps the range below that position'),
+  args: {
+    shard: operand('Shard id', { parse: idFrom(0) }),
+    at: option('First ring position of the new shard, in hex as `shard ls` prints it [default: the middle]', {
+      selects: true,
+      parse: parsePosition,
+    }),
+  },
+  examples: [
+    ['kvctl shard split 7', 'the upper half gets the next free shard id'],
+    ['kvctl shard split 7 --at 6c000000', 'shard 7 keeps the range below that position'],
+  ],
   async run(context, args) {
-    const shard = parseNumericId(stringArg(args, 'shard'), 'the shard');
-    const positionText = optionalStringArg(args, 'at');
-    const requestedPosition = positionText === undefined ? undefined : parsePosition(positionText, '--at');
+    const { shard, at: requestedPosition } = args;
     const { io, timeoutMs } = context;
     const client = await context.connect();
     const map = await fetchMap(client, timeoutMs);
@@ -50,7 +50,7 @@ export const split: CliCommand = {
       return exitCodes.interrupted;
     }
     const line = `shard ${shard} is split: it keeps ${formatArcRange(parentShard.arcStart, at)}, shard ${childShard.id} has ${formatArcRange(at, childShard.arcEnd)}\n`;
-    await write(io.out, context.args.output === 'json' ? json({ shard, into: childShard.id, at, epoch }) : line);
+    await context.print({ shard, into: childShard.id, at, epoch }, line);
     return exitCodes.ok;
   },
-};
+});

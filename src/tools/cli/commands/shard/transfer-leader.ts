@@ -1,14 +1,14 @@
 /** kvctl shard transfer-leader: transfers the Raft leadership of a shard to another replica. */
 import { notInClusterError, RingraftError, systemShardId } from '../../../../base/index.js';
-import { parseNumericId } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { MapShard } from '../../../../protocol/wire/index.js';
 import { replicaOf, surveyNodes } from '../../../health/index.js';
-import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Arguments, type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
+import { type Arguments, operand, option, optionalOperand } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
+import { idFrom } from '../../options/parsers.js';
 
-function parseTargetNode(args: Arguments): string {
-  const [to, node] = [optionalStringArg(args, 'to'), optionalStringArg(args, 'node')];
+function parseTargetNode(args: TransferLeaderArgs): string {
+  const { to, node } = args;
   if ((to === undefined) === (node === undefined)) {
     throw new RingraftError('BAD_REQUEST', 'transfer-leader requires exactly one target node, such as --to n2');
   }
@@ -26,24 +26,24 @@ async function findManagerNode(
   return surveyedNodes.find((node) => replicaOf(node, id)?.role === 'leader')?.id ?? null;
 }
 
-export const transferLeader: CliCommand = {
-  command: 'transfer-leader <shard> [node]',
+const transferLeaderArgs = {
+  shard: operand('Shard id; 0 is the system shard, which stores the cluster map', { parse: idFrom(0) }),
+  node: optionalOperand('Same as --to'),
+  to: option('Node that should become the leader', { selects: true }),
+};
+
+type TransferLeaderArgs = Arguments<typeof transferLeaderArgs>;
+
+export const transferLeader = defineCommand({
+  name: 'transfer-leader',
   describe: 'Transfer the leadership of a shard; waits until the new leader has taken over',
-  builder: (parser) =>
-    parser
-      .positional('shard', {
-        type: 'string',
-        describe: 'Shard id; 0 is the system shard, which stores the cluster map',
-      })
-      .positional('node', { type: 'string', describe: 'Same as --to' })
-      .option('to', { type: 'string', requiresArg: true, describe: 'Node that should become the leader' })
-      .example(
-        '$0 shard transfer-leader 7 --to n2',
-        'temporary: the preferred leader takes over again when it is healthy',
-      )
-      .example('$0 shard transfer-leader 0 --to n2', 'make n2 the manager of the cluster'),
+  args: transferLeaderArgs,
+  examples: [
+    ['kvctl shard transfer-leader 7 --to n2', 'temporary: the preferred leader takes over again when it is healthy'],
+    ['kvctl shard transfer-leader 0 --to n2', 'make n2 the manager of the cluster'],
+  ],
   async run(context, args) {
-    const shard = parseNumericId(stringArg(args, 'shard'), 'the shard');
+    const { shard } = args;
     const to = parseTargetNode(args);
     const { io, timeoutMs } = context;
     const client = await context.connect();
@@ -60,22 +60,16 @@ export const transferLeader: CliCommand = {
     const startedMs = performance.now();
     await client.transferLeader(shard, to, timeoutMs);
     const tookMs = Math.round(performance.now() - startedMs);
-    if (context.args.output === 'json') {
-      await write(io.out, json({ shard, leader: to, from, tookMs }));
-    } else if (from === to) {
-      await write(io.out, `shard ${shard}: ${to} is already the leader\n`);
-    } else {
-      await write(
-        io.out,
-        `shard ${shard}: ${to} became the leader in ${tookMs} ms${from === null ? '' : ` (was ${from})`}\n`,
-      );
-    }
+    const outcomeText =
+      from === to
+        ? 'is already the leader'
+        : `became the leader in ${tookMs} ms${from === null ? '' : ` (was ${from})`}`;
+    await context.printLine({ shard, leader: to, from, tookMs }, `shard ${shard}: ${to} ${outcomeText}`);
     const preferredLeader = mapShard.replicas[0]?.nodeId;
     if (preferredLeader !== undefined && preferredLeader !== to) {
       io.err.write(
         `this is temporary: ${preferredLeader} is the preferred leader of shard ${shard}, and takes over again when it is healthy\n`,
       );
     }
-    return exitCodes.ok;
   },
-};
+});

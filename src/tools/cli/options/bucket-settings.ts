@@ -9,44 +9,33 @@ import {
   type RequestedBucketSettings,
   usesSetting,
 } from '../../../protocol/wire/index.js';
-import { type Arguments, optionalFlagArg, optionalStringArg } from '../frame/command.js';
-import type { Argv } from '../frame/yargs.js';
+import { type Argument, type Arguments, choice, operand, option, optionalFlag } from '../frame/arguments.js';
 
-export const withBucketName = (parser: Argv): Argv =>
-  parser.positional('name', { type: 'string', describe: 'Bucket name' });
+export const bucketOperand = operand('Bucket name');
 
-function yargsOptionOf({ kind, words }: BucketSetting) {
-  if (kind === 'choice') return { choices: words, requiresArg: true };
-  if (kind === 'boolean') return { type: 'boolean' } as const;
-  return { type: 'string', requiresArg: kind !== 'policy' && kind !== 'switch' } as const;
-}
-
-export function withSettingOptions(parser: Argv): Argv {
-  for (const setting of bucketSettingList) {
-    parser.option(setting.flag, { ...yargsOptionOf(setting), alias: setting.alias, describe: setting.help });
-  }
-  return parser;
-}
-
-/**
- * These options are never read from the environment, because they mean something else, or nothing, to other commands
- * and buckets.
- */
-export const commandLineOnlySettings = bucketSettingList.filter(({ isBasic }) => !isBasic).map(({ flag }) => flag);
-
-/** Parses the option of one setting. Given without a value, a switch means `on` and a policy means `auto`. */
-function parseSettingOption(args: Arguments, setting: BucketSetting): unknown {
-  const { kind, flag } = setting;
-  const text = optionalStringArg(args, flag);
-  if (text === undefined) return undefined;
-  if (kind === 'boolean') return optionalFlagArg(args, flag);
+function optionOf(setting: BucketSetting): Argument {
+  const { kind, flag: name, alias, help, words = [], isBasic } = setting;
+  // The variable of an uncommon setting means something else, or nothing, to other commands and buckets.
+  const rules = { name, alias, ignoresEnvironment: !isBasic };
+  if (kind === 'boolean') return optionalFlag(help, rules);
+  if (kind === 'choice') return choice(help, words, { ...rules, requiresValue: true });
+  // Given without a value, a switch means `on` and a policy means `auto`.
   const impliedValue = kind === 'switch' ? 'on' : kind === 'policy' ? 'auto' : '';
-  return parseSetting(setting, text || impliedValue, `--${flag}`);
+  return option(help, {
+    ...rules,
+    requiresValue: impliedValue === '',
+    isNegatable: kind === 'switch',
+    parse: (text, label) => parseSetting(setting, text || impliedValue, label),
+  });
 }
+
+export const settingOptions: { readonly [Name in BucketSetting['name']]?: Argument } = Object.fromEntries(
+  bucketSettingList.map((setting) => [setting.name, optionOf(setting)]),
+);
 
 /** Returns only the settings that were given, so that all others stay unchanged. */
-export function parseBucketSettings(args: Arguments): RequestedBucketSettings {
-  const entries = bucketSettingList.map((setting) => [setting.name, parseSettingOption(args, setting)]);
+export function parseBucketSettings(args: Arguments<typeof settingOptions>): RequestedBucketSettings {
+  const entries = bucketSettingList.map(({ name }) => [name, args[name]]);
   return Object.fromEntries(entries.filter(([, value]) => value !== undefined));
 }
 

@@ -4,7 +4,6 @@ import { formatBytes, formatCount } from '../../../../base/text/index.js';
 import { type BucketSize, fetchBucket, toBucketDescription } from '../../../../client/admin/index.js';
 import type { MapBucket } from '../../../../protocol/wire/index.js';
 import type { BucketQuotaUsage, BucketReplicas, IndexProgress } from '../../../health/index.js';
-import { exitCodes, json, write } from '../../../terminal/index.js';
 import { bucketReplicasLines } from '../../diagnostics/replica-differences.js';
 import type { Context } from '../../frame/context.js';
 import { bucketSettingRows } from '../../options/bucket-settings.js';
@@ -28,7 +27,7 @@ export async function printBucket(
   epoch: number | undefined,
   { size, replicas, indexes, used, mirrorOf }: BucketDetails = {},
 ): Promise<void> {
-  const { io, args, cluster } = context;
+  const { cluster } = context;
   const kind = bucket.merging === undefined ? 'led' : 'leaderless';
   const replicaLines = replicas === undefined ? [] : bucketReplicasLines(replicas, kind);
   const bucketView = toBucketDescription(bucket);
@@ -53,7 +52,7 @@ export async function printBucket(
     ...(used === undefined ? {} : { used }),
     ...(replicas === undefined ? {} : { replicas }),
   };
-  await write(io.out, args.output === 'json' ? json(data) : lines.join(''));
+  await context.print(data, lines.join(''));
 }
 
 function sizeLines({
@@ -92,9 +91,8 @@ function indexLine({ name, on, built, unique }: IndexProgress): string {
   return `${name} over ${on}, ${buildState}${uniquenessText(unique)}`;
 }
 
-export async function showBucket(context: Context, name: string): Promise<number> {
+export async function showBucket(context: Context, name: string): Promise<void> {
   const client = await context.connect();
   const { bucket, epoch } = await fetchBucket(client, context.cluster, name, context.timeoutMs);
   await printBucket(context, bucket, epoch);
-  return exitCodes.ok;
 }

@@ -6,44 +6,45 @@ import {
   toBucketDescription,
   type UniqueIndexCommand,
 } from '../../../../client/admin/index.js';
-import { exitCodes, json, startProgressGauge, write } from '../../../terminal/index.js';
-import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
+import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
+import { flag, operand, optionalOperand } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { withBucketName } from '../../options/bucket-settings.js';
+import { bucketOperand } from '../../options/bucket-settings.js';
 import { warnOfMistypedBucketValues } from '../listing/index-type-warnings.js';
 
-export const index: CliCommand = {
-  command: 'index <name> <as> [on]',
+export const index = defineCommand({
+  name: 'index',
   describe: 'Create or drop a secondary index; it is built in the background, and kvctl find queries it',
-  builder: (parser) =>
-    withBucketName(parser)
-      .positional('as', { type: 'string', describe: 'Index name' })
-      .positional('on', {
-        type: 'string',
-        describe: "What to index: a JSON path such as '$.email', or a key segment such as key:2 (the second one)",
-      })
-      .option('unique', {
-        type: 'boolean',
-        describe: 'Enforce unique values; waits until the index is unique, or reports the duplicate keys',
-      })
-      .option('drop', { type: 'boolean', describe: 'Drop the index, keeping the data' })
-      .example("$0 bucket index users email '$.email'", 'then: kvctl find -b users email=anna@example.org')
-      .example("$0 bucket index users email '$.email' --unique", 'no two users can have the same email')
-      .example("$0 bucket index orders sku '$.lines[*].sku'", 'index every element of an array')
-      .example('$0 bucket index cities country key:1', 'index the first key segment: FR in FR/Paris or FR.Paris')
-      .example('$0 bucket index users email --drop', 'drop the index; its space is freed in the background'),
-  commandLineOnly: ['drop', 'unique'],
+  args: {
+    name: bucketOperand,
+    as: operand('Index name'),
+    on: optionalOperand(
+      "What to index: a JSON path such as '$.email', or a key segment such as key:2 (the second one)",
+    ),
+    unique: flag('Enforce unique values; waits until the index is unique, or reports the duplicate keys', {
+      ignoresEnvironment: true,
+    }),
+    drop: flag('Drop the index, keeping the data', { ignoresEnvironment: true }),
+  },
+  examples: [
+    ["kvctl bucket index users email '$.email'", 'then: kvctl find -b users email=anna@example.org'],
+    ["kvctl bucket index users email '$.email' --unique", 'no two users can have the same email'],
+    ["kvctl bucket index orders sku '$.lines[*].sku'", 'index every element of an array'],
+    ['kvctl bucket index cities country key:1', 'index the first key segment: FR in FR/Paris or FR.Paris'],
+    ['kvctl bucket index users email --drop', 'drop the index; its space is freed in the background'],
+  ],
   async run(context, args) {
-    const [name, indexName, path] = [stringArg(args, 'name'), stringArg(args, 'as'), optionalStringArg(args, 'on')];
-    const { io, timeoutMs } = context;
-    const isDrop = flagArg(args, 'drop');
+    const { name, as: indexName, on: path } = args;
+    const { timeoutMs } = context;
+    const isDrop = args.drop;
     if (isDrop === (path !== undefined)) {
       const message = isDrop
         ? '--drop cannot be combined with a path. Give only the bucket and the name of the index'
         : "a path is required, such as '$.email' or key:2. To remove the index, use --drop";
       throw new RingraftError('BAD_REQUEST', message);
     }
-    const isUnique = flagArg(args, 'unique');
+    const isUnique = args.unique;
     if (isUnique && path !== undefined) return buildUniqueIndex(context, { name, index: indexName, on: path });
     if (isUnique)
       throw new RingraftError(
@@ -58,11 +59,11 @@ export const index: CliCommand = {
     const line = isDrop
       ? `dropped index ${indexName} of bucket ${name} (epoch ${epoch})\n`
       : `index ${indexName} of bucket ${name} is being built; kvctl bucket info ${name} shows the progress (epoch ${epoch})\n`;
-    await write(io.out, context.args.output === 'json' ? json(data) : line);
+    await context.print(data, line);
     if (path !== undefined) await warnOfMistypedBucketValues(context, name, path);
     return exitCodes.ok;
   },
-};
+});
 
 async function buildUniqueIndex(context: Context, command: UniqueIndexCommand): Promise<number> {
   const { io, timeoutMs, clock, signal } = context;
@@ -75,7 +76,7 @@ async function buildUniqueIndex(context: Context, command: UniqueIndexCommand): 
   const { bucket, epoch } = result;
   const data = { cluster: context.cluster, epoch, bucket: toBucketDescription(bucket) };
   const line = `index ${command.index} of bucket ${command.name} is unique (epoch ${epoch})\n`;
-  await write(io.out, context.args.output === 'json' ? json(data) : line);
+  await context.print(data, line);
   await warnOfMistypedBucketValues(context, command.name, command.on);
   return exitCodes.ok;
 }

@@ -9,12 +9,11 @@ import {
   indexProgress,
   surveyNodes,
 } from '../../../health/index.js';
-import { exitCodes } from '../../../terminal/index.js';
 import { cannotDescribeError } from '../../connection/bucket-lookup.js';
 import { fetchMapWithFallback } from '../../connection/without-majority.js';
-import { type CliCommand, stringArg } from '../../frame/command.js';
+import { defineCommand } from '../../frame/command.js';
 import type { ApplicationConnection, Context } from '../../frame/context.js';
-import { withBucketName } from '../../options/bucket-settings.js';
+import { bucketOperand } from '../../options/bucket-settings.js';
 import { type BucketDetails, printBucket } from './bucket-details.js';
 
 async function fetchBucketDetails(context: Context, map: ClusterMap, bucket: MapBucket): Promise<BucketDetails> {
@@ -64,23 +63,22 @@ async function printBucketForAppLogin(
   await printBucket(context, bucket, undefined, { size, mirrorOf: follows?.from });
 }
 
-export const info: CliCommand = {
-  command: 'info <name>',
+export const info = defineCommand({
+  name: 'info',
   describe: 'Show the details of a bucket: settings, number of keys, size, indexes, and whether its replicas match',
-  builder: (parser) =>
-    withBucketName(parser).example('$0 bucket info sessions', 'show its settings, number of keys and size'),
+  args: { name: bucketOperand },
+  examples: [['kvctl bucket info sessions', 'show its settings, number of keys and size']],
   async run(context, args) {
-    const name = stringArg(args, 'name');
+    const { name } = args;
     const application = await context.connectApplication();
     if (application !== undefined) {
       await printBucketForAppLogin(context, application, name);
-      return exitCodes.ok;
+      return;
     }
     const client = await context.connect();
     const map = await fetchMapWithFallback(context, client, hasBucket(name));
     const bucket = findLiveBucket(map.buckets, name);
     if (bucket === undefined) throw bucketNotFound(context, name);
     await printBucket(context, bucket, map.epoch, await fetchBucketDetails(context, map, bucket));
-    return exitCodes.ok;
   },
-};
+});

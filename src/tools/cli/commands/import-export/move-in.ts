@@ -1,11 +1,12 @@
 /** kvctl move-in: copies a JetStream bucket with its history and revisions, follows it, and compares both. */
 import { formatAge, formatCount, pluralize } from '../../../../base/text/index.js';
 import { type MoveInProgress, type MoveInResult, moveIn, type VersionDifference } from '../../../move-in/index.js';
-import { escapeToOneLine, exitCodes, json, write } from '../../../terminal/index.js';
-import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
+import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
+import { type Arguments, flag, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { reportFailure, UsageError } from '../../frame/failure.js';
-import { withBucketName } from '../../options/bucket-settings.js';
+import { bucketOperand } from '../../options/bucket-settings.js';
 
 const progressEveryMs = 2000;
 const missingVersionHint = `a possible cause of "only in JetStream": Ringraft drops a key's oldest versions once its history exceeds 900,000 bytes\n`;
@@ -55,20 +56,20 @@ function resultText(name: string, result: MoveInResult): string {
 
 async function runMoveIn(
   context: Context,
-  args: Arguments,
+  args: MoveInArgs,
   switchOverSignal: AbortSignal | undefined,
 ): Promise<number> {
   const { io, clock, timeoutMs } = context;
-  const name = stringArg(args, 'name');
+  const { name } = args;
   if (context.isOnCommandLine('bucket') && context.args.bucket !== name)
     throw new UsageError(
       `--bucket ${context.args.bucket} conflicts with the bucket name ${name}. To name the JetStream bucket, use --source`,
     );
-  const source = optionalStringArg(args, 'source') ?? name;
+  const source = args.source ?? name;
   const stream = await context.openJetStreamStream(
-    { bucket: source, domain: optionalStringArg(args, 'domain') },
-    optionalStringArg(args, 'from'),
-    optionalStringArg(args, 'credentials'),
+    { bucket: source, domain: args.domain },
+    args.from,
+    args.credentials,
   );
   const notes: string[] = [];
   const result = await context
@@ -93,29 +94,34 @@ async function runMoveIn(
     )
     .finally(() => stream.close());
   const data = { cluster: context.cluster, bucket: name, source, ...result, notes };
-  await write(io.out, context.args.output === 'json' ? json(data) : resultText(name, result));
+  await context.print(data, resultText(name, result));
   return result.outcome === 'equal' ? exitCodes.ok : exitCodes.error;
 }
 
-export const moveInCommand: CliCommand = {
-  command: 'move-in <name>',
+const moveInArgs = {
+  name: bucketOperand,
+  follow: flag('Keep copying new writes until Ctrl-C, and only then compare'),
+  source: option('Name of the JetStream bucket, if it differs', { selects: true }),
+  from: option('NATS URLs of the source, or a name from "remotes" in --config [default: those of the cluster]', {
+    selects: true,
+  }),
+  domain: option('JetStream domain of the source'),
+  credentials: option('NATS credentials file for the source'),
+};
+
+type MoveInArgs = Arguments<typeof moveInArgs>;
+
+export const moveInCommand = defineCommand({
+  name: 'move-in',
   describe: 'Copy a JetStream bucket with its history and revisions; then compare both',
   takesData: true,
-  builder: (parser) =>
-    withBucketName(parser)
-      .option('follow', { type: 'boolean', describe: 'Keep copying new writes until Ctrl-C, and only then compare' })
-      .option('source', { type: 'string', requiresArg: true, describe: 'Name of the JetStream bucket, if it differs' })
-      .option('from', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'NATS URLs of the source, or a name from "remotes" in --config [default: those of the cluster]',
-      })
-      .option('domain', { type: 'string', requiresArg: true, describe: 'JetStream domain of the source' })
-      .option('credentials', { type: 'string', requiresArg: true, describe: 'NATS credentials file for the source' })
-      .example('$0 move-in orders --follow', 'copy and follow; stop the writers, then press Ctrl-C to switch over')
-      .example('$0 move-in orders --from nats://old:4222 --domain hub', 'copy from other servers, and compare'),
+  args: moveInArgs,
+  examples: [
+    ['kvctl move-in orders --follow', 'copy and follow; stop the writers, then press Ctrl-C to switch over'],
+    ['kvctl move-in orders --from nats://old:4222 --domain hub', 'copy from other servers, and compare'],
+  ],
   async run(context, args) {
-    if (!flagArg(args, 'follow')) return runMoveIn(context, args, undefined);
+    if (!args.follow) return runMoveIn(context, args, undefined);
     const { io } = context;
     context.disableInterruptTimeout();
     const announceSwitchOver = () =>
@@ -127,9 +133,9 @@ export const moveInCommand: CliCommand = {
       return await runMoveIn(context, args, io.signal);
     } catch (error) {
       // After Ctrl-C, an error would otherwise pass for the interruption and not be shown.
-      return reportFailure(error, { ...io, signal: new AbortController().signal }, context.args.output === 'json');
+      return reportFailure(error, { ...io, signal: new AbortController().signal }, context.wantsJson);
     } finally {
       io.signal.removeEventListener('abort', announceSwitchOver);
     }
   },
-};
+});

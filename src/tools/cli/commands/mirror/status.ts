@@ -8,8 +8,9 @@ import {
   mirrorStateOf,
   otherSiteLagMs,
 } from '../../../../client/mirror/index.js';
-import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
-import type { CliCommand } from '../../frame/command.js';
+import { exitCodes } from '../../../terminal/index.js';
+import { defineCommand } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
 
 const columns = [
   { name: 'BUCKET' },
@@ -40,45 +41,42 @@ function rowOf(mirror: MirrorOverview, nowMs: number): readonly string[] {
   ];
 }
 
-export const status: CliCommand = {
-  command: 'status',
+function mirrorTable(context: Context, mirrors: readonly MirrorOverview[], nowMs: number): string {
+  if (!mirrors.some(isBidirectional))
+    return context.table(
+      columns,
+      mirrors.map((mirror) => rowOf(mirror, nowMs)),
+    );
+  const rows = mirrors.map((mirror) => [...rowOf(mirror, nowMs), otherSiteCell(mirror, nowMs)]);
+  return context.table([...columns, { name: 'OTHER SITE BEHIND', right: true }], rows);
+}
+
+export const status = defineCommand({
+  name: 'status',
   describe: 'Show the replication lag of mirrors; exit code 1 if one is failing',
   async run(context) {
-    const { io, timeoutMs, clock } = context;
+    const { timeoutMs, clock } = context;
     const mirrors = await fetchMirrors(await context.connect(), timeoutMs);
     const nowMs = clock.wallMs();
     const failingMirrors = mirrors.filter((mirror) => mirrorStateOf(mirror.status) === 'fails');
-    const exitCode = failingMirrors.length > 0 ? exitCodes.error : exitCodes.ok;
-    if (context.args.output === 'json') {
-      const view = mirrors.map((mirror) => ({
-        bucket: mirror.bucket.name,
-        from: mirror.bucket.mirror.from,
-        source: mirror.bucket.mirror.bucket,
-        state: mirrorStateOf(mirror.status),
-        behindMs: lagMs(mirror, nowMs) ?? null,
-        ...(isBidirectional(mirror) && { otherBehindMs: otherSiteLagMs(mirror, nowMs) ?? null }),
-        changes: mirror.status?.changes ?? 0,
-        node: mirror.status?.node ?? null,
-        ...(mirror.status?.problem !== undefined && { problem: mirror.status.problem }),
-        ...(mirror.status?.isDiverged && { isDiverged: true }),
-      }));
-      await write(io.out, json({ cluster: context.cluster, mirrors: view }));
-      return exitCode;
-    }
-    if (mirrors.length === 0) {
-      await write(io.out, 'this cluster has no mirrors\n');
-      return exitCode;
-    }
-    const hasBidirectionalMirrors = mirrors.some(isBidirectional);
-    const rows = mirrors.map((mirror) => [
-      ...rowOf(mirror, nowMs),
-      ...(hasBidirectionalMirrors ? [otherSiteCell(mirror, nowMs)] : []),
-    ]);
-    const view = hasBidirectionalMirrors ? [...columns, { name: 'OTHER SITE BEHIND', right: true }] : columns;
-    const problems = failingMirrors.map(
-      ({ bucket, status: mirrorStatus }) => `${bucket.name}: ${mirrorStatus?.problem}\n`,
-    );
-    await write(io.out, [table(view, rows, colorsFor(io.out, io.env)), ...problems].join(''));
-    return exitCode;
+    const view = mirrors.map((mirror) => ({
+      bucket: mirror.bucket.name,
+      from: mirror.bucket.mirror.from,
+      source: mirror.bucket.mirror.bucket,
+      state: mirrorStateOf(mirror.status),
+      behindMs: lagMs(mirror, nowMs) ?? null,
+      ...(isBidirectional(mirror) && { otherBehindMs: otherSiteLagMs(mirror, nowMs) ?? null }),
+      changes: mirror.status?.changes ?? 0,
+      node: mirror.status?.node ?? null,
+      ...(mirror.status?.problem !== undefined && { problem: mirror.status.problem }),
+      ...(mirror.status?.isDiverged && { isDiverged: true }),
+    }));
+    await context.print({ cluster: context.cluster, mirrors: view }, () => {
+      const problems = failingMirrors.map((mirror) => `${mirror.bucket.name}: ${mirror.status?.problem}\n`);
+      return mirrors.length === 0
+        ? 'this cluster has no mirrors\n'
+        : mirrorTable(context, mirrors, nowMs) + problems.join('');
+    });
+    return failingMirrors.length > 0 ? exitCodes.error : exitCodes.ok;
   },
-};
+});

@@ -3,7 +3,6 @@ import { hasCode, noMajorityCodes, RingraftError } from '../../../base/index.js'
 import { fetchMap } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import { type ClusterMap, withNormalizedBuckets } from '../../../protocol/wire/index.js';
-import type { CliCommand } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 
 /** Returns whether a read failed because no leader, or no replica, responded. */
@@ -34,19 +33,11 @@ const readAdvice = lostMajorityAdvice('`--consistency one` reads from the remain
 const noReplicaLeftAdvice =
   'if a shard has no replica left, `kvctl export --consistency one --partial` saves the other shards, and `kvctl cluster recover` continues with them';
 
-const withFailureAdvice = (command: CliCommand, adviceFor: (context: Context) => string): CliCommand => ({
-  ...command,
-  run: (context, args) =>
-    command.run(context, args).catch((error: unknown) => {
-      throw withMajorityAdvice(error, adviceFor(context));
-    }),
-});
+/** Adds to the error of a read what to do when no leader responds. */
+export const withReadAdvice = (error: unknown, { args }: Context): unknown =>
+  withMajorityAdvice(error, args.consistency === 'one' ? noReplicaLeftAdvice : readAdvice);
 
-/** Wraps a read command so that its error suggests what to do when no leader responds. */
-export const withReadAdvice = (command: CliCommand): CliCommand =>
-  withFailureAdvice(command, ({ args }) => (args.consistency === 'one' ? noReplicaLeftAdvice : readAdvice));
-
-export const withWriteAdvice = (command: CliCommand): CliCommand => withFailureAdvice(command, () => startNodesAdvice);
+export const withWriteAdvice = (error: unknown): unknown => withMajorityAdvice(error, startNodesAdvice);
 
 /** Fetches a node's copy of the cluster map, which needs no manager. */
 export async function fetchNodeMap({ timeoutMs, cluster }: Context, client: RingraftClient): Promise<ClusterMap> {

@@ -2,27 +2,15 @@
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { shellQuote } from '../../../base/text/index.js';
 import type { Settled } from '../../../client/core/index.js';
-import { escapeToOneLine, exitCodeOf, exitCodes, json, write } from '../../terminal/index.js';
-import { type Arguments, optionalStringArg } from '../frame/command.js';
+import { escapeToOneLine, exitCodeOf, exitCodes } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 import { unknownOutcomeMessage } from '../frame/failure.js';
-import { type Argv, parserConfiguration } from '../frame/yargs.js';
 import { keyFields } from './key-options.js';
 
-/** Enables variadic positional arguments. Without this, yargs keeps only the last one. */
-export const allowVariadic = (parser: Argv): Argv =>
-  parser.parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true });
-
-/**
- * The declaration of a variadic argument such as `[keys..]`. It clears yargs' default, which the help would show as an
- * empty list.
- */
-export const variadicPositional = { type: 'string', array: true, default: undefined } as const;
-
 /** Throws BAD_REQUEST for options that apply to a single key only. */
-export function refuseSingleKeyOptions(args: Arguments, reasons: Readonly<Record<string, string>>): void {
-  for (const [name, reason] of Object.entries(reasons)) {
-    if (optionalStringArg(args, name) !== undefined) throw new RingraftError('BAD_REQUEST', reason);
+export function refuseSingleKeyOptions<Args>(args: Args, reasons: { readonly [Key in keyof Args]?: string }): void {
+  for (const [key, reason] of Object.entries(reasons) as [keyof Args, string][]) {
+    if (args[key] !== undefined) throw new RingraftError('BAD_REQUEST', reason);
   }
 }
 
@@ -41,12 +29,11 @@ export async function reportKeyOutcomes<T>(
   { names, keys, outcomes }: KeyOutcomes<T>,
   itemOf: (result: T) => { readonly item: object; readonly isMissing?: boolean },
 ): Promise<number> {
-  const isJson = context.args.output === 'json';
   const items: object[] = [];
   let exitCode: number = exitCodes.ok;
   const reportError = (error: unknown, text: string): void => {
     exitCode = Math.max(exitCode, exitCodeOf(error));
-    if (!isJson) context.io.err.write(`kvctl: ${escapeToOneLine(text)}\n`);
+    context.remark(`kvctl: ${escapeToOneLine(text)}\n`);
   };
   for (const [index, key] of keys.entries()) {
     const outcome = outcomes[index] as Settled<T>;
@@ -64,6 +51,6 @@ export async function reportKeyOutcomes<T>(
     items.push({ ...keyFields(key), ...item });
     if (isMissing === true) reportError(new RingraftError('NOT_FOUND', name), `NOT_FOUND: no such key: ${name}`);
   }
-  if (isJson) await write(context.io.out, json(items));
+  await context.print(items, '');
   return exitCode;
 }

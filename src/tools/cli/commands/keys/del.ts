@@ -2,39 +2,33 @@
 
 import { RingraftError } from '../../../../base/index.js';
 import { formatShortList, pluralize, shellQuote } from '../../../../base/text/index.js';
-import { escapeToOneLine, exitCodes, json, write } from '../../../terminal/index.js';
+import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
 import { warnIfArgumentIsBucket } from '../../connection/bucket-hints.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
-import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../../frame/command.js';
+import { type Arguments, flag, operands, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { keyFields, reportKeyNotFound } from '../../options/key-options.js';
 import { warnIfQuorumMissed, writeResultFields } from '../../options/leaderless-options.js';
-import { leaderlessFlagNames, parseWriteOptions, withRequestFlags } from '../../options/request-flags.js';
-import {
-  allowVariadic,
-  refuseSingleKeyOptions,
-  reportKeyOutcomes,
-  variadicPositional,
-} from '../../options/several-keys.js';
+import { parseWriteOptions, requestFlags } from '../../options/request-flags.js';
+import { refuseSingleKeyOptions, reportKeyOutcomes } from '../../options/several-keys.js';
 import { deleteWithPrefix } from './delete-prefix.js';
 
-async function deleteKey(context: Context, args: Arguments, name: string): Promise<number> {
+async function deleteKey(context: Context, args: DelArgs, name: string): Promise<number> {
   const key = context.parseKey(name);
   const client = await context.connectKeyClient();
   const deleteResult = await client.delete(context.args.bucket, key, parseWriteOptions(context, args));
   const { found } = deleteResult;
-  if (context.args.output === 'json') {
-    await write(context.io.out, json({ ...keyFields(key), found, ...writeResultFields(deleteResult) }));
-  }
+  await context.print({ ...keyFields(key), found, ...writeResultFields(deleteResult) }, '');
   warnIfQuorumMissed(context, deleteResult, 'stored on');
   const exitCode = found ? exitCodes.ok : reportKeyNotFound(context, name);
   if (!found) await warnIfArgumentIsBucket(context, name, 'a key');
   return exitCode;
 }
 
-async function deleteKeys(context: Context, args: Arguments, names: readonly string[]): Promise<number> {
+async function deleteKeys(context: Context, args: DelArgs, names: readonly string[]): Promise<number> {
   refuseSingleKeyOptions(args, {
-    revision: '--revision cannot be used with several keys. Delete one key at a time',
+    ifRevision: '--revision cannot be used with several keys. Delete one key at a time',
     requestId: '--request-id cannot be used with several keys. Delete one key at a time',
   });
   const keys = names.map((name) => context.parseKey(name));
@@ -47,7 +41,7 @@ async function deleteKeys(context: Context, args: Arguments, names: readonly str
   const deletedNames = names.filter((_, index) => outcomes[index]?.ok === true && outcomes[index].result.found);
   const isFirstKeyABucket = await warnIfArgumentIsBucket(context, names[0] as string, 'a key');
   // In etcdctl two keys are a range, and in `nats kv` the first is the bucket.
-  const isPartial = deletedNames.length < names.length && context.args.output !== 'json';
+  const isPartial = deletedNames.length < names.length && !context.wantsJson;
   if (deletedNames.length > 0 && (isFirstKeyABucket || isPartial || context.io.err.isTTY === true)) {
     const keyList = escapeToOneLine(formatShortList(deletedNames.map(shellQuote)));
     context.io.err.write(
@@ -60,14 +54,14 @@ async function deleteKeys(context: Context, args: Arguments, names: readonly str
 const prefixConflictMessage = (option: string): string =>
   `${option} cannot be combined with --prefix. Name the keys instead`;
 
-async function runPrefixDelete(context: Context, args: Arguments, prefix: string): Promise<number> {
+async function runPrefixDelete(context: Context, args: DelArgs, prefix: string): Promise<number> {
   refuseSingleKeyOptions(args, {
-    revision: prefixConflictMessage('--revision'),
+    ifRevision: prefixConflictMessage('--revision'),
     requestId: prefixConflictMessage('--request-id'),
     field: prefixConflictMessage('--field'),
     context: prefixConflictMessage('--context'),
   });
-  if (flagArg(args, 'purge')) {
+  if (args.purge) {
     throw new RingraftError('BAD_REQUEST', prefixConflictMessage('--purge'));
   }
   if (prefix === '') {
@@ -78,36 +72,38 @@ async function runPrefixDelete(context: Context, args: Arguments, prefix: string
   }
   const options = parseWriteOptions(context, args);
   return deleteWithPrefix(context, prefix, {
-    isConfirmed: flagArg(args, 'yes'),
-    isDryRun: flagArg(args, 'dryRun'),
+    isConfirmed: args.yes,
+    isDryRun: args.dryRun,
     options,
   });
 }
 
-export const del: CliCommand = withWriteAdvice({
-  command: ['del [keys..]', 'rm', 'delete'],
+const delArgs = {
+  keys: operands('The keys'),
+  ...requestFlags('del', { conditions: ['ifRevision'] }),
+  // An environment variable set for other commands must not make this one delete more keys, or turn it into a dry run.
+  prefix: option('Delete all keys with this prefix', { alias: 'p', ignoresEnvironment: true, selects: true }),
+  dryRun: flag('With --prefix: only print the number of matching keys', { ignoresEnvironment: true }),
+  yes: flag('With --prefix: do not ask for confirmation', { alias: 'y' }),
+};
+
+type DelArgs = Arguments<typeof delArgs>;
+
+export const del = defineCommand({
+  name: 'del',
+  aliases: ['rm', 'delete'],
   describe: 'Delete keys: by name, or all keys with a prefix',
   takesData: true,
-  builder: (parser) =>
-    withRequestFlags(allowVariadic(parser), 'del', { conditions: ['ifRevision'] })
-      .positional('keys', { ...variadicPositional, describe: 'The keys' })
-      .option('prefix', {
-        alias: 'p',
-        type: 'string',
-        requiresArg: true,
-        describe: 'Delete all keys with this prefix',
-      })
-      .option('dry-run', { type: 'boolean', describe: 'With --prefix: only print the number of matching keys' })
-      .option('yes', { alias: 'y', type: 'boolean', describe: 'With --prefix: do not ask for confirmation' })
-      .example('$0 del greeting', 'exit code 3 if the key does not exist')
-      .example('$0 del paris rome oslo', 'one request; exit code 3 if any key does not exist')
-      .example('$0 del --prefix user/17/', 'show the count and ask for confirmation')
-      .example('$0 del -b settings theme --purge', 'delete the key and its history'),
-  // An environment variable set for other commands must not make this one delete more keys, or turn it into a dry run.
-  commandLineOnly: ['prefix', 'dry-run', 'purge', ...leaderlessFlagNames],
+  args: delArgs,
+  examples: [
+    ['kvctl del greeting', 'exit code 3 if the key does not exist'],
+    ['kvctl del paris rome oslo', 'one request; exit code 3 if any key does not exist'],
+    ['kvctl del --prefix user/17/', 'show the count and ask for confirmation'],
+    ['kvctl del -b settings theme --purge', 'delete the key and its history'],
+  ],
+  explainFailure: withWriteAdvice,
   async run(context, args) {
-    const names = stringListArg(args, 'keys');
-    const prefix = optionalStringArg(args, 'prefix');
+    const { keys: names, prefix } = args;
     const [firstName] = names;
     if (prefix !== undefined && firstName !== undefined) {
       throw new RingraftError('BAD_REQUEST', 'keys cannot be combined with --prefix. Pass one or the other');
@@ -115,7 +111,7 @@ export const del: CliCommand = withWriteAdvice({
     if (prefix !== undefined) return runPrefixDelete(context, args, prefix);
     if (firstName === undefined)
       throw new RingraftError('BAD_REQUEST', 'del requires one or more keys, or --prefix PREFIX');
-    if (flagArg(args, 'dryRun')) throw new RingraftError('BAD_REQUEST', '--dry-run requires --prefix');
+    if (args.dryRun) throw new RingraftError('BAD_REQUEST', '--dry-run requires --prefix');
     return names.length === 1 ? deleteKey(context, args, firstName) : deleteKeys(context, args, names);
   },
 });

@@ -2,7 +2,7 @@
 import { withUnknownOutcome } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
 import type { KeyClient, Settled, WriteOptions } from '../../../../client/core/index.js';
-import { escapeToOneLine, exitCodeOf, exitCodes, json, startProgress, write } from '../../../terminal/index.js';
+import { escapeToOneLine, exitCodeOf, exitCodes, startProgress } from '../../../terminal/index.js';
 import { askConfirmation } from '../../frame/confirm.js';
 import type { Context } from '../../frame/context.js';
 import { keyFields } from '../../options/key-options.js';
@@ -55,7 +55,7 @@ export async function deleteWithPrefix(
   { isConfirmed, isDryRun, options }: PrefixDeleteOptions,
 ): Promise<number> {
   const { io, timeoutMs, stallTimeoutMs } = context;
-  const { bucket, output } = context.args;
+  const { bucket } = context.args;
   const prefix = context.parseKey(prefixText);
   const client = await context.connectKeyClient();
   const matchCount = await client.count(bucket, { prefix, timeoutMs, stallTimeoutMs });
@@ -63,10 +63,7 @@ export async function deleteWithPrefix(
   const prefixFields = key === undefined ? { prefixB64: keyB64 } : { prefix: key };
   const description = `${pluralize(matchCount, 'key')} with prefix ${escapeToOneLine(prefixText)}`;
   if (isDryRun) {
-    await write(
-      io.out,
-      output === 'json' ? json({ ...prefixFields, found: matchCount, removed: 0 }) : `${description}\n`,
-    );
+    await context.print({ ...prefixFields, found: matchCount, removed: 0 }, `${description}\n`);
     io.err.write('nothing was removed: --dry-run\n');
     return exitCodes.ok;
   }
@@ -93,11 +90,9 @@ export async function deleteWithPrefix(
     throw removedCount > 0 ? withUnknownOutcome(error, 'some keys were removed') : error;
   }
   progress.stop();
-  await write(
-    io.out,
-    output === 'json'
-      ? json({ ...prefixFields, found: matchCount, removed: removedCount })
-      : `removed ${pluralize(removedCount, 'key')}\n`,
+  await context.print(
+    { ...prefixFields, found: matchCount, removed: removedCount },
+    `removed ${pluralize(removedCount, 'key')}\n`,
   );
   return io.signal.aborted ? exitCodes.interrupted : exitCodes.ok;
 }

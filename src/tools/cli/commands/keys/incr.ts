@@ -1,17 +1,16 @@
 /** kvctl incr: atomically increments an integer value. */
 
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
-import { exitCodes, json, write } from '../../../terminal/index.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
-import { type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
+import { operand, optionalOperand } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { keyFields } from '../../options/key-options.js';
 import { warnIfQuorumMissed, writeResultFields } from '../../options/leaderless-options.js';
-import { leaderlessFlagNames, parseWriteOptions, withRequestFlags } from '../../options/request-flags.js';
+import { parseWriteOptions, requestFlags } from '../../options/request-flags.js';
 import { formatValueCell } from '../../output/table-cells.js';
 
-function parseIncrement(text: string | undefined): number {
-  if (text === undefined) return 1;
+function parseIncrement(text: string): number {
   const amount = /^[+-]?\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
   if (!Number.isSafeInteger(amount))
     throw new RingraftError(
@@ -39,33 +38,31 @@ async function withCurrentValue(context: Context, key: Buffer, refusal: unknown)
   return new RingraftError('BAD_REQUEST', `not incremented: ${reason}`, { cause: refusal });
 }
 
-export const incr: CliCommand = withWriteAdvice({
-  command: 'incr <key> [by]',
+export const incr = defineCommand({
+  name: 'incr',
   describe: 'Increment an integer value and print the result',
   takesData: true,
-  builder: (parser) =>
-    withRequestFlags(parser, 'incr')
-      .positional('key', { type: 'string', describe: 'The key; a missing key starts at 0' })
-      .positional('by', { type: 'string', describe: 'The increment, which may be negative [default: 1]' })
-      .example('$0 incr visits', 'increment by 1')
-      .example('$0 incr stock -- -5', 'decrement by 5')
-      .example('$0 incr visits --request-id order-17', 'idempotent: a retry does not count twice'),
-  commandLineOnly: leaderlessFlagNames,
+  args: {
+    key: operand('The key; a missing key starts at 0'),
+    by: optionalOperand('The increment, which may be negative [default: 1]', { parse: parseIncrement }),
+    ...requestFlags('incr'),
+  },
+  examples: [
+    ['kvctl incr visits', 'increment by 1'],
+    ['kvctl incr stock -- -5', 'decrement by 5'],
+    ['kvctl incr visits --request-id order-17', 'idempotent: a retry does not count twice'],
+  ],
+  explainFailure: withWriteAdvice,
   async run(context, args) {
-    const key = context.parseKey(stringArg(args, 'key'));
-    const increment = parseIncrement(optionalStringArg(args, 'by'));
+    const key = context.parseKey(args.key);
+    const increment = args.by ?? 1;
     const client = await context.connectKeyClient();
     const incrementing = client.incr(context.args.bucket, key, increment, parseWriteOptions(context, args));
     const incrResult = await incrementing.catch(async (error: unknown) => {
       throw await withCurrentValue(context, key, error);
     });
     const { value } = incrResult;
-    const isJson = context.args.output === 'json';
-    await write(
-      context.io.out,
-      isJson ? json({ ...keyFields(key), value, ...writeResultFields(incrResult) }) : `${value}\n`,
-    );
+    await context.print({ ...keyFields(key), value, ...writeResultFields(incrResult) }, `${value}\n`);
     warnIfQuorumMissed(context, incrResult, 'stored on');
-    return exitCodes.ok;
   },
 });

@@ -2,15 +2,14 @@
 import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../../base/index.js';
 import type { PutResult } from '../../../../client/core/index.js';
-import { json, readAll, write } from '../../../terminal/index.js';
-import { type Arguments, optionalStringArg } from '../../frame/command.js';
+import { readAll } from '../../../terminal/index.js';
 import type { Context } from '../../frame/context.js';
 import { keyFields } from '../../options/key-options.js';
 import { warnIfQuorumMissed, writeResultFields, writeResultText } from '../../options/leaderless-options.js';
 
-export async function readValue(context: Context, args: Arguments): Promise<Buffer> {
-  const file = optionalStringArg(args, 'fromFile');
-  const value = optionalStringArg(args, 'value');
+type ValueSource = { readonly value?: string | undefined; readonly fromFile?: string | undefined };
+
+export async function readValue(context: Context, { value, fromFile: file }: ValueSource): Promise<Buffer> {
   if (file !== undefined && value !== undefined) {
     throw new RingraftError('BAD_REQUEST', 'a value cannot be combined with --from-file. Pass one or the other');
   }
@@ -31,8 +30,8 @@ export async function readValue(context: Context, args: Arguments): Promise<Buff
 }
 
 export async function reportWritten(context: Context, key: Buffer, writeResult: PutResult): Promise<void> {
-  const { output } = context.args;
-  if (output === 'json') await write(context.io.out, json({ ...keyFields(key), ...writeResultFields(writeResult) }));
-  else if (output === 'table') await write(context.io.out, `${writeResultText(writeResult)}\n`);
+  await context.print({ ...keyFields(key), ...writeResultFields(writeResult) }, (format) =>
+    format === 'table' ? `${writeResultText(writeResult)}\n` : '',
+  );
   warnIfQuorumMissed(context, writeResult, 'stored on');
 }

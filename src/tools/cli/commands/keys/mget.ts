@@ -1,33 +1,32 @@
 /** kvctl mget: prints the values of several keys. */
 
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
-import { colorsFor, escapeToOneLine, exitCodeOf, exitCodes, json, table, write } from '../../../terminal/index.js';
-import { type CliCommand, stringListArg } from '../../frame/command.js';
-import { parserConfiguration } from '../../frame/yargs.js';
+import { escapeToOneLine, exitCodeOf, exitCodes } from '../../../terminal/index.js';
+import { operands } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import { keyFields, metadataFields, valueFields, warnIfStale } from '../../options/key-options.js';
 import { siblingFields } from '../../options/leaderless-options.js';
-import { leaderlessFlagNames, parseReadOptions, withRequestFlags } from '../../options/request-flags.js';
+import { parseReadOptions, requestFlags } from '../../options/request-flags.js';
 import { formatKeyCell, formatRevisionCell, formatValueCell } from '../../output/table-cells.js';
 
-export const mget: CliCommand = {
-  command: 'mget <keys..>',
+export const mget = defineCommand({
+  name: 'mget',
   describe: 'Get the values of several keys',
   takesData: true,
   readsHelpAsData: true,
-  builder: (parser) =>
-    withRequestFlags(parser, 'get', { excludedOptions: ['revision'] })
-      // Without this, yargs keeps only the last positional argument.
-      .parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true })
-      .positional('keys', { type: 'string', array: true, describe: 'The keys' })
-      .example('$0 mget paris rome oslo', 'print the keys that exist; exit code 3 if any is missing')
-      .example('$0 mget paris rome -o json', 'include the revision or error of each key'),
-  commandLineOnly: leaderlessFlagNames,
+  args: {
+    keys: operands('The keys', { isRequired: true, default: [] }),
+    ...requestFlags('get', { excludedOptions: ['revision'] }),
+  },
+  examples: [
+    ['kvctl mget paris rome oslo', 'print the keys that exist; exit code 3 if any is missing'],
+    ['kvctl mget paris rome -o json', 'include the revision or error of each key'],
+  ],
   async run(context, args) {
-    const names = stringListArg(args, 'keys');
+    const names = args.keys;
     const keys = names.map((name) => context.parseKey(name));
     const client = await context.connectKeyClient();
-    const { out } = context.io;
-    const { output = 'table' } = context.args;
+    const rawLines: string[] = [];
     const items: object[] = [];
     const rows: (readonly (string | number)[])[] = [];
     let exitCode: number = exitCodes.ok;
@@ -45,7 +44,7 @@ export const mget: CliCommand = {
         });
         for (const sibling of siblings ?? [value]) {
           rows.push([formatKeyCell(context, key), formatRevisionCell(metadata), formatValueCell(sibling)]);
-          if (output === 'raw') await write(out, `${context.keyText(key)}\t${context.valueText(sibling)}\n`);
+          rawLines.push(`${context.keyText(key)}\t${context.valueText(sibling)}\n`);
         }
         continue;
       }
@@ -54,12 +53,13 @@ export const mget: CliCommand = {
       if (!isRingraftError(error)) throw error;
       const { code, message, happened } = error;
       items.push({ ...keyFields(key), error: { code, message, happened } });
-      if (output !== 'json') context.io.err.write(`kvctl: ${code}: ${escapeToOneLine(message)}\n`);
+      context.remark(`kvctl: ${code}: ${escapeToOneLine(message)}\n`);
       exitCode = Math.max(exitCode, exitCodeOf(error));
     }
-    if (output === 'json') await write(out, json(items));
     const columns = [{ name: 'KEY' }, { name: 'REVISION', right: true }, { name: 'VALUE' }];
-    if (output === 'table' && rows.length > 0) await write(out, table(columns, rows, colorsFor(out, context.io.env)));
+    await context.print(items, (format) =>
+      format === 'raw' || rows.length === 0 ? rawLines.join('') : context.table(columns, rows),
+    );
     return exitCode;
   },
-};
+});

@@ -5,31 +5,27 @@ import { formatShortList, shellQuote } from '../../../../base/text/index.js';
 import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
 import { warnIfArgumentIsBucket } from '../../connection/bucket-hints.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
-import { type Arguments, type CliCommand, stringArg, stringListArg } from '../../frame/command.js';
+import { type Arguments, operand, operands, option, optionalOperand } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { writeResultFields } from '../../options/leaderless-options.js';
-import { leaderlessFlagNames, parseWriteOptions, withRequestFlags } from '../../options/request-flags.js';
-import {
-  allowVariadic,
-  refuseSingleKeyOptions,
-  reportKeyOutcomes,
-  variadicPositional,
-} from '../../options/several-keys.js';
+import { parseWriteOptions, requestFlags } from '../../options/request-flags.js';
+import { refuseSingleKeyOptions, reportKeyOutcomes } from '../../options/several-keys.js';
 import { readValue, reportWritten } from './key-writes.js';
 import { parseRedisSetOptions, warnOfRedisOptions } from './redis-set-options.js';
 
 type KeyValuePair = readonly [name: string, value: string];
 
-function parsePairs(operands: readonly string[]): readonly KeyValuePair[] {
-  if (operands.length % 2 === 1) {
-    const lastKey = JSON.stringify(operands.at(-1));
+function parsePairs(words: readonly string[]): readonly KeyValuePair[] {
+  if (words.length % 2 === 1) {
+    const lastKey = JSON.stringify(words.at(-1));
     throw new RingraftError(
       'BAD_REQUEST',
       `key ${lastKey} has no value. Quote a value that contains spaces, and name a bucket with -b BUCKET`,
     );
   }
-  const pairs = operands.flatMap((operand, index): KeyValuePair[] =>
-    index % 2 === 0 ? [[operand, operands[index + 1] as string]] : [],
+  const pairs = words.flatMap((word, index): KeyValuePair[] =>
+    index % 2 === 0 ? [[word, words[index + 1] as string]] : [],
   );
   const names = pairs.map(([name]) => name);
   const duplicateName = names.find((name, index) => names.indexOf(name) < index);
@@ -38,8 +34,8 @@ function parsePairs(operands: readonly string[]): readonly KeyValuePair[] {
   return pairs;
 }
 
-async function putSeveral(context: Context, args: Arguments, operands: readonly string[]): Promise<number> {
-  const pairs = parsePairs(operands);
+async function putSeveral(context: Context, args: PutArgs, words: readonly string[]): Promise<number> {
+  const pairs = parsePairs(words);
   refuseSingleKeyOptions(args, {
     fromFile: '--from-file cannot be used with several keys. Put one key at a time',
     requestId: '--request-id cannot be used with several keys. Put one key at a time',
@@ -60,31 +56,42 @@ async function putSeveral(context: Context, args: Arguments, operands: readonly 
   }));
 }
 
-export const put: CliCommand = withWriteAdvice({
-  command: ['put <key> [value] [more..]', 'set'],
+const putArgs = {
+  key: operand('The key'),
+  value: optionalOperand('The value', { gives: 'value' }),
+  more: operands('More key-value pairs'),
+  ...requestFlags('put'),
+  fromFile: option('Read the value from this file', { selects: true, gives: 'value' }),
+};
+
+type PutArgs = Arguments<typeof putArgs>;
+
+export const put = defineCommand({
+  name: 'put',
+  aliases: ['set'],
   describe: 'Set the value of one or more keys (reads standard input if no value is given)',
   takesData: true,
-  builder: (parser) =>
-    withRequestFlags(allowVariadic(parser), 'put')
-      .positional('key', { type: 'string', describe: 'The key' })
-      .positional('value', { type: 'string', describe: 'The value' })
-      .positional('more', { ...variadicPositional, describe: 'More key-value pairs' })
-      .option('from-file', { type: 'string', requiresArg: true, describe: 'Read the value from this file' })
-      .example('$0 put greeting hello', 'set one key')
-      .example('$0 put a 1 b 2 c 3', 'set several keys in one request (not atomic)')
-      .example('$0 set session abc EX 60 NX', 'as in Redis; only `set` accepts EX, PX, EXAT, PXAT, KEEPTTL and NX')
-      .example('$0 put n -- -5', 'a value that starts with a dash')
-      .example('tar c . | $0 put backup', 'read the value from standard input')
-      .example('$0 put cart pears --context="$seen"', 'leaderless: replace only the siblings that were read'),
-  commandLineOnly: leaderlessFlagNames,
+  args: putArgs,
+  examples: [
+    ['kvctl put greeting hello', 'set one key'],
+    ['kvctl put a 1 b 2 c 3', 'set several keys in one request (not atomic)'],
+    ['kvctl set session abc EX 60 NX', 'as in Redis; only `set` accepts EX, PX, EXAT, PXAT, KEEPTTL and NX'],
+    ['kvctl put n -- -5', 'a value that starts with a dash'],
+    ['tar c . | kvctl put backup', 'read the value from standard input'],
+    ['kvctl put cart pears --context="$seen"', 'leaderless: replace only the siblings that were read'],
+  ],
+  explainFailure: withWriteAdvice,
   async run(context, args) {
-    const extraOperands = stringListArg(args, 'more');
-    const redisOptions = args._ === 'set' ? parseRedisSetOptions(context, extraOperands) : undefined;
+    const { more: extraOperands } = args;
+    const isSet = context.args.invokedAs === 'set';
+    const redisOptions = isSet
+      ? parseRedisSetOptions(context, extraOperands, args.isOnCommandLine('ttlMs'))
+      : undefined;
     if (redisOptions === undefined && extraOperands.length > 0) {
-      if (args._ !== 'set') warnOfRedisOptions(context, extraOperands);
-      return putSeveral(context, args, [stringArg(args, 'key'), stringArg(args, 'value'), ...extraOperands]);
+      if (!isSet) warnOfRedisOptions(context, extraOperands);
+      return putSeveral(context, args, [args.key, String(args.value), ...extraOperands]);
     }
-    const key = context.parseKey(stringArg(args, 'key'));
+    const key = context.parseKey(args.key);
     const value = await readValue(context, args);
     const client = await context.connectKeyClient();
     const writeResult = await client.put(context.args.bucket, key, value, {
@@ -92,7 +99,7 @@ export const put: CliCommand = withWriteAdvice({
       ...redisOptions,
     });
     await reportWritten(context, key, writeResult);
-    if (args.value !== undefined) await warnIfArgumentIsBucket(context, stringArg(args, 'key'), 'a key');
+    if (args.value !== undefined) await warnIfArgumentIsBucket(context, args.key, 'a key');
     return exitCodes.ok;
   },
 });

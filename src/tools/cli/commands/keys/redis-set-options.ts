@@ -90,7 +90,11 @@ export function warnOfRedisOptions(context: Context, operands: readonly string[]
  * Parses the words after the first value as Redis options. Returns undefined if they are more keys and values. Throws
  * BAD_REQUEST for an invalid option.
  */
-export function parseRedisSetOptions(context: Context, operands: readonly string[]): WriteOptions | undefined {
+export function parseRedisSetOptions(
+  context: Context,
+  operands: readonly string[],
+  hasTtlOption: boolean,
+): WriteOptions | undefined {
   const firstOptionIndex = findFirstOption(operands);
   if (firstOptionIndex < 0) return undefined;
   if (areKeyValuePairs(operands)) {
@@ -117,7 +121,7 @@ export function parseRedisSetOptions(context: Context, operands: readonly string
           ? `${JSON.stringify(word)} is not an option of Redis' SET; for a TTL on several keys, use --ttl`
           : `${name} of Redis' SET is not supported: use ${alternative}`,
       );
-    } else if (options.ttlMs !== undefined || context.isOnCommandLine('ttl')) {
+    } else if (options.ttlMs !== undefined || hasTtlOption) {
       throw notStoredError(`${name} sets a second TTL: use only one of EX, PX, EXAT, PXAT and --ttl`);
     } else {
       options = { ...options, ttlMs: ttlMsOf(name, expiry, remaining.shift(), context.clock.wallMs()) };

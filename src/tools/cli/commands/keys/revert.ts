@@ -1,13 +1,15 @@
 /** kvctl revert: writes an older version of a key again. */
 
 import { RingraftError } from '../../../../base/index.js';
-import { formatShortList, parseCount, shellQuote } from '../../../../base/text/index.js';
+import { formatShortList, shellQuote } from '../../../../base/text/index.js';
 import type { HistoryResult } from '../../../../client/core/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
-import { type CliCommand, stringArg } from '../../frame/command.js';
+import { operand } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import { reportKeyNotFound } from '../../options/key-options.js';
-import { parseWriteOptions, withRequestFlags } from '../../options/request-flags.js';
+import { countFrom } from '../../options/parsers.js';
+import { parseWriteOptions, requestFlags } from '../../options/request-flags.js';
 import { reportWritten } from './key-writes.js';
 
 /** Explains why the history has no value with this revision. */
@@ -23,23 +25,24 @@ function notRevertibleError({ versions }: HistoryResult, revision: number, bucke
   return new RingraftError('NOT_FOUND', `not reverted: ${problem}. ${advice}`);
 }
 
-export const revert: CliCommand = withWriteAdvice({
-  command: 'revert <key> <revision>',
+export const revert = defineCommand({
+  name: 'revert',
   describe: 'Restore an older value of a key: writes it as a new version, also if the key was deleted',
   takesData: true,
-  builder: (parser) =>
-    withRequestFlags(parser, 'put', { excludedOptions: ['requestId', 'lease'], needsLeader: true })
-      .positional('key', { type: 'string', describe: 'The key' })
-      .positional('revision', { type: 'string', describe: 'The revision to restore, as `kvctl history` lists it' })
-      .example('$0 revert -b settings theme 7', 'exit code 3 and no change if that revision is no longer kept'),
+  args: {
+    ...requestFlags('put', { excludedOptions: ['requestId', 'lease'], needsLeader: true }),
+    key: operand('The key'),
+    revision: operand('The revision to restore, as `kvctl history` lists it', { parse: countFrom(1) }),
+  },
+  examples: [['kvctl revert -b settings theme 7', 'exit code 3 and no change if that revision is no longer kept']],
+  explainFailure: withWriteAdvice,
   async run(context, args) {
     const { bucket } = context.args;
     const { timeoutMs } = context;
-    const name = stringArg(args, 'key');
+    const name = args.key;
     const key = context.parseKey(name);
-    const revision = parseCount(stringArg(args, 'revision'), 'the revision', 1);
-    // For other writes, `revision` is a condition.
-    const options = parseWriteOptions(context, { ...args, revision: undefined });
+    const { revision } = args;
+    const options = parseWriteOptions(context, args);
     const client = await context.connectKeyClient();
     const history = await client.history(bucket, key, { timeoutMs, consistency: 'linearizable' });
     if (history === undefined) return reportKeyNotFound(context, name);

@@ -3,12 +3,13 @@
 import { isRingraftError, msPerDurationUnit } from '../../../../base/index.js';
 import { formatAge } from '../../../../base/text/index.js';
 import { type KeyClient, withLifetimes } from '../../../../client/core/index.js';
-import { escapeToOneLine, exitCodes, json, write } from '../../../terminal/index.js';
+import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
 import { withReadAdvice } from '../../connection/without-majority.js';
-import { type CliCommand, stringArg } from '../../frame/command.js';
+import { operand } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { keyFields, metadataFields, reportKeyNotFound, warnIfStale } from '../../options/key-options.js';
-import { leaderlessFlagNames, parseReadOptions, withRequestFlags } from '../../options/request-flags.js';
+import { parseReadOptions, requestFlags } from '../../options/request-flags.js';
 
 const units = ['d', 'h', 'm', 's'].map((unit) => [unit, msPerDurationUnit[unit] as number] as const);
 
@@ -48,36 +49,31 @@ async function describeKeyWithoutTtl(context: Context, client: KeyClient, key: B
   return 'for ever';
 }
 
-export const ttl: CliCommand = withReadAdvice({
-  command: 'ttl <key>',
+export const ttl = defineCommand({
+  name: 'ttl',
   describe: 'Get the remaining TTL of a key',
   takesData: true,
   readsHelpAsData: true,
-  builder: (parser) =>
-    withRequestFlags(parser, 'ttl')
-      .positional('key', { type: 'string', describe: 'The key' })
-      .example('$0 ttl lock', 'print a duration, the lease of the key, or "for ever"')
-      .example('$0 ttl lock -o raw', 'print milliseconds, or -1 if there is no TTL (also for a leased key)'),
-  commandLineOnly: leaderlessFlagNames,
+  args: { key: operand('The key'), ...requestFlags('ttl') },
+  examples: [
+    ['kvctl ttl lock', 'print a duration, the lease of the key, or "for ever"'],
+    ['kvctl ttl lock -o raw', 'print milliseconds, or -1 if there is no TTL (also for a leased key)'],
+  ],
+  explainFailure: withReadAdvice,
   async run(context, args) {
-    const key = context.parseKey(stringArg(args, 'key'));
+    const key = context.parseKey(args.key);
     const client = await context.connectKeyClient();
     const metadata = await client.exists(context.args.bucket, key, parseReadOptions(context, args));
-    if (metadata === undefined) return reportKeyNotFound(context, stringArg(args, 'key'));
+    if (metadata === undefined) return reportKeyNotFound(context, args.key);
     warnIfStale(context, metadata);
     const { expiresAtMs } = metadata;
     const ttlMs = expiresAtMs === undefined ? -1 : Math.max(0, expiresAtMs - context.clock.wallMs());
-    const { out } = context.io;
-    if (context.args.output === 'json')
-      await write(out, json({ ...keyFields(key), ttlMs, ...metadataFields(metadata) }));
-    else if (context.args.output === 'raw') await write(out, `${ttlMs}\n`);
-    else if (ttlMs >= 0) await write(out, `${formatRemaining(ttlMs)}\n`);
-    // A leaderless bucket has no leases.
-    else
-      await write(
-        out,
-        `${metadata.context === undefined ? await describeKeyWithoutTtl(context, client, key) : 'for ever'}\n`,
-      );
+    await context.print({ ...keyFields(key), ttlMs, ...metadataFields(metadata) }, async (format) => {
+      if (format === 'raw') return `${ttlMs}\n`;
+      if (ttlMs >= 0) return `${formatRemaining(ttlMs)}\n`;
+      // A leaderless bucket has no leases.
+      return `${metadata.context === undefined ? await describeKeyWithoutTtl(context, client, key) : 'for ever'}\n`;
+    });
     return exitCodes.ok;
   },
 });

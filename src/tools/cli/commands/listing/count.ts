@@ -9,7 +9,7 @@ import { availableOption, scanConsistencyOptions } from '../../options/scan-cons
 import { parseKeyRange, withRangeOptions } from '../../options/scan-range.js';
 import { snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js';
 
-export const count: CliCommand = withReadAdvice({
+export const count: CliCommand = {
   command: 'count [PREFIX]',
   describe: 'Count keys: all keys of a bucket, or those with a prefix',
   takesData: true,
@@ -35,4 +35,5 @@ export const count: CliCommand = withReadAdvice({
     await write(context.io.out, context.args.output === 'json' ? json({ count: keyCount }) : `${keyCount}\n`);
     return exitCodes.ok;
   },
-});
+  explainFailure: withReadAdvice,
+};

@@ -55,7 +55,7 @@ function optionsOf(context: Context, args: Arguments): FindOptions {
   };
 }
 
-export const find: CliCommand = withReadAdvice({
+export const find: CliCommand = {
   command: 'find <conditions..>',
   describe: 'Query a secondary index',
   takesData: true,
@@ -96,7 +96,8 @@ export const find: CliCommand = withReadAdvice({
       throw await withIndexAdvice(context, args, query.selection.index, error);
     });
   },
-});
+  explainFailure: withReadAdvice,
+};
 
 /** Adds the command that creates the index, if the error is that the bucket lacks it. */
 async function withIndexAdvice(context: Context, args: Arguments, index: string, error: unknown): Promise<unknown> {

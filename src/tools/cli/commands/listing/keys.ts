@@ -4,7 +4,7 @@ import { withReadAdvice } from '../../connection/without-majority.js';
 import type { CliCommand } from '../../frame/command.js';
 import { listKeys, withListingOptions } from './list-keys.js';
 
-export const keys: CliCommand = withReadAdvice({
+export const keys: CliCommand = {
   command: 'keys [PREFIX]',
   describe: 'List keys without their values',
   takesData: true,
@@ -16,4 +16,5 @@ export const keys: CliCommand = withReadAdvice({
       .example('$0 keys user/ | wc -l', 'the output is one key per line')
       .example('$0 keys user/ -o json', 'include the revisions'),
   run: (context, args) => listKeys(context, args, { keysOnly: true, output: context.args.output ?? 'raw' }),
-});
+  explainFailure: withReadAdvice,
+};

@@ -4,7 +4,7 @@ import { withReadAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
 import { listKeys, withListingOptions } from './list-keys.js';
 
-export const scan: CliCommand = withReadAdvice({
+export const scan: CliCommand = {
   command: ['scan [PREFIX]', 'ls'],
   describe: 'List keys and values in key order',
   takesData: true,
@@ -17,4 +17,5 @@ export const scan: CliCommand = withReadAdvice({
       .example('$0 scan -b cities IS/ -o raw', 'print tab-separated keys and values'),
   run: (context, args) =>
     listKeys(context, args, { keysOnly: flagArg(args, 'keysOnly'), output: context.args.output ?? 'table' }),
-});
+  explainFailure: withReadAdvice,
+};

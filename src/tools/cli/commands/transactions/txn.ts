@@ -3,11 +3,12 @@
 import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../../base/index.js';
 import { type TransactionOutcome, type TransactionResult, transactionOpNames } from '../../../../client/core/index.js';
-import { colorsFor, exitCodes, json, readAll, table, write } from '../../../terminal/index.js';
-import { type CliCommand, optionalStringArg } from '../../frame/command.js';
+import { exitCodes, readAll } from '../../../terminal/index.js';
+import { optionalOperand } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { keyFields, valueFields } from '../../options/key-options.js';
-import { withOptionFlag } from '../../options/request-flags.js';
+import { requestIdOption } from '../../options/request-flags.js';
 import { formatKeyCell, formatValueCell } from '../../output/table-cells.js';
 import { parseJsonTransaction } from './transaction-json.js';
 import { decodeInput, parseTextTransaction } from './transaction-text.js';
@@ -32,12 +33,7 @@ function resultText({ op, found, value, number, bytes }: TransactionOutcome): st
 }
 
 async function printResult(context: Context, { succeeded, results }: TransactionResult): Promise<void> {
-  const { out, env } = context.io;
-  if (context.args.output === 'json') {
-    await write(out, json({ succeeded, results: results.map(jsonItemOf) }));
-    return;
-  }
-  await write(out, succeeded ? 'succeeded\n' : 'not succeeded: a comparison does not hold\n');
+  const verdict = succeeded ? 'succeeded\n' : 'not succeeded: a comparison does not hold\n';
   const columns = [{ name: 'OPERATION' }, { name: 'KEY' }, { name: 'REVISION', right: true }, { name: 'RESULT' }];
   const rows = results.map((result) => [
     operationName(result.op),
@@ -45,7 +41,10 @@ async function printResult(context: Context, { succeeded, results }: Transaction
     result.revision ?? '-',
     resultText(result),
   ]);
-  if (rows.length > 0) await write(out, table(columns, rows, colorsFor(out, env)));
+  await context.print(
+    { succeeded, results: results.map(jsonItemOf) },
+    rows.length === 0 ? verdict : verdict + context.table(columns, rows),
+  );
 }
 
 async function readInput(context: Context, file: string | undefined): Promise<Buffer> {
@@ -55,33 +54,29 @@ async function readInput(context: Context, file: string | undefined): Promise<Bu
   });
 }
 
-export const txn: CliCommand = {
-  command: 'txn [file]',
+export const txn = defineCommand({
+  name: 'txn',
   describe: 'Run an atomic if/then/else transaction',
   takesData: true,
-  builder: (parser) =>
-    withOptionFlag(parser, 'requestId')
-      .positional('file', {
-        type: 'string',
-        describe: 'File with the transaction, as text or JSON [default: standard input]',
-      })
-      .example(
-        "printf 'number(stock) > 0\\n\\nincr stock -1\\nincr sold\\n' | $0 txn",
-        'sell one item if it is in stock',
-      )
-      .example("printf 'put a 1\\nput b 2\\n' | $0 txn", 'write both keys or neither')
-      .epilogue(
-        'A transaction has three parts, separated by empty lines: the comparisons, the operations to run\n' +
-          'if all comparisons are true, and the operations to run otherwise. A line `else` may start the third.\n' +
-          'Comparisons: revision(KEY), value(KEY) or number(KEY), then = != < <= > >= and an operand.\n' +
-          'A missing key has revision 0.\n' +
-          'Operations: get KEY, put KEY VALUE, del KEY, incr KEY [BY], append KEY VALUE, touch KEY.\n' +
-          'put, incr, append and touch accept --ttl. Every write accepts --absent or --revision N.\n' +
-          'A line that ends with --bucket NAME uses a key of that bucket. Quote text that contains spaces.\n' +
-          'Exit code 4 if a comparison fails and there is no else part, or if the condition of a write fails.',
-      ),
+  args: {
+    file: optionalOperand('File with the transaction, as text or JSON [default: standard input]'),
+    requestId: requestIdOption,
+  },
+  examples: [
+    ["printf 'number(stock) > 0\\n\\nincr stock -1\\nincr sold\\n' | kvctl txn", 'sell one item if it is in stock'],
+    ["printf 'put a 1\\nput b 2\\n' | kvctl txn", 'write both keys or neither'],
+  ],
+  epilogue:
+    'A transaction has three parts, separated by empty lines: the comparisons, the operations to run\n' +
+    'if all comparisons are true, and the operations to run otherwise. A line `else` may start the third.\n' +
+    'Comparisons: revision(KEY), value(KEY) or number(KEY), then = != < <= > >= and an operand.\n' +
+    'A missing key has revision 0.\n' +
+    'Operations: get KEY, put KEY VALUE, del KEY, incr KEY [BY], append KEY VALUE, touch KEY.\n' +
+    'put, incr, append and touch accept --ttl. Every write accepts --absent or --revision N.\n' +
+    'A line that ends with --bucket NAME uses a key of that bucket. Quote text that contains spaces.\n' +
+    'Exit code 4 if a comparison fails and there is no else part, or if the condition of a write fails.',
   async run(context, args) {
-    const text = decodeInput(await readInput(context, optionalStringArg(args, 'file')));
+    const text = decodeInput(await readInput(context, args.file));
     const warn = (message: string): void => context.warn(message);
     const parsers = {
       warn,
@@ -92,7 +87,7 @@ export const txn: CliCommand = {
     const parsed = isJson
       ? parseJsonTransaction(text, warn)
       : { request: parseTextTransaction(text, parsers), requestId: undefined };
-    const requestId = optionalStringArg(args, 'requestId') ?? parsed.requestId;
+    const requestId = args.requestId ?? parsed.requestId;
     if (parsed.requestId !== undefined && parsed.requestId !== requestId) {
       warn('--request-id overrides the requestId of the JSON');
     }
@@ -103,4 +98,4 @@ export const txn: CliCommand = {
     await printResult(context, result);
     return result.succeeded || request.else?.length ? exitCodes.ok : exitCodes.conflict;
   },
-};
+});

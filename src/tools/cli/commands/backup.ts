@@ -1,5 +1,5 @@
 /** kvctl backup: the subcommands, in help order. */
-import type { CommandGroup } from '../frame/command.js';
+import { defineCommand } from '../frame/command.js';
 import { archive } from './backup/archive.js';
 import { create } from './backup/create.js';
 import { ls } from './backup/ls.js';
@@ -7,8 +7,8 @@ import { prune } from './backup/prune.js';
 import { restore } from './backup/restore.js';
 import { verify } from './backup/verify.js';
 
-export const backup: CommandGroup = {
+export const backup = defineCommand({
   name: 'backup',
   describe: 'Create, verify, restore and prune backups',
-  commands: [create, archive, ls, verify, restore, prune],
-};
+  subcommands: [create, archive, ls, verify, restore, prune],
+});

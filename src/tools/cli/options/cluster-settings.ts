@@ -10,7 +10,7 @@ import {
 } from '../../../base/text/index.js';
 import { configJsonSchema } from '../../../protocol/config/index.js';
 import { type ClusterSettings, leadersSettings, receiversSettings } from '../../../protocol/wire/index.js';
-import { inCamelCase } from '../frame/command.js';
+import { inCamelCase } from '../frame/arguments.js';
 
 type ClusterSettingSpec<Value> = {
   /** The name on the command line. The field name in the cluster map is accepted too. */

@@ -2,44 +2,38 @@
 
 import { isUtf8 } from 'node:buffer';
 import { keyAfter } from '../../../base/index.js';
-import { decodeText, type Encoding, encodings, shellQuote } from '../../../base/text/index.js';
+import { decodeText, encodings, shellQuote } from '../../../base/text/index.js';
 import type { ScanOptions } from '../../../client/core/index.js';
-import { type Arguments, flagArg, optionalStringArg } from '../frame/command.js';
+import { type Arguments, choice, option } from '../frame/arguments.js';
 import type { Context } from '../frame/context.js';
-import type { Argv } from '../frame/yargs.js';
 
 type ScanKeyRange = Pick<ScanOptions, 'gte' | 'lt'>;
 
-export const withRangeOptions = (parser: Argv): Argv =>
-  parser
-    .option('start', { type: 'string', requiresArg: true, describe: 'Start of the key range (inclusive)' })
-    .option('end', { type: 'string', requiresArg: true, describe: 'End of the key range (exclusive)' });
+export const rangeOptions = {
+  start: option('Start of the key range (inclusive)'),
+  end: option('End of the key range (exclusive)'),
+};
 
-export const withPagingOptions = (parser: Argv): Argv =>
-  parser
-    .option('after', {
-      type: 'string',
-      requiresArg: true,
-      describe: 'Continue after this key, the last of the previous page (with --reverse: before it)',
-    })
-    .option('after-encoding', {
-      choices: encodings,
-      requiresArg: true,
-      describe: 'Encoding of --after [default: --key-encoding]',
-    });
+export const pagingOptions = {
+  after: option('Continue after this key, the last of the previous page (with --reverse: before it)'),
+  afterEncoding: choice('Encoding of --after [default: --key-encoding]', encodings, { requiresValue: true }),
+};
+
+type KeyPaging = Partial<Pick<Arguments<typeof pagingOptions>, 'after' | 'afterEncoding'>> & {
+  readonly reverse?: boolean;
+};
 
 /**
  * Returns the range `[start, end)`. An empty option counts as absent, so that a script can pass an empty `--after` for
  * the first page.
  */
-export function parseKeyRange(context: Context, args: Arguments): ScanKeyRange {
-  const [start, end, after] = ['start', 'end', 'after'].map((name) => optionalStringArg(args, name) || undefined);
-  const gte = start === undefined ? undefined : context.parseKey(start);
-  const lt = end === undefined ? undefined : context.parseKey(end);
-  if (after === undefined) return keyRange(gte, lt);
-  const afterKey = decodeText(after, (args.afterEncoding as Encoding | undefined) ?? context.args.keyEncoding, 'key');
-  if (flagArg(args, 'reverse'))
-    return keyRange(gte, lt === undefined || Buffer.compare(afterKey, lt) < 0 ? afterKey : lt);
+export function parseKeyRange(context: Context, args: Arguments<typeof rangeOptions> & KeyPaging): ScanKeyRange {
+  const { start, end, after } = args;
+  const gte = start ? context.parseKey(start) : undefined;
+  const lt = end ? context.parseKey(end) : undefined;
+  if (!after) return keyRange(gte, lt);
+  const afterKey = decodeText(after, args.afterEncoding ?? context.args.keyEncoding, 'key');
+  if (args.reverse) return keyRange(gte, lt === undefined || Buffer.compare(afterKey, lt) < 0 ? afterKey : lt);
   const nextKey = keyAfter(afterKey);
   return keyRange(gte === undefined || Buffer.compare(nextKey, gte) > 0 ? nextKey : gte, lt);
 }

@@ -1,17 +1,18 @@
 /** The `--snapshot` option of the commands that scan. */
 import { checkSnapshotLevel, type ScanItem, type ScanOptions } from '../../../client/core/index.js';
-import { type Arguments, availableOptionOf, flagArg } from '../frame/command.js';
+import { flag } from '../frame/arguments.js';
 import type { Context } from '../frame/context.js';
+import { availableOptionOf } from './scan-consistency.js';
 
-export const snapshotOption = {
-  type: 'boolean',
-  describe: 'Read all keys as of one moment; writes pause for a few milliseconds',
-} as const;
+export const snapshotOption = flag('Read all keys as of one moment; writes pause for a few milliseconds');
 
 /** Throws BAD_REQUEST if another option allows stale reads. */
-export function snapshotOptionOf(context: Context, args: Arguments): Pick<ScanOptions, 'snapshot'> {
-  if (!flagArg(args, 'snapshot')) return {};
-  checkSnapshotLevel({ consistency: context.args.consistency, ...availableOptionOf(args) });
+export function snapshotOptionOf(
+  context: Context,
+  args: { readonly snapshot: boolean; readonly available?: boolean | undefined },
+): Pick<ScanOptions, 'snapshot'> {
+  if (!args.snapshot) return {};
+  checkSnapshotLevel({ consistency: context.args.consistency, ...availableOptionOf(args.available) });
   return { snapshot: true };
 }
 

@@ -3,19 +3,29 @@
 import { RingraftError, systemRandom } from '../../../../base/index.js';
 import { formatAge, formatBytes, formatTime, parseDuration, pluralize } from '../../../../base/text/index.js';
 import { type ArchivedPoint, ContinuousArchive } from '../../../backup/index.js';
-import { exitCodes, jsonLine, write } from '../../../terminal/index.js';
-import { type CliCommand, stringArg } from '../../frame/command.js';
+import { exitCodes } from '../../../terminal/index.js';
+import { option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import {
   allowsPlaintext,
   backupReporter,
+  directoryArgs,
   openBackupStorage,
   plaintextOption,
-  withDirectory,
 } from './backup-options.js';
 
 const minIntervalMs = 1000;
 /** The minimum interval between lines of text output. One line summarizes all points since the previous one. */
 const summaryIntervalMs = 60_000;
+
+function parseInterval(text: string): number {
+  const intervalMs = parseDuration(text);
+  if (intervalMs >= minIntervalMs) return intervalMs;
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `--every must be at least 1s, not ${text}: each restore point pauses writes briefly`,
+  );
+}
 
 /** The totals of what was archived since the last line of output. */
 class ArchiveTotals {
@@ -39,36 +49,26 @@ class ArchiveTotals {
   }
 }
 
-export const archive: CliCommand = {
-  command: 'archive <directory>',
+export const archive = defineCommand({
+  name: 'archive',
   describe: 'Archive continuously for point-in-time recovery; runs until Ctrl-C',
-  builder: (parser) =>
-    withDirectory(parser)
-      .option('every', {
-        type: 'string',
-        requiresArg: true,
-        default: '10s',
-        describe: 'Interval between restore points',
-      })
-      .option('plaintext', plaintextOption)
-      .example('$0 backup archive /backups', 'then: kvctl backup restore /backups --at 2026-12-18T10:15:00Z')
-      .example('$0 backup archive /backups -o json', 'print each restore point with its lag'),
-  commandLineOnly: ['plaintext'],
+  args: {
+    ...directoryArgs,
+    every: option('Interval between restore points', { default: '10s', parse: parseInterval }),
+    plaintext: plaintextOption,
+  },
+  examples: [
+    ['kvctl backup archive /backups', 'then: kvctl backup restore /backups --at 2026-12-18T10:15:00Z'],
+    ['kvctl backup archive /backups -o json', 'print each restore point with its lag'],
+  ],
   async run(context, args) {
     context.runAsService();
     const { io, clock, signal } = context;
-    const intervalMs = parseDuration(stringArg(args, 'every'));
-    if (intervalMs < minIntervalMs)
-      throw new RingraftError(
-        'BAD_REQUEST',
-        `--every must be at least 1s, not ${stringArg(args, 'every')}: each restore point pauses writes briefly`,
-      );
+    const intervalMs = args.every;
     context.warnOfBucketOption();
     const client = await context.connect();
     const { cluster } = context;
-    const isJson = context.args.output === 'json';
     const totals = new ArchiveTotals();
-    const print = (line: string | undefined): void => void (line === undefined || write(io.out, line).catch(() => {}));
     const store = openBackupStorage({ io }, args);
     const reporter = backupReporter(context, client, store.displayPath);
     const archiver = new ContinuousArchive({
@@ -83,12 +83,12 @@ export const archive: CliCommand = {
       warnOfPlaintext: (message) => context.warn(message),
       onPoint(point) {
         reporter.onRestorePoint(point.takenAtMs);
-        print(isJson ? jsonLine({ point }) : totals.add(point, clock.nowMs()));
+        context.printEvent({ point }, totals.add(point, clock.nowMs()) ?? '');
       },
       onBackup({ id, takenAtMs, bases, fullBecause }) {
         reporter.onBackup(takenAtMs);
         const backup = { id, takenAtMs, isFull: bases === undefined, fullBecause };
-        print(isJson ? jsonLine({ backup }) : `${id}: a new backup, on which the next restore points build\n`);
+        context.printEvent({ backup }, `${id}: a new backup, on which the next restore points build\n`);
         if (fullBecause !== undefined) io.err.write(`kvctl: ${id} is a full backup: ${fullBecause}\n`);
       },
       onRetryableError(error, sinceMs) {
@@ -99,4 +99,4 @@ export const archive: CliCommand = {
     await archiver.run().finally(() => reporter.finish());
     return exitCodes.interrupted;
   },
-};
+});

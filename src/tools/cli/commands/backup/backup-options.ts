@@ -7,44 +7,29 @@ import type { RingraftClient } from '../../../../client/core/index.js';
 import { type BackupChain, keyCountOf, type Manifest, totalBytesOf } from '../../../backup/index.js';
 import { openStorage, parseEncryptionKey, type Storage } from '../../../backup-targets/index.js';
 import { type ProgressReporter, startProgress } from '../../../terminal/index.js';
-import { type Arguments, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
+import { type Arguments, flag, operand, option } from '../../frame/arguments.js';
 import type { Context } from '../../frame/context.js';
-import type { Argv } from '../../frame/yargs.js';
 
-export const withDirectory = (parser: Argv): Argv =>
-  parser
-    .positional('directory', {
-      type: 'string',
-      demandOption: true,
-      describe: 'Backup directory, or s3://BUCKET/FOLDER',
-    })
-    .option('key-file', {
-      type: 'string',
-      requiresArg: true,
-      describe: 'File with the encryption key; without this key the backups cannot be restored',
-    });
+export const directoryArgs = {
+  directory: operand('Backup directory, or s3://BUCKET/FOLDER'),
+  keyFile: option('File with the encryption key; without this key the backups cannot be restored'),
+};
 
-export const withBackupId = (parser: Argv): Argv =>
-  withDirectory(parser)
-    .option('id', {
-      type: 'string',
-      requiresArg: true,
-      describe: 'Backup id from `backup ls` [default: the newest]',
-    })
-    .option('from-cluster', {
-      type: 'string',
-      requiresArg: true,
-      describe: 'Cluster id from `backup ls`, if the directory holds backups of several clusters',
-    });
+export type DirectoryArgs = Arguments<typeof directoryArgs>;
 
-export const plaintextOption = {
-  type: 'boolean',
-  describe: 'Write unencrypted even though the directory holds encrypted backups',
-} as const;
+export const backupIdArgs = {
+  ...directoryArgs,
+  id: option('Backup id from `backup ls` [default: the newest]', { selects: true }),
+  fromCluster: option('Cluster id from `backup ls`, if the directory holds backups of several clusters'),
+};
 
-export function allowsPlaintext(args: Arguments): boolean {
-  if (!flagArg(args, 'plaintext')) return false;
-  if (optionalStringArg(args, 'keyFile') === undefined) return true;
+export const plaintextOption = flag('Write unencrypted even though the directory holds encrypted backups', {
+  ignoresEnvironment: true,
+});
+
+export function allowsPlaintext(args: DirectoryArgs & { readonly plaintext: boolean }): boolean {
+  if (!args.plaintext) return false;
+  if (args.keyFile === undefined) return true;
   throw new RingraftError('BAD_REQUEST', '--plaintext cannot be combined with --key-file. Use one of them');
 }
 
@@ -58,10 +43,10 @@ function readEncryptionKey(path: string | undefined): Buffer | undefined {
   }
 }
 
-export const openBackupStorage = ({ io }: Pick<Context, 'io'>, args: Arguments): Storage =>
-  openStorage(stringArg(args, 'directory'), {
+export const openBackupStorage = ({ io }: Pick<Context, 'io'>, args: DirectoryArgs): Storage =>
+  openStorage(args.directory, {
     env: io.env,
-    encryptionKey: readEncryptionKey(optionalStringArg(args, 'keyFile')),
+    encryptionKey: readEncryptionKey(args.keyFile),
   });
 
 /** Backups smaller than this need no progress bar. */

@@ -13,27 +13,27 @@ import {
   payloadNeededToRestore,
   totalBytesOf,
 } from '../../../backup/index.js';
-import { exitCodes, type Gauge, json, startProgressGauge, write } from '../../../terminal/index.js';
+import { exitCodes, type Gauge, startProgressGauge } from '../../../terminal/index.js';
 import { backupAdvice, isNoMajorityError, withMajorityAdvice } from '../../connection/without-majority.js';
-import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
+import { flag, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import {
   allowsPlaintext,
   backupFields,
   backupReporter,
+  directoryArgs,
   openBackupStorage,
   plaintextOption,
-  withDirectory,
 } from './backup-options.js';
 import { createAtLevelOne, levelOneConflict, silentNodesWarning, suggestSiblingDirectory } from './level-one-backup.js';
-import { isLevelOneRequested, partialOption, salvageOptionNames } from './salvage.js';
+import { isLevelOneRequested, salvageOptions } from './salvage.js';
 
 /** Progress is shown only after this delay. */
 const progressDelayMs = 2000;
 /** The minimum for `--rate`. Nodes release the data that they hold for a backup if it is not fetched for too long. */
 const minBytesPerSecond = 64 * 1024;
 
-function parseRateOption(rateText: string | undefined): number | undefined {
-  if (rateText === undefined) return undefined;
+function parseRate(rateText: string): number {
   const rate = parseByteRate(rateText);
   if (rate >= minBytesPerSecond) return rate;
   throw new RingraftError(
@@ -51,27 +51,29 @@ export function showBackupProgress(gauge: Gauge, { shards, shardsDone, records, 
 const restoreWarning = (neededBytes: number, maxPayloadBytes: number): string =>
   `a key with its history exceeds this cluster's max_payload of ${maxPayloadBytes}. The backup is complete, but restoring it ${needsPayloadMessage(neededBytes)}`;
 
-export const create: CliCommand = {
-  command: 'create <directory>',
+export const create = defineCommand({
+  name: 'create',
   describe: 'Back up all buckets; the backup is incremental if the directory already has one',
-  builder: (parser) =>
-    withDirectory(parser)
-      .option('full', { type: 'boolean', describe: 'Take a full backup instead of an incremental one' })
-      .option('plaintext', plaintextOption)
-      .option('rate', { type: 'string', requiresArg: true, describe: 'Maximum transfer rate per second, such as 5MB' })
-      .option('partial', partialOption)
-      .example('$0 backup create /backups', 'a full backup the first time, then incremental ones')
-      .example('$0 backup create /backups -o json', 'print the backup id and size as JSON'),
-  commandLineOnly: [...salvageOptionNames, 'plaintext'],
+  args: {
+    ...directoryArgs,
+    full: flag('Take a full backup instead of an incremental one'),
+    plaintext: plaintextOption,
+    rate: option('Maximum transfer rate per second, such as 5MB', { parse: parseRate }),
+    ...salvageOptions,
+  },
+  examples: [
+    ['kvctl backup create /backups', 'a full backup the first time, then incremental ones'],
+    ['kvctl backup create /backups -o json', 'print the backup id and size as JSON'],
+  ],
   async run(context, args) {
     const { io, clock, signal } = context;
-    const maxBytesPerSecond = parseRateOption(optionalStringArg(args, 'rate'));
+    const maxBytesPerSecond = args.rate;
     context.warnOfBucketOption();
     let levelOneError: RingraftError | undefined;
-    if (isLevelOneRequested(context, args)) {
+    if (isLevelOneRequested(args)) {
       levelOneError = await levelOneConflict(context, args);
       if (levelOneError === undefined) return createAtLevelOne(context, args, maxBytesPerSecond);
-      if (flagArg(args, 'partial')) throw levelOneError;
+      if (args.partial) throw levelOneError;
       context.warn(
         '--consistency one is ignored, because the directory holds regular backups. Taking a regular backup',
       );
@@ -92,7 +94,7 @@ export const create: CliCommand = {
         cluster,
         random: systemRandom,
         store,
-        isFull: flagArg(args, 'full'),
+        isFull: args.full,
         allowsPlaintext: allowsPlaintext(args),
         warnOfPlaintext: (message) => context.warn(message),
         maxBytesPerSecond,
@@ -109,8 +111,8 @@ export const create: CliCommand = {
       await reporter.finish();
       const { id, bases: [baseBackupId] = [], fullBecause } = manifest;
       const keysText = `${pluralize(keyCountOf(manifest), 'key')}${baseBackupId === undefined ? '' : ` changed since ${baseBackupId}`}`;
-      const line = `${id}: ${keysText}, ${formatBytes(totalBytesOf(manifest))} in ${stringArg(args, 'directory')}\n`;
-      await write(io.out, context.args.output === 'json' ? json(backupFields(manifest)) : line);
+      const line = `${id}: ${keysText}, ${formatBytes(totalBytesOf(manifest))} in ${args.directory}\n`;
+      await context.print(backupFields(manifest), line);
       if (fullBecause !== undefined) io.err.write(`kvctl: this is a full backup: ${fullBecause}\n`);
       const { silentNodes = [] } = manifest;
       if (silentNodes.length > 0) {
@@ -121,10 +123,9 @@ export const create: CliCommand = {
     } catch (error) {
       gauge.stop();
       if (levelOneError !== undefined && isNoMajorityError(error)) throw levelOneError;
-      if (!signal.aborted)
-        throw withMajorityAdvice(error, backupAdvice(suggestSiblingDirectory(stringArg(args, 'directory'))));
+      if (!signal.aborted) throw withMajorityAdvice(error, backupAdvice(suggestSiblingDirectory(args.directory)));
       io.err.write('the backup is not finished. Repeat the command within 5 minutes to resume it\n');
       return exitCodes.interrupted;
     }
   },
-};
+});

@@ -10,11 +10,10 @@ import {
   refuseAccidentalPlaintext,
   totalBytesOf,
 } from '../../../backup/index.js';
-import { type Io, json, write } from '../../../terminal/index.js';
-import { type Arguments, stringArg } from '../../frame/command.js';
+import type { Io } from '../../../terminal/index.js';
 import type { Context } from '../../frame/context.js';
-import { allowsPlaintext, backupFields, openBackupStorage } from './backup-options.js';
-import { findSurvivors, levelOneCaveat, missingShareText, reportSalvageOutcome } from './salvage.js';
+import { allowsPlaintext, backupFields, type DirectoryArgs, openBackupStorage } from './backup-options.js';
+import { findSurvivors, levelOneCaveat, missingShareText, reportSalvageOutcome, type SalvageArgs } from './salvage.js';
 
 export function warnOfLevelOne(io: Io, manifest: Manifest | undefined): void {
   if (manifest?.consistency !== 'one') return;
@@ -40,9 +39,9 @@ export function suggestSiblingDirectory(directory: string): string {
 }
 
 /** Returns why the directory cannot take a backup at level one, or undefined if it can. */
-export async function levelOneConflict(context: Context, args: Arguments): Promise<RingraftError | undefined> {
+export async function levelOneConflict(context: Context, args: DirectoryArgs): Promise<RingraftError | undefined> {
   if (!(await hasConsistentBackups(openBackupStorage(context, args)))) return undefined;
-  const directory = stringArg(args, 'directory');
+  const { directory } = args;
   const reason = `${directory} holds regular backups, and a restore would prefer this newer one, which may be inconsistent`;
   const command = `kvctl backup create --consistency one ${suggestSiblingDirectory(directory)}`;
   return new RingraftError('CONFLICT', `${reason}. Use a separate directory, and keep your other options: ${command}`);
@@ -50,12 +49,12 @@ export async function levelOneConflict(context: Context, args: Arguments): Promi
 
 export async function createAtLevelOne(
   context: Context,
-  args: Arguments,
+  args: DirectoryArgs & SalvageArgs & { readonly plaintext: boolean },
   maxBytesPerSecond: number | undefined,
 ): Promise<number> {
   const { io, clock, signal } = context;
   const cluster = await context.findClusterName();
-  const directory = stringArg(args, 'directory');
+  const { directory } = args;
   const store = openBackupStorage({ io }, args);
   await refuseAccidentalPlaintext({ store, allowsPlaintext: allowsPlaintext(args) });
   const survivors = await findSurvivors(context, args);
@@ -66,7 +65,7 @@ export async function createAtLevelOne(
   const manifest = await createLevelOneBackup({ client, clock, signal, cluster, store, throttle, survivors });
   const summary = `${pluralize(keyCountOf(manifest), 'key')}, ${formatBytes(totalBytesOf(manifest))}`;
   const line = `${manifest.id}: ${summary} in ${directory}\n`;
-  await write(io.out, context.args.output === 'json' ? json(backupFields(manifest)) : line);
+  await context.print(backupFields(manifest), line);
   warnOfLevelOne(io, manifest);
   if (manifest.silentNodes !== undefined) {
     io.err.write(`kvctl: ${silentNodesWarning(manifest.silentNodes)}\n`);

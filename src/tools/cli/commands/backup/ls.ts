@@ -2,6 +2,7 @@
 
 import { formatBytes, formatCount, formatTime, pluralize } from '../../../../base/text/index.js';
 import {
+  type BackupCluster,
   Catalog,
   type CatalogEntry,
   clustersIn,
@@ -14,9 +15,10 @@ import {
   totalBytesOf,
 } from '../../../backup/index.js';
 import type { FileSizes } from '../../../backup-targets/index.js';
-import { colorsFor, exitCodes, json, type TerminalRow, table, write } from '../../../terminal/index.js';
-import type { CliCommand } from '../../frame/command.js';
-import { backupFields, openBackupStorage, withDirectory } from './backup-options.js';
+import type { TerminalRow } from '../../../terminal/index.js';
+import { defineCommand } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { backupFields, directoryArgs, openBackupStorage } from './backup-options.js';
 import { backupProblemLabels } from './backup-problems.js';
 import { warnOfLevelOne } from './level-one-backup.js';
 
@@ -87,46 +89,49 @@ function rowOf({ id, manifest, problem, points }: BackupListing): TerminalRow {
   ];
 }
 
-export const ls: CliCommand = {
-  command: ['ls <directory>', 'list <directory>'],
+function backupTable(context: Context, backups: readonly BackupListing[], clusters: readonly BackupCluster[]): string {
+  const hasProblems = backups.some((item) => problemTextOf(item) !== '');
+  const clusterSelectorById = new Map(
+    clusters.flatMap((item) => item.backups.map(({ id }) => [id, selectorOf(item)] as const)),
+  );
+  const hasClusterIds = clusters.length > 1 || clusters[0]?.id !== undefined;
+  const rows = backups.map((item) => [
+    ...rowOf(item),
+    ...(hasClusterIds ? [clusterSelectorById.get(item.id) ?? ''] : []),
+    ...(hasProblems ? [problemTextOf(item)] : []),
+  ]);
+  const visibleColumns = [
+    ...columns,
+    ...(hasClusterIds ? [{ name: 'CLUSTER ID' }] : []),
+    ...(hasProblems ? [{ name: 'PROBLEM' }] : []),
+  ];
+  return context.table(visibleColumns, rows);
+}
+
+export const ls = defineCommand({
+  name: 'ls',
+  aliases: ['list'],
   describe: 'List the backups in a directory; oldest first',
-  builder: (parser) =>
-    withDirectory(parser)
-      .example('$0 backup ls /backups', 'a backup that builds on another is incremental')
-      .example('$0 backup ls /backups -o json', 'include the bucket names'),
-  async run({ io, args: { output } }, args) {
+  args: directoryArgs,
+  examples: [
+    ['kvctl backup ls /backups', 'a backup that builds on another is incremental'],
+    ['kvctl backup ls /backups -o json', 'include the bucket names'],
+  ],
+  async run(context, args) {
+    const { io } = context;
     const store = openBackupStorage({ io }, args);
     const catalog = await Catalog.open(store);
     const { fileNames, sizes } = catalog;
     const backups = attachRestorePoints(await catalog.allEntries(), pointsIn(fileNames), sizes);
     for (const { manifest } of backups) warnOfLevelOne(io, manifest);
     const gaps = gapsIn(fileNames);
-    if (output === 'json') {
-      await write(io.out, json({ backups: backups.map(jsonFieldsOf), gaps }));
-      return exitCodes.ok;
-    }
-    const hasProblems = backups.some((item) => problemTextOf(item) !== '');
-    const clusters = await clustersIn(store, catalog);
-    const clusterSelectorById = new Map(
-      clusters.flatMap((item) => item.backups.map(({ id }) => [id, selectorOf(item)] as const)),
+    await context.print({ backups: backups.map(jsonFieldsOf), gaps }, async () =>
+      backupTable(context, backups, await clustersIn(store, catalog)),
     );
-    const hasClusterIds = clusters.length > 1 || clusters[0]?.id !== undefined;
-    const rows = backups.map((item) => [
-      ...rowOf(item),
-      ...(hasClusterIds ? [clusterSelectorById.get(item.id) ?? ''] : []),
-      ...(hasProblems ? [problemTextOf(item)] : []),
-    ]);
-    const visibleColumns = [
-      ...columns,
-      ...(hasClusterIds ? [{ name: 'CLUSTER ID' }] : []),
-      ...(hasProblems ? [{ name: 'PROBLEM' }] : []),
-    ];
-    await write(io.out, table(visibleColumns, rows, colorsFor(io.out, io.env)));
     for (const { fromMs, toMs } of gaps.slice(-maxReportedGaps)) {
-      io.err.write(
+      context.remark(
         `kvctl: the archive has no restore points between ${formatTime(fromMs)} and ${formatTime(toMs)}, so --at in that period restores the earlier time\n`,
       );
     }
-    return exitCodes.ok;
   },
-};
+});

@@ -10,25 +10,40 @@ import {
   removeCluster,
   selectorOf,
 } from '../../../backup/index.js';
-import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Arguments, type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
+import { type Arguments, flag, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { openBackupStorage, withDirectory } from './backup-options.js';
+import { directoryArgs, openBackupStorage } from './backup-options.js';
 import { backupProblemLabels } from './backup-problems.js';
 
-const retentionOptions = {
-  newest: ['keep', 'Number of most recent backups to keep'],
-  daily: ['daily', 'Number of daily backups to keep: the newest of each day that has a backup'],
-  weekly: ['weekly', 'Number of weekly backups to keep: the newest of each week that has a backup'],
-  monthly: ['monthly', 'Number of monthly backups to keep: the newest of each month that has a backup'],
-} as const;
+const pruneArgs = {
+  ...directoryArgs,
+  dryRun: flag('Only show what would be deleted'),
+  keep: option('Number of most recent backups to keep'),
+  daily: option('Number of daily backups to keep: the newest of each day that has a backup'),
+  weekly: option('Number of weekly backups to keep: the newest of each week that has a backup'),
+  monthly: option('Number of monthly backups to keep: the newest of each month that has a backup'),
+  points: option(
+    'Retention period for the restore points of an archive, such as 2d [default: as long as the preceding backup]',
+  ),
+  removeCluster: option('Delete all backups of the cluster with this id from `backup ls`', {
+    ignoresEnvironment: true,
+  }),
+};
 
-function parseRetentionPolicy(args: Arguments, pointRetentionMs: number | undefined): RetentionPolicy {
-  const counts = Object.entries(retentionOptions).map(([name, [option]]) => {
-    const optionText = optionalStringArg(args, option);
-    return [name, optionText === undefined ? 0 : parseCount(optionText, `--${option}`)] as const;
-  });
-  if (counts.some(([, count]) => count > 0)) return Object.fromEntries(counts) as RetentionPolicy;
+type PruneArgs = Arguments<typeof pruneArgs>;
+
+const countOptions = ['keep', 'daily', 'weekly', 'monthly'] as const;
+
+function parseRetentionPolicy(args: PruneArgs, pointRetentionMs: number | undefined): RetentionPolicy {
+  const countOf = (name: (typeof countOptions)[number]): number => parseCount(args[name] ?? '0', `--${name}`);
+  const policy = {
+    newest: countOf('keep'),
+    daily: countOf('daily'),
+    weekly: countOf('weekly'),
+    monthly: countOf('monthly'),
+  };
+  if (Object.values(policy).some((count) => count > 0)) return policy;
   // `--points` alone prunes only the archive's restore points and keeps every backup.
   if (pointRetentionMs !== undefined) return { newest: Number.POSITIVE_INFINITY, daily: 0, weekly: 0, monthly: 0 };
   throw new RingraftError(
@@ -39,19 +54,16 @@ function parseRetentionPolicy(args: Arguments, pointRetentionMs: number | undefi
 
 function runPrune(
   { io, clock }: Pick<Context, 'io' | 'clock'>,
-  args: Arguments,
+  args: PruneArgs,
   shouldDelete: boolean,
 ): Promise<PruneResult> {
   const store = openBackupStorage({ io }, args);
-  const selector = optionalStringArg(args, 'removeCluster');
+  const selector = args.removeCluster;
   if (selector === undefined) {
-    const optionText = optionalStringArg(args, 'points');
-    const pointRetentionMs = optionText === undefined ? undefined : parseDuration(optionText);
+    const pointRetentionMs = args.points === undefined ? undefined : parseDuration(args.points);
     return pruneBackups(store, parseRetentionPolicy(args, pointRetentionMs), { shouldDelete, clock, pointRetentionMs });
   }
-  const conflictingOption = ['points', ...Object.values(retentionOptions).map(([name]) => name)].find(
-    (name) => args[name] !== undefined,
-  );
+  const conflictingOption = (['points', ...countOptions] as const).find((name) => args[name] !== undefined);
   if (conflictingOption === undefined) return removeCluster(store, selector, shouldDelete);
   throw new RingraftError(
     'BAD_REQUEST',
@@ -73,35 +85,17 @@ function keptClustersNote(clusters: readonly BackupCluster[]): string {
   return lines.length === 0 ? '' : `kvctl: keeping backups of ${lines.length} clusters. ${advice}:\n${lines.join('')}`;
 }
 
-export const prune: CliCommand = {
-  command: 'prune <directory>',
+export const prune = defineCommand({
+  name: 'prune',
   describe: 'Delete old and unfinished backups',
-  builder: (parser) => {
-    let withOptions = withDirectory(parser).option('dry-run', {
-      type: 'boolean',
-      describe: 'Only show what would be deleted',
-    });
-    for (const [option, describe] of Object.values(retentionOptions)) {
-      withOptions = withOptions.option(option, { type: 'string', requiresArg: true, describe });
-    }
-    return withOptions
-      .option('points', {
-        type: 'string',
-        requiresArg: true,
-        describe:
-          'Retention period for the restore points of an archive, such as 2d [default: as long as the preceding backup]',
-      })
-      .option('remove-cluster', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Delete all backups of the cluster with this id from `backup ls`',
-      })
-      .example('$0 backup prune /backups --keep 7', 'keep the last seven')
-      .example('$0 backup prune /backups --daily 7 --weekly 5 --monthly 12', 'keep daily, weekly and monthly backups');
-  },
-  commandLineOnly: ['remove-cluster'],
-  async run({ io, clock, args: { output } }, args) {
-    const shouldDelete = !flagArg(args, 'dryRun');
+  args: pruneArgs,
+  examples: [
+    ['kvctl backup prune /backups --keep 7', 'keep the last seven'],
+    ['kvctl backup prune /backups --daily 7 --weekly 5 --monthly 12', 'keep daily, weekly and monthly backups'],
+  ],
+  async run(context, args) {
+    const { io } = context;
+    const shouldDelete = !args.dryRun;
     const {
       backups: removed,
       old,
@@ -109,17 +103,14 @@ export const prune: CliCommand = {
       refusals,
       unrestorable,
       clusters,
-    } = await runPrune({ io, clock }, args, shouldDelete);
+    } = await runPrune(context, args, shouldDelete);
     const deletedItems = [...removed, ...(points === 0 ? [] : [pluralize(points, 'point')])];
     const verbForms = shouldDelete ? ['is gone', 'are gone'] : ['would go', 'would go'];
     const lines =
       deletedItems.length + refusals.length === 0
         ? 'nothing to delete\n'
         : deletedItems.map((item, index) => `${item} ${verbForms[index < removed.length || points === 1 ? 0 : 1]}\n`);
-    await write(
-      io.out,
-      output === 'json' ? json({ removed: shouldDelete ? removed : [], old, points }) : [lines].flat().join(''),
-    );
+    await context.print({ removed: shouldDelete ? removed : [], old, points }, [lines].flat().join(''));
     for (const { id, problem } of unrestorable) {
       if (problem !== undefined)
         io.err.write(
@@ -127,10 +118,10 @@ export const prune: CliCommand = {
         );
     }
     io.err.write(keptClustersNote(clusters));
-    if (refusals.length === 0) return exitCodes.ok;
+    if (refusals.length === 0) return;
     const summary =
       'the storage refused to delete these files, so their backups and the ones they build on are kept. Check the permissions and any Object Lock:';
     const error = new RingraftError('DENIED', [summary, ...refusals.map(({ message }) => message)].join('\n'));
     throw deletedItems.length === 0 ? error : withUnknownOutcome(error);
   },
-};
+});

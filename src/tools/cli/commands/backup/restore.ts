@@ -20,13 +20,14 @@ import {
   restoreSettings,
 } from '../../../backup/index.js';
 import type { Storage } from '../../../backup-targets/index.js';
-import { exitCodes, json, write } from '../../../terminal/index.js';
+import { exitCodes } from '../../../terminal/index.js';
 import { duplicateClustersText } from '../../diagnostics/stray-findings.js';
-import { type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
+import { flag, option, optionalFlag, optionalOperand } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { settingsLine } from '../../options/cluster-settings.js';
 import { severalClustersMessage } from './backup-clusters.js';
-import { fileProgress, openBackupStorage, withBackupId } from './backup-options.js';
+import { backupIdArgs, fileProgress, openBackupStorage } from './backup-options.js';
 import {
   nothingRestoredAdvice,
   warnOfSkippedBackups,
@@ -135,7 +136,7 @@ async function runDryRun(context: Context, job: RestoreJob): Promise<number> {
     const { id, takenAtMs } = chain.newestLayer.manifest;
     const lines = buckets.map(({ bucket, action }) => `${bucket}: ${plannedActionTexts[action]}\n`);
     const outputText = `${lines.join('')}the files are as they were written; nothing was changed\n`;
-    await write(io.out, context.args.output === 'json' ? json({ id, takenAtMs, isDryRun: true, buckets }) : outputText);
+    await context.print({ id, takenAtMs, isDryRun: true, buckets }, outputText);
     return exitCodes.ok;
   } catch (error) {
     progress.stop();
@@ -164,10 +165,7 @@ async function runRestore(context: Context, job: RestoreJob, withSettings: boole
     const settings = withSettings ? await restoreClusterSettings(context, backupSettings) : {};
     const lines = restored.map(restoredBucketLine);
     if (Object.keys(settings).length > 0) lines.push(`settings: ${settingsLine(settings)}\n`);
-    await write(
-      io.out,
-      context.args.output === 'json' ? json({ id, takenAtMs, buckets: restored, settings }) : lines.join(''),
-    );
+    await context.print({ id, takenAtMs, buckets: restored, settings }, lines.join(''));
     return exitCodes.ok;
   } catch (error) {
     progress.stop();
@@ -181,43 +179,34 @@ async function runRestore(context: Context, job: RestoreJob, withSettings: boole
   }
 }
 
-export const restore: CliCommand = {
-  command: 'restore <directory> [name]',
+export const restore = defineCommand({
+  name: 'restore',
   describe: 'Restore all buckets or one bucket from a backup; a bucket becomes visible only when it is complete',
-  builder: (parser) =>
-    withBackupId(parser)
-      .positional('name', { type: 'string', describe: 'Restore only this bucket [default: all]' })
-      .option('at', {
-        type: 'string',
-        requiresArg: true,
-        describe:
-          'Restore the last point at or before this time, and print which: 2026-12-18T10:15:00Z, or a time from `backup ls`',
-      })
-      .option('as', { type: 'string', requiresArg: true, describe: 'Restore the bucket under this name' })
-      .option('prefix', {
-        alias: 'p',
-        type: 'string',
-        requiresArg: true,
-        describe: 'Restore only keys with this prefix, into the existing bucket',
-      })
-      .option('replace', { type: 'boolean', describe: 'Delete existing buckets of the same name, with all their data' })
-      .option('dry-run', {
-        type: 'boolean',
-        describe: 'Show which backup would be used and check its files and buckets, without changing anything',
-      })
-      .option('settings', {
-        type: 'boolean',
-        describe: 'Restore the cluster settings with all buckets (the default); --no-settings skips them',
-      })
-      .example('$0 backup restore /backups', 'restore into a new cluster with any number of nodes and shards')
-      .example('$0 backup restore /backups --dry-run', 'check that the backup can be restored')
-      .example('$0 backup restore /backups orders --as orders-then', 'restore next to the existing bucket')
-      .example('$0 backup restore /backups orders --prefix eu.', 'restore the values and TTLs of some keys'),
-  // `KVCTL_DRY_RUN`, set for other commands, must not turn a restore into one that succeeds and restores nothing.
-  commandLineOnly: ['dry-run'],
+  args: {
+    ...backupIdArgs,
+    name: optionalOperand('Restore only this bucket [default: all]'),
+    at: option(
+      'Restore the last point at or before this time, and print which: 2026-12-18T10:15:00Z, or a time from `backup ls`',
+      { selects: true },
+    ),
+    as: option('Restore the bucket under this name', { selects: true }),
+    prefix: option('Restore only keys with this prefix, into the existing bucket', { alias: 'p', selects: true }),
+    replace: flag('Delete existing buckets of the same name, with all their data'),
+    // `KVCTL_DRY_RUN`, set for other commands, must not turn a restore into one that succeeds and restores nothing.
+    dryRun: flag('Show which backup would be used and check its files and buckets, without changing anything', {
+      ignoresEnvironment: true,
+    }),
+    settings: optionalFlag('Restore the cluster settings with all buckets (the default); --no-settings skips them'),
+  },
+  examples: [
+    ['kvctl backup restore /backups', 'restore into a new cluster with any number of nodes and shards'],
+    ['kvctl backup restore /backups --dry-run', 'check that the backup can be restored'],
+    ['kvctl backup restore /backups orders --as orders-then', 'restore next to the existing bucket'],
+    ['kvctl backup restore /backups orders --prefix eu.', 'restore the values and TTLs of some keys'],
+  ],
   async run(context, args) {
     const { io } = context;
-    const [bucket, newBucketName, prefix] = ['name', 'as', 'prefix'].map((name) => optionalStringArg(args, name));
+    const { name: bucket, as: newBucketName, prefix, at: timeText, id } = args;
     if (bucket === undefined && (newBucketName !== undefined || prefix !== undefined)) {
       throw new RingraftError(
         'BAD_REQUEST',
@@ -227,18 +216,16 @@ export const restore: CliCommand = {
     if (bucket !== undefined && args.settings === true)
       context.warn('--settings is ignored when only one bucket is restored');
     const store = openBackupStorage({ io }, args);
-    const timeText = optionalStringArg(args, 'at');
-    const id = optionalStringArg(args, 'id');
     if (id !== undefined && timeText !== undefined)
       throw new RingraftError('BAD_REQUEST', '--id cannot be combined with --at. Use one of them');
     const atMs = timeText === undefined ? Number.POSITIVE_INFINITY : parseUpperBoundTime(timeText, '--at');
     const options = {
       bucket,
       newBucketName,
-      shouldReplace: flagArg(args, 'replace'),
+      shouldReplace: args.replace,
       prefix: prefix === undefined ? undefined : context.parseKey(prefix),
     };
-    const selector = optionalStringArg(args, 'fromCluster');
+    const selector = args.fromCluster;
     const targetCluster = await context.findClusterName();
     const clusterChoice = await chooseCluster(store, { targetCluster, selector, backupId: id, bucket, atMs });
     if (clusterChoice.isAmbiguous) {
@@ -255,7 +242,7 @@ export const restore: CliCommand = {
         ? await withOlderBackupAdvice(error, store, atMs, excludedIds)
         : withDamageAdvice(error, nothingRestoredAdvice);
     });
-    const isDryRun = flagArg(args, 'dryRun');
+    const isDryRun = args.dryRun;
     const job = { store, chain, options, excludedBackups: excludedIds };
     checkBucketOption(context, job);
     await checkSoleCluster(context);
@@ -264,4 +251,4 @@ export const restore: CliCommand = {
       ? runDryRun(context, job)
       : runRestore(context, job, bucket === undefined && args.settings !== false);
   },
-};
+});

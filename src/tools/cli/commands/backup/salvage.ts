@@ -9,28 +9,31 @@ import { ringSize } from '../../../../protocol/ring/index.js';
 import type { MissingRange } from '../../../backup/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { fetchNodeMap } from '../../connection/without-majority.js';
-import { type Arguments, flagArg } from '../../frame/command.js';
+import { type Arguments, flag } from '../../frame/arguments.js';
 import type { Context } from '../../frame/context.js';
+import { globalOptions } from '../../frame/global-options.js';
 import { missingRangesText, Survivors } from './survivors.js';
 
-export const partialOption = {
-  type: 'boolean',
-  describe: 'With --consistency one: if some shards have no replica left, save the rest and exit with code 8',
-} as const;
-
 /** An environment variable meant for reads must not weaken an export or a backup. */
-export const salvageOptionNames = ['consistency', 'partial'];
+export const salvageOptions = {
+  consistency: { ...globalOptions.consistency, ignoresEnvironment: true },
+  partial: flag('With --consistency one: if some shards have no replica left, save the rest and exit with code 8', {
+    ignoresEnvironment: true,
+  }),
+};
+
+export type SalvageArgs = Arguments<typeof salvageOptions>;
 
 export const levelOneCaveat =
   'the newest acknowledged writes may be missing, and a transaction may be only partly included';
 
-export function isLevelOneRequested(context: Context, args: Arguments): boolean {
-  if (context.args.consistency === 'one') return true;
-  if (flagArg(args, 'partial')) throw new RingraftError('BAD_REQUEST', '--partial requires --consistency one');
+export function isLevelOneRequested(args: SalvageArgs): boolean {
+  if (args.consistency === 'one') return true;
+  if (args.partial) throw new RingraftError('BAD_REQUEST', '--partial requires --consistency one');
   return false;
 }
 
-export async function findSurvivors(context: Context, args: Arguments): Promise<Survivors> {
+export async function findSurvivors(context: Context, args: SalvageArgs): Promise<Survivors> {
   const { io, clock, signal, timeoutMs, stallTimeoutMs } = context;
   const client = await context.connect();
   const warn = (line: string): void => void io.err.write(`kvctl: ${line}\n`);
@@ -41,7 +44,7 @@ export async function findSurvivors(context: Context, args: Arguments): Promise<
     timeoutMs,
     stallTimeoutMs,
     warn,
-    allowsMissingRanges: flagArg(args, 'partial'),
+    allowsMissingRanges: args.partial,
   };
   return Survivors.find(deps, await fetchNodeMap(context, client));
 }

@@ -3,24 +3,26 @@
 import { append } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
 import { chooseCluster, type DamagedFile, findChain, verifyLayer } from '../../../backup/index.js';
-import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type CliCommand, optionalStringArg } from '../../frame/command.js';
+import { exitCodes } from '../../../terminal/index.js';
+import { defineCommand } from '../../frame/command.js';
 import { severalClustersMessage } from './backup-clusters.js';
-import { fileProgress, openBackupStorage, withBackupId } from './backup-options.js';
+import { backupIdArgs, fileProgress, openBackupStorage } from './backup-options.js';
 import { notRestorableAdvice, warnOfSkippedBackups, withDamageAdvice } from './backup-problems.js';
 import { warnOfLevelOne } from './level-one-backup.js';
 
-export const verify: CliCommand = {
-  command: 'verify <directory>',
+export const verify = defineCommand({
+  name: 'verify',
   describe: 'Verify the checksums of a backup',
-  builder: (parser) =>
-    withBackupId(parser)
-      .example('$0 backup verify /backups', 'verify the newest; exit code 1 if a file is missing or corrupt')
-      .example('$0 backup verify /backups --id 2026-12-23T04-30-00Z', 'verify a specific backup'),
-  async run({ io, args: { output } }, args) {
+  args: backupIdArgs,
+  examples: [
+    ['kvctl backup verify /backups', 'verify the newest; exit code 1 if a file is missing or corrupt'],
+    ['kvctl backup verify /backups --id 2026-12-23T04-30-00Z', 'verify a specific backup'],
+  ],
+  async run(context, args) {
+    const { io } = context;
     const store = openBackupStorage({ io }, args);
-    const backupId = optionalStringArg(args, 'id');
-    const clusterChoice = await chooseCluster(store, { backupId, selector: optionalStringArg(args, 'fromCluster') });
+    const backupId = args.id;
+    const clusterChoice = await chooseCluster(store, { backupId, selector: args.fromCluster });
     if (clusterChoice.isAmbiguous || clusterChoice.candidates.length > 1) {
       io.err.write(`kvctl: ${severalClustersMessage(clusterChoice, 'Verifying only the last of these')}\n`);
     }
@@ -49,15 +51,14 @@ export const verify: CliCommand = {
       progress.stop();
     }
     const { id } = chain.newestLayer.manifest;
-    if (output === 'json')
-      await write(io.out, json({ id, buildsOn: chain.length - 1, files, isSound: wrong.length === 0, wrong }));
-    else {
-      const lines = wrong.map(({ id: backupId, name, wrong: damageKind }) => `${backupId}/${name} is ${damageKind}\n`);
-      const chainText = chain.length === 1 ? id : `${id} and the ${chain.length - 1} before it that it builds on`;
-      const intactMessage = `${chainText}: ${pluralize(files, 'file')}, all as ${files === 1 ? 'it was' : 'they were'} written\n`;
-      await write(io.out, lines.length === 0 ? intactMessage : lines.join(''));
-      if (wrong.length > 0) io.err.write(`kvctl: files are missing or damaged. ${notRestorableAdvice}\n`);
-    }
+    const lines = wrong.map(({ id: backupId, name, wrong: damageKind }) => `${backupId}/${name} is ${damageKind}\n`);
+    const chainText = chain.length === 1 ? id : `${id} and the ${chain.length - 1} before it that it builds on`;
+    const intactMessage = `${chainText}: ${pluralize(files, 'file')}, all as ${files === 1 ? 'it was' : 'they were'} written\n`;
+    await context.print(
+      { id, buildsOn: chain.length - 1, files, isSound: wrong.length === 0, wrong },
+      lines.length === 0 ? intactMessage : lines.join(''),
+    );
+    if (wrong.length > 0) context.remark(`kvctl: files are missing or damaged. ${notRestorableAdvice}\n`);
     return wrong.length === 0 ? exitCodes.ok : exitCodes.error;
   },
-};
+});

@@ -3,7 +3,6 @@ import { RingraftError } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
 import { inBulk, type ScanItem, type ScanOptions, withLifetimes } from '../../../../client/core/index.js';
 import {
-  type ExportFormat,
   type ExportOptions,
   exportFormats,
   type FileOutput,
@@ -16,18 +15,18 @@ import {
 import { exitCodes, write } from '../../../terminal/index.js';
 import { fetchMergeKind } from '../../connection/bucket-lookup.js';
 import { exportAdvice, withMajorityAdvice } from '../../connection/without-majority.js';
-import { type Arguments, type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
+import { type Arguments, choice, flag, optionalOperand } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { parsePrefixOption, withPrefix } from '../../options/prefix.js';
+import { parsePrefixOption, prefixArgs } from '../../options/prefix.js';
 import { releaseSnapshotOnExit, snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js';
 import {
   findSurvivors,
   isLevelOneRequested,
   levelOneCaveat,
   missingShareText,
-  partialOption,
   reportSalvageOutcome,
-  salvageOptionNames,
+  salvageOptions,
 } from '../backup/salvage.js';
 import { namesOtherBucket, refuseUrls } from './file-arguments.js';
 
@@ -78,7 +77,7 @@ type ExportSource = { readonly items: AsyncIterable<ScanItem>; readonly finish: 
 
 const levelOneWarning = `read at level one: ${levelOneCaveat}\n`;
 
-async function openSalvageSource(context: Context, args: Arguments, scanOptions: ScanOptions): Promise<ExportSource> {
+async function openSalvageSource(context: Context, args: ExportArgs, scanOptions: ScanOptions): Promise<ExportSource> {
   const survivors = await findSurvivors(context, args);
   const bucket = await (await context.connect()).bucketNamed(context.args.bucket);
   survivors.findMissingRanges([bucket], scanOptions);
@@ -112,27 +111,27 @@ async function openLiveSource(context: Context, rangeOptions: ScanOptions): Prom
   return { items: releaseSnapshotOnExit(context, scanOptions, client.scan(context.args.bucket, scanOptions)), finish };
 }
 
-async function runExport(context: Context, args: Arguments): Promise<number> {
-  refuseUrls(args, ['file']);
-  const path = optionalStringArg(args, 'file');
+async function runExport(context: Context, args: ExportArgs): Promise<number> {
+  const path = args.file;
+  refuseUrls([path]);
   const prefix = parsePrefixOption(context, args);
   const snapshot = snapshotOptionOf(context, args);
-  const isLevelOne = isLevelOneRequested(context, args);
+  const isLevelOne = isLevelOneRequested(args);
   await (isLevelOne ? context.connect() : context.connectKeyClient());
   if (!isLevelOne && (await namesOtherBucket(context, path))) {
     const explanation = `${path} is read as the file name, so this exports bucket ${context.args.bucket}`;
     context.warn(`${explanation}. To export bucket ${path}, use -b ${path}`);
   }
-  const format = (optionalStringArg(args, 'format') as ExportFormat | undefined) ?? formatOfPath(path) ?? 'ndjson';
+  const format = args.format ?? formatOfPath(path) ?? 'ndjson';
   let formulaCount = 0;
   const options = {
     format,
     // NDJSON can always represent siblings, so it needs no lookup of the bucket's merge kind.
     withSiblings: format !== 'ndjson' && (await fetchMergeKind(context, prefix.prefix)) === 'siblings',
-    withRevisions: flagArg(args, 'revisions'),
+    withRevisions: args.revisions,
     keyEncoding: context.args.keyEncoding,
     valueEncoding: context.args.valueEncoding,
-    isBare: flagArg(args, 'bare'),
+    isBare: args.bare,
     onFormula: () => void formulaCount++,
   };
   const output = path === undefined || path === '-' ? stdoutOutput(context) : await openAtomicFile(path);
@@ -167,29 +166,28 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
   return source.finish();
 }
 
-export const exportCommand: CliCommand = {
-  command: 'export [file] [PREFIX]',
+const exportArgs = {
+  file: optionalOperand('Output file; the extension selects the format, and .gz compresses it'),
+  ...prefixArgs,
+  format: choice('Output format, overriding the file extension', exportFormats),
+  revisions: flag('Include the revision of each key'),
+  bare: flag('In CSV and TSV, do not escape text that a spreadsheet would run as a formula'),
+  ...salvageOptions,
+  snapshot: snapshotOption,
+};
+
+type ExportArgs = Arguments<typeof exportArgs>;
+
+export const exportCommand = defineCommand({
+  name: 'export',
   describe: 'Export the keys of a bucket to a file; includes TTLs, and writes to standard output by default',
   takesData: true,
-  builder: (parser) =>
-    withPrefix(
-      parser.positional('file', {
-        type: 'string',
-        describe: 'Output file; the extension selects the format, and .gz compresses it',
-      }),
-    )
-      .option('format', { choices: exportFormats, describe: 'Output format, overriding the file extension' })
-      .option('revisions', { type: 'boolean', describe: 'Include the revision of each key' })
-      .option('bare', {
-        type: 'boolean',
-        describe: 'In CSV and TSV, do not escape text that a spreadsheet would run as a formula',
-      })
-      .option('partial', partialOption)
-      .option('snapshot', snapshotOption)
-      .example('$0 export -b cities cities.csv', 'write a file that `kvctl import` can read')
-      .example('$0 export -b cities iceland.csv IS/', 'export only the keys with the prefix IS/')
-      .example('$0 export --consistency one saved.ndjson', 'without a majority: export from the surviving replicas')
-      .example('$0 export - | gzip > backup.ndjson.gz', 'write to standard output; a .gz file name also compresses'),
-  commandLineOnly: salvageOptionNames,
+  args: exportArgs,
+  examples: [
+    ['kvctl export -b cities cities.csv', 'write a file that `kvctl import` can read'],
+    ['kvctl export -b cities iceland.csv IS/', 'export only the keys with the prefix IS/'],
+    ['kvctl export --consistency one saved.ndjson', 'without a majority: export from the surviving replicas'],
+    ['kvctl export - | gzip > backup.ndjson.gz', 'write to standard output; a .gz file name also compresses'],
+  ],
   run: runExport,
-};
+});

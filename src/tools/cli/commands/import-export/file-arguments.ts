@@ -2,12 +2,10 @@
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { isUrlLike } from '../../../backup-targets/index.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
-import { type Arguments, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 
-/** Rejects a URL in any of the arguments listed in `names`. */
-export function refuseUrls(args: Arguments, names: readonly string[]): void {
-  for (const path of names.map((name) => optionalStringArg(args, name))) {
+export function refuseUrls(paths: readonly (string | undefined)[]): void {
+  for (const path of paths) {
     if (path === undefined || !isUrlLike(path)) continue;
     const advice = 'Use a local file, or pipe the data to or from another program';
     throw new RingraftError('BAD_REQUEST', `URLs are not supported here: ${path}. ${advice}`);

@@ -1,12 +1,9 @@
 /** Writes commands with the options of the user's import, so that a message can offer them for pasting. */
 import { pluralize, shellQuote } from '../../../../base/text/index.js';
 import type { AddedOptions } from '../../../import-export/index.js';
-import { type Arguments, inCamelCase, optionalStringArg } from '../../frame/command.js';
+import { inKebabCase } from '../../frame/arguments.js';
 import type { Context } from '../../frame/context.js';
-
-/** The options that `typedNames` lacks: those with a fixed set of values, and the switches. */
-const choiceOptions = ['format', 'quoting', 'output', 'consistency', 'key-encoding', 'value-encoding'];
-const switchOptions = ['header', 'decimal-comma', 'if-absent', 'dry-run'];
+import type { ImportArgs } from './import-options.js';
 
 /** Error output often ends up in logs. A password may contain `/` and `,`, so everything before the last `@` is masked. */
 const maskCredentials = (urls: string): string => urls.replace(/^([a-z]+:\/\/)?.*@/is, '$1***@');
@@ -20,15 +17,30 @@ function optionArguments(name: string, value: unknown): readonly string[] {
   return [`${name === 'bucket' ? '-b' : `--${name}`} ${shellQuote(text)}`];
 }
 
-export function importCommandLine(context: Context, args: Arguments, addedOptions: AddedOptions): string {
-  const optionNames = [...(context.args.typedNames ?? []), ...choiceOptions, ...switchOptions].filter(
-    (name) => name !== 'file',
-  );
+export function importCommandLine(context: Context, args: ImportArgs, addedOptions: AddedOptions): string {
+  const {
+    typedOptions: { file: _, ...typedOptions } = {},
+    output,
+    consistency,
+    keyEncoding,
+    valueEncoding,
+  } = context.args;
   const options = {
-    ...Object.fromEntries(optionNames.map((name) => [name, args[inCamelCase(name)]])),
+    ...typedOptions,
+    // `typedOptions` lacks the options with a fixed set of values, and the switches.
+    format: args.format,
+    quoting: args.quoting,
+    output,
+    consistency,
+    'key-encoding': keyEncoding,
+    'value-encoding': valueEncoding,
+    header: args.header,
+    'decimal-comma': args.decimalComma,
+    'if-absent': args.ifAbsent,
+    'dry-run': args.dryRun,
     ...addedOptions,
   };
-  const path = optionalStringArg(args, 'file');
+  const path = args.file;
   const file = path === undefined ? [] : [shellQuote(/^-./.test(path) ? `./${path}` : path)];
   const optionArgs = Object.entries(options).flatMap(([name, value]) => optionArguments(name, value));
   return ['kvctl import', ...file, ...optionArgs].join(' ');
@@ -37,11 +49,13 @@ export function importCommandLine(context: Context, args: Arguments, addedOption
 export const maxKeysInDeleteHint = 30;
 
 /** Says how to delete the `count` keys that an import stored. `firstKeys` has up to `maxKeysInDeleteHint` of them. */
-export function deletionAdvice(context: Context, args: Arguments, firstKeys: readonly Buffer[], count: number): string {
-  const optionNames = ['bucket', 'server', 'cluster', 'config', 'state-dir'].filter((name) =>
-    context.isOnCommandLine(name),
+export function deletionAdvice(context: Context, firstKeys: readonly Buffer[], count: number): string {
+  const targetOptions = (['bucket', 'server', 'cluster', 'config', 'stateDir'] as const).filter((key) =>
+    context.isOnCommandLine(key),
   );
-  const options = [...optionNames, 'key-encoding'].flatMap((name) => optionArguments(name, args[inCamelCase(name)]));
+  const options = [...targetOptions, 'keyEncoding' as const].flatMap((key) =>
+    optionArguments(inKebabCase(key), context.args[key]),
+  );
   const keys = firstKeys.map((key) => context.keyText(key)).filter((key) => !/\p{Cc}/u.test(key));
   const separator = keys.some((key) => key.startsWith('-')) ? ['--'] : [];
   const command = ['kvctl del', ...options, ...separator, ...keys.map(shellQuote)].join(' ');

@@ -4,7 +4,7 @@ import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import { bytesToMapKey, messageOf, RingraftError, withUnknownOutcome } from '../../../../base/index.js';
-import { formatCount, parseCount, pluralize } from '../../../../base/text/index.js';
+import { formatCount, pluralize } from '../../../../base/text/index.js';
 import type { JetStreamEntry } from '../../../../client/connection/index.js';
 import { parseIndexSource, uniqueValuesOf } from '../../../../protocol/indexes/index.js';
 import { enforcesUniqueness, type MapBucket } from '../../../../protocol/wire/index.js';
@@ -17,7 +17,6 @@ import {
   DryRunClient,
   filterRecords,
   type ImportedRecord,
-  type ImportFormat,
   type ImportOptions,
   type ImportSource,
   inGroups,
@@ -27,7 +26,6 @@ import {
   type ParsedRecord,
   parseTypes,
   peekFirstKey,
-  type Quoting,
   type RecordGroups,
   RejectsFile,
   type RowBalance,
@@ -37,21 +35,14 @@ import {
   type StoreRecordsResult,
   storeRecords,
 } from '../../../import-export/index.js';
-import {
-  escapeKeepingLines,
-  exitCodes,
-  json,
-  type ProgressReporter,
-  startProgress,
-  write,
-} from '../../../terminal/index.js';
+import { escapeKeepingLines, exitCodes, type ProgressReporter, startProgress, write } from '../../../terminal/index.js';
 import { tryFetchBucket } from '../../connection/bucket-lookup.js';
-import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../../frame/command.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { namesOtherBucket, refuseUrls } from './file-arguments.js';
 import { deletionAdvice, importCommandLine, maxKeysInDeleteHint } from './import-command-line.js';
 import { ImportPreview, lookUpDryRunTarget, RejectedRecords } from './import-dry-run.js';
-import { withImportOptions } from './import-options.js';
+import { type ImportArgs, importArgs, importExamples } from './import-options.js';
 
 async function openInput(
   context: Context,
@@ -81,35 +72,9 @@ async function* withProgress(input: Readable, progress: ProgressReporter): Async
   }
 }
 
-const optionalCount = (args: Arguments, name: string, option: string, min: number): number | undefined => {
-  const text = optionalStringArg(args, name);
-  return text === undefined ? undefined : parseCount(text, option, min);
-};
-
-const parseFromLine = (args: Arguments): number => optionalCount(args, 'fromLine', '--from-line', 1) ?? 1;
-
-const optionalKey = (context: Context, args: Arguments, name: string): Buffer | undefined => {
-  const text = optionalStringArg(args, name);
-  return text === undefined ? undefined : context.parseKey(text);
-};
-
-function parseDelimiter(args: Arguments): string | undefined {
-  const text = optionalStringArg(args, 'delimiter');
-  if (text === '\\t' || text?.toLowerCase() === 'tab') return '\t';
-  if (text === undefined || /^[^"\\\r\n]+$/.test(text)) return text;
-  const rule = '`tab`, or one or more characters other than a quotation mark, backslash or line break';
-  throw new RingraftError('BAD_REQUEST', `invalid --delimiter ${JSON.stringify(text)}: it must be ${rule}`);
-}
-
-function parseComment(args: Arguments): string | undefined {
-  const text = optionalStringArg(args, 'comment');
-  if (text !== '') return text;
-  throw new RingraftError('BAD_REQUEST', "--comment must not be empty. Put # in quotes: --comment '#'");
-}
-
-function parseTypeOptions(args: Arguments): Pick<ImportOptions, 'types' | 'hasDecimalComma'> {
-  const hasDecimalComma = flagArg(args, 'decimalComma') || undefined;
-  if (args.types !== undefined) return { types: parseTypes(stringListArg(args, 'types')), hasDecimalComma };
+function parseTypeOptions(args: ImportArgs): Pick<ImportOptions, 'types' | 'hasDecimalComma'> {
+  const hasDecimalComma = args.decimalComma || undefined;
+  if (args.types.length > 0) return { types: parseTypes(args.types), hasDecimalComma };
   if (hasDecimalComma) throw new RingraftError('BAD_REQUEST', '--decimal-comma requires --types, such as --types auto');
   return {};
 }
@@ -132,29 +97,29 @@ type ImportJob = ImportReport & {
   readonly firstKeys: Buffer[];
 };
 
-function importOptions(context: Context, args: Arguments, { notes, rowLedger }: ImportReport): ImportOptions {
+function importOptions(context: Context, args: ImportArgs, { notes, rowLedger }: ImportReport): ImportOptions {
   return {
-    format: optionalStringArg(args, 'format') as ImportFormat | undefined,
-    path: optionalStringArg(args, 'file'),
-    encoding: optionalStringArg(args, 'encoding'),
-    key: optionalStringArg(args, 'key'),
-    value: optionalStringArg(args, 'value'),
-    delimiter: parseDelimiter(args),
-    quoting: optionalStringArg(args, 'quoting') as Quoting | undefined,
-    hasHeading: args.header === undefined ? undefined : flagArg(args, 'header'),
-    columns: args.columns === undefined ? undefined : stringListArg(args, 'columns').map((name) => name.trim()),
-    skipLines: optionalCount(args, 'skipLines', '--skip-lines', 0),
-    toLine: optionalCount(args, 'toLine', '--to-line', 1),
-    comment: parseComment(args),
+    format: args.format,
+    path: args.file,
+    encoding: args.encoding,
+    key: args.key,
+    value: args.value,
+    delimiter: args.delimiter,
+    quoting: args.quoting,
+    hasHeading: args.header,
+    columns: args.columns.length === 0 ? undefined : args.columns.map((name) => name.trim()),
+    skipLines: args.skipLines,
+    toLine: args.toLine,
+    comment: args.comment,
     ...parseTypeOptions(args),
     commandWith: (addedOptions) => importCommandLine(context, args, addedOptions),
-    rows: optionalStringArg(args, 'rows'),
-    fromLine: parseFromLine(args),
+    rows: args.rows,
+    fromLine: args.fromLine ?? 1,
     skipsErrors: args.skipErrors !== undefined,
     keyEncoding: context.args.keyEncoding,
     valueEncoding: context.args.valueEncoding,
-    redisDatabase: optionalCount(args, 'redisDatabase', '--redis-database', 0),
-    redisLeftOut: optionalStringArg(args, 'redisLeftOut'),
+    redisDatabase: args.redisDatabase,
+    redisLeftOut: args.redisLeftOut,
     nowMs: context.clock.wallMs(),
     notify: (text) => notes.push(text),
     onSkipped: (reason, rows) => {
@@ -170,7 +135,7 @@ async function* withLineNumbers(entries: AsyncIterable<JetStreamEntry>): AsyncGe
   for await (const entry of entries) yield { ...entry, line: ++line };
 }
 
-async function runImport(context: Context, args: Arguments): Promise<number> {
+async function runImport(context: Context, args: ImportArgs): Promise<number> {
   let mayHaveStored = false;
   const onPossiblyStored = (): void => {
     mayHaveStored = true;
@@ -182,21 +147,19 @@ async function runImport(context: Context, args: Arguments): Promise<number> {
   }
 }
 
-async function importFromSource(context: Context, args: Arguments, report: ImportReport): Promise<number> {
-  refuseUrls(args, ['file', 'skipErrors', 'redisLeftOut']);
+async function importFromSource(context: Context, args: ImportArgs, report: ImportReport): Promise<number> {
+  refuseUrls([args.file, args.skipErrors, args.redisLeftOut]);
   const options = importOptions(context, args, report);
-  const outputPaths = [options.redisLeftOut, optionalStringArg(args, 'skipErrors')].map(
-    (path) => path && resolve(path),
-  );
+  const outputPaths = [options.redisLeftOut, args.skipErrors].map((path) => path && resolve(path));
   if (outputPaths[0] !== undefined && outputPaths[0] === outputPaths[1] && !outputPaths[0].startsWith('/dev/')) {
     throw new RingraftError('BAD_REQUEST', '--skip-errors and --redis-left-out cannot use the same file');
   }
-  const natsBucket = optionalStringArg(args, 'fromNatsKv');
+  const natsBucket = args.fromNatsKv;
   if (natsBucket !== undefined) {
     if (args.file !== undefined)
       throw new RingraftError('BAD_REQUEST', '--from-nats-kv cannot be combined with a file');
     refuseTableAndJsonOptions('a JetStream bucket', options);
-    const entries = context.readJetStreamBucket(natsBucket, optionalStringArg(args, 'fromServer'));
+    const entries = context.readJetStreamBucket(natsBucket, args.fromServer);
     const progress = startProgress(context.io, 'importing', undefined, 'keys');
     return runImportJob(
       context,
@@ -206,7 +169,7 @@ async function importFromSource(context: Context, args: Arguments, report: Impor
       report,
     );
   }
-  const { input, totalBytes } = await openInput(context, optionalStringArg(args, 'file'));
+  const { input, totalBytes } = await openInput(context, args.file);
   const progress = startProgress(context.io, 'importing', totalBytes, 'bytes');
   try {
     const recordSource = await openRecords(withProgress(input, progress), options);
@@ -219,23 +182,21 @@ async function importFromSource(context: Context, args: Arguments, report: Impor
 
 async function runImportJob(
   context: Context,
-  args: Arguments,
+  args: ImportArgs,
   recordSource: ImportSource,
   progress: ProgressReporter,
   report: ImportReport,
 ): Promise<number> {
   const { err } = context.io;
   const selection = {
-    fromLine: parseFromLine(args),
-    prefix: optionalKey(context, args, 'prefix'),
-    addPrefix: optionalKey(context, args, 'addPrefix'),
+    fromLine: args.fromLine ?? 1,
+    prefix: args.prefix === undefined ? undefined : context.parseKey(args.prefix),
+    addPrefix: args.addPrefix === undefined ? undefined : context.parseKey(args.addPrefix),
     skipsErrors: args.skipErrors !== undefined,
   };
-  const rejectsPath = optionalStringArg(args, 'skipErrors');
+  const rejectsPath = args.skipErrors;
   const rejectsFile =
-    rejectsPath === undefined
-      ? undefined
-      : await RejectsFile.open(rejectsPath, optionalStringArg(args, 'file'), recordSource);
+    rejectsPath === undefined ? undefined : await RejectsFile.open(rejectsPath, args.file, recordSource);
   const distinctKeys = await DistinctKeyCounter.create();
   let exitCode: number | undefined;
   try {
@@ -251,7 +212,7 @@ async function runImportJob(
       distinctKeys,
       firstKeys: [],
     };
-    exitCode = flagArg(args, 'dryRun')
+    exitCode = args.dryRun
       ? await runDryRun(context, args, job, progress)
       : await storeImportedRecords(context, args, job, progress);
     return exitCode;
@@ -259,7 +220,7 @@ async function runImportJob(
     progress.stop();
     distinctKeys.close();
     for (const text of report.notes) err.write(`${escapeKeepingLines(text)}\n`);
-    const hasAllRows = !flagArg(args, 'dryRun') && selection.fromLine === 1 && selection.prefix === undefined;
+    const hasAllRows = !args.dryRun && selection.fromLine === 1 && selection.prefix === undefined;
     const isOk = exitCode === exitCodes.ok;
     const hasReadNothing = report.rowLedger.isEmpty && !(isOk && (args.file ?? args.fromNatsKv) !== undefined);
     await rejectsFile?.close(err, { hasStoredAll: isOk && hasAllRows, hasReadNothing });
@@ -311,7 +272,7 @@ function uniqueValueExtractor(
 /** The options that an import and its dry run share. */
 function storeOptions(
   context: Context,
-  args: Arguments,
+  args: ImportArgs,
   job: ImportJob,
   bucket: MapBucket | undefined,
 ): StoreRecordsOptions {
@@ -325,7 +286,7 @@ function storeOptions(
         if (job.recordSource.mayBeMisread && job.firstKeys.length < maxKeysInDeleteHint) job.firstKeys.push(key);
       }
     },
-    ifAbsent: flagArg(args, 'ifAbsent'),
+    ifAbsent: args.ifAbsent === true,
     merge: crdtKinds.find((kind) => kind === merge),
     holdsSiblings: merge === 'siblings',
     uniqueValuesOf: uniqueValueExtractor(bucket),
@@ -335,13 +296,13 @@ function storeOptions(
 
 async function storeImportedRecords(
   context: Context,
-  args: Arguments,
+  args: ImportArgs,
   job: ImportJob,
   progress: ProgressReporter,
 ): Promise<number> {
   const { io } = context;
   const client = await context.connectKeyClient();
-  const maxRate = optionalCount(args, 'maxRate', '--max-rate', 1);
+  const { maxRate } = args;
   const startedMs = performance.now();
   const isApplication = (await context.connectApplication()) !== undefined;
   const { key: firstKey, groups: records } = isApplication ? await peekFirstKey(job.records) : { groups: job.records };
@@ -362,15 +323,14 @@ async function storeImportedRecords(
   const { stored, present, expired } = balance;
   const mayHaveStored = stored > 0 || storeResult.hasUnknownWrites;
   if (mayHaveStored) job.onPossiblyStored();
-  if (job.firstKeys.length > 0) job.notes.push(deletionAdvice(context, args, job.firstKeys, stored));
+  if (job.firstKeys.length > 0) job.notes.push(deletionAdvice(context, job.firstKeys, stored));
   const advice = mayHaveStored ? resumeAdvice(stored, storeResult, balance.putAside > 0) : 'nothing was stored';
   if (storeResult.failure !== undefined) {
     io.err.write(balance.read === 0 ? `${advice}\n` : `${balanceText(balance)}\n${advice}\n`);
     throw storeResult.failure;
   }
   const seconds = (performance.now() - startedMs) / 1000;
-  if (context.args.output === 'json')
-    await write(io.out, json({ imported: stored, seconds, ...balanceFields(balance) }));
+  await context.print({ imported: stored, seconds, ...balanceFields(balance) }, '');
   const rate = formatCount(stored / Math.max(seconds, 0.001));
   io.err.write(
     `imported ${pluralize(stored, 'key')} in ${seconds.toFixed(1)} s (${rate}/s)\n${balanceText(balance)}\n`,
@@ -411,12 +371,13 @@ async function* withoutLeaderlessFields(groups: RecordGroups): RecordGroups {
 /** Runs the import against a client that only reads, and fails as the import would. */
 async function runDryRun(
   context: Context,
-  args: Arguments,
+  args: ImportArgs,
   job: ImportJob,
   progress: ProgressReporter,
 ): Promise<number> {
   const { io } = context;
-  optionalCount(args, 'maxRate', '--max-rate', 1);
+  // An invalid rate fails the dry run as it would fail the import.
+  void args.maxRate;
   const [preview, refusals] = [new ImportPreview(), new RejectedRecords()];
   let records = preview.observe(job.records);
   const { target, noTargetReason } = await lookUpDryRunTarget(context, async () => {
@@ -442,11 +403,11 @@ async function runDryRun(
   const balance = rowBalanceOf(job, storeResult, storeResult.failure === undefined, rejects.count);
   const failure = refusals.firstErrorOr(storeResult.failure);
   const { description } = job.recordSource;
-  if (context.args.output !== 'json') {
-    if (failure === undefined || balance.stored > 0)
-      await write(io.out, escapeKeepingLines(`${description}: ${preview.text(context)}`));
-  } else if (failure === undefined)
-    await write(io.out, json({ is: description, ...preview.fields, ...balanceFields(balance) }));
+  const previewText = (): string => escapeKeepingLines(`${description}: ${preview.text(context)}`);
+  if (failure === undefined)
+    await context.print({ is: description, ...preview.fields, ...balanceFields(balance) }, previewText);
+  // A failed dry run has no JSON result, but its text still shows the records that were read.
+  else if (balance.stored > 0 && !context.wantsJson) await write(io.out, previewText());
   io.err.write(`${balanceText(balance, 'to store')}\n${escapeKeepingLines(refusals.text(storeResult.failure))}`);
   if (noTargetReason !== undefined)
     io.err.write(`warning: only the file was checked, not the bucket: ${noTargetReason}\n`);
@@ -457,10 +418,11 @@ async function runDryRun(
   return exitCodes.ok;
 }
 
-export const importCommand: CliCommand = {
-  command: 'import [file]',
+export const importCommand = defineCommand({
+  name: 'import',
   describe: 'Import keys from a file or JetStream bucket (reads standard input by default)',
   takesData: true,
-  builder: withImportOptions,
+  args: importArgs,
+  examples: importExamples,
   run: runImport,
-};
+});

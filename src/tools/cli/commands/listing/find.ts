@@ -1,14 +1,15 @@
 /** kvctl find: queries a secondary index. */
 import { hasCode, RingraftError } from '../../../../base/index.js';
-import { parseCount, shellQuote } from '../../../../base/text/index.js';
+import { shellQuote } from '../../../../base/text/index.js';
 import type { FindOptions, FoundItem, KeyClient } from '../../../../client/core/index.js';
 import { type IndexSelection, parseCondition, type Where } from '../../../../protocol/indexes/index.js';
-import { CoalescingWriter, exitCodes, json, write } from '../../../terminal/index.js';
+import { CoalescingWriter, exitCodes } from '../../../terminal/index.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { withReadAdvice } from '../../connection/without-majority.js';
-import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../../frame/command.js';
+import { type Arguments, flag, operands, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { parserConfiguration } from '../../frame/yargs.js';
+import { countFrom } from '../../options/parsers.js';
 import { prefixOption } from '../../options/prefix.js';
 import { availableOption, scanConsistencyOptions } from '../../options/scan-consistency.js';
 import { warnOfMistypedIndexValues } from './index-type-warnings.js';
@@ -17,10 +18,8 @@ import { itemPrinter } from './scan-output.js';
 type ParsedFindQuery = { readonly where: Where; readonly selection: IndexSelection };
 
 /** Parses the conditions. All must refer to the same index, because the results come in that index's order. */
-function parseQuery(context: Context, args: Arguments): ParsedFindQuery {
-  const selections = stringListArg(args, 'conditions').map((text) =>
-    parseCondition(text, (message) => context.warn(message)),
-  );
+function parseQuery(context: Context, args: FindArgs): ParsedFindQuery {
+  const selections = args.conditions.map((text) => parseCondition(text, (message) => context.warn(message)));
   const [firstSelection, ...otherSelections] = selections as [IndexSelection, ...IndexSelection[]];
   const otherIndexSelection = otherSelections.find(({ index }) => index !== firstSelection.index);
   if (otherIndexSelection !== undefined) {
@@ -40,69 +39,62 @@ function parseQuery(context: Context, args: Arguments): ParsedFindQuery {
   return { where: { [firstSelection.index]: conditions }, selection: { index: firstSelection.index, conditions } };
 }
 
-function optionsOf(context: Context, args: Arguments): FindOptions {
-  const [prefix, after] = [optionalStringArg(args, 'prefix'), optionalStringArg(args, 'after')];
+function optionsOf(context: Context, args: FindArgs): FindOptions {
+  const { prefix, after } = args;
   // `KVCTL_LIMIT` applies to lists only. It must not cap a count or a rank.
-  const isList = !flagArg(args, 'count') && args.rank === undefined;
-  const limit = isList || context.isOnCommandLine('limit') ? optionalStringArg(args, 'limit') : undefined;
+  const isList = !args.count && args.rank === undefined;
+  const hasLimit = isList || args.isOnCommandLine('limit');
   return {
-    ...scanConsistencyOptions(context, args),
-    reverse: flagArg(args, 'reverse'),
-    keysOnly: flagArg(args, 'keysOnly'),
+    ...scanConsistencyOptions(context, args.available),
+    reverse: args.reverse,
+    keysOnly: args.keysOnly,
     ...(prefix === undefined ? {} : { prefix: context.parseKey(prefix) }),
     ...(after ? { after } : {}),
-    ...(limit === undefined ? {} : { limit: parseCount(limit, '--limit', 1) }),
+    ...(hasLimit && args.limit !== undefined && { limit: args.limit }),
   };
 }
 
-export const find: CliCommand = {
-  command: 'find <conditions..>',
+const findArgs = {
+  conditions: operands(
+    'email=anna@example.org, age>=18, age=18..30, name=an*; an index name alone lists the whole index in order',
+    { isRequired: true, default: [] },
+  ),
+  prefix: { ...prefixOption, ignoresEnvironment: true },
+  limit: option('Maximum number of results', { alias: 'n', parse: countFrom(1) }),
+  after: option('Continue from the cursor that the previous page printed', { ignoresEnvironment: true }),
+  reverse: flag('Sort in descending order', { alias: 'r' }),
+  keysOnly: flag('Print only the keys', { alias: 'k' }),
+  count: flag('Print only the number of matches', { ignoresEnvironment: true }),
+  rank: option('Print the number of matches that come before this key', { ignoresEnvironment: true, selects: true }),
+  available: availableOption,
+};
+
+type FindArgs = Arguments<typeof findArgs>;
+
+export const find = defineCommand({
+  name: 'find',
   describe: 'Query a secondary index',
   takesData: true,
-  builder: (parser) =>
-    parser
-      // Without this, yargs keeps only the last positional argument.
-      .parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true })
-      .positional('conditions', {
-        type: 'string',
-        array: true,
-        describe:
-          'email=anna@example.org, age>=18, age=18..30, name=an*; an index name alone lists the whole index in order',
-      })
-      .option('prefix', prefixOption)
-      .option('limit', { alias: 'n', type: 'string', requiresArg: true, describe: 'Maximum number of results' })
-      .option('after', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Continue from the cursor that the previous page printed',
-      })
-      .option('reverse', { alias: 'r', type: 'boolean', describe: 'Sort in descending order' })
-      .option('keys-only', { alias: 'k', type: 'boolean', describe: 'Print only the keys' })
-      .option('count', { type: 'boolean', describe: 'Print only the number of matches' })
-      .option('rank', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Print the number of matches that come before this key',
-      })
-      .option('available', availableOption)
-      .example('$0 find -b users email=anna@example.org', 'create the index first with kvctl bucket index')
-      .example("$0 find -b users 'age>=18' --limit 10", 'quote conditions that contain < or >')
-      .example('$0 find -b scores points --reverse --limit 10', 'a leaderboard')
-      .example('$0 find -b scores points --reverse --rank anna', 'the number of players ahead of anna'),
-  commandLineOnly: ['after', 'count', 'prefix', 'rank'],
+  args: findArgs,
+  examples: [
+    ['kvctl find -b users email=anna@example.org', 'create the index first with kvctl bucket index'],
+    ["kvctl find -b users 'age>=18' --limit 10", 'quote conditions that contain < or >'],
+    ['kvctl find -b scores points --reverse --limit 10', 'a leaderboard'],
+    ['kvctl find -b scores points --reverse --rank anna', 'the number of players ahead of anna'],
+  ],
+  explainFailure: withReadAdvice,
   async run(context, args) {
     const query = parseQuery(context, args);
     return runQuery(context, args, query).catch(async (error: unknown) => {
       throw await withIndexAdvice(context, args, query.selection.index, error);
     });
   },
-  explainFailure: withReadAdvice,
-};
+});
 
 /** Adds the command that creates the index, if the error is that the bucket lacks it. */
-async function withIndexAdvice(context: Context, args: Arguments, index: string, error: unknown): Promise<unknown> {
+async function withIndexAdvice(context: Context, args: FindArgs, index: string, error: unknown): Promise<unknown> {
   if (!hasCode(error, ['NOT_FOUND']) || !/^[a-z_][\w-]{0,62}$/i.test(index)) return error;
-  const prefix = context.parseKey(optionalStringArg(args, 'prefix') ?? '');
+  const prefix = context.parseKey(args.prefix ?? '');
   const bucketMetadata = await lookUpBucket(context, context.args.bucket, prefix).catch(() => undefined);
   const bucket = bucketMetadata?.bucket;
   if (bucket === undefined || bucket.indexes?.some(({ name }) => name === index)) return error;
@@ -115,26 +107,26 @@ async function withIndexAdvice(context: Context, args: Arguments, index: string,
   });
 }
 
-async function runQuery(context: Context, args: Arguments, { where, selection }: ParsedFindQuery): Promise<number> {
+async function runQuery(context: Context, args: FindArgs, { where, selection }: ParsedFindQuery): Promise<number> {
   const options = optionsOf(context, args);
-  const rankKey = optionalStringArg(args, 'rank');
-  if (flagArg(args, 'count') && rankKey !== undefined) {
+  const rankKey = args.rank;
+  if (args.count && rankKey !== undefined) {
     context.warn('--rank has no effect with --count');
   }
   const client = await context.connectKeyClient();
   // Later pages do not repeat the warning, and a count of the whole index does not depend on types.
   const shouldCheckTypes =
-    options.after === undefined && !(flagArg(args, 'count') && Object.keys(selection.conditions).length === 0);
+    options.after === undefined && !(args.count && Object.keys(selection.conditions).length === 0);
   const samplingOptions = {
-    ...scanConsistencyOptions(context, args),
+    ...scanConsistencyOptions(context, args.available),
     ...(options.prefix && { prefix: options.prefix }),
   };
   const warnOfStringValues = async (): Promise<void> => {
     if (shouldCheckTypes && !context.signal.aborted)
       await warnOfMistypedIndexValues(context, selection, samplingOptions);
   };
-  if (flagArg(args, 'count') || rankKey !== undefined) {
-    const exitCode = await (rankKey === undefined || flagArg(args, 'count')
+  if (args.count || rankKey !== undefined) {
+    const exitCode = await (rankKey === undefined || args.count
       ? printCount(context, await client.findCount(context.args.bucket, where, options))
       : printRank(context, client, where, rankKey, options));
     await warnOfStringValues();
@@ -145,10 +137,10 @@ async function runQuery(context: Context, args: Arguments, { where, selection }:
     nextCursor = after;
   };
   const items = client.find(context.args.bucket, where, { ...options, onMore });
-  const count = await printItems(context, items, flagArg(args, 'keysOnly'));
+  const count = await printItems(context, items, args.keysOnly);
   const { err, signal } = context.io;
   if (nextCursor !== undefined) err.write(`there are more: --after ${shellQuote(nextCursor)}\n`);
-  if (count === 0 && context.args.output !== 'json') err.write(`nothing found${emptyResultHint(selection)}\n`);
+  if (count === 0) context.remark(`nothing found${emptyResultHint(selection)}\n`);
   await warnOfStringValues();
   return signal.aborted ? exitCodes.interrupted : exitCodes.ok;
 }
@@ -180,8 +172,8 @@ async function printItems(context: Context, items: AsyncIterable<FoundItem>, key
   }
 }
 
-async function printCount({ io, args }: Context, count: number): Promise<number> {
-  await write(io.out, args.output === 'json' ? json({ count }) : `${count}\n`);
+async function printCount(context: Context, count: number): Promise<number> {
+  await context.print({ count }, `${count}\n`);
   return exitCodes.ok;
 }
 
@@ -193,9 +185,11 @@ async function printRank(
   options: FindOptions,
 ): Promise<number> {
   const rank = await client.findRank(context.args.bucket, where, context.parseKey(key), options);
-  const { io, args } = context;
-  if (args.output === 'json') await write(io.out, json(rank === undefined ? { found: false } : { found: true, rank }));
-  else if (rank === undefined) io.err.write(`kvctl: ${key} is not among the matches\n`);
-  else await write(io.out, `${rank}\n`);
-  return rank === undefined ? exitCodes.notFound : exitCodes.ok;
+  if (rank === undefined) {
+    await context.print({ found: false }, '');
+    context.remark(`kvctl: ${key} is not among the matches\n`);
+    return exitCodes.notFound;
+  }
+  await context.print({ found: true, rank }, `${rank}\n`);
+  return exitCodes.ok;
 }

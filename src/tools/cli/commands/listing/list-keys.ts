@@ -1,16 +1,17 @@
 /** The shared implementation of `scan` and `keys`: lists keys in order, with or without values. */
 
-import { parseCount, pluralize } from '../../../../base/text/index.js';
+import { pluralize } from '../../../../base/text/index.js';
 import type { ScanItem, ScanOptions } from '../../../../client/core/index.js';
 import { CoalescingWriter, exitCodes } from '../../../terminal/index.js';
-import { type Arguments, flagArg, optionalStringArg } from '../../frame/command.js';
-import type { Context, OutputFormat } from '../../frame/context.js';
-import type { Argv } from '../../frame/yargs.js';
-import { filterOption, withFilter } from '../../options/key-filter.js';
-import { parsePrefixOption, withPrefix } from '../../options/prefix.js';
+import { type Arguments, flag, option } from '../../frame/arguments.js';
+import type { Context } from '../../frame/context.js';
+import type { OutputFormat } from '../../frame/global-options.js';
+import { filterOption, filterOptionOf } from '../../options/key-filter.js';
+import { countFrom } from '../../options/parsers.js';
+import { parsePrefixOption, prefixArgs } from '../../options/prefix.js';
 import { explainEmptyList } from '../../options/prefix-hints.js';
 import { availableOption, scanConsistencyOptions } from '../../options/scan-consistency.js';
-import { nextPageFlagsText, parseKeyRange, withPagingOptions, withRangeOptions } from '../../options/scan-range.js';
+import { nextPageFlagsText, pagingOptions, parseKeyRange, rangeOptions } from '../../options/scan-range.js';
 import { releaseSnapshotOnExit, snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js';
 import { type ItemPrinter, itemPrinter } from './scan-output.js';
 
@@ -57,33 +58,35 @@ async function printItems(
   return finish(printer.end(), { lastKey: undefined });
 }
 
-/** Adds the listing options to a command that declares `[PREFIX]`. */
-export const withListingOptions = (parser: Argv): Argv =>
-  withPagingOptions(withRangeOptions(withFilter(withPrefix(parser))))
-    .option('limit', { alias: 'n', type: 'string', requiresArg: true, describe: 'Maximum number of results' })
-    .option('available', availableOption)
-    .option('snapshot', snapshotOption)
-    .option('reverse', { alias: 'r', type: 'boolean', describe: 'List in descending key order' });
+export const listingArgs = {
+  ...prefixArgs,
+  filter: filterOption,
+  ...rangeOptions,
+  ...pagingOptions,
+  limit: option('Maximum number of results', { alias: 'n', parse: countFrom(1) }),
+  available: availableOption,
+  snapshot: snapshotOption,
+  reverse: flag('List in descending key order', { alias: 'r' }),
+};
 
 type ListingOptions = { readonly keysOnly: boolean; readonly output: OutputFormat };
 
 export async function listKeys(
   context: Context,
-  args: Arguments,
+  args: Arguments<typeof listingArgs>,
   { keysOnly, output }: ListingOptions,
 ): Promise<number> {
-  const limitText = optionalStringArg(args, 'limit');
-  const limit = limitText === undefined ? Number.POSITIVE_INFINITY : parseCount(limitText, '--limit', 1);
+  const { limit = Number.POSITIVE_INFINITY } = args;
   const options: ScanOptions = {
     keysOnly,
-    reverse: flagArg(args, 'reverse'),
-    ...scanConsistencyOptions(context, args),
+    reverse: args.reverse,
+    ...scanConsistencyOptions(context, args.available),
     ...snapshotOptionOf(context, args),
     ...parsePrefixOption(context, args),
-    ...filterOption(args),
+    ...filterOptionOf(args.filter),
     ...parseKeyRange(context, args),
     // Request one extra item to find out whether more follow.
-    ...(limitText === undefined ? {} : { limit: limit + 1 }),
+    ...(args.limit === undefined ? {} : { limit: limit + 1 }),
   };
   const client = await context.connectKeyClient();
   const items = releaseSnapshotOnExit(context, options, client.scan(context.args.bucket, options));
@@ -94,9 +97,9 @@ export async function listKeys(
     limit,
   );
   const { io } = context;
-  if (keysWithSiblings > 0 && output !== 'json') {
+  if (keysWithSiblings > 0) {
     const verb = keysWithSiblings === 1 ? 'has' : 'have';
-    io.err.write(
+    context.remark(
       `${pluralize(keysWithSiblings, 'key')} ${verb} siblings (concurrent values); \`kvctl get KEY\` shows how to resolve them\n`,
     );
   }
@@ -105,6 +108,6 @@ export async function listKeys(
     io.err.write(`there are more keys: ${nextPageFlagsText(context, lastKey)}\n`);
   if (failure !== undefined) throw failure;
   if (count === 0 && output === 'table') io.err.write('no keys\n');
-  if (count === 0) await explainEmptyList(context, args);
+  if (count === 0) await explainEmptyList(context, args.PREFIX);
   return io.signal.aborted ? exitCodes.interrupted : exitCodes.ok;
 }

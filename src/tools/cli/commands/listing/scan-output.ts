@@ -1,7 +1,8 @@
 /** Streaming printers for scan results, one per output format. Except in JSON, each sibling gets its own line. */
 import type { ScanItem } from '../../../../client/core/index.js';
 import { colorsFor, StreamingJsonArray, StreamingTable } from '../../../terminal/index.js';
-import type { Context, OutputFormat } from '../../frame/context.js';
+import type { Context } from '../../frame/context.js';
+import type { OutputFormat } from '../../frame/global-options.js';
 import { keyFields, valueFields } from '../../options/key-options.js';
 import { siblingFields } from '../../options/leaderless-options.js';
 import { formatKeyCell, formatRevisionCell, formatValueCell } from '../../output/table-cells.js';

@@ -21,7 +21,7 @@ const emptyValue = Buffer.alloc(0);
 
 export function changeLine(context: Context, change: WatchedChange): string {
   const { op, key, value = emptyValue, revision, expiresAtMs, siblings } = change;
-  if (context.args.output === 'json') {
+  if (context.wantsJson) {
     return jsonLine({
       op,
       ...keyFields(key),
@@ -47,8 +47,8 @@ function textLine(context: Context, change: WatchedChange, value: Buffer): strin
 }
 
 /** With JSON output, returns the event as a line. Otherwise writes a message to stderr and returns an empty string. */
-export function reportWatchEvent({ io, args }: Context, marker: WatchMarker, reason?: ResetReason): string {
-  if (args.output === 'json') return jsonLine({ op: marker, ...(reason && { reason }) });
+export function reportWatchEvent({ io, wantsJson }: Context, marker: WatchMarker, reason?: ResetReason): string {
+  if (wantsJson) return jsonLine({ op: marker, ...(reason && { reason }) });
   const resetMessage = `${resetCauses[reason ?? 'expired']}. The watch was reset: discard its earlier output, because all keys are listed again`;
   io.err.write(`kvctl: ${marker === 'reset' ? resetMessage : caughtUpMessage}\n`);
   return '';

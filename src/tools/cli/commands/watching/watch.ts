@@ -1,25 +1,25 @@
 /** kvctl watch: prints the current keys, then streams their changes. */
 import { isUtf8 } from 'node:buffer';
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
-import { parseCount } from '../../../../base/text/index.js';
 import { type ChangePage, type WatchedKeyRange, WatchPosition } from '../../../../client/connection/index.js';
 import { escapeToOneLine, exitCodes, write } from '../../../terminal/index.js';
 import { warnIfArgumentIsBucket } from '../../connection/bucket-hints.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
-import { type Arguments, type CliCommand, optionalStringArg } from '../../frame/command.js';
+import { type Arguments, option } from '../../frame/arguments.js';
+import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { filterOf, withFilter } from '../../options/key-filter.js';
-import { parsePrefixOption, prefixArgument, withPrefix } from '../../options/prefix.js';
+import { filterOption } from '../../options/key-filter.js';
+import { countFrom } from '../../options/parsers.js';
+import { parsePrefixOption, prefixArgs } from '../../options/prefix.js';
 import { warnOfPattern } from '../../options/prefix-hints.js';
 import { formatKeyCell } from '../../output/table-cells.js';
 import { changeLine, reportWatchEvent } from './change-output.js';
 import { runExecCommand } from './exec-command.js';
 import { SinceFile } from './since-file.js';
 
-function parseWatchedKeyRange(context: Context, args: Arguments): Omit<WatchedKeyRange, 'bucket'> {
+function parseWatchedKeyRange(context: Context, args: WatchArgs): Omit<WatchedKeyRange, 'bucket'> {
   const { prefix } = parsePrefixOption(context, args);
-  const key = optionalStringArg(args, 'key');
-  const filter = filterOf(args);
+  const { key, filter } = args;
   if (filter !== undefined && key !== undefined)
     throw new RingraftError('BAD_REQUEST', '--filter cannot be combined with --key. Use one of them');
   if (filter !== undefined) return { prefix: filter.narrowPrefix(prefix), isExact: false, filter: filter.text };
@@ -86,15 +86,13 @@ function warnOfNonUtf8Output(context: Context, { changes }: ChangePage): void {
   }
 }
 
-async function run(context: Context, args: Arguments): Promise<number> {
-  const command = optionalStringArg(args, 'exec');
-  const path = optionalStringArg(args, 'sinceFile');
+async function run(context: Context, args: WatchArgs): Promise<number> {
+  const { exec: command, sinceFile: path } = args;
   const sinceFile = path === undefined ? undefined : new SinceFile(path);
   const keys = parseWatchedKeyRange(context, args);
-  const revision = optionalStringArg(args, 'afterRevision');
-  const startRevision = revision === undefined ? undefined : String(parseCount(revision, '--after-revision', 0));
-  warnOfPattern(context, args);
-  await warnIfArgumentIsBucket(context, prefixArgument(args) ?? '', 'a prefix');
+  const startRevision = args.afterRevision?.toString();
+  warnOfPattern(context, args.PREFIX);
+  await warnIfArgumentIsBucket(context, args.PREFIX ?? '', 'a prefix');
   let isCaughtUp = false;
   const savedToken = await sinceFile?.read();
   const position = new WatchPosition(savedToken ?? startRevision);
@@ -128,35 +126,32 @@ async function run(context: Context, args: Arguments): Promise<number> {
   return exitCodes.interrupted;
 }
 
-export const watch: CliCommand = {
-  command: 'watch [PREFIX]',
+const watchArgs = {
+  ...prefixArgs,
+  filter: filterOption,
+  key: option('Watch only this key', { selects: true }),
+  sinceFile: option('Save the resume token in this file, and resume from it on the next run'),
+  afterRevision: option('Ordered buckets: begin with the change after this revision, unless --since-file has a token', {
+    parse: countFrom(0),
+  }),
+  exec: option(
+    'Run this command for each change, with KV_OP, KV_KEY, KV_REVISION and KV_BUCKET set and the value on standard input',
+    { selects: true },
+  ),
+};
+
+type WatchArgs = Arguments<typeof watchArgs>;
+
+export const watch = defineCommand({
+  name: 'watch',
   describe: 'Watch keys for changes: prints the current keys first, and runs until Ctrl-C',
   takesData: true,
   readsHelpAsData: true,
-  builder: (parser) =>
-    withFilter(withPrefix(parser))
-      .option('key', { type: 'string', requiresArg: true, describe: 'Watch only this key' })
-      .option('since-file', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Save the resume token in this file, and resume from it on the next run',
-      })
-      .option('after-revision', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Ordered buckets: begin with the change after this revision, unless --since-file has a token',
-      })
-      .option('exec', {
-        type: 'string',
-        requiresArg: true,
-        describe:
-          'Run this command for each change, with KV_OP, KV_KEY, KV_REVISION and KV_BUCKET set and the value on standard input',
-      })
-      .example('$0 watch -b cities FR/', 'print the keys with the prefix FR/, then their changes')
-      .example('$0 watch --key leader -o json', 'watch one key, with one JSON object per line')
-      .example(
-        '$0 watch jobs/ --since-file seen --exec ./work',
-        'process each job at least once, even across restarts',
-      ),
+  args: watchArgs,
+  examples: [
+    ['kvctl watch -b cities FR/', 'print the keys with the prefix FR/, then their changes'],
+    ['kvctl watch --key leader -o json', 'watch one key, with one JSON object per line'],
+    ['kvctl watch jobs/ --since-file seen --exec ./work', 'process each job at least once, even across restarts'],
+  ],
   run,
-};
+});

@@ -13,8 +13,8 @@ const needsProcessPattern = /^(watch|lock|elect|ui|exporter|autoscale|demo)\b/;
 /** Such as `put` or `bucket create`. */
 async function commandOf(args: readonly string[]): Promise<string> {
   const [name = '', subcommand] = args.slice(commandIndexOf(args));
-  const [commandModule] = await loadCommands(name);
-  return commandModule !== undefined && 'commands' in commandModule ? `${name} ${subcommand}` : name;
+  const [command] = await loadCommands(name);
+  return command !== undefined && command.run === undefined ? `${name} ${subcommand}` : name;
 }
 
 export class InProcessKvctl {

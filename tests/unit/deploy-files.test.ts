@@ -12,7 +12,6 @@ import { parseSize } from '../../src/base/text/index.js';
 import { daemonUsage, parseDaemonFlags } from '../../src/node/daemon/index.js';
 import { buildJoiningNodeConfig, loadConfig } from '../../src/protocol/config/index.js';
 import { loadCommands } from '../../src/tools/cli/catalogue.js';
-import { commandNameOf } from '../../src/tools/cli/frame/command.js';
 import { allocatorEnv } from '../../src/tools/local-cluster/index.js';
 
 const deployFile = (...path: readonly string[]): string => readFileSync(join('scripts', 'deploy', ...path), 'utf8');
@@ -129,8 +128,8 @@ test('Kubernetes replaces no pod by itself, evicts one at a time, and gives each
 
 test('the readiness probe runs an existing command', async (t) => {
   const [, group = '', word = ''] = /kvctl (\w+) (\w+) "\$KVD_NODE"/.exec(manifests) ?? [];
-  const commands = (await loadCommands(group)).flatMap((found) => ('commands' in found ? found.commands : []));
-  t.true(commands.map(commandNameOf).includes(word), `kvctl ${group} ${word}`);
+  const commands = (await loadCommands(group)).flatMap(({ subcommands = [] }) => subcommands);
+  t.true(commands.map(({ name }) => name).includes(word), `kvctl ${group} ${word}`);
 });
 
 const hasSystemd = spawnSync('systemd-analyze', ['--version']).status === 0;

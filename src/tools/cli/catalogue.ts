@@ -1,13 +1,14 @@
 /**
- * The top-level commands of kvctl, in help order. `commands/node.ts` lists the subcommands of `kvctl node`, and
- * `commands/node/drain.ts` is `kvctl node drain`. The other commands are in folders by topic: `commands/local/up.ts`
- * is `kvctl up`. Commands are loaded lazily, because loading all of them takes as long as running a typical one.
+ * The top-level commands of kvctl, in help order. `commands/node.ts` lists the subcommands of `kvctl node` and defines the
+ * tiny ones, and `commands/node/drain.ts` is `kvctl node drain`. The other commands are in folders by topic:
+ * `commands/local/up.ts` is `kvctl up`. Commands are loaded lazily, because loading all of them takes as long as running
+ * a typical one.
  */
 import { type CatalogueEntry, operationNames, operations } from '../../protocol/operations/index.js';
-import type { CliCommand, CommandGroup } from './frame/command.js';
+import type { CliCommand } from './frame/command.js';
 import type { HelpGroup } from './frame/help.js';
 
-type CommandLoader = () => Promise<CliCommand | CommandGroup>;
+type CommandLoader = () => Promise<CliCommand>;
 
 type CommandEntry = readonly [name: string, load: CommandLoader];
 
@@ -128,7 +129,7 @@ export const isCommand = (commandName: string): boolean =>
  * Loads the command that the first argument names. If it names none, loads all commands, because help, completion and
  * suggestions for unknown commands need all of them.
  */
-export async function loadCommands(firstArgument: string | undefined): Promise<readonly (CliCommand | CommandGroup)[]> {
+export async function loadCommands(firstArgument: string | undefined): Promise<readonly CliCommand[]> {
   const namedLoader = catalogue.get(commandAliases.get(firstArgument ?? '') ?? firstArgument ?? '');
   const loaders = namedLoader === undefined ? [...catalogue.values()] : [namedLoader];
   return Promise.all(loaders.map((load) => load()));

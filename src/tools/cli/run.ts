@@ -4,13 +4,12 @@
  */
 import { exitCodes, type Io, withGuardedTerminals } from '../terminal/index.js';
 import { helpGroups, isCommand, loadCommands } from './catalogue.js';
-import { namedArguments } from './frame/arguments.js';
-import { type CliCommand, type CommandGroup, commandNameOf, shortDescription, stringListArg } from './frame/command.js';
+import { isOperand, type NamedArgument, namedArguments, type ParsedWords, readArguments } from './frame/arguments.js';
+import { argumentsOf, type CliCommand, namesOf, shortDescription, usageOf } from './frame/command.js';
 import { commandIndexOf } from './frame/command-index.js';
-import { type CommandNode, commandNodeOf, matchCommand } from './frame/command-tree.js';
+import { findCommandPath } from './frame/command-tree.js';
 import {
   adaptCompletionScript,
-  type CompletedArguments,
   type CompletionNameRequest,
   completionCommand,
   completionOption,
@@ -18,10 +17,10 @@ import {
   extractShellName,
   printCompletionNames,
 } from './frame/completion.js';
-import { type CliDependencies, Context, type GlobalArguments } from './frame/context.js';
+import { type CliDependencies, Context } from './frame/context.js';
 import {
   findExplicitOptions,
-  overriddenSelectors,
+  overriddenSelectorWarnings,
   refuseDroppedOptionValues,
   refuseSentenceAsOption,
 } from './frame/explicit-options.js';
@@ -31,7 +30,7 @@ import { globalOptions } from './frame/global-options.js';
 import { withBriefGlobalOptions, withGroupedCommands } from './frame/help.js';
 import { checkHelpRequest } from './frame/help-requests.js';
 import { maskOperands, restoreOperand, restoreOperands, restoreOperandsInMessage } from './frame/operands.js';
-import { checkBooleanVariables, normalizeSwitches, swallowedArgumentWarnings } from './frame/switches.js';
+import { checkSwitches, swallowedArgumentWarnings } from './frame/switches.js';
 import { refuseUnknownCommand } from './frame/unknown-command.js';
 import { usageErrorMessage } from './frame/usage-errors.js';
 import {
@@ -39,8 +38,7 @@ import {
   applyEnvironmentDefaults,
   createYargs,
   declareArgument,
-  freeTextOptionName,
-  parserConfiguration,
+  declareCommand,
   type Shell,
 } from './frame/yargs.js';
 
@@ -49,33 +47,21 @@ type ParsedCommandLine = {
   /** The index of the command name in `argv`. */
   readonly commandIndex: number;
   /** The command that the line names, or all commands if it names none. */
-  readonly commands: readonly (CliCommand | CommandGroup)[];
+  readonly commands: readonly CliCommand[];
   /** The command and subcommands that the line names. */
-  readonly path: readonly CommandNode[];
+  readonly path: readonly CliCommand[];
+  /** The arguments that the last of them takes, including the global options. */
+  readonly declared: readonly NamedArgument[];
   /** True if that command's arguments are keys, values or other data. */
   readonly takesData: boolean;
   /** True if the shell is requesting completions for the line. */
   readonly isCompleting: boolean;
   /** The shell named in `kvctl completion SHELL`. */
   readonly shell: Shell | undefined;
-  /** `visible` is what yargs parses. `operands` are the words hidden from it behind placeholders. */
+  /** `maskedArgv` is what yargs parses. `operands` are the words hidden from it behind placeholders. */
   readonly maskedArgv: readonly string[];
   readonly operands: readonly string[];
 };
-
-/** Finds the commands that the line names from `commandIndex` on, and the index after the last. Options may stand between them. */
-function commandPathAt(
-  argv: readonly string[],
-  commandIndex: number,
-  commands: readonly (CliCommand | CommandGroup)[],
-): { readonly path: readonly CommandNode[]; readonly end: number } {
-  const nameIndexes = [commandIndex, commandIndex + 1 + commandIndexOf(argv.slice(commandIndex + 1))];
-  const { path } = matchCommand(
-    nameIndexes.flatMap((index) => argv[index] ?? []),
-    commands,
-  );
-  return { path, end: (nameIndexes[path.length - 1] ?? argv.length) + 1 };
-}
 
 async function parseCommandLine(rawArgv: readonly string[]): Promise<ParsedCommandLine> {
   const { argv: typedArgv, shell } = extractShellName(rawArgv);
@@ -86,54 +72,46 @@ async function parseCommandLine(rawArgv: readonly string[]): Promise<ParsedComma
   const commands = await loadCommands(
     isCompleting && commandIndex === argv.length - 1 ? undefined : argv[commandIndex],
   );
-  const { path, end } = commandPathAt(argv, commandIndex, commands);
-  const topCommand = commands.find((command) => commandNodeOf(command).names[0] === path[0]?.names[0]);
-  const takesData = topCommand?.takesData === true && path.at(-1)?.usage !== '';
-  const firstOperandIndex = topCommand?.readsHelpAsData === true ? end : end + 1;
+  const { path, end } = findCommandPath(argv, commands);
+  const declared = argumentsOf(path.at(-1));
+  const takesData = path[0]?.takesData === true && declared.some(isOperand);
+  const firstOperandIndex = path[0]?.readsHelpAsData === true ? end : end + 1;
   const { visible: maskedArgv, operands } = isCompleting
     ? { visible: argv, operands: [] }
-    : maskOperands(argv, takesData ? firstOperandIndex : argv.length);
-  return { argv, commandIndex, commands, path, takesData, isCompleting, shell, maskedArgv, operands };
+    : maskOperands(argv, declared, takesData ? firstOperandIndex : argv.length);
+  return { argv, commandIndex, commands, path, declared, takesData, isCompleting, shell, maskedArgv, operands };
 }
 
-type HandlerFactory = (command: CliCommand) => (rawArgs: Record<string, unknown>) => Promise<void>;
+type CommandHandler = (command: CliCommand, masked: ParsedWords) => Promise<void>;
 
 /** Registers the commands and their options with yargs. */
 function withCommands(
   parser: Argv,
   { argv, commandIndex, commands, isCompleting }: ParsedCommandLine,
   env: Io['env'],
-  createHandler: HandlerFactory,
+  handle: CommandHandler,
 ): Argv {
   const typedNames = argv.slice(commandIndex, commandIndex + 2);
-  const descriptionOf = (entry: CliCommand | CommandGroup): string =>
-    commandNodeOf(entry).names.some((name) => typedNames.includes(name))
-      ? entry.describe
-      : shortDescription(entry.describe);
   // yargs completes no hidden option.
   const withBriefHelp = (subParser: Argv): Argv => (isCompleting ? subParser : withBriefGlobalOptions(subParser));
-  const addCommand = (parentParser: Argv, command: CliCommand): Argv =>
-    parentParser.command({
-      command: command.command as string,
-      describe: descriptionOf(command),
-      builder: (subParser: Argv) =>
-        applyEnvironmentDefaults(
-          (command.subcommands ?? []).reduce(addCommand, withBriefHelp(command.builder?.(subParser) ?? subParser)),
-          env,
-          command.commandLineOnly,
-        ),
-      handler: createHandler(command),
-    });
-  const addGroup = (parentParser: Argv, group: CommandGroup): Argv => {
-    const missingCommandMessage = `${group.name} requires a command: ${group.commands.map(commandNameOf).join(', ')}`;
-    const builder = (subParser: Argv): Argv =>
-      group.commands.reduce(addCommand, withBriefHelp(subParser)).demandCommand(1, missingCommandMessage);
-    return parentParser.command(group.name, descriptionOf(group), builder);
+  const enter = (subParser: Argv, command: CliCommand): Argv => {
+    const { name, subcommands = [], run: handler } = command;
+    subcommands.reduce(addCommand, withBriefHelp(declareCommand(subParser, command)));
+    if (handler !== undefined) return applyEnvironmentDefaults(subParser, command, env);
+    const subcommandNames = subcommands.map((subcommand) => subcommand.name).join(', ');
+    return subParser.demandCommand(1, `${name} requires a command: ${subcommandNames}`);
   };
-  return commands.reduce(
-    (configured, entry) => ('commands' in entry ? addGroup(configured, entry) : addCommand(configured, entry)),
-    parser,
-  );
+  const addCommand = (parentParser: Argv, command: CliCommand): Argv => {
+    const isTyped = namesOf(command).some((name) => typedNames.includes(name));
+    return parentParser.command({
+      command: usageOf(command),
+      aliases: command.aliases,
+      describe: isTyped ? command.describe : shortDescription(command.describe),
+      builder: (subParser) => enter(subParser, command),
+      handler: (masked) => handle(command, masked),
+    });
+  };
+  return commands.reduce(addCommand, parser);
 }
 
 /**
@@ -142,21 +120,18 @@ function withCommands(
  */
 const withCompletion = (
   parser: Argv,
-  { argv, commands }: ParsedCommandLine,
+  { argv, commands, declared }: ParsedCommandLine,
   requestNames: (names: CompletionNameRequest) => void,
 ): Argv =>
   parser.completion(
     completionCommand,
     'Print a completion script for bash, zsh or fish',
-    (_current: string, args: CompletedArguments, completeByYargs: () => void, done: (candidates: string[]) => void) => {
-      const completionLine = {
-        words: argv.slice(2),
-        operands: args._.slice(1).map(String),
-        freeTextOptionOf: (word: string) => freeTextOptionName(parser, word),
-      };
-      const completions = completionsFor(completionLine, commands);
+    (_current: string, parsed: ParsedWords, completeByYargs: () => void, done: (candidates: string[]) => void) => {
+      const operands = (parsed._ as readonly unknown[]).slice(1).map(String);
+      const completions = completionsFor({ words: argv.slice(2), operands, declared }, commands);
       if (completions === undefined) return completeByYargs();
-      if (typeof completions === 'string') requestNames({ kind: completions, args });
+      if (typeof completions === 'string')
+        requestNames({ kind: completions, args: readArguments(globalOptions, parsed, []) });
       return done(typeof completions === 'string' ? [] : [...completions]);
     },
   );
@@ -175,72 +150,62 @@ const createParser = ({ maskedArgv, shell }: ParsedCommandLine): Argv =>
     // kvctl's own texts are in English, so yargs must not translate its part of the help.
     .locale('en')
     .scriptName('kvctl')
-    .usage(`${helpTitle} the command-line client for Ringraft\n\nUsage: $0 <command> [options]`)
-    .parserConfiguration(parserConfiguration);
+    .usage(`${helpTitle} the command-line client for Ringraft\n\nUsage: $0 <command> [options]`);
 
 /** Refuses what yargs has accepted but misread. Returns the options that the user typed, and warnings about likely slips. */
 function checkArguments(
-  parser: Argv,
-  { argv, maskedArgv, path, takesData }: ParsedCommandLine,
-  args: Record<string, unknown>,
-  rawArgs: Record<string, unknown>,
+  { argv, maskedArgv, declared, takesData }: ParsedCommandLine,
+  parsed: ParsedWords,
+  masked: ParsedWords,
 ) {
-  checkBooleanVariables(parser, args);
-  const explicit = findExplicitOptions(parser, maskedArgv);
-  refuseDroppedOptionValues(parser, explicit, rawArgs);
-  if (takesData)
-    refuseSentenceAsOption(
-      maskedArgv,
-      path.at(-1)?.positionals.includes('value') === true && (args.value ?? args.fromFile) === undefined,
-    );
+  checkSwitches(declared, maskedArgv, parsed);
+  const explicit = findExplicitOptions(declared, maskedArgv);
+  refuseDroppedOptionValues(explicit, masked);
+  if (takesData) refuseSentenceAsOption(declared, maskedArgv, parsed);
+  const [program] = declared.filter(({ gives }) => gives === 'program').flatMap(({ name }) => parsed[name] as string[]);
   const warnings = [
-    ...overriddenSelectors(explicit).map((name) => `--${name} is given more than once: only the last value is used`),
-    ...ambiguityWarnings(argv, stringListArg(args, 'words')[0]),
-    ...(takesData ? swallowedArgumentWarnings(parser, maskedArgv) : []),
+    ...overriddenSelectorWarnings(declared, explicit),
+    ...ambiguityWarnings(argv, program),
+    ...(takesData ? swallowedArgumentWarnings(declared, maskedArgv) : []),
   ];
-  return { typedNames: explicit.map(({ name }) => name), warnings };
+  return { typedNames: explicit.map(({ argument }) => argument.name), warnings };
 }
 
 /** Runs one command line and resolves with the exit code. It never throws for a user error. */
 export async function run(rawArgv: readonly string[], streams: Io, dependencies: CliDependencies): Promise<number> {
   const io = withGuardedTerminals(streams);
   const line = await parseCommandLine(rawArgv);
-  const { argv, commandIndex, commands, path, isCompleting, maskedArgv, operands } = line;
+  const { argv, commandIndex, commands, path, declared, isCompleting, maskedArgv, operands } = line;
   let nameRequest: CompletionNameRequest | undefined;
   let exitCode: number = exitCodes.ok;
   let wantsJson = false;
   const unmask = (rawWords: readonly unknown[]): string[] =>
     rawWords.map((word) => String(restoreOperand(word, operands)));
-  const createHandler: HandlerFactory = (command) => async (rawArgs) => {
+  const handle: CommandHandler = async (command, masked) => {
     if (isCompleting) return;
-    const args = restoreOperands(rawArgs, operands);
-    wantsJson = args.output === 'json';
-    const normalizedArgv = normalizeSwitches(parser, argv);
-    if (normalizedArgv !== undefined) {
-      exitCode = await run(normalizedArgv, io, dependencies);
-      return;
-    }
-    const { typedNames, warnings } = checkArguments(parser, line, args, rawArgs);
-    const typedOptions = Object.fromEntries(typedNames.map((name) => [name, args[name]]));
-    const globalArgs = { ...(args as unknown as GlobalArguments), typedNames, typedOptions, invokedAs: String(args._) };
+    // The line was prepared for the arguments of `path`. Another command could misread its switches.
+    if (command !== path.at(-1))
+      throw new UsageError(`put the command ${command.name} before its options and arguments`);
+    const parsed = restoreOperands(declared, masked, operands);
+    wantsJson = parsed.output === 'json';
+    const { typedNames, warnings } = checkArguments(line, parsed, masked);
+    const typedOptions = Object.fromEntries(typedNames.map((name) => [name, parsed[name]]));
+    const invokedAs = String([masked._].flat().at(-1));
+    const globalArgs = { ...readArguments(globalOptions, parsed, typedNames), invokedAs, typedOptions };
     const context = new Context(io, globalArgs, dependencies);
     for (const warning of warnings) context.warn(warning);
     try {
-      exitCode = (await command.run(context, args)) ?? exitCodes.ok;
+      exitCode = (await command.run?.(context, readArguments(command.args ?? {}, parsed, typedNames))) ?? exitCodes.ok;
     } catch (error) {
       throw command.explainFailure?.(error, context) ?? error;
     } finally {
       await context.close();
     }
   };
-  const parserWithCommands = withCompletion(
-    withCommands(createParser(line), line, io.env, createHandler),
-    line,
-    (names) => {
-      nameRequest = names;
-    },
-  );
-  const parser = parserWithCommands
+  const requestNames = (names: CompletionNameRequest): void => {
+    nameRequest = names;
+  };
+  const parser = withCompletion(withCommands(createParser(line), line, io.env, handle), line, requestNames)
     .demandCommand(1, 'a command is required. See kvctl --help')
     .strict()
     .middleware(({ _: rawWords }) => {
@@ -257,7 +222,7 @@ export async function run(rawArgv: readonly string[], streams: Io, dependencies:
     .fail((message, error) => {
       if (!message) throw error;
       throw new UsageError(
-        restoreOperandsInMessage(usageErrorMessage(message, { parser, maskedArgv, path }), operands),
+        restoreOperandsInMessage(usageErrorMessage(message, { declared, maskedArgv, path }), operands),
       );
     });
   try {

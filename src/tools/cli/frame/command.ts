@@ -1,83 +1,7 @@
-/** The definition of a command (help text, options and handler), and accessors for its parsed arguments. */
-
-import {
-  type Declarations,
-  isOperand,
-  namedArguments,
-  readArguments,
-  type Arguments as TypedArguments,
-} from './arguments.js';
+/** The definition of a command: its names, help, arguments and handler. */
+import { type Arguments, type Declarations, isOperand, type NamedArgument, namedArguments } from './arguments.js';
 import type { Context } from './context.js';
 import { commonOptions } from './global-options.js';
-import { type Argv, declareArgument } from './yargs.js';
-
-export type Arguments = Readonly<Record<string, unknown>>;
-
-/** How the command line of a top-level command, with its subcommands, is read. */
-type OperandRules = {
-  /** The arguments are users' data, which may look like a request for help. */
-  readonly takesData?: true;
-  /** Even the first argument is data if it is `help`. Only for a command that changes nothing: `del help` may ask for help. */
-  readonly readsHelpAsData?: true;
-};
-
-export type CliCommand = OperandRules & {
-  readonly command: string | readonly string[];
-  readonly describe: string;
-  readonly builder?: (parser: Argv) => Argv;
-  /** Options that must be given on the command line. Their `KVCTL_...` environment variables are ignored. */
-  readonly commandLineOnly?: readonly string[];
-  /** Resolves with the exit code; undefined means 0. */
-  readonly run: (context: Context, args: Arguments) => Promise<number | undefined>;
-  readonly explainFailure?: (error: unknown, context: Context) => unknown;
-  /** The subcommands. */
-  readonly subcommands?: readonly CliCommand[];
-};
-
-/** A group of subcommands whose name is not a command itself, such as `cluster` in `kvctl cluster status`. */
-export type CommandGroup = OperandRules & {
-  readonly name: string;
-  readonly describe: string;
-  readonly commands: readonly CliCommand[];
-};
-
-/** Returns the primary name of a command. */
-export const commandNameOf = ({ command }: CliCommand): string => [command].flat()[0]?.split(' ')[0] ?? '';
-
-/** Shortens a description for the list of commands: keeps the text before the first colon, semicolon or parenthesis. */
-export const shortDescription = (description: string): string => description.split(/: |; | \(/, 1)[0] as string;
-
-/** The name under which `Arguments` has an option: `dryRun` for `dry-run`. */
-export const inCamelCase = (name: string): string =>
-  name.replace(/-([a-z])/g, (_, letter: string) => letter.toUpperCase());
-
-export const stringArg = (args: Arguments, name: string): string => String(args[name]);
-export const optionalStringArg = (args: Arguments, name: string): string | undefined =>
-  args[name] === undefined ? undefined : String(args[name]);
-/** Returns the values of a variadic positional argument, or of a repeated option that `run` has joined with commas. */
-export function stringListArg(args: Arguments, name: string): readonly string[] {
-  const value = args[name];
-  if (value === undefined) return [];
-  if (!Array.isArray(value)) return String(value).split(',');
-  // yargs returns `[undefined]` for a list that was not given and has no default.
-  return value.filter((item) => item !== undefined).map(String);
-}
-export const flagArg = (args: Arguments, name: string): boolean => args[name] === true;
-
-/** Returns true for `--name`, false for `--no-name`, and undefined if neither was given. */
-export const optionalFlagArg = (args: Arguments, name: string): boolean | undefined => {
-  const value = args[name];
-  return typeof value === 'boolean' ? value : undefined;
-};
-
-/**
- * The `--available` option: whether a read may fall back to a weaker consistency level. If it is not given, the
- * bucket's mode decides.
- */
-export function availableOptionOf(args: Arguments): { readonly available?: boolean } {
-  const available = optionalFlagArg(args, 'available');
-  return available === undefined ? {} : { available };
-}
 
 export type CommandExample = readonly [commandLine: string, effect: string];
 
@@ -100,37 +24,36 @@ type CommandDefinition<Declared extends Declarations> = {
   readonly explainFailure?: (error: unknown, context: Context) => unknown;
   /** Resolves with the exit code, or with nothing for success. A mere group of subcommands, such as `node`, has none. */
   // biome-ignore lint/suspicious/noConfusingVoidType: a handler that succeeds needs no return statement.
-  readonly run?: (context: Context, args: TypedArguments<Declared>) => Promise<number | void>;
+  readonly run?: (context: Context, args: Arguments<Declared>) => Promise<number | void>;
 };
 
-/** Translates a typed definition into a command with a yargs builder, or into a group if it has no handler. */
-export function defineCommand<Declared extends Declarations = Record<never, never>>(
+export type CliCommand = CommandDefinition<Declarations>;
+
+/** Checks the handler against the declared arguments. The frame passes it the values of exactly those. */
+export const defineCommand = <Declared extends Declarations = Record<never, never>>(
   definition: CommandDefinition<Declared>,
-): CliCommand {
-  const { name, aliases = [], args, conflicts, examples = [], epilogue, run, ...rest } = definition;
-  if (run === undefined) return { ...rest, name, commands: rest.subcommands } as unknown as CliCommand;
-  const declared = namedArguments(args);
-  const operandTexts = declared.filter(isOperand).map(({ name: operand, kind, isRequired }) => {
-    const text = kind === 'operands' ? `${operand}..` : operand;
+): CliCommand => definition as unknown as CliCommand;
+
+/** The primary name, followed by the aliases. */
+export const namesOf = ({ name, aliases = [] }: CliCommand): readonly string[] => [name, ...aliases];
+
+/** All that a line with this command may contain. A command may declare a global option again, to change its rules. */
+export function argumentsOf(command: CliCommand | undefined): readonly NamedArgument[] {
+  const declared = [...commonOptions, ...namedArguments(command?.args)];
+  return [...new Map(declared.map((argument) => [argument.name, argument])).values()];
+}
+
+export const operandsOf = (command: CliCommand | undefined): readonly NamedArgument[] =>
+  namedArguments(command?.args).filter(isOperand);
+
+/** The command as the help shows it, such as `put <key> [value] [more..]`. */
+export function usageOf(command: CliCommand): string {
+  const operandTexts = operandsOf(command).map(({ name, kind, isRequired }) => {
+    const text = kind === 'operands' ? `${name}..` : name;
     return isRequired ? `<${text}>` : `[${text}]`;
   });
-  return {
-    ...rest,
-    command: [[name, ...operandTexts].join(' '), ...aliases],
-    commandLineOnly: declared.filter(({ ignoresEnvironment }) => ignoresEnvironment).map((argument) => argument.name),
-    builder(parser) {
-      for (const argument of declared) {
-        if (!commonOptions.some((common) => common.name === argument.name))
-          declareArgument(parser, argument, rest.subcommands === undefined);
-      }
-      const [first, second] = (conflicts ?? []).map(
-        (conflicting) => declared.find(({ key }) => key === conflicting)?.name,
-      );
-      if (first !== undefined && second !== undefined) parser.conflicts(first, second);
-      for (const [commandLine, effect] of examples) parser.example(commandLine, effect);
-      return epilogue === undefined ? parser : parser.epilogue(epilogue);
-    },
-    run: async (context, parsed) =>
-      (await run(context, readArguments(args ?? ({} as Declared), parsed, context.args.typedNames ?? []))) ?? undefined,
-  };
+  return [command.name, ...operandTexts].join(' ');
 }
+
+/** Shortens a description for the list of commands: keeps the text before the first colon, semicolon or parenthesis. */
+export const shortDescription = (description: string): string => description.split(/: |; | \(/, 1)[0] as string;

@@ -5,8 +5,9 @@
 
 import { allShards, type ClusterMapAnswer } from '../../../protocol/wire/index.js';
 import type { Io } from '../../terminal/index.js';
-import type { CliCommand, CommandGroup } from './command.js';
-import { type CommandNode, matchCommand } from './command-tree.js';
+import { findFreeTextArgument, type NamedArgument } from './arguments.js';
+import { type CliCommand, namesOf, operandsOf } from './command.js';
+import { matchCommand } from './command-tree.js';
 import { type CliDependencies, Context, type GlobalArguments } from './context.js';
 import { type Shell, shells } from './yargs.js';
 
@@ -75,29 +76,24 @@ const nameKindByArgument: Readonly<Record<string, CompletionNameKind | typeof no
 /** These commands take a new name, so existing names are not offered. */
 const commandsWithNewName = ['bucket create', 'node add'];
 
-/** The arguments as yargs passes them to the completion callback. */
-export type CompletedArguments = GlobalArguments & { readonly _: readonly (string | number)[] };
-
 export type CompletionLine = {
   /** The words after `kvctl`. The last one is being typed. */
   readonly words: readonly string[];
   /** `words` without the options and their values. */
   readonly operands: readonly string[];
-  /** Returns the name of the option that `word` spells, if that option takes a free-form value. */
-  readonly freeTextOptionOf: (word: string) => string | undefined;
+  /** The arguments that the line may contain. */
+  readonly declared: readonly NamedArgument[];
 };
 
 /**
  * Returns the command names to offer for `word` in the cases that yargs misses, or undefined to leave completion to
  * yargs.
  */
-function commandCandidates(word: string, commandNodes: readonly CommandNode[]): readonly string[] | undefined {
-  const primaryNames = commandNodes.map(({ names: commandNames }) => commandNames[0] as string);
+function commandCandidates(word: string, commands: readonly CliCommand[]): readonly string[] | undefined {
+  const primaryNames = commands.map(({ name }) => name);
   // yargs treats `get` as complete, although it may become `getdel`.
   if (primaryNames.includes(word)) return primaryNames;
-  return primaryNames.some((name) => name.startsWith(word))
-    ? undefined
-    : commandNodes.flatMap(({ names: commandNames }) => commandNames);
+  return primaryNames.some((name) => name.startsWith(word)) ? undefined : commands.flatMap(namesOf);
 }
 
 /**
@@ -105,22 +101,21 @@ function commandCandidates(word: string, commandNodes: readonly CommandNode[]): 
  * completion to yargs.
  */
 export function completionsFor(
-  { words, operands, freeTextOptionOf }: CompletionLine,
-  commands: readonly (CliCommand | CommandGroup)[],
+  { words, operands, declared }: CompletionLine,
+  commands: readonly CliCommand[],
 ): readonly string[] | CompletionNameKind | undefined {
   // Bash splits `--bucket=cities` into three words.
   const typedWords = words.filter((word) => word !== '=');
-  const option = freeTextOptionOf(typedWords.at(-2) ?? '');
+  const option = findFreeTextArgument(declared, typedWords.at(-2) ?? '')?.name;
   if (option !== undefined) return nameKindByOption[option] ?? noCandidates;
   if (typedWords.at(-1)?.startsWith('-') === true) return undefined;
   if (operands.length === 2 && operands[0] === completionCommand) return shells;
   const { path, remainingArgs, candidates } = matchCommand(operands.slice(0, -1), commands);
   if (remainingArgs.length === 0 && candidates.length > 0 && operands.at(-1) !== '')
     return commandCandidates(operands.at(-1) as string, candidates);
-  const positionals = path.at(-1)?.positionals ?? [];
+  const positionals = operandsOf(path.at(-1)).map(({ name }) => name);
   const argument = positionals[Math.min(remainingArgs.length, positionals.length - 1)];
-  if (argument === undefined || commandsWithNewName.includes(path.map((word) => word.names[0]).join(' ')))
-    return undefined;
+  if (argument === undefined || commandsWithNewName.includes(path.map(({ name }) => name).join(' '))) return undefined;
   return nameKindByArgument[argument];
 }
 

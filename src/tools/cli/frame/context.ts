@@ -1,4 +1,4 @@
-/** The context passed to every command: the resolved global options and the connection to the cluster. */
+/** The context passed to every command: the resolved global options, the printer and the connection to the cluster. */
 import {
   type Clock,
   isRingraftError,
@@ -7,7 +7,7 @@ import {
   systemClock,
   withAdviceIfDenied,
 } from '../../../base/index.js';
-import { decodeText, type Encoding, parseDuration } from '../../../base/text/index.js';
+import { decodeText, parseDuration } from '../../../base/text/index.js';
 import type {
   ChangePage,
   ChangesConnection,
@@ -18,7 +18,7 @@ import type {
   StreamAddress,
   WatchedKeyRange,
 } from '../../../client/connection/index.js';
-import type { Consistency, KeyClient, RingraftClient } from '../../../client/core/index.js';
+import type { KeyClient, RingraftClient } from '../../../client/core/index.js';
 import { type ClusterConfig, loadConfig } from '../../../protocol/config/index.js';
 import { mapSubject } from '../../../protocol/wire/index.js';
 import {
@@ -41,26 +41,12 @@ import {
   table,
   write,
 } from '../../terminal/index.js';
-import { inKebabCase } from './arguments.js';
+import type { Arguments } from './arguments.js';
 import { ClusterSelection, type ConnectionTarget } from './cluster-selection.js';
-import { defaultTimeout, type OutputFormat } from './global-options.js';
+import { defaultTimeout, type globalOptions } from './global-options.js';
 
-export type { OutputFormat };
-
-/** The global options as yargs parses them. */
-export type GlobalArguments = {
-  readonly output?: OutputFormat | undefined;
-  readonly server?: string | undefined;
-  readonly cluster?: string | undefined;
-  readonly config?: string | undefined;
-  readonly bucket: string;
-  readonly timeout?: string | undefined;
-  readonly consistency?: Consistency | undefined;
-  readonly keyEncoding: Encoding;
-  readonly valueEncoding: Encoding;
-  readonly stateDir?: string | undefined;
-  /** The value-taking options that appear on the command line, as opposed to defaults and environment variables. */
-  readonly typedNames?: readonly string[];
+/** The global options, and what else the frame knows about the command line. */
+export type GlobalArguments = Arguments<typeof globalOptions> & {
   /** The name or alias by which the command was called. */
   readonly invokedAs?: string;
   /** The value-taking options on the command line, by name and in order, for a message that repeats them. */
@@ -123,12 +109,9 @@ export class Context {
     this.clusterSelection = new ClusterSelection(args, io.env, this.processes);
   }
 
-  /**
-   * Returns whether a value-taking option is on the command line. An environment variable does not count, because it
-   * may be meant for other commands.
-   */
-  isOnCommandLine(option: string): boolean {
-    return this.args.typedNames?.includes(inKebabCase(option)) === true;
+  /** An environment variable does not count, because it may be meant for other commands. */
+  isOnCommandLine(option: keyof typeof globalOptions): boolean {
+    return this.args.isOnCommandLine(option);
   }
 
   /**

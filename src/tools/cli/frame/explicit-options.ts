@@ -1,88 +1,72 @@
 /** Finds the value-taking options on the command line, and reports those whose value yargs would silently drop. */
-import { type Arguments, stringListArg } from './command.js';
+import { findFreeTextArgument, inKebabCase, isOperand, type NamedArgument, type ParsedWords } from './arguments.js';
 import { operandAdvice, UsageError } from './failure.js';
-import { type Argv, freeTextOptionName, inKebabCase, positionalsOf } from './yargs.js';
 
 /** `value` is undefined if the option was given as `--no-NAME`. */
-export type ExplicitOption = { readonly name: string; readonly value: string | undefined };
-
-/**
- * Options that select what a command acts on. As for all options, the last value overrides earlier ones, such as those
- * of a shell alias. But a user who gives two of these may expect both to apply.
- */
-const selectorOptions = [
-  'prefix',
-  'key',
-  'value',
-  'field',
-  'lease',
-  'revision',
-  'rank',
-  'from-file',
-  'exec',
-  'from',
-  'to',
-  'at',
-  'as',
-  'id',
-  'source',
-  'from-nats-kv',
-  'redis-database',
-  'zones',
-];
+export type ExplicitOption = { readonly argument: NamedArgument; readonly value: string | undefined };
 
 /** In combined short options, the last letter takes the value. */
-const nameOfOption = (parser: Argv, option: string): string | undefined =>
+const argumentOf = (declared: readonly NamedArgument[], option: string): NamedArgument | undefined =>
   option.startsWith('--')
-    ? (freeTextOptionName(parser, option) ?? freeTextOptionName(parser, inKebabCase(option)))
-    : freeTextOptionName(parser, `-${option.at(-1)}`);
+    ? (findFreeTextArgument(declared, option) ?? findFreeTextArgument(declared, inKebabCase(option)))
+    : findFreeTextArgument(declared, `-${option.at(-1)}`);
 
 /** `maskedArgv` is the command line as yargs sees it, without the operands after `--`. */
-export function findExplicitOptions(parser: Argv, maskedArgv: readonly string[]): readonly ExplicitOption[] {
+export function findExplicitOptions(
+  declared: readonly NamedArgument[],
+  maskedArgv: readonly string[],
+): readonly ExplicitOption[] {
   return maskedArgv.flatMap((word, index): readonly ExplicitOption[] => {
     const [, negation, option, inlineValue] = /^(--no-)?([\w-]+)(?:=(.*))?$/s.exec(word) ?? [];
     if (option === undefined || !word.startsWith('-')) return [];
-    const name = nameOfOption(parser, negation === undefined ? option : `--${option}`);
-    if (name === undefined) return [];
-    return [{ name, value: negation === undefined ? (inlineValue ?? maskedArgv[index + 1] ?? '') : undefined }];
+    const argument = argumentOf(declared, negation === undefined ? option : `--${option}`);
+    if (argument === undefined) return [];
+    return [{ argument, value: negation === undefined ? (inlineValue ?? maskedArgv[index + 1] ?? '') : undefined }];
   });
 }
 
-const hasSeveralValues = (explicitOptions: readonly ExplicitOption[], option: string): boolean =>
-  new Set(explicitOptions.filter(({ name }) => name === option).map(({ value }) => value)).size > 1;
+const hasSeveralValues = (explicitOptions: readonly ExplicitOption[], option: NamedArgument): boolean =>
+  new Set(explicitOptions.filter(({ argument }) => argument === option).map(({ value }) => value)).size > 1;
 
-export const overriddenSelectors = (explicitOptions: readonly ExplicitOption[]): readonly string[] =>
-  selectorOptions.filter((name) => hasSeveralValues(explicitOptions, name));
+/** As for all options, the last value of a selector overrides earlier ones, such as those of a shell alias. */
+export const overriddenSelectorWarnings = (
+  declared: readonly NamedArgument[],
+  explicitOptions: readonly ExplicitOption[],
+): readonly string[] =>
+  declared
+    .filter((argument) => argument.selects && hasSeveralValues(explicitOptions, argument))
+    .map(({ name }) => `--${name} is given more than once: only the last value is used`);
 
 /**
  * yargs reads the one word `-t 5s` as an option with its value, and `-h is short` as `--no-help`. Throws a UsageError for
  * the latter, and for the former if the command would then take its value from standard input.
  */
-export function refuseSentenceAsOption(maskedArgv: readonly string[], isValueMissing: boolean): void {
+export function refuseSentenceAsOption(
+  declared: readonly NamedArgument[],
+  maskedArgv: readonly string[],
+  parsed: ParsedWords,
+): void {
+  const valueSources = declared.filter(({ gives }) => gives === 'value');
+  const isValueMissing = valueSources.length > 0 && valueSources.every(({ name }) => parsed[name] === undefined);
   const sentence = maskedArgv.find((word) => (isValueMissing ? /^-[A-Za-z]\s/ : /^-h\s/).test(word));
   if (sentence === undefined) return;
   throw new UsageError(`${JSON.stringify(sentence)} begins like an option. ${operandAdvice}`);
 }
 
-/** Throws a UsageError that names the option whose value would be lost. */
-export function refuseDroppedOptionValues(
-  parser: Argv,
-  explicitOptions: readonly ExplicitOption[],
-  args: Arguments,
-): void {
-  const positionals = positionalsOf(parser);
-  for (const { name, value } of explicitOptions) {
+/** Throws a UsageError that names the option whose value would be lost. `masked` still has the placeholders. */
+export function refuseDroppedOptionValues(explicitOptions: readonly ExplicitOption[], masked: ParsedWords): void {
+  for (const { argument, value } of explicitOptions) {
+    const { name, isNegatable, repetitionAdvice } = argument;
     if (value === undefined) {
-      // yargs would set the option to `false`, which would become a request id, a key or a path. `--announce` does
-      // accept false.
-      if (name !== 'announce')
+      // yargs would set the option to `false`, which would become a request id, a key or a path.
+      if (!isNegatable)
         throw new UsageError(`unknown option --no-${name}: --${name} requires a value, and cannot be negated`);
-    } else if (positionals.includes(name)) {
-      // yargs uses `--key` as the positional argument `<key>`, but drops it if that argument is given too.
-      const isUsed = args[name] === value || (Array.isArray(args[name]) && stringListArg(args, name).includes(value));
+    } else if (isOperand(argument)) {
+      // yargs uses `--key` as the operand `<key>`, but drops it if that operand is given too.
+      const isUsed = [masked[name]].flat().includes(value);
       if (!isUsed) throw new UsageError(`unknown option --${name}. Pass ${JSON.stringify(value)} as an argument`);
-    } else if (name === 'filter' && hasSeveralValues(explicitOptions, name)) {
-      throw new UsageError(`--${name} can be given only once. Separate several patterns with spaces`);
+    } else if (repetitionAdvice !== undefined && hasSeveralValues(explicitOptions, argument)) {
+      throw new UsageError(`--${name} can be given only once. ${repetitionAdvice}`);
     }
   }
 }

@@ -3,22 +3,22 @@
  * not exit with 0: a script would take the help for a value, or a write for done.
  */
 import { shellQuote } from '../../../base/text/index.js';
-import type { CliCommand, CommandGroup } from './command.js';
-import { type CommandNode, matchCommand } from './command-tree.js';
+import { type CliCommand, operandsOf } from './command.js';
+import { matchCommand } from './command-tree.js';
 import { operandAdvice, UsageError } from './failure.js';
 import { refuseUnknownCommand } from './unknown-command.js';
 
 type HelpRequestLine = {
   readonly maskedArgv: readonly string[];
-  readonly commands: readonly (CliCommand | CommandGroup)[];
+  readonly commands: readonly CliCommand[];
   readonly takesData: boolean;
 };
 
 const helpFlagPattern = /^(-h|--(h|help|version)(=\w+)?)$/;
 
 /** Whether the command has room for one more argument than these. */
-const acceptsMoreOperands = ({ positionals, usage }: CommandNode, operands: readonly string[]): boolean =>
-  operands.length < positionals.length || usage.includes('..');
+const acceptsMoreOperands = (command: CliCommand, operands: readonly string[]): boolean =>
+  operandsOf(command).some(({ kind }, index) => kind === 'operands' || index >= operands.length);
 
 /**
  * Throws a UsageError if the line does not ask for help. Returns an error message if it may as well be meant as data, in

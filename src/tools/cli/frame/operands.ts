@@ -2,8 +2,9 @@
  * Processes the command line before and after yargs, so that keys and values stay text and the operands after `--` are
  * preserved.
  */
+import { inKebabCase, type NamedArgument, type ParsedWords } from './arguments.js';
 import { completionOption } from './completion.js';
-import { inKebabCase } from './yargs.js';
+import { normalizeSwitch } from './switches.js';
 
 /**
  * The prefix of the placeholder that replaces an operand while yargs parses, so that yargs cannot mistake it for an
@@ -18,11 +19,13 @@ const placeholderPrefix = '\u0000operand';
 const isDashedText = (word: string): boolean => /^-(?!-?[A-Za-z]|\d*\.?\d+$)/.test(word);
 
 /**
- * Replaces operands with placeholders. From the index `firstOperandIndex` on, the word `help` is an operand.
+ * Returns the line for yargs, in which placeholders replace operands. From the index `firstOperandIndex` on, the word
+ * `help` is an operand.
  */
 export function maskOperands(
   argv: readonly string[],
-  firstOperandIndex = argv.length,
+  declared: readonly NamedArgument[],
+  firstOperandIndex: number,
 ): { visible: string[]; operands: readonly string[] } {
   const separatorIndex = argv.includes('--') ? argv.indexOf('--') : argv.length;
   const operands: string[] = [];
@@ -30,25 +33,12 @@ export function maskOperands(
   // yargs treats a final `help` as the help command, which would swallow a key or value.
   const isText = (word: string, index: number): boolean =>
     (word === 'help' && index >= firstOperandIndex) || word === completionOption || isDashedText(word);
-  const maskedOptions = joinRepeatedOptions(argv.slice(0, separatorIndex)).map((word, index) =>
+  const options = argv.slice(0, separatorIndex).map((word) => normalizeSwitch(declared, word));
+  const maskedOptions = joinRepeatedOptions(options, declared).map((word, index) =>
     isText(word, index) ? mask(word) : word,
   );
   return { visible: [...maskedOptions, ...argv.slice(separatorIndex + 1).map(mask)], operands };
 }
-
-/** The arguments that are lists. For any other repeated argument, the last value wins. */
-const variadicArguments = [
-  'settings',
-  'keys',
-  'conditions',
-  'nodes',
-  'ids',
-  'groups',
-  'direction',
-  'more',
-  'words',
-  'members',
-];
 
 export const restoreOperand = (value: unknown, operands: readonly string[]): unknown =>
   typeof value === 'string' && value.startsWith(placeholderPrefix)
@@ -64,37 +54,28 @@ export const restoreOperandsInMessage = (message: string, operands: readonly str
       (_, indexText: string) => operands[Number(indexText)] as string,
     );
 
-export function restoreOperands(args: Record<string, unknown>, operands: readonly string[]): Record<string, unknown> {
-  const restore = (value: unknown): unknown => restoreOperand(value, operands);
-  const restored: Record<string, unknown> = {};
-  for (const [name, value] of Object.entries(args)) {
-    const isList = Array.isArray(value);
-    restored[name] =
-      isList && variadicArguments.includes(name) ? value.map(restore) : restore(isList ? value.at(-1) : value);
-  }
-  return restored;
+/** Restores the operands in the parsed arguments. Of several values of an argument that is not a list, the last one wins. */
+export function restoreOperands(
+  declared: readonly NamedArgument[],
+  masked: ParsedWords,
+  operands: readonly string[],
+): ParsedWords {
+  const entries = declared.map(({ name, kind }) => {
+    const values = [masked[name]].flat().map((value) => restoreOperand(value, operands));
+    return [name, kind === 'operands' ? values : values.at(-1)];
+  });
+  return Object.fromEntries(entries);
 }
 
-const repeatableOptions = [
-  '--add',
-  '--remove',
-  '--node',
-  '--app',
-  '--bucket-kind',
-  '--host',
-  '--add-app',
-  '--remove-app',
-  '--rotate-key',
-];
-
-/** `--nodes` takes names, which add up, or a count, of which the last wins. */
-const isRepeatable = (option: string, value: string): boolean =>
-  repeatableOptions.includes(option) || (option === '--nodes' && !/^\d+$/.test(value));
+function isRepeatable(declared: readonly NamedArgument[], option: string, value: string): boolean {
+  const repeats = declared.find(({ name }) => option === `--${name}`)?.repeats;
+  return repeats === true || repeats?.(value) === true;
+}
 
 /**
  * Joins the values of each repeatable option into one comma-separated list, because yargs would keep only the last one.
  */
-function joinRepeatedOptions(argv: readonly string[]): string[] {
+function joinRepeatedOptions(argv: readonly string[], declared: readonly NamedArgument[]): string[] {
   const indexByOption = new Map<string, number>();
   const joinedArgv: string[] = [];
   for (let index = 0; index < argv.length; index++) {
@@ -104,7 +85,7 @@ function joinRepeatedOptions(argv: readonly string[]): string[] {
     const name = inKebabCase(typedName);
     const hasInlineValue = word.length > typedName.length;
     const value = hasInlineValue ? word.slice(typedName.length + 1) : argv[index + 1];
-    if (value === undefined || !isRepeatable(name, value) || (!hasInlineValue && value.startsWith('-'))) {
+    if (value === undefined || !isRepeatable(declared, name, value) || (!hasInlineValue && value.startsWith('-'))) {
       joinedArgv.push(word);
       continue;
     }

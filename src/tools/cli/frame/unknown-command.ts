@@ -1,7 +1,7 @@
 /** Suggestions for unknown commands: a similar command name, or the kvctl equivalent of another tool's command. */
 import { closestName } from '../../../base/index.js';
-import type { CliCommand, CommandGroup } from './command.js';
-import { type CommandNode, matchCommand } from './command-tree.js';
+import { type CliCommand, namesOf } from './command.js';
+import { matchCommand } from './command-tree.js';
 import { UsageError } from './failure.js';
 
 /** Maps commands of etcdctl, redis-cli, `nats kv` and similar tools to their kvctl equivalents. */
@@ -98,31 +98,24 @@ const unneededCommandReasons: Readonly<Record<string, string>> = {
 const minPrefixLength = 2;
 
 /** Finds the command whose name is similar to `word` or starts with it. */
-function findSimilarCommand(word: string, commandNodes: readonly CommandNode[]): string | undefined {
-  const suggestion = closestName(
-    word,
-    commandNodes.flatMap(({ names }) => names),
-  );
-  const isMatch = ({ names }: CommandNode): boolean =>
+function findSimilarCommand(word: string, commands: readonly CliCommand[]): string | undefined {
+  const suggestion = closestName(word, commands.flatMap(namesOf));
+  const isMatch = (command: CliCommand): boolean =>
     suggestion === undefined
-      ? word.length >= minPrefixLength && names.some((name) => name.startsWith(word))
-      : names.includes(suggestion);
-  return commandNodes.find(isMatch)?.names[0];
+      ? word.length >= minPrefixLength && namesOf(command).some((name) => name.startsWith(word))
+      : namesOf(command).includes(suggestion);
+  return commands.find(isMatch)?.name;
 }
 
 /** Finds subcommands with this name, such as `node drain` for `drain`. */
-const findAsSubcommand = (word: string, commandNodes: readonly CommandNode[]): readonly string[] =>
-  commandNodes.flatMap(({ names, subcommands }) =>
+const findAsSubcommand = (word: string, commands: readonly CliCommand[]): readonly string[] =>
+  commands.flatMap(({ name, subcommands = [] }) =>
     subcommands
-      .filter((subcommand) => subcommand.names.includes(word))
-      .map((subcommand) => `${names[0]} ${subcommand.names[0]}`),
+      .filter((subcommand) => namesOf(subcommand).includes(word))
+      .map((subcommand) => `${name} ${subcommand.name}`),
   );
 
-function unknownCommandMessage(
-  operands: readonly string[],
-  index: number,
-  commandNodes: readonly CommandNode[],
-): string {
+function unknownCommandMessage(operands: readonly string[], index: number, commands: readonly CliCommand[]): string {
   const parentWords = operands.slice(0, index);
   const word = operands[index] as string;
   const fullName = (name: string): string => [...parentWords, name].join(' ');
@@ -130,22 +123,19 @@ function unknownCommandMessage(
     .map((phrase) => phrase.join(' ').toLowerCase())
     .find((phrase) => Object.hasOwn(foreignCommandEquivalents, phrase));
   const name = word.toLowerCase();
-  const suggestion = foreignCommand === undefined ? findSimilarCommand(name, commandNodes) : undefined;
-  const subcommandMatches = findAsSubcommand(name, commandNodes);
+  const suggestion = foreignCommand === undefined ? findSimilarCommand(name, commands) : undefined;
+  const subcommandMatches = findAsSubcommand(name, commands);
   const prefix = `unknown command "${fullName(word)}"`;
   if (index === 0 && Object.hasOwn(unneededCommandReasons, name)) return `${prefix}; ${unneededCommandReasons[name]}`;
   if (foreignCommand !== undefined) return `${prefix}; did you mean ${foreignCommandEquivalents[foreignCommand]}?`;
   if (suggestion !== undefined) return `${prefix}; did you mean ${fullName(suggestion)}?`;
   if (subcommandMatches.length > 0) return `${prefix}; did you mean ${subcommandMatches.join(' or ')}?`;
   if (index === 0) return `${prefix}; kvctl --help lists the commands`;
-  return `${prefix}; ${parentWords.join(' ')} has these commands: ${commandNodes.map(({ names }) => names[0]).join(', ')}`;
+  return `${prefix}; ${parentWords.join(' ')} has these commands: ${commands.map((command) => command.name).join(', ')}`;
 }
 
 /** Throws a UsageError for the first unknown command name. `operands` is the command line without its options. */
-export function refuseUnknownCommand(
-  operands: readonly string[],
-  commands: readonly (CliCommand | CommandGroup)[],
-): void {
+export function refuseUnknownCommand(operands: readonly string[], commands: readonly CliCommand[]): void {
   const { path, remainingArgs, candidates } = matchCommand(operands, commands);
   if (remainingArgs.length > 0 && candidates.length > 0)
     throw new UsageError(unknownCommandMessage(operands, path.length, candidates));

@@ -1,7 +1,10 @@
-/** The only file that imports yargs. */
+/** Tells yargs about the declared commands and arguments. The only file that imports yargs. */
 import yargs, { type Argv } from 'yargs';
 import { tryParseSwitch } from '../../../base/text/index.js';
-import type { NamedArgument } from './arguments.js';
+import type { Io } from '../../terminal/index.js';
+import { envVariableOf, isOperand, type NamedArgument, namedArguments, spellingsOf } from './arguments.js';
+import { argumentsOf, type CliCommand } from './command.js';
+import { commonOptions } from './global-options.js';
 
 export type { Argv } from 'yargs';
 
@@ -28,7 +31,7 @@ export function createYargs(argv: readonly string[], shell: Shell | undefined): 
   const { SHELL } = process.env;
   if (shell !== undefined) process.env.SHELL = shell;
   try {
-    return withoutHelpCache(yargs(argv));
+    return withoutHelpCache(yargs(argv)).parserConfiguration(parserConfiguration);
   } finally {
     if (SHELL === undefined) delete process.env.SHELL;
     else process.env.SHELL = SHELL;
@@ -36,90 +39,12 @@ export function createYargs(argv: readonly string[], shell: Shell | undefined): 
 }
 
 /** Keys and values are never parsed as numbers. If an option is repeated, the last value wins. */
-export const parserConfiguration = {
+const parserConfiguration = {
   'parse-numbers': false,
   'parse-positional-numbers': false,
   'duplicate-arguments-array': false,
   'dot-notation': false,
 };
-
-/** The methods with which yargs exposes the declared options. Its type definitions omit them. */
-type YargsOptionAccessors = {
-  getOptions(): {
-    readonly key: Readonly<Record<string, unknown>>;
-    readonly boolean: readonly string[];
-    readonly alias: Readonly<Record<string, readonly string[]>>;
-    readonly choices: Readonly<Record<string, unknown>>;
-  };
-  getGroups(): Readonly<Record<string, readonly string[]>>;
-};
-
-const builtInOptions = ['help', 'version'];
-
-export const inKebabCase = (name: string): string => name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
-
-export const envVariableOf = (option: string): string => `KVCTL_${option.replaceAll('-', '_').toUpperCase()}`;
-
-/** Returns the names and aliases of the running command's boolean options. */
-export function switchesOf(parser: Argv): readonly string[] {
-  const { boolean, alias } = (parser as unknown as YargsOptionAccessors).getOptions();
-  return boolean.flatMap((name) => [name, ...(alias[name] ?? [])]);
-}
-
-export const positionalsOf = (parser: Argv): readonly string[] =>
-  (parser as unknown as YargsOptionAccessors).getGroups()['Positionals:'] ?? [];
-
-export const longOptionsOf = (parser: Argv): readonly string[] =>
-  Object.keys((parser as unknown as YargsOptionAccessors).getOptions().key).filter(
-    (name) => name.length > 1 && !positionalsOf(parser).includes(name),
-  );
-
-/** Returns the first option in `maskedArgv` that the running command does not declare, as typed but without `=VALUE`. */
-export function undeclaredOption(parser: Argv, maskedArgv: readonly string[]): string | undefined {
-  const { key, alias } = (parser as unknown as YargsOptionAccessors).getOptions();
-  const names = [...Object.keys(key), ...Object.values(alias).flat()];
-  const normalize = (name: string): string => name.replaceAll('-', '').toLowerCase();
-  const declaredNames = names.flatMap((name) => [name, `no${name}`]).map(normalize);
-  const isUndeclared = (word: string): boolean => {
-    const longName = /^--([^=]+)/.exec(word)?.[1];
-    if (longName !== undefined) return !declaredNames.includes(normalize(longName));
-    // Short options can be combined, and only the last one can have a value.
-    const letters = [...(/^-([A-Za-z]+)/.exec(word)?.[1] ?? '')];
-    const allowedNamesAt = (index: number): readonly string[] =>
-      index < letters.length - 1 ? switchesOf(parser) : names;
-    return letters.some((letter, index) => !allowedNamesAt(index).includes(letter));
-  };
-  return maskedArgv.find(isUndeclared)?.split('=', 1)[0];
-}
-
-/**
- * Takes option defaults from environment variables, such as `key-encoding` from KVCTL_KEY_ENCODING. Only the running
- * command's options are read. yargs' own `env` treats every variable with the prefix as an option, and so would reject
- * variables meant for other commands.
- */
-export function applyEnvironmentDefaults(
-  parser: Argv,
-  env: Readonly<Record<string, string | undefined>>,
-  commandLineOnly: readonly string[] = [],
-): Argv {
-  const { key, boolean } = (parser as unknown as YargsOptionAccessors).getOptions();
-  const excludedOptions = [...builtInOptions, ...commandLineOnly, ...positionalsOf(parser)];
-  for (const name of Object.keys(key)) {
-    const value = env[envVariableOf(name)];
-    if (value === undefined || value === '' || excludedOptions.includes(name)) continue;
-    parser.default(name, boolean.includes(name) ? (tryParseSwitch(value) ?? value) : value);
-  }
-  return parser;
-}
-
-/** Returns the name of the option that `word` spells, if that option takes a value and has no fixed choices. */
-export function freeTextOptionName(parser: Argv, word: string): string | undefined {
-  const { key, boolean, alias, choices } = (parser as unknown as YargsOptionAccessors).getOptions();
-  const typedName = /^--?([^=]+)$/.exec(word)?.[1];
-  if (typedName === undefined) return undefined;
-  const name = Object.keys(key).find((candidate) => candidate === typedName || alias[candidate]?.includes(typedName));
-  return name === undefined || boolean.includes(name) || Object.hasOwn(choices, name) ? undefined : name;
-}
 
 /** `isInherited` tells whether the subcommands take the option too. */
 export function declareArgument(parser: Argv, argument: NamedArgument, isInherited: boolean): Argv {
@@ -140,4 +65,34 @@ export function declareArgument(parser: Argv, argument: NamedArgument, isInherit
     requiresArg: argument.requiresValue,
     global: isInherited,
   });
+}
+
+/** Declares a command's own arguments, and the rest of its help. */
+export function declareCommand(
+  parser: Argv,
+  { args, conflicts, examples = [], epilogue, subcommands }: CliCommand,
+): Argv {
+  const declared = namedArguments(args).filter(({ name }) => !commonOptions.some((common) => common.name === name));
+  for (const argument of declared) declareArgument(parser, argument, subcommands === undefined);
+  const [first, second] = (conflicts ?? []).map((conflicting) => declared.find(({ key }) => key === conflicting)?.name);
+  if (first !== undefined && second !== undefined) parser.conflicts(first, second);
+  for (const [commandLine, effect] of examples) parser.example(commandLine, effect);
+  return epilogue === undefined ? parser : parser.epilogue(epilogue);
+}
+
+/**
+ * Takes option defaults from environment variables, such as `key-encoding` from KVCTL_KEY_ENCODING. Only the running
+ * command's options are read. yargs' own `env` treats every variable with the prefix as an option, and so would reject
+ * variables meant for other commands.
+ */
+export function applyEnvironmentDefaults(parser: Argv, command: CliCommand, env: Io['env']): Argv {
+  for (const argument of argumentsOf(command)) {
+    if (argument.ignoresEnvironment || isOperand(argument)) continue;
+    // An alias has a variable too, except that of a choice.
+    for (const name of argument.kind === 'choice' ? [argument.name] : spellingsOf(argument)) {
+      const value = env[envVariableOf(name)];
+      if (value) parser.default(name, argument.kind === 'flag' ? (tryParseSwitch(value) ?? value) : value);
+    }
+  }
+  return parser;
 }

@@ -9,14 +9,12 @@ import test from '#ava';
 import { packageRoot } from '../../../../src/base/index.js';
 import { commandAliases, generatedCommandNames, loadCommands } from '../../../../src/tools/cli/catalogue.js';
 import { inCamelCase } from '../../../../src/tools/cli/frame/arguments.js';
-import { type CliCommand, type CommandGroup, commandNameOf } from '../../../../src/tools/cli/frame/command.js';
+import type { CliCommand } from '../../../../src/tools/cli/frame/command.js';
 import { kvctl } from '../../../support/fakes/fake-client.js';
 
-const wordOf = (loaded: CliCommand | CommandGroup): string =>
-  'commands' in loaded ? loaded.name : commandNameOf(loaded);
+const wordOf = ({ name }: CliCommand): string => name;
 
-const belowOf = (loaded: CliCommand | CommandGroup): readonly CliCommand[] =>
-  'commands' in loaded ? loaded.commands : (loaded.subcommands ?? []);
+const belowOf = ({ subcommands = [] }: CliCommand): readonly CliCommand[] => subcommands;
 
 test('arguments that name a command load only that command', async (t) => {
   const all = await loadCommands(undefined);
@@ -29,7 +27,7 @@ test('arguments that name a command load only that command', async (t) => {
 
 test('an alias is known before its command is loaded, and is a word of its own', async (t) => {
   const all = await loadCommands(undefined);
-  const own = all.flatMap((loaded) => ('commands' in loaded ? [] : [loaded.command].flat().slice(1)));
+  const own = all.flatMap(({ aliases = [] }) => aliases);
   t.deepEqual([...own].sort(), [...commandAliases.keys()].sort());
   for (const [other, word] of commandAliases) t.deepEqual((await loadCommands(other)).map(wordOf), [word]);
 });
@@ -43,7 +41,7 @@ test('arguments that name no command load all of them, for help, completion and 
 });
 
 const isCommand = (value: unknown): boolean =>
-  typeof value === 'object' && value !== null && 'describe' in value && ('command' in value || 'commands' in value);
+  typeof value === 'object' && value !== null && 'name' in value && ('run' in value || 'subcommands' in value);
 
 /** `node/drain.ts` is `node drain`, because `node.ts` exists. `local/up.ts` is `up`. */
 async function wordsOfFiles(): Promise<readonly string[]> {
@@ -74,16 +72,14 @@ async function helpWords(words: readonly string[]): Promise<readonly string[]> {
   return [...offered].map(([, found = '']) => found.trim().split(/ {2}| (?=-)/, 1)[0] as string);
 }
 
-test('every command has a file of its own, at the path that is typed, or a description; the help offers it', async (t) => {
+test('every command is defined at the path that is typed, or has a description; the help offers it', async (t) => {
   const all = await loadCommands(undefined);
   const listed = all.flatMap((loaded) => [
     wordOf(loaded),
-    ...belowOf(loaded).map((command) => `${wordOf(loaded)} ${commandNameOf(command)}`),
+    ...belowOf(loaded).map((command) => `${wordOf(loaded)} ${command.name}`),
   ]);
-  t.deepEqual(
-    [...listed].sort(),
-    [...(await wordsOfFiles()), ...listed.filter(isInParentFile), ...generatedCommandNames].sort(),
-  );
+  const defined = [...(await wordsOfFiles()), ...listed.filter(isInParentFile), ...generatedCommandNames];
+  t.deepEqual([...listed].sort(), defined.sort());
   const offered = await helpWords([]);
   // yargs provides that command.
   t.deepEqual(
@@ -92,7 +88,7 @@ test('every command has a file of its own, at the path that is typed, or a descr
   );
   for (const loaded of all.filter((each) => belowOf(each).length > 0)) {
     const word = wordOf(loaded);
-    const below = belowOf(loaded).map((command) => `${word} ${commandNameOf(command)}`);
+    const below = belowOf(loaded).map((command) => `${word} ${command.name}`);
     t.deepEqual(
       (await helpWords([word])).filter((each) => each !== word),
       below,

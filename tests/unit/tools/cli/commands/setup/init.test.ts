@@ -9,6 +9,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
 import { loadConfig } from '../../../../../../src/protocol/config/index.js';
+import { loadCommands } from '../../../../../../src/tools/cli/catalogue.js';
+import { argumentsOf } from '../../../../../../src/tools/cli/frame/command.js';
 import { maskOperands } from '../../../../../../src/tools/cli/frame/operands.js';
 import { type FakeRunResult, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 
@@ -42,8 +44,10 @@ function place(t: ExecutionContext) {
 const usersIn = (told: Told): Readonly<Record<string, string>> =>
   Object.fromEntries(told.users.map(({ name, publicKey }) => [name, publicKey]));
 
-test('a repeatable option keeps all its values in camel case too', (t) => {
-  t.deepEqual(maskOperands(['init', '--removeApp', 'a', '--removeApp=b']).visible, ['init', '--remove-app=a,b']);
+test('a repeatable option keeps all its values in camel case too', async (t) => {
+  const [init] = await loadCommands('init');
+  const argv = ['init', '--removeApp', 'a', '--removeApp=b'];
+  t.deepEqual(maskOperands(argv, argumentsOf(init), argv.length).visible, ['init', '--remove-app=a,b']);
 });
 
 test('init writes ping settings and max_payload for nats-server, and keeps an existing server configuration', async (t) => {

@@ -17,7 +17,7 @@ import { openTable, type Rereading } from './table/table-records.js';
 import { openTypedTable, type TextPasses } from './table/typed-table.js';
 
 export const importFormats = ['ndjson', 'csv', 'tsv', 'json', 'map', 'etcd', 'consul', 'redis'] as const;
-export type ImportFormat = (typeof importFormats)[number];
+type ImportFormat = (typeof importFormats)[number];
 
 export type ImportOptions = JsonOptions &
   TableOptions & {

@@ -2,13 +2,12 @@ export { ClusterDebtThrottle } from './cluster-debt.js';
 export { crdtKinds } from './crdt-writer.js';
 export { DistinctKeyCounter } from './distinct-keys.js';
 export { DryRunClient, type DryRunTarget } from './dry-run/dry-run-client.js';
-export { type ExportFormat, type ExportOptions, exportFormats, headerRowText, recordText } from './export-text.js';
+export { type ExportOptions, exportFormats, headerRowText, recordText } from './export-text.js';
 export { type FileOutput, openAtomicFile } from './files/atomic-file.js';
 export { formatOfPath, hasUnsupportedExtension } from './files/file-name.js';
 export { RejectsFile } from './files/rejects-file.js';
 export { peekFirstKey } from './first-key.js';
 export {
-  type ImportFormat,
   type ImportOptions,
   importFormats,
   openRecords,
@@ -29,4 +28,4 @@ export {
 export { checkExportMarkers, filterRecords, leftOutReasons } from './record-filter.js';
 export { balanceText, type RowBalance, RowLedger } from './row-ledger.js';
 export { parseTypes } from './table/column-types.js';
-export { type Quoting, quotings } from './table/table-rows.js';
+export { quotings } from './table/table-rows.js';

@@ -4,7 +4,7 @@ import type { Consistency, RingraftClient } from '../../../client/core/index.js'
 import { forEachChunk, KeyChooser, type LoadOperation, numberedKey, randomValue } from '../../load-generator/index.js';
 
 export const benchOperations = ['put', 'get', 'mixed'] as const;
-export type BenchOperation = (typeof benchOperations)[number];
+type BenchOperation = (typeof benchOperations)[number];
 
 export type Workload = {
   readonly operation: BenchOperation;

@@ -1,13 +1,55 @@
-// `npm test` runs files in suites that share a process (tests/runner). `npx ava FILE` runs one compiled file alone.
-import { nodeFlags } from './dist/tests/runner/node-flags.js';
+// ava runs in three ways. `npx ava FILE` runs each named file from its source, in a process of its own. `npx ava` runs
+// the unit tests in suites, whose files share a process. The runner of `npm test` starts ava once for each of its suites.
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { parseArgs } from 'node:util';
+import { bootstrap } from './scripts/bootstrap.mjs';
 
-const isSuite = process.env.TEST_SUITE !== undefined;
+const isStartedByRunner = process.env.TEST_SUITE !== undefined;
+if (!isStartedByRunner) {
+  await bootstrap({ natsServer: true });
+  const { replaceEnvironment, testEnvironment } = await import('./dist/tests/runner/environment.js');
+  replaceEnvironment(testEnvironment(process.env));
+}
+const { nodeFlags } = await import('./dist/tests/runner/node-flags.js');
+
+/** ava does not tell its configuration whether the command line names files. */
+function namesFiles() {
+  const valued = (short) => ({ type: 'string', short });
+  const options = { match: valued('m'), concurrency: valued('c'), timeout: valued('T') };
+  return parseArgs({ options, strict: false }).positionals.length > 0;
+}
+
+/** ava starts a process for each file, so each suite gets a file that loads its tests. */
+async function writeUnitSuites() {
+  const { suitesOf, testFilesOf } = await import('./dist/tests/runner/jobs.js');
+  const directory = new URL('.build/suites/', import.meta.url);
+  mkdirSync(directory, { recursive: true });
+  return suitesOf(testFilesOf('unit')).map(({ name, files }) => {
+    const fileName = `${name.replace('/', '-')}.js`;
+    const text = `import { declareSuite } from '../../dist/tests/runner/suite.js';
+await declareSuite(${JSON.stringify(files)});
+`;
+    writeFileSync(new URL(fileName, directory), text);
+    return `.build/suites/${fileName}`;
+  });
+}
+
+const inSuites = (files) => ({ files, nodeArguments: [...nodeFlags, '--conditions=suite'] });
+
+async function selection() {
+  if (isStartedByRunner) return inSuites(['dist/tests/runner/ava-suite.js']);
+  if (!namesFiles()) return inSuites(await writeUnitSuites());
+  return {
+    files: ['tests/**/*.test.ts', 'tests/self/runner/samples/*.ts'],
+    nodeArguments: [...nodeFlags, '--conditions=ava'],
+    typescript: { rewritePaths: { 'tests/': 'dist/tests/' }, compile: false },
+  };
+}
 
 export default {
-  files: [isSuite ? 'dist/tests/runner/ava-suite.js' : 'dist/tests/**/*.test.js'],
+  ...(await selection()),
   // Ends a test that hangs, as tests/support/hang-guard.ts does for tap.
   timeout: '30m',
   // Native addons do not load in several threads of one process.
   workerThreads: false,
-  nodeArguments: [...nodeFlags, ...(isSuite ? ['--conditions=suite'] : [])],
 };

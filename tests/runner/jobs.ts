@@ -1,14 +1,13 @@
 /** Finds test files and runs them in processes: ava files in suites, and tap files on workers. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
-import { getPriority, setPriority, tmpdir } from 'node:os';
+import { getPriority, setPriority } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { packageRoot } from '../../src/base/index.js';
-import { withoutAws } from '../support/backup/aws-environment.js';
 import { withoutExtraCertificates } from '../support/extra-certificates.js';
-import { testSeed } from '../support/seed.js';
+import { testEnvironment } from './environment.js';
 import { kvdNodeOption, nodeFlags } from './node-flags.js';
 import { AvaOutput, type FileEnd, type FileOutcome, fileEndIn, type JobOutcome, tapOutcome } from './outcome.js';
 
@@ -16,9 +15,6 @@ import { AvaOutput, type FileEnd, type FileOutcome, fileEndIn, type JobOutcome, 
 export type TestJob = (onFile?: (file: FileOutcome) => void) => Promise<JobOutcome>;
 
 const root = packageRoot();
-
-/** This directory does not exist, so the AWS SDK finds no profile in it. */
-const awsHome = join(tmpdir(), `ringraft-no-aws-${process.pid}`);
 
 /**
  * The compiled test files that `target` names. It is a directory or a file, relative to the checkout or to `tests`. The
@@ -41,8 +37,7 @@ type RunnerProcess = { readonly child: ChildProcess; readonly exited: Promise<nu
 function spawnTestProcess(args: readonly string[], env: NodeJS.ProcessEnv, channel: 'ipc' | 'ignore'): RunnerProcess {
   const child = spawn(process.execPath, args, {
     cwd: root,
-    // All files get the same seed, even if it is random. `kvctl up` takes a free port instead of 4222.
-    env: { ...withoutAws(env, awsHome), TEST_SEED: String(testSeed), RINGRAFT_DEFAULT_PORT: '0' },
+    env: testEnvironment(env),
     stdio: ['ignore', 'pipe', 'pipe', channel],
   });
   const exited = new Promise<number>((done, fail) => child.on('error', fail).on('close', (code) => done(code ?? 1)));
@@ -53,7 +48,8 @@ function spawnTestProcess(args: readonly string[], env: NodeJS.ProcessEnv, chann
   return testProcess;
 }
 
-const usesTap = (path: string): boolean => /^import .* from ['"]#tap['"]/m.test(readFileSync(join(root, path), 'utf8'));
+export const usesTap = (path: string): boolean =>
+  /^import .* from ['"]#tap['"]/m.test(readFileSync(join(root, path), 'utf8'));
 
 /** A long test gains nothing from sharing a process, and would hold up the files behind it. */
 const isLongTest = (path: string): boolean => path.startsWith('dist/tests/long/');
@@ -133,26 +129,28 @@ function suiteOf(path: string): string {
 /** These suites take long for their number of files: one computes, and the other waits for real servers. */
 const firstSuites = ['simulation', 'conformance'];
 
+/** The longest suites come first, so that the run does not end with an idle core. */
+export const suitesOf = (avaPaths: readonly string[]): readonly { name: string; files: readonly string[] }[] =>
+  [...new Set(avaPaths.map(suiteOf))]
+    .map((name) => ({ name, files: avaPaths.filter((path) => suiteOf(path) === name) }))
+    .sort(
+      (a, b) =>
+        Number(firstSuites.includes(b.name)) - Number(firstSuites.includes(a.name)) || b.files.length - a.files.length,
+    );
+
 /** This suite runs in virtual time, so it can give way to real clusters, and use the CPU time that they leave idle. */
 const backgroundSuite = 'simulation';
 /** At a lower priority, most of the suite would be left for the end of the run, where it can use only one core. */
 const backgroundNiceness = 3;
 
-/** The longest suites come first, so that the run does not end with an idle core. */
 export function jobsFor(paths: readonly string[]): {
   readonly suites: readonly TestJob[];
   readonly tapJobs: readonly TestJob[];
   /** These need no core of their own, and can start at once. */
   readonly backgroundSuites: readonly TestJob[];
 } {
-  const avaPaths = paths.filter((path) => !usesTap(path));
   const tapJobs = paths.filter(usesTap).map(tapJob);
-  const suites = [...new Set(avaPaths.map(suiteOf))]
-    .map((name) => ({ name, files: avaPaths.filter((path) => suiteOf(path) === name) }))
-    .sort(
-      (a, b) =>
-        Number(firstSuites.includes(b.name)) - Number(firstSuites.includes(a.name)) || b.files.length - a.files.length,
-    );
+  const suites = suitesOf(paths.filter((path) => !usesTap(path)));
   // In a long run, the simulations need far more than the idle time.
   const hasIdleTime = tapJobs.length > 0 && !paths.some(isLongTest);
   const background = suites.filter(({ name }) => hasIdleTime && name === backgroundSuite);

@@ -1,8 +1,6 @@
 /**
  * A process that runs tap files one after another, as the runner names them. They share the loaded product and its
  * optimised code. A file ends as it would in a process of its own: when it has left nothing on the event loop.
- *
- * tap is used as a library, since its runner loads a plug-in that does not work with TypeScript 7.
  */
 import { Writable } from 'node:stream';
 import { pathToFileURL } from 'node:url';

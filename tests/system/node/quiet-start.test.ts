@@ -4,14 +4,14 @@
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import test from '#ava';
+import t from '#tap';
 import { TestCluster } from '../../support/cluster.js';
 import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
 import { logLines } from '../../support/wordings.js';
 
 const warningsIn = (log: string): readonly string[] => log.split('\n').filter((line) => /"level":[4-6]0\b/.test(line));
 
-test.serial('nodes that start one after another log no warning, at the first start and at a restart', async (t) => {
+t.test('nodes that start one after another log no warning, at the first start and at a restart', async (t) => {
   const cluster = await TestCluster.create({ shards: 2 });
   t.teardown(() => cluster.stop());
   for (const isFirst of [true, false]) {
@@ -19,12 +19,12 @@ test.serial('nodes that start one after another log no warning, at the first sta
     await cluster.untilLogged('n1', isFirst ? logLines.waitingForFounders : '"serving"');
     for (const id of ['n2', 'n3']) cluster.startNode(id);
     await cluster.untilSettled();
-    for (const id of cluster.nodeIds) t.is(await cluster.signal(id, 'SIGTERM'), 0);
-    for (const id of cluster.nodeIds) t.deepEqual(warningsIn(cluster.logOf(id)), [], id);
+    for (const id of cluster.nodeIds) t.equal(await cluster.signal(id, 'SIGTERM'), 0);
+    for (const id of cluster.nodeIds) t.strictSame(warningsIn(cluster.logOf(id)), [], id);
   }
 });
 
-test.serial('a secured local cluster logs no warning over up, down, up and down', async (t) => {
+t.test('a secured local cluster logs no warning over up, down, up and down', async (t) => {
   const cluster = await SecureCluster.start([], ['--shards', '2']);
   t.teardown(() => cluster.stop());
   await cluster.output('down');
@@ -32,7 +32,7 @@ test.serial('a secured local cluster logs no warning over up, down, up and down'
   await cluster.output('down');
   for (const id of ['n1', 'n2', 'n3']) {
     const log = readFileSync(join(cluster.stateDirectory, 'logs', `${id}.log`), 'utf8');
-    t.is(log.match(/"msg":"stopped"/g)?.length, 2, id);
-    t.deepEqual(warningsIn(log), [], id);
+    t.equal(log.match(/"msg":"stopped"/g)?.length, 2, id);
+    t.strictSame(warningsIn(log), [], id);
   }
 });

@@ -9,12 +9,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import test from '#ava';
+import t from '#tap';
 import { startNatsServer } from '../../support/nats/nats-server.js';
 
 const program = fileURLToPath(new URL('../../support/node-restarts.js', import.meta.url));
 
-test('a process runs a node again after it has stopped or failed, and then ends by itself', async (t) => {
+t.test('a process runs a node again after it has stopped or failed, and then ends by itself', async (t) => {
   const server = await startNatsServer();
   t.teardown(() => server.stop());
   const directory = await mkdtemp(join(tmpdir(), 'ringraft-run-node-'));
@@ -40,5 +40,5 @@ test('a process runs a node again after it has stopped or failed, and then ends 
   };
   const args = Object.entries(flags).flatMap(([name, value]) => [`--${name}`, value]);
   const { stdout } = await promisify(execFile)(process.execPath, [program, ...args], { timeout: 60_000 });
-  t.is(stdout, 'stopped\nCONFIG\nstopped\n');
+  t.equal(stdout, 'stopped\nCONFIG\nstopped\n');
 });

@@ -22,17 +22,20 @@ const clock = {
   after: () => ({ cancel() {} }),
   defer: setImmediate,
 };
-const console = await startConsole(
-  {
-    client,
-    clock,
-    timeoutMs: 1000,
-    formatFinding: ({ type }) => type,
-    changes: async function* () {},
-    fetchHotKeys: async () => ({ keys: [], advice: [] }),
-  },
-  0,
-);
+let console: Awaited<ReturnType<typeof startConsole>>;
+test.before(async () => {
+  console = await startConsole(
+    {
+      client,
+      clock,
+      timeoutMs: 1000,
+      formatFinding: ({ type }) => type,
+      changes: async function* () {},
+      fetchHotKeys: async () => ({ keys: [], advice: [] }),
+    },
+    0,
+  );
+});
 test.after.always(() => console.close());
 
 const id = (key: string): string => Buffer.from(key).toString('base64url');

@@ -1,12 +1,8 @@
-/**
- * The RocksDB adapter of the engine port. It uses `level-rocksdb` only to open and close the database. Batches, reads
- * and iterators go straight to the native binding, because the layers in between would encode every key although it is
- * already a Buffer.
- */
+/** The RocksDB adapter of the engine port. What the public API of `level-rocksdb` cannot serve is in rocks-internals.ts. */
 import { mkdir, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import type { RocksBinding, RocksChainedBatch, RocksIterator, RocksLevel } from 'level-rocksdb';
+import type { RocksLevel } from 'level-rocksdb';
 import { assert, emptyBytes, RingraftError } from '../../base/index.js';
 import { BlockCacheAdmission } from './block-cache-admission.js';
 import { compactionDebtOf } from './compaction-debt.js';
@@ -26,6 +22,13 @@ import type {
 } from './engine.js';
 import { openError } from './engine-errors.js';
 import { loadRocksdb } from './rocks-binding.js';
+import {
+  drainReadAhead,
+  hasReadToEnd,
+  type NativeIterator,
+  type ReusableBatch,
+  RocksInternals,
+} from './rocks-internals.js';
 import { TableSyncer } from './table-syncer.js';
 
 const defaultMemory: EngineMemory = { blockCacheBytes: 8 * 1024 * 1024, writeBufferBytes: 16 * 1024 * 1024 };
@@ -44,21 +47,21 @@ const unusedKey = Buffer.of(0);
  * hundreds of megabytes would pile up. Batches are therefore reused, together with their memory.
  */
 class BatchPool {
-  private readonly freeBatches: RocksChainedBatch[] = [];
+  private readonly freeBatches: ReusableBatch[] = [];
   /** Whether a write has failed. */
   hasWriteFailed = false;
   /** The binding checks nothing: a write or a seek after the database was closed is a segmentation fault. */
   isDatabaseClosed = false;
 
-  constructor(private readonly db: RocksBinding) {}
+  constructor(private readonly internals: RocksInternals) {}
 
-  acquire(): RocksChainedBatch {
-    return this.freeBatches.pop() ?? this.db.batch();
+  acquire(): ReusableBatch {
+    return this.freeBatches.pop() ?? this.internals.batch();
   }
 
-  release(batch: RocksChainedBatch, bytes: number): void {
+  release(batch: ReusableBatch, bytes: number): void {
     if (bytes > maxPooledBatchBytes || this.freeBatches.length === maxPooledBatches) return;
-    batch._clear();
+    batch.clear();
     this.freeBatches.push(batch);
   }
 }
@@ -66,7 +69,7 @@ class BatchPool {
 class RocksBatch implements EngineBatch {
   size = 0;
   private bytes = 0;
-  private batch: RocksChainedBatch | undefined;
+  private batch: ReusableBatch | undefined;
   private readonly deletionSamples: DeletionSample[] = [];
 
   constructor(
@@ -77,21 +80,21 @@ class RocksBatch implements EngineBatch {
   }
 
   /** The native batch. After the write it returns to the pool, and another `RocksBatch` may own it. */
-  private get nativeBatch(): RocksChainedBatch {
+  private get nativeBatch(): ReusableBatch {
     assert(this.batch !== undefined, 'a batch must not be used after it was written');
     return this.batch;
   }
 
   put(key: Buffer, value: Buffer): void {
     assert(key.length > 0, 'a key must not be empty');
-    this.nativeBatch._put(key, value);
+    this.nativeBatch.put(key, value);
     this.size++;
     this.bytes += key.length + value.length;
   }
 
   delete(key: Buffer): void {
     assert(key.length > 0, 'a key must not be empty');
-    this.nativeBatch._del(key);
+    this.nativeBatch.delete(key);
     this.size++;
     this.bytes += key.length;
     const sample = this.deletionSampler.sample(key);
@@ -111,7 +114,7 @@ class RocksBatch implements EngineBatch {
       setImmediate(callback, notOpenError());
       return;
     }
-    batch._write({ sync: true }, (error) => {
+    batch.writeAndSync((error) => {
       this.pool.release(batch, this.bytes);
       this.deletionSampler.add(this.deletionSamples);
       if (error) this.pool.hasWriteFailed = true;
@@ -127,9 +130,14 @@ const nonAsciiByte = Buffer.of(0xff);
 const firstByteOf = (text: string): Buffer =>
   text === '' ? emptyBytes : (asciiBytes[text.charCodeAt(0)] ?? nonAsciiByte);
 
+const toPair = (key: Buffer, value: Buffer | string | undefined): EnginePair => [
+  key,
+  typeof value === 'string' ? firstByteOf(value) : (value ?? emptyBytes),
+];
+
 class RocksRangeIterator implements EngineIterator {
   constructor(
-    private readonly iterator: RocksIterator,
+    private readonly iterator: NativeIterator,
     private readonly database: { readonly isDatabaseClosed: boolean },
   ) {}
 
@@ -143,27 +151,14 @@ class RocksRangeIterator implements EngineIterator {
       this.iterator.next((error, key, value) => {
         if (error) return callback(error, pairs);
         if (key === undefined) return callback(undefined, pairs);
-        this.addPair(pairs, key, value);
-        this.drainReadAhead(pairs, count);
+        pairs.push(toPair(key, value));
+        drainReadAhead(this.iterator, pairs, count, toPair);
         // The binding's first read returns a single pair, without read-ahead.
-        if (pairs.length > 1 || count === 1 || this.iterator.finished) callback(undefined, pairs);
+        if (pairs.length > 1 || count === 1 || hasReadToEnd(this.iterator)) callback(undefined, pairs);
         else readNext();
       });
     };
     readNext();
-  }
-
-  /** Drains the read-ahead buffer directly. Through `next`, each pair would cost a turn of the event loop. */
-  private drainReadAhead(pairs: EnginePair[], count: number): void {
-    const { cache } = this.iterator;
-    while (cache !== null && cache.length > 0 && pairs.length < count) {
-      const key = cache.pop() as Buffer;
-      this.addPair(pairs, key, cache.pop());
-    }
-  }
-
-  private addPair(pairs: EnginePair[], key: Buffer, value: Buffer | string | undefined): void {
-    pairs.push([key, typeof value === 'string' ? firstByteOf(value) : (value ?? emptyBytes)]);
   }
 
   seek(key: Buffer): void {
@@ -177,11 +172,12 @@ class RocksRangeIterator implements EngineIterator {
   }
 }
 
+type OpenDatabase = { readonly level: RocksLevel; readonly internals: RocksInternals; readonly batchPool: BatchPool };
+
 class RocksEngine implements Engine {
   readonly name = 'rocksdb';
   readonly deletionSampler = new DeletionSampler();
-  private level: RocksLevel | undefined;
-  private batchPool: BatchPool | undefined;
+  private database: OpenDatabase | undefined;
   private readonly tableSyncer: TableSyncer;
   private readonly cacheAdmission: BlockCacheAdmission;
 
@@ -193,16 +189,16 @@ class RocksEngine implements Engine {
     this.cacheAdmission = new BlockCacheAdmission(memory.blockCacheBytes, () => this.numberOf('live-sst-files-size'));
   }
 
-  private get db(): RocksBinding {
-    if (this.level === undefined) throw notOpenError();
-    return this.level.db.db;
+  private get db(): OpenDatabase {
+    if (this.database === undefined) throw notOpenError();
+    return this.database;
   }
 
   async open(): Promise<void> {
     // Loaded lazily, because not every machine has a build of RocksDB.
     const { default: levelRocksdb } = await loadRocksdb();
     await mkdir(this.path, { recursive: true });
-    this.level = await new Promise((resolve, reject) => {
+    const level = await new Promise<RocksLevel>((resolve, reject) => {
       levelRocksdb(
         this.path,
         {
@@ -218,20 +214,20 @@ class RocksEngine implements Engine {
         },
       );
     });
-    this.batchPool = new BatchPool(this.db);
+    const internals = new RocksInternals(level);
+    this.database = { level, internals, batchPool: new BatchPool(internals) };
     this.tableSyncer.start();
     await lowerCompactionPriority();
   }
 
   async close(): Promise<void> {
-    if (this.batchPool?.hasWriteFailed === true) await this.waitForRecovery();
-    const { level: levelHandle } = this;
-    this.level = undefined;
-    if (this.batchPool !== undefined) this.batchPool.isDatabaseClosed = true;
-    this.batchPool = undefined;
-    if (levelHandle === undefined) return;
+    if (this.database?.batchPool.hasWriteFailed === true) await this.waitForRecovery();
+    if (this.database === undefined) return;
+    const { level, batchPool } = this.database;
+    this.database = undefined;
+    batchPool.isDatabaseClosed = true;
     await this.tableSyncer.stop();
-    await new Promise<void>((resolve, reject) => levelHandle.close((error) => (error ? reject(error) : resolve())));
+    await new Promise<void>((resolve, reject) => level.close((error) => (error ? reject(error) : resolve())));
   }
 
   /**
@@ -248,7 +244,7 @@ class RocksEngine implements Engine {
    * error_handler.cc). Closing it between two tries never returns: that thread ends without clearing `recovery_in_prog_`.
    */
   readonly recover = async (maxMs: number): Promise<boolean> => {
-    for (let waitedMs = 0; this.batchPool !== undefined; waitedMs += recoveryPauseMs) {
+    for (let waitedMs = 0; this.database !== undefined; waitedMs += recoveryPauseMs) {
       if (await this.acceptsWrites()) return true;
       if (waitedMs >= maxMs) break;
       await setTimeout(recoveryPauseMs);
@@ -263,13 +259,11 @@ class RocksEngine implements Engine {
   }
 
   getMany(keys: readonly Buffer[], callback: EngineCallback<readonly (Buffer | undefined)[]>): void {
-    const options = { asBuffer: true, fillCache: this.cacheAdmission.admits(keys) };
-    this.db.getMany(keys as Buffer[], options, (error, values) => callback(error ?? undefined, values ?? []));
+    this.db.internals.getMany(keys, this.cacheAdmission.admits(keys), callback);
   }
 
   batch(): EngineBatch {
-    if (this.batchPool === undefined) throw notOpenError();
-    return new RocksBatch(this.batchPool, this.deletionSampler);
+    return new RocksBatch(this.db.batchPool, this.deletionSampler);
   }
 
   iterate({
@@ -280,26 +274,24 @@ class RocksEngine implements Engine {
     firstBytesOnly = false,
     readAheadBytes,
   }: EngineRange): EngineIterator {
-    if (this.batchPool === undefined) throw notOpenError();
     const options = {
       gte,
       lt,
       reverse,
       values: !keysOnly,
-      keyAsBuffer: true,
       // Each Buffer from the binding has memory of its own, which costs more than reading the pair. A string is cheap.
       valueAsBuffer: !keysOnly && !firstBytesOnly,
       ...(readAheadBytes === undefined ? {} : { highWaterMark: readAheadBytes }),
     };
-    return new RocksRangeIterator(this.db.iterator(options), this.batchPool);
+    return new RocksRangeIterator(this.db.internals.iterator(options), this.db.batchPool);
   }
 
   private numberOf(property: string): number {
-    return Number(this.db.getProperty(`rocksdb.${property}`));
+    return Number(this.db.internals.property(property));
   }
 
   readonly memoryUse = (): EngineMemoryUse | undefined => {
-    if (this.level === undefined) return undefined;
+    if (this.database === undefined) return undefined;
     // RocksDB reports the indexes of the current files only, but the file sizes of all versions that are in use.
     const tableIndexBytes = this.numberOf('estimate-table-readers-mem');
     const liveBytes = this.numberOf('live-sst-files-size');
@@ -313,7 +305,7 @@ class RocksEngine implements Engine {
   };
 
   readonly compactionDebt = (): CompactionDebt | undefined =>
-    this.level &&
+    this.database &&
     compactionDebtOf({
       pendingBytes: this.numberOf('estimate-pending-compaction-bytes'),
       treeBytes: this.numberOf('live-sst-files-size'),
@@ -321,7 +313,7 @@ class RocksEngine implements Engine {
     });
 
   tables(): readonly EngineTable[] {
-    const listing = this.db.getProperty('rocksdb.sstables');
+    const listing = this.db.internals.property('sstables');
     const levelOneOffset = listing.indexOf('\n--- level 1 ');
     return [...listing.matchAll(tableLinePattern)].map(
       ({ 1: fileNumber, 2: bytes, 3: firstKeyText, 4: firstKeyHex, 5: lastKeyHex, index }) => ({
@@ -342,13 +334,13 @@ class RocksEngine implements Engine {
    */
   compactRange(gte: Buffer, lt: Buffer): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.db.compactRange(gte, lt, (error) => (error ? reject(error) : resolve()));
+      this.db.level.compactRange(gte, lt, (error) => (error ? reject(error) : resolve()));
     });
   }
 
   approximateBytes(gte: Buffer, lt: Buffer): Promise<number | undefined> {
     return new Promise((resolve, reject) => {
-      this.db.approximateSize(gte, lt, (error, bytes) => (error ? reject(error) : resolve(bytes)));
+      this.db.level.approximateSize(gte, lt, (error, bytes) => (error ? reject(error) : resolve(bytes)));
     });
   }
 }

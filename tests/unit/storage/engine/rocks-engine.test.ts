@@ -4,26 +4,20 @@
  */
 import { randomBytes } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { getPriority } from 'node:os';
 import test from '#ava';
 import { AssertionError, RingraftError } from '../../../../src/base/index.js';
 import { compactionDebtOf } from '../../../../src/storage/engine/compaction-debt.js';
 import { type Engine, type EngineBatch, openEngine } from '../../../../src/storage/engine/index.js';
-import { loadRocksdb } from '../../../../src/storage/engine/rocks-binding.js';
 import { rocksEngine } from '../../../../src/storage/engine/rocks-engine.js';
+import { RocksInternals } from '../../../../src/storage/engine/rocks-internals.js';
 import { getValues } from '../../../support/storage/engine-calls.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
-// If the package were required first, it would load its own native code, which aborts on Node 22 and newer.
-await loadRocksdb();
-type Binding = { prototype: { _chainedBatch(): object } };
-const binding = createRequire(import.meta.url)('rocksdb') as Binding;
-
 /** The number of native batches created. The binding frees their memory only on garbage collection. */
 let made = 0;
-const make = binding.prototype._chainedBatch;
-binding.prototype._chainedBatch = function (this: object): object {
+const make = RocksInternals.prototype.batch;
+RocksInternals.prototype.batch = function (this: RocksInternals) {
   made++;
   return make.call(this);
 };

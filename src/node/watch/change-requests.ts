@@ -2,7 +2,7 @@
 import { isRingraftError, type NodeId, RingraftError } from '../../base/index.js';
 import { ackedStreamName, type BusMessage, type BusRuntime, Inbox } from '../../protocol/transport/index.js';
 import {
-  type ChangeFeedRequest,
+  type ChangeFeedQuery,
   type ChangeFeedResponse,
   type ClusterMap,
   changesSubject,
@@ -19,9 +19,11 @@ import {
 } from '../../protocol/wire/index.js';
 import type { LimitHitCounter } from './read-admission.js';
 
+type OnResponse = (response: ChangeFeedResponse) => void;
+
 /** The local source of changes for the shards that this node leads. */
 type LocalChangeSource = {
-  handleRequest(request: ChangeFeedRequest, onResponse: (response: ChangeFeedResponse) => void): void;
+  handleRequest(query: ChangeFeedQuery, onLast: OnResponse, onPushed?: OnResponse): void;
   /** For the node's metrics. */
   countResets?(reason: ResetReason, watchers: number): void;
   countLimitHit?: LimitHitCounter;
@@ -65,22 +67,18 @@ export class ChangeRequests {
   }
 
   /**
-   * Returns undefined if the node does not respond. With `onPushed`, a long poll at another node is a stream: `onPushed`
+   * Returns undefined if the node does not respond. With `onPushed`, a request that waits is a stream: `onPushed`
    * gets all responses but the last, each of which continues the one before it.
    */
-  async send(
-    node: NodeId,
-    request: ChangeFeedRequest,
-    onPushed?: (response: ChangeFeedResponse) => void,
-  ): Promise<ChangeFeedResponse | undefined> {
+  async send(node: NodeId, query: ChangeFeedQuery, onPushed?: OnResponse): Promise<ChangeFeedResponse | undefined> {
     const { cluster, clock, nodeId, localSource } = this.deps;
-    if (node === nodeId) return new Promise((resolve) => localSource.handleRequest(request, resolve));
+    if (node === nodeId) return new Promise((resolve) => localSource.handleRequest(query, resolve, onPushed));
     const sentMs = clock.nowMs();
     // A node that was silent gets no long poll, so that its recovery shows at once.
-    const waitMs = this.lastFailureMs.has(node) ? 0 : request.waitMs;
+    const waitMs = 'waitMs' in query && !this.lastFailureMs.has(node) ? query.waitMs : 0;
     try {
-      const payload = encodeChangesRequest({ ...request, waitMs });
-      const timeoutMs = waitMs + (request.isFresh ? confirmedReadTimeoutMs : timeoutMarginMs);
+      const payload = encodeChangesRequest('waitMs' in query ? { ...query, waitMs } : query);
+      const timeoutMs = waitMs + ('isFresh' in query && query.isFresh ? confirmedReadTimeoutMs : timeoutMarginMs);
       const subject = changesSubject(cluster, node);
       const response =
         onPushed === undefined || waitMs === 0
@@ -102,7 +100,7 @@ export class ChangeRequests {
     subject: string,
     payload: Buffer,
     timeoutMs: number,
-    onPushed: (response: ChangeFeedResponse) => void,
+    onPushed: OnResponse,
   ): Promise<ChangeFeedResponse> {
     const { bus, clock } = this.deps;
     const token = `s${++this.lastStreamId}`;

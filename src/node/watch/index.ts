@@ -7,6 +7,5 @@ export type { KeySelection } from './prefix-index.js';
 export type { EventSink, PageFormat, WatchResponseEvent, WatchResult } from './response-format.js';
 export { combineTokens, hasIdentity, highestTokenRevision, rewindToken, withoutLineage } from './resume-token.js';
 export type { RetainedRemovals } from './retained-removals.js';
-export type { WatchQuery } from './watch-source.js';
-export type { ResponseSink } from './watcher-groups.js';
+export type { ResponseSink, WatchQuery } from './watch-source.js';
 export { Watches, type WatchesDeps } from './watches.js';

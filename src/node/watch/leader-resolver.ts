@@ -4,6 +4,7 @@
  * request to it costs a timeout.
  */
 import type { Clock, NodeId, ShardId } from '../../base/index.js';
+import type { ChangeFeedResponse } from '../../protocol/wire/index.js';
 
 /** What this node knows about shards without asking. */
 export type LeaderLocations = {
@@ -44,6 +45,19 @@ export class LeaderResolver {
     return candidates[this.replicaRotation++ % candidates.length];
   }
 
+  /** Groups shards by the node to ask. Shards for which there is none at the moment are left out. */
+  groupByNodeToAsk(shardIds: Iterable<ShardId>): Map<NodeId, ShardId[]> {
+    const shardsByNode = new Map<NodeId, ShardId[]>();
+    for (const shardId of shardIds) {
+      const node = this.nodeToAskFor(shardId);
+      if (node === undefined) continue;
+      const nodeShards = shardsByNode.get(node);
+      if (nodeShards === undefined) shardsByNode.set(node, [shardId]);
+      else nodeShards.push(shardId);
+    }
+    return shardsByNode;
+  }
+
   /** The node that is known to lead all these shards, if there is one. */
   commonLeaderOf(shardIds: readonly ShardId[]): NodeId | undefined {
     const [firstLeader, ...otherLeaders] = shardIds.map((shardId) => this.knownLeaderOf(shardId));
@@ -58,14 +72,18 @@ export class LeaderResolver {
     return this.locations.leaderOf(shardId) ?? this.leaderHints.get(shardId);
   }
 
-  /** Records that the node does not lead the shard, or did not respond. `leader` is its leader hint, if it gave one. */
-  recordNotLeader(shardId: ShardId, node: NodeId, leader: NodeId | undefined): void {
-    this.recentNotLeaderByShard.set(shardId, { node, untilMs: this.clock.nowMs() + notLeaderBackoffMs });
-    if (leader !== undefined && leader !== node) this.leaderHints.set(shardId, leader);
-    else this.leaderHints.delete(shardId);
-  }
-
-  recordLeader(shardId: ShardId, node: NodeId): void {
-    if (this.leaderHints.get(shardId) !== node) this.leaderHints.set(shardId, node);
+  /** Learns from a node's response, or from its silence, whether it leads the shards that it was asked about. */
+  recordResponse(node: NodeId, shardIds: readonly ShardId[], response: ChangeFeedResponse | undefined): void {
+    for (const shardId of shardIds) {
+      const notLedIndex = response?.notLed.indexOf(shardId) ?? -1;
+      if (response !== undefined && notLedIndex < 0) {
+        this.leaderHints.set(shardId, node);
+        continue;
+      }
+      this.recentNotLeaderByShard.set(shardId, { node, untilMs: this.clock.nowMs() + notLeaderBackoffMs });
+      const leader = response?.leaders[notLedIndex];
+      if (leader && leader !== node) this.leaderHints.set(shardId, leader as NodeId);
+      else this.leaderHints.delete(shardId);
+    }
   }
 }

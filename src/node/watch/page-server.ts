@@ -10,11 +10,20 @@
 import type { Clock, NodeId } from '../../base/index.js';
 import type { ResetReason } from '../../protocol/wire/index.js';
 import { type HeldRequest, type LimitHitCounter, ReadAdmission, ReadQueues } from './read-admission.js';
-import type { WatchResult } from './response-format.js';
-import type { CheckedWatchQuery, PageInProgress, WatchSourcePage } from './watch-source.js';
-import { earliestDeadlineOf, type WatcherGroup, type WatchWaiter } from './watcher-groups.js';
+import type { EventSink, PageFormat, WatchResult } from './response-format.js';
+import {
+  type CheckedWatchQuery,
+  deadlineOf,
+  earliestDeadlineOf,
+  type PageInProgress,
+  type WatchSourcePage,
+  type WatchWaiter,
+} from './watch-source.js';
 
 const maxSuggestedNodes = 4;
+
+/** The requests that get the same page. */
+type Recipients = { readonly pageFormat: PageFormat; readonly waiters: readonly WatchWaiter[] };
 
 export type PageServerDeps = {
   readonly clock: Clock;
@@ -47,7 +56,7 @@ export class PageServer {
    * building. Never rejects.
    */
   async buildAndSendPage(
-    { pageFormat, waiters }: Pick<WatcherGroup, 'pageFormat' | 'waiters'>,
+    { pageFormat, waiters }: Recipients,
     buildPage: (page: PageInProgress) => Promise<WatchSourcePage | undefined>,
     request?: HeldRequest,
   ): Promise<void> {
@@ -65,6 +74,25 @@ export class PageServer {
     readAdmission.close(page && this.send(page, message, events.count > 0, waiters));
   }
 
+  /** Sends a page that needs no read. Returns false, and sends nothing, if `buildPage` returns undefined. */
+  sendFromMemory(
+    { pageFormat, waiters }: Recipients,
+    buildPage: (events: EventSink) => WatchSourcePage | undefined,
+  ): boolean {
+    const events = pageFormat.newSink();
+    let page: WatchSourcePage | undefined;
+    let message: unknown;
+    try {
+      page = buildPage(events);
+      message = page && events.finish(page.result);
+    } catch (error) {
+      for (const { responseSink } of waiters) responseSink.fail(error);
+      return true;
+    }
+    if (page !== undefined) this.send(page, message, events.count > 0, waiters);
+    return page !== undefined;
+  }
+
   /** Returns the results of `ResponseSink.respond`. */
   private send(
     page: WatchSourcePage,
@@ -78,9 +106,8 @@ export class PageServer {
     const continuingWaiters: WatchWaiter[] = [];
     const endingWaiters: WatchWaiter[] = [];
     for (const waiter of waiters) {
-      const { responseSink, deadlineMs } = waiter;
-      const canContinue = isCaughtUp && hasEvents && nowMs < deadlineMs && responseSink.isCancelled !== true;
-      (canContinue && responseSink.push?.(message) === true ? continuingWaiters : endingWaiters).push(waiter);
+      const canContinue = isCaughtUp && hasEvents && nowMs < deadlineOf(waiter);
+      (canContinue && waiter.responseSink.push?.(message) === true ? continuingWaiters : endingWaiters).push(waiter);
     }
     if (continuingWaiters.length > 0) page.follow(continuingWaiters);
     // A stopping node may still lead, but will not answer the next request.

@@ -70,13 +70,15 @@ export class PrefixIndex<Watch> {
     if (map.size === 0 && !selection.isExact) this.watchesByPrefixLength.delete(selection.prefix.length);
   }
 
-  *watchesMatching(key: Buffer): Generator<Watch> {
-    if (this.watchSet.size === 0) return;
+  watchesMatching(key: Buffer): readonly Watch[] {
+    if (this.watchSet.size === 0) return noWatches;
     const keyText = key.toString('latin1');
-    yield* toIterable(this.watchesByExactKey.get(keyText));
+    const matches = [...toIterable(this.watchesByExactKey.get(keyText))];
     for (const [length, watches] of this.watchesByPrefixLength) {
-      if (length <= keyText.length) yield* toIterable(watches.get(keyText.slice(0, length)));
+      if (length > keyText.length) continue;
+      for (const watch of toIterable(watches.get(keyText.slice(0, length)))) matches.push(watch);
     }
+    return matches;
   }
 }
 

@@ -197,6 +197,12 @@ export function encodeToken(position: ResumePosition): string {
   return withIdentity(identity, writer.text);
 }
 
+/** A token that would be longer than `maxLength` omits its failover numbers. */
+export function encodeTokenWithin(position: ResumePosition, maxLength = Number.POSITIVE_INFINITY): string {
+  const token = encodeToken(position);
+  return token.length > maxLength ? encodeToken({ ...position, failoverNumbers: undefined }) : token;
+}
+
 const invalidTokenError = (problem: string): RingraftError =>
   new RingraftError(
     'BAD_REQUEST',

@@ -7,7 +7,7 @@ import type { LeaderResolver } from './leader-resolver.js';
 import { isSelected, type KeySelection } from './prefix-index.js';
 import type { WatchResponseEvent } from './response-format.js';
 import { removalsPerResponse } from './sharded/backfill.js';
-import type { ShardAt } from './sharded/bucket-watch.js';
+import type { ShardAt } from './watched-map.js';
 
 export type RetainedRemovalsDeps = {
   readonly changeRequests: Pick<ChangeRequests, 'send'>;
@@ -34,19 +34,14 @@ export class RetainedRemovals {
     const { changeRequests, leaders } = this.deps;
     this.restartIfShardsSplit();
     const since = this.since;
-    const scope = { bucketId: this.bucketId, shardCount: this.shardCount };
     const [shardId] = this.shards;
     if (shardId === undefined) return undefined;
     const node = leaders.nodeToAskFor(shardId);
-    const request = { waitMs: 0, isFresh: false, removals: true, isOver: false, ...scope };
-    const response =
-      node === undefined
-        ? undefined
-        : await changeRequests.send(node, { ...request, shards: [shardId], since: [since] });
+    const query = { type: 'removals', bucketId: this.bucketId, shardCount: this.shardCount, shardId, since } as const;
+    const response = node === undefined ? undefined : await changeRequests.send(node, query);
+    if (node !== undefined) leaders.recordResponse(node, [shardId], response);
     const [page] = response?.shards ?? [];
     if (page === undefined) {
-      // A leader that is busy responds without shards, and names none that it does not lead.
-      if (node !== undefined && response?.notLed.length !== 0) leaders.recordNotLeader(shardId, node, undefined);
       throw new RingraftError(
         'NO_LEADER',
         `the leader of shard ${shardId} did not respond to a request for deleted keys; retry the watch`,

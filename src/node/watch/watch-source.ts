@@ -2,10 +2,9 @@
 import type { NodeId } from '../../base/index.js';
 import type { MapBucket, ResetReason, WatchedVersionMode } from '../../protocol/wire/index.js';
 import type { KeySelection } from './prefix-index.js';
-import type { ReadAdmission } from './read-admission.js';
+import type { HeldRequest, ReadAdmission } from './read-admission.js';
 import type { EventSink, PageFormat, WatchResult } from './response-format.js';
 import type { TokenIdentity } from './resume-token.js';
-import type { WatchWaiter } from './watcher-groups.js';
 
 export type WatchQuery<Message = unknown> = {
   readonly bucket: MapBucket;
@@ -39,6 +38,31 @@ export type CheckedWatchQuery<Bucket extends MapBucket = MapBucket> = WatchQuery
   /** Why `since` does not belong to this bucket (`IdentityCheck`); undefined if there is no sign of that. */
   readonly foreignTokenReason?: ResetReason | undefined;
 };
+
+/** Receives the outcome of a request: any number of pushed pages, and then exactly one call of `respond` or `fail`. */
+export type ResponseSink<Message = unknown> = HeldRequest & {
+  /** Sends a page at once, and leaves the request open. Returns false, and sends nothing, if the page must end it. */
+  push?(message: Message): boolean;
+  /**
+   * May return a promise that resolves when the message has left the node, or was refused. `leader` is the node that
+   * leads all watched shards, if there is one.
+   */
+  respond(message: Message, leader?: NodeId): unknown;
+  fail(reason: unknown): void;
+};
+
+/** One open request. */
+export type WatchWaiter = { readonly deadlineMs: number; readonly responseSink: ResponseSink };
+
+/** A cancelled request is due at once. */
+export const deadlineOf = ({ deadlineMs, responseSink }: WatchWaiter): number =>
+  responseSink.isCancelled === true ? 0 : deadlineMs;
+
+export function earliestDeadlineOf(waiters: readonly WatchWaiter[]): number {
+  let earliestMs = Number.POSITIVE_INFINITY;
+  for (const waiter of waiters) earliestMs = Math.min(earliestMs, deadlineOf(waiter));
+  return earliestMs;
+}
 
 /** What a source needs to build one page. */
 export type PageInProgress = { readonly events: EventSink; readonly readAdmission: ReadAdmission };

@@ -2,7 +2,8 @@
 import { type BucketId, RingraftError, type ShardId } from '../../base/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 import type { LeaderLocations } from './leader-resolver.js';
-import type { ShardAt } from './sharded/bucket-watch.js';
+
+export type ShardAt = (ringPosition: number) => ShardId;
 
 /** The placement of shards on the ring. */
 type WatchedLayout = {

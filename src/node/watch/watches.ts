@@ -17,9 +17,8 @@ import { PageServer } from './page-server.js';
 import type { KeySelection } from './prefix-index.js';
 import { RetainedRemovals } from './retained-removals.js';
 import { ShardedWatches, type ShardedWatchesDeps } from './sharded/sharded-watches.js';
-import type { WatchQuery } from './watch-source.js';
+import type { ResponseSink, WatchQuery } from './watch-source.js';
 import { bucketRemovedError } from './watched-map.js';
-import type { ResponseSink } from './watcher-groups.js';
 
 export type WatchesDeps = ChangeRequestsDeps &
   Pick<ShardedWatchesDeps, 'map' | 'client' | 'recentBytes'> &

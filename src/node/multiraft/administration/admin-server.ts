@@ -209,18 +209,16 @@ export class AdminServer {
   private readVersions(request: Extract<AdminRequest, { readonly op: 'versions' }>): Promise<ChangeFeedResponse> {
     const { shardId, bucket: bucketId, ringTag, after, maxCount } = request;
     const retention = { retainedUpTo: Number.MAX_SAFE_INTEGER, isNewestOnly: false, withoutValues: false };
-    const changesRequest = {
-      shards: [shardId],
-      since: [],
+    const query = {
+      type: 'versions' as const,
+      shardId: shardId as ShardId,
       waitMs: 0,
       isFresh: true,
-      removals: false,
-      isOver: false,
-      bucketId,
+      bucketId: bucketId as BucketId,
       prefix: orderedPrefix(ringTag),
       versions: { ...noHistoryClaim, ...retention, after, maxCount },
     };
-    return new Promise((resolve) => this.deps.changeServer.handleRequest(changesRequest, resolve));
+    return new Promise((resolve) => this.deps.changeServer.handleRequest(query, resolve));
   }
 
   /** Marks the data directory for a feature level if this node supports it. This is a step of a rolling upgrade. */

@@ -26,8 +26,8 @@ import type { WatchResponseEvent, WatchResult } from '../response-format.js';
 import { splitToken, withIdentity } from '../resume-token.js';
 import { minRequestHoldMs } from '../sharded/hold-deadline.js';
 import type { ActiveWatchQuery } from '../watch-source.js';
+import type { KeyChangeListener } from './key-change-listener.js';
 import { inheritFromParents, type LeaderlessToken, readToken, writeToken } from './leaderless-token.js';
-import type { KeyChangeListener } from './listeners.js';
 
 const retryDelayMs = 50;
 /** The polling interval for shards that have no replica on this node. */

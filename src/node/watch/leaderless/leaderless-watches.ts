@@ -6,11 +6,11 @@ import { tokenIdentityFromMap } from '../identity-check.js';
 import { nextQueryAfter, type PageServer } from '../page-server.js';
 import type { WatchResult } from '../response-format.js';
 import { parseTokenHead, selectionHashOf } from '../resume-token.js';
-import type { CheckedWatchQuery, PageInProgress, WatchSource, WatchSourcePage } from '../watch-source.js';
+import { Waiters } from '../waiters.js';
+import type { CheckedWatchQuery, PageInProgress, WatchSource, WatchSourcePage, WatchWaiter } from '../watch-source.js';
 import { bucketRemovedError, type WatchedMap } from '../watched-map.js';
-import type { WatchWaiter } from '../watcher-groups.js';
+import { KeyChangeListener } from './key-change-listener.js';
 import { LeaderlessRequest } from './leaderless-request.js';
-import { KeyChangeListeners } from './listeners.js';
 
 export type LeaderlessWatchesDeps = {
   readonly clock: Clock;
@@ -31,15 +31,19 @@ export type LeaderlessWatchesDeps = {
 type LeaderlessQuery = CheckedWatchQuery<LeaderlessBucket>;
 
 export class LeaderlessWatches implements WatchSource<LeaderlessBucket> {
-  private readonly listeners: KeyChangeListeners;
+  private readonly listenersByBucket = new Map<BucketId, Waiters<KeyChangeListener>>();
 
   constructor(private readonly deps: LeaderlessWatchesDeps) {
-    this.listeners = new KeyChangeListeners(deps.clock);
-    deps.replicas?.onKeyChange((bucketId, key) => this.listeners.onChange(bucketId, key));
+    deps.replicas?.onKeyChange((bucketId, key) => {
+      const listeners = this.listenersByBucket.get(bucketId as BucketId);
+      if (listeners !== undefined) for (const listener of listeners.matching(key)) listener.notify();
+    });
   }
 
   get waitingCount(): number {
-    return this.listeners.size;
+    let waitingCount = 0;
+    for (const listeners of this.listenersByBucket.values()) waitingCount += listeners.all.size;
+    return waitingCount;
   }
 
   watch(query: LeaderlessQuery, waiter: WatchWaiter): void {
@@ -62,13 +66,31 @@ export class LeaderlessWatches implements WatchSource<LeaderlessBucket> {
     const activeQuery = { ...query, ...page, identity, timeoutMs: Math.max(0, deadlineMs - clock.nowMs()) };
     const otherSites = isForSite ? this.deps.otherSites : undefined;
     otherSites?.recordProgressFromRequest(bucket, query.since, query.settledToken);
-    const result = await this.listeners.withListener(bucket.id, selection, (listener) => {
+    const result = await this.withListener(query, (listener) => {
       if (responseSink.isCancelled === true) listener.release(undefined);
       else responseSink.onCancel = () => listener.release(undefined);
       return new LeaderlessRequest({ ...deps, listener }, activeQuery).run();
     });
     otherSites?.onPageSent(bucket, result);
     return { result, follow: () => this.watch(nextQueryAfter(query, result), waiter), leader: () => undefined };
+  }
+
+  /** Registers a listener for the duration of `use`. */
+  private async withListener<T>(
+    { bucket, selection }: LeaderlessQuery,
+    use: (listener: KeyChangeListener) => Promise<T>,
+  ): Promise<T> {
+    const { clock } = this.deps;
+    const listeners =
+      this.listenersByBucket.get(bucket.id) ?? new Waiters<KeyChangeListener>(clock, (due) => due.notify());
+    this.listenersByBucket.set(bucket.id, listeners);
+    const listener = new KeyChangeListener(clock, listeners, selection);
+    try {
+      return await use(listener);
+    } finally {
+      listeners.remove(listener);
+      if (listeners.all.size === 0) this.listenersByBucket.delete(bucket.id);
+    }
   }
 
   /** Throws BUSY if they cannot serve the request yet. */
@@ -85,12 +107,13 @@ export class LeaderlessWatches implements WatchSource<LeaderlessBucket> {
 
   onMapChange(): void {
     const { map } = this.deps;
-    for (const id of this.listeners.bucketIds as readonly BucketId[]) {
-      if (map.isRemoved({ id })) this.listeners.release(id, bucketRemovedError(map, id));
+    for (const [id, listeners] of this.listenersByBucket) {
+      if (map.isRemoved({ id })) for (const listener of listeners.all) listener.release(bucketRemovedError(map, id));
     }
   }
 
   stop(): void {
-    this.listeners.release();
+    for (const listeners of this.listenersByBucket.values())
+      for (const listener of listeners.all) listener.release(undefined);
   }
 }

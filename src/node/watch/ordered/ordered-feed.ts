@@ -1,36 +1,38 @@
 /**
- * Follows one ordered bucket for all its watchers on this node, with one request at the leader, which pushes each version.
+ * Follows one ordered bucket for all its watchers on this node, with one subscription at the leader (`leader-feed.ts`).
  *
  * Invariants:
  * 1. The feed serves only a reader whose claim it has seen to be part of its own history.
  * 2. It stops when it cannot be sure to have every marker, or has lost the leader. Its readers then ask the leader.
  */
-import { type Clock, pause, type Timer } from '../../../base/index.js';
-import { hasUpdates, positionAfter, type VersionPage, type VersionPosition } from '../../../protocol/wire/index.js';
+import type { ShardId } from '../../../base/index.js';
+import {
+  type ChangeFeedResponse,
+  hasUpdates,
+  positionAfter,
+  type VersionPage,
+  type VersionPosition,
+  type VersionsQuery,
+} from '../../../protocol/wire/index.js';
 import { VersionTail } from '../../../storage/state-machine/index.js';
-import { isSelected, type KeySelection, PrefixIndex } from '../prefix-index.js';
+import { LeaderFeed, type LeaderFeedDeps } from '../leader-feed.js';
+import { isSelected, type KeySelection } from '../prefix-index.js';
 import type { HeldRequest } from '../read-admission.js';
+import { type Waiter, Waiters } from '../waiters.js';
 import { idleFeedLifetimeMs, maxUnusedFeedResponses } from '../watch-source.js';
-import { allKeysSelection, type OrderedBucket, retryDelayMs, type VersionRequests } from './version-requests.js';
+import { allKeysSelection, type OrderedBucket, scopeOf } from './version-requests.js';
 
-export type OrderedFeedDeps = {
-  readonly clock: Clock;
-  readonly requests: VersionRequests;
+export type OrderedFeedDeps = Pick<LeaderFeedDeps<VersionsQuery>, 'clock' | 'changeRequests' | 'leaders'> & {
   readonly bucket: OrderedBucket;
+  /** The bucket's shard in the current map. */
+  readonly currentShard: () => ShardId;
   /** The memory for the feed's recent versions. */
   readonly maxBytes: () => number;
   readonly onStop: () => void;
 };
 
-type FeedWaiter = {
-  readonly selection: KeySelection;
-  readonly timer: Timer;
-  readonly wake: (quietPosition: VersionPosition) => void;
-};
+type FeedWaiter = Waiter & { readonly wake: (quietPosition: VersionPosition) => void };
 
-/** Short, because a leader that is cut off shows only when a poll times out. */
-const pollWaitMs = 1000;
-const maxSilenceMs = 1000;
 const pageLimits = { maxBytes: 256 * 1024, maxCount: 4096 };
 const maxFailoverNumbers = 16;
 
@@ -48,13 +50,15 @@ const withHeadAtPageEnd = (page: VersionPage): VersionPage => ({
 
 export class OrderedFeed {
   private readonly recentVersions: VersionTail;
-  private readonly waiters = new PrefixIndex<FeedWaiter>();
+  private readonly waiters: Waiters<FeedWaiter>;
+  private shardId: ShardId;
+  private leaderFeed: LeaderFeed<VersionsQuery>;
   /** For the latest failover numbers, the highest shard revision that is known to belong to this history. */
   private readonly revisionByFailover = new Map<number, number>();
   private lastUsedMs: number;
   private pagesSinceLastUse = 0;
-  /** Identifies the poll loop that counts. */
-  private pollGeneration = 0;
+  /** Only the responses to the latest request continue `lastPage`. */
+  private latestQuery: VersionsQuery | undefined;
   private isStopped = false;
 
   /** Starts after the page `lastPage`. */
@@ -66,7 +70,9 @@ export class OrderedFeed {
     this.recentVersions = new VersionTail(lastPage.upTo);
     this.revisionByFailover.set(lastPage.failoverNumber, lastPage.shardRevision);
     this.lastUsedMs = deps.clock.nowMs();
-    this.restartPoll();
+    this.waiters = new Waiters(deps.clock, (waiter) => this.wake(waiter));
+    this.shardId = deps.currentShard();
+    this.leaderFeed = this.startLeaderFeed();
   }
 
   get bucket(): OrderedBucket {
@@ -105,16 +111,16 @@ export class OrderedFeed {
    */
   wait(selection: KeySelection, waitMs: number, request?: HeldRequest): Promise<VersionPosition> {
     return new Promise((wake) => {
-      const waiter: FeedWaiter = { selection, wake, timer: this.deps.clock.after(waitMs, () => this.wake(waiter)) };
-      this.waiters.add(selection, waiter);
+      const waiter = { selection, filter: selection.filter, deadlineMs: this.deps.clock.nowMs() + waitMs, wake };
+      this.waiters.add(waiter);
+      this.waiters.checkDeadlinesAt(waiter.deadlineMs);
       if (request !== undefined) request.onCancel = () => this.wake(waiter);
     });
   }
 
   private wake(waiter: FeedWaiter): void {
     if (!this.waiters.all.has(waiter)) return;
-    waiter.timer.cancel();
-    this.waiters.remove(waiter.selection, waiter);
+    this.waiters.remove(waiter);
     waiter.wake(positionAfter(this.lastPage));
   }
 
@@ -122,36 +128,47 @@ export class OrderedFeed {
     for (const waiter of [...this.waiters.all]) this.wake(waiter);
   }
 
-  /** Abandons the poll in flight, which may wait at a former leader. */
-  restartPoll(): void {
-    void this.poll(++this.pollGeneration);
+  onLeaderChange(shardId: ShardId): void {
+    this.leaderFeed.onLeaderChange(shardId);
   }
 
-  private async poll(pollGeneration: number): Promise<void> {
-    const { clock, requests, bucket } = this.deps;
-    const isCurrentPoll = (): boolean => pollGeneration === this.pollGeneration && !this.isStopped;
-    let lastResponseMs = clock.nowMs();
-    const onPage = (page: VersionPage): void => {
-      if (!isCurrentPoll()) return;
-      lastResponseMs = clock.nowMs();
-      const lacksMarker = !page.isComplete && page.head.droppedUpTo > this.lastPage.upTo;
-      if (page.isDiverged || lacksMarker || this.isUnused(lastResponseMs)) this.stop();
-      else this.applyPage(page);
-    };
-    while (isCurrentPoll()) {
-      const query = { ...positionAfter(this.lastPage), retainedUpTo: 0, isNewestOnly: false, withoutValues: false };
-      const page = await requests.send(
-        bucket,
-        allKeysSelection,
-        { ...query, maxCount: pageLimits.maxCount },
-        pollWaitMs,
-        onPage,
-      );
-      if (page !== undefined) onPage(page);
-      else if (!isCurrentPoll()) return;
-      else if (clock.nowMs() - lastResponseMs > pollWaitMs + maxSilenceMs) this.stop();
-      else await pause(clock, retryDelayMs);
+  private startLeaderFeed(): LeaderFeed<VersionsQuery> {
+    return new LeaderFeed({
+      ...this.deps,
+      shardIds: [this.shardId],
+      queryFor: (_, waitMs) => this.nextQuery(waitMs),
+      onResponse: (query, response) => query !== this.latestQuery || this.onResponse(response),
+      onContactLost: () => this.stop(),
+    });
+  }
+
+  /** A split may have moved the bucket. Its revisions go on in the new shard. */
+  private followSplit(): void {
+    const shardId = this.deps.currentShard();
+    if (shardId === this.shardId) return;
+    this.leaderFeed.stop();
+    this.shardId = shardId;
+    this.leaderFeed = this.startLeaderFeed();
+  }
+
+  private nextQuery(waitMs: number): VersionsQuery {
+    const everyVersion = { retainedUpTo: 0, isNewestOnly: false, withoutValues: false, maxCount: pageLimits.maxCount };
+    const versions = { ...positionAfter(this.lastPage), ...everyVersion };
+    this.latestQuery = { ...scopeOf(this.bucket, this.shardId, allKeysSelection), versions, waitMs, isFresh: false };
+    return this.latestQuery;
+  }
+
+  /** Returns false if the response has neither a page nor a redirection. */
+  private onResponse(response: ChangeFeedResponse | undefined): boolean {
+    const page = response?.versions;
+    if (!page) {
+      this.followSplit();
+      return response !== undefined && response.notLed.length > 0;
     }
+    const lacksMarker = !page.isComplete && page.head.droppedUpTo > this.lastPage.upTo;
+    if (page.isDiverged || lacksMarker || this.isUnused(this.deps.clock.nowMs())) this.stop();
+    else this.applyPage(page);
+    return true;
   }
 
   /** Called for each page. */
@@ -166,9 +183,7 @@ export class OrderedFeed {
     recentVersions.trim(this.deps.maxBytes());
     for (const version of page.versions) {
       recentVersions.add(version);
-      for (const waiter of [...this.waiters.watchesMatching(version.key)]) {
-        if (waiter.selection.filter?.matches(version.key) !== false) this.wake(waiter);
-      }
+      for (const waiter of this.waiters.matching(version.key)) this.wake(waiter);
     }
     if (page.head.vanishedAt > this.lastPage.shardRevision) this.wakeAll();
     this.lastPage = withHeadAtPageEnd(page);
@@ -181,6 +196,7 @@ export class OrderedFeed {
   stop(): void {
     if (this.isStopped) return;
     this.isStopped = true;
+    this.leaderFeed.stop();
     this.deps.onStop();
     this.wakeAll();
   }

@@ -97,7 +97,8 @@ export class OrderedReads {
     if (feed === undefined) {
       const maxBytes = (): number => Math.min(maxBytesPerFeed, maxTotalFeedBytes / this.feeds.size);
       const onStop = (): void => void this.feeds.delete(bucket.id);
-      feed = new OrderedFeed({ clock: this.deps.clock, requests: this.requests, bucket, maxBytes, onStop }, lastPage);
+      const currentShard = (): ShardId => this.shardOf(bucket);
+      feed = new OrderedFeed({ ...this.deps, bucket, currentShard, maxBytes, onStop }, lastPage);
       this.feeds.set(bucket.id, feed);
     }
     return feed;
@@ -108,7 +109,7 @@ export class OrderedReads {
   }
 
   onLeaderChange(shardId: ShardId): void {
-    for (const feed of this.feeds.values()) if (this.requests.shardOf(feed.bucket) === shardId) feed.restartPoll();
+    for (const feed of this.feeds.values()) feed.onLeaderChange(shardId);
   }
 
   /** Stops the feeds of these buckets. Their waiting readers get the error of `checkBucketWatchable`. */

@@ -2,7 +2,6 @@
 import {
   type Clock,
   emptyBytes,
-  type NodeId,
   orderedPrefix,
   pause,
   RingraftError,
@@ -30,7 +29,11 @@ export type VersionRequestsDeps = {
 
 export const allKeysSelection: KeySelection = { prefix: emptyBytes, isExact: false };
 
-export const retryDelayMs = 25;
+/** The part of a request for versions that names the keys. */
+export const scopeOf = (bucket: OrderedBucket, shardId: ShardId, { prefix, isExact, filter }: KeySelection) =>
+  ({ type: 'versions', bucketId: bucket.id, shardId, prefix: toStoredKey(bucket, prefix), isExact, filter }) as const;
+
+const retryDelayMs = 25;
 /** No cluster allows longer keys. A request that is too large to send would count as silence of the leader. */
 const maxPrefixBytes = 65_535;
 
@@ -41,45 +44,21 @@ export class VersionRequests {
     return this.deps.shardAt(ringHash(orderedPrefix(ringTag)));
   }
 
-  /**
-   * Makes one attempt. With `waitMs` it is a long poll, and otherwise a linearizable read. Returns undefined if the leader
-   * is unknown, silent or busy. `onPushed` gets the pages before the last (`ChangeRequests.send`).
-   */
-  async send(
+  /** Makes one attempt at a linearizable read. Returns undefined if the leader is unknown, silent or busy. */
+  private async tryRead(
     bucket: OrderedBucket,
     selection: KeySelection,
     versions: VersionQuery,
-    waitMs = 0,
-    onPushed?: (page: VersionPage) => void,
   ): Promise<VersionPage | undefined> {
     const { leaders, changeRequests } = this.deps;
     const shardId = this.shardOf(bucket);
     const node = versions.pinnedAt ?? leaders.nodeToAskFor(shardId);
     if (node === undefined) return undefined;
-    const request = {
-      shards: [shardId],
-      since: [],
-      waitMs,
-      isFresh: waitMs === 0,
-      removals: false,
-      isOver: false,
-      versions,
-      bucketId: bucket.id,
-      prefix: toStoredKey(bucket, selection.prefix),
-      isExact: selection.isExact,
-      ...(selection.filter && { filter: selection.filter.text }),
-    };
-    const response = await changeRequests.send(
-      node,
-      request,
-      onPushed && ((pushed) => pushed.versions && onPushed(pushed.versions)),
-    );
-    if (versions.pin && response?.versions) response.versions = { ...response.versions, node };
-    if (versions.pinnedAt !== undefined) return response?.versions ?? undefined;
-    if (response?.versions) leaders.recordLeader(shardId, node);
-    else if (response === undefined || response.notLed.length > 0)
-      leaders.recordNotLeader(shardId, node, (response?.leaders[0] || undefined) as NodeId | undefined);
-    return response?.versions ?? undefined;
+    const query = { ...scopeOf(bucket, shardId, selection), versions, waitMs: 0, isFresh: true };
+    const response = await changeRequests.send(node, query);
+    if (versions.pinnedAt === undefined) leaders.recordResponse(node, [shardId], response);
+    const page = response?.versions ?? undefined;
+    return page && versions.pin ? { ...page, node } : page;
   }
 
   /** A linearizable read, with retries. Rejects with NO_LEADER after `timeoutMs`, TOO_LARGE, and the errors of `checkBucketWatchable`. */
@@ -96,7 +75,7 @@ export class VersionRequests {
     for (let attempt = 0; ; attempt++) {
       checkBucketWatchable(bucket);
       // The node that has the pin may be gone, or only busy.
-      const page = await this.send(bucket, selection, attempt < 2 ? query : { ...query, pinnedAt: undefined });
+      const page = await this.tryRead(bucket, selection, attempt < 2 ? query : { ...query, pinnedAt: undefined });
       if (page !== undefined) return page;
       if (clock.nowMs() + retryDelayMs >= deadlineMs)
         throw new RingraftError(

@@ -1,17 +1,20 @@
 /**
  * The state that all watchers of one bucket share on this node: the change feed, and the groups of waiting requests.
  */
-import type { RingraftError, ShardId } from '../../../base/index.js';
+import type { RingraftError } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
+import { tokenIdentityFromMap } from '../identity-check.js';
 import type { TokenIdentity } from '../resume-token.js';
 import { maxUnusedFeedResponses } from '../watch-source.js';
-import { WatcherGroups, type WatcherGroupsDeps } from '../watcher-groups.js';
+import type { WatchedMap } from '../watched-map.js';
 import { BucketFeed, type BucketFeedDeps } from './bucket-feed.js';
 import type { FoundValue, SharedValues } from './shared-values.js';
+import { WatcherGroups, type WatcherGroupsDeps } from './watcher-groups.js';
 
-export type BucketWatchDeps = Omit<BucketFeedDeps, 'onChanges' | 'onGap' | 'onLeaderContactLost' | 'bucketId'> &
-  Pick<WatcherGroupsDeps, 'onWoken'> & {
+export type BucketWatchDeps = Omit<BucketFeedDeps, 'onChange' | 'onGap' | 'bucketId'> &
+  Pick<WatcherGroupsDeps, 'pageServer' | 'catchUp'> & {
+    readonly map: Pick<WatchedMap, 'current'>;
     readonly client: Pick<RingraftClient, 'getMany'>;
     readonly bucket: MapBucket;
     readonly values: SharedValues;
@@ -38,24 +41,34 @@ export class BucketWatch {
    * The identity of the cluster and the bucket, for resume tokens. It is cached, because the cluster map drops it while
    * the last watchers of a removed bucket are being answered.
    */
-  identity: TokenIdentity | undefined;
+  private identity: TokenIdentity | undefined;
 
   constructor(private readonly deps: BucketWatchDeps) {
     this.cacheReaderId = deps.values.newReaderId();
-    this.watcherGroups = new WatcherGroups(deps);
     this.lastUsedMs = deps.clock.nowMs();
+    const bucketId = deps.bucket.id;
     this.feed = new BucketFeed({
       ...deps,
-      bucketId: deps.bucket.id,
-      onChanges: (shard, changes) => {
-        this.watcherGroups.onChanges(shard, changes);
+      bucketId,
+      onChange: (shard, change) => {
+        this.watcherGroups.onChange(shard, change);
         if (this.isUsed) this.usedAtUpdateCount = this.feed.updateCount;
         else if (this.feed.updateCount - this.usedAtUpdateCount > maxUnusedFeedResponses) deps.onUnused();
       },
       onGap: (shard, knownRevision) => this.watcherGroups.onGap(shard, knownRevision),
-      // Wakes all waiting requests. Those for keys of other shards go back to waiting.
-      onLeaderContactLost: (shard) => this.watcherGroups.onGap(shard, shard.revision),
     });
+    this.watcherGroups = new WatcherGroups({
+      ...deps,
+      bucketId,
+      feed: this.feed,
+      tokenIdentity: () => this.tokenIdentity(),
+      onServed: () => this.markUsed(),
+    });
+  }
+
+  tokenIdentity(): TokenIdentity | undefined {
+    this.identity ??= tokenIdentityFromMap(this.deps.map.current, this.bucket.id);
+    return this.identity;
   }
 
   get bucket(): MapBucket {
@@ -101,5 +114,3 @@ export class BucketWatch {
     this.watcherGroups.end(reason);
   }
 }
-
-export type ShardAt = (ringPosition: number) => ShardId;

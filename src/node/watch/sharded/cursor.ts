@@ -5,7 +5,7 @@
 import { type Clock, type NodeId, RingraftError, type ShardId } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import { changeNames, KeyChange, type ResetReason, type ShardChanges } from '../../../protocol/wire/index.js';
+import type { ChangesQuery, ResetReason, ShardChanges } from '../../../protocol/wire/index.js';
 import type { ChangeRingEntry } from '../../../storage/state-machine/index.js';
 import type { ChangeRequests } from '../change-requests.js';
 import type { LeaderResolver } from '../leader-resolver.js';
@@ -13,18 +13,19 @@ import type { WatchResult } from '../response-format.js';
 import {
   type BackfillProgress,
   decodeToken,
-  encodeToken,
+  encodeTokenWithin,
   hasIdentity,
   highestRevisionsOf,
   type Revisions,
 } from '../resume-token.js';
 import type { ActiveWatchQuery } from '../watch-source.js';
-import type { WakePositions } from '../watcher-groups.js';
+import type { ShardAt } from '../watched-map.js';
 import type { BucketFeed, ShardFeed } from './bucket-feed.js';
-import type { BucketWatch, ShardAt } from './bucket-watch.js';
+import type { BucketWatch } from './bucket-watch.js';
 import { HoldDeadline } from './hold-deadline.js';
 import { convertPositionAfterSplits } from './split-positions.js';
 import { TokenProof } from './token-proof.js';
+import { eventOf, type WakePositions } from './watcher-groups.js';
 
 export type CursorQuery = ActiveWatchQuery & {
   readonly selectionNumber: number;
@@ -215,6 +216,11 @@ export class WatchCursor {
     return new Promise((resolve) => this.deps.clock.after(Math.min(retryDelayMs, this.remainingMs), resolve));
   }
 
+  /** What every request to a leader names. */
+  private get scope(): Pick<ChangesQuery, 'bucketId' | 'shardCount'> {
+    return { bucketId: this.query.bucket.id, shardCount: this.feed.shards.length };
+  }
+
   /**
    * Fetches one page of the removals after `revision`; undefined if the shard's leader does not respond, or is busy.
    */
@@ -222,18 +228,10 @@ export class WatchCursor {
     const { changeRequests, leaders } = this.deps;
     const node = leaders.nodeToAskFor(shardId);
     if (node === undefined) return undefined;
-    const response = await changeRequests.send(node, {
-      shards: [shardId],
-      since: [revision + 1],
-      waitMs: 0,
-      isFresh: false,
-      removals: true,
-      isOver: false,
-      bucketId: this.query.bucket.id,
-    });
-    const removals = response?.shards[0];
-    if (response === undefined || response.notLed.length > 0) leaders.recordNotLeader(shardId, node, undefined);
-    return removals;
+    const query = { type: 'removals', ...this.scope, shardId, since: revision + 1 } as const;
+    const response = await changeRequests.send(node, query);
+    leaders.recordResponse(node, [shardId], response);
+    return response?.shards[0];
   }
 
   /**
@@ -244,44 +242,33 @@ export class WatchCursor {
     revisions: ReadonlyMap<number, number>,
   ): Promise<ReadonlyMap<number, ShardChanges | 'later'>> {
     const { changeRequests, leaders } = this.deps;
-    const {
-      bucket,
-      selection: { prefix, isExact },
-    } = this.query;
+    const { prefix, isExact } = this.query.selection;
     const changesByShard = new Map<number, ShardChanges | 'later'>();
-    const shardAt = (shardIndex: number): ShardId => (this.shards[shardIndex] as ShardFeed).shardId;
-    const requestFrom = async (node: NodeId, shardIndexes: readonly number[]): Promise<void> => {
-      const shards = shardIndexes.map(shardAt);
-      const since = shardIndexes.map((shardIndex) => (revisions.get(shardIndex) as number) + 1);
-      const request = { shards, since, waitMs: 0, isFresh: false, removals: false, isOver: false, bucketId: bucket.id };
+    const indexByShard = new Map(
+      [...revisions.keys()].map((index) => [(this.shards[index] as ShardFeed).shardId, index]),
+    );
+    const indexOf = (shardId: ShardId): number => indexByShard.get(shardId) as number;
+    const requestFrom = async (node: NodeId, shards: readonly ShardId[]): Promise<void> => {
       const response = await changeRequests.send(node, {
-        ...request,
+        type: 'changes',
+        ...this.scope,
+        shards,
+        since: shards.map((shardId) => (revisions.get(indexOf(shardId)) as number) + 1),
+        waitMs: 0,
+        isFresh: false,
         prefix,
         isExact,
         maxBytes: maxChangesResponseBytes,
       });
-      const responseByShard = new Map(response?.shards.map((shardChanges) => [shardChanges.shard, shardChanges]));
-      for (const shardIndex of shardIndexes) {
-        const shardChanges = responseByShard.get(shardAt(shardIndex));
-        const notLedIndex = shardChanges === undefined ? (response?.notLed.indexOf(shardAt(shardIndex)) ?? -1) : -1;
-        if (responseByShard.size > 0 && notLedIndex < 0) changesByShard.set(shardIndex, shardChanges ?? 'later');
-        else
-          leaders.recordNotLeader(
-            shardAt(shardIndex),
-            node,
-            (response?.leaders[notLedIndex] || undefined) as NodeId | undefined,
-          );
-      }
+      leaders.recordResponse(node, shards, response);
+      if (response === undefined || response.shards.length === 0) return;
+      const responseByShard = new Map(response.shards.map((shardChanges) => [shardChanges.shard, shardChanges]));
+      for (const shardId of shards)
+        if (!response.notLed.includes(shardId))
+          changesByShard.set(indexOf(shardId), responseByShard.get(shardId) ?? 'later');
     };
-    const byNode = new Map<NodeId, number[]>();
-    for (const shardIndex of revisions.keys()) {
-      const node = leaders.nodeToAskFor(shardAt(shardIndex));
-      if (node === undefined) continue;
-      const shardIndexes = byNode.get(node) ?? [];
-      shardIndexes.push(shardIndex);
-      byNode.set(node, shardIndexes);
-    }
-    await Promise.all([...byNode].map(([node, shardIndexes]) => requestFrom(node, shardIndexes)));
+    const shardsByNode = leaders.groupByNodeToAsk(indexByShard.keys());
+    await Promise.all([...shardsByNode].map(([node, shards]) => requestFrom(node, shards)));
     return changesByShard;
   }
 
@@ -319,15 +306,12 @@ export class WatchCursor {
   }
 
   addChangeEvent(change: ChangeRingEntry): boolean {
-    const { kind, key, value, revision, expiresAtMs, isLeased } = change;
-    const event = { op: changeNames[kind], key, revision, expiresAtMs };
-    if (kind !== KeyChange.Put) return this.query.events.add(event);
-    return this.query.events.add({ ...event, ...(value && { value }), ...(isLeased && { isLeased }) });
+    return this.query.events.add(eventOf(change));
   }
 
   buildResult(isCaughtUp: boolean): WatchResult {
     const { since, ahead, backfillProgress } = this;
-    const { identity, maxTokenLength = Number.POSITIVE_INFINITY } = this.query;
+    const { identity, maxTokenLength } = this.query;
     const candidateNumbers =
       identity &&
       highestRevisionsOf(this).map((revision, shardIndex) => this.tokenProof.failoverNumberAt(shardIndex, revision));
@@ -346,12 +330,12 @@ export class WatchCursor {
       isAheadUnsent: isAhead && !this.mayHaveChangesAhead,
       isCaughtUpSent: isCaughtUp,
       identity,
+      failoverNumbers,
     };
-    const token = encodeToken({ ...resumePosition, failoverNumbers });
     const { isReset } = this;
     const resetReason = this.reset?.reason;
     return {
-      since: token.length > maxTokenLength ? encodeToken(resumePosition) : token,
+      since: encodeTokenWithin(resumePosition, maxTokenLength),
       isCaughtUp,
       isReset,
       ...(resetReason && { resetReason }),

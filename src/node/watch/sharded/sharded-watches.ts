@@ -13,7 +13,6 @@ import {
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { ChangeRequests } from '../change-requests.js';
-import { tokenIdentityFromMap } from '../identity-check.js';
 import type { LeaderResolver } from '../leader-resolver.js';
 import type { PageServer } from '../page-server.js';
 import { backfillReadKind } from '../read-admission.js';
@@ -24,14 +23,15 @@ import {
   type PageInProgress,
   type WatchSource,
   type WatchSourcePage,
+  type WatchWaiter,
 } from '../watch-source.js';
 import { bucketRemovedError, type WatchedMap } from '../watched-map.js';
-import { earliestDeadlineOf, type WakePositions, WatcherGroup, type WatchWaiter } from '../watcher-groups.js';
 import { BucketWatch } from './bucket-watch.js';
 import type { CursorQuery, WatchRequestDeps } from './cursor.js';
 import { RecentChanges } from './recent-changes.js';
 import { SharedValues } from './shared-values.js';
 import { WatchRequest } from './watch-request.js';
+import { type WakePositions, WatcherGroup } from './watcher-groups.js';
 
 /** The cache of recent changes grows by `recentBytes` per watched bucket, for at most this many buckets. */
 const maxBucketsGrowingCache = 4;
@@ -83,7 +83,7 @@ export class ShardedWatches implements WatchSource {
   watch(query: CheckedWatchQuery, waiter: WatchWaiter): void {
     const { bucket, selection, pageFormat, since, isFresh, isFromNow, isStrict, foreignTokenReason, hasHeartbeats } =
       query;
-    const group = new WatcherGroup(selection, pageFormat, [waiter]);
+    const group = new WatcherGroup(selection, selectionHashOf(this.deps.cluster, selection), pageFormat, [waiter]);
     const start = { since, isFresh, isFromNow, isStrict, foreignTokenReason, hasHeartbeats, wakePositions: undefined };
     const buildPage = (page: PageInProgress) => this.buildPage(this.getOrStartBucketWatch(bucket), group, start, page);
     // A request without a token is a backfill. It waits for admission before it starts, because it then takes much less
@@ -100,7 +100,7 @@ export class ShardedWatches implements WatchSource {
     );
   }
 
-  private serveWokenGroup(deps: WatchRequestDeps, group: WatcherGroup, wakePositions: WakePositions): void {
+  private catchUp(deps: WatchRequestDeps, group: WatcherGroup, wakePositions: WakePositions): void {
     const start = { since: undefined, isFresh: false, wakePositions };
     void this.deps.pageServer.buildAndSendPage(group, (page) => this.buildPage(deps, group, start, page));
   }
@@ -112,11 +112,10 @@ export class ShardedWatches implements WatchSource {
     page: PageInProgress,
   ): Promise<WatchSourcePage | undefined> {
     const { watch, clock } = deps;
-    const { selection, pageFormat } = group;
     // The whole group is answered by the earliest deadline of its requests.
-    const deadlineMs = earliestDeadlineOf(group.waiters);
+    const { selection, selectionNumber, pageFormat, deadlineMs } = group;
     watch.activeRequests++;
-    watch.identity ??= tokenIdentityFromMap(this.deps.map.current, watch.bucket.id);
+    const identity = watch.tokenIdentity();
     try {
       const request = new WatchRequest(deps, {
         ...start,
@@ -124,17 +123,17 @@ export class ShardedWatches implements WatchSource {
         bucket: watch.bucket,
         selection,
         timeoutMs: Math.max(0, deadlineMs - clock.nowMs()),
-        identity: pageFormat.hasLineage === true ? watch.identity : undefined,
+        identity: pageFormat.hasLineage === true ? identity : undefined,
         maxTokenLength: pageFormat.maxTokenLength,
-        selectionNumber: selectionHashOf(this.deps.cluster, selection),
+        selectionNumber,
         onWait: () => watch.watcherGroups.add(group),
       });
       const result = await request.run();
       const { cursor } = request;
       const follow = (waiters: WatchWaiter[]): void => {
-        const continuingGroup = new WatcherGroup(selection, pageFormat, waiters);
+        const continuingGroup = group.withWaiters(waiters);
         if (cursor.isAtHead) watch.watcherGroups.add(continuingGroup);
-        else this.serveWokenGroup(deps, continuingGroup, cursor.position);
+        else this.catchUp(deps, continuingGroup, cursor.position);
       };
       const leader = () => this.deps.leaders.commonLeaderOf(cursor.shards.map(({ shardId }) => shardId));
       return result && { result, follow, leader };
@@ -167,12 +166,8 @@ export class ShardedWatches implements WatchSource {
   }
 
   private startBucketWatch(bucket: MapBucket): WatchRequestDeps {
-    const { clock, client, map, leaders } = this.deps;
+    const { clock, client, map, leaders, changeRequests, pageServer } = this.deps;
     const { shards, shardAt } = map.layout;
-    const changeRequests: WatchRequestDeps['changeRequests'] = {
-      send: (node, request, onPushed) =>
-        this.deps.changeRequests.send(node, { ...request, shardCount: shards.length }, onPushed),
-    };
     const stopWatch = (): void => {
       if (!watch.isReleased) this.releaseWatch(watch);
     };
@@ -181,11 +176,13 @@ export class ShardedWatches implements WatchSource {
       client,
       changeRequests,
       leaders,
+      pageServer,
+      map,
       bucket,
       shards,
       recentChanges: this.recentChanges,
       values: this.sharedValues,
-      onWoken: (group, wakePositions) => this.serveWokenGroup(deps, group, wakePositions),
+      catchUp: (group, wakePositions) => this.catchUp(deps, group, wakePositions),
       // After a rollback the watchers get tokens of the old history, which the next feed then validates.
       onRewound: stopWatch,
       onUnused: stopWatch,
@@ -217,7 +214,7 @@ export class ShardedWatches implements WatchSource {
   }
 
   onLeaderChange(shardId: ShardId): void {
-    for (const { watch } of this.requestDepsByBucket.values()) watch.feed.onLeaderChange(shardId);
+    for (const { watch } of this.requestDepsByBucket.values()) watch.feed.leaderFeed.onLeaderChange(shardId);
   }
 
   onMapChange(): void {

@@ -1,5 +1,6 @@
 /**
- * Serves one watch request on a bucket with leaders, from its resume token to the response.
+ * Serves a watcher of a sharded bucket that has to catch up, from its position to the response. Once it has caught up and
+ * there is nothing to send, it waits in a group (`watcher-groups.ts`).
  *
  * Invariants:
  * 1. Every change up to a token's `since` has been sent, in this response or an earlier one, except for keys that
@@ -17,6 +18,7 @@ import type { WatchResult } from '../response-format.js';
 import { Backfill } from './backfill.js';
 import { type ShardFeed, toChangeRingEntry } from './bucket-feed.js';
 import { type CursorQuery, WatchCursor, type WatchRequestDeps } from './cursor.js';
+import { eventBytesOf, lacksValue, newestOfEachKey } from './watcher-groups.js';
 
 /** How long a response with events is held back so that it can also report `isCaughtUp`. */
 const caughtUpWaitMs = 50;
@@ -32,8 +34,6 @@ const maxUnadmittedBytes = 16 * 1024;
  * again if the page has space for them.
  */
 const maxKeptValueBytes = 1024 * 1024;
-/** The size of an event apart from its key and value. */
-const eventOverheadBytes = 40;
 
 /** The next step for a request that has no response yet. */
 type NextStep = 'recheck' | 'wait';
@@ -185,7 +185,7 @@ export class WatchRequest {
     let bytes = 0;
     for (const [shardIndex, { changes }] of updates.entries()) {
       for (const change of changes) {
-        bytes += eventOverheadBytes + change.key.length + (change.value?.length ?? 0);
+        bytes += eventBytesOf(change);
         if (bytes > maxUnadmittedBytes) return true;
         if (lacksValue(change) && !this.cursor.feed.isLeaderContactLost(this.cursor.shards[shardIndex] as ShardFeed))
           return true;
@@ -346,14 +346,7 @@ export class WatchRequest {
         this.cursor.advance(shardIndex, revision);
         continue;
       }
-      const newestByKey = new Map<string, ChangeRingEntry>();
-      for (const change of changes) {
-        const keyText = change.key.toString('latin1');
-        // Reinserting keeps the map in the order of each key's newest change.
-        newestByKey.delete(keyText);
-        newestByKey.set(keyText, change);
-      }
-      const outcome = await this.addShardChanges(newestByKey.values(), shardIndex);
+      const outcome = await this.addShardChanges(newestOfEachKey(changes), shardIndex);
       if (outcome === 'added') {
         this.cursor.advance(shardIndex, revision);
         continue;
@@ -414,8 +407,5 @@ export class WatchRequest {
     return 'added';
   }
 }
-
-/** Whether the change is a put whose value was too large to be kept with it. */
-const lacksValue = ({ kind, value }: ChangeRingEntry): boolean => kind === KeyChange.Put && value === undefined;
 
 type ShardUpdate = { readonly revision: number; readonly changes: readonly ChangeRingEntry[] };

@@ -14,10 +14,14 @@ import {
 } from '../../../../src/node/watch/read-admission.js';
 import { combineTokens, decodeToken, encodeToken } from '../../../../src/node/watch/resume-token.js';
 import { maxCachedBytes, SharedValues } from '../../../../src/node/watch/sharded/shared-values.js';
-import { WatcherGroup, WatcherGroups } from '../../../../src/node/watch/watcher-groups.js';
+import {
+  WatcherGroup,
+  WatcherGroups,
+  type WatcherGroupsDeps,
+} from '../../../../src/node/watch/sharded/watcher-groups.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
-  type ChangeFeedRequest,
+  type ChangeFeedQuery,
   type ChangeFeedResponse,
   KeyChange,
   normalizeBucket,
@@ -111,10 +115,10 @@ class Node {
     }
   }
 
-  private sendRequest(
-    { since: [since = 0], removals, waitMs }: ChangeFeedRequest,
-    done: (response: ChangeFeedResponse) => void,
-  ): void {
+  private sendRequest(query: ChangeFeedQuery, done: (response: ChangeFeedResponse) => void): void {
+    if (query.type === 'versions') throw new Error('the bucket is not ordered');
+    const removals = query.type === 'removals';
+    const [since = 0, waitMs] = query.type === 'changes' ? [query.since[0], query.waitMs] : [query.since, 0];
     if (!this.hasLeader) {
       done({ shards: [], notLed: [1], leaders: [''] });
       return;
@@ -419,13 +423,13 @@ test('values that were read for watchers are shared, and kept within a bound', a
 test('a watcher joins the others of its key without copying them', (t) => {
   const clock = new VirtualClock();
   const lists = new Set<unknown>();
-  const watcherGroups = new WatcherGroups({ clock, onWoken: () => {} });
-  const waitingGroups = watcherGroups['waitingGroups'];
+  const watcherGroups = new WatcherGroups({ clock } as unknown as WatcherGroupsDeps);
+  const waitingGroups = watcherGroups['groups'];
   const pages = pageFormatOf(1);
   const requester = { respond: () => {}, fail: () => {} };
   for (let at = 0; at < 100; at++) {
     watcherGroups.add(
-      new WatcherGroup({ prefix: small, isExact: true }, pages, [{ deadlineMs: 1000, responseSink: requester }]),
+      new WatcherGroup({ prefix: small, isExact: true }, 1, pages, [{ deadlineMs: 1000, responseSink: requester }]),
     );
     for (const { waiters } of waitingGroups.all) lists.add(waiters);
   }

@@ -16,8 +16,8 @@ import {
   revisionClaimsOf,
 } from '../../../../src/node/watch/resume-token.js';
 import {
-  type ChangeFeedRequest,
   type ChangeFeedResponse,
+  type ChangesQuery,
   type ClusterMap,
   decodeCommandBatch,
   encodeCommandBatch,
@@ -78,7 +78,7 @@ class Cluster {
   }
 
   private tell(
-    { since, isFresh, waitMs, failoverNumbers }: ChangeFeedRequest,
+    { since, isFresh, waitMs, failoverNumbers }: ChangesQuery,
     done: (response: ChangeFeedResponse) => void,
   ): void {
     this.clock.after(since[0] === 0 ? 1 : waitMs + 1, () => {
@@ -98,7 +98,7 @@ class Cluster {
       cluster: 'test',
       nodeId: node,
       localSource: {
-        handleRequest: (request, done) => this.tell(request, done),
+        handleRequest: (request, done) => this.tell(request as ChangesQuery, done),
         countResets: (reason) => this.resets.push(reason),
       },
       map: {

@@ -3,18 +3,18 @@
  * Method: a change server over a real ring of changes that counts its walks and the values that are read.
  */
 import test from '#ava';
-import type { BucketId } from '../../../../../src/base/index.js';
-import {
-  ChangeServer,
-  type ChangeServerDeps,
-  maxChangesPerResponse,
-  maxWaitingRequests,
-} from '../../../../../src/node/multiraft/changes/change-server.js';
+import type { BucketId, ShardId } from '../../../../../src/base/index.js';
+import { maxChangesPerResponse } from '../../../../../src/node/multiraft/changes/change-pages.js';
+import { ChangeServer, type ChangeServerDeps } from '../../../../../src/node/multiraft/changes/change-server.js';
+import { maxSubscriptions } from '../../../../../src/node/multiraft/changes/subscriptions.js';
 import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
-import { type ChangeFeedRequest, type ChangeFeedResponse, KeyChange } from '../../../../../src/protocol/wire/index.js';
+import { type ChangeFeedResponse, type ChangesQuery, KeyChange } from '../../../../../src/protocol/wire/index.js';
 import type { ChangeFilter } from '../../../../../src/storage/state-machine/changes/change-ring.js';
 import { ChangeRing } from '../../../../../src/storage/state-machine/index.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
+
+const shardId = 1 as ShardId;
+const bucketId = 1 as BucketId;
 
 function started(ringBytes = 1024 * 1024) {
   const clock = new VirtualClock();
@@ -57,9 +57,12 @@ function started(ringBytes = 1024 * 1024) {
       server.onApplied(group);
       server.flush();
     },
-    sendRequest(more: Partial<ChangeFeedRequest>): void {
-      const usual = { shards: [1], since: [1], waitMs: 0, isFresh: false, removals: false, isOver: false, bucketId: 1 };
-      server.handleRequest({ ...usual, ...more }, (response) => responses.push(response));
+    sendRequest(more: Partial<ChangesQuery>): void {
+      const usual = { shards: [shardId], since: [1], waitMs: 0, isFresh: false, bucketId };
+      server.handleRequest({ type: 'changes', ...usual, ...more }, (response) => responses.push(response));
+    },
+    requestRemovals(since: number): void {
+      server.handleRequest({ type: 'removals', shardId, since, bucketId }, (response) => responses.push(response));
     },
     told: () => responses.splice(0).flatMap(({ shards }) => shards),
   };
@@ -67,7 +70,7 @@ function started(ringBytes = 1024 * 1024) {
 
 test('a write is looked at once, however many other buckets are watched, and they miss nothing', (t) => {
   const { sendRequest, write, counts, told } = started(4096);
-  for (let bucketId = 2; bucketId <= 500; bucketId++) sendRequest({ bucketId, waitMs: 1000 });
+  for (let bucketId = 2; bucketId <= 500; bucketId++) sendRequest({ bucketId: bucketId as BucketId, waitMs: 1000 });
   counts.walks = 0;
   for (let at = 0; at < 200; at++) write(1, 'a key of another bucket');
   t.is(counts.walks, 200);
@@ -129,18 +132,18 @@ test('a response costs the leader about the same however far the watcher lags', 
 });
 
 test('reads of removals take turns, and those whose sender has given up are dropped', async (t) => {
-  const { sendRequest, clock, counts, responses, server } = started();
-  for (let at = 0; at < 100; at++) sendRequest({ removals: true });
+  const { requestRemovals, clock, counts, responses, server } = started();
+  for (let at = 0; at < 100; at++) requestRemovals(1);
   await clock.advance(1000);
   t.is(responses.length, 100);
   t.deepEqual([counts.removalReads, server.counters.changeQuestionsRefused], [12, 88]);
 });
 
 test('a listing of all removals ends at once if a shard has none, however high its revision is', async (t) => {
-  const { sendRequest, write, clock, told } = started();
+  const { requestRemovals, write, clock, told } = started();
   for (let at = 0; at < 2000; at++) write(1, 'a');
-  sendRequest({ removals: true, since: [0] });
-  sendRequest({ removals: true, since: [1] });
+  requestRemovals(0);
+  requestRemovals(1);
   await clock.advance(200);
   t.deepEqual(
     told().map(({ revision }) => revision),
@@ -150,7 +153,7 @@ test('a listing of all removals ends at once if a shard has none, however high i
 
 test('only so many requests wait at a leader', (t) => {
   const { sendRequest, responses, server } = started();
-  for (let at = 0; at <= maxWaitingRequests; at++) sendRequest({ waitMs: 1000 });
+  for (let at = 0; at <= maxSubscriptions; at++) sendRequest({ waitMs: 1000 });
   t.deepEqual(responses, [{ shards: [], notLed: [1], leaders: [''] }]);
   t.is(server.counters.changeQuestionsRefused, 1);
 });

@@ -3,11 +3,13 @@
  * message size. Method: stubs of the shards led by this node, and a virtual clock.
  */
 import test from '#ava';
-import type { NodeId, ShardId } from '../../../../../src/base/index.js';
+import type { BucketId, NodeId, ShardId } from '../../../../../src/base/index.js';
 import { ChangeServer, type ChangeServerDeps } from '../../../../../src/node/multiraft/changes/change-server.js';
 import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
 import { type ChangeFeedResponse, encodeChangesResponse, KeyChange } from '../../../../../src/protocol/wire/index.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
+
+const usualQuery = { type: 'changes', waitMs: 0, isFresh: false, bucketId: 1 as BucketId } as const;
 
 test('a request for the committed position gets every shard that can be confirmed, within a second', async (t) => {
   const clock = new VirtualClock();
@@ -29,14 +31,7 @@ test('a request for the committed position gets every shard that can be confirme
     },
   } as unknown as ChangeServerDeps);
   const responses: ChangeFeedResponse[] = [];
-  const request = {
-    shards: [1, 2] as ShardId[],
-    since: [8, 8],
-    waitMs: 0,
-    removals: false,
-    isOver: false,
-    bucketId: 1,
-  };
+  const request = { ...usualQuery, shards: [1, 2] as ShardId[], since: [8, 8] };
   server.handleRequest({ ...request, isFresh: true }, (response) => responses.push(response));
   await clock.advance(1000);
   const told = responses.map(({ shards, notLed }) => [shards.map(({ shard, revision }) => [shard, revision]), notLed]);
@@ -71,7 +66,7 @@ function pollAll(scene: PollScene): ChangeFeedResponse[] {
   const responses: ChangeFeedResponse[] = [];
   const since = shards.map(() => 1);
   while (since.slice(0, ledCount).includes(1) && responses.length < shardCount) {
-    const request = { shards, since, waitMs: 0, isFresh: false, removals: false, isOver: false, bucketId: 1 };
+    const request = { ...usualQuery, shards: shards as ShardId[], since };
     server.handleRequest(request, (response) => responses.push(response));
     for (const { shard, revision } of responses.at(-1)?.shards ?? []) since[shard - 1] = revision + 1;
   }
@@ -149,7 +144,7 @@ test('a shard that fills every response does not starve the other shards', (t) =
   } as unknown as ChangeServerDeps);
   const since = shards.map(() => 1);
   for (let poll = 0; poll < 40; poll++) {
-    const request = { shards, since, waitMs: 0, isFresh: false, removals: false, isOver: false, bucketId: 1 };
+    const request = { ...usualQuery, shards: shards as ShardId[], since };
     server.handleRequest(request, (response) => {
       for (const { shard, revision } of response.shards) since[shard - 1] = revision + 1;
     });

@@ -8,10 +8,12 @@ import type { BucketId, ShardId } from '../../../../../src/base/index.js';
 import { type CrdtObject, decodeObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
 import { blankEntry, EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
 import { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js';
+import { KeyChangeListener } from '../../../../../src/node/watch/leaderless/key-change-listener.js';
 import { LeaderlessRequest } from '../../../../../src/node/watch/leaderless/leaderless-request.js';
 import { tokenCoversDots } from '../../../../../src/node/watch/leaderless/leaderless-token.js';
-import { KeyChangeListener } from '../../../../../src/node/watch/leaderless/listeners.js';
+import { allKeysSelection } from '../../../../../src/node/watch/ordered/version-requests.js';
 import { ReadAdmission, ReadQueues } from '../../../../../src/node/watch/read-admission.js';
+import { Waiters } from '../../../../../src/node/watch/waiters.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
@@ -64,7 +66,7 @@ async function sendRequest(since: string | undefined, selectionNumber = 5) {
         read: async () => ({ keys, shards, resumeAfter: undefined }),
       },
       selectionNumber,
-      listener: new KeyChangeListener(clock),
+      listener: new KeyChangeListener(clock, new Waiters(clock, (listener) => listener.notify()), allKeysSelection),
     },
     {
       bucket: bucket as never,

@@ -3,9 +3,11 @@ import test from '#ava';
 import type { BucketId, NodeId, ShardId } from '../../../../../src/base/index.js';
 import type { WatchReadResult } from '../../../../../src/node/leaderless/index.js';
 import { WatchedReplicas } from '../../../../../src/node/leaderless/watching/watched-replicas.js';
+import { KeyChangeListener } from '../../../../../src/node/watch/leaderless/key-change-listener.js';
 import { LeaderlessRequest } from '../../../../../src/node/watch/leaderless/leaderless-request.js';
-import { KeyChangeListener } from '../../../../../src/node/watch/leaderless/listeners.js';
+import { allKeysSelection } from '../../../../../src/node/watch/ordered/version-requests.js';
 import { maxRecordsPerPage, ReadAdmission, ReadQueues } from '../../../../../src/node/watch/read-admission.js';
+import { Waiters } from '../../../../../src/node/watch/waiters.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import { pageFormatOf } from '../../../../simulation/workloads/watch-load.js';
 import { fakeLeaderlessContext } from '../../../../support/fakes/contexts.js';
@@ -30,7 +32,7 @@ test('a backfill through deleted keys ends its page at the budget, and the next 
       {
         clock,
         selectionNumber: 1,
-        listener: new KeyChangeListener(clock),
+        listener: new KeyChangeListener(clock, new Waiters(clock, (listener) => listener.notify()), allKeysSelection),
         replicas: {
           arcs: { shardAt: () => shardId, shards: [shardId], foundingCount: 1 },
           read,
@@ -99,7 +101,12 @@ test('a listing that moves to a lagging replica lowers its token before it sends
       readAdmission: new ReadAdmission(new ReadQueues(clock), 1000),
     };
     return new LeaderlessRequest(
-      { clock, selectionNumber: 1, listener: new KeyChangeListener(clock), replicas },
+      {
+        clock,
+        selectionNumber: 1,
+        listener: new KeyChangeListener(clock, new Waiters(clock, (listener) => listener.notify()), allKeysSelection),
+        replicas,
+      },
       query,
     ).run();
   };

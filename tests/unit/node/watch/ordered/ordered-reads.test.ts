@@ -5,21 +5,22 @@
  */
 import { setImmediate } from 'node:timers/promises';
 import test, { type ExecutionContext } from '#ava';
-import { systemClock as clock, emptyBytes } from '../../../../../src/base/index.js';
+import { systemClock as clock, emptyBytes, nodeId } from '../../../../../src/base/index.js';
 import { ConsumerMemoryBudget } from '../../../../../src/node/jetstream-api/consumers/budget.js';
 import { OrderedBucketSource } from '../../../../../src/node/jetstream-api/consumers/ordered-bucket-source.js';
 import { parseConsumerSettings } from '../../../../../src/node/jetstream-api/consumers/settings.js';
 import type { OrderedBucket, WatchResponseEvent } from '../../../../../src/node/watch/index.js';
+import { LeaderResolver } from '../../../../../src/node/watch/leader-resolver.js';
 import { OrderedReads, retainedVersionsQuery } from '../../../../../src/node/watch/ordered/ordered-reads.js';
 import { OrderedRequest } from '../../../../../src/node/watch/ordered/ordered-request.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import {
   type BucketHead,
-  type ChangeFeedRequest,
   emptyBucketHead,
   KeyChange,
   Mark,
   type VersionPage,
+  type VersionsQuery,
 } from '../../../../../src/protocol/wire/index.js';
 
 await initHash();
@@ -56,12 +57,17 @@ function pageOf(puts: Record<string, number>, { head, ...rest }: Scripted, writt
   };
 }
 
+const responseWith = (versions: VersionPage) => ({ shards: [], notLed: [], leaders: [], versions });
+
 function nodeOf(t: ExecutionContext) {
   const script: VersionPage[] = [];
-  let answerPoll = (_: object): void => {};
-  const sendRequest = async (_: string, { isFresh }: ChangeFeedRequest) =>
-    isFresh ? { versions: script.shift() ?? t.fail('an unexpected read') } : new Promise((done) => (answerPoll = done));
-  const leaders = { nodeToAskFor: () => 'n1', recordLeader: () => {} };
+  let answerPoll = (_: VersionPage): void => {};
+  const sendRequest = async (_: string, { isFresh }: VersionsQuery) =>
+    responseWith(
+      isFresh ? (script.shift() ?? t.fail('an unexpected read')) : await new Promise((done) => (answerPoll = done)),
+    );
+  const locations = { leaderOf: () => nodeId('n1'), replicasOf: () => [], setLeaderListener: () => {} };
+  const leaders = new LeaderResolver(locations, clock, () => false);
   const reads = new OrderedReads({
     clock,
     changeRequests: { send: sendRequest },
@@ -69,6 +75,7 @@ function nodeOf(t: ExecutionContext) {
     shardAt: () => 1,
     checkBucketWatchable: () => {},
   } as never);
+  t.teardown(() => reads.stopFeedsWhere(() => true));
   const follow = (after: number, shardRevision: number, waitMs: number) => {
     const query = { ...retainedVersionsQuery, retainedUpTo: 0, after, shardRevision, failoverNumber: 1 };
     return reads.follow(bucket, selection, query, { isFresh: false, waitMs, timeoutMs: hourMs });
@@ -82,10 +89,10 @@ function nodeOf(t: ExecutionContext) {
       script.push(pageOf({}, { upTo: revision, head: {} }));
       const followed = follow(revision, revision, hourMs);
       await setImmediate();
-      answerPoll({ versions: page });
+      answerPoll(page);
       await followed;
     },
-    answerPoll: (page: VersionPage) => answerPoll({ versions: page }),
+    answerPoll: (page: VersionPage) => answerPoll(page),
     /** One request of a native watcher. */
     async watch(since: string | undefined, isFresh = false, versions?: 'all') {
       const keys: string[] = [];

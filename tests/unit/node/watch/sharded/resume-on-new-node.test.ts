@@ -7,6 +7,7 @@ import test from '#ava';
 import { type BucketId, newestFeatureLevel, nodeId, type ShardId } from '../../../../../src/base/index.js';
 import { Watches } from '../../../../../src/node/watch/index.js';
 import {
+  type ChangesQuery,
   changesSubject,
   decodeChangesRequest,
   encodeChangesResponse,
@@ -32,7 +33,7 @@ test('missed changes are requested from all shards at once', async (t) => {
   let questions = 0;
   for (const node of [2, 3].map(leaderOf)) {
     bus.subscribe('client', changesSubject('test', node), ({ payload, replyTo }) => {
-      const request = decodeChangesRequest(payload);
+      const request = decodeChangesRequest(payload) as ChangesQuery;
       questions++;
       const told = request.shards.flatMap((shard, at) => {
         const since = request.since[at] as number;

@@ -15,7 +15,7 @@ import {
 } from '../../../../../src/node/watch/index.js';
 import type { WatchQuery } from '../../../../../src/node/watch/watch-source.js';
 import {
-  type ChangeFeedRequest,
+  type ChangeFeedQuery,
   type ChangeFeedResponse,
   KeyChange,
   normalizeBucket,
@@ -112,10 +112,11 @@ export class Shards {
   /** Of the changes up to this revision, the leaders have only the removals. */
   forgottenUpTo = 0;
 
-  private sendRequest(
-    { shards, since, waitMs, isFresh, removals }: ChangeFeedRequest,
-    done: (response: ChangeFeedResponse) => void,
-  ): void {
+  private sendRequest(query: ChangeFeedQuery, done: (response: ChangeFeedResponse) => void): void {
+    if (query.type === 'versions') throw new Error('the bucket is not ordered');
+    const removals = query.type === 'removals';
+    const { shards, since, waitMs, isFresh } =
+      query.type === 'changes' ? query : { shards: [query.shardId], since: [query.since], waitMs: 0, isFresh: false };
     if (isFresh && this.isStuck) return;
     const respond = (isOver: boolean): boolean => {
       const notLed = shards.filter((shard) => this.silent.has(shard));

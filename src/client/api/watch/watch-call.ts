@@ -252,18 +252,25 @@ const parseVersion = ({
 });
 
 function parseProtobufPage(response: ReturnType<typeof decodeResponse<'KvWatchAnswer'>>, subject: string): ChangePage {
-  const changes = (response.events ?? []).map(
-    ({ op, key, value, revision, expiresAtMs, siblings, leased, ...versionFields }) => ({
-      ...(response.sequence && parseVersion(versionFields)),
+  const changes = (response.events ?? []).map((event): WatchedChange => {
+    const { op, key, value, revision, expiresAtMs, siblings, leased } = event;
+    const change = {
       op: parseEventOp(op, subject),
       key: key ? asBuffer(key) : emptyBytes,
       value: value ? asBuffer(value) : undefined,
       revision: revision ?? 0,
       expiresAtMs: expiresAtMs ?? 0,
-      ...(siblings && siblings.length > 0 ? { siblings: siblings.map(asBuffer) } : {}),
+    };
+    const hasSiblings = siblings != null && siblings.length > 0;
+    // Hot path: most events have no other fields, and spreading costs more than decoding.
+    if (!hasSiblings && leased !== true && !response.sequence) return change;
+    return {
+      ...(response.sequence && parseVersion(event)),
+      ...change,
+      ...(hasSiblings && { siblings: siblings.map(asBuffer) }),
       ...(leased === true && { isLeased: leased }),
-    }),
-  );
+    };
+  });
   return {
     changes,
     since: response.since ?? '',

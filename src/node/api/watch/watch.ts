@@ -195,10 +195,14 @@ function encodeEvent(
   { op, key, value, revision, expiresAtMs, siblings, isLeased, version }: WatchResponseEvent,
   maxBytes: number,
 ): Buffer {
-  const lifetime = { ...(expiresAtMs > 0 && { expiresAtMs }), ...(isLeased && { leased: true }), ...version };
+  const expiry = expiresAtMs > 0 ? expiresAtMs : undefined;
   if (form === 'protobuf') {
-    return encodePublicResponse('KvWatchAnswer', { events: [{ op, key, value, revision, ...lifetime, siblings }] });
+    const event = { op, key, value, revision, expiresAtMs: expiry, leased: isLeased, siblings };
+    return encodePublicResponse('KvWatchAnswer', {
+      events: [version === undefined ? event : { ...event, ...version }],
+    });
   }
+  const lifetime = { ...(expiry && { expiresAtMs }), ...(isLeased && { leased: true }), ...version };
   const valueField = value === undefined ? {} : bytesField('value', value);
   const revisionFields = revision === 0 ? { siblings: siblings && formatByteList(siblings) } : { revision };
   return encodeJson({ op, ...bytesField('key', key), ...valueField, ...revisionFields, ...lifetime }, maxBytes, ',');

@@ -12,6 +12,8 @@ const shardIdsInRingOrder = ({ current }: LocalMap): readonly ShardId[] =>
 
 export class ShardLocations {
   private leaderListener: (shardId: ShardId) => void = () => {};
+  /** Every watch request reads the layout. */
+  private cachedLayout: (RingShardLayout & { readonly map: ClusterMap }) | undefined;
 
   constructor(
     private readonly localMap: LocalMap,
@@ -45,8 +47,12 @@ export class ShardLocations {
 
   /** A snapshot of `shards` and `shardAt` that later splits do not affect. */
   get layout(): RingShardLayout {
-    const mapSnapshot = new LocalMap(this.localMap.current);
-    return { shards: shardIdsInRingOrder(mapSnapshot), shardAt: (ringPosition) => mapSnapshot.shardAt(ringPosition) };
+    const { current } = this.localMap;
+    if (this.cachedLayout?.map === current) return this.cachedLayout;
+    const mapSnapshot = new LocalMap(current);
+    const shardAt = (ringPosition: number): ShardId => mapSnapshot.shardAt(ringPosition);
+    this.cachedLayout = { map: current, shards: shardIdsInRingOrder(mapSnapshot), shardAt };
+    return this.cachedLayout;
   }
 
   /** `shards` and `shardAt` as they were at bootstrap, before any split. */

@@ -288,14 +288,13 @@ export class ChangeRing {
     return offset + headerBytes + this.bytes.readUInt16BE(offset + keyLengthOffset);
   }
 
-  /** Copies the key, because the ring will overwrite it. */
   private readKey(offset: number): ChangedKey {
     const { bytes } = this;
     const changedKey = {
       revision: u48At(bytes, offset),
       kind: ((bytes[offset + kindOffset] as number) & ~leasedBit) as KeyChange,
       bucketId: this.readBucketId(offset),
-      key: Buffer.from(bytes.subarray(offset + headerBytes, this.keyEnd(offset))),
+      key: this.copyOf(offset + headerBytes, this.keyEnd(offset)),
     };
     return layoutOf(changedKey.key).hasOwnRevisions
       ? { ...changedKey, orderedRevision: u48At(bytes, offset + expiresOffset) }
@@ -306,11 +305,22 @@ export class ChangeRing {
     const { bytes } = this;
     const keyEnd = this.keyEnd(offset);
     const valueBytes = u32At(bytes, offset + valueLengthOffset);
+    const kindByte = bytes[offset + kindOffset] as number;
     const change = {
-      ...this.readKey(offset),
-      value: valueBytes === noValueMarker ? undefined : Buffer.from(bytes.subarray(keyEnd, keyEnd + valueBytes)),
+      revision: u48At(bytes, offset),
+      kind: (kindByte & ~leasedBit) as KeyChange,
+      bucketId: this.readBucketId(offset),
+      key: this.copyOf(offset + headerBytes, keyEnd),
+      value: valueBytes === noValueMarker ? undefined : this.copyOf(keyEnd, keyEnd + valueBytes),
       expiresAtMs: u48At(bytes, offset + expiresOffset),
     };
-    return (bytes[offset + kindOffset] as number) & leasedBit ? { ...change, isLeased: true } : change;
+    return kindByte & leasedBit ? { ...change, isLeased: true } : change;
+  }
+
+  /** Keys and values are copied, because the ring will overwrite them. */
+  private copyOf(start: number, end: number): Buffer {
+    const copy = Buffer.allocUnsafe(end - start);
+    this.bytes.copy(copy, 0, start, end);
+    return copy;
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Converts a resume token from before a shard split. Both halves continue from the parent's revision, and no later
- * revision is reported for the parent (`change-server.ts`). So the token's position in the parent is valid in each
+ * revision is reported for the parent (`led-shards.ts`). So the token's position in the parent is valid in each
  * half.
  */
 import type { ShardId } from '../../../base/index.js';

@@ -143,6 +143,16 @@ export class Shards {
     });
   }
 
+  /** Opens a watch request that takes pushed pages. Returns the list of the pages that it gets. */
+  stream(since: string): readonly Told[] {
+    const pages: Told[] = [];
+    const selection = { prefix: Buffer.alloc(0), isExact: false };
+    const push = (page: Told): boolean => pages.push(page) > 0;
+    const request = { bucket, selection, since, timeoutMs: 30_000, isFresh: false, pageFormat };
+    this.watches.watch(request, { push, respond: push, fail: () => {} });
+    return pages;
+  }
+
   /** Sends a watch request, and returns the response and its latency. */
   async watch(since: string | undefined, more: Partial<Pick<WatchQuery, 'isFresh' | 'timeoutMs' | 'isStrict'>> = {}) {
     const startMs = this.clock.nowMs();

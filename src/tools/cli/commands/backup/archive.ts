@@ -28,7 +28,7 @@ function parseInterval(text: string): number {
 }
 
 /** The totals of what was archived since the last line of output. */
-class ArchiveTotals {
+export class ArchiveTotals {
   private points = 0;
   private records = 0;
   private bytes = 0;
@@ -44,7 +44,11 @@ class ArchiveTotals {
     if (nowMs - this.lastSummaryMs < summaryIntervalMs) return undefined;
     const summary = `${pluralize(this.points, 'point')}, ${pluralize(this.records, 'change')}, ${formatBytes(this.bytes)}`;
     const line = `${formatTime(takenAtMs)}: ${summary}, maximum lag ${formatAge(this.lagMs)}\n`;
-    Object.assign(this, { points: 0, records: 0, bytes: 0, lagMs: 0, shownMs: nowMs });
+    this.points = 0;
+    this.records = 0;
+    this.bytes = 0;
+    this.lagMs = 0;
+    this.lastSummaryMs = nowMs;
     return line;
   }
 }

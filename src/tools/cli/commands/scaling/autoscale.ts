@@ -191,8 +191,8 @@ const autoscaleArgs = {
   ...targetOptions,
   min: option('Minimum number of nodes', { isRequired: true, parse: countFrom(1) }),
   max: option('Maximum number of nodes', { isRequired: true }),
-  add: option('Shell command that starts node $KV_NODE in zone $KV_ZONE', { repeats: true }),
-  remove: option('Shell command that shuts down $KV_NODE after it has left the cluster', { repeats: true }),
+  add: option('Shell command that starts node $KV_NODE in zone $KV_ZONE', { selects: true }),
+  remove: option('Shell command that shuts down $KV_NODE after it has left the cluster', { selects: true }),
   prefix: option('Name prefix for new nodes; only nodes with this prefix are ever removed', {
     default: 'auto',
     selects: true,

@@ -44,7 +44,7 @@ const nodeFault = (
 const split = defineFault({
   name: 'split',
   describe: 'Partition the nodes into isolated groups',
-  args: { groups: operands('The groups, such as "n1,n2 | n3,n4,n5"', { isRequired: true, default: [] }) },
+  args: { groups: operands('The groups, such as "n1,n2 | n3,n4,n5"', { isRequired: true }) },
   examples: [
     ['kvctl fault split "n1,n2 | n3,n4,n5" --for 10s', 'isolate a minority of two for ten seconds'],
     ['kvctl fault split n1,n2', 'the remaining nodes form the other group'],
@@ -73,7 +73,7 @@ const majoritiesRing = defineFault({
 const oneWay = defineFault({
   name: 'one-way',
   describe: 'Block traffic between two nodes in one direction',
-  args: { direction: operands('"n1 -> n2", or n1 n2', { isRequired: true, default: [] }) },
+  args: { direction: operands('"n1 -> n2", or n1 n2', { isRequired: true }) },
   examples: [['kvctl fault one-way "n1 -> n2"', 'n2 receives nothing from n1, but n1 still receives from n2']],
   async specOf(context, { direction }) {
     const [from, to] = parseDirection(direction);

@@ -10,7 +10,7 @@ type ArgumentRules = {
   /** The name on the command line, if it is not the declaration's key in kebab case. */
   readonly name?: string;
   readonly alias?: string | undefined;
-  readonly default?: string | readonly [];
+  readonly default?: string;
   /** What the help shows as the default, if the command itself chooses one. */
   readonly defaultDescription?: string;
   readonly isRequired?: boolean;
@@ -80,7 +80,7 @@ export const operands = (describe: string, rules: ArgumentRules = {}): Argument<
   ...rules,
   kind: 'operands',
   describe,
-  // yargs returns `[undefined]` for a list that was not given and has no default.
+  // yargs returns `[undefined]` for a list that was not given.
   read: (parsed) => [parsed].flat().flatMap((item) => (item === undefined ? [] : [String(item)])),
 });
 

@@ -53,7 +53,8 @@ export function declareArgument(parser: Argv, argument: NamedArgument, isInherit
   if (kind === 'operands') {
     // yargs passes each operand as a repetition of an option, and would keep only the last one.
     parser.parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true });
-    return parser.positional(name, { type: 'string', describe, default: argument.default });
+    // Without `default`, the help would show an empty list as the default.
+    return parser.positional(name, { type: 'string', describe, default: undefined });
   }
   return parser.option(name, {
     ...(kind === 'choice' ? { choices } : { type: kind === 'flag' ? 'boolean' : 'string' }),

@@ -41,7 +41,7 @@ const quorumOverlapWarnings = (map: ClusterMap, replication: number): readonly s
 export const set = defineCommand({
   name: 'set',
   describe: 'Change cluster settings at runtime',
-  args: { settings: operands('One or more name=value pairs', { isRequired: true, default: [] }) },
+  args: { settings: operands('One or more name=value pairs', { isRequired: true }) },
   examples: [
     ['kvctl cluster set maxMoves=8 downAfter=30s', 'use the names from `cluster settings`; max-moves works too'],
     ['kvctl cluster set snapshotBytesPerSecond=64MiB rebalance=off', 'sizes take a unit, switches take on or off'],

@@ -15,7 +15,7 @@ export const mget = defineCommand({
   takesData: true,
   readsHelpAsData: true,
   args: {
-    keys: operands('The keys', { isRequired: true, default: [] }),
+    keys: operands('The keys', { isRequired: true }),
     ...requestFlags('get', { excludedOptions: ['revision'] }),
   },
   examples: [

@@ -57,7 +57,7 @@ function optionsOf(context: Context, args: FindArgs): FindOptions {
 const findArgs = {
   conditions: operands(
     'email=anna@example.org, age>=18, age=18..30, name=an*; an index name alone lists the whole index in order',
-    { isRequired: true, default: [] },
+    { isRequired: true },
   ),
   prefix: { ...prefixOption, ignoresEnvironment: true },
   limit: option('Maximum number of results', { alias: 'n', parse: countFrom(1) }),

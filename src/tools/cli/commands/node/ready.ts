@@ -95,7 +95,7 @@ export const ready = defineCommand({
   name: 'ready',
   describe: 'Check that nodes have caught up and vote in all their shards (exit code 1 if one is not ready)',
   args: {
-    nodes: operands('Nodes to check [default: all nodes, and the replicas of every shard]', { default: [] }),
+    nodes: operands('Nodes to check [default: all nodes, and the replicas of every shard]'),
     ...waitOptions('Wait until the nodes are ready'),
   },
   examples: [

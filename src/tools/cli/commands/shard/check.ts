@@ -69,7 +69,7 @@ export const check = defineCommand({
   name: 'check',
   describe: 'Check that the replicas of shards match (waits for the result; exit code 1 if any differ)',
   args: {
-    ids: operands('Shard ids [default: all]', { default: [] }),
+    ids: operands('Shard ids [default: all]'),
     waitTimeout: option('Maximum time to wait [default: no limit]', { parse: durationMs }),
   },
   examples: [

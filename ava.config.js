@@ -40,7 +40,7 @@ async function selection() {
   if (isStartedByRunner) return inSuites(['dist/tests/runner/ava-suite.js']);
   if (!namesFiles()) return inSuites(await writeUnitSuites());
   return {
-    files: ['tests/**/*.test.ts', 'tests/self/runner/samples/*.ts'],
+    files: ['tests/**/*.test.ts', 'tests/runner/samples/*.ts'],
     nodeArguments: [...nodeFlags, '--conditions=ava'],
     typescript: { rewritePaths: { 'tests/': 'dist/tests/' }, compile: false },
   };

@@ -29,7 +29,6 @@ import { silentLogger } from '../support/silent-logger.js';
 import { until } from '../support/until.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-leaf-'));
-test.after.always(() => rmSync(directory, { recursive: true }));
 
 function file(name: string, text: string): string {
   writeFileSync(join(directory, name), text);
@@ -50,6 +49,8 @@ const token = { logins: 'authorization { token: secret }', login: { token: 'secr
 const ownLogin = 'authorization { user: leaf, password: other }';
 const [, ofManual = ''] =
   /```\nleafnodes \{\s+port: 7422(.*?)\}\n```/s.exec(readFileSync('docs/deployment.md', 'utf8')) ?? [];
+
+test.after.always(() => rmSync(directory, { recursive: true }));
 
 type Setup = {
   /** The first version of nats-server with these settings. */

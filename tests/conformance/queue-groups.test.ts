@@ -5,6 +5,7 @@
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
 import type { Bus, BusMessage, BusSubscription, LeafPort } from '../../src/protocol/transport/index.js';
+import type { NatsServer } from '../support/nats/nats-server.js';
 import { hasNatsVersion } from '../support/nats/nats-version.js';
 import {
   type QueueTestbed,
@@ -15,7 +16,10 @@ import {
   type TeardownContext,
 } from '../support/nats/queue-testbeds.js';
 
-const servers = await startLeafCluster();
+let servers: readonly NatsServer[] = [];
+test.before(async () => {
+  servers = await startLeafCluster();
+});
 test.after.always(() => Promise.all(servers.map((server) => server.stop())));
 
 const grounds: Readonly<Record<string, (t: TeardownContext) => QueueTestbed>> = {

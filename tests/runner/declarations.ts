@@ -10,16 +10,30 @@ export type TestDeclaration = {
 
 export const declarations: TestDeclaration[] = [];
 
+let isTurnOver = false;
+
+/** ava begins to run a file one turn after its first declaration. A suite has the same rule, so that each file also runs alone. */
+function record(declaration: TestDeclaration): void {
+  if (declarations.length === 0) {
+    isTurnOver = false;
+    process.nextTick(() => {
+      isTurnOver = true;
+    });
+  }
+  if (isTurnOver) throw new Error('A top-level `await` must come before the first test or hook of its file.');
+  declarations.push(declaration);
+}
+
 const testOf =
   (kind: 'test' | 'skip') =>
   (title: string, implementation: unknown): void => {
-    declarations.push({ kind, title, implementation });
+    record({ kind, title, implementation });
   };
 
 const hookOf =
   (kind: 'before' | 'after') =>
   (implementation: unknown): void => {
-    declarations.push({ kind, title: `${kind} hook`, implementation });
+    record({ kind, title: `${kind} hook`, implementation });
   };
 
 const skip = testOf('skip');

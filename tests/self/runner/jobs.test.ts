@@ -52,6 +52,12 @@ test('a suite fails when a rejection goes unhandled after its tests have passed'
   t.regex(outcome.report, /stray/);
 });
 
+test('a suite refuses a file that awaits between its declarations, as ava does', async (t) => {
+  const pause = 'await new Promise((resolve) => setImmediate(resolve));';
+  const outcome = await suiteJob('suite', written(t, [withAva(`test.before(() => {}); ${pause} ${passing}`)]))();
+  t.regex(outcome.report, /top-level `await`/);
+});
+
 test('beside real clusters the simulations run in the background, at a lower priority', async (t) => {
   const countsFor = (...targets: string[]) => {
     const { suites, backgroundSuites } = jobsFor(targets.flatMap(testFilesOf));

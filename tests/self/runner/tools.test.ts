@@ -1,6 +1,6 @@
 /**
  * Goal: `npx ava` and `npx tap` work as the users of those tools expect.
- * Method: the real programs run the files in `samples`, with the configuration of this checkout.
+ * Method: the real programs run the files in `tests/runner/samples`, with the configuration of this checkout.
  */
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -10,7 +10,7 @@ import { packageRoot } from '../../../src/base/index.js';
 import { testFilesOf, usesTap } from '../../runner/jobs.js';
 
 const root = packageRoot();
-const sampleOf = (tool: string): string => `tests/self/runner/samples/${tool}.ts`;
+const sampleOf = (tool: string): string => `tests/runner/samples/${tool}.ts`;
 
 function run(tool: string, ...args: string[]): Promise<{ readonly code: unknown; readonly output: string }> {
   const env = { ...process.env, TEST_SUITE: undefined, AWS_ACCESS_KEY_ID: 'must not reach a test' };
@@ -50,6 +50,17 @@ for (const { tool, filter, otherTool } of [
     t.true(output.includes(`npx ${otherTool}`), output);
   });
 }
+
+test.serial('ava finds only test files in a directory', async (t) => {
+  const { code, output } = await run('ava', 'tests/self/runner', '--match', 'CI runs every test file once*');
+  t.is(code, 0, output);
+});
+
+test.serial('ava ends if --match selects nothing in a file that needs servers', async (t) => {
+  const { code, output } = await run('ava', 'tests/conformance/queue-groups.test.ts', '--match', 'no such title');
+  t.is(code, 1);
+  t.regex(output, /find any matching tests/);
+});
 
 test.serial('without files, tap selects the system tests', async (t) => {
   const { output } = await run('tap', 'list');

@@ -1,4 +1,4 @@
-/** A file for tools.test.ts. One of its tests fails on purpose. */
+/** A file for tests/self/runner/tools.test.ts. One of its tests fails on purpose. */
 import { execFileSync } from 'node:child_process';
 import t from '#tap';
 

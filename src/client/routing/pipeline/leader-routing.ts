@@ -67,11 +67,6 @@ export class LeaderRouting implements RoutingStrategy {
     return attemptTimeoutMsFor(timedOutAttempts, (link as NodeLink).answerMs, timeoutMs);
   }
 
-  /** A leader that is back from a silence has probably left a broken path, on which this attempt was lost too. */
-  isLostWithPath(pending: PendingOperation): boolean {
-    return pending.isSentIntoSilence;
-  }
-
   onAttemptTimeout(pending: PendingOperation, isNodeSilent: boolean): void {
     if (isNodeSilent) this.routes.onSilent(this.routes.routeAt(pending.ringPosition), pending.link as NodeLink);
     // The timeout grows to suit a slow leader.

@@ -100,10 +100,6 @@ export class LeaderlessRouting implements RoutingStrategy {
     return attemptTimeoutBackoff.delayMs(timedOutAttempts);
   }
 
-  isLostWithPath(): boolean {
-    return false;
-  }
-
   onAttemptTimeout(pending: PendingOperation, isNodeSilent: boolean, nowMs: number): void {
     // The node may be waiting for other replicas, so its silence does not invalidate the cached leader.
     if (isNodeSilent) (pending.link as NodeLink).silentUntilMs = nowMs + avoidSilentNodeMs;

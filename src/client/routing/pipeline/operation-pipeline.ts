@@ -424,7 +424,8 @@ export class OperationPipeline {
     const hasFrozen =
       timeoutMs > attemptTimeoutBackoff.delayMs(pending.silences) && nowMs - link.lastHeardMs >= timeoutMs;
     const hasResponded = link.lastHeardMs >= pending.sentMs && !hasFrozen;
-    const isLostWithPath = hasResponded && strategy.isLostWithPath(pending);
+    // A node that is back from a silence has probably left a broken path, on which this attempt was lost too.
+    const isLostWithPath = hasResponded && pending.isSentIntoSilence;
     // Otherwise a node that answers other requests is busy rather than down, so it gets twice the time.
     if (!isLostWithPath && ageMs < (hasResponded ? 2 : 1) * timeoutMs) return false;
     strategy.onAttemptTimeout(pending, !hasResponded, nowMs);

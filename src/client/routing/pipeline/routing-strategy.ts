@@ -9,7 +9,7 @@ export type RoutingStrategy = {
   isLocal(pending: PendingOperation): boolean;
   /** The node for the next attempt; undefined if the operation must wait. */
   choose(pending: PendingOperation, nowMs: number): NodeLink | undefined;
-  /** Called when the node and the `dueMs` of an attempt are set. It may change `dueMs`. */
+  /** Called when the node and the `dueMs` of an attempt are set. It may change `dueMs` and `isSentIntoSilence`. */
   onAttempt(pending: PendingOperation): void;
   /** What a transient refusal means for the operation. With 'succeed', the refusal carries the result. */
   classifyRefusal(
@@ -22,8 +22,6 @@ export type RoutingStrategy = {
   shouldRedirect(pending: PendingOperation, refusal: Refusal, leaderHint: string, nowMs: number): boolean;
   /** How long the current attempt waits for a response. */
   attemptTimeoutMs(pending: PendingOperation): number;
-  /** Whether the overdue attempt counts as lost at once, although its node has responded to something else since. */
-  isLostWithPath(pending: PendingOperation): boolean;
   /** Called when the current attempt has timed out. `isNodeSilent`: its node has not responded to anything else. */
   onAttemptTimeout(pending: PendingOperation, isNodeSilent: boolean, nowMs: number): void;
   /** Called when `link` reports success after an attempt of the operation was taken for lost. */

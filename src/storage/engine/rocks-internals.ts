@@ -1,6 +1,8 @@
 /**
  * Everything that goes below the public API of `level-rocksdb`. Any release of that package may change it, and then
  * rocks-internals.test.ts names the member. The measurements are in docs/internals/benchmarks.md.
+ *
+ * The package's native code is loaded from another directory than its own: rocks-binding.ts explains why.
  */
 import type { RocksIterator, RocksLevel } from 'level-rocksdb';
 import type { EngineCallback, EnginePair } from './engine.js';
@@ -48,7 +50,11 @@ export class RocksInternals {
   }
 
   /** The public `getMany` checks and copies the list of keys twice more, which slows short lookups. */
-  getMany(keys: readonly Buffer[], fillCache: boolean, callback: EngineCallback<readonly (Buffer | undefined)[]>): void {
+  getMany(
+    keys: readonly Buffer[],
+    fillCache: boolean,
+    callback: EngineCallback<readonly (Buffer | undefined)[]>,
+  ): void {
     this.binding.getMany(keys, { asBuffer: true, fillCache }, (error, values) =>
       callback(error ?? undefined, values ?? []),
     );

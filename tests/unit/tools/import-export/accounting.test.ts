@@ -263,7 +263,8 @@ test('an export that was cut off is noticed although a whole one stands beside i
   const both = await runImport(first + last + first + last);
   t.is(both.code, 0);
   t.notRegex(both.err, /the export wrote/);
-  for (const text of [first + last + first, first + first + last]) t.regex((await runImport(text)).err, /truncated/);
+  for (const text of [first + last + first, first + first + last])
+    t.regex((await runImport(text)).err, /export is truncated/);
 });
 
 test('different keys are counted exactly when only a few of them fit in memory', async (t) => {

@@ -103,7 +103,7 @@ test('a read takes no conditions, and only known consistency levels', (t) =>
     [{ ifRevision: 1 }, 'ifRevision means nothing to a read'],
     [{ ttlMs: 1000 }, 'ttlMs means nothing to a read'],
     [{ consistancy: 'one' }, /consistancy.* consistency\?$/],
-    [{ consistency: 'linearisable' }, /linearisable.* linearizable\?$/],
+    [{ consistency: 'linearisable' }, 'unknown consistency linearisable; did you mean linearizable?'],
     [{ maxStaleness: 5 }, /maxStaleness.* maxStalenessMs \(milliseconds\)\?$/],
     [{ available: 'yes' }, /^available .* "yes"$/],
   ]));
@@ -206,14 +206,14 @@ test('an invalid operation in a batch fails alone', async (t) => {
   const wrong: readonly (readonly [unknown, RegExp])[] = [
     [{ op: 'put', key: 'k', value: 'v', options: { ifRevison: 1 } }, /ifRevison.* ifRevision\?$/],
     [{ op: 'put', key: 'k', value: 'v', ifRevision: 1 }, /^ifRevision must be in the options of the operation$/],
-    [{ op: 'put', key: 'k', value: 'v', option: {} }, /option.* options\?$/],
+    [{ op: 'put', key: 'k', value: 'v', option: {} }, /field option; .* options\?$/],
     [{ op: 'put', key: 'k' }, /^the value must be a string or bytes, not undefined$/],
     [{ op: 'touch', key: 'k', ttl: 5 }, /^unknown field ttl; /],
     [{ op: 'incr', key: 'k', by: '5' }, /^by .* number, .* "5"$/],
     [{ op: 'delete', key: 'k', value: 'v' }, /^unknown field value; /],
     [{ op: 'delete', key: 'k', options: { ttlMs: 5 } }, /^ttlMs .* a deletion$/],
     [{ op: 'get', key: 'k', options: { ifValue: Buffer.from('v') } }, /^ifValue .* a read$/],
-    [{ op: 'putt', key: 'k', value: 'v' }, /putt.* put\?$/],
+    [{ op: 'putt', key: 'k', value: 'v' }, /^unknown operation putt; .* put\?$/],
     [{ op: 'get', key: 'k', options: null }, /^options .* null$/],
     [null, /^each operation of a batch must be an object$/],
   ];

@@ -55,7 +55,7 @@ test('changes are announced from feature level 6 on, and not for leaderless buck
   for (const run of [() => createBucket(old, create), () => configureBucket(old, configure)]) {
     t.throws(run, {
       code: 'BAD_REQUEST',
-      message: /announcements .* level 6, .* at 5/,
+      message: /change announcements require .* level 6, .* at 5/,
     });
   }
   t.is(configureBucket(old, { ...configure, announce: false }), undefined, 'none is announced anyway');

@@ -70,7 +70,7 @@ test('the slots and policies of a full cache do not keep writes out', async (t) 
   await set({ resident: 210, alive: 120 });
   t.is(guard.writeRefusalReason(10, 0), undefined);
   await set({ alive: 121 });
-  t.regex(guard.writeRefusalReason(10, 0) ?? '', /memory limit/);
+  t.regex(guard.writeRefusalReason(10, 0) ?? '', /memory limit of/);
 });
 
 test('writes in flight are limited, but one alone always fits', (t) => {

@@ -130,7 +130,7 @@ test('what only looks like a known kind, or would be stored changed, is refused'
       /line 1: the value is not valid Unicode: it contains the unpaired surrogate "\\ud83d"/,
     ],
     ['{"\\udc00":1}', '', /line 1: the key is not valid Unicode/],
-    ['{"key":"a","value":"x","siblings":["x","\\ud83d"]}', '', /"siblings" .* strings/],
+    ['{"key":"a","value":"x","siblings":["x","\\ud83d"]}', '', /"siblings" must be a JSON list of strings/],
     ['{"_id":{"a":"1"}}', '--key _id', /the key field _id must be a string or a number, not an object/],
   ];
   for (const [text, args, said] of wrong) {

@@ -195,7 +195,7 @@ test('a decommissioned node is not started again, and forgotten when it is stopp
   const local = aLocal(t);
   await local.run(['node', 'add', 'n4']);
   const gone = await local.run(['node', 'decommission', 'n4']);
-  t.regex(gone.out.toString(), /n4 was removed .* `kvctl node stop n4`/);
+  t.regex(gone.out.toString(), /n4 was removed .*\. Stop its process with `kvctl node stop n4`/);
   await local.run(['node', 'stop', 'n4']);
   t.false(local.recordedState.nodes.some(({ id }) => id === 'n4'));
   await local.run(['node', 'decommission', 'n3']);

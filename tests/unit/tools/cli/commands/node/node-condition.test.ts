@@ -196,7 +196,7 @@ test('Ctrl-C does not wait for a response that never comes', async (t) => {
   };
   const { code, err } = await node(['drain', 'n2', '--wait'], client, { signal: interrupt.signal });
   t.is(code, 130);
-  t.regex(err, /stopped waiting, .* n2 .* drained/);
+  t.regex(err, /stopped waiting, but n2 is still being drained/);
 });
 
 test('a drain that is cancelled meanwhile is a conflict, but is done if the node was removed', async (t) => {

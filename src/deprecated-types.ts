@@ -85,6 +85,7 @@ export type {
 export type {
   BackupRequest,
   RecoveryRequest,
+  ScanSnapshotNotice,
   ScanSnapshotRequest,
   ScanSnapshotStep,
 } from './protocol/wire/admin-requests.js';
@@ -168,7 +169,6 @@ export type {
   CapturedShards,
   LedShard,
   ScanSnapshotAnswer,
-  ScanSnapshotNotice,
 } from './protocol/wire/scan-snapshots.js';
 export type {
   NodeComparisons,

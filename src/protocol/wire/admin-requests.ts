@@ -7,6 +7,7 @@ import { maxLifetimeBuckets } from './buckets/buckets.js';
 import type { ClusterMap } from './cluster/cluster-map.js';
 import {
   atMost,
+  type FieldlessStepOf,
   isNonNegativeInteger,
   isObject,
   isOneOf,
@@ -235,6 +236,7 @@ export type AdminRequest = RequestsOf<typeof adminOperations>;
 export type BackupRequest = RequestsOf<typeof backupOperations>;
 export type ScanSnapshotRequest = RequestsOf<{ scanSnapshot: typeof scanSnapshot }>;
 export type ScanSnapshotStep = StepsOf<typeof scanSnapshotSteps>;
+export type ScanSnapshotNotice = FieldlessStepOf<typeof scanSnapshotSteps>;
 export type RecoveryRequest = RequestsOf<{ recovery: typeof recovery }>;
 
 /** Returns undefined for an unknown operation, which a caller without types may send. */

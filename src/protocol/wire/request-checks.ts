@@ -34,8 +34,15 @@ export type CheckedFields<Checks> = {
   readonly [Name in keyof Omit<Checks, OptionalNames<Checks>>]: CheckedValue<Checks[Name]>;
 } & { readonly [Name in keyof Pick<Checks, OptionalNames<Checks>>]?: Exclude<CheckedValue<Checks[Name]>, undefined> };
 
+export type FieldlessStepOf<Steps> = {
+  [Step in keyof Steps]: keyof Steps[Step] extends never ? Step : never;
+}[keyof Steps];
+
+/** The steps without fields of their own form one variant, as in the released types. */
 export type StepsOf<Steps> = {
-  [Step in keyof Steps]: { readonly step: Step } & CheckedFields<Steps[Step]>;
+  [Step in keyof Steps]: Step extends FieldlessStepOf<Steps>
+    ? { readonly step: FieldlessStepOf<Steps> }
+    : { readonly step: Step } & CheckedFields<Steps[Step]>;
 }[keyof Steps];
 
 /** The union of the requests of a table. */

@@ -5,9 +5,6 @@
 import { isNodeId, type NodeId } from '../../base/index.js';
 import type { DecidedAttempt } from './backups.js';
 
-/** The steps of `scanSnapshot` that have no fields of their own. */
-export type ScanSnapshotNotice = 'renew' | 'finish' | 'release';
-
 export type LedShard = {
   readonly shardId: number;
   readonly term: number;

@@ -204,7 +204,7 @@ const bytesOf = ({ key, value }: ShardChange): number => changeOverheadBytes + k
 
 /**
  * Takes as many changes as fit into `bytesLeft` bytes, and at least one. The values of the remaining changes are not read.
- * `convert` returns undefined for a change that is to be skipped.
+ * `convert` returns undefined to skip a change.
  */
 export function takeChangesThatFit<SourceChange>(
   { shard, revision, isForgotten }: Pick<ShardChanges, 'shard' | 'revision' | 'isForgotten'>,

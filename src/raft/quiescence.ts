@@ -16,7 +16,7 @@ export class Quiescence {
     this.lastActivityMs = replica.clock.nowMs;
   }
 
-  /** Called for each request to this leader. */
+  /** Called for each request to this leader that needs entries or heartbeats. */
   recordActivity(): void {
     this.lastActivityMs = this.replica.clock.nowMs;
     this.wake();
@@ -59,8 +59,8 @@ export class Quiescence {
 
   /**
    * Ends quiescence and restarts the timers. `leaderContactMs` (host clock) is when the leader's node was last heard
-   * from, which is all that a quiescent group knows about its leader. A follower refuses votes for `voteHoldMs` from
-   * that time.
+   * from, which is all that a quiescent group knows about its leader. A follower's vote hold and election timeout
+   * count from that time.
    */
   wake(leaderContactMs = Number.NEGATIVE_INFINITY): void {
     if (!this.isQuiescent) return;

@@ -63,13 +63,14 @@ export class ElectionTimer {
     return roleState.role === 'leader' || clock.nowMs < this.voteHoldUntilMs;
   }
 
-  reset(): void {
-    const { clock, random, options, roleState } = this.replica;
+  /** The ordinary timeout counts from `fromMs`. */
+  reset(fromMs = this.replica.clock.nowMs): void {
+    const { random, options, roleState } = this.replica;
     const { voteHoldMs, electionTimeoutMs } = options;
     if (!this.usesShortTimeout) {
       const range = timeoutRanges[roleState.leader === noReplica ? 'normal' : this.priority];
       const minMs = Math.floor(range[0] * electionTimeoutMs);
-      this.dueMs = clock.nowMs + randomBetween(random, minMs, Math.ceil(range[1] * electionTimeoutMs) - 1);
+      this.dueMs = fromMs + randomBetween(random, minMs, Math.ceil(range[1] * electionTimeoutMs) - 1);
       return;
     }
     // Back off exponentially. An election needs writes on several disks, and on slow disks each attempt could otherwise
@@ -166,11 +167,12 @@ export class ElectionTimer {
   }
 
   /**
-   * Restarts the timer after quiescence. Votes are refused until `voteHoldMs` after `leaderContactMs`, as if the leader
-   * had last been heard from then.
+   * Restarts the timer after quiescence. The vote hold and the timeout count from `leaderContactMs`, as if the leader had
+   * last been heard from then, so a quiescent group replaces a frozen leader as soon as any other group.
    */
   resume(leaderContactMs: number): void {
     this.voteHoldUntilMs = Math.max(this.voteHoldUntilMs, leaderContactMs + this.replica.options.voteHoldMs);
-    this.reset();
+    this.reset(Number.isFinite(leaderContactMs) ? leaderContactMs : undefined);
+    this.dueMs = Math.max(this.dueMs, this.voteHoldUntilMs);
   }
 }

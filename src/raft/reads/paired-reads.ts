@@ -3,7 +3,8 @@
  *
  * ReadIndex needs a quorum that was in the leader's term at some time after the read arrived, because then no later
  * leader had committed anything before the read. A request from either of the two replicas and the other's response
- * show exactly that. The host carries those messages, for all its groups at once.
+ * show exactly that. The host carries those messages, for all its groups at once. They need no timer, so a group that
+ * is only read this way quiesces.
  *
  * Invariants:
  * 1. An index is the commit index of a leader that has committed an entry of its term, so that entry has that term.
@@ -38,12 +39,11 @@ export class PairedReads {
 
   /** See `Raft.readPartner`. */
   get partner(): ReplicaId {
-    const { rollbackAudit, isSoleVoter, proposals, quiescence, roleState } = this.replica;
+    const { rollbackAudit, isSoleVoter, lease, proposals, quiescence, roleState } = this.replica;
     if (rollbackAudit.contradiction !== undefined || isSoleVoter) return noReplica;
-    // A quiescent leader starts a round instead, which wakes the group and shows which follower is up.
-    const isActiveLeader = proposals.hasCommittedInTerm && !quiescence.isQuiescent;
-    const partner =
-      roleState.role === 'follower' ? roleState.leader : isActiveLeader ? this.fastestFollower : noReplica;
+    // Reads that bound their staleness need heartbeats, so for them a quiescent leader starts a round instead.
+    const canLeaderAsk = proposals.hasCommittedInTerm && !(quiescence.isQuiescent && lease.isInUse);
+    const partner = roleState.role === 'follower' ? roleState.leader : canLeaderAsk ? this.fastestFollower : noReplica;
     return this.isQuorumWith(partner) ? partner : noReplica;
   }
 
@@ -56,11 +56,10 @@ export class PairedReads {
 
   /** See `Raft.pairedReadIndex`. */
   readIndexWith(follower: ReplicaId, term: number): number {
-    const { rollbackAudit, log, proposals, quiescence, roleState } = this.replica;
+    const { rollbackAudit, log, proposals, roleState } = this.replica;
     if (roleState.currentTerm !== term || !proposals.hasCommittedInTerm || rollbackAudit.contradiction !== undefined)
       return 0;
     if (!this.isQuorumWith(follower)) return 0;
-    if (!quiescence.isQuiescent) quiescence.recordActivity();
     proposals.assertCommittedInTerm();
     return log.committed;
   }

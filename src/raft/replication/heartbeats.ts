@@ -38,6 +38,8 @@ export class Heartbeats {
   /** A moving average of the share of heartbeat intervals in which entries were appended. */
   private busyIntervalShare = 0;
   private lastIndexAtBeat = 0;
+  /** The commit index when the latest round began. */
+  private commitIndexAtRound = 0;
   /** When the next heartbeat with staleness information (`StalenessInfo`) is due. */
   private stalenessInfoDueMs = Number.NEGATIVE_INFINITY;
   /** On a follower: its progress against the commit indexes of the heartbeats. */
@@ -103,15 +105,16 @@ export class Heartbeats {
    * Whether this heartbeat can be skipped.
    *
    * Appends that every member acknowledged since the last heartbeat serve the same purpose: they keep the members from
-   * voting for another leader, confirm leadership and carry the commit index. In a frequently written group the next
-   * append comes soon enough to do so too, unless the lease is in use. A heartbeat is never skipped while reads wait,
-   * or while a follower gets staleness queries, which only heartbeats can answer.
+   * voting for another leader, confirm leadership and carry the commit index. Without such appends, every second
+   * heartbeat is enough if the lease is not in use, and the members have been sent the commit index or can expect the
+   * next append soon. A heartbeat is never skipped while reads wait, or while a follower gets staleness queries,
+   * which only heartbeats can answer.
    *
    * No member goes without a message for as long as `voteHoldMs`, after which it would grant votes again. That is
    * measured from the send time, because an acknowledgement may arrive much later.
    */
   private canSkipBeat(): boolean {
-    const { followers, lease, options, proposals, readIndexQueue, leaderTransfer } = this.replica;
+    const { followers, lease, log, options, proposals, readIndexQueue, leaderTransfer } = this.replica;
     if (this.skippedBeats >= maxSkippedBeats || !proposals.hasCommittedInTerm || followers.all.size === 0) return false;
     if (readIndexQueue.hasUnconfirmedReads || leaderTransfer.isInProgress) return false;
     const minLastSentMs = this.nextBeatMs + voteHoldMarginMs - options.voteHoldMs;
@@ -124,12 +127,8 @@ export class Heartbeats {
       this.unacknowledgedSkips = 0;
       return true;
     }
-    if (
-      this.unacknowledgedSkips >= maxUnacknowledgedSkips ||
-      this.busyIntervalShare < busyShareThreshold ||
-      lease.isInUse
-    )
-      return false;
+    if (this.unacknowledgedSkips >= maxUnacknowledgedSkips || lease.isInUse) return false;
+    if (this.commitIndexAtRound < log.lastIndex && this.busyIntervalShare < busyShareThreshold) return false;
     this.unacknowledgedSkips++;
     return true;
   }
@@ -144,6 +143,7 @@ export class Heartbeats {
     this.scheduleNextBeat();
     const quiesce = quiescence.canQuiesce;
     this.round++;
+    this.commitIndexAtRound = log.committed;
     lease.recordRoundSent(this.round, clock.nowMs);
     // Rounds for reads follow each other closely, and only some of them need to carry staleness information.
     const sendsStalenessInfo = clock.nowMs >= this.stalenessInfoDueMs && proposals.hasCommittedInTerm;

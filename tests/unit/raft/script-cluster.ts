@@ -116,7 +116,7 @@ export class ScriptCluster {
     },
     lease: (id = '') => {
       const { raft, clockSkewMs } = this.get(id);
-      this.outlet.say(raft.isLeaseValid(this.nowMs + clockSkewMs) ? `${id} lease holds` : `${id} has no lease`);
+      this.outlet.say(raft.tryUseLeaseForRead(this.nowMs + clockSkewMs) ? `${id} lease holds` : `${id} has no lease`);
     },
     transfer: (id = '', to = '') => {
       const replica = this.get(id);

@@ -5,9 +5,9 @@
  * Invariants:
  * 1. A message addressed to another incarnation of this node, or sent by an earlier incarnation of the peer, is dropped
  *    (docs/internals/pitfalls.md 23).
- * 2. A link that was idle for `keepaliveMs` sends an empty envelope. NATS answers "no responders" for a dead peer, so
- *    it is noticed even if no group has traffic. Nodes without a common shard do so less often, or each node of a large
- *    cluster would spend more on keepalives than on heartbeats.
+ * 2. A link sends an empty envelope before it has been idle for `maxIdleMs`. NATS answers "no responders" for a dead
+ *    peer, so it is noticed even if no group has traffic. Nodes without a common shard do so less often, or each node of
+ *    a large cluster would spend more on keepalives than on heartbeats.
  * 3. Nothing is buffered for a peer while the bus is disconnected. Raft resends what still matters.
  * 4. An envelope is sent whatever its size. It is fragmented if it exceeds the server's maximum payload.
  */
@@ -52,6 +52,9 @@ const diskReportIntervalMs = 500;
 /** The keepalives per election timeout between nodes without a common shard. After a timeout without any, a peer is silent. */
 const distantKeepalivesPerTimeout = 4;
 
+/** Keeps a keepalive from preceding the heartbeat, or the response, that is due after two heartbeat intervals. */
+const keepaliveSlackMs = 25;
+
 const addLength = (sum: number, { length }: Buffer): number => sum + length;
 
 type PeerLink = {
@@ -62,6 +65,8 @@ type PeerLink = {
   outbox: OutboxItem[];
   outboxBytes: number;
   lastSentMs: number;
+  /** Whether the next turn sends an envelope even if it has no messages. */
+  isKeepaliveDue: boolean;
   lastContactMs: number;
   isSilent: boolean;
   /** Whether the peer has no shard in common with this node. */
@@ -121,7 +126,6 @@ export class RaftPeers {
   private readonly inbox: string;
   /** The reassembly buffers by subject. The subject identifies the sender. */
   private readonly partCollectors = new Map<string, PartCollector>();
-  private keepaliveMs: number;
   private fragmentedCount = 0;
   private diskReport: DiskReport = { diskWriteMs: 0, diskState: DiskState.Well };
   private reportsStalls = false;
@@ -137,7 +141,6 @@ export class RaftPeers {
     private readonly logger: Logger,
   ) {
     this.inbox = bus.newInbox();
-    this.keepaliveMs = options.raft.heartbeatIntervalMs;
   }
 
   start(listener: PeerEventListener, rollbackListener?: PeerRollbackListener): void {
@@ -165,6 +168,7 @@ export class RaftPeers {
       outbox: [],
       outboxBytes: 0,
       lastSentMs: Number.NEGATIVE_INFINITY,
+      isKeepaliveDue: true,
       lastContactMs: Number.NEGATIVE_INFINITY,
       isSilent: false,
       sharesNoShard: false,
@@ -269,32 +273,31 @@ export class RaftPeers {
   /** Sends all queued messages at the end of a turn, and a keepalive on each idle link. */
   flush(nowMs: number): void {
     for (const link of this.linkList) {
-      if (link.outbox.length > 0 || this.isIdle(link, nowMs)) this.sendEnvelope(link, nowMs);
+      if (link.outbox.length > 0 || link.isKeepaliveDue) this.sendEnvelope(link, nowMs);
     }
   }
 
-  /** Sets the keepalive interval to `factor` heartbeat intervals. */
-  setKeepaliveFactor(factor: number): void {
-    this.keepaliveMs = factor * this.options.raft.heartbeatIntervalMs;
-  }
-
-  /** Whether any link has been idle for the keepalive interval. */
-  isKeepaliveDue(nowMs: number): boolean {
-    for (const link of this.linkList) if (this.isIdle(link, nowMs)) return true;
+  get hasDueKeepalive(): boolean {
+    for (const link of this.linkList) if (link.isKeepaliveDue) return true;
     return false;
   }
 
-  private isIdle({ sharesNoShard, lastSentMs }: PeerLink, nowMs: number): boolean {
-    const idleMs = nowMs - lastSentMs;
-    return (
-      idleMs >= this.keepaliveMs &&
-      (!sharesNoShard || idleMs >= this.options.raft.electionTimeoutMs / distantKeepalivesPerTimeout)
-    );
+  /**
+   * Between nodes with a common shard, this is within the vote hold. A quiescent follower then refuses votes as long as its
+   * leader's node is up, and finds it gone by the time that it may campaign.
+   */
+  private maxIdleMs({ sharesNoShard }: PeerLink): number {
+    const { heartbeatIntervalMs, electionTimeoutMs } = this.options.raft;
+    const distantMs = sharesNoShard ? electionTimeoutMs / distantKeepalivesPerTimeout : 0;
+    return Math.max(2 * heartbeatIntervalMs, distantMs) + keepaliveSlackMs;
   }
 
-  /** Looks for peers that have fallen silent. */
-  onTick(nowMs: number): void {
+  /** Looks for links whose keepalive cannot wait for the next tick, and for peers that have fallen silent. */
+  onTick(nowMs: number, nextTickInMs: number): void {
     for (const link of this.linkList) {
+      // A negative time means that the clock jumped back.
+      const idleMs = nowMs - link.lastSentMs;
+      if (idleMs < 0 || idleMs + nextTickInMs >= this.maxIdleMs(link)) link.isKeepaliveDue = true;
       if (link.isSilent || nowMs - link.lastContactMs < this.options.raft.electionTimeoutMs) continue;
       link.isSilent = true;
       this.listener?.onPeerLivenessChange(link.nodeId);
@@ -306,6 +309,7 @@ export class RaftPeers {
     link.outbox = [];
     link.outboxBytes = 0;
     link.lastSentMs = nowMs;
+    link.isKeepaliveDue = false;
     if (!this.bus.isConnected('raft')) {
       this.messagesDropped += items.length;
       return;
@@ -406,7 +410,7 @@ export class RaftPeers {
       logMarks.earlierLogMark = Math.max(logMarks.earlierLogMark, logMarks.heardLogMark);
       logMarks.heardLogMark = 0;
       // A restarted peer delays its elections until it gets an envelope from this node, so one is sent at once.
-      if (hasRestarted && this.sendsLogMarks) link.lastSentMs = Number.NEGATIVE_INFINITY;
+      if (hasRestarted && this.sendsLogMarks) link.isKeepaliveDue = true;
       if (hasRestarted) this.listener?.onPeerLivenessChange(link.nodeId);
     }
     if (logMark > logMarks.heardLogMark) logMarks.heardLogMark = logMark;

@@ -26,8 +26,6 @@ export type TickerDeps = {
 const tickIntervalMs = 10;
 /** The tick interval while every group is quiescent and only keepalives have to be sent. */
 const quietTickIntervalMs = 50;
-/** The factor by which the keepalive interval grows while every group is quiescent. */
-const quietKeepaliveFactor = 2;
 
 export class Ticker {
   private timer: Timer | undefined;
@@ -88,8 +86,7 @@ export class Ticker {
       if (this.alarms.size > 0) this.runAlarms(nowMs);
       isQuiet = this.tickGroups(nowMs);
       for (const task of tasks) task.onTick(nowMs, isQuiet ? quietTickIntervalMs : tickIntervalMs);
-      peers.setKeepaliveFactor(isQuiet ? quietKeepaliveFactor : 1);
-      if (peers.isKeepaliveDue(nowMs)) groups.scheduleTurn();
+      if (peers.hasDueKeepalive) groups.scheduleTurn();
     });
     if (!groups.hasNodeEnded) this.scheduleTick(isQuiet ? quietTickIntervalMs : tickIntervalMs);
   }

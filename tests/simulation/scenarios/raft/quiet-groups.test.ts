@@ -3,7 +3,7 @@
  * Method: simulated scenarios (`scenario.ts`), with three replicas by default.
  */
 import test from '#ava';
-import type { ShardId } from '../../../../src/base/index.js';
+import { newestFeatureLevel, type ShardId } from '../../../../src/base/index.js';
 import { type Scenario, scenario } from '../scenario.js';
 
 const options = { raft: { quiesceAfterMs: 300 } };
@@ -64,6 +64,45 @@ test(
 );
 
 test(
+  'a group that is only read goes quiet, and its reads take no Raft message',
+  scenario({ ...options, level: newestFeatureLevel }, async (t, s) => {
+    await s.put('a', '1');
+    const readFor = async (ms: number): Promise<void> => {
+      for (const endMs = s.world.nowMs + ms; s.world.nowMs < endMs; await s.runFor(20)) t.is(await s.get('a'), '1');
+    };
+    await readFor(600);
+    const { raftMessages } = s.traffic;
+    await readFor(600);
+    t.true(isQuiet(s, s.shard));
+    t.is(s.traffic.raftMessages, raftMessages);
+  }),
+);
+
+test(
+  'a read with a maximum staleness wakes a quiet group, so that its followers can serve the next',
+  scenario({ ...options, level: newestFeatureLevel }, async (t, s) => {
+    await s.put('a', '1');
+    await untilQuiet(s);
+    await s.wait(s.client.lookUp('a', { consistency: 'one', maxStalenessMs: 500 }));
+    await s.runFor(250);
+    const follower = s.follower();
+    t.not(s.group(follower, s.shard).raft.maxStalenessMs(follower.process?.clock.nowMs() ?? 0), undefined);
+  }),
+);
+
+test(
+  'the frozen leader of quiet groups is replaced within two election timeouts, like that of any group',
+  scenario({ ...options, shards: 6 }, async (t, s) => {
+    await untilQuiet(s);
+    const old = s.leader();
+    old.process?.pause();
+    const isReplaced = (shardId: ShardId): boolean => ![undefined, old].includes(s.leaderOf(shardId));
+    t.true((await s.until(() => s.shardIds.every(isReplaced), 2050, 'new leaders')) > 850);
+    old.process?.resume();
+  }),
+);
+
+test(
   'a quiet group answers a linearizable read at once, without an election',
   scenario(options, async (t, s) => {
     await s.put('a', '1');
@@ -89,21 +128,24 @@ test(
   }),
 );
 
-test(
-  "a quiet group's leader partitioned from both followers serves no stale lease read",
-  scenario(options, async (t, s) => {
-    await s.put('a', 'old');
-    await untilQuiet(s);
-    const old = s.leader();
-    const beside = s.newClient('c2');
-    await s.wait(beside.connect());
-    s.partition([old.id, 'c2'], [...s.followers().map(({ id }) => id), 'c1']);
-    const read = beside.get('a', 'lease', 1500);
-    await s.put('a', 'new');
-    await t.throwsAsync(s.wait(read));
-    t.not(s.leader(), old);
-  }),
-);
+for (const consistency of ['lease', 'linearizable'] as const) {
+  test(
+    `a quiet group's leader partitioned from both followers serves no stale ${consistency} read`,
+    scenario({ ...options, level: newestFeatureLevel }, async (t, s) => {
+      await s.put('a', 'old');
+      await untilQuiet(s);
+      const old = s.leader();
+      const beside = s.newClient('c2');
+      await s.wait(beside.connect());
+      s.partition([old.id, 'c2'], [...s.followers().map(({ id }) => id), 'c1']);
+      const read = beside.get('a', consistency, 1500);
+      read.catch(() => {});
+      await s.put('a', 'new');
+      await t.throwsAsync(s.wait(read));
+      t.not(s.leader(), old);
+    }),
+  );
+}
 
 for (const [fault, power] of [
   ['process dies', false],

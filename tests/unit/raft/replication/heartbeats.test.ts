@@ -90,19 +90,19 @@ test('under frequent writes, an unacknowledged write does not delay the second h
   t.deepEqual(received, [false, true]);
 });
 
-test('once writes are no longer frequent, every heartbeat is sent again', (t) => {
+test('under rare writes, the commit index follows within two intervals, and then every second heartbeat is skipped', (t) => {
+  const raft = leader();
+  write(raft, 5140);
+  t.deepEqual(silentBeats(raft, 5100, 6), [false, true, false, true, false, true]);
+});
+
+test('once writes are no longer frequent, the commit index follows within two intervals again', (t) => {
   const raft = leaderWrittenToUntil(5300);
   // The share of intervals with writes is a moving average that weighs each new interval 1/8. The threshold is a
   // quarter.
-  const received = silentBeats(raft, 5300, 20);
-  t.deepEqual(received.slice(0, 2), [false, true]);
-  t.deepEqual(received.slice(-10), Array(10).fill(true));
-});
-
-test('under rare writes, a heartbeat is sent in every interval without a write', (t) => {
-  const raft = leader();
-  write(raft, 5140);
-  t.deepEqual(silentBeats(raft, 5100, 3), [false, true, true]);
+  silentBeats(raft, 5300, 20);
+  write(raft, 6340);
+  t.deepEqual(silentBeats(raft, 6300, 2), [false, true]);
 });
 
 test('under frequent writes and lease reads, no heartbeat is skipped without a write', (t) => {
@@ -145,7 +145,9 @@ test('a new leader ignores the write frequency under an earlier leader', (t) => 
   }
   flush(raft);
   const firstMs = Math.ceil((raft.nextDeadlineMs + 1) / beatMs) * beatMs;
-  t.deepEqual(silentBeats(raft, firstMs - beatMs, 4).slice(1), [true, true, true]);
+  tickTo(raft, firstMs);
+  write(raft, firstMs + 40);
+  t.deepEqual(silentBeats(raft, firstMs, 2), [false, true]);
 });
 
 test('a heartbeat is sent if one member accepted no entries', (t) => {

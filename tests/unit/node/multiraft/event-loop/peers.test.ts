@@ -131,7 +131,7 @@ test('a node reports when it last heard from each peer, and which peers it consi
   const [received] = first.peers.status(clock.nowMs());
   t.true(received?.isSilent === false && (received.heardAgoMs ?? 0) >= 200 && (received.heardAgoMs ?? 0) <= 250);
   await clock.advance(6000);
-  first.peers.onTick(clock.nowMs());
+  first.peers.onTick(clock.nowMs(), 50);
   const [silent] = first.peers.status(clock.nowMs());
   t.true(silent?.isSilent === true && (silent.heardAgoMs ?? 0) > 6000);
 });
@@ -157,7 +157,7 @@ test('the time given to a group never goes back when a silent peer is heard agai
   });
   first.say(1);
   await clock.advance(6000);
-  peers.onTick(moving.nowMs());
+  peers.onTick(moving.nowMs(), 50);
   first.say(2);
   await clock.advance(10);
   t.is(times.length, 4, 'a message, silence, its end, a message');
@@ -189,11 +189,11 @@ test('nodes without a common shard exchange few keepalives, and still never seem
   for (let tick = 0; tick < 60; tick++) {
     for (const peers of nodes) peers.flush(clock.nowMs());
     await clock.advance(50);
-    for (const peers of nodes) peers.onTick(clock.nowMs());
+    for (const peers of nodes) peers.onTick(clock.nowMs(), 50);
   }
   t.deepEqual(
     nodes.map(({ counters }) => counters.envelopesSent),
-    [60 + 12, 60 + 12, 12 + 12],
+    [30 + 12, 30 + 12, 12 + 12],
   );
   t.deepEqual(suspected, []);
 });

@@ -172,6 +172,8 @@ export const featureLevels = {
   stalledDisks: 17,
   /** A node at the end of a broken NATS route gives up its leaderships. An older node would hand them back. */
   cutOffLeaders: 17,
+  /** Keepalives may be further apart than the vote hold. A quiescent follower of an older release would then vote too soon. */
+  sparseKeepalives: 17,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -5,6 +5,7 @@
  */
 import { isJoint } from './configuration.js';
 import type { RaftReplicaView } from './replica-view.js';
+import type { RaftMessage } from './types.js';
 
 export class Quiescence {
   /** The group is quiescent, and no timers run. */
@@ -55,6 +56,20 @@ export class Quiescence {
   /** Ends quiescence on a message from the leader or a role change. The caller restarts the timers. */
   end(): void {
     this.isQuiescent = false;
+  }
+
+  /** Wakes a quiescent group for a message. Returns whether to process the message. */
+  admits(message: RaftMessage, leaderContactMs = Number.NEGATIVE_INFINITY): boolean {
+    // The heartbeat that quiesces the group is answered too.
+    if (message.type === 'HeartbeatResponse') return true;
+    this.wake(leaderContactMs);
+    const { clock, log, options, replication, roleState } = this.replica;
+    if (message.type !== 'VoteRequest' || !message.preVote || roleState.role !== 'follower') return true;
+    if (clock.nowMs - clock.fromHostTime(leaderContactMs) >= options.electionTimeoutMs / 2) return true;
+    // The leader may be up, and cut off from the candidate only. A repeated acknowledgement wakes it, or brings "no
+    // responders", before the candidate asks again.
+    replication.acknowledge(roleState.leader, log.committed);
+    return false;
   }
 
   /**

@@ -143,10 +143,8 @@ export class Raft {
     // Replica ids are never reused, so a message for another id was meant for an earlier replica
     // (docs/internals/pitfalls.md 23).
     if (message.to !== replica.id || !replica.rollbackAudit.admits(message)) return;
-    // Every message wakes a quiescent group except a heartbeat response, since the heartbeat that quiesces the group is
-    // answered too.
-    if (message.type !== 'HeartbeatResponse') replica.quiescence.wake(leaderContactMs);
-    receiveMessage(replica, message);
+    if (!replica.quiescence.isQuiescent || replica.quiescence.admits(message, leaderContactMs))
+      receiveMessage(replica, message);
   }
 
   /** The proof that a member's disk was rolled back, if a message has brought one. */

@@ -42,7 +42,7 @@ export type RaftReplicaView = {
   };
   readonly rollbackAudit: { readonly contradiction: Contradiction | undefined };
   readonly pairedReads: { onHeartbeatResponse(from: ReplicaId, round: number): void };
-  readonly replication: { requestAppends(): void };
+  readonly replication: { requestAppends(): void; acknowledge(to: ReplicaId, index: number): void };
   readonly quiescence: {
     readonly isQuiescent: boolean;
     readonly canQuiesce: boolean;

@@ -178,7 +178,7 @@ export class Replication {
     return pendingSnapshot;
   }
 
-  private acknowledge(to: ReplicaId, index: number): void {
+  acknowledge(to: ReplicaId, index: number): void {
     const { outbox, roleState } = this.replica;
     const lastQueued = outbox.lastMessageAfterPersist;
     if (

@@ -5,9 +5,8 @@
  * Invariants:
  * 1. A message addressed to another incarnation of this node, or sent by an earlier incarnation of the peer, is dropped
  *    (docs/internals/pitfalls.md 23).
- * 2. A link sends an empty envelope before it has been idle for `maxIdleMs`. NATS answers "no responders" for a dead
- *    peer, so it is noticed even if no group has traffic. Nodes without a common shard do so less often, or each node of
- *    a large cluster would spend more on keepalives than on heartbeats.
+ * 2. An idle link sends empty envelopes. NATS answers "no responders" for a dead peer, so it is noticed even if no group
+ *    has traffic. Each wakes the peer's process, so a link gets frequent ones only where a failover would wait for them.
  * 3. Nothing is buffered for a peer while the bus is disconnected. Raft resends what still matters.
  * 4. An envelope is sent whatever its size. It is fragmented if it exceeds the server's maximum payload.
  */
@@ -49,9 +48,10 @@ type OutboxItem = { readonly shardId: ShardId; readonly message: RaftMessage };
 /** The size of an envelope without its items. */
 const envelopeOverheadBytes = 160;
 const diskReportIntervalMs = 500;
-/** The keepalives per election timeout between nodes without a common shard. After a timeout without any, a peer is silent. */
-const distantKeepalivesPerTimeout = 4;
-
+/** The keepalives per election timeout on a sparse link. After a timeout without any, a peer is silent. */
+const sparseKeepalivesPerTimeout = 4;
+/** With more neighbors, one of them soon finds a dead node even on sparse links, and its elections alert the others. */
+const maxNeighborsWithoutSparseLinks = 4;
 /** Keeps a keepalive from preceding the heartbeat, or the response, that is due after two heartbeat intervals. */
 const keepaliveSlackMs = 25;
 
@@ -65,6 +65,8 @@ type PeerLink = {
   outbox: OutboxItem[];
   outboxBytes: number;
   lastSentMs: number;
+  /** When an envelope with messages was last sent. */
+  lastUsedMs: number;
   /** Whether the next turn sends an envelope even if it has no messages. */
   isKeepaliveDue: boolean;
   lastContactMs: number;
@@ -126,6 +128,9 @@ export class RaftPeers {
   private readonly inbox: string;
   /** The reassembly buffers by subject. The subject identifies the sender. */
   private readonly partCollectors = new Map<string, PartCollector>();
+  private hasManyNeighbors = false;
+  /** All sparse links send their keepalives in one turn. */
+  private lastSparseKeepalivesMs = Number.NEGATIVE_INFINITY;
   private fragmentedCount = 0;
   private diskReport: DiskReport = { diskWriteMs: 0, diskState: DiskState.Well };
   private reportsStalls = false;
@@ -168,6 +173,7 @@ export class RaftPeers {
       outbox: [],
       outboxBytes: 0,
       lastSentMs: Number.NEGATIVE_INFINITY,
+      lastUsedMs: Number.NEGATIVE_INFINITY,
       isKeepaliveDue: true,
       lastContactMs: Number.NEGATIVE_INFINITY,
       isSilent: false,
@@ -201,6 +207,8 @@ export class RaftPeers {
       if (members.includes(this.options.nodeId)) for (const nodeId of members) neighborNodes.add(nodeId);
     }
     for (const link of this.linkList) link.sharesNoShard = !neighborNodes.has(link.nodeId);
+    this.hasManyNeighbors =
+      supports(featureLevelOf(map), 'sparseKeepalives') && neighborNodes.size - 1 > maxNeighborsWithoutSparseLinks;
   }
 
   get counters(): Readonly<Record<string, number>> {
@@ -283,21 +291,22 @@ export class RaftPeers {
   }
 
   /**
-   * Between nodes with a common shard, this is within the vote hold. A quiescent follower then refuses votes as long as its
-   * leader's node is up, and finds it gone by the time that it may campaign.
+   * Looks for links whose keepalive cannot wait for the next tick, and for peers that have fallen silent. A link that is not
+   * sparse is idle for less than the vote hold, so a follower finds its leader gone by the time that it may campaign.
    */
-  private maxIdleMs({ sharesNoShard }: PeerLink): number {
-    const { heartbeatIntervalMs, electionTimeoutMs } = this.options.raft;
-    const distantMs = sharesNoShard ? electionTimeoutMs / distantKeepalivesPerTimeout : 0;
-    return Math.max(2 * heartbeatIntervalMs, distantMs) + keepaliveSlackMs;
-  }
-
-  /** Looks for links whose keepalive cannot wait for the next tick, and for peers that have fallen silent. */
   onTick(nowMs: number, nextTickInMs: number): void {
+    const { heartbeatIntervalMs, electionTimeoutMs } = this.options.raft;
+    const intervalMs = 2 * heartbeatIntervalMs;
+    // A time in the future means that the clock jumped back.
+    const isDue = (sinceMs: number, afterMs: number): boolean =>
+      sinceMs > nowMs || nowMs + nextTickInMs >= sinceMs + afterMs + keepaliveSlackMs;
+    const sparseIntervalMs = Math.max(intervalMs, electionTimeoutMs / sparseKeepalivesPerTimeout);
+    const areSparseLinksDue = isDue(this.lastSparseKeepalivesMs, sparseIntervalMs);
+    if (areSparseLinksDue) this.lastSparseKeepalivesMs = nowMs;
     for (const link of this.linkList) {
-      // A negative time means that the clock jumped back.
-      const idleMs = nowMs - link.lastSentMs;
-      if (idleMs < 0 || idleMs + nextTickInMs >= this.maxIdleMs(link)) link.isKeepaliveDue = true;
+      const isUnused = nowMs - link.lastUsedMs > electionTimeoutMs / 2;
+      const isSparse = link.sharesNoShard || (this.hasManyNeighbors && isUnused);
+      if (isSparse ? areSparseLinksDue : isDue(link.lastSentMs, intervalMs)) link.isKeepaliveDue = true;
       if (link.isSilent || nowMs - link.lastContactMs < this.options.raft.electionTimeoutMs) continue;
       link.isSilent = true;
       this.listener?.onPeerLivenessChange(link.nodeId);
@@ -309,6 +318,7 @@ export class RaftPeers {
     link.outbox = [];
     link.outboxBytes = 0;
     link.lastSentMs = nowMs;
+    if (items.length > 0) link.lastUsedMs = nowMs;
     link.isKeepaliveDue = false;
     if (!this.bus.isConnected('raft')) {
       this.messagesDropped += items.length;

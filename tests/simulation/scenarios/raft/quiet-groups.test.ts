@@ -9,7 +9,7 @@ import { type Scenario, scenario } from '../scenario.js';
 const options = { raft: { quiesceAfterMs: 300 } };
 
 const isQuiet = (s: Scenario, shardId: ShardId): boolean =>
-  s.nodes.every((node) => s.groupOf(node, shardId)?.raft.isQuiescent === true);
+  s.nodes.filter((node) => s.groupOf(node, shardId)?.raft.isQuiescent).length === 3;
 
 const untilQuiet = (s: Scenario): Promise<number> =>
   s.until(() => s.shardIds.every((shardId) => isQuiet(s, shardId)), 5000, 'every group goes quiet');
@@ -246,5 +246,48 @@ test(
     await s.put('a', '3');
     leader.process?.resume();
     t.is(await s.get('a', 'lease'), '3');
+  }),
+);
+
+/** Each node has more than four neighbors, so the keepalives are further apart than the vote hold. */
+const sparse = {
+  nodes: 7,
+  replicas: 3,
+  shards: 21,
+  level: newestFeatureLevel,
+  raft: { ...options.raft, voteHoldMs: 150, leaseMs: 110 },
+  seeds: [1],
+};
+
+async function untilSparse(s: Scenario): Promise<void> {
+  await untilQuiet(s);
+  await s.runFor(1100);
+}
+
+test(
+  'nodes with many neighbors send each four keepalives a second, and a dead leader is still replaced within 400 ms',
+  scenario(sparse, async (t, s) => {
+    await untilSparse(s);
+    const { keepalives } = s.traffic;
+    await s.runFor(1000);
+    t.is(s.traffic.keepalives - keepalives, 7 * 6 * 4);
+    const old = s.leader();
+    old.crash(false);
+    const isReplaced = (shardId: ShardId): boolean => ![undefined, old].includes(s.leaderOf(shardId));
+    await s.until(() => s.shardIds.every(isReplaced), 400, 'new leaders');
+  }),
+);
+
+test(
+  'with few keepalives, a follower that NATS cuts off from its leader does not depose it',
+  scenario(sparse, async (t, s) => {
+    await untilSparse(s);
+    const elections = s.checks.electionCount;
+    const leader = s.leader();
+    // Only the followers get "no responders", so the leader does not wake by itself.
+    const [cutOff] = s.followers().filter((node) => s.groupOf(node, s.shard) !== undefined);
+    s.network.cutLink(cutOff?.id as string, leader.id, 0);
+    await s.runFor(900);
+    t.is(s.checks.electionCount, elections);
   }),
 );

@@ -191,9 +191,10 @@ test('nodes without a common shard exchange few keepalives, and still never seem
     await clock.advance(50);
     for (const peers of nodes) peers.onTick(clock.nowMs(), 50);
   }
+  // The first envelope of a link does not wait for the first of the 12 turns in which sparse links send.
   t.deepEqual(
     nodes.map(({ counters }) => counters.envelopesSent),
-    [30 + 12, 30 + 12, 12 + 12],
+    [30 + 13, 30 + 13, 13 + 13],
   );
   t.deepEqual(suspected, []);
 });

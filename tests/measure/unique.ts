@@ -3,8 +3,9 @@
  * index and one with a unique index. All get the same puts of new keys, in turns, and the processor time of every process is summed over the turns.
  */
 import { messageOf } from '../../src/base/index.js';
+import { connectRequests } from '../../src/client/api/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { connect } from '../../src/client/sdk/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
 import { allocatorEnv } from '../../src/tools/local-cluster/processes.js';
 import { isAtNewestLevel } from '../support/cluster.js';
 import { cpuSeconds } from '../support/real-cluster/process-stats.js';
@@ -153,10 +154,11 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
   await cluster.output('bucket', 'index', 'unique', 'email', '$.email', '--unique');
   // Both APIs have their default timeouts, so that a write fails as it would in a program.
   const direct = await cluster.client(5000);
-  const store = await connect({ servers: [cluster.nats.url] });
+  const bus = await connectNats({ servers: [cluster.nats.url], name: 'unique' }, ['client']);
+  const application = connectRequests(bus, { prefix: 'kv', ownsBus: true });
   const apis: Readonly<Record<string, Put>> = {
     direct: (...args) => direct.put(...args),
-    'NATS API': (bucket, ...args) => store.bucket(bucket).put(...args),
+    'NATS API': (...args) => application.put(...args),
   };
   const load = new UniqueWriteLoad(context, client);
   const rows: Row[] = [];
@@ -171,7 +173,7 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
       }
     }
   } finally {
-    await store.close();
+    await application.close();
   }
   const timeColumns = ['NODES µs', 'CLIENT µs', 'NATS µs', 'TIMES'];
   const columns = ['', 'WRITES', 'FAILED', ...timeColumns, 'ENTRIES', 'SYNCS', 'READS', 'LOOK-UPS'];

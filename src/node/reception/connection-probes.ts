@@ -189,7 +189,7 @@ export class ConnectionProbes {
     }
     const knownVersion = decodeShortProbe(payload);
     if (knownVersion !== undefined) {
-      this.respond(replyTo, 0, knownVersion);
+      this.respond(replyTo, 0, true, knownVersion);
       return;
     }
     const message = decodePresence(payload);
@@ -202,13 +202,20 @@ export class ConnectionProbes {
     for (const presence of silentPresences)
       if (presence.connection !== ownPresence().connection) this.trackConnection(presence);
     if (this.recordPresence(from, seen)) onChange();
-    this.respond(replyTo, from.version);
+    this.respond(replyTo, from.version, this.connections.get(from.connection)?.acknowledgedVersion === 0);
   }
 
-  private respond(replyTo: string | undefined, acknowledgedVersion: number, knownVersion?: number): void {
+  /** Only routine probes and newcomers get the silent connections. In a partition every node would send them to every other. */
+  private respond(
+    replyTo: string | undefined,
+    acknowledgedVersion: number,
+    listsSilent: boolean,
+    knownVersion?: number,
+  ): void {
     if (replyTo === undefined) return;
     const { bus, ownPresence } = this.deps;
-    const silentPresences = this.silentPresences.slice(-maxSilentConnections).map(({ unreached, ...rest }) => rest);
+    const listed = listsSilent ? this.silentPresences.slice(-maxSilentConnections) : [];
+    const silentPresences = listed.map(({ unreached, ...rest }) => rest);
     const isProberUpToDate = knownVersion === ownPresence().version && silentPresences.length === 0;
     bus.publish(
       'client',

@@ -22,6 +22,7 @@ import {
 } from '../../protocol/wire/index.js';
 import { ConnectionProbes } from './connection-probes.js';
 import { LastingNodes } from './lasting-nodes.js';
+import { NodeNumbering } from './node-sets.js';
 import { type ConnectionPresence, canCoverForOthers, type ReceptionRole, reachesMore } from './presence.js';
 import { QueueSubscriptions } from './queue-subscriptions.js';
 import type { Reception } from './reception.js';
@@ -81,6 +82,7 @@ export class NodeReception implements Reception {
   private ownPresence: ConnectionPresence;
   private map: ClusterMap | undefined;
   private otherNodes: readonly NodeId[] = [];
+  private numbering = new NodeNumbering([]);
   private anyNodeBuckets: readonly string[] = [];
   /** This node's part of the weight that all live nodes need together. */
   private weightShare = 1;
@@ -250,7 +252,9 @@ export class NodeReception implements Reception {
     const map = this.deps.map();
     if (map !== this.map) {
       this.map = map;
-      this.otherNodes = map.nodes.map(({ id }) => id).filter((id) => id !== nodeId);
+      const nodes = map.nodes.map(({ id }) => id);
+      this.otherNodes = nodes.filter((id) => id !== nodeId);
+      this.numbering = new NodeNumbering(nodes);
       this.anyNodeBuckets = bucketsServedEverywhere(map);
     }
     this.lacksMajority = lacksMajority(this.deps);
@@ -282,20 +286,20 @@ export class NodeReception implements Reception {
     const responders = livePresences.filter(
       (presence) => presence.unreached === undefined || this.probes.hasAcknowledged(presence, 1),
     );
-    const unreached = this.otherNodes.filter(
-      (id) => !this.deps.hasRecentContact(id) || !responders.some(({ node }) => node === id),
-    );
-    this.compareReach(unreached);
+    const respondingNodes = new Set(responders.map(({ node }) => node));
+    this.compareReach(this.otherNodes.filter((id) => !this.deps.hasRecentContact(id) || !respondingNodes.has(id)));
   }
 
-  private compareReach(unreached: ConnectionPresence['unreached']): void {
-    if (unreached?.join() !== this.ownPresence.unreached?.join()) this.updatePresence({ unreached });
+  private compareReach(unreached: readonly NodeId[] | undefined): void {
+    const numbering = this.numbering;
+    this.updatePresence({ unreached: unreached && numbering.setOf(unreached) });
     const { ownPresence } = this;
     const { livePresences } = this.probes;
     const better = livePresences.filter((presence) => reachesMore(presence, ownPresence));
     const worse = livePresences.filter((presence) => reachesMore(ownPresence, presence));
+    const others = better.map(({ node, unreached: set = '' }) => ({ node, misses: numbering.memberTestOf(set) }));
     this.cutOffFrom.tick(
-      (unreached ?? []).filter((id) => better.some((other) => other.node !== id && !other.unreached?.includes(id))),
+      (unreached ?? []).filter((id) => others.some(({ node, misses }) => node !== id && !misses(id))),
     );
     this.outreachedPeers.tick(worse.map(({ node }) => node));
   }

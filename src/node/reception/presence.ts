@@ -1,5 +1,6 @@
 /** What nodes tell each other about their queue subscriptions (docs/internals/protocol.md, "Between nodes"). */
 import { isNodeId, type NodeId } from '../../base/index.js';
+import { isNodeSet, isProperSubset, type NodeSet } from './node-sets.js';
 
 /**
  * - `leading`: the node subscribes, is healthy, and leads the packed shards.
@@ -28,7 +29,7 @@ export type ConnectionPresence = {
   /** The connection to which the node leaves requests, or is about to. */
   readonly reliesOn?: string | undefined;
   /** The nodes of the map that the node does not reach on all lanes. Absent while its probes wait in a backlog, and from release 0.4. */
-  readonly unreached?: readonly NodeId[] | undefined;
+  readonly unreached?: NodeSet | undefined;
   /** Whether another node has reached more nodes for a while. */
   readonly isOutreached?: true | undefined;
 };
@@ -37,7 +38,7 @@ export type PresenceMessage = {
   readonly from: ConnectionPresence;
   /** In a response: the version of the probe's sender. In a heartbeat: 0. */
   readonly seen?: number;
-  /** In a response: the silent connections, which a node that started later has never heard. */
+  /** In a response to a routine probe or a newcomer: the silent connections, which a later node has never heard. */
   readonly silent?: readonly ConnectionPresence[];
 };
 
@@ -45,7 +46,7 @@ export const canCoverForOthers = ({ role }: ConnectionPresence): boolean => role
 
 /** Whether `a` reaches every node that `b` reaches, and more. */
 export const reachesMore = ({ unreached: a }: ConnectionPresence, { unreached: b }: ConnectionPresence): boolean =>
-  a !== undefined && b !== undefined && a.length < b.length && a.every((node) => b.includes(node));
+  a !== undefined && b !== undefined && isProperSubset(a, b);
 
 const isPresence = (value: ConnectionPresence | null | undefined): boolean =>
   typeof value?.node === 'string' &&
@@ -56,7 +57,7 @@ const isPresence = (value: ConnectionPresence | null | undefined): boolean =>
   Number.isSafeInteger(value.version) &&
   Number.isSafeInteger(value.weight) &&
   value.weight > 0 &&
-  (value.unreached === undefined || Array.isArray(value.unreached));
+  (value.unreached === undefined || isNodeSet(value.unreached));
 
 export const encodePresence = (message: PresenceMessage): Buffer => Buffer.from(JSON.stringify(message));
 

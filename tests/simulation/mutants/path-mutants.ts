@@ -8,11 +8,12 @@ function forwardsOverUntestedPath(): void {
   LanePlacer.prototype['place'] = function (this: LanePlacer, placed, ...otherArgs) {
     if (placed.name === 'raft') place.call(this, placed, ...otherArgs);
   };
-  const updatePresence = NodeReception.prototype['updatePresence'];
-  NodeReception.prototype['updatePresence'] = function (this: NodeReception, change) {
-    const unreached = change.unreached?.filter((id) => !this['deps'].hasRecentContact(id));
-    if (unreached === undefined) updatePresence.call(this, change);
-    else if (unreached.join() !== this['ownPresence'].unreached?.join()) updatePresence.call(this, { unreached });
+  const compareReach = NodeReception.prototype['compareReach'];
+  NodeReception.prototype['compareReach'] = function (this: NodeReception, unreached) {
+    compareReach.call(
+      this,
+      unreached?.filter((id) => !this['deps'].hasRecentContact(id)),
+    );
   };
 }
 

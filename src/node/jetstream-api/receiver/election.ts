@@ -58,10 +58,19 @@ function leaderRankOfNode({ nodes, settings }: ClusterMap, id: NodeId): number {
   return node === undefined ? Number.POSITIVE_INFINITY : leaderRankOf(node, settings);
 }
 
+/** The receiver needs the order for each poll of each node. */
+const preferencesByMap = new WeakMap<ClusterMap, readonly NodeId[]>();
+
 function nodesByPreference(map: ClusterMap): readonly NodeId[] {
-  const { nodes, settings } = map;
-  const rankedNodes = nodes.toSorted((a, b) => leaderRankOf(a, settings) - leaderRankOf(b, settings));
-  return [...new Set([leadingNodeOf(map) ?? [], successorOf(map) ?? [], rankedNodes.map(({ id }) => id)].flat())];
+  let preference = preferencesByMap.get(map);
+  if (preference === undefined) {
+    const { nodes, settings } = map;
+    const rankedNodes = nodes.toSorted((a, b) => leaderRankOf(a, settings) - leaderRankOf(b, settings));
+    const ids = [leadingNodeOf(map) ?? [], successorOf(map) ?? [], rankedNodes.map(({ id }) => id)].flat();
+    preference = [...new Set(ids)];
+    preferencesByMap.set(map, preference);
+  }
+  return preference;
 }
 
 /** Hand-overs tell receivers apart by their epochs, so each node uses the numbers of one remainder. */
@@ -236,11 +245,15 @@ export class ReceiverElection {
 
   /** The nodes that could take over, the best first. */
   private get successors(): readonly NodeId[] {
-    const map = this.deps.map();
-    return nodesByPreference(map).filter(
-      (id) => this.ticks - (this.candidates.get(id)?.tick ?? -receiverTimeoutTicks) < receiverTimeoutTicks,
-    );
+    return nodesByPreference(this.deps.map()).filter(this.isCandidate);
   }
+
+  private get bestSuccessor(): NodeId | undefined {
+    return nodesByPreference(this.deps.map()).find(this.isCandidate);
+  }
+
+  private readonly isCandidate = (id: NodeId): boolean =>
+    this.ticks - (this.candidates.get(id)?.tick ?? -receiverTimeoutTicks) < receiverTimeoutTicks;
 
   /** How many ticks this node lets others go first. */
   private get takeoverDelayTicks(): number {
@@ -263,7 +276,7 @@ export class ReceiverElection {
     if (intake === undefined || this.pollSubscription === undefined) return baseReport;
     const { epoch, replaces, isEstablished } = intake;
     const server = deps.bus.serverOf?.('client');
-    const successor = this.invitedSuccessor ?? (this.isReceiver ? this.successors[0] : undefined);
+    const successor = this.invitedSuccessor ?? (this.isReceiver ? this.bestSuccessor : undefined);
     return { ...baseReport, epoch, replaces, isEstablished, server, successor };
   }
 
@@ -362,7 +375,7 @@ export class ReceiverElection {
     intake.refreshWeightAndTap(reception.outvotingWeight);
     // Polls can wait in the socket for seconds behind a burst.
     if (this.deps.sink.isBusy()) this.reportToCandidates();
-    const [successor] = this.successors;
+    const successor = this.bestSuccessor;
     if (successor === undefined || this.pendingRoleChanges.size > 0 || this.isStopping) return;
     const leadingNode = leadingNodeOf(map());
     const isSuccessorBetter =

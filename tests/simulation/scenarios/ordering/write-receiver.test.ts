@@ -80,7 +80,9 @@ async function start(seed: number, hasLeaf: boolean, knowsRemoteStandbys = true)
     if (probesFirst)
       new DefaultSubjects({ ...ports, cluster: 'c', writeSubjects: subjects, handle() {}, canReplyTo: () => true });
     else subjects.add('$KV.>', 'ringraft-c');
-    const election = new ReceiverElection({ ...ports, cluster: 'c', nodeId, map: () => map, maxBytes: 1e7 } as never);
+    // The tests change the map in place, which a node never does.
+    const deps = { ...ports, cluster: 'c', nodeId, map: () => ({ ...map }), maxBytes: 1e7 };
+    const election = new ReceiverElection(deps as never);
     const crash = () => {
       process.end();
       network.disconnect(bus);

@@ -4,6 +4,8 @@
  */
 import test from '#ava';
 import { newestFeatureLevel, type ShardId } from '../../../../src/base/index.js';
+import { Quiescence } from '../../../../src/raft/quiescence.js';
+import { undoable } from '../../../support/patching.js';
 import { type Scenario, scenario } from '../scenario.js';
 
 const options = { raft: { quiesceAfterMs: 300 } };
@@ -278,16 +280,28 @@ test(
   }),
 );
 
+/** Only the follower gets "no responders", so the leader does not wake by itself. */
+async function electionsAfterCut(s: Scenario): Promise<number> {
+  await untilSparse(s);
+  const elections = s.checks.electionCount;
+  const cutOff = s.followers().find((node) => s.groupOf(node, s.shard) !== undefined);
+  s.network.cutLink(cutOff?.id as string, s.leader().id, 0);
+  await s.runFor(900);
+  return s.checks.electionCount - elections;
+}
+
 test(
   'with few keepalives, a follower that NATS cuts off from its leader does not depose it',
-  scenario(sparse, async (t, s) => {
-    await untilSparse(s);
-    const elections = s.checks.electionCount;
-    const leader = s.leader();
-    // Only the followers get "no responders", so the leader does not wake by itself.
-    const [cutOff] = s.followers().filter((node) => s.groupOf(node, s.shard) !== undefined);
-    s.network.cutLink(cutOff?.id as string, leader.id, 0);
-    await s.runFor(900);
-    t.is(s.checks.electionCount, elections);
-  }),
+  scenario(sparse, async (t, s) => void t.is(await electionsAfterCut(s), 0)),
 );
+
+test.serial('with a mutant whose quiet follower does not wake its leader, it does', async (t) => {
+  const mutate = (): void => {
+    Quiescence.prototype.admits = function (this: Quiescence, { type }, leaderContactMs) {
+      if (type !== 'HeartbeatResponse') this.wake(leaderContactMs);
+      return true;
+    };
+  };
+  t.teardown(undoable([Quiescence], mutate));
+  await scenario(sparse, async (_, s) => void t.true((await electionsAfterCut(s)) > 0))(t);
+});

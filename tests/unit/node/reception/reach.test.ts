@@ -2,6 +2,7 @@
 import test from '#ava';
 import { newestFeatureLevel, nodeId, systemClock } from '../../../../src/base/index.js';
 import { NodeReception } from '../../../../src/node/reception/index.js';
+import { NodeNumbering } from '../../../../src/node/reception/node-sets.js';
 import { encodePresence } from '../../../../src/node/reception/presence.js';
 import type { Bus, BusMessage } from '../../../../src/protocol/transport/index.js';
 import { type ClusterMap, receptionSubject } from '../../../../src/protocol/wire/index.js';
@@ -11,6 +12,7 @@ const own = nodeId('n1');
 const peers = ['n2', 'n3', 'n4', 'n5'].map(nodeId);
 const nodes = [own, ...peers].map((id) => ({ id }));
 const map = { level: newestFeatureLevel, nodes, shards: [], buckets: [], settings: {} } as unknown as ClusterMap;
+const onlyN5 = new NodeNumbering([own, ...peers]).setOf([nodeId('n5')]);
 
 type Situation = { unheard?: string; hasBacklog?: boolean; presences?: Record<string, object> };
 
@@ -50,7 +52,7 @@ function start() {
     situation = next;
     for (let left = ticks; left > 0; left--) {
       for (const node of peers) {
-        const healthy = { node, connection: node, role: 'member', weight: 1, subjects: 0, unreached: [] } as const;
+        const healthy = { node, connection: node, role: 'member', weight: 1, subjects: 0, unreached: '' } as const;
         const from = { ...healthy, version: ++version, ...situation.presences?.[node] };
         handlers.get(receptionSubject('test', own))?.({ payload: encodePresence({ from, seen: 1 }) });
       }
@@ -70,9 +72,9 @@ test('a node is cut off only if it keeps missing the same peer', async (t) => {
 
 test('a node outvotes only a peer that keeps reaching fewer nodes', async (t) => {
   const { reception, run } = start();
-  for (const peer of ['n2', 'n3', 'n4']) await run(3, { presences: { [peer]: { unreached: ['n5'] } } });
+  for (const peer of ['n2', 'n3', 'n4']) await run(3, { presences: { [peer]: { unreached: onlyN5 } } });
   t.is(reception.outvotingWeight, 1);
-  await run(5, { presences: { n4: { unreached: ['n5'] } } });
+  await run(5, { presences: { n4: { unreached: onlyN5 } } });
   t.true(reception.outvotingWeight > 1);
 });
 

@@ -12,6 +12,7 @@ const programs = {
   restart: 'loads many keys; how long nodes take to restart with them',
   'big-data': 'millions of keys: import, reads, disk space, background work under load, restore; beside 0.3 and etcd',
   'scale-out': 'what a get and a put cost the busiest node and nats-server, at 3, 6 and 12 nodes',
+  traffic: 'messages and bytes of the busiest node, the manager and nats-server at 12, 48 and 200 nodes, by simulation',
   elections: 'sustained full load: no shard changes its leader',
   join: 'a fourth node joins three under load',
   death: 'a node fails permanently: the other nodes take over its replicas',

@@ -41,7 +41,7 @@ import {
   rocksdbEnvironment,
   unsupportedReasonOf,
 } from './other-build.js';
-import { singleKeyUnsupportedReason } from './single-keys.js';
+import { applicationUnsupportedReason, singleKeyUnsupportedReason } from './single-keys.js';
 import { waitForSingleReceiver } from './single-receiver.js';
 
 const root = packageRoot();
@@ -165,6 +165,7 @@ export class RingraftPeer implements BenchmarkPeer {
   }
 
   unsupportedReason(workload: BenchmarkWorkload): string | undefined {
+    if (this.name === 'application') return applicationUnsupportedReason(workload);
     if (this.name !== 'ringraft' && this.name !== 'before') return singleKeyUnsupportedReason(workload);
     return this.setup.otherBuild === undefined ? undefined : unsupportedReasonOf(this.setup.otherBuild, workload);
   }

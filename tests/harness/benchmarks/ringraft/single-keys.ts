@@ -1,15 +1,27 @@
-/** The benchmark clients that are measured with single linearizable gets and puts only. */
+/** The benchmark clients that are measured with single linearizable gets and puts only, an application's also with transactions. */
 import type { PeerClient } from '../peer.js';
 import { type BenchmarkOperationKind, type BenchmarkWorkload, isLoadWorkload, kindsOf } from '../workload.js';
 
 const singleKeyKinds: readonly BenchmarkOperationKind[] = ['read', 'update', 'insert', 'read-modify-write'];
+const applicationKinds: readonly BenchmarkOperationKind[] = [
+  ...singleKeyKinds,
+  'transact',
+  'transact-apart',
+  'puts-apart',
+];
 
-export const singleKeyUnsupportedReason = (workload: BenchmarkWorkload): string | undefined =>
+const hasOnly = (kinds: readonly BenchmarkOperationKind[], workload: BenchmarkWorkload): boolean =>
   !isLoadWorkload(workload) &&
   workload.level === 'linearizable' &&
-  kindsOf(workload).every((kind) => singleKeyKinds.includes(kind))
+  kindsOf(workload).every((kind) => kinds.includes(kind));
+
+export const singleKeyUnsupportedReason = (workload: BenchmarkWorkload): string | undefined =>
+  hasOnly(singleKeyKinds, workload) ? undefined : 'is measured with single linearizable gets and puts only';
+
+export const applicationUnsupportedReason = (workload: BenchmarkWorkload): string | undefined =>
+  hasOnly(applicationKinds, workload)
     ? undefined
-    : 'is measured with single linearizable gets and puts only';
+    : 'is measured with single linearizable gets, puts and transactions only';
 
 function throwUnsupported(): never {
   throw new RangeError('this client is measured with single gets and puts only');

@@ -117,7 +117,7 @@ export class NodeClient extends RoutingClient {
         new Promise<TransactionResult>((resolve, reject) => {
           checkTransaction(request, options.requestId);
           const { timeoutMs = this.timeoutMs } = options;
-          const callOptions = { ...options, [forwardedOption]: { isResent } };
+          const callOptions = { [forwardedOption]: { isResent }, ...options };
           const call = new TransactionCall(bucket, request, callOptions, timeoutMs, resolve, reject);
           call.maxJsonBytes = maxJsonBytes;
           call.allowedScope = allowedScope;

@@ -20,11 +20,18 @@ const maxDepth = 100;
 const shortTextBytes = 64;
 const strictUtf8Decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
+/** The constructor that `subarray` uses. That method also asks for the `buffer` each time, which is a call of native code. */
+const BufferView: new (memory: ArrayBufferLike, offset: number, length: number) => Buffer = Reflect.get(
+  Buffer,
+  Symbol.species,
+);
+
 export const WireType = { Varint: 0, Fixed64: 1, Length: 2, Group: 3, GroupEnd: 4, Fixed32: 5 } as const;
 
 export class WireReader {
   private offset = 0;
   private end: number;
+  private memory: ArrayBufferLike | undefined = undefined;
 
   /** `messageName` names the expected message in error messages. */
   constructor(
@@ -89,7 +96,9 @@ export class WireReader {
   bytesView(): Buffer {
     const length = this.length();
     const offset = this.skipBytes(length);
-    return length === 0 ? emptyBytes : this.bytes.subarray(offset, offset + length);
+    if (length === 0) return emptyBytes;
+    this.memory ??= this.bytes.buffer;
+    return new BufferView(this.memory, this.bytes.byteOffset + offset, length);
   }
 
   /** Reads bytes as a string with one character per byte. */

@@ -4,7 +4,7 @@
  * throw BAD_REQUEST for malformed input. Decoded bytes are views of the input.
  */
 
-import { areBytesEqual, bytesToMapKey } from '../../base/index.js';
+import { areBytesEqual, bytesToMapKey, concatLists } from '../../base/index.js';
 import {
   type Decision,
   type KeyLock,
@@ -49,7 +49,7 @@ export const decodeDecision = (payload: Buffer): Decision =>
 /** The keys that a step touches in its own shard, possibly with duplicates. */
 export const keysOfStep = ({ kind, keys, comparisons, thenDo, elseDo }: TransactionStep): readonly KeyName[] =>
   // In a `Decide` step, `keys` belong to other shards.
-  kind === StepKind.Finish ? keys : [...comparisons, ...thenDo, ...elseDo];
+  kind === StepKind.Finish ? keys : concatLists(comparisons, concatLists(thenDo, elseDo));
 
 /** The distinct keys that are compared, read or written, by `keyIdOf`. */
 export function distinctKeysById({

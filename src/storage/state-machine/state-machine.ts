@@ -22,6 +22,7 @@ import type { Removal } from './changes/removals.js';
 import { type AppliedEntry, Applier } from './commands/apply.js';
 import { EntryQueue } from './commands/entry-queue.js';
 import { OldValueBudget } from './commands/old-value-budget.js';
+import type { CommandSource } from './commands/prepared-entry.js';
 import { Digests } from './digests/digests.js';
 import { KeyStore, type KeyStoreOptions } from './key-store.js';
 import type { LeaseTable } from './leases/lease-table.js';
@@ -198,9 +199,9 @@ export class StateMachine extends KeyStore {
   }
 
   /** Prefetches the old values of commands that the leader has proposed, while they are being replicated. */
-  prefetch(shardId: ShardId, batch: CommandBatch): void {
+  prefetch(shardId: ShardId, batch: CommandBatch, sources: readonly CommandSource[] = []): void {
     const shard = this.shards.get(shardId);
-    if (shard !== undefined) this.oldValueBudget.prefetch(shard, batch);
+    if (shard !== undefined) this.oldValueBudget.prefetch(shard, batch, sources);
   }
 
   /** Whether an entry needs a value that cannot be read. If so, the shard applies nothing more. */

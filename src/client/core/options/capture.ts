@@ -32,4 +32,4 @@ export const captureTransaction = (request: TransactionRequest): TransactionRequ
 
 /** Copies bytes, and returns anything else as it is. */
 export const copyIfBytes = <Value>(value: Value): Value | Buffer =>
-  ArrayBuffer.isView(value) ? Buffer.from(asBuffer(value as unknown as Uint8Array)) : value;
+  ArrayBuffer.isView(value) ? copyOfBytes(asBuffer(value as unknown as Uint8Array)) : value;

@@ -185,7 +185,7 @@ export class Coordinator {
           parts = partsByShard(transaction, routes);
         }
         const roundMs = remainingMs();
-        const shards = parts.map((part, index) => shardOf(routes, index === 0 ? primaryKey : anyKeyOf(part)));
+        const shards = parts.map(({ shard }) => shard);
         const runRound = (remainingMs: number) => this.runOneRound(transaction, parts, identity, turns, remainingMs);
         const response =
           roundMs > 0 ? await this.stepWindow.runWhenCapacity(shards, execution, roundMs, runRound) : 'late';

@@ -81,14 +81,14 @@ export const onlyFailedOutcomes = ({ thenOutcomes, elseOutcomes }: ParticipantOu
   elseOutcomes: elseOutcomes.filter(({ code }) => code !== okCode),
 });
 
-/** Adds the outcomes that `onlyFailedOutcomes` withheld to the primary shard's response. */
+/** Adds the outcomes that `onlyFailedOutcomes` withheld to the primary shard's response, which it changes. */
 export function withParticipantOutcomes(
   response: TransactionStepResponse,
   { thenOutcomes, elseOutcomes }: ParticipantOutcomes,
 ): TransactionStepResponse {
   if (response.status !== TransactionStatus.Done) return response;
   const otherOutcomes = response.branch === Branch.Then ? thenOutcomes : elseOutcomes;
-  return { ...response, outcomes: concatLists(response.outcomes, otherOutcomes) };
+  return Object.assign(response, { outcomes: concatLists(response.outcomes, otherOutcomes) });
 }
 
 /** Sets `happened: 'no'` on the error of a step before the decision. */

@@ -100,15 +100,17 @@ export const distinctKeysOf = ({ comparisons, thenDo, elseDo }: ShardPart): read
 export const anyKeyOf = ({ comparisons, thenDo, elseDo }: ShardPart): KeyName =>
   (comparisons[0] ?? thenDo[0] ?? elseDo[0]) as KeyName;
 
+/** A part, and the shard that has its keys by the cached map. */
+export type RoutedPart = ShardPart & { readonly shard: ShardId };
+
 /** Splits a transaction by shard. The primary shard's part comes first. */
-export function partsByShard(transaction: ResolvedTransaction, routes: RoutingTable): readonly ShardPart[] {
-  const parts = new Map<ShardId, { -readonly [Name in keyof ShardPart]: ShardPart[Name][number][] }>();
+export function partsByShard(transaction: ResolvedTransaction, routes: RoutingTable): readonly RoutedPart[] {
+  const parts: ({ -readonly [Name in keyof ShardPart]: ShardPart[Name][number][] } & { shard: ShardId })[] = [];
   const partOf = (keyName: KeyName) => {
     const shard = shardOf(routes, keyName);
-    const existingPart = parts.get(shard);
-    if (existingPart !== undefined) return existingPart;
-    const part = { comparisons: [], thenDo: [], elseDo: [] };
-    parts.set(shard, part);
+    for (const existingPart of parts) if (existingPart.shard === shard) return existingPart;
+    const part = { shard, comparisons: [], thenDo: [], elseDo: [] };
+    parts.push(part);
     return part;
   };
   partOf(transaction.primaryKey);
@@ -124,7 +126,7 @@ export function partsByShard(transaction: ResolvedTransaction, routes: RoutingTa
     const part = partOf(operation);
     part.elseDo = pushOrCreate(part.elseDo, operation);
   }
-  return [...parts.values()];
+  return parts;
 }
 
 /** Groups keys by their current shard. */

@@ -65,7 +65,7 @@ function parseStepKey(
       `the transaction uses bucket ${quoted(bucket)}, but its subject allows only ${buckets}`,
     );
   }
-  if (!key.subarray(0, prefix.length).equals(prefix)) {
+  if (prefix.length > 0 && !key.subarray(0, prefix.length).equals(prefix)) {
     throw new RingraftError(
       'DENIED',
       `the subject of the transaction allows only keys that begin with ${quoted(prefix.toString())}`,
@@ -88,8 +88,11 @@ function subjectLimitsOf(
 }
 
 function parseComparison(fields: RequestFieldReader, allowedPrefixes: AllowedPrefixes): TransactionComparison {
+  // Hot path: V8 gives an object that begins with a spread a new hidden class each time.
+  const { bucket, key } = parseStepKey(fields, allowedPrefixes);
   const comparison = {
-    ...parseStepKey(fields, allowedPrefixes),
+    bucket,
+    key,
     is: fields.string('is') as TransactionComparison['is'],
     revision: fields.integer('revision', 0),
     value: fields.bytes('value'),
@@ -110,14 +113,11 @@ function parseOperation(fields: RequestFieldReader, allowedPrefixes: AllowedPref
     const problem = name === undefined ? `${fields.nameOf('op')} is missing` : `unknown op ${quoted(name)}`;
     throw badRequest(`${problem}; in a transaction it must be one of ${[...transactionOpNames.keys()].join(', ')}`);
   }
-  const takesValue = op === 'put' || op === 'append';
-  const work = {
-    op,
-    ...parseStepKey(fields, allowedPrefixes),
-    ...(takesValue ? { value: requiredBytes(fields, 'value') } : {}),
-    ...(op === 'incr' ? { by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1 } : {}),
-    ...parseOptions(fields, optionsByOperation.get(op) ?? []),
-  };
+  const { bucket, key } = parseStepKey(fields, allowedPrefixes);
+  const work: Record<string, unknown> = { op, bucket, key };
+  if (op === 'put' || op === 'append') work.value = requiredBytes(fields, 'value');
+  if (op === 'incr') work.by = fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1;
+  parseOptions(fields, optionsByOperation.get(op) ?? [], work);
   fields.finish();
   return work as TransactionWork;
 }
@@ -160,7 +160,7 @@ export function prepareTransaction(
   prefix: Buffer,
   headers: BusMessage['headers'],
 ): PreparedRequest {
-  const context = { ...subjectLimitsOf(bucket, prefix), bucket, form, isResent: headers?.[resentHeader] !== undefined };
+  const context = { bucket, form, isResent: headers?.[resentHeader] !== undefined, ...subjectLimitsOf(bucket, prefix) };
   const batch = (form === 'protobuf' && fields.list('batch')) || [];
   const orderText = headers?.[callOrderHeader];
   const orders = orderText === undefined ? undefined : parseCallOrder(orderText, Math.max(1, batch.length));

@@ -17,6 +17,7 @@ import {
   type LogCommand,
   OperationKind,
   type SessionReference,
+  type TransactionStep,
 } from '../../../protocol/wire/index.js';
 import { maxOldValueBytesPerEntry } from '../../../storage/state-machine/index.js';
 import { type PendingNodeOperation, writerOf } from './pending.js';
@@ -117,7 +118,7 @@ export class CommandBuilder {
   /** The size of the key's batch at the end of the last entry. A command without a predecessor starts one. */
   private readonly trailingKeyBatch = { count: 0, bytes: 0, oldValueBytes: 0 };
   /** See `OldValueBudget.estimateBytes`. */
-  oldValueBytesOf: ((command: LogCommand) => number) | undefined;
+  oldValueBytesOf: ((command: LogCommand, step: TransactionStep | undefined) => number) | undefined;
 
   constructor(private readonly maxEntryBytes: number) {}
 
@@ -175,7 +176,7 @@ export class CommandBuilder {
     if (fullBuckets !== undefined) command.fullBuckets = fullBuckets;
     if (kind === CommandKind.Get && !hasRequestRecord(operation)) command.maxValueBytes = maxValueBytes;
     if (callSequence) addCallOrder(command, pendingOp, callSequence);
-    const draft = this.reserveEntrySpace(command, bytes, nowMs);
+    const draft = this.reserveEntrySpace(command, pendingOp.transactionStep, bytes, nowMs);
     if (draft === undefined) return false;
     if (operation.sequence > 0) command.session = findOrAddSession(draft, clientId, ackedBelow);
     if (operation.ttlMs > 0) command.expiresAtMs = draft.batch.timeStampMs + operation.ttlMs;
@@ -185,7 +186,12 @@ export class CommandBuilder {
   }
 
   /** Finds the entry for a command, and counts the command's size there. */
-  private reserveEntrySpace(command: LogCommand, bytes: number, nowMs: number): EntryDraft | undefined {
+  private reserveEntrySpace(
+    command: LogCommand,
+    step: TransactionStep | undefined,
+    bytes: number,
+    nowMs: number,
+  ): EntryDraft | undefined {
     const { trailingKeyBatch } = this;
     let draft = this.drafts[this.drafts.length - 1];
     let isOldValueCounted = false;
@@ -198,7 +204,7 @@ export class CommandBuilder {
       if (previous?.callSequence !== command.predecessor) return undefined;
       isOldValueCounted = trailingKeyBatch.oldValueBytes > 0 && reusesOldValue(command, previous);
     }
-    const oldValueBytes = isOldValueCounted ? 0 : (this.oldValueBytesOf?.(command) ?? 0);
+    const oldValueBytes = isOldValueCounted ? 0 : (this.oldValueBytesOf?.(command, step) ?? 0);
     if (
       trailingKeyBatch.count > 0 &&
       !this.fits(trailingKeyBatch.bytes + bytes, trailingKeyBatch.oldValueBytes + oldValueBytes)

@@ -4,7 +4,13 @@
  */
 import type { CompactTimestamp } from '../../../base/index.js';
 import type { ReplyTo } from '../../../protocol/transport/index.js';
-import { type KeyName, type Operation, type SessionReference, writerIdOfClient } from '../../../protocol/wire/index.js';
+import {
+  type KeyName,
+  type Operation,
+  type SessionReference,
+  type TransactionStep,
+  writerIdOfClient,
+} from '../../../protocol/wire/index.js';
 
 export type PendingNodeOperation = {
   readonly operation: Operation;
@@ -20,6 +26,8 @@ export type PendingNodeOperation = {
   steps: WriteStepTimestamps | ReadStepTimestamps | 'leaderless' | undefined;
   /** When the transaction that had locked its key ended, if there was one. */
   unlockedAt?: CompactTimestamp;
+  /** The decoded value of a transaction step, once it has been validated. */
+  transactionStep?: TransactionStep;
 };
 
 /** The client that made the call, which a node may have forwarded. */

@@ -260,7 +260,7 @@ export class OperationServer {
     const isTransactionStep = operation.kind === OperationKind.Transaction;
     const shardRefusal =
       validator.checkShardWritable(operation, group) ??
-      (isTransactionStep ? stepValidator.validateAndComplete(operation, group.shardId, batch.mapEpoch) : undefined);
+      (isTransactionStep ? stepValidator.validateAndComplete(pendingOp, group.shardId, batch.mapEpoch) : undefined);
     if (shardRefusal !== undefined) {
       this.refuse(pendingOp, shardRefusal);
       return;

@@ -7,12 +7,13 @@
  * 2. Entries that do not fit into the shared budget are applied one at a time on the whole node.
  */
 import { assert, type ShardId } from '../../../base/index.js';
-import type { CommandBatch, KeyName, LogCommand } from '../../../protocol/wire/index.js';
+import type { CommandBatch, KeyName, LogCommand, TransactionStep } from '../../../protocol/wire/index.js';
 import type { IndexEntry } from '../records/index-entries.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { ValueReader } from '../values/value-reader.js';
 import { assumedValueBytes, dataKeyOf, maxReadBytes, oldValueBytesOf, uncachedKeysOf } from './prefetch.js';
+import type { CommandSource } from './prepared-entry.js';
 
 /** A leader starts a new entry when the old values that the commands must read in full would exceed this size. */
 export const maxOldValueBytesPerEntry = 16 * 1024 * 1024;
@@ -46,10 +47,13 @@ export class OldValueBudget {
     this.isStopped = true;
   }
 
-  /** Estimates, from this node's memory, the bytes of old values that replicas will hold to apply a command. */
-  estimateBytes(shardId: ShardId, command: LogCommand): number {
+  /**
+   * Estimates, from this node's memory, the bytes of old values that replicas will hold to apply a command. `step` is its
+   * transaction step, if the caller has decoded it.
+   */
+  estimateBytes(shardId: ShardId, command: LogCommand, step?: TransactionStep): number {
     const shard = this.shards.get(shardId);
-    return shard === undefined ? 0 : oldValueBytesOf(shard, command, this.reader);
+    return shard === undefined ? 0 : oldValueBytesOf(shard, command, step, this.reader);
   }
 
   /** Divides commands among entries, keeping their order. */
@@ -71,8 +75,8 @@ export class OldValueBudget {
   /**
    * Prefetches the old values of commands that are not applied yet. If there are many, it reads only the small ones.
    */
-  prefetch(shard: ShardState, batch: CommandBatch): void {
-    const keyNames = uncachedKeysOf(shard, batch, this.reader);
+  prefetch(shard: ShardState, batch: CommandBatch, sources: readonly CommandSource[]): void {
+    const keyNames = uncachedKeysOf(shard, batch, sources, this.reader);
     if (keyNames.length > 0) this.readAhead(keyNames);
   }
 

@@ -5,12 +5,13 @@
  * Invariant: what is found in memory is held from then on, because it may be evicted or flushed before it is needed.
  * What is absent stays absent, because a shard's entries are applied one after another.
  */
-import { type BucketId, bytesToMapKey, supports } from '../../../base/index.js';
+import { type BucketId, bytesToMapKey, concatLists, supports } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   type CommandBatch,
   CommandKind,
   ComparedPart,
+  decodeTransactionStep,
   hasWriteFlags,
   type KeyName,
   type KeyPlan,
@@ -35,7 +36,7 @@ import type { ValueReader } from '../values/value-reader.js';
 import { definitionOf, needsOldBytes, needsOldValue } from './command-kinds.js';
 import { pageKeysOf } from './effects/key-page.js';
 import type { PrefetchedRecords } from './entry-deduplicator.js';
-import { type PreparedEntry, stepsIn } from './prepared-entry.js';
+import { type CommandSource, type PreparedEntry, stepsIn } from './prepared-entry.js';
 
 /** The prefetched old values and deduplication records. */
 export type Prefetched = {
@@ -68,21 +69,33 @@ const allOldValueNeeds: OldValueNeeds = { needsOldValue: () => true, needsBytes:
 const needsOldValuesIn = (shard: ShardState, bucketId: BucketId): boolean =>
   shard.needsOldValue(bucketId) || shard.quotaTallies?.has(bucketId) === true;
 
+const noEntries: readonly PreparedEntry[] = [];
+
 /**
- * Also covers buckets whose unique indexes are declared by one of these entries. All replicas must read the same
- * values, however many entries each applies at once.
+ * Also covers buckets whose unique indexes are declared by one of the entries. All replicas must read the same values,
+ * however many entries each applies at once.
  */
-function oldValueNeedsOf(shard: ShardState, prepared: readonly PreparedEntry[]): OldValueNeeds {
-  const declaredBuckets = new Set<BucketId>();
-  for (const { commands } of prepared) {
-    for (const { kind, bucketId } of commands) {
-      if (kind === CommandKind.UniqueFields) declaredBuckets.add(bucketId);
+class ShardOldValueNeeds implements OldValueNeeds {
+  private declaredBuckets: Set<BucketId> | undefined = undefined;
+
+  constructor(
+    private readonly shard: ShardState,
+    prepared: readonly PreparedEntry[] = noEntries,
+  ) {
+    for (const { commands } of prepared) {
+      for (const { kind, bucketId } of commands) {
+        if (kind === CommandKind.UniqueFields) this.declaredBuckets = (this.declaredBuckets ?? new Set()).add(bucketId);
+      }
     }
   }
-  return {
-    needsOldValue: (bucketId) => needsOldValuesIn(shard, bucketId) || declaredBuckets.has(bucketId),
-    needsBytes: (bucketId) => shard.needsOldValue(bucketId) || declaredBuckets.has(bucketId),
-  };
+
+  needsOldValue(bucketId: BucketId): boolean {
+    return needsOldValuesIn(this.shard, bucketId) || this.declaredBuckets?.has(bucketId) === true;
+  }
+
+  needsBytes(bucketId: BucketId): boolean {
+    return this.shard.needsOldValue(bucketId) || this.declaredBuckets?.has(bucketId) === true;
+  }
 }
 
 const needsOldValues = (shard: ShardState, commands: readonly LogCommand[]): boolean => {
@@ -136,6 +149,10 @@ const operationNeedsBytes = (
 
 const keepsVersions = (plan: KeyPlan | null | undefined): boolean => (plan?.maxVersions ?? 0) > 1;
 
+/** A write to a full bucket is compared with the key's old value. */
+const needsOfStep = ({ fullBuckets }: LogCommand, needs: OldValueNeeds): OldValueNeeds =>
+  fullBuckets === undefined ? needs : allOldValueNeeds;
+
 /** Calls `visitKey` for every key whose old value a transaction step needs. */
 function visitKeysOfStep(
   { transactions }: ShardState,
@@ -172,10 +189,16 @@ function visitKeysOfStep(
 function visitKeysOfEntry(
   shard: ShardState,
   needs: OldValueNeeds,
-  { commands, steps = [] }: Pick<PreparedEntry, 'commands' | 'steps'>,
+  { commands, steps }: Pick<PreparedEntry, 'commands' | 'steps'>,
   visitKey: NeededKeyVisitor,
 ): void {
-  for (const command of commands) {
+  for (let i = 0; i < commands.length; i++) {
+    const command = commands[i] as LogCommand;
+    const step = steps?.[i];
+    if (step !== undefined) {
+      visitKeysOfStep(shard, needsOfStep(command, needs), step, visitKey);
+      continue;
+    }
     const isNeeded = needsOldValue(command) || needs.needsOldValue(command.bucketId);
     const { hasKey, isPage } = definitionOf(command.kind);
     if (!isNeeded || !hasKey) continue;
@@ -183,22 +206,23 @@ function visitKeysOfEntry(
     if (isPage) for (const key of pageKeysOf(command)) visitKey({ bucketId, key }, needs.needsBytes(bucketId));
     else visitKey(command, needsOldBytes(command) || needs.needsBytes(bucketId));
   }
-  for (const [i, step] of steps.entries()) {
-    if (step !== undefined)
-      visitKeysOfStep(shard, commands[i]?.fullBuckets === undefined ? needs : allOldValueNeeds, step, visitKey);
-  }
 }
 
 const noKeys: readonly KeyName[] = [];
 
 /** The keys whose old values the commands need and that are not in memory. */
-export function uncachedKeysOf(shard: ShardState, { commands }: CommandBatch, reader: ValueReader): readonly KeyName[] {
+export function uncachedKeysOf(
+  shard: ShardState,
+  { commands }: CommandBatch,
+  sources: readonly CommandSource[],
+  reader: ValueReader,
+): readonly KeyName[] {
   if (!needsOldValues(shard, commands)) return noKeys;
   const keysToRead = new Map<string, KeyName>();
   const visitKey = (name: KeyName): void => {
     if (!reader.isCached(name.bucketId, name.key)) keysToRead.set(keyIdOf(name), name);
   };
-  visitKeysOfEntry(shard, oldValueNeedsOf(shard, []), { commands, steps: stepsIn(commands) }, visitKey);
+  visitKeysOfEntry(shard, new ShardOldValueNeeds(shard), { commands, steps: stepsIn(commands, sources) }, visitKey);
   return [...keysToRead.values()];
 }
 
@@ -220,7 +244,7 @@ function returnedBytesOf(command: LogCommand, step: TransactionStep | undefined,
   const names =
     step === undefined
       ? [command]
-      : [...deletedKeysOfReadingBranch(step.thenDo), ...deletedKeysOfReadingBranch(step.elseDo)];
+      : concatLists(deletedKeysOfReadingBranch(step.thenDo), deletedKeysOfReadingBranch(step.elseDo));
   const bytes = names.reduce((sum, name) => sum + (reader.cachedStoredBytes(name) || assumedValueBytes), 0);
   return Math.min(bytes, command.maxOldValueBytes);
 }
@@ -229,18 +253,27 @@ function returnedBytesOf(command: LogCommand, step: TransactionStep | undefined,
 const returnedValueCopies = 2;
 
 /** The size of the old values that a command must read in full. Hot path: it allocates nothing for a plain put. */
-export function oldValueBytesOf(shard: ShardState, command: LogCommand, reader: ValueReader): number {
-  if (command.kind === CommandKind.Transaction) return oldValueBytesOfStep(shard, command, reader);
+export function oldValueBytesOf(
+  shard: ShardState,
+  command: LogCommand,
+  step: TransactionStep | undefined,
+  reader: ValueReader,
+): number {
+  if (command.kind === CommandKind.Transaction)
+    return oldValueBytesOfStep(shard, command, step ?? decodeTransactionStep(command.value), reader);
   const needsBytes = (needsOldValue(command) && needsOldBytes(command)) || shard.needsOldValue(command.bucketId);
   if (!needsBytes || !definitionOf(command.kind).hasKey) return 0;
   return estimatedBytesOf(command, reader) + returnedValueCopies * returnedBytesOf(command, undefined, reader);
 }
 
-function oldValueBytesOfStep(shard: ShardState, command: LogCommand, reader: ValueReader): number {
-  const commands = [command];
-  const steps = stepsIn(commands);
-  let bytes = returnedValueCopies * returnedBytesOf(command, steps?.[0], reader);
-  visitKeysOfEntry(shard, oldValueNeedsOf(shard, []), { commands, steps }, (name, needsBytes) => {
+function oldValueBytesOfStep(
+  shard: ShardState,
+  command: LogCommand,
+  step: TransactionStep,
+  reader: ValueReader,
+): number {
+  let bytes = returnedValueCopies * returnedBytesOf(command, step, reader);
+  visitKeysOfStep(shard, needsOfStep(command, new ShardOldValueNeeds(shard)), step, (name, needsBytes) => {
     if (needsBytes) bytes += estimatedBytesOf(name, reader);
   });
   return bytes;
@@ -267,7 +300,7 @@ export class Prefetch implements Prefetched {
   constructor(shard: ShardState, prepared: readonly PreparedEntry[], reader: ValueReader, isChunked = false) {
     this.keysNeedingBytes = isChunked ? new Set() : undefined;
     let { featureLevel } = shard;
-    const needs = oldValueNeedsOf(shard, prepared);
+    const needs = new ShardOldValueNeeds(shard, prepared);
     for (const entry of prepared) {
       featureLevel = Math.max(featureLevel, entry.featureLevel);
       visitKeysOfEntry(shard, needs, entry, (name, needsBytes) => this.planValueRead(shard, name, needsBytes, reader));

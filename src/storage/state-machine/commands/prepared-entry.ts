@@ -22,11 +22,16 @@ export type PreparedEntry = {
   readonly failoverNumber?: number;
 };
 
+/** What a leader has made a command from. It may have decoded the command's transaction step already. */
+export type CommandSource = { readonly transactionStep?: TransactionStep };
+
 const isTransactionStep = ({ kind }: LogCommand): boolean => kind === CommandKind.Transaction;
 
-export function stepsIn(commands: readonly LogCommand[]): PreparedEntry['steps'] {
+export function stepsIn(commands: readonly LogCommand[], sources?: readonly CommandSource[]): PreparedEntry['steps'] {
   if (!commands.some(isTransactionStep)) return undefined;
-  return commands.map((command) => (isTransactionStep(command) ? decodeTransactionStep(command.value) : undefined));
+  return commands.map((command, i) =>
+    isTransactionStep(command) ? (sources?.[i]?.transactionStep ?? decodeTransactionStep(command.value)) : undefined,
+  );
 }
 
 export function prepareEntry(entry: RaftEntry): PreparedEntry {

@@ -69,8 +69,10 @@ export function writeOutcome(bytes: Buffer, offset: number, sequence: number, ou
   bytes[offset + 7] = oldValue === undefined ? flags : flags | oldValueFlag;
   const revisionEnd = writeU48(bytes, revision, offset + 8);
   let end = number === undefined ? revisionEnd : bytes.writeDoubleBE(number, revisionEnd);
-  if (oldValue !== undefined)
-    end += oldValueLengthBytes + oldValue.copy(bytes, bytes.writeUInt32BE(oldValue.length, end));
+  if (oldValue !== undefined) {
+    bytes.set(oldValue, bytes.writeUInt32BE(oldValue.length, end));
+    end += oldValueLengthBytes + oldValue.length;
+  }
   if (origin === undefined) return end;
   bytes[end++] = origin.length;
   for (let index = 0; index < origin.length; index++) bytes[end++] = origin.charCodeAt(index);

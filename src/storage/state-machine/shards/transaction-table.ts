@@ -6,7 +6,7 @@
  * Invariant: a record that is in the engine, or in a batch being written, is marked as such, and is deleted from the
  * engine when it ends.
  */
-import { assert, bytesToMapKey } from '../../../base/index.js';
+import { areBytesEqual, assert, bytesToMapKey, systemBucketId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   type Decision,
@@ -30,6 +30,9 @@ export type AttemptDecision = Decision & { readonly attempt: Buffer };
  */
 export type AbortedAttempt = { readonly key: Buffer; readonly abortedAtMs: number };
 
+/** An attempt id is a key of no bucket. */
+const noBucket = systemBucketId;
+
 export class TransactionTable {
   private readonly lockedKeys = new KeyMap<LockedKey & { readonly isInEngine: boolean }>();
   /**
@@ -37,9 +40,7 @@ export class TransactionTable {
    * since.
    */
   private byAttempt: Map<string, KeyName[]> | undefined;
-  private readonly decisionsByAttempt = new Map<string, AttemptDecision>();
-  /** The decisions that are not in the engine yet. */
-  private readonly newDecisions = new Set<string>();
+  private readonly decisionsByAttempt = new KeyMap<AttemptDecision & { readonly isInEngine: boolean }>();
   /** The engine keys to delete with the next batch. */
   private keysToDelete: Buffer[] = [];
 
@@ -51,7 +52,7 @@ export class TransactionTable {
 
   /** Whether no transaction is in flight. */
   get isEmpty(): boolean {
-    return this.lockedKeys.isEmpty && this.decisionsByAttempt.size === 0;
+    return this.lockedKeys.isEmpty && this.decisionsByAttempt.isEmpty;
   }
 
   get hasLocks(): boolean {
@@ -68,7 +69,10 @@ export class TransactionTable {
    */
   lock({ bucketId, key }: KeyName, lock: KeyLock): void {
     const heldLock = this.lockedKeys.get(bucketId, key);
-    assert(heldLock?.lock.attempt.equals(lock.attempt) !== false, 'a key must be locked by only one attempt');
+    assert(
+      heldLock === undefined || areBytesEqual(heldLock.lock.attempt, lock.attempt),
+      'a key must be locked by only one attempt',
+    );
     assert(heldLock?.isInEngine !== true, 'a lock that is in the engine must not be replaced');
     this.byAttempt = undefined;
     this.lockedKeys.set(bucketId, key, { bucketId, key, lock, isInEngine: false });
@@ -99,23 +103,22 @@ export class TransactionTable {
   }
 
   decisionFor(attempt: Buffer): AttemptDecision | undefined {
-    return this.decisionsByAttempt.get(bytesToMapKey(attempt));
+    return this.decisionsByAttempt.get(noBucket, attempt);
   }
 
   /** As with `lock`, bytes may be views. */
   decide(decision: AttemptDecision): void {
     assert(!this.isAborted(decision.attempt), 'an aborted attempt must never commit');
-    const name = bytesToMapKey(decision.attempt);
-    this.decisionsByAttempt.set(name, decision);
-    this.newDecisions.add(name);
+    this.setDecision(decision.attempt, decision, false);
+  }
+
+  private setDecision(attempt: Buffer, { branch, atMs, keys, home }: Decision, isInEngine: boolean): void {
+    this.decisionsByAttempt.set(noBucket, attempt, { attempt, branch, atMs, keys, home, isInEngine });
   }
 
   forgetDecision(attempt: Buffer): void {
-    const name = bytesToMapKey(attempt);
-    const decision = this.decisionsByAttempt.get(name);
-    if (decision === undefined) return;
-    this.decisionsByAttempt.delete(name);
-    if (!this.newDecisions.delete(name)) this.keysToDelete.push(decisionKey(decision.home, attempt));
+    const decision = this.decisionsByAttempt.delete(noBucket, attempt);
+    if (decision?.isInEngine === true) this.keysToDelete.push(decisionKey(decision.home, attempt));
   }
 
   /** Adds a lock from its engine record. */
@@ -126,7 +129,7 @@ export class TransactionTable {
 
   /** Adds a decision from its engine record. */
   loadDecision(attempt: Buffer, record: Buffer): void {
-    this.decisionsByAttempt.set(bytesToMapKey(attempt), { ...decodeDecision(record), attempt });
+    this.setDecision(attempt, decodeDecision(record), true);
   }
 
   /**
@@ -143,13 +146,12 @@ export class TransactionTable {
       batch.put(lockKey(copiedName), record);
       this.loadLock(copiedName, record);
     }
-    for (const name of this.newDecisions) {
-      const decision = this.decisionsByAttempt.get(name) as AttemptDecision;
+    for (const decision of this.decisionsByAttempt.values()) {
+      if (decision.isInEngine) continue;
       const record = encodeDecision(decision);
       batch.put(decisionKey(decision.home, decision.attempt), record);
       this.loadDecision(Buffer.from(decision.attempt), record);
     }
-    this.newDecisions.clear();
   }
 
   /**
@@ -157,16 +159,15 @@ export class TransactionTable {
    * stays.
    */
   splitOff(arc: Arc): void {
-    assert(
-      this.newDecisions.size === 0 && this.keysToDelete.length === 0,
-      'a shard must be flushed before it is split',
-    );
+    assert(this.keysToDelete.length === 0, 'a shard must be flushed before it is split');
     for (const { bucketId, key, isInEngine } of [...this.lockedKeys.values()]) {
       assert(isInEngine, 'a shard must be flushed before it is split');
       if (isOnArc(ringHash(key), arc)) this.lockedKeys.delete(bucketId, key);
     }
-    for (const [name, { home }] of this.decisionsByAttempt)
-      if (isOnArc(ringHash(home.key), arc)) this.decisionsByAttempt.delete(name);
+    for (const { attempt, home, isInEngine } of [...this.decisionsByAttempt.values()]) {
+      assert(isInEngine, 'a shard must be flushed before it is split');
+      if (isOnArc(ringHash(home.key), arc)) this.decisionsByAttempt.delete(noBucket, attempt);
+    }
     for (const [name, { key }] of this.abortedAttempts)
       if (isOnArc(transactionKeyRingPosition(key), arc)) this.abortedAttempts.delete(name);
   }

@@ -10,7 +10,7 @@
  *    that id.
  * 4. A locked key is changed only by the `Finish` step of the attempt that locked it.
  */
-import { assert, assertNever, bytesToMapKey, emptyBytes, supports } from '../../../base/index.js';
+import { areBytesEqual, assert, assertNever, bytesToMapKey, emptyBytes, supports } from '../../../base/index.js';
 import {
   Branch,
   codeNumber,
@@ -258,7 +258,7 @@ export class TransactionParticipant {
     const { transactions } = shard;
     for (const name of step.keys) {
       const lock = transactions.lockOf(name);
-      if (lock?.attempt.equals(step.attempt) !== true) continue;
+      if (lock === undefined || !areBytesEqual(lock.attempt, step.attempt)) continue;
       const plan = planOf(lock, step.branch);
       if (plan !== null && !shard.hasDropped(name.bucketId)) {
         const previous = planDependsOnOldValue(shard, name, plan) ? previousValueOf(name) : undefined;

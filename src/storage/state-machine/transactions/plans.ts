@@ -2,7 +2,7 @@
  * Plans one branch of a transaction without changing anything. It runs the code that executes single writes, but
  * records the changes instead of making them.
  */
-import { emptyBytes } from '../../../base/index.js';
+import { emptyBytes, pushOrCreate } from '../../../base/index.js';
 import {
   CommandKind,
   codeNumber,
@@ -102,7 +102,7 @@ export function planBranch(
   command: Pick<LogCommand, 'fullBuckets'>,
 ): BranchPlan {
   if (operations.length === 0) return emptyPlan;
-  const changes: PlannedChange[] = [];
+  let changes: PlannedChange[] = [];
   let earliestExpiryMs = Number.POSITIVE_INFINITY;
   const outcomes = operations.map((operation) => {
     const { kind, place, bucketId, key } = operation;
@@ -123,7 +123,8 @@ export function planBranch(
       : outcome;
     const plannedOutcome: PlannedOutcome = { place, code, found, value: emptyBytes, revision, expiresAtMs: 0 };
     if (number !== undefined) Object.assign(plannedOutcome, { number });
-    if (plan !== undefined && !isRefused) changes.push({ bucketId, key, plan, previous, outcome: plannedOutcome });
+    if (plan !== undefined && !isRefused)
+      changes = pushOrCreate(changes, { bucketId, key, plan, previous, outcome: plannedOutcome });
     return plannedOutcome;
   });
   return { outcomes, changes, earliestExpiryMs };

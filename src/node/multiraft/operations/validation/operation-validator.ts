@@ -225,14 +225,14 @@ export class OperationValidator {
 
   private validateSize(operation: Operation, bucket: MapBucket): string | undefined {
     const { deps } = this;
-    const { kind, value } = operation;
+    const { kind, key, value, expectedValue } = operation;
     if (kind === OperationKind.Replay)
-      return validateSize({ ...operation, value: replayedValueOf(value) ?? emptyBytes }, bucket, deps);
+      return validateSize({ key, value: replayedValueOf(value) ?? emptyBytes, expectedValue }, bucket, deps);
     // `TransactionStepValidator` checks a transaction's values one by one, and `validatePage` those of a page. Restored values
     // were accepted when they were first written.
     if (isTransactionOperation(operation) || kind >= OperationKind.Restore) {
       return (
-        validateSize({ ...operation, value: emptyBytes }, bucket, deps) ??
+        validateSize({ key, value: emptyBytes, expectedValue }, bucket, deps) ??
         (kind === OperationKind.Restore ? validateRestoredSize(deps, value) : undefined)
       );
     }

@@ -5,7 +5,14 @@
  * Invariant: as with other writes, a step that the state machine could not process is refused here.
  */
 
-import { bytesToMapKey, emptyBytes, messageOf, type ShardId, systemBucketId } from '../../../../base/index.js';
+import {
+  bytesToMapKey,
+  concatLists,
+  emptyBytes,
+  messageOf,
+  type ShardId,
+  systemBucketId,
+} from '../../../../base/index.js';
 import { ringHash } from '../../../../protocol/ring/index.js';
 import {
   Branch,
@@ -39,6 +46,7 @@ import {
   validateUniqueLists,
 } from '../../../../storage/state-machine/index.js';
 import type { HostContext } from '../../context.js';
+import type { PendingNodeOperation } from '../../groups/pending.js';
 import { errorResult } from '../results.js';
 import { appliesDefaultTtl, readOnlyMirrorMessage, validateSize, validateWriteFlags } from './operation-validator.js';
 import { validateBucketKey, validateCopyStep } from './ordered-checks.js';
@@ -83,7 +91,7 @@ function validateStep(step: TransactionStep, { sequence, maxOldValueBytes }: Ope
     return 'invalid transaction step: the hash of the request id must have 8 bytes';
   if (!comparisons.every(({ part, operator }) => parts.has(part) && operators.has(operator)))
     return 'invalid transaction step: unknown comparison';
-  for (const operation of [...thenDo, ...elseDo]) {
+  for (const operation of concatLists(thenDo, elseDo)) {
     const validationError = validateStepOperation(operation);
     if (validationError !== undefined) return validationError;
   }
@@ -111,9 +119,14 @@ export class TransactionStepValidator {
 
   /**
    * Returns the error if the step is refused. Otherwise it updates the operation to the form in which the step is
-   * logged.
+   * logged, and sets `transactionStep`.
    */
-  validateAndComplete(operation: Operation, shardId: ShardId, mapEpoch: number): OperationResult | undefined {
+  validateAndComplete(
+    pendingOp: Pick<PendingNodeOperation, 'operation' | 'transactionStep'>,
+    shardId: ShardId,
+    mapEpoch: number,
+  ): OperationResult | undefined {
+    const { operation } = pendingOp;
     const { requestId } = operation;
     let step: TransactionStep;
     try {
@@ -123,6 +136,7 @@ export class TransactionStepValidator {
     }
     const validationError = validateStep(step, operation);
     if (validationError !== undefined) return errorResult(requestId, 'BAD_REQUEST', validationError);
+    pendingOp.transactionStep = step;
     // A step without comparisons and operations finishes a started transaction, and must pass even if a bucket was
     // removed meanwhile.
     if (!hasOperations(step.kind)) return undefined;
@@ -144,7 +158,7 @@ export class TransactionStepValidator {
         );
     }
     let isChanged = false;
-    for (const stepOperation of [...step.thenDo, ...step.elseDo]) {
+    for (const stepOperation of concatLists(step.thenDo, step.elseDo)) {
       const { bucketId, key, ttlMs, kind } = stepOperation;
       // A copied version was accepted when it was first written.
       const value = isCopyOperation(stepOperation) ? emptyBytes : stepOperation.value;

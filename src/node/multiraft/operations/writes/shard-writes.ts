@@ -177,7 +177,8 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
   }
 
   private attachOldValueSizer({ commandBuilder, shardId }: RaftGroup): void {
-    commandBuilder.oldValueBytesOf = (command) => this.deps.store.oldValueBudget.estimateBytes(shardId, command);
+    commandBuilder.oldValueBytesOf = (command, step) =>
+      this.deps.store.oldValueBudget.estimateBytes(shardId, command, step);
   }
 
   /** Proposes again the writes that were blocked by a transaction, if their keys are now unlocked. */
@@ -239,7 +240,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
         const stepTimestamps: WriteStepTimestamps = { proposedAt, durableAt: undefined, committedAt: undefined };
         for (const pendingOp of operations) pendingOp.steps = stepTimestamps;
         group.proposals.push({ index: proposeResult.index, term: proposeResult.term, operations, stepTimestamps });
-        this.deps.store.prefetch(group.shardId, batch);
+        this.deps.store.prefetch(group.shardId, batch, operations);
       } else if (proposeResult === 'busy') {
         this.refuse(operations, group, (id) =>
           errorResult(id, 'BUSY', 'too many writes of this shard are waiting to be replicated; retry later'),

@@ -45,7 +45,7 @@ function refusalIn(bucket: MapBucket): string | undefined {
     othersElse: [],
   });
   const operation = putOperation({ ...name, kind: OperationKind.Transaction, value, maxOldValueBytes: 1000 });
-  return new TransactionStepValidator(fakeHostContext(deps)).validateAndComplete(operation, shardId, 1)?.message;
+  return new TransactionStepValidator(fakeHostContext(deps)).validateAndComplete({ operation }, shardId, 1)?.message;
 }
 
 test('the last revision of a key is compared only in an ordered bucket', (t) => {

@@ -27,8 +27,8 @@ export const situations = [
 ] as const;
 export const trafficRoles = ['node', 'manager', 'server'] as const;
 /** The highest count of any process in the role: for `all` messages together, and for each kind. */
-export type PeakCounts = Readonly<Record<string, Count>>;
-export type SituationTraffic = Readonly<Record<(typeof trafficRoles)[number], PeakCounts>> & {
+type PeakCounts = Readonly<Record<string, Count>>;
+type SituationTraffic = Readonly<Record<(typeof trafficRoles)[number], PeakCounts>> & {
   /** What one request adds to the counts of all nodes together. */
   readonly operation?: Count;
 };

@@ -92,9 +92,9 @@ export class TrafficCluster {
     this.applications = this.cluster.founders.map(({ id }) => new Application(mesh, id));
   }
 
-  /** The nodes start within a second, so that their timers are out of step as on real machines. */
+  /** The nodes start at once, because a founding node polls all others until the last one runs. */
   async start(): Promise<void> {
-    for (const node of this.cluster.founders) this.world.schedule(this.world.between(0, 999), () => node.start());
+    for (const node of this.cluster.founders) node.start();
     await this.untilServing();
   }
 

@@ -398,7 +398,9 @@ export class OperationPipeline {
       if (link.outstanding === 0) continue;
       // A node with a queue is often silent towards each of its clients, whose probes would add to its load.
       const queuedMs = Math.max(link.queueDelay.delayMs(0, nowMs), link.queueDelay.delayMs(1, nowMs));
-      if (nowMs - Math.max(link.lastHeardMs, link.lastProbedMs) < Math.max(probeAfterSilenceMs, queuedMs / 4)) continue;
+      // A node that owed no response had no reason to send anything. In a large cluster, that holds for most nodes.
+      const silentMs = nowMs - Math.max(link.lastHeardMs, link.owesSinceMs, link.lastProbedMs);
+      if (silentMs < Math.max(probeAfterSilenceMs, queuedMs / 4)) continue;
       link.lastProbedMs = nowMs;
       this.dispatcher.probe(link);
     }

@@ -29,6 +29,21 @@ test('NOT_LEADER with a hint is followed at once', async (t) => {
   t.is(nodesAsked(fixture).at(-1), 'n2', 'and remembered');
 });
 
+test('a node is probed only after it has owed a response for 40 ms, however long it was not asked before', async (t) => {
+  const { clock, cluster, client } = await oneShard();
+  const probeCount = (): number => cluster.batches.filter(({ batch }) => batch.operations.length === 0).length;
+  await clock.until(client.put('default', 'k', 'v'));
+  await clock.advance(1000);
+  cluster.script = () => 'lost';
+  const get = client.get('default', 'k');
+  await clock.advance(35);
+  t.is(probeCount(), 0);
+  await clock.advance(20);
+  t.is(probeCount(), 1);
+  cluster.script = () => undefined;
+  await clock.until(get);
+});
+
 test('circular leader hints are followed with backoff', async (t) => {
   const fixture = await oneShard({ timeoutMs: 1000 });
   const { clock, cluster, client } = fixture;

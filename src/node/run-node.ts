@@ -27,6 +27,7 @@ import {
   diskReserveBytes,
   exitCodeOf,
   exitCodes,
+  firstServerOf,
   MemoryGuard,
   type MemoryPlan,
   machineMemory,
@@ -198,7 +199,7 @@ async function prepareProcess(
   memoryGuard?.start();
   const nats = { ...config.nats, name: `ringraft ${config.cluster} ${nodeId}` };
   const connectBus = async () => {
-    const bus = await connectWire(nats, lanes, onPayload);
+    const bus = await connectWire(nats, lanes, onPayload, firstServerOf(nodeId, config.nodes));
     launchContext.onConnection?.(bus);
     // A stopping node does not wait for this attempt, so nothing else would close the connection.
     if (stopping.aborted) await bus.close();

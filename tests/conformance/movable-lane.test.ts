@@ -63,6 +63,18 @@ async function setUp(t: ExecutionContext) {
   return { a, b, node, balancer };
 }
 
+test('all lanes start at the given position in the list, or at another server if that one is down', async (t) => {
+  const { a, b } = await setUp(t);
+  const serversFrom = async (position: number) => {
+    const bus = await connectWire({ servers: [a.server.url, b.server.url], name: 'test' }, lanes, undefined, position);
+    t.teardown(() => bus.close());
+    return lanes.map((lane) => movableLanesOf(bus)?.[lane].server);
+  };
+  for (const [position, { id }] of [a, b, a, b].entries()) t.deepEqual(await serversFrom(position), [id, id, id]);
+  await b.server.stop();
+  t.deepEqual(await serversFrom(1), [a.id, a.id, a.id]);
+});
+
 test('a Raft lane moves without a disconnect, a client lane with one, and never to an untested advertised address', async (t) => {
   const { a, b, node } = await setUp(t);
   const targets = [{ server: b.id }];

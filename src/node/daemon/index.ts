@@ -8,6 +8,7 @@ export * from './data-directory/state-directory.js';
 export { withValueFiles } from './data-directory/value-files.js';
 export * from './exit-codes.js';
 export * from './failure-advice.js';
+export { firstServerOf } from './first-server.js';
 export * from './flags.js';
 export { type NodeHealthSource, nodePages } from './http-endpoints.js';
 export * from './logging.js';

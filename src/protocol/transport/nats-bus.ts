@@ -230,6 +230,7 @@ export async function connectWith(
   options: NatsOptions,
   laneNames: readonly Lane[],
   onPayload?: (bytes: number) => void,
+  firstServer?: number,
 ): Promise<Bus> {
   const validationError = validateNatsOptions(options);
   if (validationError !== undefined) throw validationError;
@@ -238,12 +239,12 @@ export async function connectWith(
   for (const reason of options.servers.map(validateNatsAddress)) {
     if (reason !== undefined) warnOnce(`${reason}. Trying this address over TCP instead`);
   }
-  const bus = new NatsBus(
-    laneNames,
-    (name, events) => new NatsLane(name, options, events, dial),
-    options.inboxPrefix,
-    onPayload,
-  );
+  const createLane = (name: Lane, events: LaneEvents): BusLane => {
+    const lane = new NatsLane(name, options, events, dial);
+    if (firstServer !== undefined) lane.pool.startAt(firstServer);
+    return lane;
+  };
+  const bus = new NatsBus(laneNames, createLane, options.inboxPrefix, onPayload);
   await bus.open();
   return bus;
 }

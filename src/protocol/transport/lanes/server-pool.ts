@@ -24,17 +24,19 @@ export function shuffled<T>(items: readonly T[], random: () => number): T[] {
 }
 
 export class ServerPool {
+  /** The configured servers, in the order of the configuration. */
+  private readonly listed: readonly PooledServer[];
   private servers: PooledServer[];
 
   /** Shuffles the servers, so that not all clients connect to the first. */
   constructor(configuredAddresses: readonly string[], random: () => number = Math.random) {
-    const servers = configuredAddresses.map(parseNatsAddress).map((server) => ({
+    this.listed = configuredAddresses.map(parseNatsAddress).map((server) => ({
       ...server,
       certificateName: server.host,
       requiresTls: hasTlsScheme(server),
       isConfigured: true,
     }));
-    this.servers = shuffled(servers, random);
+    this.servers = shuffled(this.listed, random);
   }
 
   get all(): readonly PooledServer[] {
@@ -47,6 +49,12 @@ export class ServerPool {
 
   get size(): number {
     return this.servers.length;
+  }
+
+  /** Makes the configured server at this position the next one. Positions wrap around in both directions. */
+  startAt(position: number): void {
+    const first = this.listed.at(position % this.listed.length) as PooledServer;
+    this.servers = [first, ...this.servers.filter((server) => server !== first)];
   }
 
   /** Returns the next server and moves it to the end of the list. */

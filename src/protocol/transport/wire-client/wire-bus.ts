@@ -3,12 +3,17 @@ import type { Bus, Lane } from '../bus.js';
 import type { MovableLanes } from '../lanes/movable-lane.js';
 import { NatsLane } from '../lanes/nats-lane.js';
 import { NatsSpares } from '../lanes/spares.js';
-import { type connectNats, connectWith, NatsBus } from '../nats-bus.js';
+import { connectWith, NatsBus } from '../nats-bus.js';
+import type { NatsOptions } from '../nats-options.js';
 import { dialWire } from './wire-dial.js';
 
-/** Behaves like `connectNats`. */
-export const connectWire: typeof connectNats = (options, laneNames, onPayload) =>
-  connectWith(dialWire, options, laneNames, onPayload);
+/** Behaves like `connectNats`. All lanes try the server at the position `firstServer` first, or else a random one. */
+export const connectWire = (
+  options: NatsOptions,
+  laneNames: readonly Lane[],
+  onPayload?: (bytes: number) => void,
+  firstServer?: number,
+): Promise<Bus> => connectWith(dialWire, options, laneNames, onPayload, firstServer);
 
 function natsLaneOf(bus: Bus, name: Lane): NatsLane | undefined {
   const lane = bus instanceof NatsBus ? bus.lane(name) : undefined;

@@ -4,11 +4,11 @@
  * `door-load.ts`. Each fault hits the leading node, the server of its subscriptions, or a route of that server. With
  * spread leaders, the leader of the ordered bucket takes that role. Repetitions alternate routes and directions.
  */
-import { appendFileSync, existsSync, writeFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { appendFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { highest, lowest, messageOf, packageRoot } from '../../src/base/index.js';
+import { highest, lowest, messageOf } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
@@ -16,7 +16,7 @@ import { leadingNodeOf } from '../../src/protocol/wire/index.js';
 import { resolveShardChoice } from '../../src/tools/test-supervisor/inspector.js';
 import { ProxiedMesh, type ServerName, serverNames } from '../support/nats/proxied-mesh.js';
 import { checkSettled } from '../support/real-cluster/settled.js';
-import { releasedBuild, releases } from '../upgrade/releases.js';
+import { buildRootOf, kvdIn } from './cluster/builds.js';
 import { NotYet } from './cluster/measured-cluster.js';
 import { type Door, DoorLoad, doors, writeTimeoutMs } from './load/door-load.js';
 import { shardTagsOf } from './load/keys.js';
@@ -63,15 +63,6 @@ function faultsOf({ faults }: Options): readonly string[] {
     if (names.length === 0) throw new MeasureUsageError(`--faults ${word}: must be one of ${faultNames.join(', ')}`);
     return names;
   });
-}
-
-const kvdIn = (root: string): string => join(root, 'dist', 'bin', 'kvd.js');
-
-async function buildRootOf({ build }: Options): Promise<string> {
-  if (build === 'this') return packageRoot();
-  if (build === '0.4') return (await releasedBuild(releases[3])).root;
-  if (existsSync(kvdIn(build))) return resolve(build);
-  throw new MeasureUsageError(`--build ${build}: ${kvdIn(build)} not found`);
 }
 
 function recentWindow(lengthMs: number, ageMs = responseMs): TimeWindow {
@@ -267,7 +258,7 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
   const plan = faultsOf(options).flatMap((name) =>
     Array.from({ length: options.times }, (_, index) => ({ name, index })),
   );
-  const root = await buildRootOf(options);
+  const root = await buildRootOf(options.build);
   if (options.build !== 'this') cluster.kvd = kvdIn(root);
   measuredCluster.maxWaitMs = maxWaitMs;
   const mesh = await ProxiedMesh.start(nodeIds);

@@ -1,232 +1,255 @@
 /**
- * Goal: show that adding nodes adds throughput, on a machine with too few cores to try it. Method: clusters of several
- * sizes, with a nats-server beside each node, receive the same fixed load from applications at every server. What an
- * operation costs the busiest node and the busiest server must fall as nodes are added. Heartbeats do not
- * depend on the load, so the marginal cost is the difference to a quarter of the load.
+ * Goal: show how capacity grows with the nodes, on a machine with too few cores to try it. Method: clusters of several
+ * sizes run side by side, and the load alternates between them, so that the machine's drift affects all alike.
+ *
+ * Measured are the CPU time and the messages of every node and nats-server for each operation, including heartbeats and
+ * all other traffic that does not depend on the load. Computed is the capacity: the rate at which the busiest of these
+ * processes would use one core.
+ *
+ * With calls in flight, the machine is saturated, and each process gets a fraction of a core. On real clocks, a node would
+ * spend most of that on heartbeats. So these rows slow the clocks by the number of processes for each core.
+ * A fixed rate counts by the cluster's clock, which is equally slow at every size, so that the machine keeps up.
  */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { availableParallelism, tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { connect } from 'nats';
-import { connectClient } from '../../src/client/direct/index.js';
-import { connectNats } from '../../src/protocol/transport/index.js';
-import { forEachChunk, numberedKey } from '../../src/tools/load-generator/index.js';
-import { allocatorEnv } from '../../src/tools/local-cluster/processes.js';
-import { threadCpuSeconds } from '../support/real-cluster/process-stats.js';
-import { type MeshServer, meshConfigs, messageCountsOf, withMesh } from './cluster/nats-mesh.js';
-import type { OptionValues } from './runner/options.js';
-import { requireCpuTime } from './runner/options.js';
+import { highest, packageRoot } from '../../src/base/index.js';
+import { formatCount } from '../../src/base/text/index.js';
+import { brokerEnv } from '../../src/tools/local-cluster/processes.js';
+import { describeMachine, replaceGeneratedText } from '../harness/benchmarks/docs-page.js';
+import { machineInfoOf } from '../harness/benchmarks/machine.js';
+import { findServerPrograms } from '../harness/benchmarks/server-programs.js';
+import { MeasureUsageError, type OptionValues, requireCpuTime } from './runner/options.js';
+import { type MeasurementContext, type MeasurementResult, runProgram } from './runner/program.js';
+import { ClusterLoad, valueBytes } from './scale-out/load.js';
+import { drawCapacityChart, formatManualTables, formatSections, missedRateNotes } from './scale-out/report.js';
 import {
-  bucket,
-  type MeasurementContext,
-  type MeasurementProgram,
-  type MeasurementResult,
-  operationTimeoutMs,
-  runProgram,
-} from './runner/program.js';
-import { roundTo } from './runner/statistics.js';
+  type Cost,
+  capacityOf,
+  clientKinds,
+  loadKinds,
+  mapProcesses,
+  meanOf,
+  type PerProcess,
+  type Row,
+  type RowResult,
+  workloads,
+} from './scale-out/rows.js';
+import { type SizedCluster, withSizedClusters } from './scale-out/sized-cluster.js';
 
 const optionSpecs = {
-  direct: {
-    default: 0,
-    min: 0,
-    description: '1: use the direct client, which sends to leaders, instead of plain NATS requests',
-  },
-  nodes: { defaults: [3, 6, 12], min: 3, description: 'cluster sizes, one after another' },
+  nodes: { defaults: [3, 6, 12], min: 3, description: 'cluster sizes' },
+  build: { text: 'this', description: 'with commas: this, 0.4, or the directory of a built checkout' },
+  clients: { text: 'plain,application', description: 'plain requests, or the TypeScript client: application, direct' },
+  workloads: { text: workloads.join(), description: 'mix: half gets and half puts, on zipfian keys' },
+  loads: { text: loadKinds.join(), description: 'a fixed rate, and a fixed number of calls in flight for each node' },
+  rate: { default: 400, min: 1, description: 'operations a second; the largest cluster must keep up' },
+  'in-flight': { default: 64, min: 1, description: 'calls in flight for each node' },
+  servers: { text: 'all', choices: ['all', 'pinned'], description: 'pinned: each node lists only its own server' },
   shards: { default: 48, min: 1, description: 'number of shards, the same for every size' },
-  rate: { default: 600, min: 1, description: 'requests per second; the largest cluster must keep up' },
-  seconds: { default: 6, min: 1, description: 'duration of each load' },
-  'warm-up': { default: 3000, min: 0, description: 'puts and gets for each node, until V8 has compiled the hot code' },
+  keys: { default: 10_000, min: 1, description: 'number of keys' },
+  seconds: { default: 3, min: 0.1, allowsFraction: true, description: 'measured time of each row in each cluster' },
+  rounds: { default: 2, min: 1, description: 'the slices into which that time is divided' },
+  'warm-up': {
+    default: 8,
+    min: 0,
+    allowsFraction: true,
+    description: 'seconds of CPU time for each node, in which V8 compiles the hot code',
+  },
+  clocks: {
+    text: 'slow',
+    choices: ['slow', 'real'],
+    description: 'slow: the clocks make up for the lack of cores',
+  },
+  docs: { default: 0, min: 0, description: "1: write the first build's tables and chart into docs/performance.md" },
 };
 type Options = OptionValues<typeof optionSpecs>;
 
-const keyCount = 5000;
-const value = Buffer.alloc(256, 'v');
-const extrapolatedNodes = 100;
-const tickMs = 2;
-const kinds = ['get', 'put'] as const;
-type Kind = (typeof kinds)[number];
+/** Unmeasured load precedes each slice for this share of its length. It wakes the shards and fills the queues. */
+const leadInShare = 0.25;
+/** One core keeps up with this many nodes and their servers at the default rate. */
+const nodesPerCoreAtRate = 3;
+const warmUpPollMs = 250;
+/** The time in which nodes flush the writes of the warm-up to their engines. */
+const flushMs = 3500;
 
-const costNames = ['nodeMicros', 'nodeMessages', 'serverMicros', 'serverMessages'] as const;
-/** A node's messages are those of its NATS connections. A server's include those of routes and applications. */
-type Cost = Readonly<Record<(typeof costNames)[number], number>>;
-/** `whole` divides all that a process does by the operations. `marginal` is what one more operation adds. */
-type Costs = { readonly whole: Cost; readonly marginal: Cost };
-type SizeResult = { readonly nodes: number } & Readonly<Record<Kind, Costs>>;
+type LoadedCluster = { readonly cluster: SizedCluster; readonly load: ClusterLoad };
+type Slice = Pick<Cost, 'perSecond' | 'micros' | 'messages'>;
 
-const buildCost = (metricOf: (name: keyof Cost) => number): Cost =>
-  Object.fromEntries(costNames.map((name) => [name, metricOf(name)])) as Cost;
+function chosen<Name extends string>(option: string, text: string, names: readonly Name[]): readonly Name[] {
+  const unknown = text.split(',').find((name) => !names.includes(name as Name));
+  if (unknown !== undefined) throw new MeasureUsageError(`--${option} ${unknown}: ${names.join(' or ')}`);
+  return names.filter((name) => text.split(',').includes(name));
+}
 
-type ApplicationClient = {
-  get(key: string): Promise<Uint8Array>;
-  put(key: string): Promise<unknown>;
-  close(): Promise<void>;
-};
+const rowsOf = (options: Options): readonly Row[] =>
+  chosen('workloads', options.workloads, workloads).flatMap((workload) =>
+    chosen('loads', options.loads, loadKinds).flatMap((load) =>
+      chosen('clients', options.clients, clientKinds).map((client) => ({ client, workload, load })),
+    ),
+  );
 
-async function connectPlain(url: string): Promise<ApplicationClient> {
-  const connection = await connect({ servers: url, name: 'application' });
-  const request = async (kind: Kind, key: string, payload?: Buffer): Promise<Uint8Array> => {
-    const { headers, data } = await connection.request(`kv.${kind}.${bucket}.${key}`, payload, {
-      timeout: operationTimeoutMs,
-    });
-    if (headers?.has('Nats-Service-Error')) throw new Error(headers.get('Nats-Service-Error'));
-    return data;
-  };
+const perOperation = (before: PerProcess, after: PerProcess, operations: number): PerProcess =>
+  mapProcesses(after, (figure, kind, index) => (figure - (before[kind][index] as number)) / operations);
+
+const saturatedSlowdownOf = ({ shape }: SizedCluster): number =>
+  Math.max(1, (2 * shape.nodes) / availableParallelism());
+
+function slowdownOf(cluster: SizedCluster, { load }: Row, options: Options): number {
+  if (options.clocks === 'real') return 1;
+  if (load === 'flight') return saturatedSlowdownOf(cluster);
+  return Math.max(1, highest(options.nodes) / (nodesPerCoreAtRate * availableParallelism()));
+}
+
+/** Messages are counted while the load rests, because a busy server is slow to report them. */
+async function measureSlice({ cluster, load }: LoadedCluster, row: Row, options: Options): Promise<Slice> {
+  const lengthMs = (1000 * options.seconds) / options.rounds;
+  const read = () => ({ atMs: cluster.clock.nowMs(), count: load.count, micros: cluster.readMicros() });
+  const [countBefore, messagesBefore] = [load.count, await cluster.readMessages()];
+  cluster.setSlowdown(slowdownOf(cluster, row, options));
+  let isRunning = true;
+  const running = load.run(row, () => isRunning);
+  await sleep(leadInShare * lengthMs);
+  const start = read();
+  await sleep(lengthMs);
+  const end = read();
+  isRunning = false;
+  await running;
+  cluster.rest();
   return {
-    get: (key) => request('get', key),
-    put: (key) => request('put', key, value),
-    close: () => connection.close(),
+    perSecond: (1000 * (end.count - start.count)) / (end.atMs - start.atMs),
+    micros: perOperation(start.micros, end.micros, end.count - start.count),
+    messages: perOperation(messagesBefore, await cluster.readMessages(), load.count - countBefore),
   };
 }
 
-async function connectDirect(url: string): Promise<ApplicationClient> {
-  const bus = await connectNats({ servers: [url], name: 'application' }, ['client']);
-  const client = await connectClient(bus, { cluster: 'test', timeoutMs: operationTimeoutMs, ownsBus: true });
-  return {
-    get: async (key) => (await client.get(bucket, key))?.value ?? new Uint8Array(),
-    put: (key) => client.put(bucket, key, value),
-    close: () => client.close(),
-  };
+/** Each process is averaged over the slices before the busiest is chosen, so that chance does not choose it. */
+function meanOfSlices(slices: readonly Slice[]): Slice {
+  const mean = (figureOf: (slice: Slice) => number): number => meanOf(slices.map(figureOf));
+  const meansOf = (name: 'micros' | 'messages'): PerProcess =>
+    mapProcesses((slices[0] as Slice)[name], (_, kind, index) => mean((slice) => slice[name][kind][index] as number));
+  return { perSecond: mean(({ perSecond }) => perSecond), micros: meansOf('micros'), messages: meansOf('messages') };
 }
 
-/** Starts operations at a fixed rate, whether or not earlier ones have ended. */
-async function runAtRate(rate: number, seconds: number, operation: (index: number) => Promise<void>): Promise<void> {
-  const started: Promise<void>[] = [];
-  const startedMs = performance.now();
-  while (started.length < rate * seconds) {
-    const dueCount = Math.min(rate * seconds, (rate * (performance.now() - startedMs)) / 1000);
-    while (started.length < dueCount) started.push(operation(started.length));
-    await sleep(tickMs);
+/** Every other round has the reverse order, so that all clusters have the same mean time. */
+async function measureRow(
+  { options, log }: MeasurementContext<Options>,
+  clusters: readonly LoadedCluster[],
+  row: Row,
+): Promise<RowResult> {
+  const name = `${row.workload}, ${row.client}, ${row.load}`;
+  const measured = clusters.map((loaded) => ({
+    loaded,
+    slices: [] as Slice[],
+    elections: loaded.cluster.electionCount,
+  }));
+  for (let round = 0; round < options.rounds; round++) {
+    for (const { loaded, slices } of round % 2 === 0 ? measured : measured.toReversed())
+      slices.push(await measureSlice(loaded, row, options));
   }
-  await Promise.all(started);
+  const costs = measured.map(({ loaded: { cluster }, slices, elections }) => {
+    const { build, nodes } = cluster.shape;
+    if (cluster.electionCount > elections) log(`${nodes} nodes have had elections, which raises their costs`);
+    return { build, nodes, ...meanOfSlices(slices) };
+  });
+  log(`${name}: capacity ${costs.map((cost) => Math.round(capacityOf(cost))).join(', ')}`);
+  return { ...row, costs };
 }
 
-async function measureSize(context: MeasurementContext<Options>, servers: readonly MeshServer[]): Promise<SizeResult> {
-  const { options, measuredCluster, violations, log } = context;
-  const { nodeIds } = measuredCluster;
-  for (const [index, id] of nodeIds.entries()) measuredCluster.start(id, ['--nats', servers[index]?.url ?? '']);
-  const admin = await measuredCluster.waitUntil(
-    'a node answers',
-    () => measuredCluster.cluster.client(operationTimeoutMs),
-    50,
-  );
-  await measuredCluster.waitUntilSettled(admin);
-  await admin.close();
-  const applications = await Promise.all(
-    servers.map(({ url }) => (options.direct ? connectDirect(url) : connectPlain(url))),
-  );
-  const request = async (kind: Kind, index: number): Promise<void> => {
-    const application = applications[Math.floor(Math.random() * applications.length)] as ApplicationClient;
-    const key = numberedKey('data', index % keyCount);
-    try {
-      if (kind === 'put') await application.put(key);
-      else if (!value.equals(await application.get(key))) violations.add(`${key} has another value`);
-    } catch (error) {
-      violations.add(`${kind} ${key}: ${error}`);
-    }
-  };
-  const readTotals = (): Promise<Cost[]> =>
-    Promise.all(
-      servers.map(async (server, index) => ({
-        nodeMicros: 1e6 * threadCpuSeconds(measuredCluster.pidOf(nodeIds[index] as string)),
-        serverMicros: 1e6 * threadCpuSeconds(server.pid),
-        ...(await messageCountsOf(server, 'application')),
-      })),
-    );
-  /** The cost per second on each machine. */
-  const costDuring = async (task: () => Promise<unknown>): Promise<Cost[]> => {
-    const [before, startedMs] = [await readTotals(), performance.now()];
-    await task();
-    const [after, seconds] = [await readTotals(), (performance.now() - startedMs) / 1000];
-    if (seconds > 1.1 * options.seconds) violations.add(`${nodeIds.length} nodes did not keep up with the load`);
-    return after.map((cost, index) => buildCost((name) => (cost[name] - (before[index] as Cost)[name]) / seconds));
-  };
+/** The nodes of every cluster get the same CPU time, so that a large one is as warm as a small one. */
+async function warmUp({ cluster, load }: LoadedCluster, rows: readonly Row[], options: Options): Promise<void> {
+  const meanSeconds = (): number => meanOf(cluster.readMicros().nodes) / 1e6;
+  const startSeconds = meanSeconds();
+  for (const [index, row] of rows.entries()) {
+    let isRunning = true;
+    const running = load.run({ ...row, load: 'flight' }, () => isRunning);
+    do await sleep(warmUpPollMs);
+    while (meanSeconds() < startSeconds + (options['warm-up'] * (index + 1)) / rows.length);
+    isRunning = false;
+    await running;
+  }
+}
+
+async function measureRows(
+  context: MeasurementContext<Options>,
+  clusters: readonly SizedCluster[],
+  rows: readonly Row[],
+): Promise<readonly RowResult[]> {
+  const { options, violations, log } = context;
+  const loadedClusters: LoadedCluster[] = [];
   try {
-    const count = Math.max(keyCount, options['warm-up'] * nodeIds.length);
-    for (const kind of ['put', 'get'] as const)
-      await forEachChunk({ count, chunkSize: 1, concurrency: 256 }, (index) => request(kind, index));
-    const load = (kind: Kind, rate: number) =>
-      costDuring(() => runAtRate(rate, options.seconds, (index) => request(kind, index)));
-    const costsOf = async (kind: Kind): Promise<Costs> => {
-      const lightRate = options.rate / 4;
-      const [lightCosts, fullCosts] = [await load(kind, lightRate), await load(kind, options.rate)];
-      const addedCosts = (name: keyof Cost) =>
-        fullCosts.map((cost, index) => cost[name] - (lightCosts[index] as Cost)[name]);
-      return {
-        whole: buildCost((name) => Math.max(...fullCosts.map((cost) => cost[name])) / options.rate),
-        marginal: buildCost((name) => Math.max(...addedCosts(name)) / (options.rate - lightRate)),
-      };
-    };
-    const size = { nodes: nodeIds.length, get: await costsOf('get'), put: await costsOf('put') };
-    log(JSON.stringify(size, (_, value) => (typeof value === 'number' ? roundTo(value, 2) : value)));
-    return size;
+    for (const cluster of clusters) {
+      cluster.setSlowdown(saturatedSlowdownOf(cluster));
+      const loaded = { cluster, load: await ClusterLoad.start(cluster, rows, options, violations) };
+      loadedClusters.push(loaded);
+      await warmUp(loaded, rows.toReversed(), options);
+      cluster.setSlowdown(1);
+      await sleep(flushMs);
+      cluster.rest();
+      log(
+        `${cluster.shape.nodes} nodes are warm after ${loaded.load.count} operations (build: ${cluster.shape.build})`,
+      );
+    }
+    const results: RowResult[] = [];
+    for (const row of rows) results.push(await measureRow(context, loadedClusters, row));
+    return results;
   } finally {
-    await Promise.all(applications.map((application) => application.close()));
+    for (const cluster of clusters) cluster.setSlowdown(1);
+    await Promise.all(loadedClusters.map(({ load }) => load.close()));
   }
 }
 
-/**
- * Extrapolates the marginal cost from the two largest sizes. An operation costs the whole cluster more as it grows, because the node that
- * receives it is less often the one that serves it: that chance is proportional to 1/n, and so is the saving.
- */
-function extrapolate(smaller: SizeResult, larger: SizeResult, kind: Kind): Cost {
-  return buildCost((name) => {
-    const [smallerTotal, largerTotal] = [smaller, larger].map((size) => size.nodes * size[kind].marginal[name]) as [
-      number,
-      number,
-    ];
-    const saving = Math.max(0, (largerTotal - smallerTotal) / (1 / smaller.nodes - 1 / larger.nodes));
-    return (largerTotal + saving * (1 / larger.nodes - 1 / extrapolatedNodes)) / extrapolatedNodes;
-  });
-}
+const pagePath = join(packageRoot(), 'docs', 'performance.md');
 
-function buildResult(sizes: readonly SizeResult[], { rate }: Options): MeasurementResult {
-  const columns = ['NODES', 'NODE µs', 'NODE MESSAGES', 'SERVER µs', 'SERVER MESSAGES'];
-  const row = (label: string | number, cost: Cost) => [label, ...costNames.map((name) => roundTo(cost[name], 2))];
-  const [smaller, larger] = sizes.slice(-2);
-  const estimate = (kind: Kind) =>
-    smaller && larger && smaller.nodes < larger.nodes && extrapolate(smaller, larger, kind);
-  const sections = kinds.flatMap((kind) => {
-    const extrapolated = estimate(kind);
-    const rows = (costKind: keyof Costs) => sizes.map((size) => row(size.nodes, size[kind][costKind]));
-    return [
-      { title: `One ${kind} of ${rate} a second, on the busiest node and nats-server`, columns, rows: rows('whole') },
-      {
-        title: `One more ${kind}`,
-        columns,
-        rows: [...rows('marginal'), ...(extrapolated ? [row(`${extrapolatedNodes}, computed`, extrapolated)] : [])],
-      },
-    ];
-  });
-  return {
-    sections,
-    stats: { sizes, computed: { nodes: extrapolatedNodes, get: estimate('get'), put: estimate('put') } },
-  };
+const pageWith = (text: string): string =>
+  replaceGeneratedText(readFileSync(pagePath, 'utf8'), text, 'measure -- scale-out --docs 1');
+
+async function writeDocs(allResults: readonly RowResult[], options: Options, natsVersion: string): Promise<void> {
+  const results = allResults.map((row) => ({ ...row, costs: row.costs.slice(0, options.nodes.length) }));
+  const text = `![Computed capacity by the number of nodes](scale-out.svg)
+
+Each cell has the computed capacity in operations a second. In brackets is the measured CPU time of the busiest node and the busiest nats-server, in µs for each operation.
+
+${formatManualTables(results, options)}
+
+- Machine: ${describeMachine(machineInfoOf(tmpdir()))}, nats-server ${natsVersion}.
+- There are ${options.shards} shards, and ${formatCount(options.keys)} keys with values of ${valueBytes} bytes. Each figure is the mean of ${options.seconds} s.`;
+  writeFileSync(pagePath, pageWith(text));
+  writeFileSync(join(dirname(pagePath), 'scale-out.svg'), await drawCapacityChart(results, options));
 }
 
 async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
-  const { options } = context;
+  const { options, violations, log } = context;
   requireCpuTime();
-  const sizes: SizeResult[] = [];
-  for (const nodes of [...options.nodes].sort((a, b) => a - b)) {
-    const configs = await meshConfigs(nodes);
-    const cluster = {
-      nodes,
-      shards: options.shards,
-      environment: allocatorEnv,
-      natsConfig: configs[0]?.text ?? '',
-    };
-    const measuredCluster = await context.nextCluster(cluster);
-    sizes.push(
-      await withMesh(measuredCluster, configs, (servers) => measureSize({ ...context, measuredCluster }, servers)),
+  const rows = rowsOf(options);
+  // A page without the markers fails now, and not after the run.
+  if (options.docs > 0) pageWith('');
+  const natsServer = findServerPrograms(['nats-server'], true, log)['nats-server'];
+  if (natsServer !== undefined) process.env.NATS_SERVER = natsServer.path;
+  Object.assign(process.env, brokerEnv(availableParallelism()));
+  const shapes = options.build
+    .split(',')
+    .flatMap((build) =>
+      options.nodes
+        .toSorted((a, b) => a - b)
+        .map((nodes) => ({ build, nodes, shards: options.shards, isPinned: options.servers === 'pinned' })),
     );
-  }
-  return buildResult(sizes, options);
+  return withSizedClusters(context, shapes, async (clusters) => {
+    const results = await measureRows(context, clusters, rows);
+    for (const note of missedRateNotes(results, options)) log(`${note}: lower --rate`);
+    if (options.docs > 0) {
+      if (violations.count > 0) log('the pages are not written, because a check has failed');
+      else await writeDocs(results, options, natsServer?.version ?? 'unknown');
+    }
+    return { sections: formatSections(results, options), stats: { natsServer: natsServer?.version, rows: results } };
+  });
 }
 
-const program: MeasurementProgram<typeof optionSpecs> = {
+runProgram({
   name: 'scale-out',
-  summary: 'processor time and messages of a get and a put on the busiest node and nats-server, as nodes are added',
+  summary: 'capacity by the number of nodes, computed from the CPU time of the busiest node and nats-server',
   optionSpecs,
   clusterOptionsOf: () => ({}),
   measure,
-};
-runProgram(program);
+});

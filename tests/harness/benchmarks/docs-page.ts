@@ -19,12 +19,13 @@ import {
 } from './results.js';
 import { medianRangeOf } from './statistics.js';
 
-const beginMarker = '<!-- figures: written by bench:compare -- --docs -->';
 const endMarker = '<!-- end of figures -->';
 
-/** Returns the page with the text between the markers replaced. */
-export function replaceGeneratedText(page: string, generatedText: string): string {
-  const [from, to] = [page.indexOf(beginMarker), page.indexOf(endMarker)];
+/** Returns the page with the text between the markers of that command replaced. */
+export function replaceGeneratedText(page: string, generatedText: string, command = 'bench:compare -- --docs'): string {
+  const beginMarker = `<!-- figures: written by ${command} -->`;
+  const from = page.indexOf(beginMarker);
+  const to = page.indexOf(endMarker, from);
   if (from < 0 || to < from)
     throw new RingraftError('BAD_REQUEST', `the page has no place for figures (${beginMarker})`);
   return `${page.slice(0, from + beginMarker.length)}\n\n${generatedText.trim()}\n\n${page.slice(to)}`;
@@ -66,7 +67,14 @@ const moveToEnd = <Item>(items: readonly Item[], isLast: (item: Item) => boolean
   ...items.filter(isLast),
 ];
 
-const describeMachine = ({ processor, cores, memoryGb, system, disk, node }: ComparisonMeta['machine']): string =>
+export const describeMachine = ({
+  processor,
+  cores,
+  memoryGb,
+  system,
+  disk,
+  node,
+}: ComparisonMeta['machine']): string =>
   `${processor}, ${cores} cores, ${memoryGb} GB, ${system}, ${disk}, Node ${node}`;
 
 function formatSetup(meta: ComparisonMeta): string {
@@ -119,7 +127,7 @@ function tableOf(
   return markdownTable(['workload', ...headers], rows);
 }
 
-const markdownTable = (headers: readonly string[], rows: readonly (readonly string[])[]): string =>
+export const markdownTable = (headers: readonly string[], rows: readonly (readonly string[])[]): string =>
   [
     `| ${headers.join(' | ')} |`,
     `|${headers.map((_, index) => (index === 0 ? '---|' : '--:|')).join('')}`,

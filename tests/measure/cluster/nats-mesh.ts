@@ -1,5 +1,6 @@
 /** A full mesh of nats-servers on loopback, one for each node, and their message counts. */
-import { freePorts } from '../../../src/tools/local-cluster/index.js';
+import { randomInt } from 'node:crypto';
+import { createServer } from 'node:net';
 import { type NatsServer, startNatsServer } from '../../support/nats/nats-server.js';
 import { type MeasuredCluster, NotYet } from './measured-cluster.js';
 
@@ -14,8 +15,26 @@ async function fetchMonitorPage<Page>({ monitorPort }: MeshServer, page: string)
   return (await (await fetch(`http://127.0.0.1:${monitorPort}/${page}`)).json()) as Page;
 }
 
+/** Below the ports that the kernel assigns. The routes of a large mesh would take one of those before its server listens. */
+let nextPort = randomInt(10_000, 30_000);
+
+const canListen = (port: number): Promise<boolean> =>
+  new Promise((resolve) => {
+    const server = createServer().once('error', () => resolve(false));
+    server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)));
+  });
+
+export async function meshPorts(count: number): Promise<readonly number[]> {
+  const ports: number[] = [];
+  while (ports.length < count) {
+    const port = nextPort++;
+    if (await canListen(port)) ports.push(port);
+  }
+  return ports;
+}
+
 export async function meshConfigs(count: number): Promise<readonly MeshConfig[]> {
-  const ports = await freePorts(2 * count);
+  const ports = await meshPorts(2 * count);
   const routes = JSON.stringify(ports.slice(0, count).map((port) => `nats://127.0.0.1:${port}`));
   return ports.slice(count).map((monitorPort, index) => ({
     monitorPort,
@@ -54,14 +73,14 @@ export async function withMesh<Result>(
   }
 }
 
-/** Messages in both directions since the start: of the server, and of its clients except those whose name begins with `excludedName`. */
-export async function messageCountsOf(server: MeshServer, excludedName: string) {
+/** The messages in both directions since the start: of the whole server, and of each of its client connections. */
+export async function messageCountsOf(server: MeshServer) {
   const { connections } = await fetchMonitorPage<{ connections: (Traffic & { name?: string })[] }>(server, 'connz');
   return {
-    nodeMessages: connections.reduce(
-      (sum, connection) => sum + (connection.name?.startsWith(excludedName) ? 0 : totalMessages(connection)),
-      0,
-    ),
-    serverMessages: totalMessages(await fetchMonitorPage<Traffic>(server, 'varz')),
+    messages: totalMessages(await fetchMonitorPage<Traffic>(server, 'varz')),
+    connections: connections.map((connection) => ({
+      name: connection.name ?? '',
+      messages: totalMessages(connection),
+    })),
   };
 }

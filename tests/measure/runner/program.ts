@@ -36,8 +36,10 @@ export type MeasurementContext<Options> = {
   readonly measuredCluster: MeasuredCluster;
   readonly violations: ViolationLog;
   readonly log: (text: string) => void;
-  /** Stops the current cluster and creates another one. */
+  /** Stops the current clusters and creates another one. */
   nextCluster(options: TestClusterOptions): Promise<MeasuredCluster>;
+  /** Creates a cluster beside the current ones. */
+  addCluster(options: TestClusterOptions): Promise<MeasuredCluster>;
 };
 
 export type MeasurementProgram<Specs extends OptionSpecs> = {
@@ -65,7 +67,7 @@ async function run<Specs extends OptionSpecs>(
     process.stderr.write(`${seconds.padStart(7)} s  ${text}\n`);
   };
   const violations = new ViolationLog(log);
-  const clusters = new ClusterSequence(violations, keep, log);
+  const clusters = new RunClusters(violations, keep, log);
   stopSignal.addEventListener('abort', () => clusters.abandon());
   try {
     const measuredCluster = await clusters.nextCluster(program.clusterOptionsOf(options));
@@ -75,6 +77,7 @@ async function run<Specs extends OptionSpecs>(
       violations,
       log,
       nextCluster: (clusterOptions: TestClusterOptions) => clusters.nextCluster(clusterOptions),
+      addCluster: (clusterOptions: TestClusterOptions) => clusters.addCluster(clusterOptions),
     };
     const { sections, stats } = await unlessStopped(stopSignal, () => program.measure(context));
     const warnings = Object.fromEntries(clusters.warningsSoFar());
@@ -88,10 +91,10 @@ async function run<Specs extends OptionSpecs>(
   }
 }
 
-/** The clusters of a run, one at a time. */
-class ClusterSequence {
+/** The clusters of a run, and the warnings of their nodes. */
+class RunClusters {
   private readonly warnings = new Map<string, number>();
-  private current: MeasuredCluster | undefined;
+  private readonly current: MeasuredCluster[] = [];
   private isAbandoned = false;
 
   constructor(
@@ -102,21 +105,29 @@ class ClusterSequence {
 
   async nextCluster(options: TestClusterOptions): Promise<MeasuredCluster> {
     await this.end();
+    return this.addCluster(options);
+  }
+
+  async addCluster(options: TestClusterOptions): Promise<MeasuredCluster> {
     const measuredCluster = new MeasuredCluster(await TestCluster.create({ nodes: 3, ...options }), this.violations);
-    this.current = measuredCluster;
+    this.current.push(measuredCluster);
     if (this.isAbandoned) measuredCluster.abandon();
     return measuredCluster;
   }
 
   abandon(): void {
     this.isAbandoned = true;
-    this.current?.abandon();
+    for (const measuredCluster of this.current) measuredCluster.abandon();
   }
 
   async end(): Promise<void> {
-    const measuredCluster = this.current;
-    if (measuredCluster === undefined) return;
-    this.current = undefined;
+    const stops = this.current.splice(0).map((measuredCluster) => this.stop(measuredCluster));
+    // A crash in one cluster must not end the process before the others have stopped.
+    await Promise.allSettled(stops);
+    await Promise.all(stops);
+  }
+
+  private async stop(measuredCluster: MeasuredCluster): Promise<void> {
     measuredCluster.abandon();
     this.log(this.keep ? `keeping ${measuredCluster.cluster.directory}` : 'cleaning up');
     await measuredCluster.cluster.stop(this.keep);
@@ -126,7 +137,7 @@ class ClusterSequence {
   /** The number of warnings of all nodes, by message. */
   warningsSoFar(): ReadonlyMap<string, number> {
     const warnings = new Map(this.warnings);
-    if (this.current !== undefined) addCounts(warnings, this.current.logs.warnings);
+    for (const { logs } of this.current) addCounts(warnings, logs.warnings);
     return warnings;
   }
 }

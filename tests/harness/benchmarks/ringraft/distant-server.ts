@@ -1,5 +1,5 @@
 /**
- * A direct client and a node each connect to a random nats-server. If the client hits the leading node's, its messages
+ * A direct client connects to a random nats-server. If the client hits the leading node's, its messages
  * cross no route, and that cluster is faster than an equal one. So the benchmark always connects to another server, as
  * most clients do.
  */

@@ -127,6 +127,21 @@ function singleKeyWorkload(
   };
 }
 
+const lightPauseMs = 25;
+
+/** The dataset is small, because loading it would warm the cluster up. */
+function lightWorkload(operation: string, options: CatalogueOptions): BenchmarkWorkload {
+  const { summary } = singleKeySpecs[operation] as SingleKeySpec;
+  return {
+    ...singleKeyWorkload(operation, 1, defaultValueBytes, options),
+    name: `light-${operation}`,
+    family: 'light',
+    description: `${summary}, on a new cluster, with a pause of ${lightPauseMs} ms before each operation`,
+    dataset: { prefix: 'light', records: 20, valueBytes: defaultValueBytes },
+    pauseMs: lightPauseMs,
+  };
+}
+
 function batchWorkload(operation: string, inFlight: number, options: CatalogueOptions): BenchmarkWorkload {
   const kind = batchKinds[operation] as BenchmarkOperationKind;
   const description = `${keysPerBatch} keys per batch, ${inFlight} batches in flight; results are keys per second`;
@@ -242,6 +257,8 @@ export function catalogue(options: CatalogueOptions = defaultCatalogueOptions): 
       .map((bytes) => singleKeyWorkload(name, defaultInFlight, bytes, options)),
   );
   return [
+    // These come first, while the clusters are new.
+    ...['put', 'get'].map((name) => lightWorkload(name, options)),
     ...byInFlight,
     ...bySize,
     ...Object.keys(batchKinds).map((name) => batchWorkload(name, batchesInFlight, options)),
@@ -272,10 +289,11 @@ const matrixWorkloads = (options: CatalogueOptions): readonly BenchmarkWorkload[
 const quickNames = ['put@1', 'put@256', 'get@256', 'batch-put@16', 'ycsb-a@256', 'ycsb-b@256'] as const;
 
 /** The workloads that the README shows. */
-const headlineNames = ['put@1', 'put@16', 'put@256', 'get@1', 'get@256', 'ycsb-a@256', 'ycsb-b@256'];
+const headlineNames = ['light', 'put@1', 'put@16', 'put@256', 'get@1', 'get@256', 'ycsb-a@256', 'ycsb-b@256'];
 
 /** A broad selection, for the report in docs/internals/benchmarks.md. */
 const pageNames = [
+  'light',
   'put@1',
   'put@16',
   'put@256',

@@ -48,7 +48,7 @@ export function formatBenchmarksPage(
       .map(({ title, description }) => `- ${title}: ${description}`)
       .join('\n'),
     'Operations per second: the median, with the lowest and the highest repeat. Bold marks the fastest of the systems with equal guarantees.',
-    tableOf(systems, shownWorkloads, formatThroughputCell),
+    tableOf(systems, shownWorkloads.filter(measuresThroughput), formatThroughputCell),
     ...formatRatiosToEtcd(meta, systems, shownWorkloads),
     'Latency in ms at p50 / p99 / p99.9, then the CPU time of all servers per operation, in µs:',
     tableOf(systems, shownWorkloads, formatCostCell),
@@ -60,6 +60,8 @@ export function formatBenchmarksPage(
     .filter((part) => part !== '')
     .join('\n\n');
 }
+
+const measuresThroughput = ({ family }: WorkloadResult): boolean => family !== 'light';
 
 /** Moves the items that match `isLast` to the end, and keeps the order otherwise. */
 const moveToEnd = <Item>(items: readonly Item[], isLast: (item: Item) => boolean): readonly Item[] => [
@@ -174,6 +176,8 @@ function formatMemory({ results }: WorkloadResult, systems: ComparisonMeta['syst
 
 /** The representative workloads for the manual, with labels that need no explanation. */
 const headlineLabels: Readonly<Record<string, string>> = {
+  'light-put': 'put, light load on a new cluster',
+  'light-get': 'get, light load on a new cluster',
   'put@1': 'put, one at a time',
   'put@16': 'put, 16 in flight',
   'put@256': 'put, 256 in flight',
@@ -182,6 +186,7 @@ const headlineLabels: Readonly<Record<string, string>> = {
   'batch-put@16': 'keys put in batches of 100',
   'ycsb-a@256': 'half gets, half puts',
   'ycsb-b@256': '95 % gets, 5 % puts',
+  'txn-apart@256': 'transactions over shards, 256 in flight',
   'put@64/64KiB': 'put of 64 KiB',
 };
 
@@ -221,6 +226,9 @@ function headlineTable(
   return markdownTable([unit, ...headers], rows);
 }
 
+const throughputTable = ({ meta, workloads }: BenchmarkComparison, unit: string): string =>
+  headlineTable({ meta, workloads: workloads.filter(measuresThroughput) }, unit, formatRate);
+
 function busyWarnings({ machine, otherLoad }: ComparisonMeta): readonly string[] {
   const busyWarning = busyMachineWarning(machine, otherLoad);
   return busyWarning === undefined ? [] : [`**Not to be quoted:** ${busyWarning}.`];
@@ -230,7 +238,7 @@ function busyWarnings({ machine, otherLoad }: ComparisonMeta): readonly string[]
 export function formatReadmeTable(comparison: BenchmarkComparison): string {
   const narrowed = narrowToSystems(headlineSystems, comparison);
   const unit = `operations a second on ${narrowed.meta.machine.cores} cores`;
-  return [headlineTable(narrowed, unit, formatRate), ...busyWarnings(narrowed.meta)].join('\n\n');
+  return [throughputTable(narrowed, unit), ...busyWarnings(narrowed.meta)].join('\n\n');
 }
 
 /** The versions, the machine, and the tables of throughput and latency for docs/performance.md. */
@@ -243,7 +251,7 @@ export function formatPerformanceSummary(comparison: BenchmarkComparison): strin
     `- Versions: ${[...versions].join(', ')}.
 - Machine: ${describeMachine(machine)}.
 - Each figure is ${repeats === 1 ? 'from' : 'the median of'} ${describeRepeats(narrowed.meta)}. Ringraft has ${shards} shards.`,
-    headlineTable(narrowed, 'operations a second', formatRate),
+    throughputTable(narrowed, 'operations a second'),
     headlineTable(
       narrowed,
       'latency in ms, median (p99)',

@@ -54,6 +54,7 @@ export async function runWorkload(
   const value = randomValue(workload.dataset.valueBytes, random);
   const watchTracker = await watchTrackerFor(client, job);
   const operations = new OperationRunner({ client, job, chooser, random, value, watchTracker });
+  if (workload.pauseMs !== undefined) return runLightLoad(operations, job.seconds, workload.pauseMs, onMeasurementEdge);
   const run = new LoadRun({
     clock: systemClock,
     intensity: { type: 'closed', concurrency: inFlight },
@@ -67,6 +68,33 @@ export async function runWorkload(
   await run.run();
   const { missed, inserted } = operations;
   return { ...countsOf(run.measurements), ...run.cpuUsage, missed, inserted };
+}
+
+/** Latency counts from the call. At a fixed rate it would count from the due time, and include the timer's lateness. */
+async function runLightLoad(
+  operations: OperationRunner,
+  seconds: number,
+  pauseMs: number,
+  onMeasurementEdge: (edge: 'begins' | 'ends') => void,
+): Promise<LoadCounts> {
+  const measurements = new Measurements(systemClock.nowMs(), Number.POSITIVE_INFINITY);
+  const meter = new GeneratorCpuMeter();
+  onMeasurementEdge('begins');
+  do {
+    await pause(systemClock, pauseMs);
+    const sentMs = systemClock.nowMs();
+    try {
+      await operations.next();
+      measurements.recordSuccess({ dueMs: sentMs, sentMs, finishedMs: systemClock.nowMs() });
+    } catch (error) {
+      const failure = classifyError(error);
+      if (failure === undefined) throw error;
+      measurements.recordFailure(failure, systemClock.nowMs());
+    }
+  } while (systemClock.nowMs() < measurements.measureFromMs + 1000 * seconds);
+  onMeasurementEdge('ends');
+  measurements.close(systemClock.nowMs());
+  return { ...countsOf(measurements), ...meter.end(), missed: operations.missed, inserted: 0 };
 }
 
 function countsOf(measurements: Measurements): Pick<LoadCounts, 'operations' | 'seconds' | 'latencies' | 'errors'> {

@@ -13,7 +13,7 @@ export function formatRatio({ throughput, interval }: Partial<RatioEstimate> = {
 }
 
 export const ratioExplanation =
-  'A ratio compares the throughput in neighbouring slices. Its 95 % confidence interval is in brackets.';
+  'A ratio compares the throughput in neighbouring slices, or under light load the inverse of the median latency. Its 95 % confidence interval is in brackets.';
 
 /** Returns the title and the table, or nothing if no other build took part. */
 export function ratioTableOf({ meta: { systems }, workloads }: BenchmarkComparison, colors: Colors): readonly string[] {

@@ -51,6 +51,8 @@ export type RepeatResult = RunMeasurement & {
     readonly repeat: number;
     readonly seconds: number;
     readonly perSecond: readonly number[];
+    /** Only under light load, where the pauses decide the throughput. */
+    readonly p50Ms?: readonly number[];
     /** The cores that the servers used while they waited for their turn. */
     readonly waitingCores: number;
   };
@@ -214,12 +216,16 @@ function ratiosToOtherBuildOf(results: WorkloadResult['results']): Partial<Recor
   );
 }
 
+/** Under light load, a slice's speed is the rate that its median latency would allow without the pauses. */
+const speedsOf = ({ perSecond, p50Ms }: NonNullable<RepeatResult['slices']>): readonly number[] =>
+  p50Ms?.map((ms) => ratioOf(1000, ms) ?? 0) ?? perSecond;
+
 /** The ratio of neighbouring slices. Without such slices it is the ratio of the medians, and has no interval. */
 export function throughputRatioOf(dividend?: SystemResult, divisor?: SystemResult): RatioEstimate | undefined {
   if (dividend === undefined || divisor === undefined) return undefined;
   const pairs = dividend.repeats.flatMap(({ slices }): PairedSlices[] => {
     const neighbours = divisor.repeats.find((other) => other.slices?.repeat === slices?.repeat)?.slices;
-    return slices === undefined || neighbours === undefined ? [] : [[slices.perSecond, neighbours.perSecond]];
+    return slices === undefined || neighbours === undefined ? [] : [[speedsOf(slices), speedsOf(neighbours)]];
   });
   const ofMedians = ratioOf(dividend.perSecond, divisor.perSecond);
   return estimateRatio(pairs) ?? (ofMedians === undefined ? undefined : { throughput: roundSignificant(ofMedians) });

@@ -136,7 +136,9 @@ export class WorkloadComparer<Cluster extends Contestant> {
       const waitingCores =
         ratioOf(sumOf(turns.map((turn) => turn.waitingCpuSeconds)), sumOf(turns.map((turn) => turn.waitedSeconds))) ??
         0;
-      results.set(cluster, { ...measurement, slices: { repeat: this.repeat, seconds, perSecond, waitingCores } });
+      const latencies = workload.pauseMs === undefined ? {} : { p50Ms: turns.map(({ p50Ms }) => p50Ms) };
+      const slices = { repeat: this.repeat, seconds, perSecond, waitingCores, ...latencies };
+      results.set(cluster, { ...measurement, slices });
     }
     return results;
   }
@@ -152,11 +154,12 @@ export class WorkloadComparer<Cluster extends Contestant> {
       for (const cluster of group) routes ??= await this.attempt(cluster, () => cluster.routes());
       if (routes !== undefined) routedGroups.push({ group, routes });
     }
-    // Trials on a cold cluster would favour the setting that is tried last.
-    await this.settle(
-      workload,
-      routedGroups.map(({ group, routes }) => entrantsOf(group, { route: routes[0] as string, processes: 1 }, 0)),
+    const onFirstRoute = routedGroups.map(({ group, routes }) =>
+      entrantsOf(group, { route: routes[0] as string, processes: 1 }, this.plan.sliceSeconds),
     );
+    if (workload.pauseMs !== undefined) return onFirstRoute;
+    // Trials on a cold cluster would favour the setting that is tried last.
+    await this.settle(workload, onFirstRoute);
     const warmupSeconds = Math.max(this.times.warmupSeconds, this.plan.sliceSeconds);
     const entrants: (readonly Entrant<Cluster>[])[] = [];
     for (const { group, routes } of routedGroups)

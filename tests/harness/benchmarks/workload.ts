@@ -37,6 +37,8 @@ export type BenchmarkWorkload = {
   readonly shards?: number;
   /** For `change`: the number of watchers that must receive each put. */
   readonly watchers?: number;
+  /** Makes it a light load: the client pauses before each operation, nothing is warmed up, and only latency counts. */
+  readonly pauseMs?: number;
 };
 
 /** The number of distinct keys in a `batch-put` or `batch-get`. */

@@ -29,7 +29,8 @@ export async function connectBare(urls: readonly string[], connectBus: ConnectBu
     routes: ['spread'],
     useRoute: () => Promise.resolve(),
     put,
-    get: async (key) => (await request(requestSubject('get', key), emptyBytes)).payload,
+    get: async (key, level) =>
+      (await request(requestSubject(level === 'stale' ? 'stale-get' : 'get', key), emptyBytes)).payload,
     async putMany(keys, value) {
       if (value.length <= maxBatchValueBytes) await request(requestSubject('batch', 'keys'), encodeBatch(keys, value));
       else await Promise.all(keys.map((key) => put(key, value)));

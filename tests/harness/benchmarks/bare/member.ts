@@ -1,7 +1,8 @@
 /**
  * One of three bare programs: a baseline for the minimum cost of keeping three replicas over NATS in Node. The member
  * that NATS picks for a put sends it to the other two, and responds once it and one of them have synced it to disk. It
- * answers a get at once with a value of the right size. There are no leaders, no consensus, no checksums and no lookups.
+ * answers a get with a value of the right size after a round trip to one other member, as a leader confirms its term, and a
+ * stale get at once. There are no leaders, no consensus, no checksums and no lookups.
  * Only the keys of batches are also written to RocksDB, once each and in the background.
  */
 import { constants, openSync, writeFileSync, writev } from 'node:fs';
@@ -9,7 +10,14 @@ import { join } from 'node:path';
 import { concatChunks, emptyBytes } from '../../../../src/base/index.js';
 import { type BusMessage, connectWire } from '../../../../src/protocol/transport/index.js';
 import { type EngineBatch, openEngine } from '../../../../src/storage/engine/index.js';
-import { type BareWriteKind, decodePairs, memberCount, memberSubject, requestSubject } from './messages.js';
+import {
+  type BareRequestKind,
+  type BareWriteKind,
+  decodePairs,
+  memberCount,
+  memberSubject,
+  requestSubject,
+} from './messages.js';
 
 /** The size of the log file, which is overwritten cyclically like recycled WAL segments. */
 const logBytes = 128 * 1024 * 1024;
@@ -108,7 +116,20 @@ function recordSample(name: string, value: Buffer): void {
   if (!sampleValues.has(dataSetOf(name))) sampleValues.set(dataSetOf(name), Buffer.from(value));
 }
 
-const serve = (kind: BareWriteKind | 'get', handler: (request: BusMessage) => void): void =>
+const respondToGet = ({ subject, replyTo = '' }: BusMessage): void =>
+  bus.publish('client', replyTo, sampleValues.get(dataSetOf(subject)) ?? emptyBytes);
+
+/** The gets that share the next round trip. They arrived in one event loop turn. */
+const roundGets: BusMessage[] = [];
+
+function confirmRound(): void {
+  const requests = roundGets.splice(0);
+  const replyTo = `${inbox}.${++lastRequestNumber}`;
+  pendingAcks.set(replyTo, () => requests.forEach(respondToGet));
+  bus.publish('client', memberSubject(otherMembers[0] as number, 'ping'), emptyBytes, { replyTo });
+}
+
+const serve = (kind: BareRequestKind, handler: (request: BusMessage) => void): void =>
   void bus.subscribe('client', requestSubject(kind, '>'), handler, { queue: 'bare' });
 
 serve('value', (request) => {
@@ -121,9 +142,10 @@ serve('batch', (request) => {
   replicate('batch', [request]);
   store(request.payload);
 });
-serve('get', ({ subject, replyTo = '' }) =>
-  bus.publish('client', replyTo, sampleValues.get(dataSetOf(subject)) ?? emptyBytes),
-);
+serve('get', (request) => {
+  if (roundGets.push(request) === 1) setImmediate(confirmRound);
+});
+serve('stale-get', respondToGet);
 bus.subscribe('client', `${inbox}.*`, ({ subject }) => {
   pendingAcks.get(subject)?.();
   pendingAcks.delete(subject);
@@ -134,6 +156,6 @@ for (const kind of ['value', 'batch'] as const) {
     if (kind === 'batch') store(payload);
   });
 }
-bus.subscribe('client', memberSubject(memberIndex, 'ready'), ({ replyTo = '' }) =>
+bus.subscribe('client', memberSubject(memberIndex, 'ping'), ({ replyTo = '' }) =>
   bus.publish('client', replyTo, emptyBytes),
 );

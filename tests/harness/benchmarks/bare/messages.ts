@@ -4,12 +4,13 @@ export const memberCount = 3;
 const pairHeaderBytes = 6;
 
 export type BareWriteKind = 'value' | 'batch';
+export type BareRequestKind = BareWriteKind | 'get' | 'stale-get';
 
 /** Any member serves these subjects. `name` is the key of a put or get. */
-export const requestSubject = (kind: BareWriteKind | 'get', name: string): string => `bare.${kind}.${name}`;
+export const requestSubject = (kind: BareRequestKind, name: string): string => `bare.${kind}.${name}`;
 
 /** The subjects of one member. */
-export const memberSubject = (member: number, kind: BareWriteKind | 'ready'): string => `bare.member.${member}.${kind}`;
+export const memberSubject = (member: number, kind: BareWriteKind | 'ping'): string => `bare.member.${member}.${kind}`;
 
 export function encodeBatch(keys: readonly string[], value: Buffer): Buffer {
   const batch = Buffer.allocUnsafe(keys.reduce((sum, key) => sum + pairHeaderBytes + key.length + value.length, 0));

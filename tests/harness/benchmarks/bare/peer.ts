@@ -32,7 +32,7 @@ export class BarePeer implements BenchmarkPeer {
     private readonly program: ServerProgram | undefined,
   ) {
     const servers = brokers === 1 ? 'one nats-server' : `a cluster of ${brokers} nats-servers`;
-    this.deployment = `no store: three Node processes and ${servers}; a put is passed on and synced by two, and a get is answered at once`;
+    this.deployment = `no store: three Node processes and ${servers}; a put is passed on and synced by two, and a get waits for a round trip to one other`;
   }
 
   unavailableReason(): string | undefined {
@@ -88,7 +88,7 @@ export class BarePeer implements BenchmarkPeer {
       for (;;) {
         processes.assertRunning();
         try {
-          await Promise.all(memberIndexes.map((index) => requests.request(memberSubject(index, 'ready'), emptyBytes)));
+          await Promise.all(memberIndexes.map((index) => requests.request(memberSubject(index, 'ping'), emptyBytes)));
           return;
         } catch (error) {
           if (performance.now() > deadlineMs) throw error;

@@ -8,6 +8,7 @@ import { randomFraction } from '../../../../src/tools/load-generator/index.js';
 import { selectWorkloads } from '../../../harness/benchmarks/catalogue.js';
 import type { DriverSetting } from '../../../harness/benchmarks/load-process-pool.js';
 import type { PeerName } from '../../../harness/benchmarks/peer.js';
+import { type SystemResult, throughputRatioOf } from '../../../harness/benchmarks/results.js';
 import { estimateRatio, medianRangeOf, type RatioEstimate } from '../../../harness/benchmarks/statistics.js';
 import type { BenchmarkWorkload } from '../../../harness/benchmarks/workload.js';
 import {
@@ -190,4 +191,16 @@ test('a cluster that fails or never answers has no result, and the others keep t
     ]),
     [['ringraft', 40, '0.05']],
   );
+});
+
+test('light load comes first, meets clusters that nothing has warmed up, and is compared by latency', async (t) => {
+  const [light] = selectWorkloads(['put@1', 'light-put'], false) as [BenchmarkWorkload];
+  t.is(light.name, 'light-put');
+  const clusters = new ModelMachine(() => 1).clusters('plain', 'etcd');
+  const [plain, etcd] = clusters as [ModelCluster, ModelCluster];
+  plain.latencyMs = 2;
+  const { results } = await newComparer().compare(light, clusters);
+  t.is(plain.requests.length, times.seconds / times.maxSliceSeconds);
+  const resultOf = (cluster: ModelCluster) => ({ repeats: [results.get(cluster)] }) as unknown as SystemResult;
+  t.is(throughputRatioOf(resultOf(plain), resultOf(etcd))?.throughput, 0.5);
 });

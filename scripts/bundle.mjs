@@ -218,6 +218,22 @@ async function compactChunk(bundled, chunk) {
 }
 
 /**
+ * esbuild turns every top-level `const` and class into a `var`, which V8 must load and check at each use. This declares
+ * them as constants again, except those to which esbuild then finds an assignment.
+ */
+async function restoreConstants(path) {
+  const code = readFileSync(path, 'utf8');
+  const declare = (variables) =>
+    code.replaceAll(/^var ([\w$]+) = /gm, (text, name) => (variables.has(name) ? text : `const ${name} = `));
+  const options = { ...compact, logLimit: 0, logOverride: { 'assign-to-constant': 'warning' } };
+  const { warnings } = await transform(declare(new Set()), options);
+  const assignments = warnings.filter(({ id }) => id === 'assign-to-constant');
+  const variables = new Set(assignments.map(({ text }) => /"(.+)"/.exec(text)[1]));
+  const result = await transform(declare(variables), { ...compact, logOverride: { 'assign-to-constant': 'error' } });
+  writeFileSync(path, result.code);
+}
+
+/**
  * Adds the library as CommonJS without dynamic imports, for loaders that cannot require an ES module, such as Jest's.
  * The entry points share one file, so that they have the same error classes.
  */
@@ -280,6 +296,9 @@ const programs = await bundle(
       'fault-server': 'dist/src/tools/faults/main.js',
       'test-supervisor': 'dist/src/tools/test-supervisor/main.js',
     },
+    // `restoreConstants` needs a line for each declaration, and compacts the code afterwards.
+    minifyWhitespace: false,
+    lineLimit: 0,
     // These packages load files next to their own: a native build or a worker thread's script.
     external: ['pino', 'snappy'],
     // Bundled CommonJS libraries need `require` for Node's built-in modules.
@@ -298,6 +317,11 @@ const programs = await bundle(
     supported: { 'dynamic-import': false },
     banner: { js: "'use strict';" },
   },
+);
+await Promise.all(
+  readdirSync(programs, { recursive: true })
+    .filter((name) => name.endsWith('.js') && name !== 'kvctl.js')
+    .map((name) => restoreConstants(join(programs, name))),
 );
 escapeToAscii(join(programs, 'parts', 'kvctl.cjs'));
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);

@@ -11,6 +11,7 @@ import {
   listenForHangUps,
   loadNodeConfig,
   type NodeHealthSource,
+  optimizeEarly,
   ParentLink,
   packageVersion,
   parseDaemonFlags,
@@ -53,6 +54,7 @@ async function run(): Promise<void> {
   onHangUp(() => void loginReloader.reload());
   const healthSource: NodeHealthSource = { isStopping: () => stopping.aborted };
   parent?.serveStatusFrom(healthSource);
+  optimizeEarly();
   await runNode({
     flags,
     config: loginReloader.config,

@@ -105,6 +105,17 @@ test(
 );
 
 test(
+  'the leader of a quiet group that can send but not receive steps down within two election timeouts',
+  scenario(options, async (t, s) => {
+    await untilQuiet(s);
+    const old = s.leader();
+    for (const { id } of s.followers()) s.network.cutLink(id, old.id, Number.POSITIVE_INFINITY);
+    t.true((await s.until(() => !s.group(old, s.shard).raft.isLeader, 2100, 'it steps down')) > 1000);
+    s.healPartitions();
+  }),
+);
+
+test(
   'a quiet group answers a linearizable read at once, without an election',
   scenario(options, async (t, s) => {
     await s.put('a', '1');

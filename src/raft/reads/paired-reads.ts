@@ -13,6 +13,9 @@
 import { noReplica, type ReplicaId } from '../../base/index.js';
 import type { RaftReplicaView } from '../replica-view.js';
 
+/** After this many checks, a quiescent leader starts a round, which shows whether its partner is still the fastest. */
+const maxChecksBetweenRounds = 500;
+
 function isMajority(voters: readonly ReplicaId[], firstId: ReplicaId, otherId: ReplicaId): boolean {
   return 2 * (Number(voters.includes(firstId)) + Number(voters.includes(otherId))) > voters.length;
 }
@@ -21,6 +24,7 @@ export class PairedReads {
   /** On the leader: the follower that responded first to the latest heartbeat round that has a response. */
   private fastestFollower: ReplicaId = noReplica;
   private fastestRound = 0;
+  private checksSinceRound = 0;
 
   constructor(private readonly replica: RaftReplicaView) {}
 
@@ -28,6 +32,7 @@ export class PairedReads {
     if (round <= this.fastestRound || !this.isQuorumWith(from)) return;
     this.fastestFollower = from;
     this.fastestRound = round;
+    this.checksSinceRound = 0;
   }
 
   private isQuorumWith(otherId: ReplicaId): boolean {
@@ -42,7 +47,8 @@ export class PairedReads {
     const { rollbackAudit, isSoleVoter, lease, proposals, quiescence, roleState } = this.replica;
     if (rollbackAudit.contradiction !== undefined || isSoleVoter) return noReplica;
     // Reads that bound their staleness need heartbeats, so for them a quiescent leader starts a round instead.
-    const canLeaderAsk = proposals.hasCommittedInTerm && !(quiescence.isQuiescent && lease.isInUse);
+    const needsRound = quiescence.isQuiescent && (lease.isInUse || this.checksSinceRound >= maxChecksBetweenRounds);
+    const canLeaderAsk = proposals.hasCommittedInTerm && !needsRound;
     const partner = roleState.role === 'follower' ? roleState.leader : canLeaderAsk ? this.fastestFollower : noReplica;
     return this.isQuorumWith(partner) ? partner : noReplica;
   }
@@ -60,6 +66,7 @@ export class PairedReads {
     if (roleState.currentTerm !== term || !proposals.hasCommittedInTerm || rollbackAudit.contradiction !== undefined)
       return 0;
     if (!this.isQuorumWith(follower)) return 0;
+    this.checksSinceRound++;
     proposals.assertCommittedInTerm();
     return log.committed;
   }

@@ -116,6 +116,23 @@ test(
 );
 
 test(
+  'the leader of a group that is only read turns from a follower that has become slow to the other',
+  scenario({ ...options, level: newestFeatureLevel, seeds: [1] }, async (t, s) => {
+    await s.put('a', '1');
+    await untilQuiet(s);
+    // The responses to the last round choose the partner.
+    await s.runFor(50);
+    const group = s.group(s.leader(), s.shard);
+    const slowNode = group.nodes.get(group.raft.readPartner);
+    s.network.distanceMs = (from) => (from === slowNode ? 20 : 0);
+    for (let count = 0; count <= 500; count++) await s.get('a');
+    const startMs = s.world.nowMs;
+    t.is(await s.get('a'), '1');
+    t.true(s.world.nowMs - startMs < 20);
+  }),
+);
+
+test(
   'a quiet group answers a linearizable read at once, without an election',
   scenario(options, async (t, s) => {
     await s.put('a', '1');

@@ -291,8 +291,9 @@ export class RaftPeers {
   }
 
   /**
-   * Looks for links whose keepalive cannot wait for the next tick, and for peers that have fallen silent. A link that is not
-   * sparse is idle for less than the vote hold, so a follower finds its leader gone by the time that it may campaign.
+   * Looks for links whose keepalive cannot wait for the next tick, and for peers that have fallen silent. With the
+   * default timing, a link that is not sparse is idle for less than the vote hold, so a follower finds its leader gone
+   * by the time that it may campaign.
    */
   onTick(nowMs: number, nextTickInMs: number): void {
     const { heartbeatIntervalMs, electionTimeoutMs } = this.options.raft;

@@ -3,13 +3,17 @@
  * servers would carry three of twelve nodes.
  */
 
+type ListedNode = { readonly id: string; readonly region?: string | undefined };
+
 /**
- * The position in `nats.servers` at which the node connects first, or undefined for a random one. A node that joins is
- * in no list, so the numbers in its name count: `n4` follows three founders. They are added, because `n1-p2` has two.
+ * The position in `nats.servers` at which the node connects first, or undefined for a random one. That list has the
+ * servers of the node's region. A node that joins lists only itself, so its number counts: `n4` follows three founders.
+ * Further processes, such as `n4-p2`, start at the server of their machine.
  */
-export function firstServerOf(nodeId: string, founders: readonly { readonly id: string }[]): number | undefined {
-  const position = founders.findIndex(({ id }) => id === nodeId);
-  if (position >= 0 && founders.length > 1) return position;
-  const numbers = nodeId.match(/\d{1,9}/g);
-  return numbers?.reduce((sum, digits) => sum + Number(digits), -1);
+export function firstServerOf(nodeId: string, nodes: readonly ListedNode[]): number | undefined {
+  const firstNodeId = nodeId.replace(/-p\d+$/, '');
+  const node = nodes.find(({ id }) => id === nodeId) ?? nodes.find(({ id }) => id === firstNodeId);
+  if (node !== undefined && nodes.length > 1) return nodes.filter(({ region }) => region === node.region).indexOf(node);
+  const digits = /\d{1,9}$/.exec(firstNodeId)?.[0];
+  return digits === undefined || node?.region !== undefined ? undefined : Number(digits) - 1;
 }

@@ -11,7 +11,6 @@ import {
   listenForHangUps,
   loadNodeConfig,
   type NodeHealthSource,
-  optimizeEarly,
   ParentLink,
   packageVersion,
   parseDaemonFlags,
@@ -54,7 +53,6 @@ async function run(): Promise<void> {
   onHangUp(() => void loginReloader.reload());
   const healthSource: NodeHealthSource = { isStopping: () => stopping.aborted };
   parent?.serveStatusFrom(healthSource);
-  optimizeEarly();
   await runNode({
     flags,
     config: loginReloader.config,

@@ -11,7 +11,6 @@ export * from './failure-advice.js';
 export { firstServerOf } from './first-server.js';
 export * from './flags.js';
 export { type NodeHealthSource, nodePages } from './http-endpoints.js';
-export * from './jit-tuning.js';
 export * from './logging.js';
 export { checkMaxFeatureLevel } from './max-level.js';
 export * from './memory/heap-tuning.js';

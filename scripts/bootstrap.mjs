@@ -180,6 +180,7 @@ const buildScripts = [
   'generate-types',
   'hide-regex-symbols',
   'native-builds',
+  'restore-constants',
   'proto-schema',
 ].map((name) => `scripts/${name}.mjs`);
 

@@ -12,6 +12,7 @@ import { fileURLToPath } from 'node:url';
 import { build, transform } from 'esbuild';
 import { licencesOf, packagesIn, sbomOf } from './bundled-packages.mjs';
 import { copyNativeBuilds, nativeLibraries } from './native-builds.mjs';
+import { restoreConstants } from './restore-constants.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 
@@ -218,22 +219,6 @@ async function compactChunk(bundled, chunk) {
 }
 
 /**
- * esbuild turns every top-level `const` and class into a `var`, which V8 must load and check at each use. This declares
- * them as constants again, except those to which esbuild then finds an assignment.
- */
-async function restoreConstants(path) {
-  const code = readFileSync(path, 'utf8');
-  const declare = (variables) =>
-    code.replaceAll(/^var ([\w$]+) = /gm, (text, name) => (variables.has(name) ? text : `const ${name} = `));
-  const options = { ...compact, logLimit: 0, logOverride: { 'assign-to-constant': 'warning' } };
-  const { warnings } = await transform(declare(new Set()), options);
-  const assignments = warnings.filter(({ id }) => id === 'assign-to-constant');
-  const variables = new Set(assignments.map(({ text }) => /"(.+)"/.exec(text)[1]));
-  const result = await transform(declare(variables), { ...compact, logOverride: { 'assign-to-constant': 'error' } });
-  writeFileSync(path, result.code);
-}
-
-/**
  * Adds the library as CommonJS without dynamic imports, for loaders that cannot require an ES module, such as Jest's.
  * The entry points share one file, so that they have the same error classes.
  */
@@ -321,7 +306,8 @@ const programs = await bundle(
 await Promise.all(
   readdirSync(programs, { recursive: true })
     .filter((name) => name.endsWith('.js') && name !== 'kvctl.js')
-    .map((name) => restoreConstants(join(programs, name))),
+    .map((name) => join(programs, name))
+    .map(async (path) => writeFileSync(path, await restoreConstants(readFileSync(path, 'utf8'), compact))),
 );
 escapeToAscii(join(programs, 'parts', 'kvctl.cjs'));
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);

@@ -90,4 +90,11 @@ export class Quiescence {
       electionTimer.resume(Math.min(clock.nowMs, clock.fromHostTime(leaderContactMs)));
     }
   }
+
+  /** A silent node has used up one period already, so a leader's first quorum check counts only real responses. */
+  wakeForNode(leaderContactMs?: number): void {
+    if (!this.isQuiescent) return;
+    this.wake(leaderContactMs);
+    this.replica.followers.takeActivityAndReset();
+  }
 }

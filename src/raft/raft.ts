@@ -261,10 +261,7 @@ export class Raft {
   /** Wakes a quiescent group, because something happened to a node that hosts one of its members. */
   wake(nowMs: number, leaderContactMs?: number): void {
     this.replica.advanceClock(nowMs);
-    if (!this.isQuiescent) return;
-    this.replica.quiescence.wake(leaderContactMs);
-    // A silent node has used up one period already, so a leader's first quorum check counts only real responses.
-    this.replica.followers.takeActivityAndReset();
+    this.replica.quiescence.wakeForNode(leaderContactMs);
   }
 
   setElectionPriority(priority: ElectionPriority): void {

@@ -196,6 +196,8 @@ function startApis(context: ServicesContext, watches: Watches, reception: Recept
       return leaf?.problem === undefined || !servesJetStream(config) ? {} : { leafProblem: leaf.problem };
     },
   });
+  // The client finds a new bucket even while the node's own map lags.
+  const featureLevel = (): number => Math.max(host.localMap.featureLevel, client.featureLevel);
   const jetStream = servesJetStream(config)
     ? startJetStream(bus, client, {
         domain,
@@ -205,7 +207,7 @@ function startApis(context: ServicesContext, watches: Watches, reception: Recept
         reception,
         logger,
         node: { nodeId, map: () => host.localMap.current },
-        delivery: { leaf, watches, clock, cluster, maxBytes, featureLevel: () => host.localMap.featureLevel },
+        delivery: { leaf, watches, clock, cluster, maxBytes, featureLevel },
       })
     : undefined;
   if (jetStream !== undefined) host.counterSources.push(jetStream);

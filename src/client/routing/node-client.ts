@@ -6,7 +6,14 @@
  */
 import { checkedOptions } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
-import type { MapBucket, Mark, OperationResult, OrderedCall, TransactionScope } from '../../protocol/wire/index.js';
+import {
+  featureLevelOf,
+  type MapBucket,
+  type Mark,
+  type OperationResult,
+  type OrderedCall,
+  type TransactionScope,
+} from '../../protocol/wire/index.js';
 import {
   BulkOutcomes,
   type Call,
@@ -78,6 +85,11 @@ export class NodeClient extends RoutingClient {
   /** Whether it has operations for a shard whose leader it cannot find. */
   get waitsForLeader(): boolean {
     return this.pipeline.waitsForLeader;
+  }
+
+  /** The level in its map, which may be newer or older than the node's own. */
+  get featureLevel(): number {
+    return featureLevelOf(this.deps.routes.map);
   }
 
   execute(bucket: string, operation: ForwardedOperation, sink: OperationSink, index = 0): void {

@@ -49,10 +49,10 @@ const optionSpecs = {
   servers: { text: 'all', choices: ['all', 'pinned'], description: 'pinned: each node lists only its own server' },
   shards: { default: 48, min: 1, description: 'number of shards, the same for every size' },
   keys: { default: 10_000, min: 1, description: 'number of keys' },
-  seconds: { default: 3, min: 0.1, allowsFraction: true, description: 'measured time of each row in each cluster' },
-  rounds: { default: 2, min: 1, description: 'the slices into which that time is divided' },
+  seconds: { default: 4, min: 0.1, allowsFraction: true, description: 'measured time of each row in each cluster' },
+  rounds: { default: 4, min: 1, description: 'the slices into which that time is divided' },
   'warm-up': {
-    default: 8,
+    default: 15,
     min: 0,
     allowsFraction: true,
     description: 'seconds of CPU time for each node, in which V8 compiles the hot code',
@@ -157,17 +157,29 @@ async function measureRow(
   return { ...row, costs };
 }
 
-/** The nodes of every cluster get the same CPU time, so that a large one is as warm as a small one. */
-async function warmUp({ cluster, load }: LoadedCluster, rows: readonly Row[], options: Options): Promise<void> {
-  const meanSeconds = (): number => meanOf(cluster.readMicros().nodes) / 1e6;
-  const startSeconds = meanSeconds();
-  for (const [index, row] of rows.entries()) {
-    let isRunning = true;
-    const running = load.run({ ...row, load: 'flight' }, () => isRunning);
-    do await sleep(warmUpPollMs);
-    while (meanSeconds() < startSeconds + (options['warm-up'] * (index + 1)) / rows.length);
-    isRunning = false;
-    await running;
+/**
+ * The nodes of every cluster get the same CPU time, so that a large one is as warm as a small one. The clusters take turns,
+ * because one that has waited for minutes is slow again.
+ */
+async function warmUp(clusters: readonly LoadedCluster[], rows: readonly Row[], options: Options): Promise<void> {
+  for (const row of rows) {
+    for (const { cluster, load } of clusters.toReversed()) {
+      const meanSeconds = (): number => meanOf(cluster.readMicros().nodes) / 1e6;
+      const endSeconds = meanSeconds() + options['warm-up'] / rows.length;
+      cluster.setSlowdown(saturatedSlowdownOf(cluster));
+      let isRunning = true;
+      const running = load.run({ ...row, load: 'flight' }, () => isRunning);
+      do await sleep(warmUpPollMs);
+      while (meanSeconds() < endSeconds);
+      isRunning = false;
+      await running;
+      cluster.rest();
+    }
+  }
+  for (const { cluster } of clusters) {
+    cluster.setSlowdown(1);
+    await sleep(flushMs);
+    cluster.rest();
   }
 }
 
@@ -181,16 +193,11 @@ async function measureRows(
   try {
     for (const cluster of clusters) {
       cluster.setSlowdown(saturatedSlowdownOf(cluster));
-      const loaded = { cluster, load: await ClusterLoad.start(cluster, rows, options, violations) };
-      loadedClusters.push(loaded);
-      await warmUp(loaded, rows.toReversed(), options);
-      cluster.setSlowdown(1);
-      await sleep(flushMs);
+      loadedClusters.push({ cluster, load: await ClusterLoad.start(cluster, rows, options, violations) });
       cluster.rest();
-      log(
-        `${cluster.shape.nodes} nodes are warm after ${loaded.load.count} operations (build: ${cluster.shape.build})`,
-      );
     }
+    await warmUp(loadedClusters, rows.toReversed(), options);
+    log(`the clusters are warm after ${loadedClusters.map(({ load }) => load.count).join(', ')} operations`);
     const results: RowResult[] = [];
     for (const row of rows) results.push(await measureRow(context, loadedClusters, row));
     return results;

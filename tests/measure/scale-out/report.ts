@@ -96,7 +96,7 @@ export async function drawCapacityChart(results: readonly RowResult[], options: 
         textStyle: { fontSize: 13 },
       })),
     ],
-    legend: { top: 48, left: 20, itemWidth: 36, itemStyle: { opacity: 0 } },
+    legend: { top: 42, left: 20, itemWidth: 36, itemGap: 22, itemStyle: { opacity: 0 } },
     grid: groups.map((_, panel) => ({ left: leftOf(panel), top: 140, width: panelWidth - 100, height: 270 })),
     xAxis: groups.map((_, gridIndex) => ({
       type: 'value',

@@ -159,7 +159,7 @@ async function measureRow(
 
 /**
  * The nodes of every cluster get the same CPU time, so that a large one is as warm as a small one. The clusters take turns,
- * because one that has waited for minutes is slow again.
+ * because warming them one after another favours the last.
  */
 async function warmUp(clusters: readonly LoadedCluster[], rows: readonly Row[], options: Options): Promise<void> {
   for (const row of rows) {

@@ -129,7 +129,7 @@ function declaredDependencies() {
 const hasDependencies = () =>
   Object.keys(declaredDependencies()).every((name) => existsSync(join(root, 'node_modules', name, 'package.json')));
 
-const dependenciesStamp = join(root, 'node_modules', '.ringraft-dependencies');
+const dependenciesStamp = join(root, 'node_modules', '.ringraft-stamp');
 
 // The lock file's entry '' describes this package itself.
 const dependenciesHash = () =>

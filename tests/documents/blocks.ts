@@ -16,6 +16,7 @@ type ExpectedLog = { readonly line: number; readonly expectedOutput: string };
 
 export type PageProgram = {
   readonly kind: 'program';
+  readonly language: string;
   /** The number of its first line in the page. */
   readonly line: number;
   /** The source, padded so that each line has the same number as in the page. */
@@ -80,7 +81,8 @@ function programOf(blocks: readonly CodeBlock[]): PageProgram {
       if (expectedOutput !== undefined) expectedLogs.push({ line: block.line + at, expectedOutput });
     }
   }
-  return { kind: 'program', line: blocks[0]?.line ?? 0, text: lines.join('\n'), expectedLogs };
+  const { language = 'ts', line = 0 } = blocks[0] ?? {};
+  return { kind: 'program', language, line, text: lines.join('\n'), expectedLogs };
 }
 
 const isCode = ({ language }: CodeBlock): boolean => language === 'ts' || language === 'js';

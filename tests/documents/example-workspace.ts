@@ -1,6 +1,6 @@
 /**
- * The environment of the examples: a temporary directory with this build's `kvctl` and package, in which their programs
- * are compiled as a user's would be.
+ * The environment of the examples: a project as `npm init -y` makes it, with this build's package and tsx installed.
+ * Each page has a directory in it.
  */
 import { execFile, spawnSync } from 'node:child_process';
 import { chmodSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -25,10 +25,7 @@ const compilerOptions = {
   exactOptionalPropertyTypes: true,
   skipLibCheck: true,
   allowJs: true,
-  inlineSourceMap: true,
-  inlineSources: true,
-  rootDir: 'sources',
-  outDir: 'compiled',
+  noEmit: true,
 };
 
 export type CompileError = { readonly line: number; readonly text: string };
@@ -39,19 +36,21 @@ export class ExampleWorkspace {
 
   constructor(private readonly root: string) {
     this.binDirectory = join(root, 'bin');
-    for (const name of ['bin', 'sources', 'home', 'node_modules']) mkdirSync(join(root, name));
+    for (const name of ['bin', 'sources', 'home', 'node_modules', 'node_modules/.bin']) mkdirSync(join(root, name));
     for (const [name, path] of Object.entries({ kvctl: kvctlPath, kvd: kvdPath })) {
       const file = join(this.binDirectory, name);
       writeFileSync(file, `#!/bin/sh\nexec '${process.execPath}' '${path}' "$@"\n`);
       chmodSync(file, 0o755);
     }
-    writeFileSync(join(root, 'package.json'), '{ "type": "module" }\n');
-    writeFileSync(join(root, 'tsconfig.json'), JSON.stringify({ compilerOptions, include: ['sources'] }));
+    writeFileSync(join(root, 'package.json'), '{ "type": "commonjs" }\n');
+    // A reader has no such file, so it stands where tsx does not find it.
+    writeFileSync(join(root, 'sources', 'tsconfig.json'), JSON.stringify({ compilerOptions }));
     const modules = join(checkout, 'node_modules');
     const { dependencies } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'));
-    for (const name of ['@types', ...Object.keys(dependencies).filter((dependency) => !dependency.includes('/'))]) {
+    for (const name of ['@types', 'tsx', ...Object.keys(dependencies).filter((each) => !each.includes('/'))]) {
       symlinkSync(join(modules, name), join(root, 'node_modules', name), 'dir');
     }
+    symlinkSync(join(modules, '.bin', 'tsx'), join(root, 'node_modules', '.bin', 'tsx'));
     symlinkSync(checkout, join(root, 'node_modules', 'ringraft'), 'dir');
     this.kvctl = new InProcessKvctl(this.environment);
   }
@@ -59,7 +58,7 @@ export class ExampleWorkspace {
   /** No variable inherited from the caller may name another cluster. Extra certificates slow down every start of Node. */
   get environment(): NodeJS.ProcessEnv {
     const inheritedVariables = Object.entries(process.env).filter(
-      ([name]) => !/^(KV|NATS_URL$|TAP|NODE_OPTIONS$|NODE_EXTRA_CA_CERTS$|FORCE_COLOR$)/.test(name),
+      ([name]) => !/^(KV|npm_|NATS_URL$|TAP|NODE_OPTIONS$|NODE_EXTRA_CA_CERTS$|FORCE_COLOR$)/.test(name),
     );
     const PATH = [this.binDirectory, dirname(process.execPath), process.env.PATH].join(delimiter);
     return {
@@ -68,6 +67,8 @@ export class ExampleWorkspace {
       HOME: join(this.root, 'home'),
       NO_COLOR: '1',
       TZ: 'UTC',
+      npm_config_offline: 'true',
+      npm_config_update_notifier: 'false',
       NODE_OPTIONS: kvdNodeOption,
     };
   }
@@ -79,24 +80,22 @@ export class ExampleWorkspace {
     return directory;
   }
 
-  private fileOf(page: string, example: PageProgram | NamedFile): string {
-    return example.kind === 'file' ? join(page, `${example.line}`, example.name) : join(page, `${example.line}.mts`);
-  }
-
   addProgram(page: string, example: PageProgram | NamedFile): void {
-    const file = join(this.root, 'sources', this.fileOf(page, example));
+    const name = example.kind === 'file' ? example.name : 'program.mts';
+    const file = join(this.root, 'sources', page, String(example.line), name);
     mkdirSync(dirname(file), { recursive: true });
     writeFileSync(file, `${example.text}\n`);
   }
 
   /**
-   * Compiles all added programs together, because one run of the compiler takes as long as a run for a single page.
+   * Checks the types of all added programs together, because one run of the compiler takes as long as a run for a single page.
    * Returns the errors by page.
    */
-  async compile(): Promise<ReadonlyMap<string, readonly CompileError[]>> {
-    if (readdirSync(join(this.root, 'sources')).length === 0) return new Map();
+  async checkTypes(): Promise<ReadonlyMap<string, readonly CompileError[]>> {
+    const sources = join(this.root, 'sources');
+    if (readdirSync(sources).every((name) => name === 'tsconfig.json')) return new Map();
     const compiler = join(checkout, 'node_modules', 'typescript', 'bin', 'tsc');
-    const args = [compiler, '-p', this.root, '--pretty', 'false'];
+    const args = [compiler, '-p', sources, '--pretty', 'false'];
     const output = await new Promise<string>((done) => {
       execFile(process.execPath, args, { cwd: this.root }, (_, stdout, stderr) => done(stdout + stderr));
     });
@@ -106,11 +105,6 @@ export class ExampleWorkspace {
     }
     if (errorsByPage.size === 0 && output.trim() !== '') throw new Error(output);
     return errorsByPage;
-  }
-
-  /** The compiled file that Node runs. */
-  compiledCodeOf(page: string, example: PageProgram | NamedFile): string {
-    return readFileSync(join(this.root, 'compiled', this.fileOf(page, example).replace(/ts$/, 'js')), 'utf8');
   }
 }
 

@@ -7,10 +7,10 @@ import { localAdminConfig, readState, serverUrlsOf } from '../../src/tools/local
 import { freePort } from '../support/free-port.js';
 import { checkSettled } from '../support/real-cluster/settled.js';
 import { until } from '../support/until.js';
-import type { Example, NamedFile, PageCommand, PageProgram } from './blocks.js';
+import type { Example, PageCommand, PageProgram } from './blocks.js';
 import { type ExampleWorkspace, stopClustersBelow } from './example-workspace.js';
 import { isSameLine, isSameText, linesOf } from './printed.js';
-import { Shell } from './shell.js';
+import { type CommandResult, Shell } from './shell.js';
 
 /** A difference between an example's behaviour and the page. */
 export type PageMismatch = {
@@ -30,6 +30,9 @@ const documentedDirectory = '/srv/demo';
 const documentedPortPattern = /\b8080\b/g;
 
 const startsClusterPattern = /\bkvctl up\b/;
+const stopsClusterPattern = /\bkvctl down\b/;
+/** A command that runs a program of the page to its end. */
+const runsProgramPattern = /^(npx tsx|node|node --import tsx) [\w-]+\.m?[jt]s\b[^&]*$/;
 /** Examples that match this get three nodes. The rest get one, which starts in a third of the processor time. */
 const needsReplicasPattern = /\bkvctl (node|cluster|shard|ring)\b|leaderless/;
 
@@ -48,18 +51,30 @@ const withDelayedInterrupt = (command: string, lineCount: number): string =>
     )`,
   );
 
-/** The name has no spaces or slashes, because it is also the directory's. */
-export type DocumentPage = { readonly name: string; readonly examples: readonly Example[] };
+/** Follows a program's last line. The timer fires only if something else keeps the process alive. */
+const endGuard = `globalThis.setTimeout(() => {
+  console.log('the program does not end: close its connections');
+  process.exit(1);
+}, 20_000).unref();`;
+
+export type DocumentPage = {
+  /** The name has no spaces or slashes, because it is also the directory's. */
+  readonly name: string;
+  readonly examples: readonly Example[];
+  /** Whether all commands run a second time, and not only the programs. */
+  readonly isRepeatedWhole: boolean;
+};
 
 export class PageRun {
   private readonly directory: string;
   private readonly shell: Shell;
   private readonly mismatches: PageMismatch[] = [];
+  private readonly secondRuns: (() => Promise<void>)[] = [];
   private servicePort = 0;
 
   constructor(
     private readonly page: DocumentPage,
-    private readonly workspace: ExampleWorkspace,
+    workspace: ExampleWorkspace,
   ) {
     this.directory = workspace.directoryOf(page.name);
     this.shell = new Shell({ directory: this.directory, environment: workspace.environment, kvctl: workspace.kvctl });
@@ -79,10 +94,11 @@ export class PageRun {
         await this.untilSettled();
       }
       for (const example of examples) {
-        if (example.kind === 'file') this.writeExampleFile(example);
+        if (example.kind === 'file') this.writeFile(example.name, example.text.trimStart());
         else if (example.kind === 'program') await this.runProgram(example);
         else for (const command of example.commands) await this.runCommand(command);
       }
+      await this.runAgain();
       return this.mismatches;
     } finally {
       this.shell.stop();
@@ -100,8 +116,8 @@ export class PageRun {
   }
 
   private async runOrThrow(command: string): Promise<void> {
-    const printed = await this.shell.run(`${command}; echo "exit code $?"`, timeoutMs);
-    if (!printed.trimEnd().endsWith('exit code 0')) throw new Error(`${command}: ${printed}`);
+    const { output, exitCode } = await this.shell.run(command, timeoutMs);
+    if (exitCode !== 0) throw new Error(`${command}: ${output}`);
   }
 
   /** After a start, leaderships still move to the preferred nodes. Pages show the leaders and the feature level. */
@@ -118,40 +134,55 @@ export class PageRun {
     await until('the new cluster has settled', () => checkSettled(client)).finally(() => client.close());
     const settledPattern = new RegExp(`: healthy$.*^level +${newestFeatureLevel}$`, 'ms');
     await until('the new cluster is healthy and at its feature level', async () => {
-      const printed = await this.shell.run('kvctl cluster status', timeoutMs);
-      if (!settledPattern.test(printed)) throw new Error(printed);
+      const { output } = await this.shell.run('kvctl cluster status', timeoutMs);
+      if (!settledPattern.test(output)) throw new Error(output);
       return true;
     });
   }
 
-  private writeExampleFile(file: NamedFile): void {
-    const { name } = file;
-    writeFileSync(join(this.directory, name), this.withRealAddresses(file.text.trimStart()));
-    // Older versions of Node run no TypeScript.
-    if (name.endsWith('ts')) {
-      const text = this.withRealAddresses(this.workspace.compiledCodeOf(this.page.name, file));
-      writeFileSync(join(this.directory, name.replace(/ts$/, 'js')), text);
-    }
+  private writeFile(name: string, text: string): void {
+    writeFileSync(join(this.directory, name), this.withRealAddresses(text));
+  }
+
+  /** Second runs come as late as possible, because they change the data that later examples show. */
+  private async runAgain(): Promise<void> {
+    for (const run of this.secondRuns.splice(0)) await run();
+  }
+
+  private checkExitCode(line: number, example: string, expected: number, { output, exitCode }: CommandResult): void {
+    if (exitCode !== expected)
+      this.addMismatch(line, example, `exit code ${expected}`, `${output}exit code ${exitCode}`);
   }
 
   private async runCommand({ line, text, expectedOutput }: PageCommand): Promise<void> {
-    const command = this.withRealAddresses(text)
-      .replace(/\bnpx kvctl\b/g, 'kvctl')
-      .replace(/\bnode ([\w-]+\.m?)ts\b/g, 'node $1js');
-    const output = await this.shell.run(withDelayedInterrupt(command, expectedOutput.length), timeoutMs);
+    const { isRepeatedWhole } = this.page;
+    if (!isRepeatedWhole && stopsClusterPattern.test(text)) await this.runAgain();
+    const command = this.withRealAddresses(text).replace(/\bnpx kvctl\b/g, 'kvctl');
+    const run = () => this.shell.run(withDelayedInterrupt(command, expectedOutput.length), timeoutMs);
+    const { output, exitCode } = await run();
     const printed = linesOf(output.replaceAll(this.directory, documentedDirectory));
     const expected = linesOf(expectedOutput.join('\n'));
     if (!isSameText(expected, printed)) this.addMismatch(line, `$ ${text}`, expected.join('\n'), printed.join('\n'));
     else if (startsClusterPattern.test(text)) await this.untilSettled();
+    if (isRepeatedWhole || runsProgramPattern.test(text)) {
+      this.secondRuns.push(async () => this.checkExitCode(line, `the second run of $ ${text}`, exitCode, await run()));
+    }
   }
 
   private async runProgram(program: PageProgram): Promise<void> {
-    const compiled = this.withRealAddresses(this.workspace.compiledCodeOf(this.page.name, program));
-    writeFileSync(join(this.directory, '.program.mjs'), `${compiled}\nprocess.exit();\n`);
-    const command = `(cd '${this.directory}'; node --enable-source-maps .program.mjs; echo "exit code $?")`;
-    const output = await this.shell.run(command, timeoutMs);
-    const printed = linesOf(output);
-    if (printed.at(-1) !== 'exit code 0') this.addMismatch(program.line, 'this program', 'exit code 0', output);
+    const [name, node] = program.language === 'ts' ? ['.program.mts', 'node --import tsx'] : ['.program.mjs', 'node'];
+    const run = () => {
+      this.writeFile(name, `${program.text}\n${endGuard}\n`);
+      return this.shell.run(`(cd '${this.directory}'; ${node} ${name})`, timeoutMs);
+    };
+    const result = await run();
+    this.checkExitCode(program.line, 'this program', 0, result);
+    if (result.exitCode === 0) {
+      this.secondRuns.push(async () =>
+        this.checkExitCode(program.line, 'the second run of this program', 0, await run()),
+      );
+    }
+    const printed = linesOf(result.output);
     let nextLineIndex = 0;
     for (const { line, expectedOutput } of program.expectedLogs) {
       const matchIndex = printed.findIndex(

@@ -25,8 +25,13 @@ const commandLoopScript = `exec 2>&1
 ${kvctlFunction}
 while IFS= read -r -d '' -u 3 command; do
   eval "$command" </dev/null 3<&-
-  printf '\\n%s\\n' '${endMark}'
+  printf '\\n%s%s\\n' $? '${endMark}'
 done`;
+
+const endPattern = new RegExp(String.raw`\n(\d+)${endMark}`);
+
+/** `output` has standard output and error, interleaved. */
+export type CommandResult = { readonly output: string; readonly exitCode: number };
 
 export type ShellOptions = {
   readonly directory: string;
@@ -76,11 +81,8 @@ export class Shell {
     });
   }
 
-  /**
-   * Returns the command's standard output and error, interleaved. If the command exceeds the limit, the shell is ended
-   * and this throws.
-   */
-  async run(command: string, timeoutMs: number): Promise<string> {
+  /** If the command exceeds the limit, the shell is ended and this throws. */
+  async run(command: string, timeoutMs: number): Promise<CommandResult> {
     this.output = '';
     const timer = setTimeout(() => this.stop(), timeoutMs);
     const finished = new Promise<void>((resolve) => {
@@ -92,9 +94,9 @@ export class Shell {
     this.onChange();
     await finished;
     clearTimeout(timer);
-    const endIndex = this.output.indexOf(endMark);
-    if (endIndex < 0) throw new Error(`it came to no end, and printed:\n${this.output}`);
-    return this.output.slice(0, endIndex);
+    const end = endPattern.exec(this.output);
+    if (end === null) throw new Error(`it came to no end, and printed:\n${this.output}`);
+    return { output: this.output.slice(0, end.index), exitCode: Number(end[1]) };
   }
 
   static stopAll(): void {

@@ -254,7 +254,11 @@ export class SyncClient {
     );
     if (response === undefined) return undefined;
     const upTo = response.lengthPrefixed();
-    const updateBatches = shards.map(() => readUpdateBatch(new ByteReader(response.lengthPrefixed())));
+    const updateBatches = shards.map(() => {
+      const encoded = response.lengthPrefixed();
+      this.counters.copyBytesReceived += encoded.length;
+      return readUpdateBatch(new ByteReader(encoded));
+    });
     await Promise.all(replicas.map((replica) => replica.lock()));
     try {
       // After a split the full sync starts again, for each half.
@@ -270,7 +274,6 @@ export class SyncClient {
           (key) => preferenceList.shardOf({ key }) === replica.shardId && !receivedKeys.has(key.toString('latin1')),
         );
         const keys: readonly ObjectKey[] = localOnlyKeys.map((key) => ({ bucketId, key }));
-        this.counters.copyBytesReceived += updateBatch.items.length;
         await replica.applySyncRange(updateBatch, keys);
       }
       progress.recordRange(bucketId, upTo);

@@ -43,7 +43,7 @@ test.serial('a replica gets the writes that it missed from slow peers', async (t
 test.serial('a damaged replica finishes a full sync from slow peers', async (t) => {
   const bench = await beginSlow();
   const [one, , damaged] = bench.nodes as [SimNode, SimNode, SimNode];
-  await bench.put(one, 'a', '1');
+  await bench.put(one, 'a', '1'.repeat(1000));
   await bench.runFor(1000);
   damaged.crash(false);
   t.true(damaged.machine.damageValues(1));
@@ -53,4 +53,5 @@ test.serial('a damaged replica finishes a full sync from slow peers', async (t) 
   for (let seconds = 0; seconds < 60 && bench.counter(damaged, 'copiesFilled') === 0; seconds++)
     await bench.runFor(1000);
   t.true(bench.counter(damaged, 'copiesFilled') > 0, bench.traceLines.slice(-15).join('\n'));
+  t.true(bench.counter(damaged, 'copyBytesReceived') >= 1000, 'bytes are counted, not keys');
 });

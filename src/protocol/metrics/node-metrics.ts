@@ -3,6 +3,7 @@
 import type { LatencySnapshot } from '../../base/index.js';
 import { selfReportedReasons } from '../health/index.js';
 import { type NodeStatus, namedMemoryParts, type ShardStatus } from '../wire/index.js';
+import { gaugeHelp, totalHelp } from './counter-help.js';
 
 type Labels = Readonly<Record<string, string>>;
 type RecordMetric<Value> = (name: string, help: string, value: Value, labels?: Labels) => void;
@@ -88,35 +89,6 @@ function collectMirrorMetrics({ mirrors = [] }: NodeStatus, { gauge }: MetricSin
   }
 }
 
-/** The keys of `counters` that can also decrease, and are therefore exported as gauges. */
-const gaugeCounterNames: ReadonlySet<string> = new Set([
-  'apiInflightRequests',
-  'jetstreamReceiver',
-  'apiQueuedRequests',
-  'apiQueuedBytes',
-  'apiScansWaiting',
-  'cachedBytes',
-  'keyFences',
-  'catchUpLogBytes',
-  'catchUps',
-  'clockErrorMs',
-  'compactionBehind',
-  'compactionDebtBytes',
-  'inflightOperations',
-  'leaderlessCopies',
-  'leaderlessDiffering',
-  'leaderlessGuests',
-  'leaderlessGuestsWaitMs',
-  'leaderlessIncomplete',
-  'leaderlessIncompleteWaitMs',
-  'leaderlessWaiting',
-  'memoryBoundBytes',
-  'memoryFull',
-  'scanSnapshots',
-  'scansWaiting',
-  'valueFileBytes',
-  'valueFileLiveBytes',
-]);
 const msSuffixPattern = /Ms$/;
 
 /** The first release exported these counters as gauges. The gauges remain, alongside the counters. */
@@ -146,12 +118,15 @@ const countersAlsoAsGauges: ReadonlySet<string> = new Set([
   'turns',
 ]);
 
+const olderNameHelp = (name: string): string => `The older name of ringraft_${name}_total`;
+
 function collectCounters({ counters }: NodeStatus, { gauge, counter }: MetricSink): void {
   for (const [name, value] of Object.entries(counters)) {
-    const help = `The internal counter ${name} of the node`;
-    if (!gaugeCounterNames.has(name)) {
-      counter(`${snakeCase(name)}_total`, `${help}, counted since the node started`, value);
-      if (countersAlsoAsGauges.has(name)) gauge(snakeCase(name), `${help}, counted since the node started`, value);
+    const help = gaugeHelp[name];
+    if (help === undefined) {
+      // The exporter may be older than the node.
+      counter(`${snakeCase(name)}_total`, totalHelp[name] ?? `The counter ${name} of another release`, value);
+      if (countersAlsoAsGauges.has(name)) gauge(snakeCase(name), olderNameHelp(snakeCase(name)), value);
     } else if (msSuffixPattern.test(name))
       gauge(snakeCase(name.replace(msSuffixPattern, 'Seconds')), help, value / 1000);
     else gauge(snakeCase(name), help, value);
@@ -171,7 +146,7 @@ function collectProcessMetrics({ memory, startedAtMs, version }: NodeStatus, { g
 function collectDiskMetrics({ wal, diskSpeed, disk }: NodeStatus, { gauge, counter }: MetricSink): void {
   gauge('wal_segments', 'Segments of the write-ahead log on disk', wal.segments);
   gauge('wal_disk_bytes', 'Bytes of the write-ahead log on disk', wal.bytesOnDisk);
-  gauge('wal_written_bytes', 'Bytes written to the write-ahead log since the start', wal.bytesWritten);
+  gauge('wal_written_bytes', olderNameHelp('wal_written_bytes'), wal.bytesWritten);
   counter('wal_written_bytes_total', 'Bytes written to the write-ahead log since the start', wal.bytesWritten);
   gauge('wal_syncs', 'Synced writes of the write-ahead log since the start', wal.syncs);
   gauge('wal_full', '1 while the log waits for disk space', wal.isFull ? 1 : 0);

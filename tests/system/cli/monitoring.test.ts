@@ -75,6 +75,15 @@ t.test('the exporter has the metrics of all nodes and of the cluster', async (t)
   t.match(await cluster.output('metrics', 'n2'), /^ringraft_wal_sync_seconds_count\{.*node="n2".*\} [1-9]/m);
 });
 
+t.test('every metric has a HELP text of its own', async (t) => {
+  const helps = Array.from((await scrapeAll()).matchAll(/^# HELP \S+ (.*)$/gm), ([, help = '']) => help);
+  t.ok(helps.length > 150);
+  t.same(
+    helps.filter((help, at) => /^The (internal )?counter /.test(help) || helps.indexOf(help) !== at),
+    [],
+  );
+});
+
 t.test('the metrics and kvctl status say what the memory of a node is made of', async (t) => {
   const { nodes } = JSON.parse(await healthyStatus('-o', 'json'));
   const [{ memoryBytes, memoryParts, engine }] = nodes;

@@ -24,7 +24,7 @@ export { checkSameSettings, createBucketIfMissing } from './missing-buckets.js';
 export { bucketNameById, fetchTraffic } from './node-traffic.js';
 export { type PollContext, waitUntil } from './polling.js';
 export { parseSetting } from './setting-text.js';
-export { mainStepsOf, slowestOf } from './slow-operations.js';
+export { mainStepsOf, probeKeyPrefix, slowestOf } from './slow-operations.js';
 export {
   createUniqueIndex,
   type DuplicateIndexValues,

@@ -1,7 +1,7 @@
 /** Merges the nodes' slow logs, and describes where an operation's time went. Pure. */
 import {
   isReadKind,
-  type OperationKind,
+  OperationKind,
   type OperationStep,
   operationSteps,
   type SlowOperation,
@@ -46,12 +46,19 @@ export function mainStepsOf({
   ];
 }
 
-/** The `limit` slowest operations of all nodes, slowest first. */
+/** The console measures latency by asking whether keys with this prefix and a number exist. */
+export const probeKeyPrefix = 'console-probe-';
+
+const isProbe = ({ kind, key }: SlowOperation): boolean =>
+  kind === OperationKind.Exists && Buffer.from(key, 'base64').toString().startsWith(probeKeyPrefix);
+
+/** The `limit` slowest operations of all nodes, slowest first, without the console's probes. */
 export const slowestOf = (
   nodes: ClusterTraffic['nodes'],
   limit: number,
 ): readonly (SlowOperation & { readonly node: string })[] =>
   nodes
     .flatMap(({ node, slow }) => slow.map((one) => ({ ...one, node })))
+    .filter((one) => !isProbe(one))
     .sort((one, other) => other.tookMs - one.tookMs)
     .slice(0, limit);

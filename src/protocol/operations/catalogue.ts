@@ -303,7 +303,18 @@ export const operations = {
 export type OperationName = keyof typeof operations;
 export const operationNames = Object.keys(operations) as readonly OperationName[];
 
-const internalOperationNames: Readonly<Record<number, string>> = {
+/** The compiler asks for a name here when a kind is added that no operation of the catalogue has. */
+const internalOperationNames: Readonly<
+  Record<number, string> & Record<Exclude<OperationKind, (typeof operations)[OperationName]['kind']>, string>
+> = {
+  [OperationKind.Purge]: 'purge',
+  [OperationKind.Trim]: 'trim',
+  [OperationKind.Refuse]: 'refused write',
+  [OperationKind.Transaction]: 'txn',
+  [OperationKind.Decision]: 'txn decision',
+  [OperationKind.Restore]: 'restore',
+  [OperationKind.TakeOver]: 'mirror',
+  [OperationKind.Replay]: 'replay',
   [OperationKind.PutPage]: 'import',
   [OperationKind.RestorePage]: 'restore',
   [OperationKind.Fence]: 'fence',

@@ -3,7 +3,7 @@
  * new page can draw its charts at once.
  */
 import { type Clock, messageOf, pauseUnlessAborted } from '../../base/index.js';
-import { fetchMapHistory, tryFetchView } from '../../client/admin/index.js';
+import { fetchMapHistory, probeKeyPrefix, tryFetchView } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { ClusterMap, ClusterMapAnswer, MapChange } from '../../protocol/wire/index.js';
 import { confirmAbsences, surveyNodes } from '../health/index.js';
@@ -188,7 +188,7 @@ export class ClusterPoller {
     const startedMs = clock.nowMs();
     try {
       const options = { consistency: 'linearizable', available: false, timeoutMs: requestTimeoutMs } as const;
-      await client.exists(bucket.name, `console-probe-${this.probeCount++}`, options);
+      await client.exists(bucket.name, `${probeKeyPrefix}${this.probeCount++}`, options);
       // Discard the first probe, which includes the client's discovery of the route.
       return this.probeCount === 1 ? null : clock.nowMs() - startedMs;
     } catch {

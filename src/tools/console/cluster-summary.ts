@@ -98,6 +98,7 @@ function nodeSummaryOf(
 const bucketSummaryOf = ({
   name,
   mode,
+  defaultLevel,
   merging,
   ttlMs,
   history = 1,
@@ -107,6 +108,7 @@ const bucketSummaryOf = ({
 }: MapBucket): BucketSummary => ({
   name,
   mode,
+  level: defaultLevel,
   ttlMs,
   history,
   merge: merging?.kind ?? null,
@@ -184,10 +186,12 @@ export function summarizeCluster(observation: ClusterObservation, formatFinding:
   const problems = findings.filter(({ severity }) => severity === 'problem').map(({ text }) => text);
   const statuses = nodes.flatMap(({ status }) => status ?? []);
   const verdict = verdictOf(health, problems);
+  const leadersView = leadersViewOf(map);
   return {
     cluster: map.cluster,
     manager: view?.manager ?? null,
-    leaders: leadersViewOf(map).message,
+    leaders: leadersView.message,
+    packedOn: leadersView.node,
     receivers: receiversOf(health.nodes).message,
     health: verdict.state,
     sentence: headlineOf(verdict),

@@ -13,12 +13,15 @@ import type { ConsoleCommandFields, ConsoleQueryFields } from './messages/reques
 const maxShownLocks = 50;
 const maxShownContenders = 20;
 const maxShownLeases = 200;
+/** Each bucket costs a request to every node. */
+const maxListedBuckets = 200;
+
+/** A lock, with the leases of its holders and waiters by their names. */
+type ListedLock = { readonly bucket: string; readonly lock: NamedLock; readonly leases: Map<string, LeaseView> };
 
 async function describeLock(
   { client, timeoutMs }: ConsoleDeps,
-  bucket: string,
-  lock: NamedLock,
-  leases: ReadonlyMap<string, LeaseView>,
+  { bucket, lock, leases }: ListedLock,
 ): Promise<LockView> {
   const key = Buffer.from(leaderKey(lock.name));
   const [queue, leader] = await Promise.all([
@@ -27,6 +30,7 @@ async function describeLock(
   ]);
   const holderCount = queue.filter(({ isHolder }) => isHolder).length;
   return {
+    bucket,
     // A name without a tag was made its own tag.
     name: /^\{([^{}]+)\}$/.exec(lock.name)?.[1] ?? lock.name,
     kind: lock.kind,
@@ -39,37 +43,56 @@ async function describeLock(
   };
 }
 
-export async function listLeases(
-  deps: ConsoleDeps,
-  { bucket, text = '' }: ConsoleQueryFields['leases'],
-): Promise<LeaseList> {
-  const { leases: allLeases, silent, isTruncated } = await fetchLeases(deps.client, bucket, nodeTimeoutMs);
-  const isMatch = substringMatcher(text);
-  const locks = new Map<string, NamedLock>();
-  const lockLeases = new Map<string, LeaseView>();
+/** Leaderless buckets and mirrors have no leases. */
+async function bucketsWithLeases({ client, timeoutMs }: ConsoleDeps): Promise<readonly string[]> {
+  const { map } = await client.map(timeoutMs);
+  return map.buckets
+    .filter(({ isRemoved, mode, mirror }) => !isRemoved && mode !== 'leaderless' && mirror === undefined)
+    .map(({ name }) => name);
+}
+
+export async function listLeases(deps: ConsoleDeps, query: ConsoleQueryFields['leases']): Promise<LeaseList> {
+  const buckets = query.bucket === undefined ? await bucketsWithLeases(deps) : [query.bucket];
+  const listings = await Promise.all(
+    buckets
+      .slice(0, maxListedBuckets)
+      .map(async (bucket) => ({ bucket, ...(await fetchLeases(deps.client, bucket, nodeTimeoutMs)) })),
+  );
+  const isMatch = substringMatcher(query.text ?? '');
+  const locks = new Map<string, ListedLock>();
   const otherLeases: LeaseView[] = [];
-  for (const { name, ...metadata } of allLeases) {
-    const lock = lockOfLease(name.toString());
-    if (!isMatch(lock === undefined ? name : Buffer.from(lock.name))) continue;
-    const lease = { id: name.toString('base64url'), name: keyDisplayName(name), ...metadata };
-    if (lock === undefined) otherLeases.push(lease);
-    else {
-      locks.set(`${lock.name}/${lock.kind}`, lock);
-      lockLeases.set(name.toString(), lease);
+  for (const { bucket, leases } of listings) {
+    for (const { name, ...metadata } of leases) {
+      const lock = lockOfLease(name.toString());
+      if (!isMatch(lock === undefined ? name : Buffer.from(lock.name))) continue;
+      const lease = { bucket, id: name.toString('base64url'), name: keyDisplayName(name), ...metadata };
+      if (lock === undefined) otherLeases.push(lease);
+      else {
+        const lockId = `${bucket}/${lock.name}/${lock.kind}`;
+        const listedLock = locks.get(lockId) ?? { bucket, lock, leases: new Map() };
+        listedLock.leases.set(name.toString(), lease);
+        locks.set(lockId, listedLock);
+      }
     }
   }
-  const describedLocks = [...locks.values()]
-    .slice(0, maxShownLocks)
-    .map((lock) => describeLock(deps, bucket, lock, lockLeases));
+  const silent = [...new Set(listings.flatMap((listing) => listing.silent))];
   return {
-    locks: await Promise.all(describedLocks),
+    locks: await Promise.all([...locks.values()].slice(0, maxShownLocks).map((lock) => describeLock(deps, lock))),
     leases: otherLeases.slice(0, maxShownLeases),
     lockCount: locks.size,
     leaseCount: otherLeases.length,
-    total: allLeases.length,
+    total: listings.reduce((sum, { leases }) => sum + leases.length, 0),
+    bucketCount: listings.length,
     warnings: [
       ...(silent.length > 0 ? [`No response from ${silent.join(', ')}: leases may be missing.`] : []),
-      ...(isTruncated ? ['The list is incomplete: a node has too many leases to list them all.'] : []),
+      ...(listings.some(({ isTruncated }) => isTruncated)
+        ? ['The list is incomplete: a node has too many leases to list them all.']
+        : []),
+      ...(buckets.length > maxListedBuckets
+        ? [
+            `Only the first ${maxListedBuckets} of ${buckets.length} buckets are listed. Select another to see its leases.`,
+          ]
+        : []),
     ],
   };
 }

@@ -34,6 +34,7 @@ export type BucketSizeView = {
 };
 
 export type LeaseView = {
+  readonly bucket: string;
   /** The lease's name, encoded like `KeyRow.id`. */
   readonly id: string;
   readonly name: string;
@@ -44,6 +45,7 @@ export type LeaseView = {
 };
 
 export type LockView = {
+  readonly bucket: string;
   readonly name: string;
   readonly kind: 'lock' | 'semaphore' | 'election';
   /** The first clients in the queue. `lease` is null for a client that joined after the leases were listed. */
@@ -61,8 +63,9 @@ export type LeaseList = {
   /** The numbers of matching locks and other leases, of which the lists have the first. */
   readonly lockCount: number;
   readonly leaseCount: number;
-  /** The number of all leases in the bucket, which determines the cost of the request. */
+  /** The numbers of all leases and buckets that were listed, which determine the cost of the request. */
   readonly total: number;
+  readonly bucketCount: number;
   /** Why leases may be missing. */
   readonly warnings: readonly string[];
 };

@@ -75,6 +75,8 @@ export type ClusterSummary = {
   readonly manager: string | null;
   /** Whether leaders are packed or spread, and why, as in `kvctl status`. */
   readonly leaders: string;
+  /** The node that should lead all shards, or null if the leaders are spread. */
+  readonly packedOn: string | null;
   /** Which nodes receive plain requests, as in `kvctl status`. */
   readonly receivers: string;
   readonly health: 'healthy' | 'degraded' | 'down';

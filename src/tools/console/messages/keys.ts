@@ -1,8 +1,11 @@
 /** The JSON messages with which the console describes buckets, keys and values to its pages. */
+import type { BucketLevel } from '../../../protocol/wire/index.js';
 
 export type BucketSummary = {
   readonly name: string;
   readonly mode: 'consistent' | 'available' | 'leaderless';
+  /** The consistency level of reads that name none. */
+  readonly level: BucketLevel;
   /** The merge kind of a leaderless bucket. Null for other buckets. */
   readonly merge: 'siblings' | 'newest' | 'counter' | 'set' | 'flag' | 'map' | null;
   /** The default TTL for values written without one. 0 means no expiry. */

@@ -59,8 +59,8 @@ export const queryDescriptions = {
   versions: { required: storedKeyFields },
   bucket: { required: bucket },
   size: { required: bucket, optional: { all: oneOf(['yes']) } },
-  /** `text` selects the leases whose names contain it. */
-  leases: { required: bucket, optional: { text } },
+  /** `text` selects the leases whose names contain it. Without `bucket`, those of all buckets are listed. */
+  leases: { required: {}, optional: { ...bucket, text } },
   lease: { required: { ...bucket, lease: keyIdKind } },
   mirrors: {},
   slow: {},

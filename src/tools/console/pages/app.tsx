@@ -40,9 +40,6 @@ function CurrentView({ view, query, polls }: PageAddress & { readonly polls: Pol
   );
 }
 
-/** The views that show one bucket at a time. */
-const bucketViews: readonly string[] = ['keys', 'locks'];
-
 /** The bucket that was chosen last, while it exists, so that a change of view keeps it. */
 function useLastBucket(query: URLSearchParams, { cluster }: PollState): string | undefined {
   const lastBucket = useRef<string | undefined>(undefined);
@@ -71,7 +68,7 @@ export function App() {
           {views.map(({ name: viewName, title }) => (
             <a
               key={viewName}
-              href={viewUrlOf(viewName, bucketViews.includes(viewName) ? { bucket } : {})}
+              href={viewUrlOf(viewName, viewName === 'keys' ? { bucket } : {})}
               aria-current={viewName === view ? 'page' : undefined}
             >
               {title}

@@ -1,4 +1,4 @@
-/** A bucket's locks, elections and semaphores with their queues, and its other leases. */
+/** The locks, elections and semaphores of all buckets or of one, with their queues, and the other leases. */
 import { useState } from 'preact/hooks';
 import type { LeaseList, LeaseView, LockView } from '../messages/buckets.js';
 import type { ClusterSummary } from '../messages/cluster.js';
@@ -7,31 +7,33 @@ import { viewUrlOf } from './address.js';
 import { sendCommand } from './api/http-client.js';
 import { useQuery } from './api/query-hooks.js';
 import { isReadOnly } from './buckets/bucket-kinds.js';
-import { BucketSelect, selectedBucketName } from './components/bucket-select.js';
+import { BucketSelect } from './components/bucket-select.js';
 import { ConfirmDialog } from './components/confirm-dialog.js';
 import { ErrorMessage, TableHead } from './components/notices.js';
 import { SearchBox } from './components/search-box.js';
 import { RefreshButton } from './keys/key-results.js';
 import { countText, countWithNoun, durationText } from './quantities.js';
 
-/** Each refresh lists all leases of the bucket, so with more than this the user refreshes. */
+/** Each refresh asks every node for all leases of each bucket, so with more than these the user refreshes. */
 const maxLeasesForAutoRefresh = 2000;
-const refreshMs = ({ total }: LeaseList): number | undefined => (total > maxLeasesForAutoRefresh ? undefined : 2000);
+const maxBucketsForAutoRefresh = 20;
+const refreshMs = ({ total, bucketCount }: LeaseList): number | undefined =>
+  total > maxLeasesForAutoRefresh || bucketCount > maxBucketsForAutoRefresh ? undefined : 2000;
 
 /** `onRevoke` asks the user for confirmation. */
-type Props = { readonly bucket: string; readonly onRevoke: (lease: LeaseView) => void };
+type Props = { readonly onRevoke: (lease: LeaseView) => void };
 
 const timeLeftText = ({ leftMs, grantedMs }: LeaseView): string =>
   `${durationText(leftMs)} of ${durationText(grantedMs)}`.replace(/(\d) /g, '$1\u00a0');
 
-const RevokeButton = ({ lease, onRevoke }: Pick<Props, 'onRevoke'> & { readonly lease: LeaseView }) => (
+const RevokeButton = ({ lease, onRevoke }: Props & { readonly lease: LeaseView }) => (
   <button type="button" class="danger" onClick={() => onRevoke(lease)}>
     Revoke ...
   </button>
 );
 
 function LockCard({ lock, onRevoke }: Props & { readonly lock: LockView }) {
-  const { name, kind, queue, holders, waiters, leader } = lock;
+  const { bucket, name, kind, queue, holders, waiters, leader } = lock;
   const hiddenCount = holders + waiters - queue.length;
   return (
     <article class="lock" aria-label={`${kind} ${name}`}>
@@ -40,7 +42,7 @@ function LockCard({ lock, onRevoke }: Props & { readonly lock: LockView }) {
         <span class="tag">{kind}</span>
       </h3>
       <p class="quiet">
-        {countWithNoun(holders, 'holder')}, {countText(waiters)} waiting
+        {countWithNoun(holders, 'holder')}, {countText(waiters)} waiting, in bucket {bucket}
         {leader === null ? null : (
           <>
             ; the leader's value is <code>{leader}</code>
@@ -88,15 +90,16 @@ function AttachedKeys({ bucket, lease }: { readonly bucket: string; readonly lea
   );
 }
 
-function LeaseRow({ bucket, lease, onRevoke }: Props & { readonly lease: LeaseView }) {
+function LeaseRow({ lease, onRevoke }: Props & { readonly lease: LeaseView }) {
   const [isOpen, setIsOpen] = useState(false);
-  const { id, name, keyCount } = lease;
+  const { bucket, id, name, keyCount } = lease;
   return (
     <tr>
       <th scope="row" class="key">
         {name}
         {isOpen ? <AttachedKeys key={keyCount} bucket={bucket} lease={id} /> : null}
       </th>
+      <td data-title="Bucket">{bucket}</td>
       <td data-title="Attached">
         {keyCount === 0 ? (
           'no keys'
@@ -121,13 +124,14 @@ const TruncationNote = ({ shownCount, totalCount }: { readonly shownCount: numbe
     </p>
   ) : null;
 
-function LocksAndLeases({ bucket, text }: { readonly bucket: string; readonly text: string }) {
+function LocksAndLeases({ bucket, text }: { readonly bucket: string | undefined; readonly text: string }) {
   const { response, failure, reload } = useQuery('leases', { bucket, text }, refreshMs);
   const [leaseToRevoke, onRevoke] = useState<LeaseView>();
   if (response === undefined)
     return failure === undefined ? <p class="quiet hint">Looking ...</p> : <ErrorMessage text={failure} />;
   const { locks, leases, lockCount, leaseCount, warnings } = response;
-  const emptyMessage = <p class="quiet">{text === '' ? 'None in this bucket.' : 'No name contains this text.'}</p>;
+  const noneText = bucket === undefined ? 'None.' : 'None in this bucket.';
+  const emptyMessage = <p class="quiet">{text === '' ? noneText : 'No name contains this text.'}</p>;
   return (
     <>
       <ErrorMessage text={failure} />
@@ -146,7 +150,7 @@ function LocksAndLeases({ bucket, text }: { readonly bucket: string; readonly te
         {lockCount === 0
           ? emptyMessage
           : locks.map((lock) => (
-              <LockCard key={`${lock.kind} ${lock.name}`} bucket={bucket} lock={lock} onRevoke={onRevoke} />
+              <LockCard key={`${lock.bucket} ${lock.kind} ${lock.name}`} lock={lock} onRevoke={onRevoke} />
             ))}
         <TruncationNote shownCount={locks.length} totalCount={lockCount} />
       </section>
@@ -156,10 +160,10 @@ function LocksAndLeases({ bucket, text }: { readonly bucket: string; readonly te
           emptyMessage
         ) : (
           <table class="rows leases">
-            <TableHead titles={['Lease', 'Attached', 'Time left', '']} />
+            <TableHead titles={['Lease', 'Bucket', 'Attached', 'Time left', '']} />
             <tbody>
               {leases.map((lease) => (
-                <LeaseRow key={lease.id} bucket={bucket} lease={lease} onRevoke={onRevoke} />
+                <LeaseRow key={`${lease.bucket} ${lease.id}`} lease={lease} onRevoke={onRevoke} />
               ))}
             </tbody>
           </table>
@@ -174,7 +178,7 @@ function LocksAndLeases({ bucket, text }: { readonly bucket: string; readonly te
           buttonLabel="Revoke"
           onConfirm={(typedText) =>
             sendCommand('revoke', {
-              bucket,
+              bucket: leaseToRevoke.bucket,
               lease: leaseToRevoke.id,
               revision: leaseToRevoke.revision,
               typed: typedText,
@@ -187,25 +191,24 @@ function LocksAndLeases({ bucket, text }: { readonly bucket: string; readonly te
   );
 }
 
-function noLeasesReason(name: string, bucket: BucketSummary | undefined): string | undefined {
+function noLeasesReason(name: string, buckets: readonly BucketSummary[]): string | undefined {
+  const bucket = buckets.find((other) => other.name === name);
   if (bucket === undefined) return `Bucket ${name} not found.`;
   if (bucket.merge !== null) return 'A leaderless bucket has no leases or locks.';
   return isReadOnly(bucket) ? 'A mirror has no leases or locks: they stay at its source.' : undefined;
 }
 
 export function LocksView({ buckets, query }: Pick<ClusterSummary, 'buckets'> & { readonly query: URLSearchParams }) {
-  const bucket = selectedBucketName(buckets, query);
+  const bucket = query.get('bucket') ?? undefined;
   const text = query.get('text') ?? '';
-  const reason = noLeasesReason(
-    bucket,
-    buckets.find(({ name }) => name === bucket),
-  );
+  const reason = bucket === undefined ? undefined : noLeasesReason(bucket, buckets);
   return (
     <>
       <div class="tools">
         <BucketSelect
           buckets={buckets}
-          name={bucket}
+          name={bucket ?? ''}
+          offersAll
           addressOf={(otherBucket) => viewUrlOf('locks', { bucket: otherBucket })}
         />
         <SearchBox

@@ -224,9 +224,9 @@ async function test(): Promise<void> {
   await t.test('a bucket is counted, configured and indexed, and searched by the index', async (t) => {
     await open('#buckets');
     await page.getByLabel('Bucket name').fill('events');
-    await page.getByRole('checkbox', { name: 'ordered' }).check();
+    await page.getByLabel('Bucket kind').selectOption('ordered');
     await button(page, 'Create').click();
-    await page.getByRole('row', { name: /^events ?ordered .* 0 0 bytes/ }).waitFor();
+    await page.getByRole('row', { name: /^events ordered: .* 0 0 bytes/ }).waitFor();
     await page.getByRole('row', { name: /^large .* 250 [\d.]+ kB/ }).waitFor();
     await page
       .getByRole('row', { name: /^ordered/ })
@@ -278,6 +278,8 @@ async function test(): Promise<void> {
       t.ok((await waiting).fencing > held.fencing);
       await page.getByText('1 holder, 0 waiting').waitFor();
     }
+    await open('#locks');
+    for (const bucket of ['large', 'ordered']) await page.getByText(`0 waiting, in bucket ${bucket}`).waitFor();
     await client.grant('ordered', '{w}/worker', 600_000);
     await client.put('ordered', '{w}/address', markup, { lease: '{w}/worker' });
     await button(page, '1 key').click();
@@ -291,6 +293,7 @@ async function test(): Promise<void> {
       ['#slow', 'The nodes measure these times'],
       ['#mirrors', 'The lag is'],
       ['#locks?bucket=ordered', '1 holder'],
+      ['#locks', 'in bucket large'],
       ['#buckets?bucket=merging', 'write-quorum'],
       ['#keys?tree=/', '3 keys'],
     ] as const) {

@@ -45,8 +45,12 @@ async function test(t: Test): Promise<void> {
   const show = (view: string) => page.getByRole('navigation').getByRole('link', { name: view }).click();
   await show('Keys');
   await page.getByLabel('Bucket', { exact: true }).selectOption('jobs');
-  await page.locator('nav a[href="#locks?bucket=jobs"]').click();
+  await page.locator('nav a[href="#keys?bucket=jobs"]').waitFor();
+  await show('Locks');
   await page.getByRole('heading', { name: 'Other leases' }).waitFor();
+  t.equal(await page.getByLabel('Bucket', { exact: true }).inputValue(), '', 'locks are those of all buckets');
+  await show('Keys');
+  await page.getByRole('heading', { name: 'Other leases' }).waitFor({ state: 'detached' });
   t.equal(await page.getByLabel('Bucket', { exact: true }).inputValue(), 'jobs', 'a change of view keeps the bucket');
   await show('Cluster');
 

@@ -53,6 +53,28 @@ test('a queue is in the order of its tickets, and has its holders first', async 
   t.like(await get('leases', { bucket, text: 'WORK' }), { lockCount: 0, leaseCount: 1, total: 8 });
 });
 
+test('without a bucket, the leases of all buckets that can have any are listed', async (t) => {
+  const { client, get } = await served(t, [
+    aBucket(),
+    aBucket({ id: 2 as never, name: 'jobs' }),
+    aBucket({ id: 3 as never, name: 'copy', mirror: { from: 'paris', bucket: 'orders' } }),
+    aBucket({ id: 4 as never, name: 'old', isRemoved: true }),
+  ]);
+  grant(client, [place('{a}/lock', '0'), 'worker']);
+  t.like(await get('leases'), {
+    locks: [
+      { bucket, name: 'a' },
+      { bucket: 'jobs', name: 'a' },
+    ],
+    leases: [
+      { bucket, name: 'worker' },
+      { bucket: 'jobs', name: 'worker' },
+    ],
+    total: 4,
+    warnings: ['No response from n2: leases may be missing.'],
+  });
+});
+
 test('long lists of leases and locks are cut, and say how long they are', async (t) => {
   const { client, get } = await served(t);
   const numbers = Array.from({ length: 210 }, (_, at) => at);
@@ -123,4 +145,18 @@ test('the slowest operations come first, with their main steps', async (t) => {
   const { operations, silent } = await get<SlowOperationList>('slow');
   t.like(operations, [{ tookMs: 100, operation: 'put', bucket, name: '0xff', id: '_w', node: 'n1' }, { tookMs: 2 }]);
   t.deepEqual([operations[0]?.steps, silent], [[{ ms: 99, text: 'syncing the log' }], ['n2']]);
+});
+
+test("the slow log names every operation, and leaves out the console's probes", async (t) => {
+  const { client, get } = await served(t);
+  const key = Buffer.from('console-probe-13').toString('base64');
+  const slow = Object.values(OperationKind).map((kind) => ({ atMs: 1, kind, bucketId: 1, key, shardId: 1, tookMs: 2 }));
+  client.trafficOf = (node) => ({ seconds: 1, keys: [], shards: [], slow: node === 'n1' ? slow : [] });
+  const names = (await get<SlowOperationList>('slow')).operations.map(({ operation }) => operation);
+  t.is(names.length, slow.length - 1);
+  t.true(names.includes('purge'));
+  t.deepEqual(
+    names.filter((name) => name.startsWith('kind')),
+    [],
+  );
 });

@@ -11,18 +11,12 @@ import { keyCountText, recountDelayMs, sizeText } from './bucket-sizes.js';
 
 const refreshMs = 3000;
 
-export function BucketTags({ bucket: { isOrdered, source } }: { readonly bucket: BucketSummary }) {
-  return (
-    <>
-      {isOrdered ? <span class="tag">ordered</span> : null}
-      {source === null ? null : (
-        <span class="tag" title={`Mirror of ${source}`}>
-          mirror
-        </span>
-      )}
-    </>
+export const MirrorTag = ({ bucket: { source } }: { readonly bucket: BucketSummary }) =>
+  source === null ? null : (
+    <span class="tag" title={`Mirror of ${source}`}>
+      mirror
+    </span>
   );
-}
 
 function BucketSizePanel({ bucket }: { readonly bucket: string }) {
   const [countAll, setCountAll] = useState<'yes'>();
@@ -65,7 +59,7 @@ export function BucketView({ bucket }: { readonly bucket: BucketSummary }) {
         <div class="side">
           <h2>
             <a href={viewUrlOf('buckets')}>Buckets</a> / {name}
-            <BucketTags bucket={bucket} />
+            <MirrorTag bucket={bucket} />
           </h2>
           <a class="button" href={viewUrlOf('keys', { bucket: name })}>
             Browse keys

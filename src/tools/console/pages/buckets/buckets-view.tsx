@@ -7,7 +7,7 @@ import { ConfirmDialog } from '../components/confirm-dialog.js';
 import { durationText } from '../quantities.js';
 import { bucketKindLabels, type ConsoleBucketKind, kindText } from './bucket-kinds.js';
 import { keyCountText, type SizeMeasurement, sizeText, useBucketSizes } from './bucket-sizes.js';
-import { BucketTags, BucketView } from './bucket-view.js';
+import { BucketView, MirrorTag } from './bucket-view.js';
 
 function BucketRow({
   bucket,
@@ -22,7 +22,7 @@ function BucketRow({
     <tr>
       <th scope="row">
         <a href={viewUrlOf('keys', { bucket: name })}>{name}</a>
-        <BucketTags bucket={bucket} />
+        <MirrorTag bucket={bucket} />
       </th>
       <td data-title="Kind">{kindText(bucket)}</td>
       <td data-title="Keys" class="figure" title={measurement?.failure}>
@@ -58,16 +58,18 @@ function BucketRow({
 
 function NewBucketForm() {
   const [name, setName] = useState('');
-  const [kind, setKind] = useState<ConsoleBucketKind>('consistent');
-  const [ordered, setOrdered] = useState(false);
-  const isLeaderless = kind !== 'consistent' && kind !== 'available';
+  const [kind, setKind] = useState<ConsoleBucketKind>('sharded');
+  const [isAvailable, setIsAvailable] = useState(false);
+  const isLeaderless = kind !== 'sharded' && kind !== 'ordered';
   const [failure, setFailure] = useState<string>();
   const create = async (event: Event): Promise<void> => {
     event.preventDefault();
     try {
       await sendCommand('create-bucket', {
         bucket: name,
-        ...(isLeaderless ? { mode: 'leaderless', merge: kind } : { mode: kind, ordered }),
+        ...(isLeaderless
+          ? { mode: 'leaderless', merge: kind }
+          : { mode: isAvailable ? 'available' : 'consistent', ordered: kind === 'ordered' }),
       });
       setName('');
       setFailure(undefined);
@@ -100,10 +102,10 @@ function NewBucketForm() {
         <label class="line">
           <input
             type="checkbox"
-            checked={ordered}
-            onChange={({ currentTarget }) => setOrdered(currentTarget.checked)}
+            checked={isAvailable}
+            onChange={({ currentTarget }) => setIsAvailable(currentTarget.checked)}
           />
-          <span>ordered</span>
+          <span>stale reads without a majority</span>
         </label>
       )}
       <button type="submit" disabled={name === ''}>

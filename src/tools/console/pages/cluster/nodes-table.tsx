@@ -178,11 +178,14 @@ export function NodesTable({ nodes, manager, leaders, receivers, isStale }: Tabl
           ))}
         </tbody>
       </table>
-      <p class="quiet">
-        These counts exclude the system shard. <code>kvctl status</code> includes it.
-      </p>
-      <p>Leaders are {leaders}.</p>
-      <p>Receivers: {receivers}.</p>
+      <details class="quiet">
+        <summary>Details</summary>
+        <p>
+          These counts exclude the system shard, which holds the cluster map. <code>kvctl status</code> includes it.
+        </p>
+        <p>Leaders are {leaders}.</p>
+        <p>Receivers of plain requests: {receivers}.</p>
+      </details>
     </section>
   );
 }

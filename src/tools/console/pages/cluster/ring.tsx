@@ -204,7 +204,7 @@ function Moves({ moves, waitingMoves }: Pick<ClusterSummary, 'moves' | 'waitingM
 }
 
 /** The legend of node colours. */
-function Legend({ nodes }: Pick<ClusterSummary, 'nodes'>) {
+function Legend({ nodes, packedOn }: Pick<ClusterSummary, 'nodes' | 'packedOn'>) {
   return (
     <div>
       <p class="quiet">
@@ -219,6 +219,12 @@ function Legend({ nodes }: Pick<ClusterSummary, 'nodes'>) {
           </li>
         ))}
       </ul>
+      {packedOn === null ? null : (
+        <p class="quiet">
+          The leaders are packed on one node on purpose, because requests are then faster. The followers hold the same
+          data and take over if it fails.
+        </p>
+      )}
     </div>
   );
 }

@@ -8,11 +8,13 @@ export const selectedBucketName = (buckets: readonly BucketSummary[], query: URL
 type Props = {
   readonly buckets: readonly BucketSummary[];
   readonly name: string;
+  /** Adds a choice of all buckets, whose name is empty. */
+  readonly offersAll?: boolean;
   readonly addressOf: (bucket: string) => string;
 };
 
-export function BucketSelect({ buckets, name, addressOf }: Props) {
-  const names = buckets.map((bucket) => bucket.name);
+export function BucketSelect({ buckets, name, offersAll = false, addressOf }: Props) {
+  const names = [...(offersAll ? [''] : []), ...buckets.map((bucket) => bucket.name)];
   return (
     <select
       aria-label="Bucket"
@@ -21,7 +23,7 @@ export function BucketSelect({ buckets, name, addressOf }: Props) {
     >
       {(names.includes(name) ? names : [name, ...names]).map((bucketName) => (
         <option key={bucketName} value={bucketName}>
-          {bucketName}
+          {offersAll && bucketName === '' ? 'All buckets' : bucketName}
         </option>
       ))}
     </select>

@@ -1,5 +1,6 @@
 /** Goal: console pages show values faithfully, and keep live data in order. */
 import test from '#ava';
+import { kindText } from '../../../../../src/tools/console/pages/buckets/bucket-kinds.js';
 import { arcPath } from '../../../../../src/tools/console/pages/cluster/arcs.js';
 import { chartWindow } from '../../../../../src/tools/console/pages/cluster/chart-window.js';
 import { copyProgressText } from '../../../../../src/tools/console/pages/quantities.js';
@@ -103,4 +104,16 @@ test('a conflict marks the lines that the other value lacks', (t) => {
 
 test('a page encodes the name of a key as the server does', (t) => {
   for (const name of ['a', 'ü/???>>>', '😀']) t.is(keyIdOf(name), Buffer.from(name).toString('base64url'));
+});
+
+test('a bucket is called never stale only if its reads are linearizable', (t) => {
+  const plain = { mode: 'consistent', level: 'linearizable', merge: null, isOrdered: false, source: null };
+  const textOf = (settings: object) => kindText({ ...plain, ...settings } as never);
+  t.is(textOf({}), 'sharded: reads are never stale');
+  t.is(textOf({ isOrdered: true }), 'ordered: reads are never stale');
+  t.is(textOf({ level: 'one' }), 'sharded: reads may be stale (level one)');
+  t.is(textOf({ level: 'lease' }), 'sharded: reads at level lease');
+  t.is(textOf({ mode: 'available' }), 'sharded: reads may be stale without a majority');
+  t.is(textOf({ source: 'orders of paris' }), 'sharded: reads lag behind the source');
+  t.is(textOf({ mode: 'leaderless', merge: 'set' }), 'leaderless: sets');
 });

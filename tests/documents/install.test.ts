@@ -11,6 +11,7 @@ import {
   checkContents,
   checkLibrary,
   checkPrograms,
+  checkTour,
   filesIn,
   install,
   npm,
@@ -53,6 +54,7 @@ t.test('the packed store bootstraps a cluster, and the packed client uses it', (
       t.equal(imported.code, 0, `the import paths of release 0.1 work: ${imported.stderr}`);
       t.ok(bytesIn(installed) < maxPackageBytes, 'the package is small');
       t.same(withInstallScripts(join(whole, 'node_modules')), [], 'nothing runs when it is installed');
+      await checkTour(t, whole);
       await checkPrograms(t, whole, async (server) => {
         await checkLibrary(t, whole, 'ringraft', server);
         await inDirectory('installed-client', async (client) => {

@@ -164,6 +164,14 @@ export async function checkPrograms(
   }
 }
 
+/** The tour needs nothing of the checkout, such as the cities of `npm start`. */
+export async function checkTour(t: Test, directory: string): Promise<void> {
+  const kvctl = join(directory, 'node_modules', '.bin', 'kvctl');
+  const { code, stdout, stderr } = await runCommand(directory, kvctl, 'demo', '--records', '500');
+  t.equal(code, 0, stderr);
+  t.match(stdout, /500 of 500 records correct/);
+}
+
 /** Checks that nothing is installed that is needed only to develop the store. */
 export function checkContents(t: Test, directory: string): void {
   const files = filesIn(join(directory, 'node_modules', 'ringraft'));

@@ -8,6 +8,7 @@ import {
   checkContents,
   checkLibrary,
   checkPrograms,
+  checkTour,
   install,
   runCommand,
 } from '../../../support/deployment/installed.js';
@@ -18,6 +19,7 @@ t.test('the store installed from a git address bootstraps a cluster', (t) =>
     const { stdout } = await runCommand(packageRoot(), 'git', 'rev-parse', 'HEAD');
     await install(directory, `git+file://${packageRoot()}#${stdout.trim()}`);
     checkContents(t, directory);
+    await checkTour(t, directory);
     await checkPrograms(t, directory, (server) => checkLibrary(t, directory, 'ringraft', server));
   }),
 );

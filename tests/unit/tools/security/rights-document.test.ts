@@ -1,4 +1,4 @@
-/** Goal: docs/deployment.md says exactly what each user may publish and subscribe to. */
+/** Goal: docs/security.md says exactly what each user may publish and subscribe to. */
 import { readFileSync } from 'node:fs';
 import test from '#ava';
 import {
@@ -46,8 +46,8 @@ const sorted = ({ publish, subscribe }: Permissions): Permissions => ({
   subscribe: subscribe.toSorted(),
 });
 
-test('the table of permissions in docs/deployment.md matches the server configuration', (t) => {
-  const rows = [...readFileSync('docs/deployment.md', 'utf8').matchAll(/^\| (.+?) \| (`.+`) \| (`.+`) \|$/gm)];
+test('the table of permissions in docs/security.md matches the server configuration', (t) => {
+  const rows = [...readFileSync('docs/security.md', 'utf8').matchAll(/^\| (.+?) \| (`.+`) \| (`.+`) \|$/gm)];
   const told = Object.fromEntries(
     rows.map(([, user = '', publish = '', subscribe = '']) => [
       user,
@@ -59,7 +59,7 @@ test('the table of permissions in docs/deployment.md matches the server configur
 
 test('the table of what a JetStream domain adds matches the server configuration', (t) => {
   const rows = [
-    ...readFileSync('docs/deployment.md', 'utf8').matchAll(/^\| (.+?) \| (?:publishes|subscribes to) (`.+`) \|$/gm),
+    ...readFileSync('docs/security.md', 'utf8').matchAll(/^\| (.+?) \| (?:publishes|subscribes to) (`.+`) \|$/gm),
   ];
   t.deepEqual(Object.fromEntries(rows.map(([, user = '', cell = '']) => [user, subjectsIn(cell)])), {
     '`node`': inDomain(nodePermissions),

@@ -20,8 +20,8 @@ test('each combination of buckets is one permission, and a whole bucket includes
   t.deepEqual(permissionsOf('b', 'a.x.y.>'), ['+.a.b.+.x.*.y.*.>', '+.a.b.+.{x.*.y.*.>']);
 });
 
-test('the limits are those of docs/deployment.md, and bound the number of permissions', (t) => {
-  const page = readFileSync('docs/deployment.md', 'utf8');
+test('the limits are those of docs/security.md, and bound the number of permissions', (t) => {
+  const page = readFileSync('docs/security.md', 'utf8');
   t.regex(page, /\| up to 10 \| 15 \| 22 \| 64 \| more \|\n.*\n.* \| all \| 4 \| 3 \| 2 \| 1 \|/);
   const sizes = [10, 11, 15, 16, 22, 23, 64, 65];
   t.deepEqual(

@@ -72,5 +72,5 @@ export async function storeSiblings(
 export const siblingsNotSupported = (bucket: string, { length }: readonly Buffer[]): RingraftError =>
   new RingraftError(
     'BAD_REQUEST',
-    `the key has ${length} siblings, but bucket ${bucket} holds one value per key. Import into a bucket created with --mode leaderless --merge siblings`,
+    `the key has ${length} siblings, but bucket ${bucket} holds one value per key. Import into a bucket created with --kind leaderless --merge siblings`,
   );

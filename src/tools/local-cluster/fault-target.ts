@@ -18,7 +18,7 @@ import { isPaused } from './process-info.js';
 import type { LocalSystem } from './processes.js';
 import { type LocalBroker, type LocalNode, type LocalState, readState, stoppedMeanwhileError } from './state.js';
 
-const ledgerOf = (stateDirectory: string): Ledger => new Ledger(join(stateDirectory, 'faults', 'in-force'));
+export const ledgerOf = (stateDirectory: string): Ledger => new Ledger(join(stateDirectory, 'faults', 'in-force'));
 
 /** Returns the broker of that name, or undefined if there is none, as for the name of a node. */
 const brokerNamed = (state: LocalState, name: string): LocalBroker | undefined =>

@@ -7,7 +7,7 @@ export {
   checkShardAndNodeCounts,
   readBootstrappedCluster,
 } from './bootstrap-settings.js';
-export { localFaultTarget } from './fault-target.js';
+export { ledgerOf, localFaultTarget } from './fault-target.js';
 export { readMembership, recordAdded, recordNodeRemoved } from './membership.js';
 export { findNatsServer, installNatsServer } from './nats-server.js';
 export { isClusterRunning, memberNodeIds, removeNodeFromState, startMissingNodes, startNode } from './nodes.js';

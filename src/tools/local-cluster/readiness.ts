@@ -139,7 +139,10 @@ async function checkReadiness(state: LocalState, connect: Connect): Promise<Loca
     }
   } catch (error) {
     if (!isRingraftError(error)) throw error;
-    const isStarting = error.code === 'UNREACHABLE' && error.fields.subject === mapSubject(state.cluster);
+    // A node that responds has no cluster map until the founding nodes have met.
+    const isStarting =
+      error.code === 'NO_LEADER' ||
+      (error.code === 'UNREACHABLE' && error.fields.subject === mapSubject(state.cluster));
     return {
       unmetConditions: [isStarting ? 'the nodes are starting' : error.message],
       failure: error.message,

@@ -138,7 +138,7 @@ async function createTarget({ client, name, timeoutMs }: TargetDeps, info: JetSt
     (setting) => setting.name in settings && !hasSettingType(setting, settings[setting.name]),
   );
   if (invalidSetting !== undefined) {
-    const advice = `create ${name} with kvctl bucket create --ordered and the source's history and TTL, and run this again`;
+    const advice = `create ${name} with kvctl bucket create --kind ordered and the source's history and TTL, and run this again`;
     throw new RingraftError(
       'BAD_REQUEST',
       `cannot copy the source's ${invalidSetting.name}, which must be ${invalidSetting.expected}. Instead, ${advice}`,

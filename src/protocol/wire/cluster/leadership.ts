@@ -40,7 +40,7 @@ export type LeadersView = {
 const reasonTexts = {
   fits: 'spreading the leaders would gain nothing at this load',
   load: 'one node was saturated',
-  replicas: 'no healthy node has a replica of every shard',
+  replicas: 'the shards are divided among the nodes, so no single node can lead them all',
   zones: 'no node in the preferred zone or region has a replica of every shard',
   level: `packing requires feature level ${levelFor('packedLeaders')}`,
   pending: 'the manager packs the leaders once no replica is moving',

@@ -1,11 +1,17 @@
 /** kvctl bucket: `ls`, `config` and `rm`, and the list of all subcommands in help order. */
-import { fetchBucket, runBucketCommand, toBucketDescription } from '../../../client/admin/index.js';
+import { fetchBucket, runBucketCommand } from '../../../client/admin/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import { fetchMapWithFallback } from '../connection/without-majority.js';
 import { flag } from '../frame/arguments.js';
 import { defineCommand } from '../frame/command.js';
 import { askConfirmation } from '../frame/confirm.js';
-import { bucketOperand, bucketTable, parseBucketSettings, settingOptions } from '../options/bucket-settings.js';
+import {
+  bucketFields,
+  bucketOperand,
+  bucketTable,
+  parseBucketSettings,
+  settingOptions,
+} from '../options/bucket-settings.js';
 import { printBucket, showBucket } from './bucket/bucket-details.js';
 import { create } from './bucket/create.js';
 import { index } from './bucket/index.js';
@@ -22,7 +28,7 @@ const ls = defineCommand({
     const buckets = allBuckets.filter(({ isRemoved }) => !isRemoved);
     const { columns, rows } = bucketTable(buckets);
     await context.print(
-      { cluster: context.cluster, epoch, buckets: buckets.map(toBucketDescription) },
+      { cluster: context.cluster, epoch, buckets: buckets.map(bucketFields) },
       context.table(columns, rows),
     );
   },
@@ -60,17 +66,16 @@ const rm = defineCommand({
     const { io, timeoutMs } = context;
     const client = await context.connect();
     if (!args.yes) {
-      const { bucket } = await fetchBucket(client, context.cluster, name, timeoutMs);
-      const question = `Permanently delete bucket ${name} (id ${bucket.id}) and all its data?`;
-      if (!(await askConfirmation(io, question))) {
+      // Throws for a missing bucket, before the user is asked about it.
+      await fetchBucket(client, context.cluster, name, timeoutMs);
+      if (!(await askConfirmation(io, `permanently delete bucket ${name} and all its data`))) {
         io.err.write('nothing was removed\n');
         return io.signal.aborted ? exitCodes.interrupted : exitCodes.error;
       }
     }
     const { bucket, epoch } = await runBucketCommand(client, { op: 'removeBucket', name }, timeoutMs);
     const data = { cluster: context.cluster, epoch, name, id: bucket.id, removed: true };
-    const line = `bucket ${name} (id ${bucket.id}) is removed (epoch ${epoch})\n`;
-    await context.print(data, line);
+    await context.printLine(data, `removed bucket ${name}`);
     return exitCodes.ok;
   },
 });

@@ -1,7 +1,7 @@
 /** kvctl mirror: the subcommands that create and change a mirror, and the list of all subcommands in help order. */
 import { formatDuration, RingraftError } from '../../../base/index.js';
 import { formatBytes, formatTime } from '../../../base/text/index.js';
-import { describeDuplicates, fetchBucket, toBucketDescription } from '../../../client/admin/index.js';
+import { describeDuplicates, fetchBucket } from '../../../client/admin/index.js';
 import {
   caughtUpMessage,
   createMirror,
@@ -19,7 +19,7 @@ import { choice, flag, option } from '../frame/arguments.js';
 import { defineCommand } from '../frame/command.js';
 import { askConfirmation } from '../frame/confirm.js';
 import type { Context } from '../frame/context.js';
-import { bucketOperand } from '../options/bucket-settings.js';
+import { bucketFields, bucketOperand } from '../options/bucket-settings.js';
 import { status } from './mirror/status.js';
 
 async function mirrorCommandDeps(context: Context): Promise<MirrorCommandDeps> {
@@ -68,7 +68,7 @@ const create = defineCommand({
       ? `replication begins once each site mirrors the other. If you have not yet, run this at the other site:\n  kvctl mirror create ${bucket} --from <this cluster>${name === bucket ? '' : ` --source ${name}`}`
       : 'kvctl mirror status shows the progress';
     const line = `bucket ${name} follows bucket ${bucket} of ${from}; ${nextStepText}\n`;
-    const data = { cluster: context.cluster, epoch: created.epoch, bucket: toBucketDescription(created.bucket) };
+    const data = { cluster: context.cluster, epoch: created.epoch, bucket: bucketFields(created.bucket) };
     await context.print(data, line);
   },
 });
@@ -144,8 +144,9 @@ const resync = defineCommand({
     refuseLeaderlessResync(bucket);
     const { from, bucket: source } = bucket.mirror;
     const orderedNote = bucket.ordered === true ? ' The bucket is ordered, so it is emptied first.' : '';
-    const question = `Replace the data of ${name} with the current data of bucket ${source} of ${from}? Keys that exist only in the mirror are permanently deleted.${orderedNote}`;
-    if (!args.yes && !(await askConfirmation(io, question))) {
+    const action = `replace the data of ${name} with the current data of bucket ${source} of ${from}`;
+    const consequence = `Keys that exist only in the mirror are permanently deleted.${orderedNote}`;
+    if (!args.yes && !(await askConfirmation(io, action, consequence))) {
       io.err.write('nothing was changed\n');
       return io.signal.aborted ? exitCodes.interrupted : exitCodes.error;
     }

@@ -2,11 +2,17 @@
 import { RingraftError } from '../../../base/index.js';
 import type { Io } from '../../terminal/index.js';
 
-/** Returns whether the user confirms. Throws BAD_REQUEST, suggesting `--yes`, if standard input is not a terminal. */
-export async function askConfirmation(io: Io, question: string): Promise<boolean> {
-  if (io.in.isTTY !== true)
-    throw new RingraftError('BAD_REQUEST', `${question} Standard input is not a terminal, so pass --yes to confirm`);
-  io.err.write(`${question} [y/N] `);
+/**
+ * Returns whether the user confirms. Throws BAD_REQUEST, suggesting `--yes`, if standard input is not a terminal. `action`
+ * completes "this would", and `consequence` is a whole sentence.
+ */
+export async function askConfirmation(io: Io, action: string, consequence?: string): Promise<boolean> {
+  const consequenceText = consequence === undefined ? '' : ` ${consequence}`;
+  if (io.in.isTTY !== true) {
+    const advice = 'Standard input is not a terminal, so pass --yes to confirm';
+    throw new RingraftError('BAD_REQUEST', `this would ${action}.${consequenceText} ${advice}`);
+  }
+  io.err.write(`${action.charAt(0).toUpperCase()}${action.slice(1)}?${consequenceText} [y/N] `);
   const reply = await readFirstLine(io);
   return /^y(es)?$/i.test(reply.trim());
 }

@@ -1,5 +1,6 @@
 /** Turns the failure of a command into an error message and an exit code. */
 import { isDiskFullError, isRingraftError, messageOf, type RingraftError } from '../../../base/index.js';
+import { requestOptions } from '../../../protocol/operations/index.js';
 import { bucketOperations } from '../../security/index.js';
 import { escapeKeepingLines, exitCodeOf, exitCodes, type Io, json } from '../../terminal/index.js';
 
@@ -7,7 +8,8 @@ export class UsageError extends Error {}
 
 export const operandAdvice = 'If it is an argument, put it after --';
 
-export const unknownOutcomeMessage = 'outcome unknown: it may have taken effect, or may still do so';
+/** It precedes the cause, because it decides what the user may do next. */
+export const unknownOutcomePrefix = 'outcome unknown (it may have taken effect, or may still do so): ';
 
 /**
  * For an unknown bucket, node or shard, suggests the command that lists the existing ones. An application that is denied
@@ -20,6 +22,17 @@ function adviceFor(error: RingraftError): string {
   return missingKind === 'bucket' || missingKind === 'node' || missingKind === 'shard'
     ? `; \`kvctl ${missingKind} ls\` lists the ${missingKind}s`
     : '';
+}
+
+const noConditionsMessage =
+  'a leaderless bucket cannot check a condition, because no node sees every write. To replace only the values that you have read, pass the context from `kvctl get KEY -o json` to `kvctl put --context`';
+
+/** A leaderless bucket refuses an option under its name in the API, which the user has not typed. */
+export function leaderlessRefusalText({ message }: RingraftError): string | undefined {
+  // Nodes up to release 0.3 send no field for the option, so the wording of these refusals is protocol.
+  const option = requestOptions.find(({ name, leaderlessRefusal }) => message === `${name} ${leaderlessRefusal}`);
+  if (option?.isCondition) return noConditionsMessage;
+  return option?.flag && `--${option.flag.name} ${option.leaderlessRefusal}`;
 }
 
 const errnoMessages: Readonly<Record<string, string>> = {
@@ -49,11 +62,12 @@ export function reportFailure(error: unknown, io: Io, wantsJson: boolean): numbe
     const message = withExplainedDenial(error);
     // With `isPartlyStored`, the failed step of an import certainly had no effect; `happened` is `unknown` only because
     // of the import's earlier writes.
-    const effectText =
-      error.fields.isPartlyStored === true ? 'the records stored so far remain' : unknownOutcomeMessage;
-    const outcomeText = happened === 'unknown' ? ` (${effectText})` : '';
+    const isPartlyStored = error.fields.isPartlyStored === true;
+    const prefix = happened === 'unknown' && !isPartlyStored ? unknownOutcomePrefix : '';
+    const suffix = isPartlyStored ? ' (the records stored so far remain)' : '';
+    const text = `${prefix}${escapeKeepingLines(leaderlessRefusalText(error) ?? message)}${suffix}`;
     if (wantsJson) io.err.write(json({ error: { code, message, happened } }));
-    else io.err.write(`kvctl: ${code}: ${escapeKeepingLines(message)}${outcomeText}${adviceFor(error)}\n`);
+    else io.err.write(`kvctl: ${code}: ${text}${adviceFor(error)}\n`);
     return exitCodeOf(error);
   }
   if (error instanceof UsageError || (error as Error).name === 'YError') {

@@ -77,11 +77,16 @@ const lookUpHint = (hints: Readonly<Record<string, string>>, name: string): stri
 
 const addBucketHint = 'To add a bucket, use kvctl bucket create NAME';
 const lockHint = 'Put the command after --, as in kvctl lock NAME -- ls -l';
+const replicasHint =
+  'All buckets have the replication factor of the cluster. To change it, use kvctl cluster set replication=N';
+const fixedKindHint = 'The kind of a bucket is chosen once, with kvctl bucket create NAME --kind KIND';
 
 /** Returns what to type instead of an option that `command` does not have, or undefined if nothing is known. */
 export function hintForOption(option: string, command: string): string | undefined {
   if (command === 'lock' && !option.startsWith('--')) return lockHint;
   if (command === 'add' && ['--history', '--replicas', '--storage'].includes(option)) return addBucketHint;
+  if (command.startsWith('bucket ') && ['--replicas', '--replication'].includes(option)) return replicasHint;
+  if (command === 'bucket config' && option === '--kind') return fixedKindHint;
   if (command === 'del' && ['-f', '--force'].includes(option)) return 'Leave it out, or use --yes with --prefix';
   // These commands listen on a port of their own.
   if (['ui', 'exporter', 'up', 'init'].includes(command) && lookUpHint(foreignOptionHints, option) === serverHint)
@@ -107,6 +112,12 @@ export const hintForExtraArgument = (command: string): string | undefined => loo
 
 export const hintForMissingArgument = (command: string): readonly string[] =>
   command === 'add' ? [addBucketHint] : [];
+
+/** For a word that is none of an option's choices. */
+export const hintForInvalidChoice = (option: string, word: string): string =>
+  option === 'mode' && ['ordered', 'sharded'].includes(word)
+    ? `. For that kind of bucket, use kvctl bucket create NAME --kind ${word}`
+    : '';
 
 export const hintForMissingValue = (option: string, command: string): string =>
   option === 'prefix' ? `, as in kvctl ${command} --prefix PREFIX` : '';

@@ -7,7 +7,13 @@ import { shellQuote } from '../../../base/text/index.js';
 import { isOperand, type NamedArgument, spellingsOf } from './arguments.js';
 import { type CliCommand, usageOf } from './command.js';
 import { operandAdvice } from './failure.js';
-import { hintForExtraArgument, hintForMissingArgument, hintForMissingValue, hintForOption } from './foreign-syntax.js';
+import {
+  hintForExtraArgument,
+  hintForInvalidChoice,
+  hintForMissingArgument,
+  hintForMissingValue,
+  hintForOption,
+} from './foreign-syntax.js';
 import { isSwitch } from './switches.js';
 
 export type FailedCommandLine = {
@@ -73,9 +79,11 @@ export function usageErrorMessage(message: string, line: FailedCommandLine): str
   const [, optionWithoutValue] = /^Not enough arguments following: (.*)/.exec(message) ?? [];
   if (optionWithoutValue !== undefined)
     return `${withDashes(optionWithoutValue)} requires a value${hintForMissingValue(optionWithoutValue, command)}`;
-  const [, name, invalidValue, choices = ''] = /Argument: (\S+), Given: (.*), Choices: (.*)/.exec(message) ?? [];
-  if (name !== undefined)
-    return `invalid ${withDashes(name)} ${invalidValue}: must be one of ${choices.replaceAll('"', '')}`;
+  const [, name, invalidValue = '', choices = ''] = /Argument: (\S+), Given: (.*), Choices: (.*)/.exec(message) ?? [];
+  if (name !== undefined) {
+    const hint = hintForInvalidChoice(name, invalidValue.replaceAll('"', ''));
+    return `invalid ${withDashes(name)} ${invalidValue}: must be one of ${choices.replaceAll('"', '')}${hint}`;
+  }
   const [, firstOption, secondOption = ''] = /^Arguments (\S+) and (\S+) are mutually exclusive/.exec(message) ?? [];
   if (firstOption !== undefined)
     return `${withDashes(firstOption)} cannot be combined with ${withDashes(secondOption)}`;

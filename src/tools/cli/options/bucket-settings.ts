@@ -13,8 +13,25 @@ import { type Argument, type Arguments, choice, operand, option, optionalFlag } 
 
 export const bucketOperand = operand('Bucket name');
 
+export const bucketKinds = ['sharded', 'ordered', 'leaderless'] as const;
+
+export type BucketKind = (typeof bucketKinds)[number];
+
+export const kindOf = ({ mode, ordered }: Pick<RequestedBucketSettings, 'mode' | 'ordered'>): BucketKind =>
+  mode === 'leaderless' ? 'leaderless' : ordered === true ? 'ordered' : 'sharded';
+
+/** A bucket as `-o json` shows it. */
+export const bucketFields = (bucket: MapBucket) => ({ ...toBucketDescription(bucket), kind: kindOf(bucket) });
+
+/** The help of the settings that `--kind` stands for. */
+const kindSettingHelp: { readonly [Name in BucketSetting['name']]?: string } = {
+  mode: 'What reads do without a majority: consistent fails, and available returns values that may be stale. leaderless means --kind leaderless',
+  ordered: 'The same as --kind ordered',
+};
+
 function optionOf(setting: BucketSetting): Argument {
-  const { kind, flag: name, alias, help, words = [], isBasic } = setting;
+  const { kind, flag: name, alias, words = [], isBasic } = setting;
+  const help = kindSettingHelp[setting.name] ?? setting.help;
   // The variable of an uncommon setting means something else, or nothing, to other commands and buckets.
   const rules = { name, alias, ignoresEnvironment: !isBasic };
   if (kind === 'boolean') return optionalFlag(help, rules);
@@ -67,11 +84,13 @@ export function bucketTable(buckets: readonly MapBucket[]) {
       { name: 'ID', right: true },
       { name: 'NAME' },
       ...settings.map(({ column = '', kind }) => ({ name: column, right: kind === 'count' })),
+      { name: 'KIND' },
     ],
     rows: bucketViews.map((bucket) => [
       bucket.id,
       bucket.name,
       ...settings.map((setting) => settingText(bucket, setting)),
+      kindOf(bucket),
     ]),
   };
 }
@@ -89,6 +108,7 @@ export function bucketSettingRows(bucket: MapBucket): readonly (readonly [string
   return [
     ['name', bucket.name],
     ['id', String(bucket.id)],
+    ['kind', kindOf(bucket)],
     ...settings.map((setting) => [setting.flag, settingText(bucketView, setting)] as const),
   ];
 }

@@ -4,7 +4,7 @@ import { shellQuote } from '../../../base/text/index.js';
 import type { Settled } from '../../../client/core/index.js';
 import { escapeToOneLine, exitCodeOf, exitCodes } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
-import { unknownOutcomeMessage } from '../frame/failure.js';
+import { leaderlessRefusalText, unknownOutcomePrefix } from '../frame/failure.js';
 import { keyFields } from './key-options.js';
 
 /** Throws BAD_REQUEST for options that apply to a single key only. */
@@ -42,9 +42,9 @@ export async function reportKeyOutcomes<T>(
       const { error } = outcome;
       if (!isRingraftError(error)) throw error;
       const { code, message, happened } = error;
-      const unknownOutcomeText = happened === 'unknown' ? ` (${unknownOutcomeMessage})` : '';
+      const prefix = happened === 'unknown' ? unknownOutcomePrefix : '';
       items.push({ ...keyFields(key), error: { code, message, happened } });
-      reportError(error, `${code}: ${shellQuote(name)}: ${message}${unknownOutcomeText}`);
+      reportError(error, `${code}: ${prefix}${shellQuote(name)}: ${leaderlessRefusalText(error) ?? message}`);
       continue;
     }
     const { item, isMissing } = itemOf(outcome.result);

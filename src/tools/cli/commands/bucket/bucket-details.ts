@@ -1,12 +1,12 @@
 /** Prints the details of one bucket. */
 
 import { formatBytes, formatCount } from '../../../../base/text/index.js';
-import { type BucketSize, fetchBucket, toBucketDescription } from '../../../../client/admin/index.js';
+import { type BucketSize, fetchBucket } from '../../../../client/admin/index.js';
 import type { MapBucket } from '../../../../protocol/wire/index.js';
 import type { BucketQuotaUsage, BucketReplicas, IndexProgress } from '../../../health/index.js';
 import { bucketReplicasLines } from '../../diagnostics/replica-differences.js';
 import type { Context } from '../../frame/context.js';
-import { bucketSettingRows } from '../../options/bucket-settings.js';
+import { bucketFields, bucketSettingRows } from '../../options/bucket-settings.js';
 
 /** What is known of a bucket besides its settings. Each part is shown only if the caller has fetched it. */
 export type BucketDetails = {
@@ -30,7 +30,7 @@ export async function printBucket(
   const { cluster } = context;
   const kind = bucket.merging === undefined ? 'led' : 'leaderless';
   const replicaLines = replicas === undefined ? [] : bucketReplicasLines(replicas, kind);
-  const bucketView = toBucketDescription(bucket);
+  const bucketView = bucketFields(bucket);
   const indexLines =
     indexes?.map(indexLine) ??
     (bucketView.indexes ?? []).map(({ name, on, unique }) => `${name} over ${on}${uniquenessText(unique)}`);

@@ -1,19 +1,56 @@
 /** kvctl bucket create: creates a bucket, which is a separate key space. */
-import { createBucketIfMissing, runBucketCommand, toBucketDescription } from '../../../../client/admin/index.js';
+import { RingraftError } from '../../../../base/index.js';
+import { createBucketIfMissing, runBucketCommand } from '../../../../client/admin/index.js';
 import { CallDeadline } from '../../../../client/core/index.js';
-import { flag } from '../../frame/arguments.js';
+import { bucketSettingList, type RequestedBucketSettings } from '../../../../protocol/wire/index.js';
+import { choice, flag } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
-import { bucketOperand, parseBucketSettings, settingOptions } from '../../options/bucket-settings.js';
+import {
+  type BucketKind,
+  bucketFields,
+  bucketKinds,
+  bucketOperand,
+  kindOf,
+  parseBucketSettings,
+  settingOptions,
+} from '../../options/bucket-settings.js';
 
 const singleServerWarning =
   'kvctl: this cluster has only one nats-server, so a client that cannot reach it can neither read nor write. ' +
   'To keep leaderless buckets available during a partition, run a nats-server beside each node\n';
+
+/** Adds the settings that `--kind` stands for. Throws BAD_REQUEST if other options contradict them. */
+function withKind(settings: RequestedBucketSettings, kind: BucketKind): RequestedBucketSettings {
+  const { mode, ordered, ...otherSettings } = settings;
+  const contradiction = (option: string): RingraftError =>
+    new RingraftError('BAD_REQUEST', `--kind ${kind} cannot be combined with ${option}. Leave one of them out`);
+  if (ordered !== undefined && ordered !== (kind === 'ordered'))
+    throw contradiction(ordered ? '--ordered' : '--no-ordered');
+  if (mode !== undefined && (mode === 'leaderless') !== (kind === 'leaderless')) throw contradiction(`--mode ${mode}`);
+  if (kind === 'leaderless') return { ...otherSettings, mode: kind };
+  return { ...otherSettings, ...(mode && { mode }), ...(kind === 'ordered' && { ordered: true }) };
+}
+
+/** The manager would refuse these too, but in the terms of its API. */
+function refuseSettingsOfOtherKinds(settings: RequestedBucketSettings): void {
+  for (const { name, flag: option, isLeaderless, needs } of bucketSettingList) {
+    const isGiven = isLeaderless ? settings[name] !== undefined : needs === 'ordered' && Boolean(settings[name]);
+    const requiredKind = isLeaderless ? 'leaderless' : 'ordered';
+    if (isGiven && kindOf(settings) !== requiredKind)
+      throw new RingraftError('BAD_REQUEST', `--${option} requires --kind ${requiredKind}`);
+  }
+}
 
 export const create = defineCommand({
   name: 'create',
   describe: 'Create a bucket; it is usable immediately',
   args: {
     name: bucketOperand,
+    kind: choice(
+      'sharded spreads the keys over all shards; ordered keeps them in one, with one sequence of revisions; leaderless accepts writes on both sides of a partition. Cannot be changed later',
+      bucketKinds,
+      { defaultDescription: '"sharded"', requiresValue: true, ignoresEnvironment: true },
+    ),
     ...settingOptions,
     ifMissing: flag('Succeed if the bucket exists and has the given settings; other settings are not compared'),
   },
@@ -24,26 +61,29 @@ export const create = defineCommand({
       "limit the value size, and reserve a fifth of each node's cache",
     ],
     ['kvctl bucket create pages --max-bytes 1GiB --evict', 'a cache that evicts keys when it is full'],
-    ['kvctl bucket create likes --mode leaderless --merge counter', 'counters that stay writable during a partition'],
+    ['kvctl bucket create config --kind ordered --history 10', 'one order of all changes, as in JetStream KV'],
+    ['kvctl bucket create likes --kind leaderless --merge counter', 'counters that stay writable during a partition'],
   ],
   async run(context, args) {
-    const { name } = args;
-    const settings = parseBucketSettings(args);
-    const { io, timeoutMs } = context;
+    const { name, kind } = args;
+    const givenSettings = parseBucketSettings(args);
+    const settings = kind === undefined ? givenSettings : withKind(givenSettings, kind);
+    // With --if-missing, the settings may describe a part of an existing bucket of any kind.
+    if (!args.ifMissing) refuseSettingsOfOtherKinds(settings);
+    const { timeoutMs } = context;
     const client = await context.connect();
     const ensureResult = args.ifMissing
       ? await createBucketIfMissing(client, name, settings, new CallDeadline(context.clock, timeoutMs))
       : undefined;
     const { bucket, epoch } =
       ensureResult ?? (await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs));
-    const created = ensureResult && { created: ensureResult.isCreated };
-    const data = { cluster: context.cluster, epoch, bucket: toBucketDescription(bucket), ...created };
     const didExist = ensureResult?.isCreated === false;
-    const terminalLine = didExist ? `bucket ${name} already exists\n` : `created bucket ${name}\n`;
-    // Scripts may read the id and the epoch from this line, so its form is fixed.
-    const scriptLine = `bucket ${name} ${didExist ? 'exists already and ' : ''}has id ${bucket.id} (epoch ${epoch})\n`;
-    const line = io.out.isTTY === true ? terminalLine : scriptLine;
-    await context.print(data, line);
+    // No setting stands for `sharded`, so the comparison of the settings cannot find this difference.
+    if (didExist && kind !== undefined && kindOf(bucket) !== kind)
+      throw new RingraftError('CONFLICT', `bucket ${name} already exists, and is ${kindOf(bucket)}, not ${kind}`);
+    const created = ensureResult && { created: ensureResult.isCreated };
+    const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket), ...created };
+    await context.printLine(data, didExist ? `bucket ${name} already exists` : `created bucket ${name}`);
     if (bucket.mode === 'leaderless' && client.hasSingleServer) context.remark(singleServerWarning);
   },
 });

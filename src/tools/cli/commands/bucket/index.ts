@@ -1,16 +1,11 @@
 /** kvctl bucket index: creates or drops a secondary index, which `kvctl find` queries. */
 import { RingraftError } from '../../../../base/index.js';
-import {
-  createUniqueIndex,
-  runBucketCommand,
-  toBucketDescription,
-  type UniqueIndexCommand,
-} from '../../../../client/admin/index.js';
+import { createUniqueIndex, runBucketCommand, type UniqueIndexCommand } from '../../../../client/admin/index.js';
 import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
 import { flag, operand, optionalOperand } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { bucketOperand } from '../../options/bucket-settings.js';
+import { bucketFields, bucketOperand } from '../../options/bucket-settings.js';
 import { warnOfMistypedBucketValues } from '../listing/index-type-warnings.js';
 
 export const index = defineCommand({
@@ -55,10 +50,10 @@ export const index = defineCommand({
     const command = path === undefined ? { op: 'dropIndex' as const } : { op: 'createIndex' as const, on: path };
     const request = { ...command, name, index: indexName };
     const { bucket, epoch } = await runBucketCommand(client, request, timeoutMs);
-    const data = { cluster: context.cluster, epoch, bucket: toBucketDescription(bucket) };
+    const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket) };
     const line = isDrop
-      ? `dropped index ${indexName} of bucket ${name} (epoch ${epoch})\n`
-      : `index ${indexName} of bucket ${name} is being built; kvctl bucket info ${name} shows the progress (epoch ${epoch})\n`;
+      ? `dropped index ${indexName} of bucket ${name}\n`
+      : `index ${indexName} of bucket ${name} is being built; kvctl bucket info ${name} shows the progress\n`;
     await context.print(data, line);
     if (path !== undefined) await warnOfMistypedBucketValues(context, name, path);
     return exitCodes.ok;
@@ -74,8 +69,8 @@ async function buildUniqueIndex(context: Context, command: UniqueIndexCommand): 
   const result = await createUniqueIndex(client, command, { clock, signal, timeoutMs, onProgress }).finally(gauge.stop);
   if (result === undefined) return exitCodes.interrupted;
   const { bucket, epoch } = result;
-  const data = { cluster: context.cluster, epoch, bucket: toBucketDescription(bucket) };
-  const line = `index ${command.index} of bucket ${command.name} is unique (epoch ${epoch})\n`;
+  const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket) };
+  const line = `index ${command.index} of bucket ${command.name} is unique\n`;
   await context.print(data, line);
   await warnOfMistypedBucketValues(context, command.name, command.on);
   return exitCodes.ok;

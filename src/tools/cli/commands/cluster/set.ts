@@ -65,9 +65,9 @@ export const set = defineCommand({
     if (warnings.length > 0) await write(io.err, warningLines(warnings, colorsFor(io.err, io.env)));
     // The change is committed, so the command succeeds even if no manager responds now.
     const settings = (await tryFetchView(client, timeoutMs))?.settings ?? null;
-    await context.print(
-      { cluster: context.cluster, epoch, set, settings },
-      `epoch ${epoch}${settings === null ? '' : `: ${settingsLine(settings)}`}\n`,
-    );
+    // Scripts look for the label at the beginning of this line, so a pipe gets it as released.
+    const scriptLine = `epoch ${epoch}${settings === null ? '' : `: ${settingsLine(settings)}`}`;
+    const line = io.out.isTTY === true ? `set ${args.settings.join(' ')}` : scriptLine;
+    await context.printLine({ cluster: context.cluster, epoch, set, settings }, line);
   },
 });

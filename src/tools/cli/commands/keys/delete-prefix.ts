@@ -70,7 +70,7 @@ export async function deleteWithPrefix(
   if (
     matchCount > 0 &&
     !isConfirmed &&
-    !(await askConfirmation(io, `Permanently remove ${description} from bucket ${bucket}?`))
+    !(await askConfirmation(io, `permanently remove ${description} from bucket ${bucket}`))
   ) {
     io.err.write('nothing was removed\n');
     return io.signal.aborted ? exitCodes.interrupted : exitCodes.error;

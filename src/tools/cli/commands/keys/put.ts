@@ -49,7 +49,8 @@ async function putSeveral(context: Context, args: PutArgs, words: readonly strin
   await warnIfArgumentIsBucket(context, names[0] as string, 'a key');
   // An unquoted value of several words looks like several keys.
   if (context.io.err.isTTY === true && outcomes.every(({ ok }) => ok)) {
-    context.io.err.write(`stored ${names.length} keys: ${escapeToOneLine(formatShortList(names.map(shellQuote)))}\n`);
+    const namesText = escapeToOneLine(formatShortList(names.map(shellQuote)));
+    context.io.err.write(`stored ${names.length} keys: ${namesText}. To store one value with spaces, quote it\n`);
   }
   return reportKeyOutcomes(context, { names, keys, outcomes }, (writeResult) => ({
     item: writeResultFields(writeResult),

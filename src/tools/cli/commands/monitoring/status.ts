@@ -16,9 +16,11 @@ import {
   type NodeStatus,
   namedMemoryParts,
   type ReplicaDifference,
+  type StandbyObstacle,
   type StrayNode,
   usesScopedSubjects,
 } from '../../../../protocol/wire/index.js';
+import { describeFault, type LedgerEntry } from '../../../faults/index.js';
 import {
   type ClusterVerdict,
   type CredentialFinding,
@@ -40,7 +42,7 @@ import {
   straysOf,
   verdictOf,
 } from '../../../health/index.js';
-import { commandLineFor, readMembership, serverUrlsText } from '../../../local-cluster/index.js';
+import { commandLineFor, ledgerOf, readMembership, serverUrlsText } from '../../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
 import { findingText } from '../../diagnostics/findings.js';
 import { duplicateClustersText } from '../../diagnostics/stray-findings.js';
@@ -231,7 +233,13 @@ type StatusObservation = {
   readonly report: StatusReport;
   readonly conditions: ReadonlyMap<NodeId, NodeCondition>;
   readonly unknownShards: readonly number[];
+  /** The faults that `kvctl fault` has injected into a local cluster. */
+  readonly faults: readonly LedgerEntry[];
+  readonly doesNatsRefuseStandby: boolean;
 };
+
+/** These last until the settings of NATS change. The others are choices of the operator, or follow from another problem. */
+const refusalsOfNats: readonly (StandbyObstacle | undefined)[] = ['leafRefused', 'subscriptionLimit'];
 
 /** Short, because it delays every `status` of a cluster below the feature level of scoped subjects. */
 const clusterDiscoveryMs = 250;
@@ -295,6 +303,8 @@ async function fetchStatus(context: Context): Promise<StatusObservation> {
     report,
     conditions: new Map(map.nodes.map(({ id, condition }) => [id, condition])),
     unknownShards: shardsInUnknownState(health),
+    faults: localCluster === undefined ? [] : ledgerOf(context.stateDirectory).list(),
+    doesNatsRefuseStandby: health.nodes.some(({ status }) => refusalsOfNats.includes(status?.reception?.obstacle)),
   };
 }
 
@@ -351,28 +361,48 @@ function verdictLine(verdict: ClusterVerdict, colors: Colors): string {
   return `${headline.replace(/^\w+:/, (word) => color(word))}\n`;
 }
 
-type StatusSections = { readonly withShards: boolean; readonly withMemory: boolean };
+type StatusSections = { readonly withShards: boolean; readonly withMemory: boolean; readonly isVerbose: boolean };
 
-function render(
-  { report, conditions, unknownShards }: StatusObservation,
-  { withShards, withMemory }: StatusSections,
-  colors: Colors,
-): string {
-  const { cluster, leaderless, nodes, shards, findings } = report;
-  const reachText = unknownShards.length === 0 ? '' : ' within reach';
-  const leadersText = `${shards.length - leaderless} of ${shards.length} shards have a leader${reachText}`;
+const receiversLine = ({ receivers }: StatusReport): string => `receivers: ${receivers.message}\n`;
+
+/** What `--verbose` adds below the tables. */
+function detailLines({ report, unknownShards }: StatusObservation): string {
+  const { cluster, clusterId, leaderless, nodes, shards } = report;
+  const noLeadersText = unknownShards.length === 0 ? 'none' : 'none within reach';
   return [
-    verdictLine(report.verdict, colors),
-    `cluster ${cluster}, ${leadersText}\n`,
-    formatNodeTable(nodes, conditions, colors),
-    withMemory ? memoryTable(nodes, colors) : memoryLine(nodes),
     // The message describes the cluster map, which cannot change without a majority and may name stopped nodes.
-    `leaders: ${leaderless === shards.length ? `none${reachText}` : report.leaders.message}\n`,
-    `receivers: ${report.receivers.message}\n`,
+    `leaders: ${leaderless === shards.length ? noLeadersText : report.leaders.message}\n`,
+    receiversLine(report),
     engineLine(nodes),
     compactionDebtLine(nodes),
-    report.clusterId === null ? '' : `cluster id: ${report.clusterId}\n`,
+    `cluster name: ${cluster}\n`,
+    clusterId === null ? '' : `cluster id: ${clusterId}\n`,
+  ].join('');
+}
+
+/** The details that need attention although they are no findings, and so are shown without `--verbose` too. */
+const urgentDetailLines = ({ report, doesNatsRefuseStandby }: StatusObservation): string =>
+  (doesNatsRefuseStandby ? receiversLine(report) : '') +
+  compactionDebtLine(report.nodes.filter(({ compactionDebt }) => compactionDebt?.isBehind));
+
+const faultLine = ({ id, spec }: LedgerEntry, colors: Colors): string =>
+  `${colors.yellow('injected fault:')} ${describeFault(spec)}. To end it, run \`kvctl fault heal ${id}\`\n`;
+
+function render(
+  observation: StatusObservation,
+  { withShards, withMemory, isVerbose }: StatusSections,
+  colors: Colors,
+): string {
+  const { report, conditions, unknownShards, faults } = observation;
+  const { nodes, shards } = report;
+  const findings = report.findings.filter(({ severity }) => isVerbose || severity !== 'notice');
+  return [
+    verdictLine(report.verdict, colors),
+    formatNodeTable(nodes, conditions, colors),
+    withMemory ? memoryTable(nodes, colors) : isVerbose ? memoryLine(nodes) : '',
+    isVerbose ? detailLines(observation) : urgentDetailLines(observation),
     withShards ? formatShardTable(shards, unknownShards, colors) : '',
+    ...faults.map((fault) => faultLine(fault, colors)),
     ...findings.map((finding) => findingLine(finding, colors)),
   ].join('');
 }
@@ -409,12 +439,20 @@ export const status = defineCommand({
     check: flag('Exit with the verdict: 0 if healthy, 1 if degraded, 5 if down'),
     shards: flag('Also list every shard with its replicas'),
     memory: flag('Show a breakdown of the memory use of every node'),
+    verbose: flag(
+      'Also show the placement of leaders, the nodes that receive requests, the cluster id and the last backup',
+      { alias: 'v' },
+    ),
   },
+  examples: [
+    ['kvctl status', 'show the verdict, the nodes and any problems'],
+    ['kvctl status --check', 'for a monitoring script: the exit code is the verdict'],
+  ],
   async run(context, args) {
     const { out, env } = context.io;
     const observation = await fetchStatus(context);
     const { report } = observation;
-    const sections = { withShards: args.shards, withMemory: args.memory };
+    const sections = { withShards: args.shards, withMemory: args.memory, isVerbose: args.verbose };
     await context.print(report, () => render(observation, sections, colorsFor(out, env)));
     if (!context.wantsJson) printStartAdvice(context);
     return args.check ? verdictExitCodes[report.verdict.state] : exitCodeOf(report);

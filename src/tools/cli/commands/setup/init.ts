@@ -165,7 +165,7 @@ async function createSecuredCluster(context: Context, args: InitArgs, directory:
   else if (existingConfig !== undefined) context.io.err.write(`securing the cluster of ${context.configPath}\n`);
   if (jetstreamManagesBuckets === true) {
     context.io.err.write(
-      'note: jetstreamManagesBuckets is left out, because it would let applications remove their buckets. Create buckets for JetStream KV clients with `kvctl bucket create NAME --ordered`\n',
+      'note: jetstreamManagesBuckets is left out, because it would let applications remove their buckets. Create buckets for JetStream KV clients with `kvctl bucket create NAME --kind ordered`\n',
     );
   }
   const state = {

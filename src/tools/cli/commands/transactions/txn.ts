@@ -32,8 +32,13 @@ function resultText({ op, found, value, number, bytes }: TransactionOutcome): st
   return op === 'delete' ? 'removed' : 'found';
 }
 
-async function printResult(context: Context, { succeeded, results }: TransactionResult): Promise<void> {
-  const verdict = succeeded ? 'succeeded\n' : 'not succeeded: a comparison does not hold\n';
+async function printResult(
+  context: Context,
+  { succeeded, results }: TransactionResult,
+  hasElse: boolean,
+): Promise<void> {
+  const effect = hasElse ? 'the else part ran' : 'nothing was changed';
+  const verdict = succeeded ? 'succeeded\n' : `a comparison is false, so ${effect}\n`;
   const columns = [{ name: 'OPERATION' }, { name: 'KEY' }, { name: 'REVISION', right: true }, { name: 'RESULT' }];
   const rows = results.map((result) => [
     operationName(result.op),
@@ -95,7 +100,8 @@ export const txn = defineCommand({
     const { request } = parsed;
     const options = { timeoutMs: context.timeoutMs, ...(requestId === undefined ? {} : { requestId }) };
     const result = await client.transact(context.args.bucket, request, options);
-    await printResult(context, result);
-    return result.succeeded || request.else?.length ? exitCodes.ok : exitCodes.conflict;
+    const hasElse = (request.else?.length ?? 0) > 0;
+    await printResult(context, result, hasElse);
+    return result.succeeded || hasElse ? exitCodes.ok : exitCodes.conflict;
   },
 });

@@ -68,15 +68,61 @@ test('create and config send the settings that were given, in the units of the m
   const bare = client();
   const { out } = await bucket(['create', 'sessions'], bare);
   t.deepEqual(orders(bare), [{ op: 'createBucket', name: 'sessions' }]);
-  t.is(out.toString(), 'bucket sessions has id 2 (epoch 10)\n');
+  t.is(out.toString(), 'created bucket sessions\n');
   const off = client();
   await bucket(['config', 'sessions', '--ttl', '0', '--max-value', '0', '--cache-share', '0'], off);
   t.deepEqual(orders(off), [{ op: 'configureBucket', name: 'sessions', ttlMs: 0, maxValueBytes: 0, cacheShare: 0 }]);
 });
 
-test('at a terminal, create says plainly what it did', async (t) => {
-  const { out } = await kvctl(['bucket', 'create', 'sessions', '--cluster', 'test'], { client: client(), isTTY: true });
-  t.is(out.toString(), 'created bucket sessions\n');
+test('--kind stands for the settings of that kind', async (t) => {
+  for (const [options, settings] of [
+    ['--kind sharded', {}],
+    ['--kind ordered --mode available', { ordered: true, mode: 'available' }],
+    ['--kind ordered --ordered', { ordered: true }],
+    ['--kind leaderless --merge set', { mode: 'leaderless', merge: 'set' }],
+  ] as const) {
+    const fake = client();
+    const { code, err } = await bucket(['create', 'b', ...options.split(' ')], fake);
+    t.is(code, 0, err);
+    t.deepEqual(orders(fake), [{ op: 'createBucket', name: 'b', ...settings }], options);
+  }
+});
+
+test('a mistake about the kind is refused with the option to use', async (t) => {
+  const fake = client();
+  for (const [line, expected] of [
+    ['create b --kind sharded --ordered', /--kind sharded cannot be combined with --ordered/],
+    ['create b --kind ordered --no-ordered', /--kind ordered cannot be combined with --no-ordered/],
+    ['create b --kind ordered --mode leaderless', /--kind ordered cannot be combined with --mode leaderless/],
+    ['create b --kind leaderless --mode available', /--kind leaderless cannot be combined with --mode available/],
+    ['create b --mode ordered', /use kvctl bucket create NAME --kind ordered/],
+    ['create b --merge set', /--merge requires --kind leaderless/],
+    ['create b --marker-ttl 1m', /--marker-ttl requires --kind ordered/],
+    ['create b --replicas 3', /kvctl cluster set replication=N/],
+    ['config b --kind ordered', /kind of a bucket is chosen once/],
+  ] as const) {
+    const { code, err } = await bucket(line.split(' '), fake);
+    t.is(code, 2, line);
+    t.regex(err, expected);
+  }
+  t.deepEqual(orders(fake), []);
+});
+
+test('the kind of a bucket is shown, and --if-missing compares it', async (t) => {
+  const log = aBucket({ id: bucketId(4), name: 'log', ordered: true });
+  const fake = client(new RingraftError('CONFLICT', 'bucket log already exists'));
+  const respond = fake.onManage;
+  fake.onManage = (request) =>
+    request.op === 'map' ? { map: { ...map, buckets: [aBucket(), log] } } : respond(request);
+  const printed = async (line: string) => String((await bucket(line.split(' '), fake)).out);
+  t.regex(await printed('ls'), / KIND\n.* sharded\n.* ordered\n$/);
+  t.like(JSON.parse(await printed('ls -o json')), { buckets: [{ kind: 'sharded' }, { kind: 'ordered' }] });
+  t.regex(await printed('info log'), /^kind +ordered$/m);
+  t.is(await printed('create log --kind ordered --if-missing'), 'bucket log already exists\n');
+  t.like(await bucket(['create', 'log', '--kind', 'sharded', '--if-missing'], fake), {
+    code: 4,
+    err: 'kvctl: CONFLICT: bucket log already exists, and is ordered, not sharded\n',
+  });
 });
 
 test('changes are announced on request, and the output shows where', async (t) => {
@@ -103,7 +149,7 @@ test('changes are announced on request, and the output shows where', async (t) =
     t.is((await bucket(wrong, fake)).code, 2, wrong.join(' '));
   t.is(orders(fake).length, 4);
   const list = (await bucket(['ls'], fake)).out.toString();
-  t.regex(list, /CACHE +ANNOUNCE\n.* no\n.* yes\n$/);
+  t.regex(list, /CACHE +ANNOUNCE +KIND\n.* no +sharded\n.* yes +sharded\n$/);
   t.regex((await bucket(['info', 'loud'], fake)).out.toString(), /\nannounce +yes\n/);
   const { buckets } = JSON.parse((await bucket(['ls', '-o', 'json'], fake)).out.toString());
   t.deepEqual(
@@ -130,9 +176,9 @@ test('the same commands create, change and show a leaderless bucket', async (t) 
   t.is(
     (await bucket(['ls'], fake)).out.toString(),
     [
-      'ID  NAME     MODE        LEVEL         TTL   MAX VALUE         CACHE   MERGE  W  R  STRICT',
-      " 1  default  consistent  linearizable  none  the node's limit  common  -      -  -  -",
-      " 4  carts    leaderless  quorum        none  the node's limit  common  set    3  1  yes",
+      'ID  NAME     MODE        LEVEL         TTL   MAX VALUE         CACHE   MERGE  W  R  STRICT  KIND',
+      " 1  default  consistent  linearizable  none  the node's limit  common  -      -  -  -       sharded",
+      " 4  carts    leaderless  quorum        none  the node's limit  common  set    3  1  yes     leaderless",
       '',
     ].join('\n'),
   );
@@ -172,9 +218,9 @@ test('ls, info and config without options show the existing buckets, and change 
   t.is(
     list.out.toString(),
     [
-      'ID  NAME      MODE        LEVEL         TTL   MAX VALUE         CACHE',
-      " 1  default   consistent  linearizable  none  the node's limit  common",
-      ' 2  sessions  consistent  linearizable  1h    64KiB             0.2',
+      'ID  NAME      MODE        LEVEL         TTL   MAX VALUE         CACHE   KIND',
+      " 1  default   consistent  linearizable  none  the node's limit  common  sharded",
+      ' 2  sessions  consistent  linearizable  1h    64KiB             0.2     sharded',
       '',
     ].join('\n'),
   );
@@ -234,8 +280,8 @@ test('at a terminal only a yes confirms', async (t) => {
     const told: string[] = [];
     const err = { write: (text: string) => told.push(text) > 0 } as unknown as NodeJS.WritableStream;
     const io = { out: err, err, in: input, env: {}, signal: new AbortController().signal };
-    const response = await askConfirmation(io, 'Really?');
-    t.deepEqual(told, ['Really? [y/N] ']);
+    const response = await askConfirmation(io, 'remove it');
+    t.deepEqual(told, ['Remove it? [y/N] ']);
     return response;
   };
   for (const yes of [['y\n'], ['yes\n'], ['Y\n'], ['ye', 's\nno\n']]) t.true(await asked(...yes), yes.join('|'));

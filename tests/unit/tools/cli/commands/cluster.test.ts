@@ -290,6 +290,8 @@ test('set takes either spelling of a name, durations, sizes, lists and switches'
 
 test('set prints the epoch and the current settings', async (t) => {
   const client = clusterWith(aView(threeNodes(), { settings: { ...defaultClusterSettings, maxMoves: 8 } }));
+  const atTerminal = await kvctl(['cluster', 'set', 'maxMoves=8', '--cluster', 'test'], { client, isTTY: true });
+  t.is(atTerminal.out.toString(), 'set maxMoves=8\n');
   t.regex((await cluster(['set', 'maxMoves=8'], client)).out.toString(), /^epoch 43: downAfter=1m maxMoves=8 /);
   const json = JSON.parse((await cluster(['set', 'maxMoves=8', '-o', 'json'], client)).out.toString());
   t.like(json, { epoch: 43, set: { maxMoves: 8 }, settings: { maxMoves: 8 } });

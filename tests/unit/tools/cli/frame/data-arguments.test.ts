@@ -163,6 +163,9 @@ test('a write that finds no leader says what to check', async (t) => {
 
 test('at a terminal, a command on several keys names them', async (t) => {
   const options = { client: new FakeClient(), errIsTTY: true };
-  t.is((await kvctl(['put', 'greeting', 'hello', 'big', 'world'], options)).err, 'stored 2 keys: greeting, big\n');
+  t.is(
+    (await kvctl(['put', 'greeting', 'hello', 'big', 'world'], options)).err,
+    'stored 2 keys: greeting, big. To store one value with spaces, quote it\n',
+  );
   t.is((await kvctl(['del', 'big', 'greeting'], options)).err, 'deleted 2 keys of bucket default: big, greeting\n');
 });

@@ -1,6 +1,7 @@
 /** Goal: a usage error gives one line on standard error and the right exit code, before anything is sent. */
 import test from '#ava';
 import { type ErrorCode, RingraftError } from '../../../../../src/base/index.js';
+import { requestOptionTable } from '../../../../../src/protocol/operations/request-options.js';
 import { FakeClient, fakeServerEnv, kvctl } from '../../../../support/fakes/fake-client.js';
 
 test('a command line that is wrong ends with exit code 2, and no command runs', async (t) => {
@@ -134,7 +135,23 @@ test('a write whose outcome is unknown says so', async (t) => {
   client.failure = new RingraftError('TIMEOUT', 'no answer', { happened: 'unknown' });
   t.regex(
     (await kvctl(['put', 'k', 'v'], { client })).err,
-    /\(outcome unknown: it may have taken effect, or may still do so\)\n$/,
+    /^kvctl: TIMEOUT: outcome unknown \(it may have taken effect, or may still do so\): no answer; /,
+  );
+});
+
+test('what a leaderless bucket refuses is named as it was typed', async (t) => {
+  const client = new FakeClient();
+  const refusalOf = async (line: string, option: 'ifValue' | 'requestId') => {
+    client.failure = new RingraftError('BAD_REQUEST', `${option} ${requestOptionTable[option].leaderlessRefusal}`);
+    return (await kvctl(line.split(' '), { client })).err;
+  };
+  t.regex(
+    await refusalOf('cas k a b', 'ifValue'),
+    /^kvctl: BAD_REQUEST: a leaderless bucket cannot check .* --context`\n$/,
+  );
+  t.regex(
+    await refusalOf('put k v --request-id 7', 'requestId'),
+    /^kvctl: BAD_REQUEST: --request-id is not for a leaderless/,
   );
 });
 

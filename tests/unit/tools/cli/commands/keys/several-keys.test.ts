@@ -60,7 +60,7 @@ test('put reports each pair that failed, stores the rest, and exits with the cod
   ];
   const late = await kvctl(['put', 'a', '1', 'b', '2'], { client });
   t.is(late.code, 6);
-  t.regex(late.err, /^kvctl: TIMEOUT: b: no answer \(outcome unknown.*\)\n$/);
+  t.regex(late.err, /^kvctl: TIMEOUT: outcome unknown \(.*\): b: no answer\n$/);
 });
 
 test('invalid pairs are refused before anything is sent', async (t) => {
@@ -98,7 +98,7 @@ test('del --prefix removes the matching keys after confirmation', async (t) => {
   const client = await filled('a/1', 'a/2', 'b/1');
   const unasked = await kvctl(['del', '--prefix', 'a/'], { client });
   t.is(unasked.code, 2);
-  t.regex(unasked.err, /Permanently remove 2 keys with prefix a\/ from bucket default\? .* --yes/);
+  t.regex(unasked.err, /this would permanently remove 2 keys with prefix a\/ from bucket default\. .* --yes/);
   const dry = await kvctl(['del', '--prefix', 'a/', '--yes', '--dry-run'], { client });
   t.deepEqual([dry.code, dry.out.toString()], [0, '2 keys with prefix a/\n']);
   t.is(keysOf(client).length, 3);
@@ -169,7 +169,7 @@ test('more keys than fit in a request are removed, and a failure says how far it
   t.deepEqual([code, out.toString()], [5, '']);
   t.regex(
     err,
-    /removed 1,000 keys before the error; run the command again to remove the rest\nkvctl: NO_LEADER: some keys were removed; then: no leader; run `kvctl status` .* \(outcome unknown.*\)\n$/,
+    /removed 1,000 keys before the error; run the command again to remove the rest\nkvctl: NO_LEADER: outcome unknown \(.*\): some keys were removed; then: no leader; run `kvctl status` .*\)\n$/,
   );
 });
 

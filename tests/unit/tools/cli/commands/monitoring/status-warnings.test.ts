@@ -47,7 +47,7 @@ test('the newest backup that a node knows is shown, as a warning after 26 hours'
     return { lastBackup: { kind: 'backup', location: '/b/', ageMs, takenAtMs: 100 * dayMs - ageMs } };
   };
   const lineOf = async (...fields: Partial<NodeStatus>[]) => {
-    const { code, text } = await status(fields);
+    const { code, text } = await status(fields, '--verbose');
     t.is(code, 0);
     return /^.*backup.*$/m.exec(text)?.[0];
   };
@@ -57,13 +57,30 @@ test('the newest backup that a node knows is shown, as a warning after 26 hours'
   t.is(await lineOf(aged(27)), 'warning: last good backup: 27 h ago, in "/b/"');
 });
 
+test('without --verbose, only what needs attention follows the verdict and the table', async (t) => {
+  const linesBelowTable = async (fields: Partial<NodeStatus>) => {
+    const [verdict = '', heading = '', ...lines] = (await status([fields])).text.trimEnd().split('\n');
+    t.regex(`${verdict}\n${heading}`, /^Healthy: .*\nNODE /);
+    return lines.slice(3).join('\n');
+  };
+  t.is(await linesBelowTable({ lastBackup: null, counters: { compactionDebtBytes: 1e6 } }), '');
+  t.is(await linesBelowTable({ reception: { role: 'receiver', obstacle: 'noLeafLink' } }), '');
+  t.regex(
+    await linesBelowTable({ reception: { role: 'receiver', obstacle: 'subscriptionLimit' } }),
+    /max_subscriptions/,
+  );
+  t.regex(await linesBelowTable({ counters: { compactionDebtBytes: 1e9, compactionBehind: 1 } }), /slows bulk writes/);
+  const lastBackup = { kind: 'backup', location: '/b/', ageMs: 2 * dayMs, takenAtMs: 0 } as const;
+  t.regex(await linesBelowTable({ lastBackup }), /^warning: last good backup/);
+});
+
 test('compaction debt is shown for the nodes that have some, and is no problem', async (t) => {
   const owing = (compactionDebtBytes: number, compactionBehind = 0) => ({
     counters: { compactionDebtBytes, compactionBehind },
   });
-  t.notRegex((await status([owing(0)])).text, /compaction/);
+  t.notRegex((await status([owing(0)], '--verbose')).text, /compaction/);
   const nodes = [owing(60e6), owing(700e6, 1)];
-  const { code, text } = await status(nodes, '--check');
+  const { code, text } = await status(nodes, '--check', '--verbose');
   t.is(code, 0);
   t.is(/^compaction.*/m.exec(text)?.[0], 'compaction debt: n1 60.0 MB, n2 700.0 MB (slows bulk writes)');
   const report = JSON.parse((await status(nodes, '-o', 'json')).text) as { nodes: { compactionDebt?: object }[] };
@@ -88,14 +105,14 @@ test('the memory of the largest node is explained, and with --memory that of eve
     { memory: { residentBytes: 222e6, heapBytes: 1, parts: rocks } },
   ];
   t.regex(
-    (await status(nodes)).text,
+    (await status(nodes, '--verbose')).text,
     /^memory of n2: program 50.* MB, .*, indexes and filters 60.* MB, other 7.* MB$/m,
   );
   const { text } = await status(nodes, '--memory');
   t.regex(text, /^NODE +PROGRAM +HEAP +VALUE CACHE .* INDEXES AND FILTERS +OTHER$/m);
   t.regex(text, /^n1 +50.* MB( +-){3} +7.* MB\nn2 +50.* 60.* MB +7.* MB\nn3( +-){9}$/m);
   t.deepEqual(JSON.parse((await status(nodes, '-o', 'json')).text).nodes[1].memoryParts, rocks);
-  t.notRegex((await status([])).text, /memory of/);
+  t.notRegex((await status([], '--verbose')).text, /memory of/);
 });
 
 test('a draining or drained node is marked in the table; the JSON fields and the exit code stay', async (t) => {

@@ -149,7 +149,10 @@ test('the reason why a drain is blocked is reported once', async (t) => {
 test('--wait-timeout ends the wait, not the drain', async (t) => {
   const { code, err } = await node(['drain', 'n2', '--wait-timeout', '3s'], clientWith([draining(1, 1)]));
   t.is(code, 6);
-  t.regex(err, /TIMEOUT: timed out after 3s: node n2 still has replicas; the drain continues in the background/);
+  t.regex(
+    err,
+    /TIMEOUT: outcome unknown \(.*\): timed out after 3s: node n2 still has replicas; the drain continues in the background/,
+  );
   const silent = clientWith([new RingraftError('NO_LEADER', 'gone')]);
   t.is((await node(['drain', 'n2', '--wait-timeout', '3s'], silent)).code, 6, 'nor does silence make it longer');
 });

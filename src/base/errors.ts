@@ -2,7 +2,7 @@
  * Operating errors: failures that can occur without a bug. There is one class, with a stable `code` and a `happened`
  * field that reports whether the operation may have taken effect.
  *
- * Each code has a row in docs/guarantees.md; a test compares the two.
+ * Each code has a row in docs/errors.md; a test compares the two.
  */
 import { isNativeError } from 'node:util/types';
 

@@ -63,10 +63,10 @@ test('the README lists every page of the manual, and CONTRIBUTING every internal
 });
 
 test('the check finds a missing page and a missing heading', (t) => {
-  t.is(brokenLinkReason('docs/guarantees.md', '#not_found'), undefined);
-  t.is(brokenLinkReason('README.md', 'docs/guarantees.md#not_found'), undefined);
-  t.regex(brokenLinkReason('docs/guarantees.md', '#nothing') ?? '', /docs\/guarantees.md has no heading #nothing/);
-  t.regex(brokenLinkReason('docs/guarantees.md', 'nowhere.md') ?? '', /there is no docs\/nowhere.md/);
+  t.is(brokenLinkReason('docs/errors.md', '#not_found'), undefined);
+  t.is(brokenLinkReason('README.md', 'docs/errors.md#not_found'), undefined);
+  t.regex(brokenLinkReason('docs/errors.md', '#nothing') ?? '', /docs\/errors.md has no heading #nothing/);
+  t.regex(brokenLinkReason('docs/errors.md', 'nowhere.md') ?? '', /there is no docs\/nowhere.md/);
   t.regex(brokenLinkReason('README.md', '../README.md') ?? '', /there is no/);
 });
 

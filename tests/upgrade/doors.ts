@@ -59,7 +59,7 @@ export async function clientDoor(url: string, build: Build): Promise<LoadDoor> {
   };
 }
 
-/** Statuses that mean "retry" (docs/guarantees.md). */
+/** Statuses that mean "retry" (docs/errors.md). */
 const retryableStatuses = ['429', '503', '504'];
 
 /**

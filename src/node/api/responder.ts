@@ -43,7 +43,7 @@ const responseBacklogError = new RingraftError(
   'this node has too many responses waiting to be sent; retry later',
 );
 
-/** Counts the error responses that tell a client that it has exceeded a limit (docs/guarantees.md). */
+/** Counts the error responses that tell a client that it has exceeded a limit (docs/limits.md). */
 class RefusalCounts {
   readonly counters = { apiBusy: 0, apiTooLarge: 0, apiBadRequests: 0, apiBucketFull: 0 };
 

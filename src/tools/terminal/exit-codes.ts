@@ -1,4 +1,4 @@
-/** Exit codes of kvctl (docs/guarantees.md). Scripts depend on them: never change one. */
+/** Exit codes of kvctl (docs/errors.md). Scripts depend on them: never change one. */
 import { type ErrorCode, isRingraftError } from '../../base/index.js';
 
 export const exitCodes = {

@@ -1,4 +1,4 @@
-/** The rows of the tables of limits in docs/guarantees.md and docs/internals/limits.md. */
+/** The rows of the tables of limits in docs/limits.md and tests/support/limits/internal-limits.md. */
 import { readFileSync } from 'node:fs';
 
 export type LimitRow = {
@@ -12,7 +12,7 @@ export type LimitRow = {
 };
 
 export function limitRows(): readonly LimitRow[] {
-  return ['docs/guarantees.md', 'docs/internals/limits.md']
+  return ['docs/limits.md', 'tests/support/limits/internal-limits.md']
     .flatMap((page) => readFileSync(page, 'utf8').split('\n\n'))
     .filter((block) => block.startsWith('| limit |'))
     .flatMap((table) => table.split('\n'))

@@ -1,5 +1,5 @@
 /**
- * A client that acquires locks and accesses the guarded resource, always with its fencing token, as docs/transactions.md
+ * A client that acquires locks and accesses the guarded resource, always with its fencing token, as docs/locks.md
  * instructs. Now and then it pauses completely, often for longer than its lease, and then continues as if nothing had
  * happened.
  *

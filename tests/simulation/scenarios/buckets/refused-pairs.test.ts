@@ -1,4 +1,4 @@
-/** Goal: the table of refused pairs in docs/internals/limits.md is true. Method: each pair that one cluster can show is tried, and compared with its row. */
+/** Goal: the table of refused pairs in tests/support/limits/internal-limits.md is true. Method: each pair that one cluster can show is tried, and compared with its row. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
@@ -21,8 +21,8 @@ const testedElsewhere = [
   'backup or archive without a key + directory with encrypted backups',
 ];
 
-function rowsOfManual(): Record<string, string> {
-  const page = readFileSync(join(packageRoot(), 'docs/internals/limits.md'), 'utf8');
+function rowsOfTable(): Record<string, string> {
+  const page = readFileSync(join(packageRoot(), 'tests/support/limits/internal-limits.md'), 'utf8');
   const [section = ''] = /## Features that are refused together.*?(?:\n## |$)/s.exec(page) ?? [];
   const rows = [...section.matchAll(/^\| (.+?) \| (.+?) \| `(\w+)` \|/gm)];
   const pairs = rows.map(([, one, other, code]) => [`${one} + ${other}`, code as string] as const);
@@ -82,7 +82,7 @@ test(
       );
       codes[pair] = await s.wait(refusal);
     }
-    t.deepEqual(codes, rowsOfManual());
+    t.deepEqual(codes, rowsOfTable());
   }),
 );
 

@@ -16,7 +16,7 @@ import type { WriteLoad } from './write-load.js';
 const sharedKeys = ['hot-1', 'kept-1', 'kept-2'];
 /** No order is promised for this long after the cluster has reached the level, as a new one has just done. */
 const transitionMs = 2000;
-/** A write that NATS delays for longer may be overtaken, because the receiver leaves the slow path (docs/guarantees.md). */
+/** A write that NATS delays for longer may be overtaken, because the receiver leaves the slow path (docs/internals/protocol.md). */
 const maxNatsDelayMs = 50;
 
 export class WriteOrderLoad {

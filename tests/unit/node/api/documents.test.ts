@@ -1,5 +1,5 @@
 /**
- * Goal: docs/guarantees.md, docs/api.md and docs/internals/protocol.md match the code.
+ * Goal: docs/errors.md, docs/api.md and docs/internals/protocol.md match the code.
  * Method: tables and protobuf blocks are compared with the sources, in both directions.
  */
 import { readFileSync } from 'node:fs';
@@ -23,7 +23,7 @@ import {
 import { exitCodeOf } from '../../../../src/tools/terminal/exit-codes.js';
 
 const read = (...path: string[]): string => readFileSync(join(process.cwd(), ...path), 'utf8');
-const errors = read('docs', 'guarantees.md');
+const errors = read('docs', 'errors.md');
 const api = read('docs', 'api.md');
 const protocol = read('docs', 'internals', 'protocol.md');
 
@@ -32,14 +32,14 @@ const errorRows = [...errors.matchAll(/^\| <a id="(\w+)"><\/a>([A-Z_]+) \| (.+) 
   ([, anchor = '', code = '', facts = '']) => ({ anchor, code, facts: facts.split(' | ') }),
 );
 
-test('docs/guarantees.md has one row per code, in source order', (t) => {
+test('docs/errors.md has one row per code, in source order', (t) => {
   t.deepEqual(
     errorRows.map(({ code }) => code),
     [...errorCodes],
   );
 });
 
-test('every error of docs/guarantees.md has all its facts, and statuses and exit codes are the real ones', (t) => {
+test('every error of docs/errors.md has all its facts, and statuses and exit codes are the real ones', (t) => {
   for (const [at, code] of errorCodes.entries()) {
     const { anchor, facts } = errorRows[at] ?? { anchor: '', facts: [] };
     const [meaning, happened, mayTryAgain, whatToDo, exitCode, status] = facts;
@@ -103,7 +103,7 @@ test('docs/api.md has every endpoint in every form, and the actual limits', (t) 
     t.regex(api, new RegExp(`^\\| ${name} \\| .+ \\| .+ \\|$`, 'm'), name);
   }
   const { maxRequests, maxBytes } = defaultLimits;
-  const limits = readFileSync('docs/internals/limits.md', 'utf8');
+  const limits = readFileSync('tests/support/limits/internal-limits.md', 'utf8');
   t.true(limits.includes(`| API requests in progress | ${maxRequests.toLocaleString('en-US')}`));
   t.true(limits.includes(`| bytes of API requests in progress | ${maxBytes / 2 ** 20} MiB`));
   t.true(api.includes(`up to ${maxPublicBatchOperations} requests as above`));

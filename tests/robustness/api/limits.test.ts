@@ -1,6 +1,6 @@
 /**
- * Goal: every limit of docs/limits.md and tests/support/limits/internal-limits.md is where its page says, a request beyond it gets the response
- * that the page names, and the node survives it within its bound on memory.
+ * Goal: every limit of docs/limits.md and tests/support/limits/internal-limits.md is where its page says, a request
+ * beyond it gets the response that the page names, and the node survives it within its bound on memory.
  * Method: one real node with `--memory`. Each row of the page has a case in tests/support/limits, which runs in a bucket of its own.
  */
 import { readFileSync } from 'node:fs';

@@ -41,7 +41,7 @@ function acceptHigherTerm(replica: RaftReplica, message: RaftMessage): boolean {
 
 /**
  * Reports the current term to a stale sender. Otherwise the sender or this replica could be stuck forever: raft-rs#84
- * (docs/internals/pitfalls.md 6).
+ * (tests/unit/pitfalls.md 6).
  */
 function rejectLowerTerm({ id, outbox, roleState }: RaftReplica, message: RaftMessage): void {
   const responseHeader = { from: id, to: message.from, term: roleState.currentTerm };

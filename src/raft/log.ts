@@ -263,7 +263,7 @@ export class RaftLog {
    * `persisted` advanced.
    *
    * (index, term) alone does not identify a state of the disk: the same entry may have been written, replaced and
-   * handed out again, with the replacement still to reach the disk in between (docs/internals/pitfalls.md 12). Writes
+   * handed out again, with the replacement still to reach the disk in between (tests/unit/pitfalls.md 12). Writes
    * are therefore matched in order, and a write does not count for entries that were replaced since.
    */
   markPersisted(index: number, term: number): boolean {

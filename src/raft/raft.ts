@@ -141,7 +141,7 @@ export class Raft {
     const { replica } = this;
     replica.advanceClock(nowMs);
     // Replica ids are never reused, so a message for another id was meant for an earlier replica
-    // (docs/internals/pitfalls.md 23).
+    // (tests/unit/pitfalls.md 23).
     if (message.to !== replica.id || !replica.rollbackAudit.admits(message)) return;
     if (!replica.quiescence.isQuiescent || replica.quiescence.admits(message, leaderContactMs))
       receiveMessage(replica, message);
@@ -385,7 +385,7 @@ export class Raft {
 
   /**
    * Reports that a batch and all earlier ones are durable. The arguments identify its last entry. Call it once for each
-   * batch that had entries, in order. Entries that were replaced since stay unconfirmed (docs/internals/pitfalls.md
+   * batch that had entries, in order. Entries that were replaced since stay unconfirmed (tests/unit/pitfalls.md
    * 12).
    */
   persisted(lastIndex: number, lastTerm: number): void {

@@ -81,7 +81,7 @@ export class RaftReplica implements RaftReplicaView {
 
   /**
    * Advances to the host's time. If that clock jumps backwards, the real elapsed time is unknown, so the lease and the
-   * staleness bounds are discarded (docs/internals/pitfalls.md 29). The period in which votes are refused only gets
+   * staleness bounds are discarded (tests/unit/pitfalls.md 29). The period in which votes are refused only gets
    * longer, which is safe.
    */
   advanceClock(hostNowMs: number): void {

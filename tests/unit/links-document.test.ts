@@ -16,6 +16,7 @@ const pages = [
   'README.md',
   'CHANGELOG.md',
   'CONTRIBUTING.md',
+  'tests/unit/pitfalls.md',
   ...['docs', 'docs/internals', 'docs/examples/shop'].flatMap(pagesIn),
 ];
 

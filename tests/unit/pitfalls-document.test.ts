@@ -1,4 +1,4 @@
-/** Goal: docs/internals/pitfalls.md leaves no bug out and names no test that does not exist. Method: it is compared with the sources. */
+/** Goal: tests/unit/pitfalls.md leaves no bug out and names no test that does not exist. Method: it is compared with the sources. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
@@ -8,7 +8,7 @@ const count = 41;
 
 type Row = { readonly number: number; readonly bug: string; readonly where: string };
 
-const document = read('docs/internals/pitfalls.md');
+const document = read('tests/unit/pitfalls.md');
 const rows = [...document.matchAll(/^\| (\d+) \| (.+?) \| (.+) \|$/gm)].map(
   ([, number, bug = '', where = '']): Row => ({ number: Number(number), bug, where }),
 );

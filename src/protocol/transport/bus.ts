@@ -4,7 +4,7 @@
  * normal. Two messages published on one lane to one subject are not reordered.
  *
  * Lanes are separate connections, so that bulk data cannot delay a heartbeat, and a slow consumer on one lane cannot
- * drop the messages of another (docs/internals/pitfalls.md 37, 38).
+ * drop the messages of another (tests/unit/pitfalls.md 37, 38).
  */
 import type { RingraftError, Runtime } from '../../base/index.js';
 

@@ -55,7 +55,7 @@ export class Election {
         leadershipTransfer: kind === 'transfer',
       };
       // A candidate votes for itself, so its requests are sent only once that vote is durable
-      // (docs/internals/pitfalls.md 2).
+      // (tests/unit/pitfalls.md 2).
       if (preVote) outbox.send(request);
       else outbox.sendAfterPersist(request);
     }

@@ -44,7 +44,7 @@ export class LeaderTransfer {
 
   /**
    * Sends TimeoutNow. The target may act on it at any later time, so leases are forbidden for the rest of the term
-   * (docs/internals/pitfalls.md 28).
+   * (tests/unit/pitfalls.md 28).
    */
   sendTimeoutNow(to: ReplicaId): void {
     const { id, lease, outbox, roleState } = this.replica;

@@ -6,7 +6,7 @@
  *    entry that a quorum holds. No follower can have received either any earlier.
  * 2. A round or entry from before a revocation never starts a lease.
  * 3. Sending TimeoutNow forbids leases for the rest of the term, since the target may act on it at any later time
- *    (docs/internals/pitfalls.md 28).
+ *    (tests/unit/pitfalls.md 28).
  */
 import { assert } from '../../base/index.js';
 import type { RaftReplicaView } from '../replica-view.js';

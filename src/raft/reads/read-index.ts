@@ -2,7 +2,7 @@
  * ReadIndex: linearizable reads without log entries (thesis §6.4).
  *
  * Invariant: every batch of reads has its own heartbeat round, started after the reads arrived. Only responses to that
- * round or a later one release them (docs/internals/pitfalls.md 27).
+ * round or a later one release them (tests/unit/pitfalls.md 27).
  */
 import { append, assert } from '../../base/index.js';
 import type { ReadState } from '../types.js';

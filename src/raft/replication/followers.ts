@@ -49,7 +49,7 @@ export class Followers {
 
   /**
    * The last index that a member is known to hold. The leader counts only its own durable entries
-   * (docs/internals/pitfalls.md 9, 10).
+   * (tests/unit/pitfalls.md 9, 10).
    */
   readonly matchIndexOf = (id: ReplicaId): number =>
     id === this.replica.id ? this.replica.log.persisted : (this.progress.get(id)?.matchIndex ?? 0);

@@ -141,7 +141,7 @@ export class Replication {
     const { from, prevIndex, prevTerm, entries } = message;
     if (prevIndex < log.committed) {
       // A stale or duplicate append. Committed entries need no check and must not be touched
-      // (docs/internals/pitfalls.md 11).
+      // (tests/unit/pitfalls.md 11).
       this.acknowledge(from, log.committed);
       return;
     }

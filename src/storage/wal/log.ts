@@ -7,7 +7,7 @@
  * 2. At most one write is in flight. Records appended meanwhile form the next batch (group commit).
  * 3. A callback runs after its batch is durable, in the order of `commit` calls.
  * 4. A failed write poisons the log, and nothing is written afterwards: whether it reached the disk is unknowable
- *    (docs/internals/pitfalls.md 34).
+ *    (tests/unit/pitfalls.md 34).
  * 5. A segment is removed only when no group or reader needs a record in it.
  */
 import {

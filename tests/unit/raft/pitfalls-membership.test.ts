@@ -1,4 +1,4 @@
-/** Goal: the bugs in membership changes that other systems shipped do not happen here (docs/internals/pitfalls.md, 15 to 25). */
+/** Goal: the bugs in membership changes that other systems shipped do not happen here (tests/unit/pitfalls.md, 15 to 25). */
 import test from '#ava';
 import { noReplica, type ReplicaId, replicaId } from '../../../src/base/index.js';
 import type { Configuration } from '../../../src/raft/index.js';

@@ -1,4 +1,4 @@
-/** Goal: the bugs in terms, pre-votes and log positions that other systems shipped do not happen here (docs/internals/pitfalls.md). */
+/** Goal: the bugs in terms, pre-votes and log positions that other systems shipped do not happen here (tests/unit/pitfalls.md). */
 import test from '#ava';
 import { noReplica } from '../../../src/base/index.js';
 import type { Configuration, RaftMessage } from '../../../src/raft/index.js';

@@ -47,7 +47,7 @@ export class DiskHealth implements DiskFitness, TickTask {
   }
 
   /**
-   * Whether a log write does not return (docs/internals/pitfalls.md 36). The node can then neither acknowledge nor apply
+   * Whether a log write does not return (tests/unit/pitfalls.md 36). The node can then neither acknowledge nor apply
    * entries, so it ignores its peers. A leadership that no replica takes over ends at the next quorum check.
    */
   get isStalled(): boolean {

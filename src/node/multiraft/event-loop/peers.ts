@@ -4,7 +4,7 @@
  *
  * Invariants:
  * 1. A message addressed to another incarnation of this node, or sent by an earlier incarnation of the peer, is dropped
- *    (docs/internals/pitfalls.md 23).
+ *    (tests/unit/pitfalls.md 23).
  * 2. An idle link sends empty envelopes. NATS answers "no responders" for a dead peer, so it is noticed even if no group
  *    has traffic. Each wakes the peer's process, so a link gets frequent ones only where a failover would wait for them.
  * 3. Nothing is buffered for a peer while the bus is disconnected. Raft resends what still matters.

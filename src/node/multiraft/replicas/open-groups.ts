@@ -281,7 +281,7 @@ function restoreLog(
     if (wal.damage !== undefined) return { damage: wal.damage };
     if (position.appliedIndex > 0) return { damage: 'the replica has stored data, but its log is missing' };
     // A replica that was removed and not yet rebuilt must never restart with the initial configuration
-    // (docs/internals/pitfalls.md 22).
+    // (tests/unit/pitfalls.md 22).
     return canBootstrap ? bootstrapLog(localMap.current, shard) : { damage: undefined };
   }
   if (recovered.damage !== undefined) return { damage: recovered.damage };

@@ -2,7 +2,7 @@
  * Rebuilds local replicas that must not continue, because their log is damaged or a rebuild was requested.
  *
  * Such a replica may have lost acknowledged entries or votes, so it never sends a message under its id again
- * (docs/internals/pitfalls.md 23, 35; "Protocol-Aware Recovery", FAST'18). The node draws a new id, asks the shard's
+ * (tests/unit/pitfalls.md 23, 35; "Protocol-Aware Recovery", FAST'18). The node draws a new id, asks the shard's
  * leader to add it as a learner, and creates an empty replica with it. The leader brings that replica up to date and
  * swaps it for the old one (`membership.ts`).
  *

@@ -1,5 +1,5 @@
 /**
- * Goal: a hung disk costs its node the leadership and nothing else (docs/internals/pitfalls.md 36).
+ * Goal: a hung disk costs its node the leadership and nothing else (tests/unit/pitfalls.md 36).
  * Method: simulated scenarios (`scenario.ts`) in which only log writes hang.
  */
 import test from '#ava';

@@ -1,4 +1,4 @@
-/** How recovery handles truncated and corrupted logs (docs/internals/pitfalls.md 35; "Protocol-Aware Recovery", FAST'18). */
+/** How recovery handles truncated and corrupted logs (tests/unit/pitfalls.md 35; "Protocol-Aware Recovery", FAST'18). */
 import test from '#ava';
 import { randomBetween, replicaId, seededRandom } from '../../../../../src/base/index.js';
 import { testSeed as seed } from '../../../../support/seed.js';

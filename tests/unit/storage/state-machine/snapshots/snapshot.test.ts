@@ -1,5 +1,5 @@
 /**
- * Goal: snapshots are taken and installed correctly, also when either step is interrupted (docs/internals/pitfalls.md 30, 31,
+ * Goal: snapshots are taken and installed correctly, also when either step is interrupted (tests/unit/pitfalls.md 30, 31,
  * 32).
  */
 import { join } from 'node:path';

@@ -216,7 +216,7 @@ async function writeDocs(allResults: readonly RowResult[], options: Options, nat
   const results = allResults.map((row) => ({ ...row, costs: row.costs.slice(0, options.nodes.length) }));
   const text = `![Computed capacity by the number of nodes](scale-out.svg)
 
-Each cell has the computed capacity in operations a second. In brackets is the measured CPU time of the busiest node and the busiest nats-server, in µs for each operation.
+Each cell has the computed capacity in operations a second.
 
 ${formatManualTables(results, options)}
 

@@ -291,7 +291,7 @@ const quickNames = ['put@1', 'put@256', 'get@256', 'batch-put@16', 'ycsb-a@256',
 /** The workloads that the README shows. */
 const headlineNames = ['light', 'put@1', 'put@16', 'put@256', 'get@1', 'get@256', 'ycsb-a@256', 'ycsb-b@256'];
 
-/** A broad selection, for the report in docs/internals/benchmarks.md. */
+/** A broad selection, for the report in docs/internals/benchmark-report.md. */
 const pageNames = [
   'light',
   'put@1',

@@ -1,6 +1,6 @@
 /**
- * Generates the benchmark results in docs/internals/benchmarks.md, and their extracts in docs/performance.md and the
- * README. Only the text between two markers is generated.
+ * Generates the benchmark results in docs/internals/benchmark-report.md, and their extracts in docs/performance.md and
+ * the README. Only the text between two markers is generated.
  */
 import { highest, RingraftError } from '../../../src/base/index.js';
 import { formatCount } from '../../../src/base/text/index.js';
@@ -176,8 +176,6 @@ function formatMemory({ results }: WorkloadResult, systems: ComparisonMeta['syst
 
 /** The representative workloads for the manual, with labels that need no explanation. */
 const headlineLabels: Readonly<Record<string, string>> = {
-  'light-put': 'put, light load on a new cluster',
-  'light-get': 'get, light load on a new cluster',
   'put@1': 'put, one at a time',
   'put@16': 'put, 16 in flight',
   'put@256': 'put, 256 in flight',
@@ -189,6 +187,14 @@ const headlineLabels: Readonly<Record<string, string>> = {
   'txn-apart@256': 'transactions over shards, 256 in flight',
   'put@64/64KiB': 'put of 64 KiB',
 };
+
+/** The rows of the README's table, and of the table of latencies in docs/performance.md. */
+const mainWorkloads: readonly string[] = ['put@1', 'put@256', 'get@1', 'get@256', 'ycsb-a@256'];
+
+const narrowToMainWorkloads = ({ meta, workloads }: BenchmarkComparison): BenchmarkComparison => ({
+  meta,
+  workloads: workloads.filter(({ workload }) => mainWorkloads.includes(workload)),
+});
 
 /** The README's columns. Plain requests lead, because they are what a service in any language gets. */
 const headlineSystems: readonly PeerName[] = ['plain', 'application', 'etcd', 'jetstream-sync', 'jetstream'];
@@ -226,9 +232,6 @@ function headlineTable(
   return markdownTable([unit, ...headers], rows);
 }
 
-const throughputTable = ({ meta, workloads }: BenchmarkComparison, unit: string): string =>
-  headlineTable({ meta, workloads: workloads.filter(measuresThroughput) }, unit, formatRate);
-
 function busyWarnings({ machine, otherLoad }: ComparisonMeta): readonly string[] {
   const busyWarning = busyMachineWarning(machine, otherLoad);
   return busyWarning === undefined ? [] : [`**Not to be quoted:** ${busyWarning}.`];
@@ -236,9 +239,9 @@ function busyWarnings({ machine, otherLoad }: ComparisonMeta): readonly string[]
 
 /** The README's table of operations per second. */
 export function formatReadmeTable(comparison: BenchmarkComparison): string {
-  const narrowed = narrowToSystems(headlineSystems, comparison);
+  const narrowed = narrowToSystems(headlineSystems, narrowToMainWorkloads(comparison));
   const unit = `operations a second on ${narrowed.meta.machine.cores} cores`;
-  return [throughputTable(narrowed, unit), ...busyWarnings(narrowed.meta)].join('\n\n');
+  return [headlineTable(narrowed, unit, formatRate), ...busyWarnings(narrowed.meta)].join('\n\n');
 }
 
 /** The versions, the machine, and the tables of throughput and latency for docs/performance.md. */
@@ -251,9 +254,9 @@ export function formatPerformanceSummary(comparison: BenchmarkComparison): strin
     `- Versions: ${[...versions].join(', ')}.
 - Machine: ${describeMachine(machine)}.
 - Each figure is ${repeats === 1 ? 'from' : 'the median of'} ${describeRepeats(narrowed.meta)}. Ringraft has ${shards} shards.`,
-    throughputTable(narrowed, 'operations a second'),
+    headlineTable(narrowed, 'operations a second', formatRate),
     headlineTable(
-      narrowed,
+      narrowToMainWorkloads(narrowed),
       'latency in ms, median (p99)',
       (_, { p50Ms, p99Ms }) => `${formatMs(p50Ms)} (${formatMs(p99Ms)})`,
     ),

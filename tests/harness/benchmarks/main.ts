@@ -168,7 +168,7 @@ async function writeDocs(comparison: BenchmarkComparison): Promise<void> {
     drawnMetrics.push(metric);
   }
   const textByPath = new Map([
-    [join(docsDirectory, 'internals', 'benchmarks.md'), formatBenchmarksPage(comparison, drawnMetrics)],
+    [join(docsDirectory, 'internals', 'benchmark-report.md'), formatBenchmarksPage(comparison, drawnMetrics)],
     [join(docsDirectory, 'performance.md'), formatPerformanceSummary(comparison)],
     [readmePath, formatReadmeTable(comparison)],
   ]);

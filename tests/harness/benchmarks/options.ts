@@ -70,7 +70,7 @@ export const compareUsage = `npm run bench:compare -- [options]: compares Ringra
                          Debian 13 once, where older ones are installed, and unpacked into .build
   --install              install with apt what is missing even then
   --list                 list all workloads and exit
-  --docs                 write tables and charts into docs/internals/benchmarks.md, docs/performance.md and the README
+  --docs                 write the figures into docs/internals/benchmark-report.md, docs/performance.md and the README
   --from FILE            show what an earlier run printed with -o json, measure nothing
   -o json, --json        the result as one object on standard output
 

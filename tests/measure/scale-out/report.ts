@@ -60,9 +60,7 @@ export function formatSections(results: readonly RowResult[], options: LoadOptio
 
 /** The costs are those of one build. */
 export function formatManualTables(results: readonly RowResult[], options: LoadOptions): string {
-  const formatMicros = (micros: readonly number[]): string => String(Number(highest(micros).toPrecision(2)));
-  const formatCell = (cost: Cost): string =>
-    `${formatCount(Number(capacityOf(cost).toPrecision(2)))} (${formatMicros(cost.micros.nodes)}, ${formatMicros(cost.micros.servers)})`;
+  const formatCell = (cost: Cost): string => formatCount(Number(capacityOf(cost).toPrecision(2)));
   const tables = groupByLoad(results, options).map((group) =>
     markdownTable(
       [`measured with ${group.title}`, ...(results[0]?.costs ?? []).map(({ nodes }) => `${nodes} nodes`), 'growth'],

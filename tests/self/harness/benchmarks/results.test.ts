@@ -267,6 +267,19 @@ test('the performance page names versions and machine, and has throughput and la
   t.regex(text, /\| put, one at a time \| 1\.00 \(4\.00\) \|/);
 });
 
+test('a secondary workload has a row only in the throughput table of the performance page', (t) => {
+  const book = new ResultCollector();
+  for (const workload of ['put@1', 'put@16']) book.add(workload, 'application', repeat(1000), undefined);
+  const both = book.comparison(comparisonOfAll(0, 'application').meta, selectWorkloads(['put@1', 'put@16'], false));
+  const labelsIn = (text: string) => text.match(/(?<=^\| )put[^|]*(?= \|)/gm);
+  t.deepEqual(labelsIn(formatReadmeTable(both)), ['put, one at a time']);
+  t.deepEqual(labelsIn(formatPerformanceSummary(both)), [
+    'put, one at a time',
+    'put, 16 in flight',
+    'put, one at a time',
+  ]);
+});
+
 test('a faster system without a column leaves the bold to one that is shown', (t) => {
   const book = new ResultCollector();
   book.add('put@1', 'application', repeat(1000), undefined);

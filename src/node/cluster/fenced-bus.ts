@@ -1,6 +1,6 @@
 /**
  * Keeps a node's messages apart from those of other clusters with the same name, by putting the cluster id into its
- * internal subjects (docs/internals/architecture.md, "Cluster identity"). Its users name only plain subjects.
+ * internal subjects (docs/internals/recovery.md, "Cluster identity"). Its users name only plain subjects.
  *
  * Invariants:
  * 1. The node listens on the scoped subjects as soon as it knows the id.

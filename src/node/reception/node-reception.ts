@@ -1,5 +1,5 @@
 /**
- * Decides which requests a node subscribes to (docs/internals/architecture.md, "Who receives a request"). Every node
+ * Decides which requests a node subscribes to (docs/internals/cluster.md, "Who receives a request"). Every node
  * serves whatever reaches it, so the nodes need no consensus: too many subscribers cost only speed.
  *
  * Invariants:

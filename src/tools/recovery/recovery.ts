@@ -1,6 +1,6 @@
 /**
  * Forced recovery after the loss of a majority, after TiKV's online unsafe recovery and etcd's `--force-new-cluster`. The steps are in
- * docs/internals/architecture.md, "Forced recovery". A run that was interrupted at any point can be repeated.
+ * docs/internals/recovery.md, "Forced recovery". A run that was interrupted at any point can be repeated.
  */
 import {
   isRingraftError,

@@ -118,7 +118,7 @@ export function loadsOf({ map, statuses }: ClusterSurvey, violations: ViolationL
     const fairReplicas = shares[index] as number;
     const leaders = dataReplicas.filter(({ role }) => role === 'leader').length;
     const timesFair = dataReplicas.length / fairReplicas;
-    // Replica counts are integers, so the bound is rounded up (docs/internals/architecture.md).
+    // Replica counts are integers, so the bound is rounded up (docs/internals/cluster.md).
     if (dataReplicas.length > Math.ceil(maxLoadRatio * fairReplicas)) {
       violations.add(`${id} holds ${dataReplicas.length} replicas, fair were ${roundTo(fairReplicas)}`);
     }

@@ -1,6 +1,6 @@
 /**
  * Keeps a client with the cluster that serves, although strays answer on the same subjects
- * (docs/internals/architecture.md, "Strays"). Only a cluster with a majority has a manager that responds with its map.
+ * (docs/internals/recovery.md, "Strays"). Only a cluster with a majority has a manager that responds with its map.
  *
  * Invariants:
  * 1. The client leaves a cluster with an id only for one that shows a majority. A node's own client never does.

@@ -1,5 +1,5 @@
 /**
- * Chooses the nats-servers of a node's lanes (docs/internals/architecture.md, "Lanes"). All lanes leave a server that
+ * Chooses the nats-servers of a node's lanes (docs/internals/cluster.md, "Lanes"). All lanes leave a server that
  * is frozen or slow, or has fewer working routes than another. In a small cluster, the Raft lanes also meet at one
  * server, so that their messages cross no route. One node, the anchor, announces the server of its client lane.
  *

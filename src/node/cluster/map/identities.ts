@@ -1,5 +1,5 @@
 /**
- * Gives the cluster and its buckets their random identities (docs/internals/architecture.md, "Lineage"). Only the
+ * Gives the cluster and its buckets their random identities (docs/internals/recovery.md, "Lineage"). Only the
  * manager generates them, and they take effect with a change of the map, so all nodes agree on them. A cluster that was
  * bootstrapped with an id keeps it (`founding-id.ts`).
  */

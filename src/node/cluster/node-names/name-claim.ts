@@ -1,5 +1,5 @@
 /**
- * Keeps a node's name to one process (docs/internals/architecture.md, "Node names"). A starting process claims the
+ * Keeps a node's name to one process (docs/internals/recovery.md, "Node names"). A starting process claims the
  * name, and is refused if another one has it. If a pause or a partition has let two processes run, one exits when they
  * meet.
  *

@@ -1,6 +1,6 @@
 /**
  * Chooses the one node that receives JetStream writes, so that those of a connection keep their order
- * (docs/internals/architecture.md, "The receiver of JetStream writes").
+ * (docs/internals/jetstream.md, "The receiver of JetStream writes").
  *
  * Every node polls the subject of the receivers, and becomes one if none responds. That needs no majority, so each side of
  * a partition has a receiver. Two receivers are safe, because a shard's log accepts only the higher epoch (tenure.ts).

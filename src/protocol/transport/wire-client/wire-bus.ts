@@ -1,4 +1,4 @@
-/** A node's bus, on Ringraft's own reader and writer (docs/internals/architecture.md, "NATS connections"). */
+/** A node's bus, on Ringraft's own reader and writer (docs/internals/cluster.md, "NATS connections"). */
 import type { Bus, Lane } from '../bus.js';
 import type { MovableLanes } from '../lanes/movable-lane.js';
 import { NatsLane } from '../lanes/nats-lane.js';

@@ -5,7 +5,7 @@ import type { LogCommand } from '../operations.js';
 export const evictionPolicies = ['lru', 'lfu', 'fifo', 's3fifo', 'tinylfu'] as const;
 export type EvictionPolicy = (typeof evictionPolicies)[number];
 
-/** The default policy, which has the best mean hit rate in docs/internals/quotas.md. */
+/** The default policy, which has the best mean hit rate in docs/internals/resources.md. */
 export const defaultEvictionPolicy: EvictionPolicy = 's3fifo';
 
 /**

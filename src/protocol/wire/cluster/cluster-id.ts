@@ -1,5 +1,5 @@
 /**
- * The cluster id, which distinguishes clusters of the same name (docs/internals/architecture.md, "Cluster identity").
+ * The cluster id, which distinguishes clusters of the same name (docs/internals/recovery.md, "Cluster identity").
  */
 import { RingraftError, supports } from '../../../base/index.js';
 import { type ClusterMap, featureLevelOf, isLowerRecoveryRank, recoveryRankOf } from './cluster-map.js';

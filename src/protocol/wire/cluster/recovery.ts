@@ -1,6 +1,6 @@
 /**
  * The responses to the admin operation `recovery`, which forces a recovery after the loss of a majority
- * (docs/internals/architecture.md, "Forced recovery").
+ * (docs/internals/recovery.md, "Forced recovery").
  */
 import type { BucketId, IdRange, ReplicaId, ShardId } from '../../../base/index.js';
 import type { Configuration } from '../../../raft/index.js';

@@ -1,4 +1,4 @@
-/** Strays: nodes of another cluster with the same name (docs/internals/architecture.md, "Strays"). */
+/** Strays: nodes of another cluster with the same name (docs/internals/recovery.md, "Strays"). */
 import type { NodeId } from '../../../base/index.js';
 
 /** Stands for the id of a cluster that has none, because it is below feature level 15. */

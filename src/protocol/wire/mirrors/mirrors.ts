@@ -1,4 +1,4 @@
-/** Mirrors: buckets that replicate a bucket of another cluster (docs/internals/mirrors.md). */
+/** Mirrors: buckets that replicate a bucket of another cluster (docs/internals/recovery.md, "Mirrors"). */
 
 /** A key of a leaderless bucket with its state at the other site, in the nodes' storage format. */
 export type TakenKey = { readonly key: Buffer; readonly value: Buffer };

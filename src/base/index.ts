@@ -1,3 +1,4 @@
+/** Assertions, errors and identifiers; interfaces for the clock and for randomness. */
 export * from './assert.js';
 export * from './bytes.js';
 export * from './clock.js';

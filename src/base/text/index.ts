@@ -1,3 +1,4 @@
+/** Parsing and formatting of human-readable quantities and names. */
 export { decodeText, type Encoding, encodings } from './encodings.js';
 export { formatList, formatShortList } from './lists.js';
 export { parseNodeId, parseWeight, parseZone } from './nodes.js';

@@ -1,3 +1,4 @@
+/** Sends queries and admin commands to the manager, and waits for their effects. */
 export type { RequestedBucketSettings } from '../../protocol/wire/index.js';
 export { BackupReporter } from './backup-reporter.js';
 export { type BucketSize, measureBucket, measureCurrentValues } from './bucket-size.js';

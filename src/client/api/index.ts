@@ -1,3 +1,4 @@
+/** A client that uses only the NATS API, with an application's permissions. */
 export type { ResetReason } from '../../protocol/wire/index.js';
 export { connectRequests, type RequestsOptions } from './connect.js';
 export { findCluster, findClusters } from './discovery.js';

@@ -1,3 +1,4 @@
+/** Creates a client from server addresses and a cluster name. */
 export type { JetStreamEntry, JetStreamStream, StreamAddress } from '../../protocol/transport/index.js';
 export {
   type ChangePage,

@@ -1,3 +1,4 @@
+/** Lease renewal, and the locks, elections and semaphores built on leases. */
 export type { LockDeps } from './deps.js';
 export { Elected, elect, Held, type HoldOptions, leaderKey, lock, semaphore } from './held.js';
 export { KeptLease } from './kept-lease.js';

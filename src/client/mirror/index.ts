@@ -1,3 +1,4 @@
+/** Buckets that replicate a bucket of another cluster. */
 export { LocalMirrorTarget } from './cluster-target.js';
 export { createMirror, type MirrorCommandDeps } from './creation.js';
 export { isMirror, type MirroredBucket } from './metadata-keys.js';

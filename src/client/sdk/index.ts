@@ -1,3 +1,4 @@
+/** The public TypeScript client, over the direct client or the NATS API. */
 export type { ResetReason } from '../api/index.js';
 export type {
   BucketInfo,

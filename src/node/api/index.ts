@@ -1,3 +1,4 @@
+/** The NATS API: admits and parses the requests of applications, and responds to them. */
 export {
   type AdmissionTicket,
   type AdmittedRequestHandler,

@@ -1,3 +1,4 @@
+/** The cluster map, its manager, and failure detection. */
 export { isSupersededError } from '../multiraft/index.js';
 export * from './bootstrap/founding-map.js';
 export * from './cluster-node.js';

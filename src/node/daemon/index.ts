@@ -1,3 +1,4 @@
+/** The `kvd` process: data directory, flags, logging, export of traces, memory limit, multi-process mode. */
 export { CpuContention } from './cpu-contention.js';
 export * from './data-directory/disk-space.js';
 export * from './data-directory/full-disk-engine.js';

@@ -1,1 +1,2 @@
+/** Serves buckets to JetStream key-value clients. */
 export { startJetStream } from './service.js';

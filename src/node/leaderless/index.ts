@@ -1,3 +1,4 @@
+/** Leaderless buckets: CRDTs, quorum reads and writes, anti-entropy. */
 export { type ScheduledShard, ScrubSchedule, scrubDelays } from './anti-entropy/scrub-schedule.js';
 export type { SharedTombstoneCollector, SiteDots } from './anti-entropy/shared-tombstone-collector.js';
 export { lateWriteResult } from './coordinator/coordinated-request.js';

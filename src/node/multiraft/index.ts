@@ -1,3 +1,4 @@
+/** Runs all Raft replicas of a node on one event loop. */
 export type { ProcessStats } from './administration/status.js';
 export type { SystemRecord, SystemShard } from './administration/system-shard.js';
 export * from './disks/delete-reserve.js';

@@ -1,3 +1,4 @@
+/** Watches: delivers changes to waiting clients. */
 export type { SiteDots } from '../leaderless/index.js';
 export { tokenCoversDots } from './leaderless/leaderless-token.js';
 export { isLostRevision } from './ordered/lost-revisions.js';

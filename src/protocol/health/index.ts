@@ -1,3 +1,4 @@
+/** The health model: how many failures each shard tolerates, from the map and the nodes' reports. */
 export { ClusterHealth, type NotReadyReason, type StopBlocker } from './cluster-health.js';
 export { shardsWithoutQuorum } from './leaderless-quorums.js';
 export { marginText, notReadyText, shortfallText, stopBlockerText } from './reason-text.js';

@@ -1,3 +1,4 @@
+/** Secondary indexes: definitions, extraction of entries from a value, sort order. */
 export {
   type IndexConditions,
   type IndexSelection,

@@ -1,3 +1,4 @@
+/** Node metrics as Prometheus text, and the HTTP endpoint that serves them. */
 export {
   openHttpEndpoint,
   type PageHandlers,

@@ -1,3 +1,4 @@
+/** Placement of keys, shards and replicas, and rebalancing plans. */
 export * from './arcs.js';
 export { groupBy, hostOf, type PlacementNode, regionsOf, usesHostsOrRegions } from './domains.js';
 export * from './free-space.js';

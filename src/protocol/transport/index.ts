@@ -1,3 +1,4 @@
+/** The messaging interface and its NATS implementations. */
 export * from './bus.js';
 export { formatHeaders } from './connections/nats-headers.js';
 export { CredentialExpiryCheck, tlsServersOf } from './credentials/credential-check.js';

@@ -1,3 +1,4 @@
+/** The types of NATS messages and log entries. */
 export * from './admin.js';
 export * from './admin-requests.js';
 export * from './backups.js';

@@ -1,3 +1,4 @@
+/** RocksDB and LevelDB behind one interface. */
 export { type EngineType, engineTypes } from '../../base/index.js';
 export * from './choice.js';
 export { openEngine } from './choice.js';

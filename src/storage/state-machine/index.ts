@@ -1,3 +1,7 @@
+/**
+ * A key store (value cache, write pipeline, scans, expiry), and two stores built on it: the replicated state machine
+ * with its commands, sessions and snapshots, and that of leaderless buckets.
+ */
 export { type ChangedKey, type ChangeHead, ChangeRing, type ChangeRingEntry } from './changes/change-ring.js';
 export type { Removal } from './changes/removals.js';
 export type { AppliedEntry } from './commands/apply.js';

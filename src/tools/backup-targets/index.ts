@@ -1,3 +1,7 @@
+/**
+ * Backup storage, optionally encrypted: directories and S3-compatible servers (through the AWS SDK, bundled into
+ * `dist/s3`).
+ */
 import { type Clock, RingraftError, systemClock } from '../../base/index.js';
 import { DirectoryStorage } from './directory-storage.js';
 import { EncryptedStorage } from './encrypted-storage.js';

@@ -1,3 +1,4 @@
+/** Point-in-time backups of all shards, and restores. */
 export { type ArchivedPoint, ContinuousArchive } from './archive/continuous-archive.js';
 export { gapsIn } from './archive/gaps.js';
 export { pointsIn, type RestorePoint, reachablePoints } from './archive/restore-points.js';

@@ -1,3 +1,4 @@
+/** Injects partitions and other faults into local clusters. */
 export { brokerConfig } from './broker-config.js';
 export { connectFaultControl } from './control-client.js';
 export type { FaultProcesses, FaultTarget, ProcessRunState } from './fault-target.js';

@@ -1,3 +1,4 @@
+/** Health checks: the problems of a cluster, with location and severity. */
 export { findingsOf, managementProblemsOf } from './all-findings.js';
 export { type BucketQuotaUsage, bucketUsageOf } from './bucket-usage.js';
 export {

@@ -1,3 +1,4 @@
+/** Imports keys from files and other stores, and exports buckets to files. */
 export { ClusterDebtThrottle } from './cluster-debt.js';
 export { crdtKinds } from './crdt-writer.js';
 export { DistinctKeyCounter } from './distinct-keys.js';

@@ -1,3 +1,4 @@
+/** Issues operations at a fixed rate or concurrency, and records their latency. */
 export { forEachChunk } from './chunks.js';
 export { GeneratorCpuMeter } from './cpu-meter.js';
 export { classifyOperatingError, type ErrorClassifier, LoadGenerator, type LoadOperation } from './generator.js';

@@ -1,3 +1,4 @@
+/** Creates, resumes and restarts clusters on this machine. */
 export { localAdminConfig } from './access.js';
 export { type PreferredPorts, portOfUrl, portsOf, readAddress, type SavedAddress, saveAddress } from './address.js';
 export { commandLineFor } from './advice.js';

@@ -1,3 +1,4 @@
+/** The keys, certificates and NATS permissions of a secured cluster. */
 export {
   changeSecureDirectory,
   configFileOf,

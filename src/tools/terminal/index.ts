@@ -1,3 +1,4 @@
+/** Tables, colours and progress output. */
 export { type Colors, colorsFor } from './colors.js';
 export { exitCodeOf, exitCodes } from './exit-codes.js';
 export { escaperForPath, unguardedStream, withGuardedTerminals } from './guard.js';

@@ -1,3 +1,4 @@
+/** The process that runs a test cluster, and ends it when the test process ends. */
 export type {
   ClusterPlan,
   PlannedBucket,

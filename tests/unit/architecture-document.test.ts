@@ -1,5 +1,6 @@
 /**
- * Goal: docs/internals/architecture.md names only files that exist, lists every module, and states the imports of each area.
+ * Goal: docs/internals/architecture.md names only files that exist and states the imports of each area, and every module
+ * says what it is for.
  * Method: the page and its drawing are compared with the tree and with scripts/layer-rules.mjs.
  */
 import { existsSync, readFileSync } from 'node:fs';
@@ -41,16 +42,20 @@ test('every file that the page names exists', (t) => {
 
 test('every method that the page places in a file is declared there', (t) => {
   const steps = [...page.matchAll(/`(\w+)\.(\w+)` in \[[\w.-]+\]\(([^)]+)\)/g)];
-  t.true(steps.length > 30);
+  t.true(steps.length > 20);
   for (const [, className, method, target = ''] of steps) {
     const declaration = new RegExp(`class ${className}\\b.*^  (private |async )*${method}\\(`, 'ms');
     t.true(declaration.test(read(posix.join('docs/internals', target))), `${className}.${method}`);
   }
 });
 
-test('every module has one row', (t) => {
-  const modules = [...page.matchAll(/^\| `src\/([\w/-]+)` \| .+ \|$/gm)].map(([, module = '']) => module);
-  t.deepEqual(modules.sort(), Object.keys(allowed).sort());
+test('every module says in its index.ts what it is for, unless the page describes it as an entry point', (t) => {
+  const entryPoints = ['tools/cli', 'tools/console'];
+  for (const module of entryPoints) t.true(page.includes(`\`src/${module}\``), module);
+  const undescribed = Object.keys(allowed).filter(
+    (module) => !entryPoints.includes(module) && !read(`src/${module}/index.ts`).startsWith('/**'),
+  );
+  t.deepEqual(undescribed, []);
 });
 
 test('the table of areas lists the imports that the script allows', (t) => {

@@ -81,10 +81,14 @@ test('docs/internals/data-format.md lists every level with its features', (t) =>
   );
 });
 
-test('docs/internals/data-format.md lists the releases that the upgrade tests run', (t) => {
+test('docs/internals/data-format.md lists the releases that the upgrade tests run, and then this version', (t) => {
+  const { version: packageVersion } = JSON.parse(readFileSync('package.json', 'utf8')) as { version: string };
   t.deepEqual(
     tableOf('Releases').map((cells) => cells.slice(0, 3)),
-    releases.map(({ version, commit, level }) => [version, commit.slice(0, 7), String(level)]),
+    [
+      ...releases.map(({ version, commit, level }) => [version, commit.slice(0, 7), String(level)]),
+      [packageVersion.split('.', 2).join('.'), 'this version', String(newestFeatureLevel)],
+    ],
   );
 });
 

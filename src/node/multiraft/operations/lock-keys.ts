@@ -1,4 +1,4 @@
-/** The key names of locks, elections and semaphores (docs/internals/transactions.md). Each also names its lease. */
+/** The key names of locks, elections and semaphores (docs/internals/consistency.md). Each also names its lease. */
 const queueEntryPattern = /^(.*\/(?:lock|election|semaphore)\/)[^/]+$/s;
 const clientQueueEntryPattern = /\/(?:lock|election|semaphore)\/(q?[0-9a-f]{16})$/;
 

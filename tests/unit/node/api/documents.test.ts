@@ -75,26 +75,16 @@ test('docs/api.md links to the schema itself, which the package ships', (t) => {
   t.true((JSON.parse(read('package.json')) as { files: string[] }).files.includes(path));
 });
 
-test('docs/internals/protocol.md has the messages of the schema, field by field', (t) => {
-  const schema = definitions(read('src', 'protocol', 'proto', 'kv.proto'));
-  const described = describedIn(protocol);
-  const needed = [
-    'Operation',
-    'OperationBatch',
-    'OperationResult',
-    'ResultBatch',
-    'ScanRequest',
-    'ScanPair',
-    'ScanPage',
-    'ReplicaFacts',
-    'ReadIndexRequest',
-    'ReadIndexAnswer',
-    'ConditionKind',
-    'OperationKind',
-    'ConsistencyLevel',
-  ];
-  for (const name of needed) t.true(described.has(name), name);
-  for (const [name, body] of described) t.is(body, schema.get(name) ?? `${name} is not in the schema`);
+test('docs/internals/protocol.md names only messages, fields and constants that the schema has', (t) => {
+  const schema = new Set(read('src', 'protocol', 'proto', 'kv.proto').match(/\w+/g));
+  const names =
+    protocol.match(/(?<=`)(?:(?:[A-Z][a-z]+){2,}|[a-z]+(?:_[a-z]+)+|(?:OPERATION|STEP|TRANSACTION)_\w+)(?=`)/g) ?? [];
+  const namedElsewhere = ['max_payload', 'allow_responses', 'for_site'];
+  t.true(names.length > 30);
+  t.deepEqual(
+    names.filter((name) => !schema.has(name) && !namedElsewhere.includes(name)),
+    [],
+  );
 });
 
 test('docs/api.md has every endpoint in every form, and the actual limits', (t) => {

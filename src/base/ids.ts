@@ -1,5 +1,5 @@
 /**
- * Identifier types, and the terms that all folders use (docs/internals/architecture.md has more):
+ * Identifier types, and the terms that all folders use (docs/internals/glossary.md has more):
  *
  * - **node**: one `kvd` process, named by its `NodeId` (`n1`), which is also a NATS subject token.
  * - **shard**: one Raft group and the arc of the ring it owns, numbered by its `ShardId` (u16 range).

@@ -25,7 +25,6 @@ const keyCommands: readonly CommandEntry[] = [
   ['history', async () => (await import('./commands/keys/history.js')).history],
   ['revert', async () => (await import('./commands/keys/revert.js')).revert],
   ['mget', async () => (await import('./commands/keys/mget.js')).mget],
-  ['txn', async () => (await import('./commands/transactions/txn.js')).txn],
 ];
 
 const multiKeyCommands: readonly CommandEntry[] = [
@@ -33,6 +32,7 @@ const multiKeyCommands: readonly CommandEntry[] = [
   ['scan', async () => (await import('./commands/listing/scan.js')).scan],
   ['count', async () => (await import('./commands/listing/count.js')).count],
   ['find', async () => (await import('./commands/listing/find.js')).find],
+  ['txn', async () => (await import('./commands/transactions/txn.js')).txn],
   ['watch', async () => (await import('./commands/watching/watch.js')).watch],
   ['import', async () => (await import('./commands/import-export/import.js')).importCommand],
   ['export', async () => (await import('./commands/import-export/export.js')).exportCommand],
@@ -54,8 +54,12 @@ const bucketCommands: readonly CommandEntry[] = [
 const localClusterCommands: readonly CommandEntry[] = [
   ['up', async () => (await import('./commands/local/up.js')).up],
   ['down', async () => (await import('./commands/local/down.js')).down],
-  ['demo', async () => (await import('./commands/local/demo.js')).demo],
+  ['logs', async () => (await import('./commands/local/logs.js')).logs],
+];
+
+const partitionTestCommands: readonly CommandEntry[] = [
   ['fault', async () => (await import('./commands/fault.js')).fault],
+  ['demo', async () => (await import('./commands/local/demo.js')).demo],
 ];
 
 const monitoringCommands: readonly CommandEntry[] = [
@@ -107,12 +111,12 @@ const generatedEntries = (isLeaderless: boolean): readonly CommandEntry[] =>
 const groups: readonly (readonly [title: string, entries: readonly CommandEntry[]])[] = [
   ['Keys', [...keyCommands, ...generatedEntries(false)]],
   ['Many keys', multiKeyCommands],
-  ['Sets, maps and flags in leaderless buckets', generatedEntries(true)],
+  ['Leaderless data', generatedEntries(true)],
   ['Locks and leases', leaseCommands],
-  ['Buckets and backups', bucketCommands],
   ['A cluster on this machine', localClusterCommands],
+  ['Partition testing', partitionTestCommands],
   ['Monitoring', monitoringCommands],
-  ['Administration', adminCommands],
+  ['Administration', [...bucketCommands, ...adminCommands]],
 ];
 
 export const helpGroups: readonly HelpGroup[] = groups.map(([title, entries]) => ({

@@ -27,9 +27,10 @@ import {
 import { reportFailure, UsageError } from './frame/failure.js';
 import { ambiguityWarnings, translateForeignSyntax } from './frame/foreign-syntax.js';
 import { globalOptions } from './frame/global-options.js';
-import { withBriefGlobalOptions, withGroupedCommands } from './frame/help.js';
+import { firstScreen, fullHelpWords, withExamples, withGroupedCommands, withoutGlobalOptions } from './frame/help.js';
 import { checkHelpRequest } from './frame/help-requests.js';
 import { maskOperands, restoreOperand, restoreOperands, restoreOperandsInMessage } from './frame/operands.js';
+import { withSimilarBucket } from './frame/similar-bucket.js';
 import { checkSwitches, swallowedArgumentWarnings } from './frame/switches.js';
 import { refuseUnknownCommand } from './frame/unknown-command.js';
 import { usageErrorMessage } from './frame/usage-errors.js';
@@ -56,6 +57,8 @@ type ParsedCommandLine = {
   readonly takesData: boolean;
   /** True if the shell is requesting completions for the line. */
   readonly isCompleting: boolean;
+  /** True if the line asks for the list of all commands. */
+  readonly wantsFullHelp: boolean;
   /** The shell named in `kvctl completion SHELL`. */
   readonly shell: Shell | undefined;
   /** `maskedArgv` is what yargs parses. `operands` are the words hidden from it behind placeholders. */
@@ -66,7 +69,8 @@ type ParsedCommandLine = {
 async function parseCommandLine(rawArgv: readonly string[]): Promise<ParsedCommandLine> {
   const { argv: typedArgv, shell } = extractShellName(rawArgv);
   const isCompleting = typedArgv[0] === completionOption;
-  const argv = isCompleting ? typedArgv : translateForeignSyntax(typedArgv, isCommand);
+  const wantsFullHelp = typedArgv.slice(commandIndexOf(typedArgv)).join(' ') === fullHelpWords;
+  const argv = isCompleting ? typedArgv : translateForeignSyntax(wantsFullHelp ? ['--help'] : typedArgv, isCommand);
   const commandIndex = commandIndexOf(argv);
   // A word that is being completed may still become the name of another command, so load all commands.
   const commands = await loadCommands(
@@ -79,7 +83,19 @@ async function parseCommandLine(rawArgv: readonly string[]): Promise<ParsedComma
   const { visible: maskedArgv, operands } = isCompleting
     ? { visible: argv, operands: [] }
     : maskOperands(argv, declared, takesData ? firstOperandIndex : argv.length);
-  return { argv, commandIndex, commands, path, declared, takesData, isCompleting, shell, maskedArgv, operands };
+  return {
+    argv,
+    commandIndex,
+    commands,
+    path,
+    declared,
+    takesData,
+    isCompleting,
+    wantsFullHelp,
+    shell,
+    maskedArgv,
+    operands,
+  };
 }
 
 type CommandHandler = (command: CliCommand, masked: ParsedWords) => Promise<void>;
@@ -93,7 +109,7 @@ function withCommands(
 ): Argv {
   const typedNames = argv.slice(commandIndex, commandIndex + 2);
   // yargs completes no hidden option.
-  const withBriefHelp = (subParser: Argv): Argv => (isCompleting ? subParser : withBriefGlobalOptions(subParser));
+  const withBriefHelp = (subParser: Argv): Argv => (isCompleting ? subParser : withoutGlobalOptions(subParser));
   const enter = (subParser: Argv, command: CliCommand): Argv => {
     const { name, subcommands = [], run: handler } = command;
     subcommands.reduce(addCommand, withBriefHelp(declareCommand(subParser, command)));
@@ -149,8 +165,18 @@ const createParser = ({ maskedArgv, shell }: ParsedCommandLine): Argv =>
     .reduce((parser, option) => declareArgument(parser, option, true), createYargs(maskedArgv, shell))
     // kvctl's own texts are in English, so yargs must not translate its part of the help.
     .locale('en')
+    // Every value is parsed as a string, but to the user it is a number, a duration or a name.
+    .updateStrings({ string: 'value', boolean: 'flag' })
     .scriptName('kvctl')
     .usage(`${helpTitle} the command-line client for Ringraft\n\nUsage: $0 <command> [options]`);
+
+/** Completes what yargs has printed, if that is a help and not the version. */
+function finishHelp(output: string, { commands, path, wantsFullHelp }: ParsedCommandLine): string {
+  if (output.startsWith(helpTitle))
+    return wantsFullHelp ? withGroupedCommands(output, helpGroups) : firstScreen(commands, helpGroups);
+  const command = path.at(-1);
+  return command !== undefined && output.startsWith('kvctl') ? withExamples(output, command) : output;
+}
 
 /** Refuses what yargs has accepted but misread. Returns the options that the user typed, and warnings about likely slips. */
 function checkArguments(
@@ -197,7 +223,7 @@ export async function run(rawArgv: readonly string[], streams: Io, dependencies:
     try {
       exitCode = (await command.run?.(context, readArguments(command.args ?? {}, parsed, typedNames))) ?? exitCodes.ok;
     } catch (error) {
-      throw command.explainFailure?.(error, context) ?? error;
+      throw await withSimilarBucket(command.explainFailure?.(error, context) ?? error, context);
     } finally {
       await context.close();
     }
@@ -206,7 +232,7 @@ export async function run(rawArgv: readonly string[], streams: Io, dependencies:
     nameRequest = names;
   };
   const parser = withCompletion(withCommands(createParser(line), line, io.env, handle), line, requestNames)
-    .demandCommand(1, 'a command is required. See kvctl --help')
+    .demandCommand(1, `a command is required\n${firstScreen(commands, helpGroups)}`)
     .strict()
     .middleware(({ _: rawWords }) => {
       const typedWords = unmask(rawWords);
@@ -233,7 +259,7 @@ export async function run(rawArgv: readonly string[], streams: Io, dependencies:
     if (output) {
       const isScript = argv[commandIndex] === completionCommand;
       const ambiguityMessage = isCompleting || isScript ? undefined : checkHelpRequest(line, unmask(parsed._));
-      const text = output.startsWith(helpTitle) ? withGroupedCommands(output, helpGroups) : output;
+      const text = isCompleting ? output : finishHelp(output, line);
       io.out.write(`${isScript ? adaptCompletionScript(text) : text}\n`);
       if (ambiguityMessage !== undefined) throw new UsageError(ambiguityMessage);
     }

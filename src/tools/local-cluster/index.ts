@@ -9,6 +9,7 @@ export {
   readBootstrappedCluster,
 } from './bootstrap-settings.js';
 export { ledgerOf, localFaultTarget } from './fault-target.js';
+export { type LocalLogEntry, LocalLogReader, logSourcesOf } from './logs.js';
 export { readMembership, recordAdded, recordNodeRemoved } from './membership.js';
 export { findNatsServer, installNatsServer } from './nats-server.js';
 export { isClusterRunning, memberNodeIds, removeNodeFromState, startMissingNodes, startNode } from './nodes.js';

@@ -16,10 +16,10 @@ export function startProgress(
   label: string,
   total: number | undefined,
   unit: string,
+  startedMs = performance.now(),
 ): ProgressReporter {
   const formatAmount = unit === 'bytes' ? (bytes: number): string => formatBytes(Math.round(bytes)) : formatCount;
   const suffix = unit === 'bytes' ? '' : ` ${unit}`;
-  const startedMs = performance.now();
   let done = 0;
   const rate = (): number => done / Math.max(0.001, (performance.now() - startedMs) / 1000);
   const timeLeftText = (): string => (total === undefined || done === 0 ? '?' : secondsText((total - done) / rate()));

@@ -181,11 +181,11 @@ const otherDataCommands = {
 };
 
 const otherCommands =
-  'import export move-in init up down demo status ui bench metrics hot slow exporter cluster node shard autoscale mirror backup fault ring completion';
+  'import export move-in init up down demo status ui bench metrics hot slow exporter cluster node shard autoscale mirror backup fault ring completion logs';
 
 async function compareCommandLine({ doors }: DoorCluster): Promise<SurfaceComparison[]> {
   const subcommandsOf = async (...group: string[]): Promise<string[]> => {
-    const help = (await kvctl([...group, '--help'])).stdout.toString();
+    const help = (await kvctl(group.length === 0 ? ['help', 'all'] : [...group, '--help'])).stdout.toString();
     return [...help.matchAll(new RegExp(`^ {2}kvctl (${[...group, '[\\w-]+'].join(' ')})`, 'gm'))].map(
       (match) => match[1] ?? '',
     );

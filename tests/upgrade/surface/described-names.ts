@@ -109,7 +109,7 @@ export async function configurationKeys(build: Build): Promise<SurfaceNames> {
   return keysIn(configJsonSchema() as Schema, '');
 }
 
-async function helpOf({ run }: typeof cliModule, commandPath: SurfaceNames): Promise<string> {
+async function helpOf({ run }: typeof cliModule, argv: SurfaceNames): Promise<string> {
   let text = '';
   const collect = (chunk: Buffer, _encoding: string, done: () => void): void => {
     text += chunk.toString();
@@ -118,8 +118,8 @@ async function helpOf({ run }: typeof cliModule, commandPath: SurfaceNames): Pro
   // With 0 columns no line is wrapped.
   const out = Object.assign(new Writable({ write: collect }), { columns: 0 });
   const io = { out, err: out, in: Readable.from([]), env: {}, signal: new AbortController().signal };
-  const code = await run([...commandPath, '--help'], io, { version: '0' } as cliModule.CliDependencies);
-  if (code !== 0) throw new Error(`kvctl ${commandPath.join(' ')} --help: exit code ${code}\n${text}`);
+  const code = await run(argv, io, { version: '0' } as cliModule.CliDependencies);
+  if (code !== 0) throw new Error(`kvctl ${argv.join(' ')}: exit code ${code}\n${text}`);
   return text;
 }
 
@@ -131,7 +131,10 @@ async function commandsFrom(
 ): Promise<SurfaceNames> {
   const command = ['kvctl', ...commandPath].join(' ');
   const names = [command];
-  const help = await helpOf(cli, commandPath);
+  const firstHelp = await helpOf(cli, [...commandPath, '--help']);
+  // From release 0.5 on, the first help is short, and leads to the list of all commands.
+  const isShort = commandPath.length === 0 && firstHelp.includes('kvctl help all');
+  const help = isShort ? await helpOf(cli, ['help', 'all']) : firstHelp;
   const lines = help.split(/\nExamples:|\nGlobal Options: /)[0]?.split('\n') ?? [];
   // A command may only name the global options, which the help of kvctl itself describes.
   const globalOptions: SurfaceNames = help.split('\nGlobal Options: ')[1]?.match(/--[\w-]+/g) ?? [];

@@ -1,8 +1,37 @@
-/** The layout of help: the commands in groups, and a command's own options before a brief list of the global ones. */
+/**
+ * The layout of help: a first screen, the list of all commands in groups, and the help of one command. yargs lays out the
+ * arguments. It would wrap an example, which then cannot be pasted, so everything below the arguments is added here.
+ */
+import { type CliCommand, shortDescription, usageOf } from './command.js';
 import { commonOptions } from './global-options.js';
 import type { Argv } from './yargs.js';
 
 export type HelpGroup = { readonly title: string; readonly names: readonly string[] };
+
+/** The line that asks for the list of all commands. */
+export const fullHelpWords = 'help all';
+
+const firstDayNames = ['up', 'status', 'put', 'get', 'del', 'scan', 'watch', 'import', 'bucket', 'ui', 'logs', 'down'];
+
+function twoColumns(rows: readonly (readonly [string, string])[]): string {
+  const width = rows.reduce((widest, [left]) => Math.max(widest, left.length), 0);
+  return rows.map(([left, right]) => `${left.padEnd(width)}  ${right}`).join('\n');
+}
+
+/** Fits a terminal of 80 by 24: describes the commands of a first day, and names the others. */
+export function firstScreen(commands: readonly CliCommand[], groups: readonly HelpGroup[]): string {
+  const describedRows = firstDayNames
+    .flatMap((name) => commands.filter((command) => command.name === name))
+    .map((command) => [`  ${usageOf(command)}`, shortDescription(command.describe)] as const);
+  const groupRows = groups
+    .map(({ title, names }) => [title, names.filter((name) => !firstDayNames.includes(name)).join(' ')] as const)
+    .filter(([, names]) => names !== '');
+  return [
+    `Usage: kvctl <command> [options]\n${twoColumns(describedRows)}`,
+    twoColumns(groupRows),
+    `More: kvctl <command> --help, or kvctl ${fullHelpWords} (commands and global options)`,
+  ].join('\n\n');
+}
 
 const commandsTitle = '\nCommands:\n';
 
@@ -23,14 +52,25 @@ export function withGroupedCommands(help: string, groups: readonly HelpGroup[]):
 }
 
 const briefGlobalOptions = [
-  'Global Options: (see kvctl --help)',
+  `Global Options: (see kvctl ${fullHelpWords})`,
   '  -b, --bucket   -o, --output   -t, --timeout   --consistency',
   '  -s, --server   -c, --config   --cluster       --state-dir',
   '  -h, --help     --version      --key-encoding  --value-encoding',
 ].join('\n');
 
-/** Leaves the global options out of the list of a command's options, and names them at the end of its help instead. */
-export function withBriefGlobalOptions(parser: Argv): Argv {
+/** Leaves the global options out of the list of a command's options. `withExamples` names them instead. */
+export function withoutGlobalOptions(parser: Argv): Argv {
   for (const { name } of commonOptions) parser.hide(name);
-  return parser.epilogue(briefGlobalOptions);
+  return parser;
+}
+
+/** Completes the help that yargs has laid out for a command. */
+export function withExamples(help: string, { examples = [], epilogue }: CliCommand): string {
+  const exampleLines = examples.map(([commandLine, effect]) => `  ${commandLine}\n      ${effect}`);
+  return [
+    help.trimEnd(),
+    ...(examples.length === 0 ? [] : [['Examples:', ...exampleLines].join('\n')]),
+    ...(epilogue === undefined ? [] : [epilogue]),
+    briefGlobalOptions,
+  ].join('\n\n');
 }

@@ -33,6 +33,7 @@ export const foreignCommandEquivalents: Readonly<Record<string, string>> = {
   incrby: 'incr',
   info: 'bucket info NAME, or status',
   list: 'keys',
+  log: 'logs',
   'make-mirror': 'mirror create',
   member: 'node ls',
   monitor: 'watch',

@@ -68,17 +68,13 @@ export function declareArgument(parser: Argv, argument: NamedArgument, isInherit
   });
 }
 
-/** Declares a command's own arguments, and the rest of its help. */
-export function declareCommand(
-  parser: Argv,
-  { args, conflicts, examples = [], epilogue, subcommands }: CliCommand,
-): Argv {
+/** Declares a command's own arguments. */
+export function declareCommand(parser: Argv, { args, conflicts, subcommands }: CliCommand): Argv {
   const declared = namedArguments(args).filter(({ name }) => !commonOptions.some((common) => common.name === name));
   for (const argument of declared) declareArgument(parser, argument, subcommands === undefined);
   const [first, second] = (conflicts ?? []).map((conflicting) => declared.find(({ key }) => key === conflicting)?.name);
   if (first !== undefined && second !== undefined) parser.conflicts(first, second);
-  for (const [commandLine, effect] of examples) parser.example(commandLine, effect);
-  return epilogue === undefined ? parser : parser.epilogue(epilogue);
+  return parser;
 }
 
 /**

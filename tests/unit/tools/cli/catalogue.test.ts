@@ -67,7 +67,7 @@ function isInParentFile(words: string): boolean {
 
 /** The subcommands that the help of a command lists. */
 async function helpWords(words: readonly string[]): Promise<readonly string[]> {
-  const help = (await kvctl([...words, '--help'])).out.toString();
+  const help = (await kvctl(words.length === 0 ? ['help', 'all'] : [...words, '--help'])).out.toString();
   const offered = help.split(/\n(?:Examples|Global Options):/)[0]?.matchAll(/^ {2}kvctl ([a-z -]+)/gm) ?? [];
   return [...offered].map(([, found = '']) => found.trim().split(/ {2}| (?=-)/, 1)[0] as string);
 }

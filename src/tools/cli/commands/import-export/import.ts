@@ -3,7 +3,14 @@ import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
-import { bytesToMapKey, messageOf, RingraftError, withUnknownOutcome } from '../../../../base/index.js';
+import {
+  bytesToMapKey,
+  isRingraftError,
+  messageOf,
+  notInClusterError,
+  RingraftError,
+  withUnknownOutcome,
+} from '../../../../base/index.js';
 import { formatCount, pluralize } from '../../../../base/text/index.js';
 import type { JetStreamEntry } from '../../../../client/connection/index.js';
 import { parseIndexSource, uniqueValuesOf } from '../../../../protocol/indexes/index.js';
@@ -42,7 +49,7 @@ import type { Context } from '../../frame/context.js';
 import { namesOtherBucket, refuseUrls } from './file-arguments.js';
 import { deletionAdvice, importCommandLine, maxKeysInDeleteHint } from './import-command-line.js';
 import { ImportPreview, lookUpDryRunTarget, RejectedRecords } from './import-dry-run.js';
-import { type ImportArgs, importArgs, importExamples } from './import-options.js';
+import { type ImportArgs, importArgs, importEpilogue, importExamples } from './import-options.js';
 
 async function openInput(
   context: Context,
@@ -62,6 +69,31 @@ async function openInput(
   } catch (cause) {
     throw new RingraftError('BAD_REQUEST', `cannot read ${path}: ${messageOf(cause)}`, { cause });
   }
+}
+
+type ImportProgress = ProgressReporter & { finish(): void };
+
+/**
+ * Reports each chunk of the input only when the next one is read, and the last one at `finish`. A small file is read at
+ * once, and would otherwise be at 100 % before its first record is checked.
+ */
+function startImportProgress({ io }: Context, totalBytes: number | undefined): ImportProgress {
+  const startedMs = performance.now();
+  let reporter: ProgressReporter | undefined;
+  let heldBytes = 0;
+  let isStopped = false;
+  const advance = (bytes: number): void => {
+    if (heldBytes > 0 && !isStopped) {
+      reporter ??= startProgress(io, 'importing', totalBytes, 'bytes', startedMs);
+      reporter.advance(heldBytes);
+    }
+    heldBytes = bytes;
+  };
+  const stop = (): void => {
+    isStopped = true;
+    reporter?.stop();
+  };
+  return { advance, finish: () => advance(0), stop };
 }
 
 /** Passes the input through and reports its bytes to the progress bar. */
@@ -160,7 +192,7 @@ async function importFromSource(context: Context, args: ImportArgs, report: Impo
       throw new RingraftError('BAD_REQUEST', '--from-nats-kv cannot be combined with a file');
     refuseTableAndJsonOptions('a JetStream bucket', options);
     const entries = context.readJetStreamBucket(natsBucket, args.fromServer);
-    const progress = startProgress(context.io, 'importing', undefined, 'keys');
+    const progress = startImportProgress(context, undefined);
     return runImportJob(
       context,
       args,
@@ -170,7 +202,7 @@ async function importFromSource(context: Context, args: ImportArgs, report: Impo
     );
   }
   const { input, totalBytes } = await openInput(context, args.file);
-  const progress = startProgress(context.io, 'importing', totalBytes, 'bytes');
+  const progress = startImportProgress(context, totalBytes);
   try {
     const recordSource = await openRecords(withProgress(input, progress), options);
     return await runImportJob(context, args, recordSource, progress, report);
@@ -184,7 +216,7 @@ async function runImportJob(
   context: Context,
   args: ImportArgs,
   recordSource: ImportSource,
-  progress: ProgressReporter,
+  progress: ImportProgress,
   report: ImportReport,
 ): Promise<number> {
   const { err } = context.io;
@@ -298,7 +330,7 @@ async function storeImportedRecords(
   context: Context,
   args: ImportArgs,
   job: ImportJob,
-  progress: ProgressReporter,
+  progress: ImportProgress,
 ): Promise<number> {
   const { io } = context;
   const client = await context.connectKeyClient();
@@ -318,13 +350,20 @@ async function storeImportedRecords(
       ? undefined
       : new ClusterDebtThrottle(await context.connect(), context.clock, io.signal),
   });
+  const isFinished = storeResult.failure === undefined && !io.signal.aborted;
+  if (isFinished) progress.finish();
   progress.stop();
-  const balance = rowBalanceOf(job, storeResult, storeResult.failure === undefined && !io.signal.aborted);
+  const balance = rowBalanceOf(job, storeResult, isFinished);
   const { stored, present, expired } = balance;
   const mayHaveStored = stored > 0 || storeResult.hasUnknownWrites;
   if (mayHaveStored) job.onPossiblyStored();
   if (job.firstKeys.length > 0) job.notes.push(deletionAdvice(context, job.firstKeys, stored));
   const advice = mayHaveStored ? resumeAdvice(stored, storeResult, balance.putAside > 0) : 'nothing was stored';
+  // The first write has found this out, but its row is not at fault.
+  if (!mayHaveStored && isRingraftError(storeResult.failure) && storeResult.failure.fields.missing === 'bucket') {
+    io.err.write(`${advice}. To create the bucket, run \`kvctl bucket create ${context.args.bucket}\`\n`);
+    throw notInClusterError(context.cluster, 'bucket', context.args.bucket);
+  }
   if (storeResult.failure !== undefined) {
     io.err.write(balance.read === 0 ? `${advice}\n` : `${balanceText(balance)}\n${advice}\n`);
     throw storeResult.failure;
@@ -373,7 +412,7 @@ async function runDryRun(
   context: Context,
   args: ImportArgs,
   job: ImportJob,
-  progress: ProgressReporter,
+  progress: ImportProgress,
 ): Promise<number> {
   const { io } = context;
   // An invalid rate fails the dry run as it would fail the import.
@@ -398,10 +437,11 @@ async function runDryRun(
     target ? records : withoutLeaderlessFields(records),
     options,
   );
+  const failure = refusals.firstErrorOr(storeResult.failure);
+  if (failure === undefined && !io.signal.aborted) progress.finish();
   progress.stop();
   if (io.signal.aborted) return exitCodes.interrupted;
   const balance = rowBalanceOf(job, storeResult, storeResult.failure === undefined, rejects.count);
-  const failure = refusals.firstErrorOr(storeResult.failure);
   const { description } = job.recordSource;
   const previewText = (): string => escapeKeepingLines(`${description}: ${preview.text(context)}`);
   if (failure === undefined)
@@ -424,5 +464,6 @@ export const importCommand = defineCommand({
   takesData: true,
   args: importArgs,
   examples: importExamples,
+  epilogue: importEpilogue,
   run: runImport,
 });

@@ -1,8 +1,10 @@
 /** kvctl history: lists the retained versions of a key. */
 
+import { isRingraftError } from '../../../../base/index.js';
 import { formatTime } from '../../../../base/text/index.js';
 import type { KeptVersion } from '../../../../client/core/index.js';
 import { exitCodes } from '../../../terminal/index.js';
+import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { withReadAdvice } from '../../connection/without-majority.js';
 import { operand } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
@@ -34,6 +36,20 @@ const jsonItemOf = ({ value, ...version }: KeptVersion): object => ({
 const lineOf = (context: Context, { revision, op, value, purged }: KeptVersion): string =>
   `${revision}\t${purged ? 'purge' : op}${op === 'put' ? `\t${context.valueText(value)}` : ''}\n`;
 
+/** A failure to find out must not fail a read that has succeeded. */
+async function remarkIfHistoryIsOff(context: Context, key: Buffer): Promise<void> {
+  const name = context.args.bucket;
+  try {
+    const { bucket } = await lookUpBucket(context, name, key);
+    if (bucket === undefined || (bucket.history ?? 1) > 1) return;
+    context.remark(
+      `bucket ${name} keeps only the current version. To keep more from now on, run \`kvctl bucket config ${name} --history 10\`\n`,
+    );
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+  }
+}
+
 export const history = defineCommand({
   name: 'history',
   describe: 'List the retained versions of a key; oldest first',
@@ -63,6 +79,7 @@ export const history = defineCommand({
           ? versions.map((version) => lineOf(context, version)).join('')
           : context.table(columns, versions.map(rowOf)),
     );
+    if (versions.length === 1 && context.args.output !== 'raw') await remarkIfHistoryIsOff(context, key);
     return exitCodes.ok;
   },
 });

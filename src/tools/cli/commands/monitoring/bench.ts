@@ -117,6 +117,9 @@ export const bench = defineCommand({
     ['kvctl bench --rate 5000 -o json > before.json', 'save a run ...'],
     ['kvctl bench --rate 5000 --compare-to before.json', '... and compare a later run with it'],
   ],
+  epilogue:
+    'With --rate, the row "due" measures latency from the time at which an operation was scheduled, and\n' +
+    '"sent" from the time at which it was sent. Latencies cover only successful operations.',
   async run(context, args) {
     const { io, clock, version } = context;
     const earlierRunPath = args.compareTo;

@@ -8,7 +8,7 @@ import { maxPayloadConfig, messageOf, pingConfig, RingraftError } from '../../..
 import { pluralize, shellQuote } from '../../../../base/text/index.js';
 import { loadConfig, servesJetStream } from '../../../../protocol/config/index.js';
 import { defaultDomainSetting, leafAuthorization } from '../../../../protocol/wire/index.js';
-import { prepareStateDirectory } from '../../../local-cluster/index.js';
+import { prepareStateDirectory, readMembership } from '../../../local-cluster/index.js';
 import {
   applicationUser,
   changeSecureDirectory,
@@ -137,7 +137,14 @@ function refuseCreationOptions(args: InitArgs): void {
   throw new RingraftError('BAD_REQUEST', message);
 }
 
-async function createSecuredCluster(context: Context, args: InitArgs, directory: string): Promise<SecuredDirectory> {
+type CreatedDirectory = {
+  readonly secured: SecuredDirectory;
+  readonly isLocalCluster: boolean;
+  /** Whole lines for standard error, which follow the result. */
+  readonly remarks: string;
+};
+
+async function createSecuredCluster(context: Context, args: InitArgs, directory: string): Promise<CreatedDirectory> {
   const applications = parseApplications(args.app);
   const hasConfigFile = context.args.config !== undefined || existsSync(context.configPath);
   const localCandidate = findLocalClusterToSecure(context, args);
@@ -163,8 +170,9 @@ async function createSecuredCluster(context: Context, args: InitArgs, directory:
   const clusterWithPorts = args.port === undefined ? localCluster : undefined;
   if (localCluster !== undefined) context.io.err.write(`securing the local cluster in ${context.stateDirectory}\n`);
   else if (existingConfig !== undefined) context.io.err.write(`securing the cluster of ${context.configPath}\n`);
+  const remarks: string[] = [];
   if (jetstreamManagesBuckets === true) {
-    context.io.err.write(
+    remarks.push(
       'note: jetstreamManagesBuckets is left out, because it would let applications remove their buckets. Create buckets for JetStream KV clients with `kvctl bucket create NAME --kind ordered`\n',
     );
   }
@@ -184,19 +192,31 @@ async function createSecuredCluster(context: Context, args: InitArgs, directory:
       ? []
       : [...new Set([...withoutKind, ...buckets.slice(starterConfig.buckets.length).map(({ name }) => name)])];
   if (addedBuckets.length > 0) {
-    context.io.err.write(
+    remarks.push(
       `note: if the cluster lacks these buckets, add them with \`kvctl bucket create\`: ${addedBuckets.join(', ')}\n`,
     );
-  } else if (withoutKind.length > 0) context.io.err.write(`note: ${bucketsWithoutKindNote(args, withoutKind)}\n`);
-  context.io.err.write(securedJetStreamNote(config, directory));
-  return secured;
+  } else if (withoutKind.length > 0) remarks.push(`note: ${bucketsWithoutKindNote(args, withoutKind)}\n`);
+  remarks.push(securedJetStreamNote(config, directory));
+  return { secured, isLocalCluster: localCluster !== undefined, remarks: remarks.join('') };
 }
 
-function commandsAfterCreation({ directory }: SecuredDirectory, nodes: readonly string[]): readonly string[] {
+/** The file names only the founding nodes. A local cluster may have gained and lost members since. */
+function commandsAfterCreation(context: Context, { secured, isLocalCluster }: CreatedDirectory): readonly string[] {
+  const { directory } = secured;
+  const { cluster, nodes } = loadConfig(join(directory, fileNames.nodes));
+  const { added = [], removed = [] } = isLocalCluster ? readMembership(context.stateDirectory) : {};
+  const founders = nodes.filter(({ id }) => !removed.includes(id) && !added.some((node) => node.id === id));
+  const nodeOptions = [
+    ...founders.map(({ id }) => `--node ${id}`),
+    ...added.map(
+      ({ id, zone, weight }) =>
+        `--node ${id} --join --cluster ${cluster} --zone ${shellQuote(zone)} --weight ${weight}`,
+    ),
+  ];
   const quotedPath = (name: string): string => shellQuote(join(directory, name));
   return [
     `nats-server -c ${quotedPath(fileNames.server)}`,
-    ...nodes.map((id) => `kvd --config ${quotedPath(fileNames.nodes)} --node ${id}`),
+    ...nodeOptions.map((options) => `kvd --config ${quotedPath(fileNames.nodes)} ${options}`),
     `kvctl -c ${quotedPath('admin.config.json')} cluster status`,
   ];
 }
@@ -260,14 +280,15 @@ async function initSecureDirectory(context: Context, args: InitArgs, directory: 
   if (args.refresh) return refreshPermissions(context, args, directory);
   const change = parseSecureChange(args);
   if (change === undefined) {
-    const secured = await createSecuredCluster(context, args, directory);
-    const nodes = loadConfig(join(directory, fileNames.nodes)).nodes.map(({ id }) => id);
+    const created = await createSecuredCluster(context, args, directory);
+    const { secured, remarks } = created;
     const hint = `next, start a local cluster with \`${securedStartCommand(context, directory)}\`, or start each program yourself:`;
     const notes =
       secured.restartReason === 'authority'
         ? ['first stop any nats-server and nodes that use the old files: a running server still accepts the old keys']
         : [];
-    await printSecuredDirectory(context, secured, { hint, next: commandsAfterCreation(secured, nodes), notes });
+    await printSecuredDirectory(context, secured, { hint, next: commandsAfterCreation(context, created), notes });
+    context.io.err.write(remarks);
     return;
   }
   refuseCreationOptions(args);

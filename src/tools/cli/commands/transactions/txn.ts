@@ -59,6 +59,27 @@ async function readInput(context: Context, file: string | undefined): Promise<Bu
   });
 }
 
+const syntaxHelp = `A transaction has up to three parts, separated by one empty line: the comparisons, the operations
+to run if all comparisons are true, and the operations to run otherwise. A line "else" may begin the
+third part instead, which allows an empty second part. Without comparisons, give only operations.
+
+Comparisons, one per line:
+  revision(KEY), value(KEY) or number(KEY), then = != < <= > or >=, then an operand.
+  A missing key has revision 0. As in etcdctl, mod means revision, and create(KEY) = 0 tests that
+  the key does not exist.
+
+Operations, one per line:
+  get KEY, put KEY VALUE, del KEY, incr KEY [BY], append KEY VALUE, touch KEY
+  put, incr, append and touch accept --ttl, and touch without it removes the TTL. The first three
+  also accept --keep-ttl. Every write accepts --absent or --revision N.
+
+A line that ends with --bucket NAME uses a key of that bucket, and one that begins with # is a
+comment. Quote a key or value that contains spaces, or begins with a quote, a sign or two dashes:
+"..." has the escapes of JSON, and '...' has none. Input that begins with { is read as the JSON of
+a kv.txn request. Ambiguous input is refused with its line number, and nothing is sent.
+
+Exit code 4 if a comparison is false and there is no else part, or if a write's condition fails.`;
+
 export const txn = defineCommand({
   name: 'txn',
   describe: 'Run an atomic if/then/else transaction',
@@ -69,17 +90,13 @@ export const txn = defineCommand({
   },
   examples: [
     ["printf 'number(stock) > 0\\n\\nincr stock -1\\nincr sold\\n' | kvctl txn", 'sell one item if it is in stock'],
+    [
+      "printf 'value(state) = idle\\n\\nput state busy\\nelse\\nget state\\n' | kvctl txn",
+      'change a value, or show it',
+    ],
     ["printf 'put a 1\\nput b 2\\n' | kvctl txn", 'write both keys or neither'],
   ],
-  epilogue:
-    'A transaction has three parts, separated by empty lines: the comparisons, the operations to run\n' +
-    'if all comparisons are true, and the operations to run otherwise. A line `else` may start the third.\n' +
-    'Comparisons: revision(KEY), value(KEY) or number(KEY), then = != < <= > >= and an operand.\n' +
-    'A missing key has revision 0.\n' +
-    'Operations: get KEY, put KEY VALUE, del KEY, incr KEY [BY], append KEY VALUE, touch KEY.\n' +
-    'put, incr, append and touch accept --ttl. Every write accepts --absent or --revision N.\n' +
-    'A line that ends with --bucket NAME uses a key of that bucket. Quote text that contains spaces.\n' +
-    'Exit code 4 if a comparison fails and there is no else part, or if the condition of a write fails.',
+  epilogue: syntaxHelp,
   async run(context, args) {
     const text = decodeInput(await readInput(context, args.file));
     const warn = (message: string): void => context.warn(message);

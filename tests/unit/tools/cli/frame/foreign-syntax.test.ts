@@ -64,7 +64,7 @@ test('other lines change nothing, and say what to type', async (t) => {
 });
 
 test('help lists the commands in groups, and the global options once after those of a command', async (t) => {
-  const all = await printed('--help', new FakeClient());
+  const all = await printed('help all', new FakeClient());
   t.regex(all, /\nKeys:\n {2}kvctl get .*\n\nMonitoring:\n {2}kvctl status .*\n\nGlobal Options:\n/s);
   const globals = [...all.matchAll(/^ {2}(?:-\w, | {4})(--[\w-]+)/gm)].map(([, name]) => name);
   for (const line of ['get --help', 'help get', 'help bucket create', 'txn --help', 'ring plan --help']) {

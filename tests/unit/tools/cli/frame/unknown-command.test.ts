@@ -43,11 +43,18 @@ test('a value may be `help`; after a command that takes no data it requests help
   t.is(client.valueOf('k')?.toString(), 'help');
   t.is((await kvctl(['-b', 'default', 'put', 'k', 'v', 'help', 'help'], { client })).code, 0);
   t.is(client.valueOf('help')?.toString(), 'help');
-  for (const argv of [['status', 'help'], ['bucket', 'help'], ['node', 'help'], ['node', 'drain', 'help'], ['help']]) {
+  for (const argv of [
+    ['status', 'help'],
+    ['bucket', 'help'],
+    ['node', 'help'],
+    ['node', 'drain', 'help'],
+    ['help', 'all'],
+  ]) {
     const { code, out } = await kvctl(argv, { client });
     t.is(code, 0);
     t.regex(out.toString(), /Options:/, argv.join(' '));
   }
+  t.deepEqual((await kvctl(['help'])).out, (await kvctl(['--help'])).out);
 });
 
 test('surplus arguments after -- are reported as they were typed', async (t) => {

@@ -1,7 +1,8 @@
 /** Goal: a usage error gives one line on standard error and the right exit code, before anything is sent. */
 import test from '#ava';
-import { type ErrorCode, RingraftError } from '../../../../../src/base/index.js';
+import { type ErrorCode, notInClusterError, RingraftError } from '../../../../../src/base/index.js';
 import { requestOptionTable } from '../../../../../src/protocol/operations/request-options.js';
+import { aBucket, aClusterMap } from '../../../../support/builders/maps.js';
 import { FakeClient, fakeServerEnv, kvctl } from '../../../../support/fakes/fake-client.js';
 
 test('a command line that is wrong ends with exit code 2, and no command runs', async (t) => {
@@ -100,6 +101,15 @@ test('a not-found error suggests the command that lists what exists', async (t) 
   }
   client.failure = new RingraftError('NOT_FOUND', 'any text', { fields: { missing: 'bucket' } });
   t.regex((await kvctl(['get', 'k'], { client })).err, /any text; `kvctl bucket ls`/);
+});
+
+test('a mistyped bucket gets a suggestion', async (t) => {
+  const client = new FakeClient();
+  client.clusterMap = { map: aClusterMap([], [], { buckets: [aBucket({ name: 'users' })] }), leaders: [] };
+  client.failure = notInClusterError('demo', 'bucket', 'user');
+  const { code, err } = await kvctl(['get', 'k', '-b', 'user'], { client });
+  t.is(code, 3);
+  t.regex(err, /has no bucket "user" \(did you mean users\?\); `kvctl bucket ls`/);
 });
 
 test('a file that cannot be used is named, with the reason in words', async (t) => {
@@ -233,7 +243,7 @@ test('servers come from --server, then NATS_URL', async (t) => {
 });
 
 test('help and version go to standard output with exit code 0', async (t) => {
-  const help = await kvctl(['--help']);
+  const help = await kvctl(['help', 'all']);
   t.is(help.code, 0);
   for (const command of [
     'get',
@@ -267,7 +277,7 @@ test('help and version go to standard output with exit code 0', async (t) => {
 });
 
 test('help has one line per command, with its aliases, and full details for a named command', async (t) => {
-  const [, grouped = ''] = /\nKeys:\n(.*)\n\nGlobal Options:/s.exec(String((await kvctl(['--help'])).out)) ?? [];
+  const [, grouped = ''] = /\nKeys:\n(.*)\n\nGlobal Options:/s.exec(String((await kvctl(['help', 'all'])).out)) ?? [];
   for (const line of grouped.split(/\n\n[A-Z].*:\n|\n/)) t.regex(line, /^ {2}kvctl /);
   for (const words of [['cluster'], ['node'], ['shard'], ['bucket'], ['backup'], ['fault']]) {
     const help = (await kvctl([...words, '--help'])).out.toString();
@@ -275,7 +285,7 @@ test('help has one line per command, with its aliases, and full details for a na
     for (const line of list.split('\n\n', 1)[0]?.split('\n') ?? []) t.regex(line, /^ {2}kvctl /, words.join(' '));
   }
   t.regex(
-    (await kvctl(['--help'])).out.toString(),
+    (await kvctl(['help', 'all'])).out.toString(),
     /^ {2}kvctl del \[keys\.\.\] +Delete keys +\[aliases: rm, delete\]$/m,
   );
   for (const word of ['del', 'rm']) {

@@ -3,7 +3,7 @@ export { brokerConfig } from './broker-config.js';
 export { connectFaultControl } from './control-client.js';
 export type { FaultProcesses, FaultTarget, ProcessRunState } from './fault-target.js';
 export { healAll, type Injection, injectFault, nodesOf, removeFault } from './injection.js';
-export { Ledger } from './ledger.js';
+export { Ledger, type LedgerEntry } from './ledger.js';
 export { runCommand } from './netns/command-runner.js';
 export { addressOf, netnsExecPrefix, planFreeNetns, setUpNetns, tearDownNetns } from './netns/netns.js';
 export type { NetnsPlan } from './netns/netns-plan.js';

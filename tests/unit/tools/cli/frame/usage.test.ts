@@ -1,7 +1,7 @@
 /** Goal: a usage error gives one line on standard error and the right exit code, before anything is sent. */
 import test from '#ava';
 import { type ErrorCode, notInClusterError, RingraftError } from '../../../../../src/base/index.js';
-import { requestOptionTable } from '../../../../../src/protocol/operations/request-options.js';
+import { requestOptions } from '../../../../../src/protocol/operations/index.js';
 import { aBucket, aClusterMap } from '../../../../support/builders/maps.js';
 import { FakeClient, fakeServerEnv, kvctl } from '../../../../support/fakes/fake-client.js';
 
@@ -152,7 +152,10 @@ test('a write whose outcome is unknown says so', async (t) => {
 test('what a leaderless bucket refuses is named as it was typed', async (t) => {
   const client = new FakeClient();
   const refusalOf = async (line: string, option: 'ifValue' | 'requestId') => {
-    client.failure = new RingraftError('BAD_REQUEST', `${option} ${requestOptionTable[option].leaderlessRefusal}`);
+    client.failure = new RingraftError(
+      'BAD_REQUEST',
+      `${option} ${requestOptions.find(({ name }) => name === option)?.leaderlessRefusal}`,
+    );
     return (await kvctl(line.split(' '), { client })).err;
   };
   t.regex(

@@ -1,7 +1,14 @@
 /** Creates a unique index: builds it, makes all shards enforce it, and then verifies that no two keys share a value. */
 import { isRingraftError, lowest, RingraftError, withUnknownOutcome } from '../../base/index.js';
 import { countsForUniqueness, maxIndexedElements, userKeyOfIndexKey } from '../../protocol/indexes/index.js';
-import type { BucketIndex, ClusterMap, MapBucket, NodeStatus } from '../../protocol/wire/index.js';
+import {
+  type BucketIndex,
+  type ClusterMap,
+  findLiveBucket,
+  type MapBucket,
+  type NodeStatus,
+  normalizeBucket,
+} from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
 import { runBucketCommand } from './buckets.js';
 import { LongListDetector } from './long-list-detector.js';
@@ -161,6 +168,12 @@ async function makeUnique(
   });
   if (isAllUnique(duplicates))
     return runBucketCommand(client, { op: 'setUnique', name, index, unique: 'kept' }, timeoutMs);
+  // Several instances of a program may check at once. If another has found no duplicates, those seen here are gone, and
+  // that instance already relies on the constraint.
+  const { epoch, buckets } = await fetchMap(client, timeoutMs);
+  const bucket = findLiveBucket(buckets, name);
+  if (bucket?.indexes?.some((candidate) => candidate.id === id && candidate.unique === 'kept'))
+    return { bucket: normalizeBucket(bucket), epoch };
   await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'none' }, timeoutMs);
   const message = `index ${index} of bucket ${name} exists, but cannot be made unique: ${describeDuplicates(duplicates)}. Change or delete these keys, then create the index again.`;
   const { named, longLists } = duplicates;

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { messageOf } from '../../src/base/index.js';
 import { startProgress } from '../../src/tools/terminal/index.js';
-import { encodeHistory } from '../harness/checker/index.js';
+import { encodeHistory } from '../support/oracles/history-text.js';
 import { minimizeFaults, sumFaults } from './minimize-faults.js';
 import { runInMode, type SeedResult } from './mode.js';
 import { applyMutant } from './mutants/mutants.js';

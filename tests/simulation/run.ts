@@ -1,5 +1,5 @@
 /** The options and the result of one seeded run. */
-import type { OperationRecord } from '../harness/checker/index.js';
+import type { OperationRecord } from '../../src/tools/linearizability/index.js';
 import type { FeaturePreset } from './store/features.js';
 import type { zeroTransactionCounts } from './workloads/transaction-load.js';
 import type { zeroWatchCounts } from './workloads/watch-load.js';

@@ -10,7 +10,7 @@
  *   resolution of all times.
  */
 import { highest } from '../../../src/base/index.js';
-import { type ChaosOperation, isAcknowledged } from './operation.js';
+import { isAcknowledged, type RecordedOperation } from '../../../src/tools/checker/index.js';
 
 export const sides = ['majority', 'minority', 'none'] as const;
 /**
@@ -126,7 +126,7 @@ class WindowTracker {
     return { ...this.info, fromMs: this.fromMs, toMs: this.toMs };
   }
 
-  add(operation: ChaosOperation): void {
+  add(operation: RecordedOperation): void {
     const { startMs, endMs, shard, host } = operation;
     const isCalledWithin = startMs >= this.fromMs && startMs < this.toMs;
     if (isCalledWithin) this.countCall(operation);
@@ -137,7 +137,7 @@ class WindowTracker {
     }
   }
 
-  private countCall({ workload, call, outcome, host, startMs, endMs }: ChaosOperation): void {
+  private countCall({ workload, call, outcome, host, startMs, endMs }: RecordedOperation): void {
     const isOk = outcome.kind === 'ok' || outcome.kind === 'refused';
     if (isOk) this.okOperations++;
     // A probe that completed after the fault ended may have been served by the healed cluster.
@@ -224,7 +224,7 @@ export class AvailabilityTracker {
   }
 
   /** Operations must be added in order of completion. */
-  add(operation: ChaosOperation): void {
+  add(operation: RecordedOperation): void {
     this.latestMs = Math.max(this.latestMs, operation.endMs);
     if (this.activeWindows.length === 0) return;
     for (const window of this.activeWindows) window.add(operation);
@@ -245,7 +245,7 @@ export class AvailabilityTracker {
 /** Computes the same statistics from a complete history. */
 export function availabilityOf(
   faults: readonly TimedFault[],
-  operations: readonly ChaosOperation[],
+  operations: readonly RecordedOperation[],
   shards: readonly number[],
   hosts: readonly string[],
 ): readonly WindowStatistics[] {

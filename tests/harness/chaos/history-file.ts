@@ -2,21 +2,21 @@
 import { createReadStream } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { messageOf, RingraftError } from '../../../src/base/index.js';
+import type { RecordedOperation } from '../../../src/tools/checker/index.js';
 import type { FaultInfo, TimedFault } from './availability.js';
 import {
-  type ChaosOperation,
   isLockOperation,
   isLockRequest,
   isWatchEvent,
   type LockOperation,
   type ReceivedWatchEvent,
-} from './operation.js';
+} from './operation-kinds.js';
 
 export type RecordedHistory = {
   readonly seed: number;
   readonly hosts: readonly string[];
   readonly shards: readonly number[];
-  readonly operations: readonly ChaosOperation[];
+  readonly operations: readonly RecordedOperation[];
   /** The events that watchers received. */
   readonly watchEvents: readonly ReceivedWatchEvent[];
   /** The lock holds and the accesses to the guarded resources. */
@@ -32,7 +32,7 @@ type FaultLine = Omit<FaultInfo, 'kind'> & {
 
 /** Rejects with BAD_REQUEST if a line is not a JSON object (naming the line), or if the header line is missing. */
 export async function readHistoryFile(path: string): Promise<RecordedHistory> {
-  const operations: ChaosOperation[] = [];
+  const operations: RecordedOperation[] = [];
   const watchEvents: ReceivedWatchEvent[] = [];
   const lockOperations: LockOperation[] = [];
   const faults: TimedFault[] = [];
@@ -44,7 +44,7 @@ export async function readHistoryFile(path: string): Promise<RecordedHistory> {
     if ('run' in line) header = line as unknown as RecordedHistory;
     else if ('fault' in line) faults.push(faultOf(line as FaultLine));
     else if ('workload' in line && 'call' in line) {
-      const operation = line as unknown as ChaosOperation;
+      const operation = line as unknown as RecordedOperation;
       if (isWatchEvent(operation)) watchEvents.push(operation);
       else if (isLockOperation(operation) && !isLockRequest(operation)) lockOperations.push(operation);
       else operations.push(operation);

@@ -3,6 +3,7 @@
  * speed target. With `--speed report` it only prints a missed target, and fails only after a much longer timeout, so
  * that its verdict does not depend on the machine.
  */
+import type { WorkloadContext } from '../../../src/tools/checker/index.js';
 
 export const speedModes = ['enforce', 'report'] as const;
 export type SpeedMode = (typeof speedModes)[number];
@@ -18,16 +19,15 @@ export const waitDescriptions = {
 } as const;
 export type WaitName = keyof typeof waitDescriptions;
 
-export type ChaosLimits = Readonly<Record<WaitName, number>> & {
-  /** After the last fault: how long unanswered calls and read-backs are repeated. */
-  readonly readBackMs: number;
-  /** The timeout of one attempt of a request that is retried until a condition holds. */
-  readonly attemptMs: number;
-  /** The timeout for connecting, and for a request that is not retried. */
-  readonly clientMs: number;
-  /** The equivalent of `clientMs` for a client that takes locks. */
-  readonly lockClientMs: number;
-};
+export type ChaosLimits = Readonly<Record<WaitName, number>> &
+  WorkloadContext['limits'] & {
+    /** The timeout for connecting, and for a request that is not retried. */
+    readonly clientMs: number;
+    /** The equivalent of `clientMs` for a client that takes locks. */
+    readonly lockClientMs: number;
+  };
+
+export type ChaosContext = WorkloadContext & { readonly limits: ChaosLimits };
 
 export const speedTargets: ChaosLimits = {
   // Some faults become visible only after buffers have filled.

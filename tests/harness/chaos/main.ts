@@ -17,6 +17,7 @@ import {
   systemRandom,
 } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
+import { ShardKeys, type WorkloadName } from '../../../src/tools/checker/index.js';
 import { type FaultKind, type FaultSpec, healAll, type Injection } from '../../../src/tools/faults/index.js';
 import { colorsFor, exitCodes } from '../../../src/tools/terminal/index.js';
 import { brokenBuildEnvironment } from '../../chaos/broken-builds.js';
@@ -25,12 +26,10 @@ import { ChaosCluster, chaosBucket, orderedBucket, watchedBucket, watchedBucketT
 import { type LeaderlessBucketName, LeaderlessRun } from './leaderless/index.js';
 import { type ChaosLimits, hangGuardMs, limitsOf } from './limits.js';
 import { type FaultListener, Nemesis, type NemesisOptions } from './nemesis.js';
-import type { WorkloadName } from './operation.js';
 import { type ChaosFlags, chaosUsage, parseChaosFlags } from './options.js';
 import { HistoryRecorder } from './recorder.js';
 import { formatSummary } from './report.js';
 import { ChaosRun, defaultRates, type FaultWindow } from './run.js';
-import { ShardKeys } from './shard-keys.js';
 import { sidesOf } from './sides.js';
 import type { ChaosResult } from './verdict.js';
 import { failureLine, failureLineOf } from './verdict.js';

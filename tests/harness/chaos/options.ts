@@ -4,11 +4,11 @@ import { parseArgs } from 'node:util';
 import { messageOf, RingraftError } from '../../../src/base/index.js';
 import { parseCount, parseDuration } from '../../../src/base/text/index.js';
 import { type LeadersSetting, leadersSettings } from '../../../src/protocol/wire/index.js';
+import { type WorkloadName, workloadNames } from '../../../src/tools/checker/index.js';
 import { type FaultKind, faultKinds } from '../../../src/tools/faults/index.js';
 import { type Backend, backends } from '../../../src/tools/local-cluster/index.js';
 import { type LeaderlessBucketName, leaderlessBucketNames } from './leaderless/index.js';
 import { type SpeedMode, speedModes } from './limits.js';
-import { type WorkloadName, workloadNames } from './operation.js';
 
 export type ChaosFlags = {
   readonly seconds: number;

@@ -3,8 +3,8 @@
  * violations as they are found. A slow disk applies backpressure to the workers, so memory stays bounded.
  */
 import { createWriteStream, type WriteStream } from 'node:fs';
+import type { HistoryViolation, RecordedOperation } from '../../../src/tools/checker/index.js';
 import type { TimedFault } from './availability.js';
-import type { ChaosOperation, ChaosViolation } from './operation.js';
 
 const bufferBytes = 1 << 20;
 
@@ -26,7 +26,7 @@ export class HistoryRecorder {
   }
 
   /** A refused compare-and-swap is a definite response, so it counts as ok. */
-  recordOperation(operation: ChaosOperation): void {
+  recordOperation(operation: RecordedOperation): void {
     const { kind } = operation.outcome;
     this.totals[kind === 'refused' ? 'ok' : kind]++;
     this.writeLine(operation);
@@ -36,7 +36,7 @@ export class HistoryRecorder {
     this.writeLine({ fault: kind, description, sides, from: fromMs, to: Number.isFinite(toMs) ? toMs : null });
   }
 
-  recordViolation({ workload, key, description }: ChaosViolation): void {
+  recordViolation({ workload, key, description }: HistoryViolation): void {
     this.writeLine({ violation: description, workload, key });
   }
 

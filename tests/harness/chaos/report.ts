@@ -1,4 +1,6 @@
 /** The result of a run, as a JSON object and as a text summary. */
+
+import { type HistoryViolation, pluralize, type WorkloadReport } from '../../../src/tools/checker/index.js';
 import { colorsFor, type TerminalColumn, table } from '../../../src/tools/terminal/index.js';
 import { type FaultSide, type ProbeShare, probeKinds, sides, type WindowStatistics } from './availability.js';
 import {
@@ -11,12 +13,9 @@ import type { JetStreamStatistics } from './jetstream/index.js';
 import type { LeaderlessRunResult } from './leaderless/index.js';
 import { type SpeedMode, speedTargets, type WaitDurations, type WaitName, waitDescriptions } from './limits.js';
 import { lockBucketTtlMs } from './locking/index.js';
-import type { ChaosViolation } from './operation.js';
-import { pluralize } from './operation-text.js';
 import type { ChaosResult } from './verdict.js';
 import { failureReasonsOf, formatAnsweredShare, missedTargets } from './verdict.js';
 import type { WatchStatistics } from './watching/index.js';
-import type { WorkloadReport } from './workload.js';
 import type { LockStatistics } from './workloads/index.js';
 
 export type ChaosResultInput = {
@@ -24,7 +23,7 @@ export type ChaosResultInput = {
   readonly durationMs: number;
   readonly operations: ChaosResult['operations'];
   readonly violationCount: number;
-  readonly found: readonly { readonly violation: ChaosViolation; readonly page?: string }[];
+  readonly found: readonly { readonly violation: HistoryViolation; readonly page?: string }[];
   readonly windows: readonly WindowStatistics[];
   readonly workloads: readonly WorkloadReport[];
   /** The minimum number of operations that must complete during a fault of this kind. */

@@ -11,35 +11,42 @@ import type { ChangesConnection } from '../../../src/client/connection/index.js'
 import type { KeyClient, RingraftClient } from '../../../src/client/core/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
 import type { ClusterMap } from '../../../src/protocol/wire/index.js';
+import {
+  Caller,
+  type CheckedWorkload,
+  CounterPlan,
+  type HistoryViolation,
+  isAnswered,
+  type RecordedOperation,
+  RegisterPlan,
+  RotatingWorkload,
+  runTimestampMs,
+  SetPlan,
+  ShardKeys,
+  TransferWorkload,
+  type WorkloadName,
+  workloadNames,
+} from '../../../src/tools/checker/index.js';
 import { AvailabilityTracker, type FaultInfo } from './availability.js';
-import { Caller, runTimestampMs } from './caller.js';
 import { type JetStreamBucket, JetStreamWorkload } from './jetstream/index.js';
 import type { LeaderlessRunResult } from './leaderless/index.js';
+import type { ChaosContext } from './limits.js';
 import { type ChaosLimits, limitsOf, type SpeedMode, type WaitName } from './limits.js';
-import type { ChaosOperation, ChaosViolation, WorkloadName } from './operation.js';
-import { isAnswered, workloadNames } from './operation.js';
 import { HistoryRecorder } from './recorder.js';
 import { formatSummary, resultOf } from './report.js';
-import { RotatingWorkload } from './rotating-workload.js';
-import { ShardKeys } from './shard-keys.js';
 import type { ChaosResult } from './verdict.js';
 import { ViolationCollector } from './violation-collector.js';
 import { type WatchedBucket, WatchWorkload } from './watching/index.js';
-import type { ChaosWorkload, WorkloadContext } from './workload.js';
 import {
   BankPlan,
   CallOrderPlan,
-  CounterPlan,
   ListPlan,
   LockWorkload,
   type ProbeRates,
   ProbeWorkload,
-  RegisterPlan,
   RetryPlan,
   SessionPlan,
-  SetPlan,
   type StartContender,
-  TransferWorkload,
 } from './workloads/index.js';
 
 /**
@@ -98,7 +105,7 @@ export type ChaosOptions = {
    * nothing.
    */
   readonly minOk?: (kind: string) => number;
-  readonly onViolation?: (violation: ChaosViolation) => void;
+  readonly onViolation?: (violation: HistoryViolation) => void;
 };
 
 /** An active fault. */
@@ -128,7 +135,7 @@ type RunState = {
   readonly startedMs: number;
   readonly admin: RingraftClient;
   readonly callers: readonly Caller[];
-  readonly workloads: readonly ChaosWorkload[];
+  readonly workloads: readonly CheckedWorkload[];
   readonly watches: WatchWorkload | undefined;
   readonly locks: LockWorkload | undefined;
   readonly jetStream: JetStreamWorkload | undefined;
@@ -175,13 +182,13 @@ export class ChaosRun {
     const shards = new ShardKeys(map, runName);
     const startedMs = clock.nowMs();
     const availability = new AvailabilityTracker(shards.ids, hosts);
-    const record = (operation: ChaosOperation): void => {
+    const record = (operation: RecordedOperation): void => {
       this.recorder.recordOperation(operation);
       availability.add(operation);
       if (isAnswered(operation))
         this.responseCounts.set(operation.workload, this.responseCountOf(operation.workload) + 1);
     };
-    const report = (violation: ChaosViolation): void => this.violations.add(violation);
+    const report = (violation: HistoryViolation): void => this.violations.add(violation);
     const usesApi = connectApplication !== undefined;
     const deps = { clock, bucket, usesApi, startedMs, shardOf: (key: string) => shards.shardOf(key), record, report };
     const callers = clients.map((client, index) => {
@@ -203,8 +210,8 @@ export class ChaosRun {
     callers: readonly Caller[],
     shards: ShardKeys,
     runName: string,
-    report: (violation: ChaosViolation) => void,
-  ): WorkloadContext {
+    report: (violation: HistoryViolation) => void,
+  ): ChaosContext {
     const { clock, random, timeoutMs } = this.options;
     const newRandom = (): Random => seededRandom(random.nextU32());
     const waitUntilWritable = (): Promise<void> => this.recorder.waitUntilWritable();
@@ -216,7 +223,7 @@ export class ChaosRun {
     return workloads ?? workloadNames.filter((name) => name !== 'jetstream' || jetStream !== undefined);
   }
 
-  private async createWatchWorkload(context: WorkloadContext, startedMs: number): Promise<WatchWorkload | undefined> {
+  private async createWatchWorkload(context: ChaosContext, startedMs: number): Promise<WatchWorkload | undefined> {
     if (!this.workloadNames.includes('watch')) return undefined;
     const { watched, hosts, clock, rates } = this.options;
     assert(watched !== undefined, 'the workload watch has a bucket of its own');
@@ -235,9 +242,9 @@ export class ChaosRun {
   }
 
   private createLockWorkload(
-    context: WorkloadContext,
+    context: ChaosContext,
     startedMs: number,
-    record: (operation: ChaosOperation) => void,
+    record: (operation: RecordedOperation) => void,
   ): LockWorkload | undefined {
     if (!this.workloadNames.includes('lock')) return undefined;
     const { startContender, clock, rates } = this.options;
@@ -253,10 +260,10 @@ export class ChaosRun {
   }
 
   private async createJetStreamWorkload(
-    context: WorkloadContext,
+    context: ChaosContext,
     map: ClusterMap,
     startedMs: number,
-    record: (operation: ChaosOperation) => void,
+    record: (operation: RecordedOperation) => void,
   ): Promise<JetStreamWorkload | undefined> {
     if (!this.workloadNames.includes('jetstream')) return undefined;
     const { jetStream: bucket, hosts, clock, rates } = this.options;
@@ -275,13 +282,13 @@ export class ChaosRun {
   }
 
   private createWorkloads(
-    context: WorkloadContext,
+    context: ChaosContext,
     { watches, locks, jetStream }: Pick<RunState, 'watches' | 'locks' | 'jetStream'>,
-  ): readonly ChaosWorkload[] {
+  ): readonly CheckedWorkload[] {
     const { probeTimeoutMs } = this.options;
     const rates = { ...defaultRates, ...this.options.rates };
     const { shards, runName, callers } = context;
-    const factories: Readonly<Record<WorkloadName, () => ChaosWorkload>> = {
+    const factories: Readonly<Record<WorkloadName, () => CheckedWorkload>> = {
       register: () => new RotatingWorkload(new RegisterPlan(shards, rates.register), context),
       counter: () => new RotatingWorkload(new CounterPlan(shards, runName, rates.counter), context),
       retry: () => new RotatingWorkload(new RetryPlan(shards, runName, rates.retry), context),

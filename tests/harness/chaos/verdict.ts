@@ -3,16 +3,14 @@
  * process.
  */
 
+import { formatSeconds, type WorkloadName, type WorkloadReport } from '../../../src/tools/checker/index.js';
 import type { KindStatistics, VacuousWindow } from './availability-summary.js';
 import type { JetStreamStatistics } from './jetstream/index.js';
 import type { LeaderlessRunResult } from './leaderless/index.js';
 import { minAnsweredShare, responseDeadlineMs } from './leaderless/index.js';
 import type { SpeedMode, WaitDurations } from './limits.js';
 import { speedTargets, type WaitName, waitDescriptions } from './limits.js';
-import type { WorkloadName } from './operation.js';
-import { formatSeconds } from './operation-text.js';
 import type { WatchStatistics } from './watching/index.js';
-import type { WorkloadReport } from './workload.js';
 import type { LockStatistics } from './workloads/index.js';
 
 /** The result of a chaos run, which `report.ts` prints. */

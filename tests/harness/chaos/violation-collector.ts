@@ -1,19 +1,19 @@
 /** Collects violations. It counts all of them, and keeps the first ones to draw. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { HistoryViolation } from '../../../src/tools/checker/index.js';
 import type { TimedFault } from './availability.js';
-import type { ChaosViolation } from './operation.js';
 import { renderTimeline, renderViolationPage } from './timeline/index.js';
 
 const maxKept = 50;
 
 export class ViolationCollector {
   count = 0;
-  readonly kept: ChaosViolation[] = [];
+  readonly kept: HistoryViolation[] = [];
 
-  constructor(private readonly onViolation: (violation: ChaosViolation) => void) {}
+  constructor(private readonly onViolation: (violation: HistoryViolation) => void) {}
 
-  add(violation: ChaosViolation): void {
+  add(violation: HistoryViolation): void {
     this.count++;
     if (this.kept.length < maxKept) this.kept.push(violation);
     this.onViolation(violation);

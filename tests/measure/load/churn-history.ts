@@ -9,13 +9,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf, type Random, randomBetween } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
-import type { ViolationLog } from '../../crash/violations.js';
 import {
   checkHistory,
   type OperationInput,
   type OperationOutput,
   type OperationRecord,
-} from '../../harness/checker/index.js';
+} from '../../../src/tools/linearizability/index.js';
+import type { ViolationLog } from '../../crash/violations.js';
 import { bucket } from '../runner/program.js';
 
 const generationMs = 4000;

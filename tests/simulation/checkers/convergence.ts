@@ -14,7 +14,7 @@ import {
   placeholderValue,
   userKeyOfDataKey,
 } from '../../../src/storage/state-machine/records/keys.js';
-import { checkHistory, type OperationRecord } from '../../harness/checker/index.js';
+import { checkHistory, type OperationRecord } from '../../../src/tools/linearizability/index.js';
 import type { SimNode } from '../world/sim-node.js';
 import type { SimWorld } from '../world/world.js';
 import { Violation } from './raft-checks.js';

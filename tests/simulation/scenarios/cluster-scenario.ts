@@ -14,7 +14,7 @@ import {
   type ManagerRequest,
   type MapChange,
 } from '../../../src/protocol/wire/index.js';
-import type { OperationRecord } from '../../harness/checker/index.js';
+import type { OperationRecord } from '../../../src/tools/linearizability/index.js';
 import { assertLinearizable, engineDelayMs } from '../checkers/convergence.js';
 import type { Network } from '../world/network.js';
 import { SharedNetwork, type SharedServers } from '../world/servers/shared-network.js';

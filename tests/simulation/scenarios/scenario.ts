@@ -14,7 +14,7 @@ import type { HostLimits } from '../../../src/node/multiraft/groups/options.js';
 import { arcIndexAt, ringHash } from '../../../src/protocol/ring/index.js';
 import type { ClusterMap } from '../../../src/protocol/wire/index.js';
 import type { RaftOptions } from '../../../src/raft/index.js';
-import type { OperationRecord } from '../../harness/checker/index.js';
+import type { OperationRecord } from '../../../src/tools/linearizability/index.js';
 import {
   defaultClusterSettings,
   defaultRaftTimings,

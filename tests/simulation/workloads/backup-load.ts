@@ -11,7 +11,7 @@ import { decidedTransactionsAt } from '../../../src/tools/backup/create/copy-con
 import { type ShardCheckpoint, takeCut } from '../../../src/tools/backup/create/cut.js';
 import { checkpointPartStream, readAllLines } from '../../../src/tools/backup/create/stream-copier.js';
 import { type BackupLine, keyIn, valueIn } from '../../../src/tools/backup/data-files/line-format.js';
-import type { TransferLedger } from '../../harness/chaos/checkers/index.js';
+import type { TransferLedger } from '../../../src/tools/checker/index.js';
 import { type BackupContents, fullBackupOf, restoredLines, textOfLines } from '../../support/backup/restored-lines.js';
 
 export type BackupLoadDeps = {

@@ -14,7 +14,7 @@ import type { GetResult, RingraftClient } from '../../../src/client/core/index.j
 import { connectClient } from '../../../src/client/direct/index.js';
 import { connectNodeClient } from '../../../src/client/routing/index.js';
 import type { LocalChannel } from '../../../src/protocol/transport/index.js';
-import type { OperationRecord } from '../../harness/checker/index.js';
+import type { OperationRecord } from '../../../src/tools/linearizability/index.js';
 import type { SimEndpoint } from '../world/network.js';
 import type { SimProcess } from '../world/sim-process.js';
 import type { SimWorld } from '../world/world.js';

@@ -1,6 +1,6 @@
 /** The clients that read and write a few hot keys of the default bucket. Their history must be linearizable. */
 import { messageOf } from '../../../src/base/index.js';
-import type { OperationRecord } from '../../harness/checker/index.js';
+import type { OperationRecord } from '../../../src/tools/linearizability/index.js';
 import { Violation } from '../checkers/raft-checks.js';
 import type { SimRunCounts } from '../run.js';
 import type { Network } from '../world/network.js';

@@ -1,6 +1,6 @@
 /**
  * The bank workload: transfers between accounts in a separate bucket, and plain writes beside them, by clients that
- * crash and pause mid-transaction. The result is checked as in chaos runs (`tests/harness/chaos/checkers/ledger.ts`).
+ * crash and pause mid-transaction. The result is checked as in chaos runs (`src/tools/checker/checkers/ledger.ts`).
  */
 
 import { isRingraftError, pause, type Random, randomBetween } from '../../../src/base/index.js';
@@ -9,7 +9,7 @@ import { connectClient } from '../../../src/client/direct/index.js';
 import type { RoutingClient } from '../../../src/client/routing/client.js';
 import type { SubmitOperation } from '../../../src/client/routing/transactions/steps.js';
 import { decodeTransactionStep, type MapBucket, normalizeBucket, StepKind } from '../../../src/protocol/wire/index.js';
-import { type Transfer, TransferLedger } from '../../harness/chaos/checkers/index.js';
+import { type Transfer, TransferLedger } from '../../../src/tools/checker/index.js';
 import { Violation } from '../checkers/raft-checks.js';
 import type { Network } from '../world/network.js';
 import type { SimNode } from '../world/sim-node.js';

@@ -1,5 +1,5 @@
 /** The interface between a simulation and its workloads. */
-import type { OperationRecord } from '../../harness/checker/index.js';
+import type { OperationRecord } from '../../../src/tools/linearizability/index.js';
 import type { SimRunCounts } from '../run.js';
 import type { SimNode } from '../world/sim-node.js';
 

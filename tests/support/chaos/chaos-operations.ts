@@ -1,11 +1,11 @@
 /** Shorthand constructors for the operations of a recorded history. */
 import type {
-  ChaosOperation,
-  ChaosOutcome,
   OkOutcome,
+  RecordedOperation,
+  RecordedOutcome,
   SingleKeyCall,
   WorkloadName,
-} from '../../harness/chaos/index.js';
+} from '../../../src/tools/checker/index.js';
 
 /** The operations on one key of one workload. Timestamps are small integers. */
 export function operationsOf(workload: WorkloadName, key = 'k') {
@@ -14,8 +14,8 @@ export function operationsOf(workload: WorkloadName, key = 'k') {
     startMs: number,
     endMs: number,
     call: SingleKeyCall,
-    outcome: ChaosOutcome,
-  ): ChaosOperation => ({
+    outcome: RecordedOutcome,
+  ): RecordedOperation => ({
     workload,
     client,
     host: client,
@@ -35,23 +35,23 @@ export function operationsOf(workload: WorkloadName, key = 'k') {
       endMs: number,
       value: string | null,
       overrides: Partial<OkOutcome> = {},
-    ): ChaosOperation =>
+    ): RecordedOperation =>
       make(client, startMs, endMs, { op: 'get', level: 'linearizable' }, readOutcome(value, overrides)),
     put: (
       client: string,
       startMs: number,
       endMs: number,
       value: string,
-      outcome: ChaosOutcome = okOutcome(),
-    ): ChaosOperation => make(client, startMs, endMs, { op: 'put', value }, outcome),
-    incr: (client: string, startMs: number, endMs: number, number: number, requestId?: string): ChaosOperation =>
+      outcome: RecordedOutcome = okOutcome(),
+    ): RecordedOperation => make(client, startMs, endMs, { op: 'put', value }, outcome),
+    incr: (client: string, startMs: number, endMs: number, number: number, requestId?: string): RecordedOperation =>
       make(client, startMs, endMs, { op: 'incr', by: 1, ...requestIdField(requestId) }, okOutcome({ number })),
     append: (
       client: string,
       startMs: number,
       endMs: number,
       value: string,
-      outcome: ChaosOutcome,
+      outcome: RecordedOutcome,
       requestId?: string,
     ) => make(client, startMs, endMs, { op: 'append', value, ...requestIdField(requestId) }, outcome),
   };
@@ -62,6 +62,6 @@ const requestIdField = (requestId: string | undefined) => (requestId === undefin
 export const okOutcome = (overrides: Partial<OkOutcome> = {}): OkOutcome => ({ kind: 'ok', revision: 1, ...overrides });
 export const readOutcome = (value: string | null, overrides: Partial<OkOutcome> = {}): OkOutcome =>
   okOutcome({ value, revision: value === null ? 0 : 1, level: 'linearizable', maybeStale: false, ...overrides });
-export const failedOutcome: ChaosOutcome = { kind: 'failed', code: 'NO_LEADER' };
-export const unknownOutcome: ChaosOutcome = { kind: 'unknown', code: 'TIMEOUT' };
-export const refusedOutcome: ChaosOutcome = { kind: 'refused', revision: 1 };
+export const failedOutcome: RecordedOutcome = { kind: 'failed', code: 'NO_LEADER' };
+export const unknownOutcome: RecordedOutcome = { kind: 'unknown', code: 'TIMEOUT' };
+export const refusedOutcome: RecordedOutcome = { kind: 'refused', revision: 1 };

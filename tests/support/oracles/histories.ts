@@ -4,7 +4,7 @@ import type {
   OperationInput,
   OperationOutput,
   OperationRecord,
-} from '../../harness/checker/index.js';
+} from '../../../src/tools/linearizability/index.js';
 import { fc } from '../fast-check.js';
 
 type Value = string | null;

@@ -9,7 +9,7 @@ import type {
   TransactionInput,
   TransactionOutput,
   TransactionRecord,
-} from '../../harness/checker/index.js';
+} from '../../../src/tools/linearizability/index.js';
 import { fc } from '../fast-check.js';
 
 type Value = string | null;

@@ -5,16 +5,17 @@
  */
 
 import {
-  type ChaosOperation,
-  type ChaosViolation,
+  CompletedMaximum,
+  type HistoryViolation,
   inCallOrder,
   isAcknowledged,
   isLinearizableRead,
+  keyName,
   mergeRetries,
+  type RankedOperation,
+  type RecordedOperation,
   valueReadBy,
-} from '../operation.js';
-import { keyName } from '../operation-text.js';
-import { CompletedMaximum, type RankedOperation } from './completed-maximum.js';
+} from '../../../../src/tools/checker/index.js';
 
 export type Bank = {
   /** Incremented by every transfer. */
@@ -43,7 +44,7 @@ const totalOf = ({ accounts }: Bank): number => accounts.reduce((sum, balance) =
 type BankObservation = RankedOperation & { readonly bank: Bank };
 
 /** Checks the operations on one key. */
-export function checkBank(operations: readonly ChaosOperation[]): ChaosViolation[] {
+export function checkBank(operations: readonly RecordedOperation[]): HistoryViolation[] {
   const transfers = mergeRetries(operations).filter(({ call }) => call.op === 'put');
   const writtenBanks = transfers
     .filter(isAcknowledged)
@@ -59,36 +60,36 @@ export function checkBank(operations: readonly ChaosOperation[]): ChaosViolation
   ];
 }
 
-const writtenValueOf = ({ call }: ChaosOperation): string => (call.op === 'put' ? call.value : '');
+const writtenValueOf = ({ call }: RecordedOperation): string => (call.op === 'put' ? call.value : '');
 
-function observationsOf(operation: ChaosOperation, text: string | null): BankObservation[] {
+function observationsOf(operation: RecordedOperation, text: string | null): BankObservation[] {
   const bank = text === null ? undefined : parseBank(text);
   return bank === undefined ? [] : [{ operation, bank, rank: bank.version }];
 }
 
 function violationOf(
   description: string,
-  culprit: ChaosOperation,
-  relatedOperations: readonly ChaosOperation[] = [],
-): ChaosViolation {
+  culprit: RecordedOperation,
+  relatedOperations: readonly RecordedOperation[] = [],
+): HistoryViolation {
   const { workload, key } = culprit;
   const operations = inCallOrder([...relatedOperations, culprit]);
   return { workload, key, description: `Bank ${keyName(key)}: ${description}.`, operations, culprit };
 }
 
-const findUnparsableRead = (reads: readonly ChaosOperation[]): ChaosViolation[] =>
+const findUnparsableRead = (reads: readonly RecordedOperation[]): HistoryViolation[] =>
   reads
     .filter((read) => valueReadBy(read) !== null && parseBank(valueReadBy(read) as string) === undefined)
     .slice(0, 1)
     .map((read) => violationOf(`the read by ${read.client} shows what nobody wrote`, read));
 
-const checkTotal = ({ operation, bank }: BankObservation): ChaosViolation[] =>
+const checkTotal = ({ operation, bank }: BankObservation): HistoryViolation[] =>
   totalOf(bank) === bankTotal
     ? []
     : [violationOf(`the read by ${operation.client} shows a total of ${totalOf(bank)}, not ${bankTotal}`, operation)];
 
 /** Finds a lost update: two acknowledged transfers from the same version. */
-function findLostUpdate(writtenBanks: readonly BankObservation[]): ChaosViolation[] {
+function findLostUpdate(writtenBanks: readonly BankObservation[]): HistoryViolation[] {
   const byVersion = new Map<number, BankObservation>();
   for (const observation of writtenBanks) {
     const earlier = byVersion.get(observation.bank.version);
@@ -109,8 +110,8 @@ function findLostUpdate(writtenBanks: readonly BankObservation[]): ChaosViolatio
 function findUnexplainedRead(
   readBanks: readonly BankObservation[],
   writtenBanks: readonly BankObservation[],
-  transfers: readonly ChaosOperation[],
-): ChaosViolation[] {
+  transfers: readonly RecordedOperation[],
+): HistoryViolation[] {
   const acknowledgedByVersion = new Map(writtenBanks.map((observation) => [observation.bank.version, observation]));
   const byText = new Map(transfers.map((operation) => [writtenValueOf(operation), operation]));
   for (const { operation, bank } of readBanks) {
@@ -132,7 +133,7 @@ function findUnexplainedRead(
 function findRegression(
   readBanks: readonly BankObservation[],
   writtenBanks: readonly BankObservation[],
-): ChaosViolation[] {
+): HistoryViolation[] {
   const completed = new CompletedMaximum([...readBanks, ...writtenBanks]);
   for (const [observations, minIncrease] of [
     [readBanks, 0],

@@ -4,22 +4,22 @@
  * 2. A read by that client shows every successful append that was called before it, and none that was called after it.
  */
 import {
-  type ChaosOperation,
-  type ChaosViolation,
+  type HistoryViolation,
   inCallOrder,
   isAcknowledged,
   isLinearizableRead,
+  keyName,
+  type RecordedOperation,
   valueReadBy,
-} from '../operation.js';
-import { keyName } from '../operation-text.js';
+} from '../../../../src/tools/checker/index.js';
 import { checkList, tokensOf } from './list.js';
 
 /** NaN for the final read-back, so that every comparison with it is false. */
-const callNumberOf = ({ call }: ChaosOperation): number => ('callNumber' in call && call.callNumber) || Number.NaN;
+const callNumberOf = ({ call }: RecordedOperation): number => ('callNumber' in call && call.callNumber) || Number.NaN;
 
 /** Checks the operations on one key. Reports only the first violation, because every later read would repeat it. */
-export function checkCallOrder(operations: readonly ChaosOperation[]): ChaosViolation[] {
-  const appends = new Map<string, ChaosOperation>();
+export function checkCallOrder(operations: readonly RecordedOperation[]): HistoryViolation[] {
+  const appends = new Map<string, RecordedOperation>();
   for (const operation of operations) if (operation.call.op === 'append') appends.set(operation.call.value, operation);
   for (const read of inCallOrder(operations.filter(isLinearizableRead))) {
     const violation = checkRead(read, appends);
@@ -28,9 +28,12 @@ export function checkCallOrder(operations: readonly ChaosOperation[]): ChaosViol
   return checkList(operations);
 }
 
-function checkRead(read: ChaosOperation, appends: ReadonlyMap<string, ChaosOperation>): ChaosViolation | undefined {
+function checkRead(
+  read: RecordedOperation,
+  appends: ReadonlyMap<string, RecordedOperation>,
+): HistoryViolation | undefined {
   const { workload, key } = read;
-  const violationOf = (description: string, ...relatedOperations: ChaosOperation[]): ChaosViolation => ({
+  const violationOf = (description: string, ...relatedOperations: RecordedOperation[]): HistoryViolation => ({
     workload,
     key,
     description: `Order of calls on ${keyName(key)}: ${description}.`,

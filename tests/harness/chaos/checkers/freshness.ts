@@ -11,23 +11,27 @@
  */
 
 import {
-  type ChaosOperation,
-  type ChaosViolation,
+  abbreviate,
+  CompletedMaximum,
+  describeCall,
+  describeOperation,
+  type HistoryViolation,
   inCallOrder,
   isAcknowledged,
   isLinearizableRead,
+  keyName,
   mergeRetries,
+  type RankedOperation,
+  type RecordedOperation,
   revisionOf,
   valueReadBy,
-} from '../operation.js';
-import { abbreviate, describeCall, describeOperation, keyName } from '../operation-text.js';
-import { CompletedMaximum, type RankedOperation } from './completed-maximum.js';
+} from '../../../../src/tools/checker/index.js';
 
 /** The tolerance between the clocks of two processes that measure the same interval. */
 const clockSlackMs = 2;
 
 /** Checks the operations on one key whose only writes are puts. */
-export function checkFreshness(operations: readonly ChaosOperation[]): ChaosViolation[] {
+export function checkFreshness(operations: readonly RecordedOperation[]): HistoryViolation[] {
   const writes = mergeRetries(operations).filter(({ call }) => call.op === 'put');
   const acknowledged = writes.filter(isAcknowledged);
   const reads = operations.filter(({ call, outcome }) => call.op === 'get' && outcome.kind === 'ok');
@@ -39,14 +43,14 @@ export function checkFreshness(operations: readonly ChaosOperation[]): ChaosViol
   ];
 }
 
-const rankByRevision = (operations: readonly ChaosOperation[]): RankedOperation[] =>
+const rankByRevision = (operations: readonly RecordedOperation[]): RankedOperation[] =>
   operations.map((operation) => ({ operation, rank: revisionOf(operation) }));
 
 function violationOf(
   description: string,
-  culprit: ChaosOperation,
-  relatedOperations: readonly ChaosOperation[],
-): ChaosViolation {
+  culprit: RecordedOperation,
+  relatedOperations: readonly RecordedOperation[],
+): HistoryViolation {
   const { workload, key } = culprit;
   return {
     workload,
@@ -57,12 +61,15 @@ function violationOf(
   };
 }
 
-const describeRead = (read: ChaosOperation): string => {
+const describeRead = (read: RecordedOperation): string => {
   const value = valueReadBy(read);
   return `${describeCall(read.call)} of ${keyName(read.key)} by ${read.client} returned ${value === null ? 'nothing' : abbreviate(value)} (revision ${revisionOf(read)})`;
 };
 
-function findStaleRead(reads: readonly ChaosOperation[], acknowledged: readonly ChaosOperation[]): ChaosViolation[] {
+function findStaleRead(
+  reads: readonly RecordedOperation[],
+  acknowledged: readonly RecordedOperation[],
+): HistoryViolation[] {
   const linearizable = rankByRevision([...reads.filter(isLinearizableRead), ...acknowledged]);
   const completed = new CompletedMaximum(linearizable);
   for (const { operation, rank } of sortByStart(linearizable)) {
@@ -82,8 +89,8 @@ function findStaleRead(reads: readonly ChaosOperation[], acknowledged: readonly 
 const sortByStart = (ranked: readonly RankedOperation[]): RankedOperation[] =>
   [...ranked].sort((a, b) => a.operation.startMs - b.operation.startMs);
 
-function findSessionRegressions(operations: readonly ChaosOperation[]): ChaosViolation[] {
-  const byClient = new Map<string, ChaosOperation[]>();
+function findSessionRegressions(operations: readonly RecordedOperation[]): HistoryViolation[] {
+  const byClient = new Map<string, RecordedOperation[]>();
   for (const operation of operations) {
     const clientOperations = byClient.get(operation.client) ?? [];
     byClient.set(operation.client, clientOperations);
@@ -92,7 +99,7 @@ function findSessionRegressions(operations: readonly ChaosOperation[]): ChaosVio
   return [...byClient.values()].flatMap(findSessionRegression);
 }
 
-function findSessionRegression(clientOperations: readonly ChaosOperation[]): ChaosViolation[] {
+function findSessionRegression(clientOperations: readonly RecordedOperation[]): HistoryViolation[] {
   const completed = new CompletedMaximum(rankByRevision(clientOperations));
   for (const { operation, rank } of sortByStart(rankByRevision(clientOperations))) {
     if (operation.outcome.kind !== 'ok' || operation.outcome.level !== 'one') continue;
@@ -105,9 +112,9 @@ function findSessionRegression(clientOperations: readonly ChaosOperation[]): Cha
 }
 
 function findStalenessBreach(
-  reads: readonly ChaosOperation[],
-  acknowledged: readonly ChaosOperation[],
-): ChaosViolation[] {
+  reads: readonly RecordedOperation[],
+  acknowledged: readonly RecordedOperation[],
+): HistoryViolation[] {
   const completed = new CompletedMaximum(rankByRevision(acknowledged));
   for (const read of reads) {
     if (read.outcome.kind !== 'ok' || read.outcome.stalenessMs === undefined) continue;
@@ -124,7 +131,10 @@ function findStalenessBreach(
   return [];
 }
 
-function findUnwrittenRead(reads: readonly ChaosOperation[], writes: readonly ChaosOperation[]): ChaosViolation[] {
+function findUnwrittenRead(
+  reads: readonly RecordedOperation[],
+  writes: readonly RecordedOperation[],
+): HistoryViolation[] {
   const byValue = new Map(writes.map((write) => [write.call.op === 'put' ? write.call.value : '', write]));
   for (const read of reads) {
     const value = valueReadBy(read);

@@ -1,32 +1,30 @@
 /** Checks a complete history, each key with the checker of its workload. */
 import { append } from '../../../../src/base/index.js';
 import {
-  type ChaosOperation,
-  type ChaosViolation,
+  checkCounter,
+  checkRegister,
+  checkResponse,
+  checkSet,
   groupByKey,
-  isLockOperation,
+  type HistoryViolation,
   isWrite,
-  type LockOperation,
-  type ReceivedWatchEvent,
+  type RecordedOperation,
   type WorkloadName,
-} from '../operation.js';
+} from '../../../../src/tools/checker/index.js';
+import { isLockOperation, type LockOperation, type ReceivedWatchEvent } from '../operation-kinds.js';
 import { checkBank } from './bank.js';
 import { checkCallOrder } from './call-order.js';
-import { checkCounter } from './counter.js';
 import { checkFreshness } from './freshness.js';
 import { checkList } from './list.js';
 import { checkLocks } from './locks.js';
 import { checkOrderedBucket } from './ordered.js';
-import { checkRegister } from './register.js';
-import { checkResponse } from './responses.js';
 import { checkRetries } from './retries.js';
-import { checkSet } from './set.js';
 import { checkWatches } from './watch.js';
 
 const checkers: Readonly<
   Record<
     Exclude<WorkloadName, 'watch' | 'lock' | 'jetstream'>,
-    (operations: readonly ChaosOperation[]) => readonly ChaosViolation[]
+    (operations: readonly RecordedOperation[]) => readonly HistoryViolation[]
   >
 > = {
   register: (operations) => checkRegister(operations).violations,
@@ -42,7 +40,7 @@ const checkers: Readonly<
   probe: checkFreshness,
 };
 
-const filterByWorkload = <T extends ChaosOperation>(operations: readonly T[], name: WorkloadName): T[] =>
+const filterByWorkload = <T extends RecordedOperation>(operations: readonly T[], name: WorkloadName): T[] =>
   operations.filter(({ workload }) => workload === name);
 
 /**
@@ -50,10 +48,10 @@ const filterByWorkload = <T extends ChaosOperation>(operations: readonly T[], na
  * accesses to the guarded resources.
  */
 export function checkChaosHistory(
-  operations: readonly ChaosOperation[],
+  operations: readonly RecordedOperation[],
   watchEvents: readonly ReceivedWatchEvent[] = [],
   lockOperations: readonly LockOperation[] = [],
-): ChaosViolation[] {
+): HistoryViolation[] {
   const violations = operations.flatMap(checkResponse);
   for (const keyOperations of groupByKey(operations).values()) {
     const [firstOperation] = keyOperations;

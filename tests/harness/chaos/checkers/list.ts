@@ -4,19 +4,21 @@
  */
 
 import {
-  type ChaosOperation,
-  type ChaosViolation,
+  abbreviate,
+  CompletedMaximum,
+  checkIdempotency,
+  type HistoryViolation,
   inCallOrder,
   isAcknowledged,
   isLinearizableRead,
+  keyName,
   latestEffectMs,
   mergeRetries,
   numberOf,
+  pluralize,
+  type RecordedOperation,
   valueReadBy,
-} from '../operation.js';
-import { abbreviate, keyName, pluralize } from '../operation-text.js';
-import { CompletedMaximum } from './completed-maximum.js';
-import { checkIdempotency } from './idempotency.js';
+} from '../../../../src/tools/checker/index.js';
 
 const terminator = ',';
 
@@ -28,11 +30,11 @@ export const tokensOf = (value: string): string[] => value.split(terminator).sli
 /** The token without its terminating comma. */
 const nameOf = (token: string): string => abbreviate(token.replace(/,$/, ''));
 
-type AppendsByToken = ReadonlyMap<string, ChaosOperation>;
+type AppendsByToken = ReadonlyMap<string, RecordedOperation>;
 
 /** Checks the operations on one key. */
-export function checkList(operations: readonly ChaosOperation[]): ChaosViolation[] {
-  const appends = new Map<string, ChaosOperation>();
+export function checkList(operations: readonly RecordedOperation[]): HistoryViolation[] {
+  const appends = new Map<string, RecordedOperation>();
   for (const operation of mergeRetries(operations)) {
     if (operation.call.op === 'append') appends.set(operation.call.value, operation);
   }
@@ -46,9 +48,9 @@ export function checkList(operations: readonly ChaosOperation[]): ChaosViolation
 
 /** Reports only the first violation, because every later read would repeat it. */
 function firstViolationOf(
-  reads: readonly ChaosOperation[],
-  check: (read: ChaosOperation) => ChaosViolation | undefined,
-): ChaosViolation[] {
+  reads: readonly RecordedOperation[],
+  check: (read: RecordedOperation) => HistoryViolation | undefined,
+): HistoryViolation[] {
   for (const read of [...reads].sort((a, b) => a.endMs - b.endMs)) {
     const violation = check(read);
     if (violation !== undefined) return [violation];
@@ -58,23 +60,23 @@ function firstViolationOf(
 
 function violationOf(
   description: string,
-  culprit: ChaosOperation,
-  relatedOperations: readonly ChaosOperation[],
-): ChaosViolation {
+  culprit: RecordedOperation,
+  relatedOperations: readonly RecordedOperation[],
+): HistoryViolation {
   const { workload, key } = culprit;
   const operations = inCallOrder([...relatedOperations, culprit]);
   return { workload, key, description: `List ${keyName(key)}: ${description}.`, operations, culprit };
 }
 
-const lengthOf = (read: ChaosOperation): number => (valueReadBy(read) ?? '').length;
+const lengthOf = (read: RecordedOperation): number => (valueReadBy(read) ?? '').length;
 
 /** Checks that the observed states are prefixes of each other and never shrink over time. */
-function checkGrowth(reads: readonly ChaosOperation[]): ChaosViolation[] {
+function checkGrowth(reads: readonly RecordedOperation[]): HistoryViolation[] {
   const byLength = [...reads].sort((a, b) => lengthOf(a) - lengthOf(b) || a.endMs - b.endMs);
   for (const [index, longer] of byLength.entries()) {
     const shorter = byLength[index - 1];
     if (shorter === undefined || (valueReadBy(longer) ?? '').startsWith(valueReadBy(shorter) ?? '')) continue;
-    const formatList = (read: ChaosOperation): string => abbreviate((valueReadBy(read) ?? '').replace(/,$/, ''), 40);
+    const formatList = (read: RecordedOperation): string => abbreviate((valueReadBy(read) ?? '').replace(/,$/, ''), 40);
     const description = `the read by ${longer.client} shows ${formatList(longer)}, which does not begin with ${formatList(shorter)}`;
     return [
       violationOf(`${description}, read by ${shorter.client}: it was re-ordered or lost a part`, longer, [shorter]),
@@ -98,7 +100,7 @@ function checkGrowth(reads: readonly ChaosOperation[]): ChaosViolation[] {
 }
 
 /** Checks the list that one read returned. */
-function checkContents(read: ChaosOperation, appends: AppendsByToken): ChaosViolation | undefined {
+function checkContents(read: RecordedOperation, appends: AppendsByToken): HistoryViolation | undefined {
   const positions = new Map<string, number>();
   let endOffset = 0;
   for (const [index, token] of tokensOf(valueReadBy(read) ?? '').entries()) {
@@ -121,10 +123,10 @@ function checkContents(read: ChaosOperation, appends: AppendsByToken): ChaosViol
 
 function validateToken(
   token: string,
-  append: ChaosOperation | undefined,
+  append: RecordedOperation | undefined,
   isDuplicate: boolean,
   endOffset: number,
-  read: ChaosOperation,
+  read: RecordedOperation,
 ): string | undefined {
   if (append === undefined) return `${nameOf(token)} is there, which nobody appended`;
   if (isDuplicate)
@@ -140,13 +142,13 @@ function validateToken(
  * was acknowledged.
  */
 function checkRealTimeOrder(
-  read: ChaosOperation,
+  read: RecordedOperation,
   positions: ReadonlyMap<string, number>,
   appends: AppendsByToken,
-): ChaosViolation | undefined {
-  let earliest: ChaosOperation | undefined;
+): HistoryViolation | undefined {
+  let earliest: RecordedOperation | undefined;
   for (const token of [...positions.keys()].reverse()) {
-    const append = appends.get(token) as ChaosOperation;
+    const append = appends.get(token) as RecordedOperation;
     if (earliest !== undefined && earliest.endMs < append.startMs) {
       const [first, second] = [earliest, append].map(({ call }) => nameOf('value' in call ? call.value : ''));
       const description = `${first} stands behind ${second}, though it was acknowledged before that was appended`;

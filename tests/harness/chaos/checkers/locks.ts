@@ -9,8 +9,14 @@
  *    each holder continues where the previous one stopped.
  * 4. After the last fault, a client acquires the lock within its timeout.
  */
-import { type ChaosViolation, groupByKey, type LockCall, type LockOperation } from '../operation.js';
-import { formatSeconds, keyName } from '../operation-text.js';
+import {
+  formatSeconds,
+  groupByKey,
+  type HistoryViolation,
+  keyName,
+  type LockCall,
+} from '../../../../src/tools/checker/index.js';
+import type { LockOperation } from '../operation-kinds.js';
 
 type LockOperationOf<Op extends LockCall['op']> = LockOperation & { readonly call: Extract<LockCall, { op: Op }> };
 
@@ -22,8 +28,8 @@ const hasOp =
 type LockFinding = readonly [what: string, ...operations: readonly LockOperation[]];
 
 /** Accesses to the guarded resource must be in the order in which they reached it. */
-export function checkLocks(operations: readonly LockOperation[]): ChaosViolation[] {
-  const violations: ChaosViolation[] = [];
+export function checkLocks(operations: readonly LockOperation[]): HistoryViolation[] {
+  const violations: HistoryViolation[] = [];
   for (const [key, keyOperations] of groupByKey(operations) as ReadonlyMap<string, readonly LockOperation[]>) {
     const holds = keyOperations.filter(hasOp('hold')).sort((a, b) => a.startMs - b.startMs);
     const accesses = keyOperations.filter(hasOp('guard'));

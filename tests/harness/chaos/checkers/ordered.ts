@@ -11,16 +11,19 @@
  */
 import { append, highest } from '../../../../src/base/index.js';
 import {
-  type ChaosOperation,
-  type ChaosViolation,
+  CompletedMaximum,
+  countBelow,
+  countUpTo,
+  describeCall,
   groupByKey,
+  type HistoryViolation,
   inCallOrder,
   isAcknowledged,
-  type ReceivedWatchEvent,
+  pluralize,
+  type RecordedOperation,
   revisionOf,
-} from '../operation.js';
-import { describeCall, pluralize } from '../operation-text.js';
-import { CompletedMaximum, countBelow, countUpTo } from './completed-maximum.js';
+} from '../../../../src/tools/checker/index.js';
+import type { ReceivedWatchEvent } from '../operation-kinds.js';
 
 /** The versions of each key that the bucket keeps. */
 export const orderedHistoryDepth = 8;
@@ -31,7 +34,7 @@ export const isSelectedBy = ({ prefix, isExact }: KeySelection, key: string): bo
   isExact ? key === prefix : key.startsWith(prefix);
 
 export type OrderedVerdict = {
-  readonly violations: readonly ChaosViolation[];
+  readonly violations: readonly HistoryViolation[];
   /** For each watcher, the number of revisions that it was allowed to skip. */
   readonly superseded: ReadonlyMap<string, number>;
 };
@@ -39,9 +42,9 @@ export type OrderedVerdict = {
 /** `relatedOperations` are the further operations that show the violation. */
 const violationOf = (
   description: string,
-  culprit: ChaosOperation,
-  ...relatedOperations: readonly (ChaosOperation | undefined)[]
-): ChaosViolation => ({
+  culprit: RecordedOperation,
+  ...relatedOperations: readonly (RecordedOperation | undefined)[]
+): HistoryViolation => ({
   workload: 'jetstream',
   key: culprit.key || (relatedOperations[0]?.key ?? ''),
   description,
@@ -49,26 +52,26 @@ const violationOf = (
   culprit,
 });
 
-const describeWrite = ({ call, key }: ChaosOperation): string => `the ${describeCall(call)} of ${key}`;
+const describeWrite = ({ call, key }: RecordedOperation): string => `the ${describeCall(call)} of ${key}`;
 const isEvent = ({ key }: ReceivedWatchEvent): boolean => key !== '';
 
-const isEventOf = ({ key, call }: ChaosOperation, event: ReceivedWatchEvent): boolean =>
+const isEventOf = ({ key, call }: RecordedOperation, event: ReceivedWatchEvent): boolean =>
   key === event.key &&
   (call.op === 'put' ? event.call.what === 'put' && event.call.value === call.value : event.call.what === 'del');
 
 /** The bucket's sequence, as far as acknowledgements and events show it. Building it checks rules 1 to 3. */
 class RevisionSequence {
-  readonly violations: ChaosViolation[] = [];
-  readonly writeByRevision = new Map<number, ChaosOperation>();
+  readonly violations: HistoryViolation[] = [];
+  readonly writeByRevision = new Map<number, RecordedOperation>();
   /** The keys of `writeAt`, in ascending order. */
   readonly revisions: readonly number[];
-  private readonly revisionByWrite = new Map<ChaosOperation, number>();
-  private readonly writesByKey: ReadonlyMap<string, readonly ChaosOperation[]>;
+  private readonly revisionByWrite = new Map<RecordedOperation, number>();
+  private readonly writesByKey: ReadonlyMap<string, readonly RecordedOperation[]>;
   /** The number of revisions, below the highest, whose write is not known. */
   private readonly gapCount: number;
 
   constructor(
-    writes: readonly ChaosOperation[],
+    writes: readonly RecordedOperation[],
     events: readonly ReceivedWatchEvent[],
     private readonly historyDepth: number,
   ) {
@@ -83,12 +86,12 @@ class RevisionSequence {
     this.checkRealTime([...acknowledged, ...events]);
   }
 
-  private assignRevision(write: ChaosOperation, revision: number): void {
+  private assignRevision(write: RecordedOperation, revision: number): void {
     this.writeByRevision.set(revision, write);
     this.revisionByWrite.set(write, revision);
   }
 
-  private addAcknowledged(write: ChaosOperation): void {
+  private addAcknowledged(write: RecordedOperation): void {
     const revision = revisionOf(write);
     const earlierWrite = this.writeByRevision.get(revision);
     if (earlierWrite === undefined) this.assignRevision(write, revision);
@@ -100,7 +103,7 @@ class RevisionSequence {
 
   private addEvent(event: ReceivedWatchEvent): void {
     const revision = revisionOf(event);
-    const reportViolation = (reason: string, write?: ChaosOperation): void => {
+    const reportViolation = (reason: string, write?: RecordedOperation): void => {
       const description = `${event.client} ${describeCall(event.call)} of ${event.key} at revision ${revision}, ${reason}.`;
       this.violations.push(violationOf(description, event, write));
     };
@@ -119,7 +122,7 @@ class RevisionSequence {
   }
 
   /** Whether the write may have taken effect, at a revision that is not known. */
-  private isUnresolved(write: ChaosOperation): boolean {
+  private isUnresolved(write: RecordedOperation): boolean {
     return write.outcome.kind === 'unknown' && !this.revisionByWrite.has(write);
   }
 
@@ -130,13 +133,13 @@ class RevisionSequence {
     const unresolvedCount = droppableWrites.filter((write) => this.isUnresolved(write)).length;
     if (gapCount <= unresolvedCount) return;
     const index = this.revisions.findIndex((revision, position) => revision !== position + 1);
-    const writeAfterGap = this.writeByRevision.get(this.revisions[index] as number) as ChaosOperation;
+    const writeAfterGap = this.writeByRevision.get(this.revisions[index] as number) as RecordedOperation;
     const description = `No write is known for ${pluralize(gapCount, 'revision')}, the first being ${index + 1}, and the history can have dropped only ${pluralize(unresolvedCount, 'unanswered write')}.`;
     this.violations.push(violationOf(description, writeAfterGap, this.writeByRevision.get(index)));
   }
 
   /** This also finds an event that came before its write began. */
-  private checkRealTime(witnesses: readonly ChaosOperation[]): void {
+  private checkRealTime(witnesses: readonly RecordedOperation[]): void {
     const completed = new CompletedMaximum(witnesses.map((operation) => ({ rank: revisionOf(operation), operation })));
     for (const [revision, write] of this.writeByRevision) {
       const lowerBound = completed.maxBefore(write.startMs);
@@ -148,7 +151,7 @@ class RevisionSequence {
 
   /** Whether the history may have dropped this revision by that time. */
   mayBeDropped(revision: number, atMs: number): boolean {
-    const { key } = this.writeByRevision.get(revision) as ChaosOperation;
+    const { key } = this.writeByRevision.get(revision) as RecordedOperation;
     let [laterCount, unresolvedCount] = [0, 0];
     for (const write of this.writesByKey.get(key) ?? []) {
       if (write.startMs > atMs) break;
@@ -164,9 +167,9 @@ class RevisionSequence {
 function checkWatcher(sequence: RevisionSequence, watchEvents: readonly ReceivedWatchEvent[]) {
   const { prefix = '', isExact = false } = watchEvents.find(({ call }) => call.what === 'begin')?.call ?? {};
   const keys = { prefix, isExact };
-  const writeAt = (revision: number): ChaosOperation => sequence.writeByRevision.get(revision) as ChaosOperation;
+  const writeAt = (revision: number): RecordedOperation => sequence.writeByRevision.get(revision) as RecordedOperation;
   const selectedRevisions = sequence.revisions.filter((revision) => isSelectedBy(keys, writeAt(revision).key));
-  const violations: ChaosViolation[] = [];
+  const violations: HistoryViolation[] = [];
   let superseded = 0;
   let newestEvent: ReceivedWatchEvent | undefined;
   for (const watchEvent of watchEvents) {
@@ -207,7 +210,7 @@ function checkWatcher(sequence: RevisionSequence, watchEvents: readonly Received
 
 /** `watchEvents` has the events of each watcher in the order of their arrival. */
 export function checkOrderedBucket(
-  writes: readonly ChaosOperation[],
+  writes: readonly RecordedOperation[],
   watchEvents: readonly ReceivedWatchEvent[],
   historyDepth = orderedHistoryDepth,
 ): OrderedVerdict {

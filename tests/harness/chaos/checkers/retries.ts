@@ -5,18 +5,20 @@
  */
 import { highest } from '../../../../src/base/index.js';
 import {
-  type ChaosOperation,
-  type ChaosViolation,
+  abbreviate,
+  checkIdempotency,
+  describeOperation,
+  type HistoryViolation,
   inCallOrder,
   isLinearizableRead,
+  keyName,
   mergeRetries,
+  type RecordedOperation,
   valueReadBy,
-} from '../operation.js';
-import { abbreviate, describeOperation, keyName } from '../operation-text.js';
-import { checkIdempotency } from './idempotency.js';
+} from '../../../../src/tools/checker/index.js';
 
 /** Checks the operations on one key. */
-export function checkRetries(operations: readonly ChaosOperation[]): ChaosViolation[] {
+export function checkRetries(operations: readonly RecordedOperation[]): HistoryViolation[] {
   const requests = mergeRetries(operations).filter(({ call }) => call.op !== 'get');
   const violations = checkIdempotency(operations);
   // A write with an unknown outcome may still take effect, so the final value is undetermined.
@@ -44,7 +46,7 @@ export function checkRetries(operations: readonly ChaosOperation[]): ChaosViolat
 }
 
 /** Whether the outcome of a conditional put contradicts the value that the earlier responses imply. */
-function contradictsCondition(value: string | null, { call, outcome }: ChaosOperation): boolean {
+function contradictsCondition(value: string | null, { call, outcome }: RecordedOperation): boolean {
   if (call.op !== 'put' || outcome.kind === 'failed') return false;
   const isConditionMet =
     (call.ifAbsent !== true || value === null) && (call.ifValue === undefined || call.ifValue === value);
@@ -53,16 +55,16 @@ function contradictsCondition(value: string | null, { call, outcome }: ChaosOper
 
 function conditionViolation(
   value: string | null,
-  culprit: ChaosOperation,
-  requests: readonly ChaosOperation[],
-): ChaosViolation {
+  culprit: RecordedOperation,
+  requests: readonly RecordedOperation[],
+): HistoryViolation {
   const { workload, key } = culprit;
   const earlierRequests = requests.filter(({ endMs }) => endMs < culprit.startMs);
   const description = `${keyName(key)} held ${value ?? 'nothing'}, and ${describeOperation(culprit)}: the condition was decided wrongly.`;
   return { workload, key, description, operations: inCallOrder([...earlierRequests, culprit]), culprit };
 }
 
-function applyWrite(value: string | null, { call, outcome }: ChaosOperation): string | null {
+function applyWrite(value: string | null, { call, outcome }: RecordedOperation): string | null {
   if (outcome.kind !== 'ok') return value;
   switch (call.op) {
     case 'put':

@@ -12,14 +12,16 @@
  * have taken effect, or may do so later.
  */
 import {
-  type ChaosOperation,
-  type ChaosViolation,
+  describeOperation,
+  type HistoryViolation,
   inCallOrder,
   isAcknowledged,
-  type ReceivedWatchEvent,
+  keyName,
+  pluralize,
+  type RecordedOperation,
   revisionOf,
-} from '../operation.js';
-import { describeOperation, keyName, pluralize } from '../operation-text.js';
+} from '../../../../src/tools/checker/index.js';
+import type { ReceivedWatchEvent } from '../operation-kinds.js';
 
 /** The name of a pseudo-watcher that holds the result of the final scan. */
 export const scanName = 'scan';
@@ -57,8 +59,9 @@ export class WatcherState {
 
 const isEvent = ({ call: { what } }: ReceivedWatchEvent): boolean =>
   what === 'put' || what === 'del' || what === 'expire';
-const isPut = ({ call }: ChaosOperation): boolean => call.op === 'put' || (call.op === 'hear' && call.what === 'put');
-const mayHaveHappened = ({ outcome }: ChaosOperation): boolean =>
+const isPut = ({ call }: RecordedOperation): boolean =>
+  call.op === 'put' || (call.op === 'hear' && call.what === 'put');
+const mayHaveHappened = ({ outcome }: RecordedOperation): boolean =>
   outcome.kind === 'unknown' || (outcome.kind === 'ok' && outcome.found !== false);
 
 /** The inputs that determine when keys expire in a bucket with a TTL. */
@@ -70,19 +73,19 @@ export type ExpirySettings = {
 /** Nodes measure a TTL by the wall clock and by timestamps in the log, while the run uses a monotonic clock. */
 const clockToleranceMs = 250;
 
-const ttlOf = ({ call }: ChaosOperation): number | undefined => (call.op === 'put' ? call.ttlMs : undefined);
+const ttlOf = ({ call }: RecordedOperation): number | undefined => (call.op === 'put' ? call.ttlMs : undefined);
 
 /** An index of the known changes. */
 class KnownChanges {
-  private readonly writesByKey = new Map<string, ChaosOperation[]>();
-  private readonly putByValue = new Map<string, ChaosOperation>();
+  private readonly writesByKey = new Map<string, RecordedOperation[]>();
+  private readonly putByValue = new Map<string, RecordedOperation>();
   /** The changes of each shard, in revision order. */
-  readonly changesByShard = new Map<number, ChaosOperation[]>();
+  readonly changesByShard = new Map<number, RecordedOperation[]>();
   /** The writes in order of acknowledgement. */
-  readonly acknowledged: readonly ChaosOperation[];
+  readonly acknowledged: readonly RecordedOperation[];
 
   constructor(
-    writes: readonly ChaosOperation[],
+    writes: readonly RecordedOperation[],
     watchEvents: readonly ReceivedWatchEvent[],
     private readonly expiry: ExpirySettings | undefined,
   ) {
@@ -106,12 +109,12 @@ class KnownChanges {
     for (const shardChanges of this.changesByShard.values()) shardChanges.sort((a, b) => revisionOf(a) - revisionOf(b));
   }
 
-  writesOf(key: string): readonly ChaosOperation[] {
+  writesOf(key: string): readonly RecordedOperation[] {
     return this.writesByKey.get(key) ?? [];
   }
 
   /** Whether the key may be gone at `atMs` because of this write. */
-  private mayRemove(write: ChaosOperation, atMs: number): boolean {
+  private mayRemove(write: RecordedOperation, atMs: number): boolean {
     const { expiry } = this;
     if (write.call.op !== 'put') return write.call.op === 'delete';
     if (expiry === undefined) return ttlOf(write) !== undefined;
@@ -131,7 +134,7 @@ class KnownChanges {
   validateOrigin({ key, call, outcome, endMs }: ReceivedWatchEvent): string | undefined {
     const revision = 'revision' in outcome ? outcome.revision : 0;
     const startedWrites = this.writesOf(key).filter(({ startMs }) => startMs <= endMs);
-    const matchesRevision = (write: ChaosOperation): boolean =>
+    const matchesRevision = (write: RecordedOperation): boolean =>
       mayHaveHappened(write) && (write.outcome.kind === 'unknown' || revisionOf(write) === revision);
     if (call.what === 'put') {
       const write = startedWrites.find(
@@ -145,7 +148,7 @@ class KnownChanges {
       const hasDelete = startedWrites.some((write) => write.call.op === 'delete' && matchesRevision(write));
       return hasDelete ? undefined : 'which nobody did';
     }
-    const isDue = (write: ChaosOperation): boolean =>
+    const isDue = (write: RecordedOperation): boolean =>
       isPut(write) && mayHaveHappened(write) && this.mayRemove(write, endMs);
     if (this.expiry === undefined) return startedWrites.some(isDue) ? undefined : 'where nothing had a time to live';
     // The value that expired is that of the last acknowledged write before the event, or of a write with an unknown outcome.
@@ -159,7 +162,7 @@ class KnownChanges {
   }
 
   /** Whether the put may have been deleted or have expired by `atMs`, so that a snapshot need not include it. */
-  mayBeGone(put: ChaosOperation, atMs: number): boolean {
+  mayBeGone(put: RecordedOperation, atMs: number): boolean {
     const originalPut = put.call.op === 'hear' ? this.putByValue.get(put.call.value ?? '') : put;
     if (originalPut !== undefined && this.mayRemove(originalPut, atMs)) return true;
     return this.writesOf(put.key).some((write) => {
@@ -177,7 +180,7 @@ class KnownChanges {
 
 class WatcherChecker {
   readonly localCopy = new WatcherState();
-  private readonly violations: ChaosViolation[] = [];
+  private readonly violations: HistoryViolation[] = [];
   /** The newest revision received from each shard. */
   private newestRevisions = new Map<number, number>();
   /** How many of each shard's known changes, and how many of the acknowledged writes, have been checked. */
@@ -189,7 +192,7 @@ class WatcherChecker {
     private readonly name: string,
   ) {}
 
-  check(watchEvents: readonly ReceivedWatchEvent[], scannedCopy: WatcherState): readonly ChaosViolation[] {
+  check(watchEvents: readonly ReceivedWatchEvent[], scannedCopy: WatcherState): readonly HistoryViolation[] {
     for (const watchEvent of watchEvents) {
       if (isEvent(watchEvent)) this.checkEvent(watchEvent);
       this.localCopy.apply(watchEvent);
@@ -210,8 +213,8 @@ class WatcherChecker {
   private report(
     key: string,
     description: string,
-    operations: readonly (ChaosOperation | undefined)[],
-    culprit: ChaosOperation,
+    operations: readonly (RecordedOperation | undefined)[],
+    culprit: RecordedOperation,
   ): void {
     const evidence = inCallOrder([...operations, culprit].filter((operation) => operation !== undefined));
     this.violations.push({ workload: 'watch', key, description, operations: evidence, culprit });
@@ -245,21 +248,21 @@ class WatcherChecker {
     for (const [shard, newestRevision] of this.newestRevisions) {
       const changes = this.knownChanges.changesByShard.get(shard) ?? [];
       let index = this.checkedCounts.get(shard) ?? 0;
-      for (; index < changes.length && revisionOf(changes[index] as ChaosOperation) <= newestRevision; index++) {
-        this.checkHasChange(changes[index] as ChaosOperation, marker);
+      for (; index < changes.length && revisionOf(changes[index] as RecordedOperation) <= newestRevision; index++) {
+        this.checkHasChange(changes[index] as RecordedOperation, marker);
       }
       this.checkedCounts.set(shard, index);
     }
     if (marker.call.isFresh !== true) return;
     const { acknowledged } = this.knownChanges;
     for (; this.checkedAcknowledgedCount < acknowledged.length; this.checkedAcknowledgedCount++) {
-      const write = acknowledged[this.checkedAcknowledgedCount] as ChaosOperation;
+      const write = acknowledged[this.checkedAcknowledgedCount] as RecordedOperation;
       if (write.endMs >= marker.startMs) break;
       this.checkHasChange(write, marker);
     }
   }
 
-  private checkHasChange(change: ChaosOperation, marker: ReceivedWatchEvent): void {
+  private checkHasChange(change: RecordedOperation, marker: ReceivedWatchEvent): void {
     const { key } = change;
     if (!this.localCopy.watchesKey(key)) return;
     const storedEvent = this.localCopy.lastEventByKey.get(key);
@@ -289,10 +292,10 @@ class WatcherChecker {
  * order received.
  */
 export function checkWatches(
-  writes: readonly ChaosOperation[],
+  writes: readonly RecordedOperation[],
   watchEvents: readonly ReceivedWatchEvent[],
   expiry?: ExpirySettings,
-): ChaosViolation[] {
+): HistoryViolation[] {
   const knownChanges = new KnownChanges(writes, watchEvents, expiry);
   const scannedCopy = new WatcherState();
   for (const watchEvent of watchEvents) if (watchEvent.client === scanName) scannedCopy.apply(watchEvent);

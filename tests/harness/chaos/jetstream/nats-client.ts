@@ -11,7 +11,7 @@ import {
 } from 'nats';
 import { readTextFile } from '../../../../src/base/index.js';
 import type { ConnectRequest } from '../../../../src/client/connection/index.js';
-import type { ChaosOutcome } from '../operation.js';
+import type { RecordedOutcome } from '../../../../src/tools/checker/index.js';
 import type { JetStreamConnection, JetStreamKvBucket, KvEvent, KvWatch } from './ports.js';
 
 const noRespondersCode = '503';
@@ -57,7 +57,7 @@ function bucketOf(js: JetStreamClient, kv: KV, name: string): JetStreamKvBucket 
 }
 
 /** A refusal is definite unless its description says otherwise. A request without a responder has reached no node. */
-function outcomeOf(error: unknown): ChaosOutcome {
+function outcomeOf(error: unknown): RecordedOutcome {
   if (!(error instanceof NatsError)) throw error;
   const description = error.api_error?.description;
   if (description === undefined)

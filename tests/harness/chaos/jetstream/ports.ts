@@ -1,6 +1,6 @@
 /** What the `jetstream` workload needs of a JetStream client. */
 import type { ChangesConnection } from '../../../../src/client/connection/index.js';
-import type { ChaosOutcome } from '../operation.js';
+import type { RecordedOutcome } from '../../../../src/tools/checker/index.js';
 
 /** `value` is undefined for a deletion. */
 export type KvEvent = { readonly key: string; readonly revision: number; readonly value: string | undefined };
@@ -15,7 +15,7 @@ export type KvWatch = {
 
 export type JetStreamKvBucket = {
   /** Deletes the key if `value` is undefined. Never rejects for an operating error. */
-  write(key: string, value: string | undefined): Promise<ChaosOutcome>;
+  write(key: string, value: string | undefined): Promise<RecordedOutcome>;
   /** Without `fromRevision`, the watch begins with the newest value of each key. */
   watch(filter: string, fromRevision: number | undefined): Promise<KvWatch>;
 };

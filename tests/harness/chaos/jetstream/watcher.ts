@@ -1,7 +1,8 @@
 /** One JetStream watcher. If its client ends the watch, it resumes after its last revision, as a program would. */
 import { type Clock, messageOf, pause } from '../../../../src/base/index.js';
+import type { RecordedWatchEvent } from '../../../../src/tools/checker/index.js';
 import type { KeySelection } from '../checkers/index.js';
-import type { ReceivedWatchEvent, RecordedWatchEvent } from '../operation.js';
+import type { ReceivedWatchEvent } from '../operation-kinds.js';
 import type { JetStreamKvBucket, KvWatch } from './ports.js';
 
 export type JetStreamWatcherDeps = {

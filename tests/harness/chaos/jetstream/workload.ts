@@ -7,10 +7,19 @@
  */
 import { highest, messageOf, pause, type Random, RingraftError } from '../../../../src/base/index.js';
 import type { ChangesConnection } from '../../../../src/client/connection/index.js';
+import {
+  type CheckedWorkload,
+  chance,
+  isAcknowledged,
+  type RecordedOperation,
+  RoundPacer,
+  revisionOf,
+  type WorkloadReport,
+} from '../../../../src/tools/checker/index.js';
 import { type DurationPercentiles, percentilesOf } from '../availability-summary.js';
 import { checkOrderedBucket, isSelectedBy, type KeySelection, orderedHistoryDepth } from '../checkers/index.js';
-import { type ChaosOperation, isAcknowledged, type ReceivedWatchEvent, revisionOf } from '../operation.js';
-import { type ChaosWorkload, chance, RoundPacer, type WorkloadContext, type WorkloadReport } from '../workload.js';
+import type { ChaosContext } from '../limits.js';
+import type { ReceivedWatchEvent } from '../operation-kinds.js';
 import type { JetStreamBucket, JetStreamConnection, JetStreamKvBucket } from './ports.js';
 import { typescriptWatch } from './typescript-watch.js';
 import { JetStreamWatcher } from './watcher.js';
@@ -32,7 +41,7 @@ export type JetStreamStatistics = {
 };
 
 export type JetStreamWorkloadDeps = {
-  readonly context: WorkloadContext;
+  readonly context: ChaosContext;
   readonly bucket: JetStreamBucket;
   readonly hosts: readonly string[];
   /** The shard that has the bucket. */
@@ -40,7 +49,7 @@ export type JetStreamWorkloadDeps = {
   /** Writes per second, per host. */
   readonly rate: number;
   readonly nowMs: () => number;
-  readonly record: (write: ChaosOperation) => void;
+  readonly record: (write: RecordedOperation) => void;
   readonly recordEvent: (watchEvent: ReceivedWatchEvent) => void;
 };
 
@@ -70,7 +79,7 @@ const pollMs = 100;
 const readerName = 'reader';
 
 /** Repeats an attempt while the nodes may still be starting to serve JetStream clients. */
-async function retryUntilServed<T>({ clock, limits }: WorkloadContext, attempt: () => Promise<T>): Promise<T> {
+async function retryUntilServed<T>({ clock, limits }: ChaosContext, attempt: () => Promise<T>): Promise<T> {
   for (const deadlineMs = clock.nowMs() + limits.recoveryMs; ; await pause(clock, pollMs)) {
     try {
       return await attempt();
@@ -95,10 +104,10 @@ async function connectHost(host: string, { context, bucket }: JetStreamWorkloadD
   };
 }
 
-export class JetStreamWorkload implements ChaosWorkload {
+export class JetStreamWorkload implements CheckedWorkload {
   readonly name = 'jetstream';
   private readonly counts = { ok: 0, failed: 0, unknown: 0 };
-  private readonly writes: ChaosOperation[] = [];
+  private readonly writes: RecordedOperation[] = [];
   private readonly watchEvents: ReceivedWatchEvent[] = [];
   private readonly watchers: readonly JetStreamWatcher[];
   /** Reads the bucket after the run. It finds the writes that took effect although no watcher heard of them. */
@@ -185,7 +194,7 @@ export class JetStreamWorkload implements ChaosWorkload {
     bucket: JetStreamKvBucket,
     key: string,
     value: string | undefined,
-  ): Promise<ChaosOperation> {
+  ): Promise<RecordedOperation> {
     const { shard, nowMs, record } = this.deps;
     const startMs = nowMs();
     const outcome = await bucket.write(key, value);

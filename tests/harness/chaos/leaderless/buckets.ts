@@ -5,14 +5,14 @@
 import { type Random, randomBetween } from '../../../../src/base/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
 import type { MergeKind } from '../../../../src/protocol/wire/index.js';
+import { chance, pick } from '../../../../src/tools/checker/index.js';
 import {
   checkLastWriteWins,
   checkSiblings,
   counterBounds,
   type LeaderlessViolation,
   type LeaderlessWriteRecord,
-} from '../../checker/index.js';
-import { chance, pick } from '../workload.js';
+} from '../../checker/leaderless.js';
 
 export const leaderlessBucketNames = ['carts', 'profiles', 'likes', 'tags'] as const;
 export type LeaderlessBucketName = (typeof leaderlessBucketNames)[number];

@@ -14,10 +14,9 @@ import {
   RingraftError,
 } from '../../../../src/base/index.js';
 import type { KeyClient, RingraftClient } from '../../../../src/client/core/index.js';
+import { pick, type ShardKeys } from '../../../../src/tools/checker/index.js';
 import type { ChaosLimits } from '../limits.js';
 import { startOpenLoop } from '../open-loop.js';
-import type { ShardKeys } from '../shard-keys.js';
-import { pick } from '../workload.js';
 import { type AnsweredShare, LeaderlessAvailability, meetsTarget, responseDeadlineMs } from './availability.js';
 import {
   drawAction,

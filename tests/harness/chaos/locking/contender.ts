@@ -8,8 +8,7 @@
  * assumes without checking, for example during a pause, does not count.
  */
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../../../src/base/index.js';
-import type { ChaosOutcome, LockCall } from '../operation.js';
-import { chance, pick, RoundPacer } from '../workload.js';
+import { chance, type LockCall, pick, type RecordedOutcome, RoundPacer } from '../../../../src/tools/checker/index.js';
 import type { AccessResult, ContenderConfig, LockEvent, ResourceAccess } from './ports.js';
 
 /** The public view of `Held` in src/client/locks. */
@@ -116,7 +115,7 @@ export class LockContender {
     const { nowMs, report, lock } = this.deps;
     const startMs = nowMs();
     const call = { op: 'lock', ttlMs, ...(isLast ? { isLast } : {}) } as const;
-    const reportOutcome = (outcome: ChaosOutcome): void =>
+    const reportOutcome = (outcome: RecordedOutcome): void =>
       report({ key: name, call, startMs, endMs: nowMs(), outcome });
     try {
       const heldLock = await lock(name, ttlMs, maxWaitMs);

@@ -2,7 +2,7 @@
  * The interface between the run and a lock contender. The contender is a separate program so that it can be paused as a
  * whole.
  */
-import type { ChaosOutcome, LockCall } from '../operation.js';
+import type { LockCall, RecordedOutcome } from '../../../../src/tools/checker/index.js';
 
 /**
  * The lock bucket's TTL with `--bucket-limits`. It is shorter than many holds and waits, and must not end any of them.
@@ -21,7 +21,7 @@ export type LockEvent = {
   readonly call: Exclude<LockCall, { op: 'guard' }>;
   readonly startMs: number;
   readonly endMs: number;
-  readonly outcome: ChaosOutcome;
+  readonly outcome: RecordedOutcome;
 };
 
 export type ContenderConfig = {

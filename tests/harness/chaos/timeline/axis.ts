@@ -3,7 +3,7 @@
  * not squeeze the milliseconds that matter. Distinct timestamps are therefore a minimum distance apart, busy intervals
  * share the width in proportion to their length, and long idle intervals are shortened.
  */
-import { countBelow } from '../checkers/completed-maximum.js';
+import { countBelow } from '../../../../src/tools/checker/index.js';
 
 export type TimeSpan = { readonly fromMs: number; readonly toMs: number };
 

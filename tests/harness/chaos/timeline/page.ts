@@ -1,6 +1,12 @@
 /** A self-contained HTML page with a violation's timeline and every operation as it was recorded. */
-import type { ChaosOperation, ChaosViolation } from '../operation.js';
-import { describeCall, describeOutcome, formatSeconds, pluralize } from '../operation-text.js';
+import {
+  describeCall,
+  describeOutcome,
+  formatSeconds,
+  type HistoryViolation,
+  pluralize,
+  type RecordedOperation,
+} from '../../../../src/tools/checker/index.js';
 import { element, escapeMarkup } from './markup.js';
 
 const style = `
@@ -18,7 +24,7 @@ tr.culprit td { background: #fef2f2; }
 pre { background: #fff; border: 1px solid #e5e7eb; padding: 12px; overflow-x: auto; font-size: 12px; }
 `;
 
-export function renderViolationPage(violation: ChaosViolation, svg: string): string {
+export function renderViolationPage(violation: HistoryViolation, svg: string): string {
   const { workload, key, description, operations, culprit } = violation;
   const rows = operations.map((operation) => rowOf(operation, operation === culprit)).join('\n');
   const rawLines = operations.map((operation) => JSON.stringify(operation)).join('\n');
@@ -49,7 +55,7 @@ ${rows}
 `;
 }
 
-function rowOf({ client, call, outcome, startMs, endMs }: ChaosOperation, isCulprit: boolean): string {
+function rowOf({ client, call, outcome, startMs, endMs }: RecordedOperation, isCulprit: boolean): string {
   const cell = (text: string, className: string): string =>
     element('td', { class: className }, escapeMarkup(text) || ' ');
   const value = 'value' in call ? call.value : '';

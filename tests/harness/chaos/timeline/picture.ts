@@ -4,9 +4,15 @@
  * prints well.
  */
 import { highest, lowest } from '../../../../src/base/index.js';
+import {
+  describeOperation,
+  formatSeconds,
+  type HistoryViolation,
+  inCallOrder,
+  keyName,
+  type RecordedOperation,
+} from '../../../../src/tools/checker/index.js';
 import type { TimedFault } from '../availability.js';
-import { type ChaosOperation, type ChaosViolation, inCallOrder } from '../operation.js';
-import { describeOperation, formatSeconds, keyName } from '../operation-text.js';
 import { axisOf, type TimeAxis } from './axis.js';
 import { assignLanes, type Extent } from './lanes.js';
 import { element, textAt, wrapText } from './markup.js';
@@ -41,7 +47,7 @@ const barStyles = {
   failed: { name: 'did not happen', fill: '#f3f4f6', stroke: '#9ca3af' },
 } as const satisfies Record<string, BarStyle>;
 
-const barStyleOf = ({ call, outcome }: ChaosOperation): BarStyle => {
+const barStyleOf = ({ call, outcome }: RecordedOperation): BarStyle => {
   if (outcome.kind === 'failed') return barStyles.failed;
   if (call.op === 'get' || call.op === 'together') return barStyles.read;
   if (call.op === 'hear') return barStyles.watchEvent;
@@ -53,7 +59,7 @@ const barStyleOf = ({ call, outcome }: ChaosOperation): BarStyle => {
 };
 
 type Bar = {
-  readonly operation: ChaosOperation;
+  readonly operation: RecordedOperation;
   readonly left: number;
   readonly right: number;
   readonly label: string;
@@ -69,7 +75,7 @@ type Row = {
 };
 
 /** Returns the SVG document. `faults` lists all faults of the run. */
-export function renderTimeline(violation: ChaosViolation, faults: readonly TimedFault[]): string {
+export function renderTimeline(violation: HistoryViolation, faults: readonly TimedFault[]): string {
   const operations = inCallOrder(violation.operations).slice(-maxDrawnOperations);
   const span = spanOf(operations);
   const overlappingFaults = faults.filter(({ fromMs, toMs }) => fromMs <= span.toMs && toMs >= span.fromMs);
@@ -130,14 +136,14 @@ export function renderTimeline(violation: ChaosViolation, faults: readonly Timed
   return element('svg', { ...attributes, 'font-family': font, 'font-size': fontSize, fill: textColor }, content);
 }
 
-const spanOf = (operations: readonly ChaosOperation[]): { readonly fromMs: number; readonly toMs: number } => ({
+const spanOf = (operations: readonly RecordedOperation[]): { readonly fromMs: number; readonly toMs: number } => ({
   fromMs: lowest(operations.map(({ startMs }) => startMs)),
   toMs: highest(operations.map(({ endMs }) => endMs)),
 });
 
 function subtitle(
-  { workload, key, operations }: ChaosViolation,
-  drawnOperations: readonly ChaosOperation[],
+  { workload, key, operations }: HistoryViolation,
+  drawnOperations: readonly RecordedOperation[],
   span: { fromMs: number; toMs: number },
 ): string {
   const omittedText =
@@ -151,7 +157,7 @@ function subtitle(
   return `workload ${workload}, key ${keyName(key)}${timeText}${omittedText}`;
 }
 
-function barOf(operation: ChaosOperation, axis: TimeAxis): Bar {
+function barOf(operation: RecordedOperation, axis: TimeAxis): Bar {
   const left = axis.xOf(operation.startMs);
   const right = Math.max(left + 6, axis.xOf(operation.endMs));
   const label = describeOperation(operation);
@@ -292,7 +298,7 @@ function drawAxis(axis: TimeAxis, { left, top, bottom, width }: PlotArea, fromMs
   return line + ticks.join('') + breaks.join('');
 }
 
-function drawBars({ bars, lanes, top }: Row, plotArea: PlotArea, culprit: ChaosOperation | undefined): string[] {
+function drawBars({ bars, lanes, top }: Row, plotArea: PlotArea, culprit: RecordedOperation | undefined): string[] {
   return bars.map(({ operation, left, right, label, labelLeft }, index) => {
     const y = top + rowPadding + (lanes[index] as number) * laneHeight + (laneHeight - barHeight) / 2;
     const x = plotArea.left + left;
@@ -332,8 +338,8 @@ function drawBars({ bars, lanes, top }: Row, plotArea: PlotArea, culprit: ChaosO
 function drawLegend(
   x: number,
   y: number,
-  operations: readonly ChaosOperation[],
-  { culprit }: ChaosViolation,
+  operations: readonly RecordedOperation[],
+  { culprit }: HistoryViolation,
   { breaks }: TimeAxis,
 ): string {
   const usedStyles = [...new Set(operations.map(barStyleOf))];

@@ -1,8 +1,10 @@
 /** Measures watcher lag: the time from a write's acknowledgement until a watcher receives it. */
+
+import { groupByKey, type RecordedOperation, revisionOf } from '../../../../src/tools/checker/index.js';
 import type { TimedFault } from '../availability.js';
 import { type DurationPercentiles, percentilesOf } from '../availability-summary.js';
 import { WatcherState } from '../checkers/index.js';
-import { type ChaosOperation, groupByKey, type ReceivedWatchEvent, revisionOf } from '../operation.js';
+import type { ReceivedWatchEvent } from '../operation-kinds.js';
 
 /** An interval in which a watcher had received neither a write nor a newer change of its key. */
 export type WatchDelay = { readonly fromMs: number; readonly toMs: number; readonly host: string };
@@ -11,7 +13,10 @@ export type WatchDelay = { readonly fromMs: number; readonly toMs: number; reado
  * Computes the delays of one watcher from all its events. Time spent disconnected or restarting from scratch is not
  * counted.
  */
-export function delaysOf(writes: readonly ChaosOperation[], watchEvents: readonly ReceivedWatchEvent[]): WatchDelay[] {
+export function delaysOf(
+  writes: readonly RecordedOperation[],
+  watchEvents: readonly ReceivedWatchEvent[],
+): WatchDelay[] {
   const delays: WatchDelay[] = [];
   const undeliveredByKey = groupByKey(writes.filter(({ outcome }) => outcome.kind === 'ok' && outcome.found !== false));
   for (const keyWrites of undeliveredByKey.values()) keyWrites.sort((a, b) => revisionOf(b) - revisionOf(a));

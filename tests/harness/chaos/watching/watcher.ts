@@ -5,9 +5,9 @@
  */
 import { type Clock, messageOf, pause, type Random, randomBetween, type Timer } from '../../../../src/base/index.js';
 import type { ChangePageReader, ChangesConnection, WatchedKeyRange } from '../../../../src/client/connection/index.js';
+import { chance, pick, type RecordedWatchEvent } from '../../../../src/tools/checker/index.js';
 import { WatcherState } from '../checkers/index.js';
-import type { ReceivedWatchEvent, RecordedWatchEvent } from '../operation.js';
-import { chance, pick } from '../workload.js';
+import type { ReceivedWatchEvent } from '../operation-kinds.js';
 
 const connectedMs = [5000, 20_000] as const;
 const disconnectedMs = [0, 2000] as const;

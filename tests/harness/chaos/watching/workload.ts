@@ -4,19 +4,22 @@
  */
 import { isRingraftError, messageOf, pause, type Random, randomBetween } from '../../../../src/base/index.js';
 import type { ChangesConnection } from '../../../../src/client/connection/index.js';
-import type { TimedFault } from '../availability.js';
-import { type DurationPercentiles, percentilesOf } from '../availability-summary.js';
-import type { Caller } from '../caller.js';
-import { checkWatches, scanName, WatcherState } from '../checkers/index.js';
-import type { ChaosOperation, ReceivedWatchEvent, RecordedWatchEvent, SingleKeyCall } from '../operation.js';
 import {
-  type ChaosWorkload,
+  type Caller,
+  type CheckedWorkload,
   chance,
   pick,
+  type RecordedOperation,
+  type RecordedWatchEvent,
   RoundPacer,
-  type WorkloadContext,
+  type SingleKeyCall,
   type WorkloadReport,
-} from '../workload.js';
+} from '../../../../src/tools/checker/index.js';
+import type { TimedFault } from '../availability.js';
+import { type DurationPercentiles, percentilesOf } from '../availability-summary.js';
+import { checkWatches, scanName, WatcherState } from '../checkers/index.js';
+import type { ChaosContext } from '../limits.js';
+import type { ReceivedWatchEvent } from '../operation-kinds.js';
 import { delaysByKind, delaysOf, type WatchDelay } from './delays.js';
 import { ChaosWatcher } from './watcher.js';
 
@@ -47,7 +50,7 @@ export type WatchStatistics = {
 };
 
 export type WatchWorkloadDeps = {
-  readonly context: WorkloadContext;
+  readonly context: ChaosContext;
   readonly bucket: string;
   readonly bucketTtlMs: number | undefined;
   readonly faults: () => readonly TimedFault[];
@@ -66,10 +69,10 @@ const largeValueBytes = 1500;
 const ttlMs = [200, 3000] as const;
 const comparePauseMs = 250;
 
-export class WatchWorkload implements ChaosWorkload {
+export class WatchWorkload implements CheckedWorkload {
   readonly name = 'watch';
   private readonly counts = { ok: 0, failed: 0, unknown: 0 };
-  private readonly writes: ChaosOperation[] = [];
+  private readonly writes: RecordedOperation[] = [];
   private readonly watchEvents: ReceivedWatchEvent[] = [];
   private readonly watchers: readonly ChaosWatcher[];
   private readonly singleKey: string;

@@ -1,11 +1,18 @@
 /** Transfers between accounts that are stored in one value: a read, then a compare-and-swap by value or by revision. */
 import { type Random, randomBetween } from '../../../../src/base/index.js';
+import {
+  chance,
+  type KeyCheckResult,
+  type KeyGeneration,
+  pickStrongLevel,
+  type RecordedOperation,
+  type RoundWorker,
+  revisionOf,
+  type ShardKeys,
+  valueReadBy,
+  type WorkloadPlan,
+} from '../../../../src/tools/checker/index.js';
 import { accountsPerBank, type Bank, bankTotal, checkBank, parseBank } from '../checkers/index.js';
-import { type ChaosOperation, revisionOf, valueReadBy } from '../operation.js';
-import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
-import type { ShardKeys } from '../shard-keys.js';
-import { chance } from '../workload.js';
-import { pickStrongLevel } from './registers.js';
 
 const banksPerGeneration = 2;
 
@@ -45,7 +52,7 @@ export class BankPlan implements WorkloadPlan {
     await worker.call(key, { op: 'put', value, ...condition });
   }
 
-  check(operations: readonly ChaosOperation[]): KeyCheckResult {
+  check(operations: readonly RecordedOperation[]): KeyCheckResult {
     return { violations: checkBank(operations), isUndecided: false };
   }
 }

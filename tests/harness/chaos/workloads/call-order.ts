@@ -3,11 +3,18 @@
  * short that they are given up in flight. A list records the order in which its appends took effect.
  */
 import { type Clock, pause, randomBetween } from '../../../../src/base/index.js';
+import {
+  chance,
+  type KeyCheckResult,
+  type KeyGeneration,
+  pick,
+  type RecordedOperation,
+  type RoundWorker,
+  type ShardKeys,
+  type SingleKeyCall,
+  type WorkloadPlan,
+} from '../../../../src/tools/checker/index.js';
 import { checkCallOrder, tokenOf } from '../checkers/index.js';
-import type { ChaosOperation, SingleKeyCall } from '../operation.js';
-import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
-import type { ShardKeys } from '../shard-keys.js';
-import { chance, pick } from '../workload.js';
 
 const listsPerWorker = 3;
 const maxBurstCalls = 8;
@@ -31,7 +38,7 @@ export class CallOrderPlan implements WorkloadPlan {
     const { random } = worker;
     const listIndex = worker.number * listsPerWorker + randomBetween(random, 0, listsPerWorker - 1);
     const key = this.shards.keyOnShard(`order/${number}/${listIndex}`, number + listIndex);
-    const burst: Promise<ChaosOperation>[] = [];
+    const burst: Promise<RecordedOperation>[] = [];
     for (let remainingCalls = randomBetween(random, 2, maxBurstCalls); remainingCalls > 0; remainingCalls--) {
       const callNumber = ++this.callCount;
       const call: SingleKeyCall = chance(random, 25)
@@ -43,7 +50,7 @@ export class CallOrderPlan implements WorkloadPlan {
     await Promise.all(burst);
   }
 
-  check(operations: readonly ChaosOperation[]): KeyCheckResult {
+  check(operations: readonly RecordedOperation[]): KeyCheckResult {
     return { violations: checkCallOrder(operations), isUndecided: false };
   }
 }

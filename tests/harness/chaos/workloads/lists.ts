@@ -3,12 +3,17 @@
  * are sent once, whatever the outcome.
  */
 import { randomBetween } from '../../../../src/base/index.js';
+import {
+  chance,
+  type KeyCheckResult,
+  type KeyGeneration,
+  pickStrongLevel,
+  type RecordedOperation,
+  type RoundWorker,
+  type ShardKeys,
+  type WorkloadPlan,
+} from '../../../../src/tools/checker/index.js';
 import { checkList, tokenOf } from '../checkers/index.js';
-import type { ChaosOperation } from '../operation.js';
-import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
-import type { ShardKeys } from '../shard-keys.js';
-import { chance } from '../workload.js';
-import { pickStrongLevel } from './registers.js';
 
 const listsPerGeneration = 2;
 /** Lists stay short, because a read returns the whole list. */
@@ -45,7 +50,7 @@ export class ListPlan implements WorkloadPlan {
     else await worker.callUntilAnswered(key, { op: 'append', value, requestId: `${this.runName}/append/${token}` });
   }
 
-  check(operations: readonly ChaosOperation[]): KeyCheckResult {
+  check(operations: readonly RecordedOperation[]): KeyCheckResult {
     return { violations: checkList(operations), isUndecided: false };
   }
 }

@@ -4,7 +4,9 @@
  * (`checkers/locks.ts`).
  */
 import { highest } from '../../../../src/base/index.js';
+import type { CheckedWorkload, WorkloadReport } from '../../../../src/tools/checker/index.js';
 import { checkLocks } from '../checkers/index.js';
+import type { ChaosContext } from '../limits.js';
 import {
   type ContenderConfig,
   type ContenderHandle,
@@ -14,8 +16,7 @@ import {
   lockBucketTtlMs,
   type ResourceAccess,
 } from '../locking/index.js';
-import type { LockOperation } from '../operation.js';
-import type { ChaosWorkload, WorkloadContext, WorkloadReport } from '../workload.js';
+import type { LockOperation } from '../operation-kinds.js';
 
 const lockCount = 2;
 
@@ -34,7 +35,7 @@ export type LockStatistics = {
 export type StartContender = (host: string, config: ContenderConfig, ports: ContenderPorts) => Promise<ContenderHandle>;
 
 export type LockWorkloadDeps = {
-  readonly context: WorkloadContext;
+  readonly context: ChaosContext;
   readonly startContender: StartContender;
   /** Rounds per second, per client. */
   readonly rate: number;
@@ -45,7 +46,7 @@ export type LockWorkloadDeps = {
   readonly recordEvent: (operation: LockOperation) => void;
 };
 
-export class LockWorkload implements ChaosWorkload {
+export class LockWorkload implements CheckedWorkload {
   readonly name = 'lock';
   private readonly counts = { ok: 0, failed: 0, unknown: 0 };
   private readonly operations: LockOperation[] = [];

@@ -6,11 +6,18 @@
  * one has a call in flight. It reads the keys of all hosts.
  */
 import type { Random } from '../../../../src/base/index.js';
-import type { Caller } from '../caller.js';
+import {
+  type Caller,
+  type CheckedWorkload,
+  groupByKey,
+  pick,
+  type RecordedOperation,
+  type SingleKeyCall,
+  type WorkloadContext,
+  type WorkloadReport,
+} from '../../../../src/tools/checker/index.js';
 import { checkFreshness } from '../checkers/index.js';
 import { startOpenLoop } from '../open-loop.js';
-import { type ChaosOperation, groupByKey, type SingleKeyCall } from '../operation.js';
-import { type ChaosWorkload, pick, type WorkloadContext, type WorkloadReport } from '../workload.js';
 
 export type ProbeRates = {
   /** The rate at which each host writes to each shard. */
@@ -22,9 +29,9 @@ export type ProbeRates = {
 const probeLevels = ['linearizable', 'lease', 'quorum', 'one'] as const;
 const generationMs = 10_000;
 
-type Generation = { readonly number: number; operations: ChaosOperation[]; inFlightCount: number };
+type Generation = { readonly number: number; operations: RecordedOperation[]; inFlightCount: number };
 
-export class ProbeWorkload implements ChaosWorkload {
+export class ProbeWorkload implements CheckedWorkload {
   readonly name = 'probe';
   private readonly counts = { ok: 0, failed: 0, unknown: 0 };
   private readonly checked = { keys: 0, operations: 0 };

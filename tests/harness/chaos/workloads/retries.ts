@@ -3,11 +3,17 @@
  * write followed. This catches a store that does not deduplicate requests, even without a fault.
  */
 import { type Random, randomBetween } from '../../../../src/base/index.js';
+import {
+  chance,
+  type KeyCheckResult,
+  type KeyGeneration,
+  type RecordedOperation,
+  type RoundWorker,
+  type ShardKeys,
+  type SingleKeyCall,
+  type WorkloadPlan,
+} from '../../../../src/tools/checker/index.js';
 import { checkRetries } from '../checkers/index.js';
-import type { ChaosOperation, SingleKeyCall } from '../operation.js';
-import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
-import type { ShardKeys } from '../shard-keys.js';
-import { chance } from '../workload.js';
 
 export class RetryPlan implements WorkloadPlan {
   readonly name = 'retry';
@@ -64,7 +70,7 @@ export class RetryPlan implements WorkloadPlan {
     }
   }
 
-  check(operations: readonly ChaosOperation[]): KeyCheckResult {
+  check(operations: readonly RecordedOperation[]): KeyCheckResult {
     return { violations: checkRetries(operations), isUndecided: false };
   }
 }

@@ -1,9 +1,17 @@
 /** Each client writes increasing numbers to its own key, and reads all clients' keys at the weak levels. */
+
+import {
+  chance,
+  type KeyCheckResult,
+  type KeyGeneration,
+  pick,
+  type RecordedOperation,
+  type RoundWorker,
+  type ShardKeys,
+  type SingleKeyCall,
+  type WorkloadPlan,
+} from '../../../../src/tools/checker/index.js';
 import { checkFreshness } from '../checkers/index.js';
-import type { ChaosOperation, SingleKeyCall } from '../operation.js';
-import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
-import type { ShardKeys } from '../shard-keys.js';
-import { chance, pick } from '../workload.js';
 
 /** The read variants to draw from. */
 const readVariants: readonly SingleKeyCall[] = [
@@ -36,7 +44,7 @@ export class SessionPlan implements WorkloadPlan {
     else await worker.call(keyOf(random.nextU32() % this.writerCount), pick(random, readVariants));
   }
 
-  check(operations: readonly ChaosOperation[]): KeyCheckResult {
+  check(operations: readonly RecordedOperation[]): KeyCheckResult {
     return { violations: checkFreshness(operations), isUndecided: false };
   }
 }

@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import t from '#tap';
 import { seededRandom, systemClock } from '../../../../src/base/index.js';
 import { connectForChanges } from '../../../../src/client/connection/index.js';
+import { workloadNames as allWorkloadNames } from '../../../../src/tools/checker/index.js';
 import {
-  workloadNames as allWorkloadNames,
   type ChaosResult,
   ChaosRun,
   ContenderThread,

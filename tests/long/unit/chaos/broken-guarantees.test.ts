@@ -6,7 +6,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import type { WorkloadName } from '../../../harness/chaos/index.js';
+import type { WorkloadName } from '../../../../src/tools/checker/index.js';
 import { runChaos } from '../../../support/chaos/chaos-fixture.js';
 import type { StoreBug } from '../../../support/chaos/chaos-store.js';
 import { testSeed as seed } from '../../../support/seed.js';

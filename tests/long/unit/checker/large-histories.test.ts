@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
-import { checkHistory, type OperationRecord } from '../../../harness/checker/index.js';
+import { checkHistory, type OperationRecord } from '../../../../src/tools/linearizability/index.js';
 import { put, read, recordedHistory, span } from '../../../support/oracles/histories.js';
 
 const stampAfter = (history: readonly OperationRecord[]): number =>

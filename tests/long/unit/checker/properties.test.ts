@@ -6,10 +6,15 @@
  */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
-import { checkHistory, type OperationRecord, registerModel } from '../../../harness/checker/index.js';
-import { ObserverIndex, withoutUnobserved } from '../../../harness/checker/removal.js';
-import { search } from '../../../harness/checker/search.js';
-import { findFailingWindow } from '../../../harness/checker/windows.js';
+import {
+  checkHistory,
+  findFailingWindow,
+  ObserverIndex,
+  type OperationRecord,
+  registerModel,
+  search,
+  withoutUnobserved,
+} from '../../../../src/tools/linearizability/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { anyHistory, isLinearizableByBruteForce, recordedHistory } from '../../../support/oracles/histories.js';
 import { sampled } from '../../../support/sampled.js';

@@ -4,9 +4,14 @@
  */
 import test from '#ava';
 import { randomBetween, seededRandom } from '../../../../src/base/index.js';
-import { checkHistory, type HistoryRecord, type OperationRecord } from '../../../harness/checker/index.js';
-import { multiKeyModel, toMultiKeyRecord } from '../../../harness/checker/multi-key-model.js';
-import { findFailingSection } from '../../../harness/checker/sections.js';
+import {
+  checkHistory,
+  findFailingSection,
+  type HistoryRecord,
+  multiKeyModel,
+  type OperationRecord,
+  toMultiKeyRecord,
+} from '../../../../src/tools/linearizability/index.js';
 import { fc } from '../../../support/fast-check.js';
 import * as single from '../../../support/oracles/histories.js';
 import {

@@ -3,10 +3,10 @@
  * longest gap between writes. Method: a few fixed operations, and random ones against a slow reference implementation.
  */
 import test from '#ava';
+import type { RecordedOperation } from '../../../../src/tools/checker/index.js';
 import {
   AvailabilityTracker,
   availabilityOf,
-  type ChaosOperation,
   percentilesOf,
   type TimedFault,
   unavailabilityByKind,
@@ -38,19 +38,19 @@ const write = (
   shard: number,
   startMs: number,
   endMs: number,
-  outcome: ChaosOperation['outcome'] = okOutcome(),
+  outcome: RecordedOperation['outcome'] = okOutcome(),
 ) => ({
   ...probe.put(host, startMs, endMs, 'v', outcome),
   shard,
 });
-const only = (operations: readonly ChaosOperation[], ...faults: TimedFault[]): WindowStatistics => {
+const only = (operations: readonly RecordedOperation[], ...faults: TimedFault[]): WindowStatistics => {
   const [stats] = availabilityOf(faults, operations, shards, hosts);
   if (stats === undefined) throw new Error('no window');
   return stats;
 };
 
 test('shares count the probes called and completed within the window, by kind and side', (t) => {
-  const read = (host: string, startMs: number, outcome: ChaosOperation['outcome']) =>
+  const read = (host: string, startMs: number, outcome: RecordedOperation['outcome']) =>
     probe.make(host, startMs, startMs + 50, { op: 'get', level: 'lease' }, outcome);
   const { shares, okOperations } = only(
     [
@@ -171,17 +171,17 @@ const anyOperations = fc.array(
       fc.constantFrom(...shards),
       fc.integer({ min: 0, max: 500 }),
       fc.integer({ min: 0, max: 80 }),
-      fc.constantFrom<ChaosOperation['outcome']>(okOutcome(), failedOutcome, unknownOutcome),
+      fc.constantFrom<RecordedOperation['outcome']>(okOutcome(), failedOutcome, unknownOutcome),
     )
     .map(([host, shard, startMs, lasts, outcome]) => write(host, shard, startMs, startMs + lasts, outcome)),
   { maxLength: 40 },
 );
 
 /** The reference implementation, which looks at all writes at once. */
-function reckoned(operations: readonly ChaosOperation[], fromMs: number, toMs: number) {
+function reckoned(operations: readonly RecordedOperation[], fromMs: number, toMs: number) {
   const writes = operations.filter(({ outcome }) => outcome.kind === 'ok').sort((a, b) => a.endMs - b.endMs);
   const lastMs = Math.max(0, ...operations.map(({ endMs }) => endMs));
-  const longest = (some: readonly ChaosOperation[]): number => {
+  const longest = (some: readonly RecordedOperation[]): number => {
     const ends = some.map(({ endMs }) => endMs).filter((endMs) => endMs >= fromMs);
     const resumed = ends.find((endMs) => endMs >= toMs);
     const marks = [fromMs, ...ends.filter((endMs) => endMs < toMs), resumed ?? Math.max(fromMs, lastMs)];
@@ -199,7 +199,7 @@ function reckoned(operations: readonly ChaosOperation[], fromMs: number, toMs: n
 }
 
 test('the incremental metrics equal the reference on random operations', (t) => {
-  const isSame = (operations: ChaosOperation[], fromMs: number, lasts: number) => {
+  const isSame = (operations: RecordedOperation[], fromMs: number, lasts: number) => {
     const toMs = fromMs + lasts;
     const { failOverMs, recoveryMs, longestShardMs, longestMs } = only(operations, fault(fromMs, toMs));
     t.deepEqual({ failOverMs, recoveryMs, longestShardMs, longestMs }, reckoned(operations, fromMs, toMs));

@@ -1,6 +1,7 @@
 /** Goal: the checker of call order accepts what the rule allows, and names each way to break it. Method: short histories. */
 import test from '#ava';
-import { type ChaosOperation, type ChaosOutcome, checkChaosHistory } from '../../../harness/chaos/index.js';
+import type { RecordedOperation, RecordedOutcome } from '../../../../src/tools/checker/index.js';
+import { checkChaosHistory } from '../../../harness/chaos/index.js';
 import { runChaos } from '../../../support/chaos/chaos-fixture.js';
 import {
   failedOutcome,
@@ -13,13 +14,13 @@ import {
 const { make, read } = operationsOf('order');
 
 // All calls overlap, so that linearizability alone would allow any order.
-const append = (callNumber: number, outcome: ChaosOutcome) =>
+const append = (callNumber: number, outcome: RecordedOutcome) =>
   make('n1', 0, 10, { op: 'append', value: `${callNumber},`, callNumber }, outcome);
 const get = (callNumber: number, value: string | null) =>
   make('n1', 0, 10, { op: 'get', level: 'linearizable', callNumber }, readOutcome(value));
 const readBack = (value: string) => read('n2', 20, 30, value);
 const [first, second] = [okOutcome({ number: 2 }), okOutcome({ number: 4 })];
-const verdict = (...operations: ChaosOperation[]): string =>
+const verdict = (...operations: RecordedOperation[]): string =>
   String(checkChaosHistory(operations).map(({ description }) => description));
 
 test('an append that was given up may be lost, or take effect until the next one does', (t) => {

@@ -5,6 +5,7 @@
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
 import { isReadKind, type Operation, OperationKind } from '../../../../src/protocol/wire/index.js';
+import { ShardKeys } from '../../../../src/tools/checker/index.js';
 import { hangGuardLimits, hangGuardMs } from '../../../harness/chaos/index.js';
 import {
   type LeaderlessBucketName,
@@ -12,7 +13,6 @@ import {
   leaderlessBucketNames,
   mergeKindByBucket,
 } from '../../../harness/chaos/leaderless/index.js';
-import { ShardKeys } from '../../../harness/chaos/shard-keys.js';
 import { startFixture } from '../../../support/fakes/client-fixture.js';
 import { refusal, type ScriptVerdict } from '../../../support/fakes/fake-cluster.js';
 import { FakeLeaderless } from '../../../support/fakes/fake-leaderless.js';

@@ -3,16 +3,12 @@
  * Method: short fixed histories, each wrong in one way.
  */
 import test from '#ava';
-import {
-  type ChaosOutcome,
-  checkLocks,
-  FencedResource,
-  type LockCall,
-  type LockOperation,
-} from '../../../harness/chaos/index.js';
+import type { LockCall, RecordedOutcome } from '../../../../src/tools/checker/index.js';
+import { checkLocks, FencedResource } from '../../../harness/chaos/index.js';
+import type { LockOperation } from '../../../harness/chaos/operation-kinds.js';
 
-const ok = (revision = 0): ChaosOutcome => ({ kind: 'ok', revision });
-const refused: ChaosOutcome = { kind: 'refused', revision: 0 };
+const ok = (revision = 0): RecordedOutcome => ({ kind: 'ok', revision });
+const refused: RecordedOutcome = { kind: 'refused', revision: 0 };
 
 function deed(client: string, startMs: number, endMs: number, call: LockCall, outcome = ok()): LockOperation {
   return { workload: 'lock', client, host: client, shard: 1, key: 'lock/0', call, startMs, endMs, outcome };
@@ -68,9 +64,9 @@ finds(/the write of a \(#5\) was refused while he was sure of it/, [
 finds(/a read of a \(#5\) was taken after one of b \(#7\)/, [use('b', 11, 7, 'read', 0), use('a', 12, 5, 'read', 0)]);
 finds(/b \(#7\) has written 1, not 2/, [use('a', 11, 5, 'write', 1), use('b', 12, 7, 'write', 1)]);
 finds(/b \(#7\) has read 0, not 1/, [use('a', 11, 5, 'write', 1), use('b', 12, 7, 'read', 0)]);
-const takeLast = (startMs: number, endMs: number, outcome: ChaosOutcome): LockOperation =>
+const takeLast = (startMs: number, endMs: number, outcome: RecordedOutcome): LockOperation =>
   deed('a', startMs, endMs, { op: 'lock', ttlMs: 1000, isLast: true }, outcome);
-const inVain: ChaosOutcome = { kind: 'failed', code: 'TIMEOUT' };
+const inVain: RecordedOutcome = { kind: 'failed', code: 'TIMEOUT' };
 finds(/all faults were over, and a did not get it within 20.000 s/, [
   takeLast(0, 5000, inVain),
   takeLast(5000, 20_000, inVain),

@@ -1,24 +1,18 @@
 /** Goal: the judge of an ordered bucket accepts what the bucket may do, and names each wrong. Method: small histories. */
 import test from '#ava';
-import {
-  type ChaosOperation,
-  type ChaosOutcome,
-  checkChaosHistory,
-  checkOrderedBucket,
-  type KeySelection,
-  type ReceivedWatchEvent,
-  type RecordedWatchEvent,
-} from '../../../harness/chaos/index.js';
+import type { RecordedOperation, RecordedOutcome, RecordedWatchEvent } from '../../../../src/tools/checker/index.js';
+import { checkChaosHistory, checkOrderedBucket, type KeySelection } from '../../../harness/chaos/index.js';
+import type { ReceivedWatchEvent } from '../../../harness/chaos/operation-kinds.js';
 import { failedOutcome, okOutcome, operationsOf, unknownOutcome } from '../../../support/chaos/chaos-operations.js';
 
 /** A put, or a delete if `value` is null. A number as the outcome is the acknowledged revision. */
 const write = (
   key: string,
   value: string | null,
-  outcome: number | ChaosOutcome,
+  outcome: number | RecordedOutcome,
   atMs: number,
   tookMs = 5,
-): ChaosOperation =>
+): RecordedOperation =>
   operationsOf('jetstream', key).make(
     'n1',
     atMs,
@@ -58,7 +52,7 @@ function watcher(events: readonly (Event | 'goOn')[], keys = everything, client 
 }
 
 const history = 2;
-const found = (writes: readonly ChaosOperation[], received: readonly ReceivedWatchEvent[]): string[] =>
+const found = (writes: readonly RecordedOperation[], received: readonly ReceivedWatchEvent[]): string[] =>
   checkOrderedBucket(writes, received, history).violations.map(({ description }) => description);
 
 const writes = [write('a.1', 'x', 1, 10), write('b.1', 'y', 2, 20), write('a.1', null, 3, 30)];

@@ -5,6 +5,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
+import type { WorkloadReport } from '../../../../src/tools/checker/index.js';
 import {
   availabilityOf,
   type ChaosResultInput,
@@ -14,7 +15,6 @@ import {
   resultOf,
   summaryJsonLine,
   unavailabilityByKind,
-  type WorkloadReport,
 } from '../../../harness/chaos/index.js';
 import { runChaos } from '../../../support/chaos/chaos-fixture.js';
 import { operationsOf } from '../../../support/chaos/chaos-operations.js';

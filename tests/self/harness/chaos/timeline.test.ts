@@ -3,14 +3,8 @@
  * any values. Method: the positions of the shapes and texts in timelines of random histories.
  */
 import test from '#ava';
-import {
-  type ChaosOperation,
-  type ChaosViolation,
-  renderTimeline,
-  renderViolationPage,
-  type SingleKeyCall,
-  type TimedFault,
-} from '../../../harness/chaos/index.js';
+import type { HistoryViolation, RecordedOperation, SingleKeyCall } from '../../../../src/tools/checker/index.js';
+import { renderTimeline, renderViolationPage, type TimedFault } from '../../../harness/chaos/index.js';
 import { axisOf } from '../../../harness/chaos/timeline/axis.js';
 import { escapeMarkup, wrapText } from '../../../harness/chaos/timeline/markup.js';
 import {
@@ -23,7 +17,7 @@ import {
 import { fc } from '../../../support/fast-check.js';
 
 const { make, put, read } = operationsOf('register', 'register/1{tag}');
-const of = (operations: readonly ChaosOperation[], description = 'It is wrong.'): ChaosViolation => ({
+const of = (operations: readonly RecordedOperation[], description = 'It is wrong.'): HistoryViolation => ({
   workload: 'register',
   key: 'register/1{tag}',
   description,
@@ -75,7 +69,7 @@ const anyOperation = fc
       startMs,
       startMs + lasts,
       call as SingleKeyCall,
-      [good, failedOutcome, unknownOutcome][kind] as ChaosOperation['outcome'],
+      [good, failedOutcome, unknownOutcome][kind] as RecordedOperation['outcome'],
     );
   });
 const anyHistory = fc.uniqueArray(anyOperation, {
@@ -85,7 +79,7 @@ const anyHistory = fc.uniqueArray(anyOperation, {
 });
 
 test('the timeline and its page are well-formed for any history', (t) => {
-  const isWhole = (operations: ChaosOperation[], what: string) => {
+  const isWhole = (operations: RecordedOperation[], what: string) => {
     const violation = of(operations, what);
     const svg = renderTimeline(violation, [fault(100, 900, what), fault(-5, Number.POSITIVE_INFINITY, '<&>')]);
     t.true(isWellFormed(svg), svg);
@@ -98,7 +92,7 @@ test('the timeline and its page are well-formed for any history', (t) => {
 });
 
 test('every operation has a bar and a label, and no two labels overlap', (t) => {
-  const isClear = (operations: ChaosOperation[]) => {
+  const isClear = (operations: RecordedOperation[]) => {
     const svg = renderTimeline(of(operations), []);
     const labels = textsOf(svg).filter(({ text }) => /^(read|put|append|delete)/.test(text) && text.includes(': '));
     t.is(labels.length, operations.length);

@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test from '#ava';
 import { pause, RingraftError, seededRandom } from '../../../../src/base/index.js';
+import type { WorkloadReport } from '../../../../src/tools/checker/index.js';
 import {
   availabilityOf,
   type ChaosOptions,
@@ -18,7 +19,6 @@ import {
   LockContender,
   resultOf,
   type SpeedMode,
-  type WorkloadReport,
 } from '../../../harness/chaos/index.js';
 import type { LeaderlessRunResult } from '../../../harness/chaos/leaderless/index.js';
 import { changesOf } from '../../../support/chaos/chaos-changes.js';

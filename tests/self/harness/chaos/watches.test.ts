@@ -3,19 +3,16 @@
  * fixed histories.
  */
 import test from '#ava';
-import {
-  type ChaosOperation,
-  checkWatches,
-  type ReceivedWatchEvent,
-  type RecordedWatchEvent,
-} from '../../../harness/chaos/index.js';
+import type { RecordedOperation, RecordedWatchEvent } from '../../../../src/tools/checker/index.js';
+import { checkWatches } from '../../../harness/chaos/index.js';
+import type { ReceivedWatchEvent } from '../../../harness/chaos/operation-kinds.js';
 import { delaysByKind, delaysOf } from '../../../harness/chaos/watching/index.js';
 import { failedOutcome, okOutcome, operationsOf, unknownOutcome } from '../../../support/chaos/chaos-operations.js';
 
 const writes = (key: string) => {
   const { make } = operationsOf('watch', key);
   return {
-    put: (atMs: number, value: string, revision: number, ttlMs?: number): ChaosOperation =>
+    put: (atMs: number, value: string, revision: number, ttlMs?: number): RecordedOperation =>
       make(
         'a',
         atMs,
@@ -23,9 +20,9 @@ const writes = (key: string) => {
         { op: 'put', value, ...(ttlMs === undefined ? {} : { ttlMs }) },
         okOutcome({ revision }),
       ),
-    lost: (atMs: number, value: string, outcome = unknownOutcome): ChaosOperation =>
+    lost: (atMs: number, value: string, outcome = unknownOutcome): RecordedOperation =>
       make('a', atMs, atMs + 1, { op: 'put', value }, outcome),
-    remove: (atMs: number, revision: number, found = true): ChaosOperation =>
+    remove: (atMs: number, revision: number, found = true): RecordedOperation =>
       make('a', atMs, atMs + 1, { op: 'delete' }, okOutcome({ revision, found })),
   };
 };
@@ -57,7 +54,7 @@ const w = hears('w1');
 const scan = hears('scan');
 const value = (text: string) => ({ value: text });
 
-const words = (operations: readonly ChaosOperation[], received: readonly ReceivedWatchEvent[]): readonly string[] =>
+const words = (operations: readonly RecordedOperation[], received: readonly ReceivedWatchEvent[]): readonly string[] =>
   checkWatches(operations, received).map(({ description }) => description);
 
 test('a legitimate event sequence passes', (t) => {

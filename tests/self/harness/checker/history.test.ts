@@ -1,9 +1,10 @@
 /** Goal: a history survives encoding and decoding. Method: round trips of every kind of record, and invalid lines. */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import { decodeHistory, encodeHistory, type OperationRecord } from '../../../harness/checker/index.js';
+import type { OperationRecord } from '../../../../src/tools/linearizability/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { anyHistory, put, span, unknown } from '../../../support/oracles/histories.js';
+import { decodeHistory, encodeHistory } from '../../../support/oracles/history-text.js';
 
 test('a history reads back as it was written', (t) => {
   const isSame = (history: OperationRecord[]) => {

@@ -8,7 +8,7 @@ import {
   checkSiblings,
   counterBounds,
   type LeaderlessWriteRecord,
-} from '../../../harness/checker/index.js';
+} from '../../../harness/checker/leaderless.js';
 
 const write = (
   value: string | null,

@@ -1,5 +1,9 @@
 /** The history of the model's requests and responses, in the format of the linearizability checker. */
-import type { HistoryRecord, TransactionInput, TransactionOutput } from '../../../../../harness/checker/index.js';
+import type {
+  HistoryRecord,
+  TransactionInput,
+  TransactionOutput,
+} from '../../../../../../src/tools/linearizability/index.js';
 import type { Decided } from './shard.js';
 
 type Asked = {

@@ -1,5 +1,5 @@
 /** Computes the effect of one shard's part of a transaction, before anything is changed. */
-import type { KeyComparison, KeyOperation, KeyOutcome } from '../../../../../harness/checker/index.js';
+import type { KeyComparison, KeyOperation, KeyOutcome } from '../../../../../../src/tools/linearizability/index.js';
 
 /**
  * `endsAt` is the expiry time by the shard's clock. `revision` is that of the last change, or 0 while the entry is only

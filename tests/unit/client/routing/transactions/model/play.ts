@@ -1,7 +1,8 @@
 /** Runs the model with consecutive seeds. */
 import { messageOf } from '../../../../../../src/base/index.js';
-import { checkHistory, encodeHistory } from '../../../../../harness/checker/index.js';
+import { checkHistory } from '../../../../../../src/tools/linearizability/index.js';
 import { assertNotStale } from '../../../../../simulation/mutants/search/stale-mutant.js';
+import { encodeHistory } from '../../../../../support/oracles/history-text.js';
 import { mistakes, type Rules, rulesAsTheyAre } from './rules.js';
 import { Run } from './run.js';
 

@@ -1,5 +1,9 @@
 /** Generates transactions of all kinds over a few keys. */
-import type { KeyComparison, KeyOperation, TransactionInput } from '../../../../../harness/checker/index.js';
+import type {
+  KeyComparison,
+  KeyOperation,
+  TransactionInput,
+} from '../../../../../../src/tools/linearizability/index.js';
 
 type Between = (min: number, max: number) => number;
 

@@ -4,7 +4,11 @@
  * Each activity yields wherever another one may interleave.
  */
 import { type Random, randomBetween, seededRandom } from '../../../../../../src/base/index.js';
-import type { HistoryRecord, KeyOperation, TransactionInput } from '../../../../../harness/checker/index.js';
+import type {
+  HistoryRecord,
+  KeyOperation,
+  TransactionInput,
+} from '../../../../../../src/tools/linearizability/index.js';
 import { Ledger } from './ledger.js';
 import type { Entry, Part } from './plans.js';
 import { randomTransaction } from './requests.js';

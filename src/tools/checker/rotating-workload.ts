@@ -8,32 +8,36 @@
  *    `needsReadBack`, each key is first read, with retries until the read succeeds.
  * 3. A key with no unresolved write at that point is *sealed*: it must have the same value at the end of the run.
  */
-import { BackgroundPacer, type Random } from '../../../src/base/index.js';
+import { BackgroundPacer, type Random } from '../../base/index.js';
 import type { Caller } from './caller.js';
-import { checkSealed } from './checkers/index.js';
+import { checkSealed } from './checkers/responses.js';
 import {
-  type ChaosOperation,
-  type ChaosViolation,
   groupByKey,
+  type HistoryViolation,
   inCallOrder,
   isAnswered,
   isWrite,
   latestEffectMs,
   mergeRetries,
+  type RecordedOperation,
   type SingleKeyCall,
   type WorkloadName,
 } from './operation.js';
 import {
-  type ChaosWorkload,
+  type CheckedWorkload,
   RoundPacer,
   retryUntilAnswered,
   type WorkloadContext,
   type WorkloadReport,
 } from './workload.js';
 
-export type KeyGeneration = { readonly number: number; readonly operations: ChaosOperation[]; inFlightCount: number };
+export type KeyGeneration = {
+  readonly number: number;
+  readonly operations: RecordedOperation[];
+  inFlightCount: number;
+};
 
-export type KeyCheckResult = { readonly violations: readonly ChaosViolation[]; readonly isUndecided: boolean };
+export type KeyCheckResult = { readonly violations: readonly HistoryViolation[]; readonly isUndecided: boolean };
 
 /** The parts that are specific to one workload. */
 export type WorkloadPlan = {
@@ -47,7 +51,7 @@ export type WorkloadPlan = {
   /**
    * Checks all operations on one key, including the read-back. `isFinal` means that there is no later chance to decide.
    */
-  check(operations: readonly ChaosOperation[], isFinal: boolean): KeyCheckResult;
+  check(operations: readonly RecordedOperation[], isFinal: boolean): KeyCheckResult;
 };
 
 /** The calls and state available to a round. */
@@ -57,24 +61,24 @@ export type RoundWorker = {
   readonly random: Random;
   readonly client: string;
   /** Makes one call through the worker's own client. */
-  call(key: string, call: SingleKeyCall, timeoutMs?: number): Promise<ChaosOperation>;
+  call(key: string, call: SingleKeyCall, timeoutMs?: number): Promise<RecordedOperation>;
   /** Makes one call through a client on another host. */
-  callFromOtherHost(key: string, call: SingleKeyCall): Promise<ChaosOperation>;
+  callFromOtherHost(key: string, call: SingleKeyCall): Promise<RecordedOperation>;
   /** Retries the call, which must have a request id, through all clients in turn until it gets a definite response. */
-  callUntilAnswered(key: string, call: SingleKeyCall): Promise<ChaosOperation>;
+  callUntilAnswered(key: string, call: SingleKeyCall): Promise<RecordedOperation>;
 };
 
 const readBackConcurrency = 8;
 const finalReadConcurrency = 32;
 
-export class RotatingWorkload implements ChaosWorkload {
+export class RotatingWorkload implements CheckedWorkload {
   readonly name: WorkloadName;
   private readonly counts = { ok: 0, failed: 0, unknown: 0 };
   private readonly checked = { keys: 0, operations: 0, readAgain: 0 };
   private readonly unanswered: string[] = [];
-  private readonly sealedReads: ChaosOperation[] = [];
+  private readonly sealedReads: RecordedOperation[] = [];
   /** The key histories that could not be decided within the small search budget during the run. */
-  private readonly undecidedHistories: (readonly ChaosOperation[])[] = [];
+  private readonly undecidedHistories: (readonly RecordedOperation[])[] = [];
   private readonly openGenerations: KeyGeneration[] = [];
   private readonly workers: Promise<void>[] = [];
   private checkQueue: Promise<void> = Promise.resolve();
@@ -143,7 +147,7 @@ export class RotatingWorkload implements ChaosWorkload {
       key: string,
       call: SingleKeyCall,
       timeoutMs = this.context.timeoutMs,
-    ): Promise<ChaosOperation> => {
+    ): Promise<RecordedOperation> => {
       const operation = await via.call(this.name, key, call, timeoutMs);
       this.countOutcome(operation);
       generation.operations.push(operation);
@@ -177,7 +181,7 @@ export class RotatingWorkload implements ChaosWorkload {
     return this.context.clock.nowMs() >= this.deadlineMs;
   }
 
-  private countOutcome({ outcome: { kind } }: ChaosOperation): void {
+  private countOutcome({ outcome: { kind } }: RecordedOperation): void {
     this.counts[kind === 'refused' ? 'ok' : kind]++;
   }
 
@@ -211,7 +215,7 @@ export class RotatingWorkload implements ChaosWorkload {
     if (this.plan.needsReadBack) {
       await inParallel([...keys.keys()], readBackConcurrency, async (key) => {
         const read = await this.readUntilAnswered(key, callers);
-        (keys.get(key) as ChaosOperation[]).push(read);
+        (keys.get(key) as RecordedOperation[]).push(read);
       });
     }
     const pacer = new BackgroundPacer(clock);
@@ -222,7 +226,7 @@ export class RotatingWorkload implements ChaosWorkload {
     }
   }
 
-  private async readUntilAnswered(key: string, callers: readonly Caller[]): Promise<ChaosOperation> {
+  private async readUntilAnswered(key: string, callers: readonly Caller[]): Promise<RecordedOperation> {
     const { clock, timeoutMs } = this.context;
     const call: SingleKeyCall = { op: 'get', level: 'linearizable' };
     const read = await retryUntilAnswered(
@@ -237,7 +241,7 @@ export class RotatingWorkload implements ChaosWorkload {
   }
 
   /** Checks one key's history. Returns true if it is undecided. */
-  private checkKey(operations: readonly ChaosOperation[], isFinal: boolean): boolean {
+  private checkKey(operations: readonly RecordedOperation[], isFinal: boolean): boolean {
     const { violations, isUndecided } = this.plan.check(inCallOrder(operations), isFinal);
     if (isUndecided) return true;
     this.checked.keys++;
@@ -246,7 +250,7 @@ export class RotatingWorkload implements ChaosWorkload {
     return false;
   }
 
-  private seal(operations: readonly ChaosOperation[]): void {
+  private seal(operations: readonly RecordedOperation[]): void {
     const read = operations.at(-1);
     if (!this.plan.needsReadBack || read === undefined || isWrite(read) || read.outcome.kind !== 'ok') return;
     const hasUnresolvedWrite = mergeRetries(operations.filter(isWrite)).some(
@@ -255,7 +259,7 @@ export class RotatingWorkload implements ChaosWorkload {
     if (!hasUnresolvedWrite) this.sealedReads.push(read);
   }
 
-  private async readAgain(sealedRead: ChaosOperation, verifiers: readonly Caller[]): Promise<void> {
+  private async readAgain(sealedRead: RecordedOperation, verifiers: readonly Caller[]): Promise<void> {
     const laterRead = await this.readUntilAnswered(sealedRead.key, verifiers);
     if (laterRead.outcome.kind !== 'ok') return;
     this.checked.readAgain++;

@@ -2,7 +2,7 @@
  * The checker's model of a store: three pure functions, and an optional static description of what each operation reads
  * and writes.
  */
-import { assertNever } from '../../../src/base/index.js';
+import { assertNever } from '../../base/index.js';
 import type { OperationInput, OperationOutput, OperationRecord } from './history.js';
 
 /** The fields of a record that the search needs. */

@@ -1,8 +1,8 @@
 /** Reads, puts, deletes and compare-and-swaps on a few hot keys. Each key's history must be linearizable. */
-import { type Random, randomBetween } from '../../../../src/base/index.js';
-import type { Consistency } from '../../../../src/client/core/index.js';
-import { checkRegister } from '../checkers/index.js';
-import type { ChaosOperation, SingleKeyCall } from '../operation.js';
+import { type Random, randomBetween } from '../../../base/index.js';
+import type { Consistency } from '../../../client/core/index.js';
+import { checkRegister } from '../checkers/register.js';
+import type { RecordedOperation, SingleKeyCall } from '../operation.js';
 import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
 import type { ShardKeys } from '../shard-keys.js';
 import { pick } from '../workload.js';
@@ -63,13 +63,13 @@ export class RegisterPlan implements WorkloadPlan {
     return expected === null ? { op: 'put', value, ifAbsent: true } : { op: 'put', value, ifValue: expected };
   }
 
-  private recordValue({ key, call, outcome }: ChaosOperation): void {
+  private recordValue({ key, call, outcome }: RecordedOperation): void {
     if (outcome.kind !== 'ok') return;
     if (call.op === 'put') this.lastValues.set(key, call.value);
     else this.lastValues.set(key, call.op === 'get' ? (outcome.value ?? null) : null);
   }
 
-  check(operations: readonly ChaosOperation[], isFinal: boolean): KeyCheckResult {
+  check(operations: readonly RecordedOperation[], isFinal: boolean): KeyCheckResult {
     return checkRegister(operations, isFinal ? stepsAfterRun : stepsDuringRun);
   }
 }

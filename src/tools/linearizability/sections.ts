@@ -4,7 +4,7 @@
  * state. Operations concurrent with the read may have happened before it, so they are treated as unknown. A short
  * section fails quickly where a search through the whole history would take long, and gives a short report.
  */
-import { lowest } from '../../../src/base/index.js';
+import { lowest } from '../../base/index.js';
 import type { Model, RegisterValue } from './model.js';
 import type { MultiKeyRecord } from './multi-key-model.js';
 import { withoutUnobserved } from './removal.js';

@@ -1,6 +1,6 @@
 /** Describes operations in words, for violation messages and timelines. */
-import { assertNever } from '../../../src/base/index.js';
-import type { ChaosOperation, ChaosOutcome, LockCall, RecordedWatchEvent, SingleKeyCall } from './operation.js';
+import { assertNever } from '../../base/index.js';
+import type { LockCall, RecordedOperation, RecordedOutcome, RecordedWatchEvent, SingleKeyCall } from './operation.js';
 
 const maxValueLength = 28;
 
@@ -14,7 +14,7 @@ export function abbreviate(text: string, maxLength = maxValueLength): string {
 /** The key without its hash tag. */
 export const keyName = (key: string): string => key.replace(/\{[^}]*\}/, '');
 
-export function describeCall(call: ChaosOperation['call']): string {
+export function describeCall(call: RecordedOperation['call']): string {
   switch (call.op) {
     case 'get':
       return call.available === true ? `read (${call.level}, available)` : `read (${call.level})`;
@@ -68,7 +68,7 @@ function describePut(call: Extract<SingleKeyCall, { op: 'put' }>): string {
   return call.ttlMs === undefined ? `put ${value}` : `put ${value} for ${call.ttlMs} ms`;
 }
 
-export function describeOutcome({ op }: ChaosOperation['call'], outcome: ChaosOutcome): string {
+export function describeOutcome({ op }: RecordedOperation['call'], outcome: RecordedOutcome): string {
   switch (outcome.kind) {
     case 'ok':
       if (op === 'get') return describeReadResult(outcome);
@@ -87,12 +87,12 @@ export function describeOutcome({ op }: ChaosOperation['call'], outcome: ChaosOu
   }
 }
 
-function describeReadResult({ value, level, maybeStale }: Extract<ChaosOutcome, { kind: 'ok' }>): string {
+function describeReadResult({ value, level, maybeStale }: Extract<RecordedOutcome, { kind: 'ok' }>): string {
   const valueText = value === null || value === undefined ? 'absent' : abbreviate(value);
   return maybeStale === true ? `${valueText} (${level}, maybe stale)` : valueText;
 }
 
-export function describeOperation({ call, outcome }: ChaosOperation): string {
+export function describeOperation({ call, outcome }: RecordedOperation): string {
   const outcomeText = describeOutcome(call, outcome);
   return call.op === 'hear' && outcomeText === '' ? describeCall(call) : `${describeCall(call)}: ${outcomeText}`;
 }

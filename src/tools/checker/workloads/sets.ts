@@ -1,6 +1,6 @@
 /** Adds unique elements to a set, one key per element. Each put is sent once. */
-import { checkSet } from '../checkers/index.js';
-import type { ChaosOperation } from '../operation.js';
+import { checkSet } from '../checkers/set.js';
+import type { RecordedOperation } from '../operation.js';
 import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
 import type { ShardKeys } from '../shard-keys.js';
 
@@ -22,7 +22,7 @@ export class SetPlan implements WorkloadPlan {
     await worker.call(key, { op: 'put', value: `e${element} of ${worker.client}` });
   }
 
-  check(operations: readonly ChaosOperation[]): KeyCheckResult {
+  check(operations: readonly RecordedOperation[]): KeyCheckResult {
     return { violations: checkSet(operations), isUndecided: false };
   }
 }

@@ -1,7 +1,7 @@
 /** Maps keys to shards, and generates keys for a given shard. */
-import { orderedPrefix, type Random } from '../../../src/base/index.js';
-import { arcIndexAt, ringHash } from '../../../src/protocol/ring/index.js';
-import type { ClusterMap } from '../../../src/protocol/wire/index.js';
+import { orderedPrefix, type Random } from '../../base/index.js';
+import { arcIndexAt, ringHash } from '../../protocol/ring/index.js';
+import type { ClusterMap } from '../../protocol/wire/index.js';
 
 export class ShardKeys {
   readonly ids: readonly number[];

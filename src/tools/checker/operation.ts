@@ -8,8 +8,8 @@
  *    An `unknown` one may have taken effect, or may do so later.
  * 3. Several calls with the same request id are one write. `mergeRetries` combines them.
  */
-import { highest, lowest } from '../../../src/base/index.js';
-import type { Consistency } from '../../../src/client/core/index.js';
+import { highest, lowest } from '../../base/index.js';
+import type { Consistency } from '../../client/core/index.js';
 
 export const workloadNames = [
   'register',
@@ -106,14 +106,14 @@ export type OkOutcome = {
   readonly stalenessMs?: number;
 };
 
-export type ChaosOutcome =
+export type RecordedOutcome =
   | OkOutcome
   /** The condition did not hold. */
   | { readonly kind: 'refused'; readonly revision: number }
   | { readonly kind: 'failed'; readonly code: string }
   | { readonly kind: 'unknown'; readonly code: string };
 
-export type ChaosOperation = {
+export type RecordedOperation = {
   readonly workload: WorkloadName;
   readonly client: string;
   readonly host: string;
@@ -122,67 +122,57 @@ export type ChaosOperation = {
   readonly call: SingleKeyCall | RecordedWatchEvent | MultiKeyCall | LockCall;
   readonly startMs: number;
   readonly endMs: number;
-  readonly outcome: ChaosOutcome;
+  readonly outcome: RecordedOutcome;
   /** The client has an application's login, and so uses the NATS API. */
   readonly usesApi?: true;
 };
 
-/** An operation of the `lock` workload. The key is the lock's name. */
-export type LockOperation = ChaosOperation & { readonly call: LockCall };
-
-/** A watcher's event. `client` is the watcher's name. The key is empty for events that concern no key. */
-export type ReceivedWatchEvent = ChaosOperation & { readonly call: RecordedWatchEvent };
-
-export type ChaosViolation = {
+export type HistoryViolation = {
   readonly workload: WorkloadName;
   readonly key: string;
   /** A one-sentence, human-readable description. */
   readonly description: string;
   /** The smallest part of the history that shows the violation, in call order. */
-  readonly operations: readonly ChaosOperation[];
+  readonly operations: readonly RecordedOperation[];
   /** The operation whose result is wrong. */
-  readonly culprit?: ChaosOperation;
+  readonly culprit?: RecordedOperation;
 };
 
-export const isAnswered = ({ outcome }: ChaosOperation): boolean => outcome.kind === 'ok' || outcome.kind === 'refused';
-const writeOps: readonly ChaosOperation['call']['op'][] = ['put', 'delete', 'incr', 'append', 'transact'];
-export const isWrite = ({ call }: ChaosOperation): boolean => writeOps.includes(call.op);
-export const isWatchEvent = (operation: ChaosOperation): operation is ReceivedWatchEvent =>
-  operation.call.op === 'hear';
-export const isLockOperation = (operation: ChaosOperation): operation is LockOperation => operation.workload === 'lock';
-/** `lock` is the only locking operation that is a request to the store. */
-export const isLockRequest = ({ call }: LockOperation): boolean => call.op === 'lock';
+export const isAnswered = ({ outcome }: RecordedOperation): boolean =>
+  outcome.kind === 'ok' || outcome.kind === 'refused';
+const writeOps: readonly RecordedOperation['call']['op'][] = ['put', 'delete', 'incr', 'append', 'transact'];
+export const isWrite = ({ call }: RecordedOperation): boolean => writeOps.includes(call.op);
 /** Whether the operation is an acknowledged write. */
-export const isAcknowledged = (operation: ChaosOperation): boolean =>
+export const isAcknowledged = (operation: RecordedOperation): boolean =>
   isWrite(operation) && operation.outcome.kind === 'ok';
 /** The latest time at which the operation can have taken effect. An unknown outcome has no such bound. */
-export const latestEffectMs = ({ outcome, endMs }: ChaosOperation): number =>
+export const latestEffectMs = ({ outcome, endMs }: RecordedOperation): number =>
   outcome.kind === 'unknown' ? Number.POSITIVE_INFINITY : endMs;
 
-export const requestIdOf = ({ call }: ChaosOperation): string | undefined =>
+export const requestIdOf = ({ call }: RecordedOperation): string | undefined =>
   'requestId' in call ? call.requestId : undefined;
 
 /** Whether the operation is a read that the store reports as linearizable. */
-export const isLinearizableRead = ({ call, outcome }: ChaosOperation): boolean =>
+export const isLinearizableRead = ({ call, outcome }: RecordedOperation): boolean =>
   call.op === 'get' && outcome.kind === 'ok' && outcome.maybeStale === false;
 
 /** Returns 0 if the outcome has no revision. */
-export const revisionOf = ({ outcome }: ChaosOperation): number =>
+export const revisionOf = ({ outcome }: RecordedOperation): number =>
   outcome.kind === 'ok' || outcome.kind === 'refused' ? outcome.revision : 0;
 /** The value that a successful get returned. */
-export const valueReadBy = ({ outcome }: ChaosOperation): string | null =>
+export const valueReadBy = ({ outcome }: RecordedOperation): string | null =>
   outcome.kind === 'ok' ? (outcome.value ?? null) : null;
-export const numberOf = ({ outcome }: ChaosOperation): number =>
+export const numberOf = ({ outcome }: RecordedOperation): number =>
   outcome.kind === 'ok' ? (outcome.number ?? Number.NaN) : Number.NaN;
 
-const byStart = (a: ChaosOperation, b: ChaosOperation): number => a.startMs - b.startMs || a.endMs - b.endMs;
+const byStart = (a: RecordedOperation, b: RecordedOperation): number => a.startMs - b.startMs || a.endMs - b.endMs;
 
 /** Sorts operations in call order and removes duplicates. */
-export const inCallOrder = (operations: Iterable<ChaosOperation>): ChaosOperation[] =>
+export const inCallOrder = (operations: Iterable<RecordedOperation>): RecordedOperation[] =>
   [...new Set(operations)].sort(byStart);
 
-export function groupByKey(operations: readonly ChaosOperation[]): Map<string, ChaosOperation[]> {
-  const groups = new Map<string, ChaosOperation[]>();
+export function groupByKey(operations: readonly RecordedOperation[]): Map<string, RecordedOperation[]> {
+  const groups = new Map<string, RecordedOperation[]>();
   for (const operation of operations) {
     const keyOperations = groups.get(operation.key);
     if (keyOperations === undefined) groups.set(operation.key, [operation]);
@@ -196,9 +186,9 @@ export function groupByKey(operations: readonly ChaosOperation[]): Map<string, C
  * response. Without such a response its outcome is unknown if any call's was, and otherwise failed. The result is in
  * call order.
  */
-export function mergeRetries(operations: readonly ChaosOperation[]): ChaosOperation[] {
-  const attemptsById = new Map<string, ChaosOperation[]>();
-  const mergedOperations: ChaosOperation[] = [];
+export function mergeRetries(operations: readonly RecordedOperation[]): RecordedOperation[] {
+  const attemptsById = new Map<string, RecordedOperation[]>();
+  const mergedOperations: RecordedOperation[] = [];
   for (const operation of operations) {
     const id = requestIdOf(operation);
     if (id === undefined) {
@@ -213,8 +203,8 @@ export function mergeRetries(operations: readonly ChaosOperation[]): ChaosOperat
   return mergedOperations.sort(byStart);
 }
 
-function mergeAttempts(attempts: readonly ChaosOperation[]): ChaosOperation {
-  const [firstAttempt, ...laterAttempts] = attempts as [ChaosOperation, ...ChaosOperation[]];
+function mergeAttempts(attempts: readonly RecordedOperation[]): RecordedOperation {
+  const [firstAttempt, ...laterAttempts] = attempts as [RecordedOperation, ...RecordedOperation[]];
   if (laterAttempts.length === 0) return firstAttempt;
   const startMs = lowest(attempts.map((attempt) => attempt.startMs));
   const answeredAttempts = attempts.filter(isAnswered).sort((a, b) => a.endMs - b.endMs);

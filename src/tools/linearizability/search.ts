@@ -21,7 +21,7 @@
  *    does.
  * 5. A key's value is not overwritten while some remaining operation needs it and none could restore it.
  */
-import { assert } from '../../../src/base/index.js';
+import { assert } from '../../base/index.js';
 import { forcedOrder } from './forced-order.js';
 import { encodeFact, type KeyFact, type Model, type TimedOperation } from './model.js';
 import { TriedConfigurations } from './tried-configurations.js';

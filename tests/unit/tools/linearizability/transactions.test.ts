@@ -3,9 +3,10 @@
  * tests/long/unit/checker compares the checker with brute force, and has long histories.
  */
 import test from '#ava';
-import { checkHistory, decodeHistory, encodeHistory, type HistoryRecord } from '../../../harness/checker/index.js';
+import { checkHistory, type HistoryRecord } from '../../../../src/tools/linearizability/index.js';
 import { fc } from '../../../support/fast-check.js';
 import * as single from '../../../support/oracles/histories.js';
+import { decodeHistory, encodeHistory } from '../../../support/oracles/history-text.js';
 import {
   add,
   anyTransactions,

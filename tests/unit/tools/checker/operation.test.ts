@@ -3,8 +3,7 @@
  * fixed cases, and random ones against the definition.
  */
 import test from '#ava';
-import { CompletedMaximum } from '../../../harness/chaos/checkers/completed-maximum.js';
-import { inCallOrder, mergeRetries } from '../../../harness/chaos/index.js';
+import { CompletedMaximum, inCallOrder, mergeRetries } from '../../../../src/tools/checker/index.js';
 import {
   failedOutcome,
   okOutcome,

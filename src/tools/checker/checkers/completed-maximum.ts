@@ -3,9 +3,9 @@
  * that completed strictly before that time. Equal timestamps count as concurrent, so a coarse clock never makes a
  * correct history look wrong.
  */
-import type { ChaosOperation } from '../operation.js';
+import type { RecordedOperation } from '../operation.js';
 
-export type RankedOperation = { readonly rank: number; readonly operation: ChaosOperation };
+export type RankedOperation = { readonly rank: number; readonly operation: RecordedOperation };
 
 export class CompletedMaximum {
   private readonly endTimesMs: number[] = [];

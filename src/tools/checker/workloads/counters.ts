@@ -1,7 +1,7 @@
 /** Increments, each with its own request id and retried until it gets a response, so that the total is exact. */
-import { randomBetween } from '../../../../src/base/index.js';
-import { checkCounter } from '../checkers/index.js';
-import type { ChaosOperation } from '../operation.js';
+import { randomBetween } from '../../../base/index.js';
+import { checkCounter } from '../checkers/counter.js';
+import type { RecordedOperation } from '../operation.js';
 import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
 import type { ShardKeys } from '../shard-keys.js';
 import { chance } from '../workload.js';
@@ -34,7 +34,7 @@ export class CounterPlan implements WorkloadPlan {
       });
   }
 
-  check(operations: readonly ChaosOperation[]): KeyCheckResult {
+  check(operations: readonly RecordedOperation[]): KeyCheckResult {
     return { violations: checkCounter(operations), isUndecided: false };
   }
 }

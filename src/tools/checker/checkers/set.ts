@@ -3,21 +3,21 @@
  * definitely failed are absent.
  */
 import {
-  type ChaosOperation,
-  type ChaosViolation,
+  type HistoryViolation,
   inCallOrder,
   isLinearizableRead,
   isWrite,
   latestEffectMs,
   mergeRetries,
+  type RecordedOperation,
   valueReadBy,
 } from '../operation.js';
 import { abbreviate, keyName, pluralize } from '../operation-text.js';
 
 /** Checks the operations on one key: the put of one element, and its reads. */
-export function checkSet(operations: readonly ChaosOperation[]): ChaosViolation[] {
+export function checkSet(operations: readonly RecordedOperation[]): HistoryViolation[] {
   const adds = mergeRetries(operations).filter(isWrite);
-  const violations: ChaosViolation[] = [];
+  const violations: HistoryViolation[] = [];
   for (const read of operations.filter(isLinearizableRead)) {
     const problem = validateRead(read, adds);
     if (problem === undefined) continue;
@@ -27,7 +27,7 @@ export function checkSet(operations: readonly ChaosOperation[]): ChaosViolation[
   return violations;
 }
 
-function validateRead(read: ChaosOperation, adds: readonly ChaosOperation[]): string | undefined {
+function validateRead(read: RecordedOperation, adds: readonly RecordedOperation[]): string | undefined {
   const value = valueReadBy(read);
   const element = keyName(read.key);
   if (value === null) {

@@ -2,18 +2,18 @@
  * Transactions between accounts on all shards, mixed with plain deposits. They are checked by their final state
  * (`checkers/ledger.ts`).
  */
-import { isRingraftError, type Random, randomBetween } from '../../../../src/base/index.js';
+import { isRingraftError, type Random, randomBetween } from '../../../base/index.js';
 import type { Caller } from '../caller.js';
-import { type Transfer, TransferLedger } from '../checkers/index.js';
+import { type Transfer, TransferLedger } from '../checkers/ledger.js';
 import {
-  type ChaosOperation,
   isAnswered,
   type MultiKeyCall,
   type OkOutcome,
+  type RecordedOperation,
   type SingleKeyCall,
 } from '../operation.js';
 import {
-  type ChaosWorkload,
+  type CheckedWorkload,
   chance,
   pick,
   RoundPacer,
@@ -24,7 +24,7 @@ import {
 
 const accountCount = 12;
 
-export class TransferWorkload implements ChaosWorkload {
+export class TransferWorkload implements CheckedWorkload {
   readonly name = 'transfer';
   private readonly ledger: TransferLedger;
   private readonly counts = { ok: 0, failed: 0, unknown: 0 };
@@ -81,7 +81,7 @@ export class TransferWorkload implements ChaosWorkload {
     return this.ledger.add(from, pick(random, otherAccounts), chance(random, 5));
   }
 
-  private countOutcome(operation: ChaosOperation): ChaosOperation {
+  private countOutcome(operation: RecordedOperation): RecordedOperation {
     const { kind } = operation.outcome;
     this.counts[kind === 'refused' ? 'ok' : kind]++;
     return operation;
@@ -93,7 +93,7 @@ export class TransferWorkload implements ChaosWorkload {
     key: string,
     call: MultiKeyCall,
     perform: () => Promise<unknown>,
-  ): Promise<ChaosOperation> {
+  ): Promise<RecordedOperation> {
     const performAndAcknowledge = async (): Promise<OkOutcome> => {
       await perform();
       return { kind: 'ok', revision: 0 };
@@ -136,7 +136,7 @@ export class TransferWorkload implements ChaosWorkload {
     else if (deposit.outcome.kind !== 'unknown') ledger.possibleDeposits--;
   }
 
-  private checkTotal(caller: Caller): Promise<ChaosOperation> {
+  private checkTotal(caller: Caller): Promise<RecordedOperation> {
     const { ledger, context, bucket } = this;
     const minDeposits = ledger.confirmedDeposits;
     return this.callMultiKey(caller, ledger.textKey, { op: 'together' }, async () => {
@@ -164,14 +164,14 @@ export class TransferWorkload implements ChaosWorkload {
     const unanswered: string[] = [];
     const retryOrRecord = async (
       description: string,
-      attempt: (caller: Caller) => Promise<ChaosOperation>,
+      attempt: (caller: Caller) => Promise<RecordedOperation>,
     ): Promise<void> => {
       if (!isAnswered(await retryUntilAnswered(clock, verifiers, attempt, isPastDeadline)))
         unanswered.push(`${this.name}: ${description}`);
     };
     if (this.hasAccounts) await retryOrRecord('the total', (caller) => this.checkTotal(caller));
     for (const key of this.ledger.journals) {
-      const read = (caller: Caller): Promise<ChaosOperation> =>
+      const read = (caller: Caller): Promise<RecordedOperation> =>
         this.callMultiKey(caller, key, { op: 'together' }, async () => {
           const entry = await caller.client.get(this.bucket, key, { consistency: 'linearizable' });
           journalTexts.set(key, entry?.value.toString() ?? '');

@@ -9,7 +9,7 @@
  * 3. A history omits operations that definitely did not happen (`happened: no`). It includes a refused
  *    compare-and-swap, because that read the value.
  */
-import { assert, messageOf, RingraftError } from '../../../src/base/index.js';
+import { assert } from '../../base/index.js';
 import type { TransactionRecord } from './transaction.js';
 
 /** A request on one key. `null` stands for an absent value. */
@@ -56,51 +56,15 @@ export function assertRecord(record: HistoryRecord): void {
   assert(problem === undefined, () => `${problem}: ${JSON.stringify(record)}`);
 }
 
-/** Encodes one JSON object per line. JSON has no `Infinity`, so it is written as null. */
-export const encodeHistory = (history: OperationHistory<HistoryRecord>): string =>
-  history
-    .map((record) => {
-      const { client, invoked, completed, input, output } = record;
-      const completedOrNull = completed === Number.POSITIVE_INFINITY ? null : completed;
-      const key = isTransaction(record) ? undefined : record.key;
-      return `${JSON.stringify({ client, invoked, completed: completedOrNull, key, input, output })}\n`;
-    })
-    .join('');
-
-/** Decodes a history, skipping empty lines. Throws BAD_REQUEST with the line number for an invalid line. */
-export function decodeHistory(text: string): HistoryRecord[] {
-  const records: HistoryRecord[] = [];
-  for (const [index, line] of text.split('\n').entries()) {
-    if (line.trim() === '') continue;
-    const lineError = (description: string, cause?: unknown) =>
-      new RingraftError('BAD_REQUEST', `history line ${index + 1}: ${description}`, {
-        cause,
-        fields: { line: index + 1 },
-      });
-    let parsed: unknown;
-    try {
-      parsed = JSON.parse(line);
-    } catch (error) {
-      throw lineError(`not JSON: ${messageOf(error)}`, error);
-    }
-    if (!isObject(parsed)) throw lineError('not an object');
-    const record = parsed.completed === null ? { ...parsed, completed: Number.POSITIVE_INFINITY } : parsed;
-    const problem = validateRecord(record);
-    if (problem !== undefined) throw lineError(problem);
-    records.push(record as HistoryRecord);
-  }
-  return records;
-}
-
 type Fields = Readonly<Record<string, unknown>>;
 
-const isObject = (value: unknown): value is Fields =>
+export const isObject = (value: unknown): value is Fields =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 const isValue = (value: unknown): boolean => value === null || typeof value === 'string';
 const isDefined = (value: unknown): boolean => value !== undefined;
 
 /** Validates an untrusted record. Returns what is wrong with it, or undefined if it is valid. */
-function validateRecord({ client, invoked, completed, key, input, output }: Fields): string | undefined {
+export function validateRecord({ client, invoked, completed, key, input, output }: Fields): string | undefined {
   if (!Number.isInteger(client)) return 'client is not a whole number';
   if (!Number.isFinite(invoked)) return 'invoked is not a number';
   if (typeof completed !== 'number' || !(completed >= (invoked as number))) return 'completed is not after invoked';

@@ -1,5 +1,5 @@
 /** The sequential specification of a store with multi-key transactions. Keys are identified by index. */
-import { assert, assertNever } from '../../../src/base/index.js';
+import { assert, assertNever } from '../../base/index.js';
 import { type HistoryRecord, isTransaction, type OperationRecord } from './history.js';
 import type { KeyFact, Model, RegisterValue, TimedOperation } from './model.js';
 import {

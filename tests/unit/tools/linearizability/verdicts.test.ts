@@ -3,7 +3,7 @@
  * verdicts, one fact each. The linearizable ones are near misses of the others.
  */
 import test from '#ava';
-import { checkHistory, type OperationHistory, registerModel } from '../../../harness/checker/index.js';
+import { checkHistory, type OperationHistory, registerModel } from '../../../../src/tools/linearizability/index.js';
 import {
   cas,
   put,

@@ -1,8 +1,7 @@
 /** The interface of a workload, and the environment and helpers that all workloads share. */
-import { type Clock, pause, type Random, randomBetween } from '../../../src/base/index.js';
+import { type Clock, pause, type Random, randomBetween } from '../../base/index.js';
 import type { Caller } from './caller.js';
-import type { ChaosLimits } from './limits.js';
-import type { ChaosOperation, ChaosViolation, WorkloadName } from './operation.js';
+import type { HistoryViolation, RecordedOperation, WorkloadName } from './operation.js';
 import type { ShardKeys } from './shard-keys.js';
 
 export type WorkloadContext = {
@@ -13,11 +12,16 @@ export type WorkloadContext = {
   readonly runName: string;
   /** The timeout of one operation. */
   readonly timeoutMs: number;
-  readonly limits: ChaosLimits;
+  readonly limits: {
+    /** After the load has stopped: how long unanswered calls and read-backs are repeated. */
+    readonly readBackMs: number;
+    /** The timeout of one attempt of a request that is retried until a condition holds. */
+    readonly attemptMs: number;
+  };
   readonly newRandom: () => Random;
   /** Resolves when the history file can take more lines. */
   readonly waitUntilWritable: () => Promise<void>;
-  readonly report: (violation: ChaosViolation) => void;
+  readonly report: (violation: HistoryViolation) => void;
 };
 
 export type WorkloadReport = {
@@ -36,7 +40,7 @@ export type WorkloadReport = {
   readonly unanswered: readonly string[];
 };
 
-export interface ChaosWorkload {
+export interface CheckedWorkload {
   readonly name: WorkloadName;
   start(): void;
   /** Stops the workload. Resolves once nothing is in flight. */
@@ -74,7 +78,7 @@ export const chance = (random: Random, percent: number): boolean => randomBetwee
 
 /** The error codes that a retry cannot fix. */
 const nonRetryableCodes = ['SESSION_EXPIRED', 'BAD_REQUEST', 'TOO_LARGE', 'DENIED', 'CLOSED', 'THROWN'];
-const isRetryable = ({ outcome }: ChaosOperation): boolean =>
+const isRetryable = ({ outcome }: RecordedOperation): boolean =>
   (outcome.kind === 'failed' || outcome.kind === 'unknown') && !nonRetryableCodes.includes(outcome.code);
 
 const retryPauseMs = 100;
@@ -86,9 +90,9 @@ const retryPauseMs = 100;
 export async function retryUntilAnswered(
   clock: Clock,
   callers: readonly Caller[],
-  attempt: (caller: Caller) => Promise<ChaosOperation>,
+  attempt: (caller: Caller) => Promise<RecordedOperation>,
   shouldStop: () => boolean,
-): Promise<ChaosOperation> {
+): Promise<RecordedOperation> {
   for (let index = 0; ; index++) {
     const operation = await attempt(callers[index % callers.length] as Caller);
     if (!isRetryable(operation) || shouldStop()) return operation;

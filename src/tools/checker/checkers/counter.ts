@@ -5,14 +5,14 @@
  */
 
 import {
-  type ChaosOperation,
-  type ChaosViolation,
+  type HistoryViolation,
   inCallOrder,
   isAcknowledged,
   isLinearizableRead,
   latestEffectMs,
   mergeRetries,
   numberOf,
+  type RecordedOperation,
   valueReadBy,
 } from '../operation.js';
 import { keyName } from '../operation-text.js';
@@ -20,7 +20,7 @@ import { CompletedMaximum, countBelow, countUpTo, type RankedOperation } from '.
 import { checkIdempotency } from './idempotency.js';
 
 /** Checks the operations on one key. */
-export function checkCounter(operations: readonly ChaosOperation[]): ChaosViolation[] {
+export function checkCounter(operations: readonly RecordedOperation[]): HistoryViolation[] {
   const increments = mergeRetries(operations).filter(
     ({ call, outcome }) => call.op === 'incr' && outcome.kind !== 'failed',
   );
@@ -46,16 +46,16 @@ const describeObservation = ({ operation, rank }: RankedOperation): string =>
 
 function violationOf(
   description: string,
-  culprit: ChaosOperation,
-  relatedOperations: readonly ChaosOperation[],
-): ChaosViolation {
+  culprit: RecordedOperation,
+  relatedOperations: readonly RecordedOperation[],
+): HistoryViolation {
   const { workload, key } = culprit;
   const operations = inCallOrder([...relatedOperations, culprit]);
   return { workload, key, description: `Counter ${keyName(key)}: ${description}.`, operations, culprit };
 }
 
-function* findDuplicateResults(observations: readonly RankedOperation[]): Iterable<ChaosViolation> {
-  const byResult = new Map<number, ChaosOperation>();
+function* findDuplicateResults(observations: readonly RankedOperation[]): Iterable<HistoryViolation> {
+  const byResult = new Map<number, RecordedOperation>();
   for (const { operation, rank } of observations) {
     if (operation.call.op !== 'incr') continue;
     const earlier = byResult.get(rank);
@@ -65,7 +65,7 @@ function* findDuplicateResults(observations: readonly RankedOperation[]): Iterab
 }
 
 /** Reports only the first regression, because all later operations would be reported too. */
-function* findRegression(observations: readonly RankedOperation[]): Iterable<ChaosViolation> {
+function* findRegression(observations: readonly RankedOperation[]): Iterable<HistoryViolation> {
   const completed = new CompletedMaximum(observations);
   for (const observation of [...observations].sort((a, b) => a.operation.startMs - b.operation.startMs)) {
     const lowerBound = completed.maxBefore(observation.operation.startMs);
@@ -84,8 +84,8 @@ function* findRegression(observations: readonly RankedOperation[]): Iterable<Cha
 /** Finds a count above the number of increments called, which means that one was applied twice. */
 function findOvercount(
   observations: readonly RankedOperation[],
-  increments: readonly ChaosOperation[],
-): ChaosViolation[] {
+  increments: readonly RecordedOperation[],
+): HistoryViolation[] {
   const startTimesMs = increments.map(({ startMs }) => startMs).sort((a, b) => a - b);
   for (const observation of [...observations].sort((a, b) => a.operation.endMs - b.operation.endMs)) {
     const calledCount = countUpTo(startTimesMs, observation.operation.endMs);
@@ -100,8 +100,8 @@ function findOvercount(
 /** Finds a count below the number of acknowledged increments, even if no single response shows which one was lost. */
 function findUndercount(
   observations: readonly RankedOperation[],
-  increments: readonly ChaosOperation[],
-): ChaosViolation[] {
+  increments: readonly RecordedOperation[],
+): HistoryViolation[] {
   const settledTimesMs = increments.map(latestEffectMs).sort((a, b) => a - b);
   for (const observation of observations) {
     const acknowledgedCount = countBelow(settledTimesMs, observation.operation.startMs);

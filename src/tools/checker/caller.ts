@@ -1,13 +1,13 @@
 /** A named client of the cluster. Its calls never throw: each one is recorded as an operation with an outcome. */
-import { type Clock, isRingraftError, messageOf } from '../../../src/base/index.js';
-import type { KeyClient, LookUpResult, WriteOptions } from '../../../src/client/core/index.js';
-import { checkResponse } from './checkers/index.js';
+import { type Clock, isRingraftError, messageOf } from '../../base/index.js';
+import type { KeyClient, LookUpResult, WriteOptions } from '../../client/core/index.js';
+import { checkResponse } from './checkers/responses.js';
 import type {
-  ChaosOperation,
-  ChaosOutcome,
-  ChaosViolation,
+  HistoryViolation,
   MultiKeyCall,
   OkOutcome,
+  RecordedOperation,
+  RecordedOutcome,
   SingleKeyCall,
   WorkloadName,
 } from './operation.js';
@@ -20,8 +20,8 @@ export type CallerDeps = {
   /** The reading of `clock` at the start of the run. */
   readonly startedMs: number;
   readonly shardOf: (key: string) => number;
-  readonly record: (operation: ChaosOperation) => void;
-  readonly report: (violation: ChaosViolation) => void;
+  readonly record: (operation: RecordedOperation) => void;
+  readonly report: (violation: HistoryViolation) => void;
 };
 
 /** Milliseconds since the start of the run, rounded to microseconds so that the history file stores them exactly. */
@@ -41,7 +41,7 @@ export class Caller {
     return new Caller(this.name, this.host, this.client, { ...this.deps, bucket });
   }
 
-  call(workload: WorkloadName, key: string, call: SingleKeyCall, timeoutMs: number): Promise<ChaosOperation> {
+  call(workload: WorkloadName, key: string, call: SingleKeyCall, timeoutMs: number): Promise<RecordedOperation> {
     return this.runAndRecord(workload, key, call, () => this.perform(key, call, timeoutMs));
   }
 
@@ -51,7 +51,7 @@ export class Caller {
     key: string,
     call: MultiKeyCall,
     perform: () => Promise<OkOutcome>,
-  ): Promise<ChaosOperation> {
+  ): Promise<RecordedOperation> {
     return this.runAndRecord(workload, key, call, perform);
   }
 
@@ -60,7 +60,7 @@ export class Caller {
     key: string,
     call: SingleKeyCall | MultiKeyCall,
     perform: () => Promise<OkOutcome>,
-  ): Promise<ChaosOperation> {
+  ): Promise<RecordedOperation> {
     const { shardOf, record, report, usesApi } = this.deps;
     const startMs = this.nowMs();
     const outcome = await this.outcomeOf(workload, key, call, perform);
@@ -92,7 +92,7 @@ export class Caller {
     key: string,
     call: SingleKeyCall | MultiKeyCall,
     perform: () => Promise<OkOutcome>,
-  ): Promise<ChaosOutcome> {
+  ): Promise<RecordedOutcome> {
     try {
       return await perform();
     } catch (error) {

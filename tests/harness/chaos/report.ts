@@ -169,28 +169,31 @@ const locksSection = ({ held, outlasted, longHolds, uses, refusedUses }: LockSta
   `Locks were held ${held} times, ${outlasted} of them until the lease was over, ${longHolds} for more than ${lockBucketTtlMs} ms. ` +
   `${refusedUses} of ${pluralize(uses, 'use')} were refused, since the next one had come.\n`;
 
+const timesLegend = `failover: from the start of the fault until every shard has accepted a write
+recovery: from the end of the fault until every shard has accepted a write, or every client has made one
+outage: the longest time in which one shard, or the whole cluster, accepted no write
+`;
+
 function timesTable({ unavailability: kinds, watches }: ChaosResult, colors: typeof noColors): string {
   if (Object.keys(kinds).length === 0) return '';
   const columns = [
     { name: 'fault' },
-    ...['times', 'until writes go on', 'after the end', 'every host', 'no write to a shard', 'to any'].map(
-      rightAligned,
-    ),
-    ...(watches === undefined ? [] : [rightAligned('a watcher behind')]),
-    rightAligned('ok'),
+    ...['count', 'failover', 'shard recovery', 'client recovery', 'shard outage', 'total outage'].map(rightAligned),
+    ...(watches === undefined ? [] : [rightAligned('watch delay')]),
+    rightAligned('operations ok'),
   ];
   const rows = Object.entries(kinds).map(([kind, kindStats]) => [
     kind,
     kindStats.windows,
-    `${formatPercentiles(kindStats.failOverMs)}${kindStats.notFailedOver > 0 ? ` (${kindStats.notFailedOver} not)` : ''}`,
-    `${formatPercentiles(kindStats.recoveryMs)}${kindStats.notRecovered > 0 ? ` (${kindStats.notRecovered} not)` : ''}`,
+    `${formatPercentiles(kindStats.failOverMs)}${kindStats.notFailedOver > 0 ? ` (${kindStats.notFailedOver} unfinished)` : ''}`,
+    `${formatPercentiles(kindStats.recoveryMs)}${kindStats.notRecovered > 0 ? ` (${kindStats.notRecovered} unfinished)` : ''}`,
     formatPercentiles(kindStats.hostsRecoveryMs),
     formatPercentiles(kindStats.longestShardMs),
     formatPercentiles(kindStats.longestMs),
     ...(watches === undefined ? [] : [formatPercentiles(watches.behindByFaultMs[kind] ?? null)]),
     kindStats.okOperations,
   ]);
-  return `Milliseconds, median / p99 / longest:\n${table(columns, rows, colors)}`;
+  return `Milliseconds, median / p99 / longest:\n${table(columns, rows, colors)}${timesLegend}`;
 }
 
 const formatShare = (share: ProbeShare | undefined): string =>

@@ -157,6 +157,8 @@ export async function checkPrograms(
     await runCommand(directory, 'git', 'init');
     const status = await runCommand(directory, 'git', 'status', '--short', '--ignored', '.ringraft');
     t.equal(status.stdout, '!! .ringraft/\n', 'git ignores the state of the cluster');
+    const scripts = join(directory, 'node_modules', 'ringraft', 'scripts', 'partition');
+    t.match(await runCommand(directory, join(scripts, 'ls')), { code: 0, stderr: 'no active faults' });
     await checkS3(t, directory);
     await work(upResult.stdout.trim());
   } finally {

@@ -1,5 +1,6 @@
 /** kvctl fault: the faults that can be injected, `heal` and `ls`, and the list of all subcommands in help order. */
-import { formatDuration, RingraftError } from '../../../base/index.js';
+import { join } from 'node:path';
+import { formatDuration, packageRoot, RingraftError } from '../../../base/index.js';
 import { describeFault, healAll, removeFault } from '../../faults/index.js';
 import { type Arguments, flag, operand, operands, option, optionalOperand } from '../frame/arguments.js';
 import { type CliCommand, type CommandExample, defineCommand } from '../frame/command.js';
@@ -215,6 +216,10 @@ const ls = defineCommand({
 export const fault = defineCommand({
   name: 'fault',
   describe: 'Inject faults into the local cluster: partitions, crashes, disk faults and clock skew',
+  epilogue:
+    'Network faults need a cluster from `kvctl up --topology clustered`. Run `kvctl check` meanwhile to\n' +
+    'verify that the cluster stays consistent; see docs/partition-testing.md.\n' +
+    `Each of these commands is also a script in\n${join(packageRoot(), 'scripts', 'partition')}\n`,
   subcommands: [
     split,
     isolate,

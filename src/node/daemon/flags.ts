@@ -61,6 +61,8 @@ Usage: kvd --node ID [options]
   --faults FILE       for test clusters: inject the faults that FILE lists, and confirm them in FILE.seen
   --version, --help
 
+The file of --faults is read every 50 ms: {"disk": {"full": true, "writeDelayMs": 200}, "clockOffsetMs": 3600000}.
+Every field is optional. disk.full fails only the creation of log segments. Deleting the file ends the faults.
 ${maxLevelVariable}=N limits the node to feature level N. 1 keeps a rollback to release 0.1 possible.
 On SIGTERM or Ctrl-C, kvd transfers its leaderships, finishes its requests and stops. A second signal stops it at once.
 Exit codes: 0 normal stop, 1 error, 2 invalid usage or configuration, 3 data directory or node name in use.

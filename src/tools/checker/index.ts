@@ -7,6 +7,7 @@ export { type Transfer, TransferLedger } from './checkers/ledger.js';
 export { checkRegister } from './checkers/register.js';
 export { checkResponse, checkSealed } from './checkers/responses.js';
 export { checkSet } from './checkers/set.js';
+export { type CheckClient, type CheckProgress, type ClusterCheckResult, checkCluster } from './cluster-check.js';
 export {
   groupByKey,
   type HistoryViolation,

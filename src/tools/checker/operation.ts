@@ -34,6 +34,8 @@ export type SingleKeyCall =
       readonly op: 'get';
       readonly level: Consistency;
       readonly available?: true;
+      /** The result is checked as a linearizable one, even if the store says that it may be stale. */
+      readonly mustBeCurrent?: true;
       readonly maxStalenessMs?: number;
       readonly callNumber?: number;
     }
@@ -152,9 +154,9 @@ export const latestEffectMs = ({ outcome, endMs }: RecordedOperation): number =>
 export const requestIdOf = ({ call }: RecordedOperation): string | undefined =>
   'requestId' in call ? call.requestId : undefined;
 
-/** Whether the operation is a read that the store reports as linearizable. */
+/** Whether the operation is a read that the store reports as linearizable, or that is checked as such. */
 export const isLinearizableRead = ({ call, outcome }: RecordedOperation): boolean =>
-  call.op === 'get' && outcome.kind === 'ok' && outcome.maybeStale === false;
+  call.op === 'get' && outcome.kind === 'ok' && (outcome.maybeStale === false || call.mustBeCurrent === true);
 
 /** Returns 0 if the outcome has no revision. */
 export const revisionOf = ({ outcome }: RecordedOperation): number =>

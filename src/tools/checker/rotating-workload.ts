@@ -83,6 +83,10 @@ export class RotatingWorkload implements CheckedWorkload {
   private readonly workers: Promise<void>[] = [];
   private checkQueue: Promise<void> = Promise.resolve();
   private readonly startedMs: number;
+  /** The client that answered the last read-back. The next one begins with it, and so avoids a client that is cut off. */
+  private lastReader: Caller | undefined;
+  /** A read-back has failed past the deadline. The others are skipped, because each would wait for its timeout. */
+  private hasGivenUpReading = false;
   private isRunning = true;
   private deadlineMs = Number.POSITIVE_INFINITY;
 
@@ -163,11 +167,9 @@ export class RotatingWorkload implements CheckedWorkload {
       callFromOtherHost: (key, call) =>
         callThrough(remoteCallers[random.nextU32() % remoteCallers.length] as Caller, key, call),
       callUntilAnswered: async (key, call) => {
-        const start = callers.indexOf(caller);
-        const retryOrder = [...callers.slice(start), ...callers.slice(0, start)];
         const operation = await retryUntilAnswered(
           clock,
-          retryOrder,
+          startingWith(caller, callers),
           (via) => callThrough(via, key, call),
           () => this.hasTimedOut(),
         );
@@ -212,32 +214,42 @@ export class RotatingWorkload implements CheckedWorkload {
   private async checkGeneration({ operations }: KeyGeneration, callers: readonly Caller[]): Promise<void> {
     const { clock } = this.context;
     const keys = groupByKey(operations);
+    const readKeys = new Set<string>();
     if (this.plan.needsReadBack) {
       await inParallel([...keys.keys()], readBackConcurrency, async (key) => {
         const read = await this.readUntilAnswered(key, callers);
+        if (read === undefined) return;
         (keys.get(key) as RecordedOperation[]).push(read);
+        readKeys.add(key);
       });
     }
     const pacer = new BackgroundPacer(clock);
-    for (const keyOperations of keys.values()) {
+    for (const [key, keyOperations] of keys) {
       if (this.checkKey(keyOperations, false)) this.undecidedHistories.push(keyOperations);
-      else this.seal(keyOperations);
+      else if (readKeys.has(key)) this.seal(keyOperations);
       await pacer.pace();
     }
   }
 
-  private async readUntilAnswered(key: string, callers: readonly Caller[]): Promise<RecordedOperation> {
+  /** Returns undefined if the key could not be read. */
+  private async readUntilAnswered(key: string, callers: readonly Caller[]): Promise<RecordedOperation | undefined> {
     const { clock, timeoutMs } = this.context;
-    const call: SingleKeyCall = { op: 'get', level: 'linearizable' };
-    const read = await retryUntilAnswered(
-      clock,
-      callers,
-      (caller) => caller.call(this.name, key, call, timeoutMs),
-      () => this.hasTimedOut(),
-    );
-    this.countOutcome(read);
-    if (!isAnswered(read)) this.unanswered.push(`${this.name}: read of ${key}`);
-    return read;
+    if (!this.hasGivenUpReading) {
+      const read = await retryUntilAnswered(
+        clock,
+        startingWith(this.lastReader, callers),
+        (caller) => caller.call(this.name, key, { op: 'get', level: 'linearizable' }, timeoutMs),
+        () => this.hasTimedOut(),
+      );
+      this.countOutcome(read);
+      if (isAnswered(read)) {
+        this.lastReader = callers.find(({ name }) => name === read.client);
+        return read;
+      }
+      this.hasGivenUpReading = this.hasTimedOut();
+    }
+    this.unanswered.push(`${this.name}: read of ${key}`);
+    return undefined;
   }
 
   /** Checks one key's history. Returns true if it is undecided. */
@@ -250,9 +262,9 @@ export class RotatingWorkload implements CheckedWorkload {
     return false;
   }
 
+  /** The last operation is the read-back. */
   private seal(operations: readonly RecordedOperation[]): void {
-    const read = operations.at(-1);
-    if (!this.plan.needsReadBack || read === undefined || isWrite(read) || read.outcome.kind !== 'ok') return;
+    const read = operations.at(-1) as RecordedOperation;
     const hasUnresolvedWrite = mergeRetries(operations.filter(isWrite)).some(
       (write) => latestEffectMs(write) >= read.startMs,
     );
@@ -261,10 +273,16 @@ export class RotatingWorkload implements CheckedWorkload {
 
   private async readAgain(sealedRead: RecordedOperation, verifiers: readonly Caller[]): Promise<void> {
     const laterRead = await this.readUntilAnswered(sealedRead.key, verifiers);
-    if (laterRead.outcome.kind !== 'ok') return;
+    if (laterRead === undefined) return;
     this.checked.readAgain++;
     for (const violation of checkSealed(sealedRead, laterRead)) this.context.report(violation);
   }
+}
+
+/** All clients in their cyclic order, from `first` on. */
+function startingWith(first: Caller | undefined, callers: readonly Caller[]): readonly Caller[] {
+  const start = first === undefined ? 0 : Math.max(0, callers.indexOf(first));
+  return [...callers.slice(start), ...callers.slice(0, start)];
 }
 
 /** Runs at most `concurrency` calls at a time. */

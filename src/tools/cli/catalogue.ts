@@ -69,6 +69,7 @@ const monitoringCommands: readonly CommandEntry[] = [
   ['slow', async () => (await import('./commands/monitoring/slow.js')).slow],
   ['metrics', async () => (await import('./commands/monitoring/metrics.js')).metrics],
   ['exporter', async () => (await import('./commands/monitoring/exporter.js')).exporter],
+  ['check', async () => (await import('./commands/monitoring/check.js')).check],
   ['bench', async () => (await import('./commands/monitoring/bench.js')).bench],
 ];
 

@@ -158,7 +158,7 @@ const helpTitle = 'kvctl -';
 const exitCodesText =
   'Options can also be set as environment variables: KVCTL_<OPTION>.\n' +
   'Exit codes: 0 success, 1 error, 2 usage error, 3 not found, 4 conflict, 5 no leader or quorum,\n' +
-  '6 timeout (outcome unknown), 7 permission denied, 8 partial export or backup.';
+  '6 timeout (outcome unknown), 7 permission denied, 8 partial export, backup or check.';
 
 const createParser = ({ maskedArgv, shell }: ParsedCommandLine): Argv =>
   namedArguments(globalOptions)

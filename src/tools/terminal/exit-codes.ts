@@ -10,7 +10,7 @@ export const exitCodes = {
   noLeaderOrQuorum: 5,
   timeout: 6,
   denied: 7,
-  /** With `--partial`: an export or a backup was written, and lacks some ranges. */
+  /** With `--partial`: an export or a backup was written, and lacks some ranges. Also an inconclusive check. */
   incomplete: 8,
   interrupted: 130,
 } as const;

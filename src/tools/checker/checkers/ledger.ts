@@ -73,10 +73,10 @@ export class TransferLedger {
   recordOutcome(transfer: Transfer, state: 'done' | 'not done'): string | undefined {
     const { name, isImpossible, state: previousState } = transfer;
     transfer.state = state;
-    if (isImpossible && state === 'done') return `${name} cannot be done, and was`;
+    if (isImpossible && state === 'done') return `transfer ${name} succeeded although one of its operations must fail`;
     return previousState === 'open' || previousState === state
       ? undefined
-      : `${name} was ${previousState}, and is ${state} for who asks again`;
+      : `transfer ${name} was reported as ${previousState}, but as ${state} when it was sent again`;
   }
 
   /** Checks the total of a snapshot. `minDeposits` is the amount that was deposited before the snapshot. */
@@ -84,18 +84,25 @@ export class TransferLedger {
     const total = balances.reduce((sum, balance) => sum + balance, 0);
     const initialTotal = initialBalance * this.accounts.length;
     if (total >= initialTotal + minDeposits && total <= initialTotal + this.possibleDeposits) return undefined;
-    return `${total} in all, of ${initialTotal}: ${minDeposits} to ${this.possibleDeposits} were paid in; ${balances}`;
+    return `the balances ${balances} add up to ${total}, instead of ${initialTotal} plus deposits of ${minDeposits} to ${this.possibleDeposits}`;
   }
 
   /** The keys of all journals that may exist. */
   get journals(): readonly string[] {
-    const journalKeys = this.transfers.flatMap((transfer) =>
-      [transfer.from, transfer.to].map((account) => journalKeyOf(account, transfer)),
-    );
-    return [...new Set(journalKeys)];
+    return this.journalGroups.flat();
   }
 
-  /** Yields the violations in the journals. No transfer may be in flight. */
+  /** The same keys in groups, such that both journals of a transfer are in one group. */
+  get journalGroups(): readonly (readonly string[])[] {
+    const groups: Set<string>[] = [];
+    for (const transfer of this.transfers) {
+      if (transfer.number % transfersPerJournal === 0) groups.push(new Set());
+      for (const account of [transfer.from, transfer.to]) groups.at(-1)?.add(journalKeyOf(account, transfer));
+    }
+    return groups.map((group) => [...group]);
+  }
+
+  /** Yields the violations in the journals. Each group must have been read in one snapshot, or with no transfer in flight. */
   *journalViolations(journalTexts: ReadonlyMap<string, string>): Generator<string> {
     const countsByJournal = new Map([...journalTexts].map(([key, text]) => [key, countsOf(text.split(' '))]));
     for (const transfer of this.transfers) {
@@ -105,7 +112,7 @@ export class TransferLedger {
       );
       const matchesOutcome = state === 'open' || debitCount === (state === 'done' ? 1 : 0);
       if (debitCount === creditCount && (debitCount ?? 0) <= 1 && matchesOutcome) continue;
-      yield `${name} (${state}) stands ${debitCount} times at ${from} and ${creditCount} times at ${to}`;
+      yield `transfer ${name} (${state}) was debited ${debitCount} times from ${from} and credited ${creditCount} times to ${to}`;
     }
   }
 }

@@ -5,7 +5,7 @@ import type { RecordedOperation } from '../operation.js';
 import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
 import type { ShardKeys } from '../shard-keys.js';
 import { chance } from '../workload.js';
-import { pickStrongLevel } from './registers.js';
+import { chooseStrongRead } from './registers.js';
 
 const keysPerGeneration = 3;
 
@@ -20,12 +20,13 @@ export class CounterPlan implements WorkloadPlan {
     private readonly shards: ShardKeys,
     private readonly runName: string,
     readonly rate: number,
+    private readonly chooseRead = chooseStrongRead,
   ) {}
 
   async runRound(worker: RoundWorker, { number }: KeyGeneration): Promise<void> {
     const index = randomBetween(worker.random, 0, keysPerGeneration - 1);
     const key = this.shards.keyOnShard(`counter/${number}/${index}`, number * keysPerGeneration + index);
-    if (chance(worker.random, 20)) await worker.call(key, { op: 'get', level: pickStrongLevel(worker.random) });
+    if (chance(worker.random, 20)) await worker.call(key, this.chooseRead(worker.random));
     else
       await worker.callUntilAnswered(key, {
         op: 'incr',

@@ -17,6 +17,10 @@ const strongLevels: readonly Consistency[] = ['linearizable', 'linearizable', 'l
 /** Draws one of the levels at which a read can be linearizable. */
 export const pickStrongLevel = (random: Random): Consistency => pick(random, strongLevels);
 
+export type ReadChooser = (random: Random) => SingleKeyCall;
+
+export const chooseStrongRead: ReadChooser = (random) => ({ op: 'get', level: pickStrongLevel(random) });
+
 export class RegisterPlan implements WorkloadPlan {
   readonly name = 'register';
   readonly generationMs = 4000;
@@ -33,6 +37,7 @@ export class RegisterPlan implements WorkloadPlan {
   constructor(
     private readonly shards: ShardKeys,
     readonly rate: number,
+    private readonly chooseRead = chooseStrongRead,
   ) {}
 
   async runRound(worker: RoundWorker, { number }: KeyGeneration): Promise<void> {
@@ -54,7 +59,7 @@ export class RegisterPlan implements WorkloadPlan {
    */
   private nextCall(random: Random, key: string): SingleKeyCall {
     const roll = randomBetween(random, 1, 100);
-    if (roll <= 42) return { op: 'get', level: pickStrongLevel(random) };
+    if (roll <= 42) return this.chooseRead(random);
     if (roll <= 50) return { op: 'delete' };
     const value = `v${++this.valueCount}`;
     if (roll <= 72) return { op: 'put', value };

@@ -170,13 +170,15 @@ export class TransferWorkload implements CheckedWorkload {
         unanswered.push(`${this.name}: ${description}`);
     };
     if (this.hasAccounts) await retryOrRecord('the total', (caller) => this.checkTotal(caller));
-    for (const key of this.ledger.journals) {
+    // A transfer with an unknown outcome may still commit, so its two journals must be read in one snapshot.
+    for (const keys of this.ledger.journalGroups) {
+      if (unanswered.length > 0) break;
       const read = (caller: Caller): Promise<RecordedOperation> =>
-        this.callMultiKey(caller, key, { op: 'together' }, async () => {
-          const entry = await caller.client.get(this.bucket, key, { consistency: 'linearizable' });
-          journalTexts.set(key, entry?.value.toString() ?? '');
+        this.callMultiKey(caller, keys[0] as string, { op: 'together' }, async () => {
+          const entries = await caller.client.getTogether(this.bucket, keys, { timeoutMs: limits.attemptMs });
+          for (const [index, key] of keys.entries()) journalTexts.set(key, entries[index]?.value.toString() ?? '');
         });
-      await retryOrRecord(`read of ${key}`, read);
+      await retryOrRecord(`read of ${keys[0]}`, read);
     }
     if (unanswered.length === 0)
       for (const description of this.ledger.journalViolations(journalTexts)) this.report(description);

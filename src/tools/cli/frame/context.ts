@@ -312,6 +312,11 @@ export class Context {
     });
   }
 
+  /** Opens a separate administrator's client that is given only this one of the target's servers. The caller must close it. */
+  async connectThrough(server: string): Promise<RingraftClient> {
+    return this.dependencies.connect({ ...(await this.connectRequest()), servers: [server] });
+  }
+
   /** The client of a command that needs an administrator. */
   async connect(): Promise<RingraftClient> {
     try {

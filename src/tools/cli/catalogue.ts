@@ -59,6 +59,7 @@ const localClusterCommands: readonly CommandEntry[] = [
 
 const partitionTestCommands: readonly CommandEntry[] = [
   ['fault', async () => (await import('./commands/fault.js')).fault],
+  ['check', async () => (await import('./commands/monitoring/check.js')).check],
   ['demo', async () => (await import('./commands/local/demo.js')).demo],
 ];
 
@@ -69,7 +70,6 @@ const monitoringCommands: readonly CommandEntry[] = [
   ['slow', async () => (await import('./commands/monitoring/slow.js')).slow],
   ['metrics', async () => (await import('./commands/monitoring/metrics.js')).metrics],
   ['exporter', async () => (await import('./commands/monitoring/exporter.js')).exporter],
-  ['check', async () => (await import('./commands/monitoring/check.js')).check],
   ['bench', async () => (await import('./commands/monitoring/bench.js')).bench],
 ];
 

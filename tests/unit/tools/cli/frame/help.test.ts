@@ -33,7 +33,7 @@ test('the first help fits a screen, begins with the first commands, and names ev
     [],
   );
   t.regex(help, /^Usage: .*\n {2}up .*\n {2}status .*\n {2}put .*\n {2}get /);
-  t.regex(help, /^Partition testing +fault\b/m);
+  t.regex(help, /^Partition testing +fault check\b/m);
   t.regex(help, /kvctl help all/);
   for (const { name } of await loadCommands(undefined)) t.regex(help, new RegExp(` ${name}\\s`));
 });

@@ -129,7 +129,7 @@ const adapterFlags: Readonly<Record<string, readonly string[]>> = {
   scan: ['after-encoding'],
   keys: ['after-encoding'],
   find: ['count', 'rank'],
-  'bucket create': ['description', 'metadata'],
+  'bucket create': ['description', 'metadata', 'kind'],
   'bucket config': ['description', 'metadata'],
   'bucket rm': ['yes'],
   'bucket index': ['drop'],

@@ -181,7 +181,7 @@ const otherDataCommands = {
 };
 
 const otherCommands =
-  'import export move-in init up down demo status ui bench metrics hot slow exporter cluster node shard autoscale mirror backup fault ring completion logs';
+  'import export move-in init up down demo status ui bench metrics hot slow exporter cluster node shard autoscale mirror backup fault ring completion logs check';
 
 async function compareCommandLine({ doors }: DoorCluster): Promise<SurfaceComparison[]> {
   const subcommandsOf = async (...group: string[]): Promise<string[]> => {

@@ -10,7 +10,6 @@ export const foreignCommandEquivalents: Readonly<Record<string, string>> = {
   auth: 'init --secure DIRECTORY',
   benchmark: 'bench',
   buckets: 'bucket ls',
-  check: 'bench',
   bgsave: 'backup create',
   create: 'bucket create NAME, or cas KEY VALUE --absent',
   config: 'cluster settings',

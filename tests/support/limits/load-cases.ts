@@ -92,7 +92,7 @@ export const loadCases: LimitCases = {
     file: 'tests/unit/storage/state-machine/sessions/sessions.test.ts',
     title: 'too many answers',
   },
-  'requests under one [pass](../api.md#during-a-partition)': {
+  'requests under one pass': {
     file: 'tests/unit/node/api/at-most-once-requests.test.ts',
     title: 'a pass expires',
   },

@@ -2,49 +2,32 @@
  * Goal: Go, Python and C programs written for JetStream's key-value buckets run unchanged with ordered buckets of their
  * own, and can use a sharded bucket by setting only the domain.
  * Method: such programs run against a real cluster, and every printed line is checked. The unchanged ones must print the
- * same with real JetStream. Needs `apt-get install golang-go golang-github-nats-io-go-nats-dev gcc libc6-dev libnats-dev`
- * and `pip install nats-py`; a missing language is skipped.
+ * same with real JetStream. A missing language is skipped (tests/support/languages.ts).
  */
-import { execFile, spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import t from '#tap';
 import { readyCluster } from '../../../support/cluster.js';
 import { freePort } from '../../../support/free-port.js';
 import { startJetStream, startRingraft } from '../../../support/jetstream-comparison/servers.js';
+import {
+  buildDirectory,
+  type Command,
+  removeBuildDirectory,
+  run,
+  type Toolchain,
+  toolchains,
+} from '../../../support/languages.js';
 
-type Command = readonly [program: string, ...args: string[]];
-
-type Language = {
-  /** Why the language cannot be tested on this machine, or false. */
-  readonly lacking: string | false;
-  /** Returns the command that runs the program. */
-  readonly build: (source: string, binary: string) => Promise<Command>;
+type Language = Toolchain & {
   readonly unchanged: string;
   readonly withDomain?: { readonly source: string; readonly prints: string };
 };
 
-const directory = mkdtempSync(join(tmpdir(), 'ringraft languages '));
-t.teardown(() => rmSync(directory, { recursive: true, force: true }));
-
-const goPackages = '/usr/share/gocode';
-const env = { ...process.env, GOPATH: goPackages, GO111MODULE: 'off', GOCACHE: join(directory, 'cache'), GOFLAGS: '' };
-
-/** Returns what the command prints. Rejects if it fails. */
-const run = async ([program, ...args]: Command): Promise<string> =>
-  (await promisify(execFile)(program, args, { env })).stdout;
-
-function lacking(compiler: string, client: string): string | false {
-  if (spawnSync(compiler, ['--help']).error !== undefined) return `${compiler} is not installed`;
-  return existsSync(client) ? false : `${client} is not there`;
-}
+t.teardown(removeBuildDirectory);
 
 const languages: Readonly<Record<string, Language>> = {
   Go: {
-    lacking: lacking('go', join(goPackages, 'src', 'github.com', 'nats-io', 'nats.go')),
-    build: (source, binary) => run(['go', 'build', '-o', binary, source]).then(() => [binary]),
+    ...toolchains.Go,
     unchanged: 'jetstream-go-ordered.go',
     withDomain: {
       source: 'jetstream-go-client.go',
@@ -67,13 +50,11 @@ watch: go.a KeyValueDeleteOp
     },
   },
   Python: {
-    lacking: spawnSync('python3', ['-c', 'import nats.js']).status !== 0 && 'python3 with nats-py is not installed',
-    build: async (source) => ['python3', source],
+    ...toolchains.Python,
     unchanged: 'jetstream-python-ordered.py',
   },
   C: {
-    lacking: lacking('gcc', '/usr/include/nats/nats.h'),
-    build: (source, binary) => run(['gcc', '-o', binary, source, '-lnats']).then(() => [binary]),
+    ...toolchains.C,
     unchanged: 'jetstream-c-ordered.c',
     withDomain: {
       source: 'jetstream-c-client.c',
@@ -122,7 +103,7 @@ bucket: not found
 `;
 
 const commandOf = ({ build }: Language, source: string): Promise<Command> =>
-  build(join(process.cwd(), 'tests', 'long', 'system', 'jetstream', source), join(directory, `${source}.out`));
+  build(join(process.cwd(), 'tests', 'long', 'system', 'jetstream', source), join(buildDirectory, `${source}.out`));
 
 t.test('unchanged programs', async (t) => {
   const [jetStream, ringraft] = [await startJetStream(t), await startRingraft(t)];

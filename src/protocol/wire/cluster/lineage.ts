@@ -1,5 +1,5 @@
 /**
- * Lineage on the wire (docs/internals/nats-api.md): the reasons for a watch reset, the header that requests resume
+ * Lineage on the wire (docs/client-authors.md): the reasons for a watch reset, the header that requests resume
  * tokens which name their history, and the identities of clusters and buckets.
  */
 

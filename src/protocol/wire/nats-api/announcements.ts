@@ -1,4 +1,4 @@
-/** The change notification that a bucket with `announce` publishes (docs/api.md). It does not contain the value. */
+/** The change notification that a bucket with `announce` publishes, without the value (docs/client-authors.md). */
 import { isUtf8 } from 'node:buffer';
 import type { ChangeName } from '../key-change.js';
 import { validateSubjectSuffix } from './public-api.js';

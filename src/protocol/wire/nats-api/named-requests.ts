@@ -1,6 +1,7 @@
 /**
  * At-most-once public requests: one named node executes the request once, however many duplicates the client sends
- * (docs/api.md, "During a partition"). They use the ordinary subjects, so NATS checks the ordinary permissions.
+ * (docs/client-authors.md, "During a partition"). They use the ordinary subjects, so NATS checks the ordinary
+ * permissions.
  */
 
 /** The payload of a `$SRV.PING` that requests a `PassOffer` in the field `offer` of each response. */

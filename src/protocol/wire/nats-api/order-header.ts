@@ -1,4 +1,4 @@
-/** How the NATS API carries the order of a client's calls (docs/internals/nats-api.md). */
+/** How the NATS API carries the order of a client's calls (docs/client-authors.md). */
 import { RingraftError } from '../../../base/index.js';
 
 /** Nodes up to release 0.3 ignore this header. They would refuse a new protobuf field. */

@@ -1,5 +1,5 @@
 /**
- * A batch of puts and deletes of one key in the raw form, for clients without protobuf (docs/internals/nats-api.md).
+ * A batch of puts and deletes of one key in the raw form, for clients without protobuf (docs/client-authors.md).
  * The body is one line of JSON, a list of `{ op, headers, bytes }`, followed by the values.
  */
 import { RingraftError } from '../../../base/index.js';

@@ -1,4 +1,4 @@
-/** How a request of the NATS API names its client's session (docs/api.md, "Sessions"). */
+/** How a request of the NATS API names its client's session (docs/client-authors.md, "Sessions"). */
 import { RingraftError } from '../../../base/index.js';
 
 /** In the response to `exists`: the bucket supports sessions. */

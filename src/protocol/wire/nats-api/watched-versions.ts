@@ -1,5 +1,5 @@
 /**
- * Requests that see the versions of an ordered bucket as they are stored (docs/internals/nats-api.md, "Versions of an
+ * Requests that see the versions of an ordered bucket as they are stored (docs/client-authors.md, "Versions of an
  * ordered bucket").
  */
 import { Mark } from '../buckets/versions.js';

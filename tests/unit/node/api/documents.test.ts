@@ -115,9 +115,10 @@ test('docs/internals/protocol.md places keys where the ring does', async (t) => 
     t.is(ringHash(Buffer.from(key)).toString(16).padStart(8, '0'), position, key);
 });
 
-test('docs/api.md names every header', (t) => {
+test('docs/api.md and docs/client-authors.md name every header', (t) => {
+  const contract = api + read('docs', 'client-authors.md');
   for (const name of [...headersByField.values(), ...[responseHeaders, errorHeaders].flatMap(Object.values)])
-    t.true(api.includes(name), name);
+    t.true(contract.includes(name), name);
 });
 
 test('docs/internals/protocol.md names the bound of the window', (t) => {

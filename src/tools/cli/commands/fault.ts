@@ -219,7 +219,7 @@ export const fault = defineCommand({
   epilogue:
     'Network faults need a cluster from `kvctl up --topology clustered`. Run `kvctl check` meanwhile to\n' +
     'verify that the cluster stays consistent; see docs/partition-testing.md.\n' +
-    `Each of these commands is also a script in\n${join(packageRoot(), 'scripts', 'partition')}\n`,
+    `Each of these commands is also a script in\n${join(packageRoot(), 'scripts', 'partition')}`,
   subcommands: [
     split,
     isolate,

@@ -181,7 +181,7 @@ export const check = defineCommand({
   epilogue:
     "The check injects no faults: use `kvctl fault` or your own scripts. It needs an administrator's\n" +
     'login. Reads are linearizable and an operation times out after 1s, unless --consistency or\n' +
-    '--timeout is given. Exit codes: 0 passed, 1 violation or error, 8 inconclusive.\n',
+    '--timeout is given. Exit codes: 0 passed, 1 violation or error, 8 inconclusive.',
   async run(context, args) {
     if (context.isOnCommandLine('bucket'))
       context.warn('--bucket has no effect: the check creates a bucket of its own');

@@ -17,13 +17,13 @@ import { bootstrapBuckets } from './stored-data.js';
 export type LevelHold = { readonly level: number } & ({ readonly variable: string } | { readonly command: string });
 
 export function adviceFor({ version }: Release): { readonly hold: LevelHold; readonly finish: string } {
-  const page = readFileSync(join(packageRoot(), 'docs', 'operations.md'), 'utf8');
+  const page = readFileSync(join(packageRoot(), 'CHANGELOG.md'), 'utf8');
   const row = page.split('\n').find((line) => line.startsWith(`| ${version} |`)) ?? '';
   const [, , holdAdvice = '', finish = ''] = row.split('|').map((cell) => cell.trim());
   const [, variable, command, level] = /^(?:set `(\w+)=|run `kvctl (.+=))(\d+)`/.exec(holdAdvice) ?? [];
   if (variable !== undefined) return { hold: { variable, level: Number(level) }, finish };
   if (command !== undefined) return { hold: { command, level: Number(level) }, finish };
-  throw new Error(`docs/operations.md does not say how to keep the way back to ${version} open`);
+  throw new Error(`CHANGELOG.md does not say how to keep the way back to ${version} open`);
 }
 
 /** A delete removes only the values that its node has seen, and a put that was sent twice has left one on two nodes. */

@@ -189,7 +189,7 @@ const headlineLabels: Readonly<Record<string, string>> = {
 };
 
 /** The rows of the README's table, and of the table of latencies in docs/performance.md. */
-const mainWorkloads: readonly string[] = ['put@1', 'put@256', 'get@1', 'get@256', 'ycsb-a@256'];
+const mainWorkloads: readonly string[] = ['put@1', 'put@16', 'put@256', 'get@1', 'get@256', 'ycsb-a@256'];
 
 const narrowToMainWorkloads = ({ meta, workloads }: BenchmarkComparison): BenchmarkComparison => ({
   meta,

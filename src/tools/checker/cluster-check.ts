@@ -7,11 +7,11 @@
  *    at the end. The caller limits that number.
  */
 import { type Clock, pauseUnlessAborted, type Random, seededRandom } from '../../base/index.js';
+import { pluralize } from '../../base/text/index.js';
 import type { Consistency, KeyClient } from '../../client/core/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 import { Caller, runTimestampMs } from './caller.js';
 import { type HistoryViolation, isAcknowledged, type RecordedOperation, type WorkloadName } from './operation.js';
-import { pluralize } from './operation-text.js';
 import { RotatingWorkload } from './rotating-workload.js';
 import { ShardKeys } from './shard-keys.js';
 import type { CheckedWorkload, WorkloadContext, WorkloadReport } from './workload.js';
@@ -225,7 +225,9 @@ class ClusterCheck {
       .filter(({ workload, operationsJudged }) => !this.writingWorkloads.has(workload) || operationsJudged === 0)
       .map(({ workload }) => workload);
     const unchecked = [
-      isReadBack ? '' : 'The cluster did not answer the final reads in time. Heal the faults sooner, or raise --wait.',
+      isReadBack
+        ? ''
+        : 'Some final reads or retries did not succeed. If a fault outlasted the load, heal it sooner or raise --wait.',
       idleWorkloads.length === 0 ? '' : `No write succeeded in these workloads: ${idleWorkloads.join(', ')}.`,
       undecidedCount === 0
         ? ''

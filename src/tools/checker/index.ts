@@ -37,7 +37,6 @@ export {
   describeOutcome,
   formatSeconds,
   keyName,
-  pluralize,
 } from './operation-text.js';
 export {
   type KeyCheckResult,

@@ -98,6 +98,3 @@ export function describeOperation({ call, outcome }: RecordedOperation): string 
 }
 
 export const formatSeconds = (ms: number): string => `${(ms / 1000).toFixed(3)} s`;
-
-export const pluralize = (count: number, singular: string, plural = `${singular}s`): string =>
-  `${count} ${count === 1 ? singular : plural}`;

@@ -27,6 +27,7 @@ import {
   type CheckedWorkload,
   RoundPacer,
   retryUntilAnswered,
+  startingWith,
   type WorkloadContext,
   type WorkloadReport,
 } from './workload.js';
@@ -277,12 +278,6 @@ export class RotatingWorkload implements CheckedWorkload {
     this.checked.readAgain++;
     for (const violation of checkSealed(sealedRead, laterRead)) this.context.report(violation);
   }
-}
-
-/** All clients in their cyclic order, from `first` on. */
-function startingWith(first: Caller | undefined, callers: readonly Caller[]): readonly Caller[] {
-  const start = first === undefined ? 0 : Math.max(0, callers.indexOf(first));
-  return [...callers.slice(start), ...callers.slice(0, start)];
 }
 
 /** Runs at most `concurrency` calls at a time. */

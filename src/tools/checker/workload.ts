@@ -99,3 +99,9 @@ export async function retryUntilAnswered(
     await pause(clock, retryPauseMs);
   }
 }
+
+/** All clients in their cyclic order, from `first` on. */
+export function startingWith(first: Caller | undefined, callers: readonly Caller[]): readonly Caller[] {
+  const start = first === undefined ? 0 : Math.max(0, callers.indexOf(first));
+  return [...callers.slice(start), ...callers.slice(0, start)];
+}

@@ -1,6 +1,7 @@
 /** The result of a run, as a JSON object and as a text summary. */
 
-import { type HistoryViolation, pluralize, type WorkloadReport } from '../../../src/tools/checker/index.js';
+import { pluralize } from '../../../src/base/text/index.js';
+import type { HistoryViolation, WorkloadReport } from '../../../src/tools/checker/index.js';
 import { colorsFor, type TerminalColumn, table } from '../../../src/tools/terminal/index.js';
 import { type FaultSide, type ProbeShare, probeKinds, sides, type WindowStatistics } from './availability.js';
 import {

@@ -1,13 +1,14 @@
 /**
  * Goal: `kvctl check` gives the right verdict on a real cluster, and leaves it as it was.
  * Method: a secured cluster of three nodes with a nats-server each. Each check runs until its progress lines show the
- * state that the test needs, and is then ended with Ctrl-C.
+ * state that the test needs, and is then ended with a signal.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import t from '#tap';
 import { readState } from '../../../src/tools/local-cluster/state.js';
 import { kvctlPath } from '../../support/cluster.js';
+import { freePort } from '../../support/free-port.js';
 import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
 import { until } from '../../support/until.js';
 
@@ -51,8 +52,8 @@ function startCheck(...args: string[]) {
     untilProgress: (pattern: RegExp) => untilLines(`the check prints ${pattern}`, (lines) => pattern.test(lines)),
     /** That many operations include writes of every workload. */
     untilServed: () => untilLines('all clients are served', (lines) => undisturbedCount(lines) >= 150),
-    async interrupt() {
-      child.kill('SIGINT');
+    async interrupt(signal: NodeJS.Signals = 'SIGINT') {
+      child.kill(signal);
       const [code] = await closed;
       return { code, stdout, stderr };
     },
@@ -66,7 +67,7 @@ t.test('it passes across a partition, shows the client that was cut off, and lea
   await check.untilProgress(/ [1-9]\d* ok, .*; stalled: c1\n/);
   await output('fault', 'heal');
   await check.untilServed();
-  const { code, stdout, stderr } = await check.interrupt();
+  const { code, stdout, stderr } = await check.interrupt('SIGTERM');
   t.equal(code, 0, stdout + stderr);
   t.match(stdout, /^Errors: \d+ [A-Z_]+/m);
   t.match(stdout, /^Passed: .*\n$/m);
@@ -84,8 +85,25 @@ t.test('reads at level one fail it in a partition, and it ends while that lasts'
   await output('fault', 'heal');
   t.equal(code, 1, stdout + stderr);
   t.match(stdout, /^ {2}\S+ s to \S+ s {2}c\d {2}read \(one\): .*maybe stale/m);
-  t.match(stdout, /^Failed: \d+ violations?\./m);
+  const violationCount = Number(/^Failed: (\d+) violations?\./m.exec(stdout)?.[1]);
+  t.ok(violationCount > 0);
+  t.equal(Number(/^Not shown: (\d+) more/m.exec(stdout)?.[1] ?? 0), Math.max(0, violationCount - 3));
   t.same(await bucketNames(), initialBuckets);
+});
+
+t.test('the result says how many clients could not connect', async (t) => {
+  const { brokers } = readState(cluster.stateDirectory) ?? { brokers: [] };
+  const servers = `${brokers[1]?.url},tls://127.0.0.1:${await freePort()}`;
+  const { stdout } = await cluster.kvctl(
+    'check',
+    '--duration',
+    '1s',
+    '--server',
+    servers,
+    '-c',
+    cluster.configOf('admin'),
+  );
+  t.match(stdout.toString(), /^1 client could not connect, and took no part\.$/m);
 });
 
 t.test('an application is told which login the check needs', async (t) => {
@@ -118,6 +136,6 @@ t.test('without a majority at the end it is inconclusive, and names the bucket t
   await check.untilProgress(/ 0 ok, /);
   const { code, stdout, stderr } = await check.interrupt();
   t.equal(code, 8, stdout + stderr);
-  t.match(stdout, /did not answer the final reads.*\nInconclusive: /s);
+  t.match(stdout, /final reads or retries did not succeed.*\nInconclusive: /s);
   t.match(stderr, /bucket (check-\d+) could not be removed. Remove it with `kvctl bucket rm \1`/);
 });

@@ -2,6 +2,7 @@
  * The checker of a set with one key per unique element. Acknowledged elements are present, and elements whose put
  * definitely failed are absent.
  */
+import { pluralize } from '../../../base/text/index.js';
 import {
   type HistoryViolation,
   inCallOrder,
@@ -12,7 +13,7 @@ import {
   type RecordedOperation,
   valueReadBy,
 } from '../operation.js';
-import { abbreviate, keyName, pluralize } from '../operation-text.js';
+import { abbreviate, keyName } from '../operation-text.js';
 
 /** Checks the operations on one key: the put of one element, and its reads. */
 export function checkSet(operations: readonly RecordedOperation[]): HistoryViolation[] {

@@ -18,6 +18,7 @@ import {
   pick,
   RoundPacer,
   retryUntilAnswered,
+  startingWith,
   type WorkloadContext,
   type WorkloadReport,
 } from '../workload.js';
@@ -31,6 +32,7 @@ export class TransferWorkload implements CheckedWorkload {
   private readonly workers: Promise<void>[] = [];
   private isRunning = true;
   private hasAccounts = false;
+  private foundingAttempts = 0;
 
   constructor(
     private readonly context: WorkloadContext,
@@ -60,7 +62,11 @@ export class TransferWorkload implements CheckedWorkload {
   private async runRound(caller: Caller, random: Random): Promise<void> {
     if (!this.hasAccounts) {
       // Only one client creates the accounts. That transaction spans every shard, so concurrent ones would conflict.
-      if (caller === this.context.callers[0]) await this.createAccounts(caller);
+      // After a failure the next client tries, because this one may be cut off. The request id makes that safe.
+      const { callers } = this.context;
+      if (caller !== callers[this.foundingAttempts % callers.length]) return;
+      await this.createAccounts(caller);
+      this.foundingAttempts++;
       return;
     }
     if (chance(random, 60)) await this.transfer(caller, this.drawTransfer(random));
@@ -121,6 +127,7 @@ export class TransferWorkload implements CheckedWorkload {
       } catch (error) {
         if (!isRingraftError(error, 'BAD_REQUEST')) throw error;
         this.report(ledger.recordOutcome(transfer, 'not done'));
+        if (!transfer.isImpossible) throw error;
       }
     });
   }
@@ -162,12 +169,14 @@ export class TransferWorkload implements CheckedWorkload {
     const isPastDeadline = (): boolean => clock.nowMs() > deadlineMs;
     const journalTexts = new Map<string, string>();
     const unanswered: string[] = [];
+    let lastReader: Caller | undefined;
     const retryOrRecord = async (
       description: string,
       attempt: (caller: Caller) => Promise<RecordedOperation>,
     ): Promise<void> => {
-      if (!isAnswered(await retryUntilAnswered(clock, verifiers, attempt, isPastDeadline)))
-        unanswered.push(`${this.name}: ${description}`);
+      const read = await retryUntilAnswered(clock, startingWith(lastReader, verifiers), attempt, isPastDeadline);
+      lastReader = verifiers.find(({ name }) => name === read.client);
+      if (!isAnswered(read)) unanswered.push(`${this.name}: ${description}`);
     };
     if (this.hasAccounts) await retryOrRecord('the total', (caller) => this.checkTotal(caller));
     // A transfer with an unknown outcome may still commit, so its two journals must be read in one snapshot.
@@ -189,7 +198,8 @@ export class TransferWorkload implements CheckedWorkload {
       unanswered,
       undecided: 0,
       keysJudged: journalTexts.size,
-      operationsJudged: transfers.length,
+      // Only a transfer that has committed shows that transactions are atomic.
+      operationsJudged: transfers.filter(({ state }) => state === 'done').length,
       keysReadAgain: journalTexts.size,
     };
   }

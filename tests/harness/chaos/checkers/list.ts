@@ -3,6 +3,7 @@
  * appears, the order respects real time, and every state is a prefix of every later state.
  */
 
+import { pluralize } from '../../../../src/base/text/index.js';
 import {
   abbreviate,
   CompletedMaximum,
@@ -15,7 +16,6 @@ import {
   latestEffectMs,
   mergeRetries,
   numberOf,
-  pluralize,
   type RecordedOperation,
   valueReadBy,
 } from '../../../../src/tools/checker/index.js';

@@ -9,7 +9,9 @@
  * 5. A watcher skips a revision of its keys only if enough later writes of that key had begun to drop it from the history.
  * 6. At its `last` event, a watcher has passed every acknowledged write of its keys.
  */
+
 import { append, highest } from '../../../../src/base/index.js';
+import { pluralize } from '../../../../src/base/text/index.js';
 import {
   CompletedMaximum,
   countBelow,
@@ -19,7 +21,6 @@ import {
   type HistoryViolation,
   inCallOrder,
   isAcknowledged,
-  pluralize,
   type RecordedOperation,
   revisionOf,
 } from '../../../../src/tools/checker/index.js';

@@ -11,13 +11,13 @@
  * A change is *known* if its write was acknowledged or any watcher received it. A write with an unknown outcome may
  * have taken effect, or may do so later.
  */
+import { pluralize } from '../../../../src/base/text/index.js';
 import {
   describeOperation,
   type HistoryViolation,
   inCallOrder,
   isAcknowledged,
   keyName,
-  pluralize,
   type RecordedOperation,
   revisionOf,
 } from '../../../../src/tools/checker/index.js';

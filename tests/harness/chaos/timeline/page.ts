@@ -1,10 +1,10 @@
 /** A self-contained HTML page with a violation's timeline and every operation as it was recorded. */
+import { pluralize } from '../../../../src/base/text/index.js';
 import {
   describeCall,
   describeOutcome,
   formatSeconds,
   type HistoryViolation,
-  pluralize,
   type RecordedOperation,
 } from '../../../../src/tools/checker/index.js';
 import { element, escapeMarkup } from './markup.js';

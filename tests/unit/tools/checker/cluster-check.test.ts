@@ -3,7 +3,7 @@
  * Method: whole checks on a virtual clock, against an in-memory store that can be broken or cut off.
  */
 import test from '#ava';
-import { seededRandom } from '../../../../src/base/index.js';
+import { RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { type CheckProgress, checkCluster } from '../../../../src/tools/checker/index.js';
 import { ChaosStore, type StoreBug } from '../../../support/chaos/chaos-store.js';
@@ -107,6 +107,30 @@ test('a client that stays cut off delays the verdict by seconds only', async (t)
     [true, false, false],
   );
   t.true(clock.nowMs() < 25_000, `${clock.nowMs()}`);
+});
+
+test('a check passes although its first client is cut off from the start', async (t) => {
+  const { result } = await check({ prepare: (store) => store.silentHosts.add('n1') });
+  t.like(result, { verdict: 'passed', unchecked: [] });
+});
+
+test('a load in which no transfer commits is inconclusive, although deposits succeed', async (t) => {
+  const { result } = await check({
+    prepare(store) {
+      const clientOf = store.client.bind(store);
+      store.client = (host) => {
+        const client = clientOf(host);
+        const transact = client.transact.bind(client);
+        client.transact = (bucket, request, options) =>
+          request.if === undefined
+            ? transact(bucket, request, options)
+            : Promise.reject(new RingraftError('BAD_REQUEST', 'refused'));
+        return client;
+      };
+    },
+  });
+  t.like(result, { verdict: 'inconclusive', unchecked: ['No write succeeded in these workloads: transfer.'] });
+  t.true((result.errors.BAD_REQUEST ?? 0) > 0);
 });
 
 test('a cluster that stays cut off is inconclusive once the wait is over', async (t) => {

@@ -6,6 +6,7 @@ import { shellQuote } from '../../../../base/text/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { flag, option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
+import { terminationSignal } from '../../frame/termination.js';
 import { countFrom } from '../../options/parsers.js';
 import { makeOrders } from '../../quickstart/orders.js';
 import { runTour } from '../../quickstart/tour.js';
@@ -17,23 +18,6 @@ const demoConfig = {
   nodes: ['a', 'b', 'c'].map((zone, index) => ({ id: `n${index + 1}`, zone })),
   buckets: ['default', 'orders'].map((name, index) => ({ name, id: index + 1 })),
 };
-
-/**
- * Returns a signal that aborts on Ctrl-C, SIGTERM or SIGHUP. The last two would otherwise end this process and leave
- * its cluster running.
- */
-function terminationSignal(interruptSignal: AbortSignal): { readonly signal: AbortSignal; removeListeners(): void } {
-  const controller = new AbortController();
-  const abort = (): void => controller.abort();
-  const signals = ['SIGTERM', 'SIGHUP'] as const;
-  for (const name of signals) process.on(name, abort);
-  return {
-    signal: AbortSignal.any([interruptSignal, controller.signal]),
-    removeListeners() {
-      for (const name of signals) process.off(name, abort);
-    },
-  };
-}
 
 export const demo = defineCommand({
   name: 'demo',

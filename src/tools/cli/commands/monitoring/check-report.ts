@@ -34,17 +34,21 @@ function violationLines({ description, operations }: HistoryViolation): readonly
   return [description, ...lines, ...(omittedCount > 0 ? [`  and ${omittedCount} more; -o json lists them`] : []), ''];
 }
 
-function verdictLine({ verdict, violationCount, consistency }: ClusterCheckResult): string {
+function verdictLine({ verdict, violationCount, violations, consistency }: ClusterCheckResult): string {
   if (verdict === 'passed')
     return 'Passed: reads and writes were linearizable, no write was lost or applied twice, and transactions were atomic.';
   if (verdict === 'inconclusive') return 'Inconclusive: no violation was found, but not everything could be checked.';
+  // Only these workloads read at the chosen level.
+  const mayBeStaleReads = violations.every(({ workload }) => workload === 'register' || workload === 'counter');
   const note =
-    consistency === 'one' ? ' Reads at consistency level one may be stale, so they are expected to fail.' : '';
+    consistency === 'one' && mayBeStaleReads
+      ? ' Reads at consistency level one may be stale, so the check is expected to fail.'
+      : '';
   return `Failed: ${pluralize(violationCount, 'violation')}.${note}`;
 }
 
 /** The verdict comes last, where it stays on the screen. */
-export function formatResult(context: Context, result: ClusterCheckResult): string {
+export function formatResult(context: Context, result: ClusterCheckResult, leftOutCount: number): string {
   const figures = ['OK', 'FAILED', 'UNKNOWN', 'LONGEST WITHOUT A WRITE'].map((name) => ({ name, right: true }));
   const rows = result.clients.map(({ name, server, ok, failed, unknown, longestWithoutWriteMs }) => [
     name,
@@ -52,13 +56,17 @@ export function formatResult(context: Context, result: ClusterCheckResult): stri
     ...[ok, failed, unknown].map(formatCount),
     formatAge(longestWithoutWriteMs),
   ]);
+  const shownViolations = result.violations.slice(0, maxShownViolations);
+  const omittedCount = result.violationCount - shownViolations.length;
   const errors = Object.entries(result.errors).map(([code, count]) => `${formatCount(count)} ${code}`);
   return [
     context.table([{ name: 'CLIENT' }, { name: 'SERVER' }, ...figures], rows),
-    ...result.violations.slice(0, maxShownViolations).flatMap(violationLines),
+    ...shownViolations.flatMap(violationLines),
+    ...(omittedCount > 0 ? [`Not shown: ${pluralize(omittedCount, 'more violation')}.\n`] : []),
     ...(errors.length === 0 ? [] : [`Errors: ${errors.join(', ')}.`]),
     `Operations in ${formatAge(result.durationMs)}: ${formatCounts(result.operations)}.`,
     `Longest time without a successful write: ${formatAge(result.longestWithoutWriteMs)}.`,
+    ...(leftOutCount > 0 ? [`${pluralize(leftOutCount, 'client')} could not connect, and took no part.`] : []),
     ...result.unchecked,
     `${verdictLine(result)}\n`,
   ].join('\n');

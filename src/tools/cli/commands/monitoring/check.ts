@@ -9,6 +9,7 @@ import { exitCodes } from '../../../terminal/index.js';
 import { type Arguments, flag, option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { terminationSignal } from '../../frame/termination.js';
 import { countFrom, durationMs } from '../../options/parsers.js';
 import { formatProgress, formatResult, toJsonResult } from './check-report.js';
 
@@ -128,8 +129,9 @@ async function checkInBucket(
   clients: readonly AdminClient[],
   load: Load,
   keepsBucket: boolean,
+  signal: AbortSignal,
 ): Promise<number> {
-  const { clock, signal, args, timeoutMs } = context;
+  const { clock, args, timeoutMs } = context;
   const admin = await context.connect();
   const { map } = await admin.map(timeoutMs);
   if (signal.aborted) return exitCodes.interrupted;
@@ -164,8 +166,9 @@ async function checkInBucket(
     if (!isBucketRemoved)
       context.warn(`bucket ${bucket} ${keepsBucket ? 'is kept' : 'could not be removed'}. ${removalAdvice(bucket)}`);
   }
-  const data = { cluster: context.cluster, bucket, bucketRemoved: isBucketRemoved, ...toJsonResult(result) };
-  await context.print(data, formatResult(context, result));
+  const clientsLeftOut = load.clientCount - clients.length;
+  const data = { cluster: context.cluster, bucket, bucketRemoved: isBucketRemoved, clientsLeftOut };
+  await context.print({ ...data, ...toJsonResult(result) }, formatResult(context, result, clientsLeftOut));
   return exitCodeByVerdict[result.verdict];
 }
 
@@ -189,9 +192,11 @@ export const check = defineCommand({
     // This connection comes first, because its errors explain a wrong address or login.
     await context.connect();
     const clients = await connectClients(context, load.clientCount);
+    const { signal, removeListeners } = terminationSignal(context.signal);
     try {
-      return await checkInBucket(context, clients, load, args.keep);
+      return await checkInBucket(context, clients, load, args.keep, signal);
     } finally {
+      removeListeners();
       await Promise.allSettled(clients.map(({ client }) => client.close()));
     }
   },

@@ -75,7 +75,11 @@ const rm = defineCommand({
     }
     const { bucket, epoch } = await runBucketCommand(client, { op: 'removeBucket', name }, timeoutMs);
     const data = { cluster: context.cluster, epoch, name, id: bucket.id, removed: true };
-    await context.printLine(data, `removed bucket ${name}`);
+    const line = context.successLine(
+      `removed bucket ${name}`,
+      `bucket ${name} (id ${bucket.id}) is removed (epoch ${epoch})`,
+    );
+    await context.printLine(data, line);
     return exitCodes.ok;
   },
 });

@@ -142,6 +142,11 @@ export class Context {
     return this.print(data, `${line}\n`);
   }
 
+  /** Chooses the wording of a success. Scripts may parse the line that releases up to 0.4 printed, so a pipe still gets it. */
+  successLine(forTerminal: string, asReleased: string): string {
+    return this.io.out.isTTY === true ? forTerminal : asReleased;
+  }
+
   /** Prints one event of a command that keeps running. As JSON, each event is one line. */
   printEvent(data: unknown, text: string): void {
     this.io.out.write(this.wantsJson ? jsonLine(data) : text);

@@ -1,5 +1,5 @@
 /** kvctl bucket create: creates a bucket, which is a separate key space. */
-import { RingraftError } from '../../../../base/index.js';
+import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { createBucketIfMissing, runBucketCommand } from '../../../../client/admin/index.js';
 import { CallDeadline } from '../../../../client/core/index.js';
 import { bucketSettingList, type RequestedBucketSettings } from '../../../../protocol/wire/index.js';
@@ -31,14 +31,16 @@ function withKind(settings: RequestedBucketSettings, kind: BucketKind): Requeste
   return { ...otherSettings, ...(mode && { mode }), ...(kind === 'ordered' && { ordered: true }) };
 }
 
-/** The manager would refuse these too, but in the terms of its API. */
-function refuseSettingsOfOtherKinds(settings: RequestedBucketSettings): void {
+/** The manager refuses a setting of another kind of bucket in the terms of its API. This rethrows that in the terms of kvctl. */
+function rethrowWithKindAdvice(error: unknown, settings: RequestedBucketSettings): never {
+  if (!isRingraftError(error, 'BAD_REQUEST')) throw error;
   for (const { name, flag: option, isLeaderless, needs } of bucketSettingList) {
     const isGiven = isLeaderless ? settings[name] !== undefined : needs === 'ordered' && Boolean(settings[name]);
     const requiredKind = isLeaderless ? 'leaderless' : 'ordered';
     if (isGiven && kindOf(settings) !== requiredKind)
-      throw new RingraftError('BAD_REQUEST', `--${option} requires --kind ${requiredKind}`);
+      throw new RingraftError('BAD_REQUEST', `--${option} requires --kind ${requiredKind}`, { cause: error });
   }
+  throw error;
 }
 
 export const create = defineCommand({
@@ -68,22 +70,26 @@ export const create = defineCommand({
     const { name, kind } = args;
     const givenSettings = parseBucketSettings(args);
     const settings = kind === undefined ? givenSettings : withKind(givenSettings, kind);
-    // With --if-missing, the settings may describe a part of an existing bucket of any kind.
-    if (!args.ifMissing) refuseSettingsOfOtherKinds(settings);
     const { timeoutMs } = context;
     const client = await context.connect();
+    const rethrow = (error: unknown) => rethrowWithKindAdvice(error, settings);
     const ensureResult = args.ifMissing
-      ? await createBucketIfMissing(client, name, settings, new CallDeadline(context.clock, timeoutMs))
+      ? await createBucketIfMissing(client, name, settings, new CallDeadline(context.clock, timeoutMs)).catch(rethrow)
       : undefined;
     const { bucket, epoch } =
-      ensureResult ?? (await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs));
+      ensureResult ??
+      (await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs).catch(rethrow));
     const didExist = ensureResult?.isCreated === false;
     // No setting stands for `sharded`, so the comparison of the settings cannot find this difference.
     if (didExist && kind !== undefined && kindOf(bucket) !== kind)
       throw new RingraftError('CONFLICT', `bucket ${name} already exists, and is ${kindOf(bucket)}, not ${kind}`);
     const created = ensureResult && { created: ensureResult.isCreated };
     const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket), ...created };
-    await context.printLine(data, didExist ? `bucket ${name} already exists` : `created bucket ${name}`);
+    const line = context.successLine(
+      didExist ? `bucket ${name} already exists` : `created bucket ${name}`,
+      `bucket ${name} ${didExist ? 'exists already and ' : ''}has id ${bucket.id} (epoch ${epoch})`,
+    );
+    await context.printLine(data, line);
     if (bucket.mode === 'leaderless' && client.hasSingleServer) context.remark(singleServerWarning);
   },
 });

@@ -52,9 +52,9 @@ export const index = defineCommand({
     const { bucket, epoch } = await runBucketCommand(client, request, timeoutMs);
     const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket) };
     const line = isDrop
-      ? `dropped index ${indexName} of bucket ${name}\n`
-      : `index ${indexName} of bucket ${name} is being built; kvctl bucket info ${name} shows the progress\n`;
-    await context.print(data, line);
+      ? `dropped index ${indexName} of bucket ${name}`
+      : `index ${indexName} of bucket ${name} is being built; kvctl bucket info ${name} shows the progress`;
+    await context.printLine(data, context.successLine(line, `${line} (epoch ${epoch})`));
     if (path !== undefined) await warnOfMistypedBucketValues(context, name, path);
     return exitCodes.ok;
   },
@@ -70,8 +70,8 @@ async function buildUniqueIndex(context: Context, command: UniqueIndexCommand): 
   if (result === undefined) return exitCodes.interrupted;
   const { bucket, epoch } = result;
   const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket) };
-  const line = `index ${command.index} of bucket ${command.name} is unique\n`;
-  await context.print(data, line);
+  const line = `index ${command.index} of bucket ${command.name} is unique`;
+  await context.printLine(data, context.successLine(line, `${line} (epoch ${epoch})`));
   await warnOfMistypedBucketValues(context, command.name, command.on);
   return exitCodes.ok;
 }

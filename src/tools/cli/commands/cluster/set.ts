@@ -65,9 +65,10 @@ export const set = defineCommand({
     if (warnings.length > 0) await write(io.err, warningLines(warnings, colorsFor(io.err, io.env)));
     // The change is committed, so the command succeeds even if no manager responds now.
     const settings = (await tryFetchView(client, timeoutMs))?.settings ?? null;
-    // Scripts look for the label at the beginning of this line, so a pipe gets it as released.
-    const scriptLine = `epoch ${epoch}${settings === null ? '' : `: ${settingsLine(settings)}`}`;
-    const line = io.out.isTTY === true ? `set ${args.settings.join(' ')}` : scriptLine;
+    const line = context.successLine(
+      `set ${args.settings.join(' ')}`,
+      `epoch ${epoch}${settings === null ? '' : `: ${settingsLine(settings)}`}`,
+    );
     await context.printLine({ cluster: context.cluster, epoch, set, settings }, line);
   },
 });

@@ -235,11 +235,17 @@ type StatusObservation = {
   readonly unknownShards: readonly number[];
   /** The faults that `kvctl fault` has injected into a local cluster. */
   readonly faults: readonly LedgerEntry[];
-  readonly doesNatsRefuseStandby: boolean;
+  readonly hasReceptionProblem: boolean;
 };
 
 /** These last until the settings of NATS change. The others are choices of the operator, or follow from another problem. */
 const refusalsOfNats: readonly (StandbyObstacle | undefined)[] = ['leafRefused', 'subscriptionLimit'];
+
+const isReceptionProblem = (reception: NodeStatus['reception']): boolean =>
+  reception !== undefined &&
+  (reception.role === 'withdrawn' ||
+    Boolean(reception.outvoted?.length) ||
+    refusalsOfNats.includes(reception.obstacle));
 
 /** Short, because it delays every `status` of a cluster below the feature level of scoped subjects. */
 const clusterDiscoveryMs = 250;
@@ -304,7 +310,7 @@ async function fetchStatus(context: Context): Promise<StatusObservation> {
     conditions: new Map(map.nodes.map(({ id, condition }) => [id, condition])),
     unknownShards: shardsInUnknownState(health),
     faults: localCluster === undefined ? [] : ledgerOf(context.stateDirectory).list(),
-    doesNatsRefuseStandby: health.nodes.some(({ status }) => refusalsOfNats.includes(status?.reception?.obstacle)),
+    hasReceptionProblem: health.nodes.some(({ status }) => isReceptionProblem(status?.reception)),
   };
 }
 
@@ -368,21 +374,21 @@ const receiversLine = ({ receivers }: StatusReport): string => `receivers: ${rec
 /** What `--verbose` adds below the tables. */
 function detailLines({ report, unknownShards }: StatusObservation): string {
   const { cluster, clusterId, leaderless, nodes, shards } = report;
-  const noLeadersText = unknownShards.length === 0 ? 'none' : 'none within reach';
+  const reachText = unknownShards.length === 0 ? '' : ' within reach';
   return [
     // The message describes the cluster map, which cannot change without a majority and may name stopped nodes.
-    `leaders: ${leaderless === shards.length ? noLeadersText : report.leaders.message}\n`,
+    `leaders: ${leaderless === shards.length ? `none${reachText}` : report.leaders.message}\n`,
     receiversLine(report),
     engineLine(nodes),
     compactionDebtLine(nodes),
-    `cluster name: ${cluster}\n`,
+    `cluster ${cluster}, ${shards.length - leaderless} of ${shards.length} shards have a leader${reachText}\n`,
     clusterId === null ? '' : `cluster id: ${clusterId}\n`,
   ].join('');
 }
 
 /** The details that need attention although they are no findings, and so are shown without `--verbose` too. */
-const urgentDetailLines = ({ report, doesNatsRefuseStandby }: StatusObservation): string =>
-  (doesNatsRefuseStandby ? receiversLine(report) : '') +
+const urgentDetailLines = ({ report, hasReceptionProblem }: StatusObservation): string =>
+  (hasReceptionProblem ? receiversLine(report) : '') +
   compactionDebtLine(report.nodes.filter(({ compactionDebt }) => compactionDebt?.isBehind));
 
 const faultLine = ({ id, spec }: LedgerEntry, colors: Colors): string =>

@@ -68,10 +68,15 @@ test('create and config send the settings that were given, in the units of the m
   const bare = client();
   const { out } = await bucket(['create', 'sessions'], bare);
   t.deepEqual(orders(bare), [{ op: 'createBucket', name: 'sessions' }]);
-  t.is(out.toString(), 'created bucket sessions\n');
+  t.is(out.toString(), 'bucket sessions has id 2 (epoch 10)\n');
   const off = client();
   await bucket(['config', 'sessions', '--ttl', '0', '--max-value', '0', '--cache-share', '0'], off);
   t.deepEqual(orders(off), [{ op: 'configureBucket', name: 'sessions', ttlMs: 0, maxValueBytes: 0, cacheShare: 0 }]);
+});
+
+test('at a terminal, create says plainly what it did', async (t) => {
+  const { out } = await kvctl(['bucket', 'create', 'sessions', '--cluster', 'test'], { client: client(), isTTY: true });
+  t.is(out.toString(), 'created bucket sessions\n');
 });
 
 test('--kind stands for the settings of that kind', async (t) => {
@@ -96,8 +101,6 @@ test('a mistake about the kind is refused with the option to use', async (t) => 
     ['create b --kind ordered --mode leaderless', /--kind ordered cannot be combined with --mode leaderless/],
     ['create b --kind leaderless --mode available', /--kind leaderless cannot be combined with --mode available/],
     ['create b --mode ordered', /use kvctl bucket create NAME --kind ordered/],
-    ['create b --merge set', /--merge requires --kind leaderless/],
-    ['create b --marker-ttl 1m', /--marker-ttl requires --kind ordered/],
     ['create b --replicas 3', /kvctl cluster set replication=N/],
     ['config b --kind ordered', /kind of a bucket is chosen once/],
   ] as const) {
@@ -106,6 +109,15 @@ test('a mistake about the kind is refused with the option to use', async (t) => 
     t.regex(err, expected);
   }
   t.deepEqual(orders(fake), []);
+});
+
+test('the manager decides whether a setting suits the kind, and kvctl names the missing option', async (t) => {
+  const create = (line: string, code: 'BAD_REQUEST' | 'CONFLICT') =>
+    bucket(['create', 'b', ...line.split(' ')], client(new RingraftError(code, 'refused')));
+  t.regex((await create('--merge set', 'BAD_REQUEST')).err, /--merge requires --kind leaderless/);
+  t.regex((await create('--marker-ttl 1m --if-missing', 'BAD_REQUEST')).err, /--marker-ttl requires --kind ordered/);
+  t.regex((await create('--ttl 1m', 'BAD_REQUEST')).err, /refused/);
+  t.is((await create('--merge set', 'CONFLICT')).code, 4);
 });
 
 test('the kind of a bucket is shown, and --if-missing compares it', async (t) => {
@@ -118,7 +130,7 @@ test('the kind of a bucket is shown, and --if-missing compares it', async (t) =>
   t.regex(await printed('ls'), / KIND\n.* sharded\n.* ordered\n$/);
   t.like(JSON.parse(await printed('ls -o json')), { buckets: [{ kind: 'sharded' }, { kind: 'ordered' }] });
   t.regex(await printed('info log'), /^kind +ordered$/m);
-  t.is(await printed('create log --kind ordered --if-missing'), 'bucket log already exists\n');
+  t.regex(await printed('create log --kind ordered --if-missing'), /^bucket log exists already and has id /);
   t.like(await bucket(['create', 'log', '--kind', 'sharded', '--if-missing'], fake), {
     code: 4,
     err: 'kvctl: CONFLICT: bucket log already exists, and is ordered, not sharded\n',

@@ -123,7 +123,10 @@ test('node add starts a node that joins, and records it', async (t) => {
   const local = aLocal(t);
   const { code, out, err } = await local.run(['node', 'add', 'n4', '--zone', 'z4', '--weight', '2']);
   t.is(code, 0, err);
-  t.regex(out.toString(), /^n4 is in the cluster \(zone z4, weight 1\); replicas move to it automatically\n$/);
+  t.regex(
+    out.toString(),
+    /^n4 is in the cluster \(zone z4, weight 1, epoch \d+\); replicas move to it automatically\n$/,
+  );
   t.deepEqual(local.startedCommands, [joinFlags('n4', 'z4', '2')]);
   t.deepEqual(readMembership(local.directory), { added: [{ id: 'n4', zone: 'z4', weight: 2 }], removed: [] });
   t.deepEqual(

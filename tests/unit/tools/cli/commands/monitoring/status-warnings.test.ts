@@ -3,7 +3,7 @@
  * Method: nodes whose status a test sets.
  */
 import test from '#ava';
-import { replicaId } from '../../../../../../src/base/index.js';
+import { nodeId, replicaId } from '../../../../../../src/base/index.js';
 import type { NodeCondition, NodeStatus } from '../../../../../../src/protocol/wire/index.js';
 import { aLeader, aNode, aShard, clusterReporting } from '../../../../../support/builders/statuses.js';
 import { kvctl } from '../../../../../support/fakes/fake-client.js';
@@ -68,6 +68,11 @@ test('without --verbose, only what needs attention follows the verdict and the t
   t.regex(
     await linesBelowTable({ reception: { role: 'receiver', obstacle: 'subscriptionLimit' } }),
     /max_subscriptions/,
+  );
+  t.regex(await linesBelowTable({ reception: { role: 'withdrawn' } }), /cut off: n1/);
+  t.regex(
+    await linesBelowTable({ reception: { role: 'receiver', outvoted: [nodeId('n2')] } }),
+    /unresponsive connections: n2/,
   );
   t.regex(await linesBelowTable({ counters: { compactionDebtBytes: 1e9, compactionBehind: 1 } }), /slows bulk writes/);
   const lastBackup = { kind: 'backup', location: '/b/', ageMs: 2 * dayMs, takenAtMs: 0 } as const;

@@ -28,6 +28,8 @@ export type KvctlOptions = {
   /** Called with each piece of standard output. */
   readonly onOutput?: (output: string) => unknown;
   readonly onErrorOutput?: (output: string) => unknown;
+  /** Whether standard error is a terminal. */
+  readonly isAtTerminal?: boolean;
 };
 
 const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
@@ -65,7 +67,7 @@ export async function kvctl(
   const stderr: Buffer[] = [];
   const io = {
     out: collectingStream(stdout, options.onOutput),
-    err: collectingStream(stderr, options.onErrorOutput),
+    err: Object.assign(collectingStream(stderr, options.onErrorOutput), { isTTY: options.isAtTerminal === true }),
     in: options.input instanceof Readable ? options.input : Readable.from([Buffer.from(options.input ?? '')]),
     env: { ...process.env, NO_COLOR: '1', ...options.env },
     signal: options.signal ?? new AbortController().signal,

@@ -42,7 +42,11 @@ export function checkSameSettings(bucket: MapBucket, requested: RequestedBucketS
   );
   const isKindMismatch = differingSettings.some(({ name }) => name === 'ordered' || name === 'merge');
   const isShardedBucket = bucket.ordered !== true && bucket.merging === undefined;
-  const advice = isShardedBucket && (isKindMismatch || requested.mode === 'leaderless') ? `. ${bucketKindAdvice}` : '';
+  const isOtherKind =
+    isKindMismatch ||
+    (requested.mode !== undefined && (requested.mode === 'leaderless') !== (bucket.mode === 'leaderless'));
+  const configAdvice = `. An administrator can change settings with \`kvctl bucket config ${bucket.name}\``;
+  const advice = isOtherKind ? (isShardedBucket ? `. ${bucketKindAdvice}` : '') : configAdvice;
   throw new RingraftError(
     'CONFLICT',
     `bucket ${bucket.name} already exists with different settings: ${differences.join(', ')}; nothing was changed${advice}`,

@@ -178,6 +178,15 @@ function findingSummariesOf(
   return findings.filter(({ text }, index) => findings.findIndex((other) => other.text === text) === index);
 }
 
+/** The summaries of these changes lack a verb, because `kvctl cluster history` prints the kind beside them. */
+const changeLabels: Partial<Record<MapChange['kind'], string>> = {
+  bucketCreated: 'created: ',
+  bucketChanged: 'changed: ',
+  bucketRemoved: 'removed: ',
+  moveBegan: 'move began: ',
+  splitBegan: 'split began: ',
+};
+
 export function summarizeCluster(observation: ClusterObservation, formatFinding: FormatFinding): ClusterSummary {
   const { map, nodes, view, changes, hotKeys } = observation;
   const health = new ClusterHealth(map, nodes);
@@ -202,6 +211,6 @@ export function summarizeCluster(observation: ClusterObservation, formatFinding:
     moves: (view?.moves ?? []).map((move) => moveSummaryOf(move, health, statuses)),
     waitingMoves: view?.waitingMoves ?? 0,
     busy: hotKeysSummaryOf(hotKeys),
-    lately: changes.map(({ atMs, summary }) => ({ atMs, text: summary })),
+    lately: changes.map(({ atMs, kind, summary }) => ({ atMs, text: `${changeLabels[kind] ?? ''}${summary}` })),
   };
 }

@@ -164,8 +164,12 @@ export function checkShardAndNodeCounts(
 ): void {
   const { config, members } = existingCluster;
   if (shards !== undefined && shards !== config.shards) {
-    const explanation = `the local cluster was created with ${pluralize(config.shards, 'shard')}. To add shards, use \`kvctl cluster grow-shards\``;
-    throw new RingraftError('CONFLICT', `--shards ${shards}: ${explanation}. ${freshStartAdvice(existingCluster)}`);
+    const explanation = `the local cluster was created with ${pluralize(config.shards, 'shard')}`;
+    const growAdvice = shards > config.shards ? 'To add shards, use `kvctl cluster grow-shards`. ' : '';
+    throw new RingraftError(
+      'CONFLICT',
+      `--shards ${shards}: ${explanation}. ${growAdvice}${freshStartAdvice(existingCluster)}`,
+    );
   }
   if (nodes === undefined || nodes === config.nodes.length || nodes === members.length) return;
   const explanation = `the local cluster has ${pluralize(members.length, 'node')}: ${members.join(', ')}`;

@@ -105,6 +105,8 @@ t.test('instances that start at once all get their buckets, and a difference is 
       message: /ttlMs is 3600000 instead of 7200000, ordered is not set instead of true/,
       fields: { settings: ['ttlMs', 'ordered'] },
     });
+    await t.rejects(store.ensureBucket('sessions', { ttl: '2h' }), { message: /`kvctl bucket config sessions`$/ });
+    await t.rejects(store.ensureBucket('likes', { mode: 'available' }), { message: /nothing was changed$/ });
     const other = [{ name: 'email', on: '$.mail' }];
     await t.rejects(store.ensureBucket('users', { indexes: other }), { code: 'CONFLICT', message: /on \$\.email/ });
   }

@@ -143,6 +143,18 @@ t.test('kvctl runs a command while it holds a lock', async (t) => {
   t.equal((await cluster.kvctlProcess(['lock', 'job', '--wait', '0', '--', 'true'])).code, 0);
 });
 
+t.test('kvctl tells a terminal that it waits for a lock, and then that it holds it', async (t) => {
+  const held = await bucketAt(0).lock('ls');
+  const ctrlC = new AbortController();
+  const { stdout, stderr } = await cluster.kvctl(['lock', 'ls'], {
+    isAtTerminal: true,
+    signal: ctrlC.signal,
+    onErrorOutput: (line) => (line.startsWith('waiting') ? held.release() : ctrlC.abort()),
+  });
+  t.equal(stderr, 'waiting for the lock ls ...\nholding the lock ls; press Ctrl-C to release it\n');
+  t.ok(Number(stdout) > held.fencing);
+});
+
 t.test('kvctl ends the command when the lock is lost, and passes signals on', async (t) => {
   const begin = (name: string, script: string) => {
     const child = spawn(process.execPath, [kvctlPath, ...cluster.targetArgs, 'lock', name, '--', 'sh', '-c', script]);

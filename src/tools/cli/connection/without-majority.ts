@@ -15,11 +15,11 @@ export function withMajorityAdvice(error: unknown, advice: string): unknown {
   return new RingraftError(code, `${message}; ${advice}`, { happened, fields, cause: error });
 }
 
-const startNodesAdvice =
-  'run `kvctl status` and start the nodes that are down (for a local cluster, run `kvctl up` in its directory)';
+const missingNodesAdvice =
+  'run `kvctl status` to see which nodes are down or cut off, and start them or repair the network';
 
 const lostMajorityAdvice = (advice: string): string =>
-  `${startNodesAdvice}. Until then, ${advice}. If the nodes are permanently lost, see \`kvctl cluster recover\``;
+  `${missingNodesAdvice}. Until then, ${advice}. If the nodes are permanently lost, see \`kvctl cluster recover\``;
 
 export const backupAdvice = (directory: string): string =>
   lostMajorityAdvice(`\`kvctl backup create --consistency one ${directory}\` saves what the remaining replicas have`);
@@ -37,7 +37,7 @@ const noReplicaLeftAdvice =
 export const withReadAdvice = (error: unknown, { args }: Context): unknown =>
   withMajorityAdvice(error, args.consistency === 'one' ? noReplicaLeftAdvice : readAdvice);
 
-export const withWriteAdvice = (error: unknown): unknown => withMajorityAdvice(error, startNodesAdvice);
+export const withWriteAdvice = (error: unknown): unknown => withMajorityAdvice(error, missingNodesAdvice);
 
 /** Fetches a node's copy of the cluster map, which needs no manager. */
 export async function fetchNodeMap({ timeoutMs, cluster }: Context, client: RingraftClient): Promise<ClusterMap> {

@@ -80,7 +80,8 @@ async function test(): Promise<void> {
     t.equal(await page.getByRole('row').count(), 5);
     const titles = await page.getByRole('columnheader').allTextContents();
     t.same(titles.slice(4, 6), ['Data shards led', 'Data shard replicas']);
-    await page.getByText('These counts exclude the system shard. kvctl status includes it.').waitFor();
+    await page.getByText('Details', { exact: true }).click();
+    await page.getByText('These counts exclude the system shard').waitFor();
     await page.getByText(/^n1 leads \d data shards?$/).waitFor();
     await page.getByRole('slider').press('ArrowRight');
     const isHandedOver = page.getByText('takes over again when it is healthy');

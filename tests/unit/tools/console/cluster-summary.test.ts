@@ -44,6 +44,18 @@ test('a healthy cluster is reported as such; the leader is the node that claims 
   t.is(manager, 'n1');
 });
 
+test('a recent change says what happened, also if its summary names only a bucket', (t) => {
+  const changes = [
+    { epoch: 3, atMs: 3, kind: 'bucketRemoved', summary: 'bucket locks (8), with all its keys' },
+    { epoch: 2, atMs: 2, kind: 'nodeRemoved', summary: 'n4 was decommissioned' },
+    { epoch: 1, atMs: 1, kind: 'bucketCreated', summary: 'bucket locks (8)' },
+  ] as const;
+  t.deepEqual(
+    news({ changes }).lately.map(({ text }) => text),
+    ['removed: bucket locks (8), with all its keys', 'n4 was decommissioned', 'created: bucket locks (8)'],
+  );
+});
+
 test('the shard counts of nodes match the ring: the system shard is not counted', (t) => {
   const manager = { ...up('n1'), status: aNode('n1', [aLeader({ shardId: shardId(0) }), aLeader()]) };
   t.like(news({ nodes: [manager, up('n2'), up('n3')] }).nodes[0], { leaders: 1, replicas: 1 });

@@ -8,7 +8,14 @@ import { operand, optionalOperand } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import { keyFields } from '../../options/key-options.js';
 import { writeValue } from '../../output/value-output.js';
-import { holdUntilInterrupted, lockDeps, lockOptions, parseLockOptions, releaseQuietly } from './held-locks.js';
+import {
+  holdUntilInterrupted,
+  lockDeps,
+  lockOptions,
+  parseLockOptions,
+  releaseQuietly,
+  withWaitNotice,
+} from './held-locks.js';
 
 export const elect = defineCommand({
   name: 'elect',
@@ -41,13 +48,14 @@ export const elect = defineCommand({
       return exitCodes.ok;
     }
     const bytes = context.parseValue(value);
-    const leadership = await stand(
+    const acquisition = stand(
       await lockDeps(context, name),
       name,
       bytes,
       (heldLock) => heldLock,
       parseLockOptions(context, args),
     );
+    const leadership = await withWaitNotice(context, name, acquisition);
     try {
       const { fencing } = leadership;
       const jsonFields = { ...keyFields(Buffer.from(leaderKey(name))), fencing };

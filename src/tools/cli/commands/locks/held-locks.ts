@@ -12,6 +12,8 @@ import { durationMs, durationMsOrZero } from '../../options/parsers.js';
 import { Job } from './job.js';
 
 const defaultTtlMs = 10_000;
+/** A free lock is acquired well within this time. */
+const waitNoticeDelayMs = 1000;
 
 export const lockOptions = {
   ttl: option(
@@ -39,6 +41,13 @@ export async function lockDeps(context: Context, name: string): Promise<LockDeps
     bucket: context.args.bucket,
     watchChanges: (watched, signal) => context.watchChanges(watched, undefined, signal),
   };
+}
+
+/** Tells a terminal why nothing happens, if the acquisition takes long. */
+export function withWaitNotice<T>({ io, clock }: Context, name: string, acquisition: Promise<T>): Promise<T> {
+  if (io.err.isTTY !== true) return acquisition;
+  const timer = clock.after(waitNoticeDelayMs, () => io.err.write(`waiting for the lock ${name} ...\n`));
+  return acquisition.finally(() => timer.cancel());
 }
 
 const forwardedSignals = ['SIGTERM', 'SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
@@ -91,6 +100,8 @@ export async function runWhileHeld(context: Context, heldLock: Held, commandArgs
 
 /** Holds the lock until Ctrl-C or until it is lost, and returns the exit code. */
 export async function holdUntilInterrupted(context: Context, heldLock: Held): Promise<number> {
+  const { err } = context.io;
+  if (err.isTTY === true) err.write(`holding the lock ${heldLock.name}; press Ctrl-C to release it\n`);
   await new Promise<void>((resolve) => {
     for (const signal of [context.signal, heldLock.signal]) {
       if (signal.aborted) resolve();
@@ -98,7 +109,7 @@ export async function holdUntilInterrupted(context: Context, heldLock: Held): Pr
     }
   });
   if (!heldLock.signal.aborted) return exitCodes.interrupted;
-  context.io.err.write(`kvctl: lock ${heldLock.name} was lost, and another client may hold it now\n`);
+  err.write(`kvctl: lock ${heldLock.name} was lost, and another client may hold it now\n`);
   return exitCodes.conflict;
 }
 

@@ -9,6 +9,7 @@ import {
   parseLockOptions,
   releaseQuietly,
   runWhileHeld,
+  withWaitNotice,
 } from './held-locks.js';
 
 export const lock = defineCommand({
@@ -25,8 +26,10 @@ export const lock = defineCommand({
     ['kvctl lock backup --wait 5s -- ./backup.sh', 'exit code 6 if the lock is not acquired within 5s'],
     ['kvctl lock backup', 'print the fencing token, and hold the lock until Ctrl-C'],
   ],
+  epilogue: 'To list locks, use `kvctl lease ls` or the console. To free one by force, use `kvctl lease revoke`.',
   async run(context, args) {
-    const heldLock = await take(await lockDeps(context, args.name), args.name, parseLockOptions(context, args));
+    const acquisition = take(await lockDeps(context, args.name), args.name, parseLockOptions(context, args));
+    const heldLock = await withWaitNotice(context, args.name, acquisition);
     try {
       const commandArgs = args.words;
       if (commandArgs.length > 0) return await runWhileHeld(context, heldLock, commandArgs);

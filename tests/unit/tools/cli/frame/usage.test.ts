@@ -177,7 +177,7 @@ test('with -o json errors are JSON on standard error', async (t) => {
     error: {
       code: 'TIMEOUT',
       message:
-        'no answer; run `kvctl status` and start the nodes that are down (for a local cluster, run `kvctl up` in its directory)',
+        'no answer; run `kvctl status` to see which nodes are down or cut off, and start them or repair the network',
       happened: 'unknown',
     },
   });

@@ -188,6 +188,10 @@ test('the bootstrap options of a cluster are recovered from its own configuratio
       /^--shards 16: .*created with 4 shards/,
     );
     t.regex(
+      refusal(() => checkShardAndNodeCounts(found, { shards: 2 })),
+      /created with 4 shards\. To delete all data/,
+    );
+    t.regex(
       refusal(() => checkShardAndNodeCounts(found, { nodes: 5 })),
       /^--nodes 5: .*has 4 nodes: n1, n2, n3, n4/,
     );

@@ -27,7 +27,7 @@ const kvctl = (on: TestCluster, ...args: string[]): Promise<string> => on.output
 const exported = async (on: TestCluster, bucket: string): Promise<string> =>
   (await kvctl(on, 'export', '-b', bucket, '--revisions')).split('\n').sort().join('\n');
 
-type Shown = { readonly points?: number; readonly isFull: boolean };
+type Shown = { readonly points?: number; readonly isFull: boolean; readonly fullBecause?: string };
 
 const points: ArchivedPoint[] = [];
 const troubles: RingraftError[] = [];
@@ -101,7 +101,8 @@ t.test('every stage is restored by its time', async (t) => {
   const shown = JSON.parse(await kvctl(cluster, 'backup', 'ls', directory, '-o', 'json')).backups as readonly Shown[];
   const count = shown.reduce((sum, backup) => sum + (backup.points ?? 0), 0);
   t.ok(count >= points.length, 'some stand on two backups');
-  t.equal(shown.filter(({ isFull }) => isFull).length, 1, 'whoever is started anew goes on with the same');
+  const fullReasons = shown.filter(({ isFull }) => isFull).map(({ fullBecause }) => fullBecause ?? 'first');
+  t.same(fullReasons, ['first'], 'a restarted archiver continues the chain');
   for (const { atMs, held } of stages) {
     const at = new Date(atMs).toISOString();
     const { code, stderr } = await other.kvctl(['backup', 'restore', directory, '--at', at, '--replace']);

@@ -50,7 +50,7 @@ const stalePointAgeMs = 1_800_000;
 /** The error codes that stop the archive, because a retry cannot help. */
 const permanentErrorCodes = ['CONFIG', 'DENIED', 'BAD_REQUEST'] as const;
 
-export type ArchiveDeps = Omit<CreateDeps, 'onProgress' | 'isFull' | 'obsoleteCuts'> & {
+export type ArchiveDeps = Omit<CreateDeps, 'onProgress' | 'isFull' | 'mayResume' | 'obsoleteCuts'> & {
   readonly intervalMs: number;
   /** The age at which the archive's backup is renewed. The default is an hour. */
   readonly backupIntervalMs?: number;
@@ -241,7 +241,9 @@ export class ContinuousArchive {
     const onCut = (cut: BackupCut): void => {
       this.newBackupCut = cut;
     };
-    const backup = await createBackup({ ...this.deps, obsoleteCuts, onCut, onProgress: () => {} });
+    // The points that are taken meanwhile move to the new backup. They lack the changes since an older cut, such as that of a resumed backup.
+    const mayResume = this.head === undefined || this.isNewBackupRequired;
+    const backup = await createBackup({ ...this.deps, obsoleteCuts, mayResume, onCut, onProgress: () => {} });
     this.obsoleteCuts = this.obsoleteCuts.filter((name) => !obsoleteCuts.includes(name));
     return backup;
   }

@@ -39,6 +39,8 @@ export type CreateDeps = ManifestCutDeps &
     readonly onProgress: (progress: BackupProgress) => void;
     /** If true, a full backup is taken even if there is a base. */
     readonly isFull?: boolean;
+    /** If false, an interrupted backup is removed instead of resumed. */
+    readonly mayResume?: boolean;
     /** The rate limit, in uncompressed bytes. */
     readonly maxBytesPerSecond?: number | undefined;
     /** Called with each chunk of lines that is copied. */
@@ -81,7 +83,8 @@ async function isWorthRestarting({ client }: CreateDeps, error: unknown): Promis
 
 /**
  * Finds an interrupted backup that can be resumed because the nodes still have its checkpoints. On the way, it removes
- * this cluster's interrupted backups that cannot be resumed, or that are incremental although a full backup is wanted.
+ * this cluster's interrupted backups that cannot or may not be resumed, or that are incremental although a full backup
+ * is wanted.
  */
 async function findResumableBackup({
   store,
@@ -89,6 +92,7 @@ async function findResumableBackup({
   cluster,
   clock,
   isFull = false,
+  mayResume = true,
 }: CreateDeps): Promise<ProgressFile | undefined> {
   for (const id of unfinishedIdsIn(await store.list(''))) {
     // A backup left by another user may not be readable.
@@ -97,7 +101,7 @@ async function findResumableBackup({
     if (progressFile?.manifest.cluster !== cluster) continue;
     if (isAnotherCluster(progressFile.manifest, await fetchSourceCluster({ client, cluster }))) continue;
     if (!(await progressFile.isAbandoned(clock))) continue;
-    const isUsable = !isFull || progressFile.manifest.bases === undefined;
+    const isUsable = mayResume && (!isFull || progressFile.manifest.bases === undefined);
     if (isUsable && (await hasCheckpoints(client, progressFile.cut)))
       return (await ProgressFile.find(store, id)) ?? progressFile;
     await removeBackup(store, id).catch(ignoreDenied);

@@ -45,7 +45,11 @@ export function checkSameSettings(bucket: MapBucket, requested: RequestedBucketS
   const isOtherKind =
     isKindMismatch ||
     (requested.mode !== undefined && (requested.mode === 'leaderless') !== (bucket.mode === 'leaderless'));
-  const configAdvice = `. An administrator can change settings with \`kvctl bucket config ${bucket.name}\``;
+  const suitsKind = ({ isLeaderless, needsLeaders, needs }: BucketSetting): boolean =>
+    bucket.mode === 'leaderless' ? !needsLeaders : !isLeaderless && (needs !== 'ordered' || bucket.ordered === true);
+  const configAdvice = differingSettings.every(suitsKind)
+    ? `. An administrator can change settings with \`kvctl bucket config ${bucket.name}\``
+    : '';
   const advice = isOtherKind ? (isShardedBucket ? `. ${bucketKindAdvice}` : '') : configAdvice;
   throw new RingraftError(
     'CONFLICT',

@@ -67,6 +67,7 @@ export type ClusterCheckResult = {
   readonly clients: readonly (Pick<CheckClient, 'name' | 'server'> &
     OutcomeCounts & { readonly longestWithoutWriteMs: number })[];
   readonly violationCount: number;
+  readonly violatedWorkloads: readonly WorkloadName[];
   /** The first violations that were found. */
   readonly violations: readonly HistoryViolation[];
   /** What could not be checked, in sentences. */
@@ -120,6 +121,7 @@ class ClusterCheck {
   private readonly errors: Record<string, number> = {};
   private readonly writingWorkloads = new Set<WorkloadName>();
   private readonly violations: HistoryViolation[] = [];
+  private readonly violatedWorkloads = new Set<WorkloadName>();
   private violationCount = 0;
   private isLoading = true;
   private readonly startedMs: number;
@@ -131,6 +133,7 @@ class ClusterCheck {
     const shards = new ShardKeys(map, bucket);
     this.startedMs = clock.nowMs();
     const report = (violation: HistoryViolation): void => {
+      this.violatedWorkloads.add(violation.workload);
       if (this.violationCount++ < maxKeptViolations) this.violations.push(violation);
     };
     const deps = {
@@ -245,6 +248,7 @@ class ClusterCheck {
         return { name, server, ...counts, longestWithoutWriteMs };
       }),
       violationCount,
+      violatedWorkloads: [...this.violatedWorkloads],
       violations,
       unchecked,
       isReadBack,

@@ -107,6 +107,7 @@ t.test('instances that start at once all get their buckets, and a difference is 
     });
     await t.rejects(store.ensureBucket('sessions', { ttl: '2h' }), { message: /`kvctl bucket config sessions`$/ });
     await t.rejects(store.ensureBucket('likes', { mode: 'available' }), { message: /nothing was changed$/ });
+    await t.rejects(store.ensureBucket('likes', { history: 3 }), { message: /nothing was changed$/ });
     const other = [{ name: 'email', on: '$.mail' }];
     await t.rejects(store.ensureBucket('users', { indexes: other }), { code: 'CONFLICT', message: /on \$\.email/ });
   }

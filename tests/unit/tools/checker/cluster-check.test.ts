@@ -70,6 +70,7 @@ for (const [bug, workload] of [
     const { result } = await check({ bug, durationMs: 2000, rate: workload === 'set' ? 45 : 150 });
     t.is(result.verdict, 'violated');
     t.true(result.violations.some((violation) => violation.workload === workload));
+    t.true(result.violatedWorkloads.includes(workload));
   });
 }
 

@@ -34,12 +34,12 @@ function violationLines({ description, operations }: HistoryViolation): readonly
   return [description, ...lines, ...(omittedCount > 0 ? [`  and ${omittedCount} more; -o json lists them`] : []), ''];
 }
 
-function verdictLine({ verdict, violationCount, violations, consistency }: ClusterCheckResult): string {
+function verdictLine({ verdict, violationCount, violatedWorkloads, consistency }: ClusterCheckResult): string {
   if (verdict === 'passed')
     return 'Passed: reads and writes were linearizable, no write was lost or applied twice, and transactions were atomic.';
   if (verdict === 'inconclusive') return 'Inconclusive: no violation was found, but not everything could be checked.';
   // Only these workloads read at the chosen level.
-  const mayBeStaleReads = violations.every(({ workload }) => workload === 'register' || workload === 'counter');
+  const mayBeStaleReads = violatedWorkloads.every((workload) => workload === 'register' || workload === 'counter');
   const note =
     consistency === 'one' && mayBeStaleReads
       ? ' Reads at consistency level one may be stale, so the check is expected to fail.'

@@ -155,7 +155,9 @@ async function checkInBucket(
       timeoutMs: args.timeout === undefined ? defaultOperationTimeoutMs : timeoutMs,
       onProgress: (progress) => context.remark(formatProgress(progress)),
       onLoadEnd() {
-        const note = signal.aborted ? `; a second Ctrl-C exits without a verdict and leaves bucket ${bucket}` : '';
+        const note = context.signal.aborted
+          ? `; a second Ctrl-C exits without a verdict and leaves bucket ${bucket}`
+          : '';
         context.remark(`the load has ended; reading the data back${note}\n`);
       },
     });

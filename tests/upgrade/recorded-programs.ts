@@ -111,9 +111,7 @@ export async function recordPrograms(
       recording.add(`kvctl ${command}`, { code, answer: maskState(answer) });
       // A refused command is not run again for its text output.
       if (code !== 0) continue;
-      // Releases up to 0.4 always print the details of the status, and have no option for them.
-      const hasDetails = command === 'status' && (await run('status', '--help')).printed.includes('--verbose');
-      const textResult = await runWhenSteady(command, ...(hasDetails ? ['--verbose'] : []));
+      const textResult = await runWhenSteady(command);
       recording.add(`kvctl ${command}, as text`, { code: textResult.code, heading: headingOf(textResult.printed) });
     }
   };

@@ -100,7 +100,7 @@ t.test('the console serves its page, and shows a healthy cluster', async (t) => 
   t.match(look.cluster?.sentence, /^Healthy: 3 nodes .* 2 shards .* 1 node failure\.$/);
   const packed = /packed on n\d, successor n\d \(leaders=auto: /;
   t.match(look.cluster?.leaders, packed);
-  t.match((await cluster.kvctl(['status', '--verbose'])).stdout.toString(), packed);
+  t.match((await cluster.kvctl(['status'])).stdout.toString(), packed);
   const { leaders } = JSON.parse((await cluster.kvctl(['status', '-o', 'json'])).stdout.toString());
   t.has(leaders, { setting: 'auto', mode: 'packed', reason: 'fits' });
 });
@@ -166,13 +166,13 @@ t.test('the console revokes a lease, but not a newer one of the same name', asyn
 t.test('a finished backup shows in status, the metrics and the console, and leaves the map as it is', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-last-backup-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
-  const isNone = async () => /^last good .*: none/m.test(await healthyStatus('--verbose'));
+  const isNone = async () => /^last good .*: none/m.test(await healthyStatus());
   await until('the feature level has risen', isNone);
   await cluster.output('backup', 'create', join(directory, 'one'), '--consistency', 'one');
   t.ok(await isNone(), 'a backup that is not of one moment does not count');
   const history = await cluster.output('cluster', 'history', '-o', 'json');
   await cluster.output('backup', 'create', join(directory, 'whole'));
-  t.match(await healthyStatus('--verbose'), /^last good backup: .* ago, in ".*whole\/"$/m);
+  t.match(await healthyStatus(), /^last good backup: .* ago, in ".*whole\/"$/m);
   t.equal(await cluster.output('cluster', 'history', '-o', 'json'), history);
   const { lastBackup } = JSON.parse(await healthyStatus('-o', 'json'));
   await until('every replica of the system shard reports it', async () => {

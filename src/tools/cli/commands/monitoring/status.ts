@@ -371,17 +371,23 @@ type StatusSections = { readonly withShards: boolean; readonly withMemory: boole
 
 const receiversLine = ({ receivers }: StatusReport): string => `receivers: ${receivers.message}\n`;
 
+const reachText = ({ unknownShards }: StatusObservation): string => (unknownShards.length === 0 ? '' : ' within reach');
+
+function clusterLine(observation: StatusObservation): string {
+  const { cluster, leaderless, shards } = observation.report;
+  return `cluster ${cluster}, ${shards.length - leaderless} of ${shards.length} shards have a leader${reachText(observation)}\n`;
+}
+
 /** What `--verbose` adds below the tables. */
-function detailLines({ report, unknownShards }: StatusObservation): string {
-  const { cluster, clusterId, leaderless, nodes, shards } = report;
-  const reachText = unknownShards.length === 0 ? '' : ' within reach';
+function detailLines(observation: StatusObservation): string {
+  const { report } = observation;
+  const { clusterId, leaderless, nodes, shards } = report;
   return [
     // The message describes the cluster map, which cannot change without a majority and may name stopped nodes.
-    `leaders: ${leaderless === shards.length ? `none${reachText}` : report.leaders.message}\n`,
+    `leaders: ${leaderless === shards.length ? `none${reachText(observation)}` : report.leaders.message}\n`,
     receiversLine(report),
     engineLine(nodes),
     compactionDebtLine(nodes),
-    `cluster ${cluster}, ${shards.length - leaderless} of ${shards.length} shards have a leader${reachText}\n`,
     clusterId === null ? '' : `cluster id: ${clusterId}\n`,
   ].join('');
 }
@@ -404,6 +410,7 @@ function render(
   const findings = report.findings.filter(({ severity }) => isVerbose || severity !== 'notice');
   return [
     verdictLine(report.verdict, colors),
+    isVerbose ? clusterLine(observation) : '',
     formatNodeTable(nodes, conditions, colors),
     withMemory ? memoryTable(nodes, colors) : isVerbose ? memoryLine(nodes) : '',
     isVerbose ? detailLines(observation) : urgentDetailLines(observation),
@@ -446,7 +453,7 @@ export const status = defineCommand({
     shards: flag('Also list every shard with its replicas'),
     memory: flag('Show a breakdown of the memory use of every node'),
     verbose: flag(
-      'Also show the placement of leaders, the nodes that receive requests, the cluster id and the last backup',
+      'Also show the placement of leaders, the nodes that receive requests, the cluster id and the last backup. A pipe always gets these',
       { alias: 'v' },
     ),
   },
@@ -458,7 +465,9 @@ export const status = defineCommand({
     const { out, env } = context.io;
     const observation = await fetchStatus(context);
     const { report } = observation;
-    const sections = { withShards: args.shards, withMemory: args.memory, isVerbose: args.verbose };
+    // Scripts may look for the details, which releases up to 0.4 always printed.
+    const isVerbose = args.verbose || out.isTTY !== true;
+    const sections = { withShards: args.shards, withMemory: args.memory, isVerbose };
     await context.print(report, () => render(observation, sections, colorsFor(out, env)));
     if (!context.wantsJson) printStartAdvice(context);
     return args.check ? verdictExitCodes[report.verdict.state] : exitCodeOf(report);

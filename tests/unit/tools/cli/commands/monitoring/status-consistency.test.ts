@@ -65,7 +65,7 @@ test('no part of the status contradicts another', async (t) => {
   const states = fc.constantFrom(1, 3, 5).chain((length) => fc.array(state, { minLength: length, maxLength: length }));
   const property = fc.asyncProperty(states, fc.constantFrom('idle', 'drained', 'receiving'), async (drawn, spare) => {
     const client = clusterOf(drawn, spare);
-    const { code, text } = await run(client, 'status --verbose');
+    const { code, text } = await run(client, 'status');
     const checked = await run(client, 'status --check -o json');
     const ready = await run(client, 'node ready');
     const { verdict, healthy, leaderless, nodes } = JSON.parse(checked.text);
@@ -78,7 +78,7 @@ test('no part of the status contradicts another', async (t) => {
       faultless: healthy || drawn.some((each) => each !== 'ok'),
       faulty: !healthy || drawn.slice(1).every((each) => each === 'ok'),
       nothingWrong: !healthy || (code === 0 && ready.code === 0 && !/problem:|REBUILDING/.test(text)),
-      leaders: /has no (leader|majority)/.test(sentence) === /^leaders: none/m.test(text),
+      leaders: /has no (leader|majority)/.test(sentence) === text.includes('0 of 1 shards have a leader'),
       unled: leaderless === 0 || (code === 1 && nodes[0].leaders === 0),
       down: (verdict.state === 'down') === (margin === -1),
       noMargin: /no margin|one more failure [wc]ould stop/.test(sentence) === (margin === 0),
@@ -91,8 +91,8 @@ test('no part of the status contradicts another', async (t) => {
 });
 
 test('the status names no leading node while no shard has a leader', async (t) => {
-  t.regex((await run(clusterOf(['down', 'down', 'ok']), 'status -v')).text, /^leaders: none$/m);
-  t.regex((await run(clusterOf(['ok', 'down', 'ok']), 'status -v')).text, /^leaders: spread /m);
+  t.regex((await run(clusterOf(['down', 'down', 'ok']), 'status')).text, /^leaders: none$/m);
+  t.regex((await run(clusterOf(['ok', 'down', 'ok']), 'status')).text, /^leaders: spread /m);
 });
 
 test('the cluster status does not count a stopped node as up', async (t) => {

@@ -10,14 +10,27 @@ import { kvctl } from '../../../../../support/fakes/fake-client.js';
 
 const dayMs = 86_400_000;
 
-async function status(fields: readonly Partial<NodeStatus>[], ...more: string[]) {
+async function statusAt(isTTY: boolean, fields: readonly Partial<NodeStatus>[], ...more: string[]) {
   const nodes = [aLeader(), aShard({ replicaId: replicaId(2) }), aShard({ replicaId: replicaId(3) })].map((shard, at) =>
     aNode(`n${at + 1}`, [shard], fields[at] ?? {}),
   );
   const target = ['--cluster', 'test', '--server', 'nats://a:1', '--state-dir', '/nonexistent'];
-  const { code, out } = await kvctl(['status', ...target, ...more], { client: clusterReporting(...nodes) });
+  const { code, out } = await kvctl(['status', ...target, ...more], {
+    client: clusterReporting(...nodes),
+    isTTY,
+    env: { NO_COLOR: '1' },
+  });
   return { code, text: out.toString() };
 }
+
+const status = (fields: readonly Partial<NodeStatus>[], ...more: string[]) => statusAt(false, fields, ...more);
+
+test('a pipe gets the details that scripts may look for, and a terminal gets them on request', async (t) => {
+  const details = /^Healthy: .*\ncluster test, 1 of 1 shards have a leader\nNODE .*\nleaders: .*\nreceivers: /s;
+  t.regex((await status([])).text, details);
+  t.notRegex((await statusAt(true, [])).text, /receivers/);
+  t.regex((await statusAt(true, [], '--verbose')).text, /receivers/);
+});
 
 const expiringIn = (leftMs: number): Partial<NodeStatus> => ({
   credentials: {
@@ -57,9 +70,9 @@ test('the newest backup that a node knows is shown, as a warning after 26 hours'
   t.is(await lineOf(aged(27)), 'warning: last good backup: 27 h ago, in "/b/"');
 });
 
-test('without --verbose, only what needs attention follows the verdict and the table', async (t) => {
+test('at a terminal, only what needs attention follows the verdict and the table', async (t) => {
   const linesBelowTable = async (fields: Partial<NodeStatus>) => {
-    const [verdict = '', heading = '', ...lines] = (await status([fields])).text.trimEnd().split('\n');
+    const [verdict = '', heading = '', ...lines] = (await statusAt(true, [fields])).text.trimEnd().split('\n');
     t.regex(`${verdict}\n${heading}`, /^Healthy: .*\nNODE /);
     return lines.slice(3).join('\n');
   };

@@ -112,7 +112,9 @@ async function measureSlice({ cluster, load }: LoadedCluster, row: Row, options:
   const running = load.run(row, () => isRunning);
   await sleep(leadInShare * lengthMs);
   const start = read();
-  await sleep(lengthMs);
+  // On a busy machine a short slice may complete no operation, and then has no cost for one.
+  do await Promise.race([sleep(lengthMs), running]);
+  while (load.count === start.count);
   const end = read();
   isRunning = false;
   await running;

@@ -181,7 +181,7 @@ export const allowed = {
   'tools/faults': ['base', 'base/text', 'protocol/config', 'protocol/node-faults', 'protocol/transport'],
   'tools/load-generator': ['base'],
   'tools/linearizability': ['base'],
-  'tools/checker': ['base', 'client/core', 'protocol/ring', 'protocol/wire', 'tools/linearizability'],
+  'tools/checker': ['base', 'base/text', 'client/core', 'protocol/ring', 'protocol/wire', 'tools/linearizability'],
   'tools/backup-targets': ['base'],
   'tools/terminal': ['base', 'base/text'],
   'tools/security': ['base', 'protocol/config', 'protocol/operations', 'protocol/wire'],

@@ -144,15 +144,33 @@ t.test('kvctl runs a command while it holds a lock', async (t) => {
 });
 
 t.test('kvctl tells a terminal that it waits for a lock, and then that it holds it', async (t) => {
-  const held = await bucketAt(0).lock('ls');
+  const held = await bucketAt(0).lock('slow');
   const ctrlC = new AbortController();
-  const { stdout, stderr } = await cluster.kvctl(['lock', 'ls'], {
+  const { stdout, stderr } = await cluster.kvctl(['lock', 'slow'], {
     isAtTerminal: true,
     signal: ctrlC.signal,
     onErrorOutput: (line) => (line.startsWith('waiting') ? held.release() : ctrlC.abort()),
   });
-  t.equal(stderr, 'waiting for the lock ls ...\nholding the lock ls; press Ctrl-C to release it\n');
+  t.equal(stderr, 'waiting for the lock slow ...\nholding the lock slow; press Ctrl-C to release it\n');
   t.ok(Number(stdout) > held.fencing);
+});
+
+t.test('kvctl shows which lease holds a lock, and leads there from the likely guesses', async (t) => {
+  const held = await bucketAt(0).lock('ls');
+  t.match(await cluster.kvctl(['lock', 'ls', '--wait', '0']), {
+    code: 6,
+    stderr: /To list locks, run `kvctl lease ls`/,
+  });
+  t.match(await cluster.kvctl(['lease', 'revoke', 'ls']), { code: 2, stderr: /`kvctl lease ls` shows the names/ });
+  const next = bucketAt(1).lock('ls');
+  const listing = await until('a holder and a waiter are listed', async () => {
+    const text = await cluster.output('lease', 'ls');
+    return /^\{ls\}.* waits$/m.test(text) && text;
+  });
+  await cluster.output('lease', 'revoke', /^(\{ls\}\S+) .* holds$/m.exec(listing)?.[1] ?? '');
+  const second = await next;
+  t.ok(second.fencing > held.fencing);
+  await second.release();
 });
 
 t.test('kvctl ends the command when the lock is lost, and passes signals on', async (t) => {

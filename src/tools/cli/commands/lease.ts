@@ -1,7 +1,9 @@
 /** kvctl lease: lists, shows, grants, renews and revokes leases. */
-import { isRingraftError, RingraftError, toJsonBytes } from '../../../base/index.js';
+import { isRingraftError, mapConcurrent, RingraftError, toJsonBytes } from '../../../base/index.js';
 import { formatAge, parseDuration, pluralize, shellQuote } from '../../../base/text/index.js';
 import { fetchLeases } from '../../../client/admin/index.js';
+import type { KeyClient } from '../../../client/core/index.js';
+import { lockOfLease, readQueue } from '../../../client/locks/index.js';
 import { placementBytes } from '../../../protocol/ring/index.js';
 import { escapeToOneLine, exitCodes } from '../../terminal/index.js';
 import { lookUpBucket } from '../connection/bucket-lookup.js';
@@ -18,24 +20,55 @@ const columns = [
   { name: 'KEYS', right: true },
 ];
 
+const maxConcurrentQueueReads = 64;
+
+/** Finds out which leases hold a lock and which wait for one. A queue that cannot be read does not fail the listing. */
+async function lockRolesOf(context: Context, keyClient: KeyClient, leaseNames: readonly string[]) {
+  const locks = new Map(
+    leaseNames.flatMap((name) => lockOfLease(name) ?? []).map((lock) => [`${lock.name}/${lock.kind}`, lock]),
+  );
+  let failure: RingraftError | undefined;
+  const queues = await mapConcurrent([...locks.values()], maxConcurrentQueueReads, async (lock) => {
+    if (failure !== undefined) return [];
+    return readQueue({ keyClient, bucket: context.args.bucket }, lock, context.timeoutMs).catch((error: unknown) => {
+      if (!isRingraftError(error)) throw error;
+      failure = error;
+      return [];
+    });
+  });
+  if (failure !== undefined) context.warn(`the holders of some locks could not be read: ${failure.message}`);
+  return new Map(queues.flat().map(({ lease, isHolder }) => [lease, isHolder ? 'holds' : 'waits']));
+}
+
 const ls = defineCommand({
   name: 'ls',
   aliases: ['list'],
-  describe: 'List the leases of a bucket',
+  describe: 'List the leases of a bucket, including the holders and waiters of its locks',
   examples: [['kvctl lease ls -b jobs', 'show the remaining TTL and key count of each lease']],
   async run(context) {
     const { io, timeoutMs, args } = context;
     const client = await context.connect();
     const { leases, silent, isTruncated } = await fetchLeases(client, args.bucket, timeoutMs);
-    const jsonLeases = leases.map(({ name, ...metadata }) => ({ ...keyFields(name), ...metadata }));
+    const roles = await lockRolesOf(
+      context,
+      client,
+      leases.map(({ name }) => name.toString()),
+    );
+    const jsonLeases = leases.map(({ name, ...metadata }) => ({
+      ...keyFields(name),
+      ...metadata,
+      lock: roles.get(name.toString()),
+    }));
     const rows = leases.map(({ name, revision, leftMs, grantedMs, keyCount }) => [
       context.keyText(name),
       String(revision),
       formatAge(leftMs),
       formatAge(grantedMs),
       String(keyCount),
+      ...(roles.size > 0 ? [roles.get(name.toString()) ?? '-'] : []),
     ]);
-    await context.print({ bucket: args.bucket, leases: jsonLeases, silent }, context.table(columns, rows));
+    const table = context.table(roles.size > 0 ? [...columns, { name: 'LOCK' }] : columns, rows);
+    await context.print({ bucket: args.bucket, leases: jsonLeases, silent }, table);
     if (silent.length > 0) io.err.write(`kvctl: ${silent.join(', ')} did not respond, so the list may be incomplete\n`);
     if (isTruncated) io.err.write('kvctl: the list is incomplete, because the bucket has too many leases to show\n');
   },
@@ -124,12 +157,18 @@ const renew = defineCommand({
 const revoke = defineCommand({
   name: 'revoke',
   aliases: ['rm'],
-  describe: 'Revoke a lease and delete its attached keys',
-  args: { name: operand('Lease name') },
+  describe: 'Revoke a lease and delete its attached keys; revoking the holder of a lock frees the lock',
+  args: { name: operand('Lease name, as `kvctl lease ls` shows it') },
   async run(context, args) {
     const name = context.parseKey(args.name);
     const client = await context.connectKeyClient();
-    const { found, revision } = await client.revoke(context.args.bucket, name, { timeoutMs: context.timeoutMs });
+    const { found, revision } = await client
+      .revoke(context.args.bucket, name, { timeoutMs: context.timeoutMs })
+      .catch((error: unknown) => {
+        if (!isRingraftError(error, 'BAD_REQUEST') || placementBytes(name).length < name.length) throw error;
+        const advice = '`kvctl lease ls` shows the names, and which lease holds a lock';
+        throw new RingraftError('BAD_REQUEST', `${error.message}. ${advice}`, { fields: error.fields, cause: error });
+      });
     await context.print({ ...keyFields(name), found, revision }, '');
     return found ? exitCodes.ok : reportLeaseNotFound(context, args.name);
   },

@@ -1,7 +1,13 @@
 /** kvctl logs: prints the logs of the local cluster's nodes and nats-servers, merged by time. */
 import { highest, RingraftError } from '../../../../base/index.js';
 import { formatTime } from '../../../../base/text/index.js';
-import { type LocalLogEntry, LocalLogReader, logSourcesOf, searchLocationText } from '../../../local-cluster/index.js';
+import {
+  type LocalLogEntry,
+  LocalLogReader,
+  logSourcesOf,
+  readState,
+  searchLocationText,
+} from '../../../local-cluster/index.js';
 import { colorsFor, escapeToOneLine, exitCodes, jsonLine, write } from '../../../terminal/index.js';
 import { flag, operands, option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
@@ -79,6 +85,9 @@ export const logs = defineCommand({
       if (entries.length > 0) await write(io.out, entries.map((entry) => lineOf(context, entry, sourceWidth)).join(''));
     };
     await printNewLines(lines);
+    // A node that was killed logs nothing about it.
+    for (const node of readState(stateDirectory)?.nodes ?? [])
+      if (readers.has(node.id) && !context.processes.isRunning(node)) context.remark(`${node.id} is not running\n`);
     if (!follow) return exitCodes.ok;
     while (!signal.aborted) {
       await context.pause(pollMs);

@@ -28,6 +28,8 @@ export const lock = defineCommand({
   ],
   epilogue: 'To list locks, use `kvctl lease ls` or the console. To free one by force, use `kvctl lease revoke`.',
   async run(context, args) {
+    if (args.words.length === 0 && (args.name === 'ls' || args.name === 'list'))
+      context.warn(`this takes a lock named ${args.name}. To list locks, run \`kvctl lease ls\``);
     const acquisition = take(await lockDeps(context, args.name), args.name, parseLockOptions(context, args));
     const heldLock = await withWaitNotice(context, args.name, acquisition);
     try {

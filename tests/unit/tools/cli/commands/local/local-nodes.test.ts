@@ -2,7 +2,7 @@
  * Goal: single nodes of a local cluster stop, join, start with their earlier flags, and go through a rolling restart
  * without making a shard unavailable. Method: fake processes and a real state file.
  */
-import { rmSync } from 'node:fs';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
 import { nodeId, RingraftError } from '../../../../../../src/base/index.js';
@@ -481,4 +481,13 @@ test('a node that is added to a secured cluster is given its configuration, for 
   t.is(code, 0, err);
   const [flags = []] = local.startedCommands;
   t.is(flags[flags.indexOf('--config') + 1], 'DIR/cluster.config.json');
+});
+
+test('logs says that a node is not running, because a killed node cannot log that', async (t) => {
+  const local = aLocal(t);
+  mkdirSync(join(local.directory, 'logs'), { recursive: true });
+  for (const id of ['n1', 'n2']) writeFileSync(join(local.directory, 'logs', `${id}.log`), 'ready\n');
+  local.kill('n2');
+  t.is((await local.run(['logs'])).err, 'n2 is not running\n');
+  t.is((await local.run(['logs', 'n1'])).err, '');
 });

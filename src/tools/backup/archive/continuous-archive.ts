@@ -242,7 +242,7 @@ export class ContinuousArchive {
       this.newBackupCut = cut;
     };
     // The points that are taken meanwhile move to the new backup. They lack the changes since an older cut, such as that of a resumed backup.
-    const mayResume = this.head === undefined || this.isNewBackupRequired;
+    const mayResume = this.head === undefined;
     const backup = await createBackup({ ...this.deps, obsoleteCuts, mayResume, onCut, onProgress: () => {} });
     this.obsoleteCuts = this.obsoleteCuts.filter((name) => !obsoleteCuts.includes(name));
     return backup;

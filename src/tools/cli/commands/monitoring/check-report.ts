@@ -73,7 +73,7 @@ export function formatResult(context: Context, result: ClusterCheckResult, leftO
 }
 
 /** Leaves out the checkers' own records, which would otherwise become a format that must stay. */
-export const toJsonResult = ({ isReadBack: _, violations, ...result }: ClusterCheckResult) => ({
+export const toJsonResult = ({ isReadBack: _, violatedWorkloads: __, violations, ...result }: ClusterCheckResult) => ({
   ...result,
   violations: violations.map(({ workload, key, description, operations }) => ({
     workload,

@@ -22,7 +22,8 @@ test('each combination of buckets is one permission, and a whole bucket includes
 
 test('the limits are those of docs/security.md, and bound the number of permissions', (t) => {
   const page = readFileSync('docs/security.md', 'utf8');
-  t.regex(page, /\| up to 10 \| 15 \| 22 \| 64 \| more \|\n.*\n.* \| all \| 4 \| 3 \| 2 \| 1 \|/);
+  const rows = ['up to 10 buckets | all of them', '11 to 15 | 4', '16 to 22 | 3', '23 to 64 | 2', 'more | 1'];
+  t.true(page.includes(rows.map((row) => `| ${row} |\n`).join('')));
   const sizes = [10, 11, 15, 16, 22, 23, 64, 65];
   t.deepEqual(
     sizes.map((size) => maxBucketsPerTransaction(wholeBuckets(size))),

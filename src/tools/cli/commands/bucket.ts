@@ -46,7 +46,7 @@ const config = defineCommand({
   ],
   async run(context, args) {
     const { name } = args;
-    const settings = parseBucketSettings(args);
+    const settings = parseBucketSettings(context, args);
     if (Object.keys(settings).length === 0) return showBucket(context, name);
     const client = await context.connect();
     const request = { op: 'configureBucket', name, ...settings } as const;

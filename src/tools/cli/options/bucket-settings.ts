@@ -1,4 +1,5 @@
 /** Bucket settings: their command-line options, parsing and display. */
+
 import { formatDuration } from '../../../base/index.js';
 import { formatExactSize } from '../../../base/text/index.js';
 import { parseSetting, type ShownBucket, toBucketDescription } from '../../../client/admin/index.js';
@@ -10,6 +11,7 @@ import {
   usesSetting,
 } from '../../../protocol/wire/index.js';
 import { type Argument, type Arguments, choice, operand, option, optionalFlag } from '../frame/arguments.js';
+import type { Context } from '../frame/context.js';
 
 export const bucketOperand = operand('Bucket name');
 
@@ -51,7 +53,11 @@ export const settingOptions: { readonly [Name in BucketSetting['name']]?: Argume
 );
 
 /** Returns only the settings that were given, so that all others stay unchanged. */
-export function parseBucketSettings(args: Arguments<typeof settingOptions>): RequestedBucketSettings {
+export function parseBucketSettings(context: Context, args: Arguments<typeof settingOptions>): RequestedBucketSettings {
+  if (context.args.consistency !== undefined && context.args.consistency !== context.io.env.KVCTL_CONSISTENCY)
+    context.warn(
+      "--consistency has no effect on the bucket. To set the default level of the bucket's reads, use --level",
+    );
   const entries = bucketSettingList.map(({ name }) => [name, args[name]]);
   return Object.fromEntries(entries.filter(([, value]) => value !== undefined));
 }

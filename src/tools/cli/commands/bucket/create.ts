@@ -68,7 +68,7 @@ export const create = defineCommand({
   ],
   async run(context, args) {
     const { name, kind } = args;
-    const givenSettings = parseBucketSettings(args);
+    const givenSettings = parseBucketSettings(context, args);
     const settings = kind === undefined ? givenSettings : withKind(givenSettings, kind);
     const { timeoutMs } = context;
     const client = await context.connect();

@@ -222,7 +222,7 @@ function Legend({ nodes, packedOn }: Pick<ClusterSummary, 'nodes' | 'packedOn'>)
       {packedOn === null ? null : (
         <p class="quiet">
           The leaders are packed on one node on purpose, because requests are then faster. The followers hold the same
-          data and take over if it fails.
+          data and elect a new leader if it fails, provided that a majority is up.
         </p>
       )}
     </div>

@@ -79,6 +79,13 @@ test('at a terminal, create says plainly what it did', async (t) => {
   t.is(out.toString(), 'created bucket sessions\n');
 });
 
+test('--consistency is not silently taken for the level of the bucket', async (t) => {
+  for (const command of ['create', 'config']) {
+    const { err } = await bucket([command, 'sessions', '--ttl', '1m', '--consistency', 'one'], client());
+    t.regex(err, /--consistency has no effect on the bucket\. .* use --level/);
+  }
+});
+
 test('--kind stands for the settings of that kind', async (t) => {
   for (const [options, settings] of [
     ['--kind sharded', {}],

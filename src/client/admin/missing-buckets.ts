@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import {
+  allowsSetting,
   type BucketSetting,
   bucketKindAdvice,
   bucketSettingList,
@@ -14,7 +15,7 @@ import {
   visibleMetadata,
 } from '../../protocol/wire/index.js';
 import type { CallDeadline, RingraftClient } from '../core/index.js';
-import { fetchBuckets, runBucketCommand, toBucketDescription } from './buckets.js';
+import { fetchBuckets, runBucketCommand, type ShownBucket, toBucketDescription } from './buckets.js';
 
 /** Each further attempt needs another client to create the bucket and remove it again in between. */
 const maxAttempts = 3;
@@ -25,6 +26,21 @@ function normalizeSetting(settings: RequestedBucketSettings, setting: BucketSett
   if (setting.kind === 'labels') return { ...visibleMetadata(settings.metadata) };
   if (!usesSetting(settings, setting)) return undefined;
   return setting.kind === 'policy' ? policyOf(value as PolicyName) : value;
+}
+
+/** Says how the bucket can get the requested settings, if a command can achieve that. */
+function adviceFor(
+  bucket: ShownBucket,
+  { mode }: RequestedBucketSettings,
+  differing: readonly BucketSetting[],
+): string {
+  const isLeaderless = bucket.mode === 'leaderless';
+  const isOtherKind =
+    differing.some(({ name }) => name === 'ordered' || name === 'merge') ||
+    (mode !== undefined && (mode === 'leaderless') !== isLeaderless);
+  if (isOtherKind) return isLeaderless || bucket.ordered === true ? '' : `. ${bucketKindAdvice}`;
+  if (!differing.every((setting) => allowsSetting(bucket, setting))) return '';
+  return `. An administrator can change settings with \`kvctl bucket config ${bucket.name}\``;
 }
 
 /** Throws CONFLICT unless the bucket has every setting in `requested`. Settings that are left out are not compared. */
@@ -40,17 +56,7 @@ export function checkSameSettings(bucket: MapBucket, requested: RequestedBucketS
   const differences = differingSettings.map(
     ({ name }) => `${name} is ${formatValue(actual[name])} instead of ${formatValue(requested[name])}`,
   );
-  const isKindMismatch = differingSettings.some(({ name }) => name === 'ordered' || name === 'merge');
-  const isShardedBucket = bucket.ordered !== true && bucket.merging === undefined;
-  const isOtherKind =
-    isKindMismatch ||
-    (requested.mode !== undefined && (requested.mode === 'leaderless') !== (bucket.mode === 'leaderless'));
-  const suitsKind = ({ isLeaderless, needsLeaders, needs }: BucketSetting): boolean =>
-    bucket.mode === 'leaderless' ? !needsLeaders : !isLeaderless && (needs !== 'ordered' || bucket.ordered === true);
-  const configAdvice = differingSettings.every(suitsKind)
-    ? `. An administrator can change settings with \`kvctl bucket config ${bucket.name}\``
-    : '';
-  const advice = isOtherKind ? (isShardedBucket ? `. ${bucketKindAdvice}` : '') : configAdvice;
+  const advice = adviceFor(actual, requested, differingSettings);
   throw new RingraftError(
     'CONFLICT',
     `bucket ${bucket.name} already exists with different settings: ${differences.join(', ')}; nothing was changed${advice}`,

@@ -3,6 +3,7 @@ import { formatDuration, isRingraftError } from '../../base/index.js';
 import { formatExactSize } from '../../base/text/index.js';
 import { parseSetting, type ShownBucket, toBucketDescription } from '../../client/admin/index.js';
 import {
+  allowsSetting,
   type BucketSetting,
   type BucketSettingName,
   bucketSettingList,
@@ -32,13 +33,6 @@ function settingText(bucket: ShownBucket, { name, kind }: BucketSetting): string
   }
 }
 
-/** Whether a bucket of this kind can ever use the setting. */
-function appliesTo(bucket: ShownBucket, { isLeaderless, needsLeaders, needs }: BucketSetting): boolean {
-  if (bucket.mode === 'leaderless' ? needsLeaders : isLeaderless) return false;
-  const requiredSetting = bucketSettingList.find(({ name }) => name === needs);
-  return requiredSetting?.isFixed !== true || Boolean(bucket[requiredSetting.name]);
-}
-
 function choicesOf(bucket: ShownBucket, setting: BucketSetting): readonly string[] | null {
   const { name, kind, words = null, isFixed } = setting;
   if (isFixed) return [settingText(bucket, setting)];
@@ -55,7 +49,7 @@ const helpOf = ({ help }: BucketSetting): string =>
 export function settingViewsOf(mapBucket: MapBucket): readonly SettingView[] {
   const bucket = toBucketDescription(mapBucket);
   return bucketSettingList
-    .filter((setting) => appliesTo(bucket, setting))
+    .filter((setting) => allowsSetting(bucket, setting))
     .map((setting) => ({
       name: setting.name,
       label: setting.flag,

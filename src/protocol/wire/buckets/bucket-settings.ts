@@ -378,6 +378,16 @@ export function hasSettingType({ kind, words: allowedValues }: BucketSetting, va
   return kind === 'count' ? isPositiveInteger(value) : isNonNegativeInteger(value);
 }
 
+/** Whether a bucket of this kind can ever use the setting. */
+export function allowsSetting(
+  bucket: JsonRequestFields,
+  { isLeaderless, needsLeaders, needs }: BucketSetting,
+): boolean {
+  if (bucket.mode === 'leaderless' ? needsLeaders : isLeaderless) return false;
+  const requiredSetting = bucketSettingList.find(({ name }) => name === needs);
+  return requiredSetting?.isFixed !== true || Boolean(bucket[requiredSetting.name]);
+}
+
 /** Whether the bucket uses the setting: its value is neither the default nor off. */
 export function usesSetting(bucket: JsonRequestFields, setting: BucketSetting): boolean {
   const value = bucket[setting.name];

@@ -103,9 +103,12 @@ const show = defineCommand({
   },
 });
 
+const isRefusedWithoutTag = (error: unknown, name: Buffer): error is RingraftError =>
+  isRingraftError(error, 'BAD_REQUEST') && placementBytes(name).length === name.length;
+
 /** If a sharded bucket has refused a name without a hash tag, returns an error that shows the command with one. */
 async function withTagAdvice(context: Context, name: Buffer, ttl: string, error: unknown): Promise<unknown> {
-  if (!isRingraftError(error, 'BAD_REQUEST') || placementBytes(name).length < name.length) return error;
+  if (!isRefusedWithoutTag(error, name)) return error;
   // A failure here must not hide the original error.
   const bucket = (await lookUpBucket(context, context.args.bucket, name).catch(() => undefined))?.bucket;
   if (bucket === undefined || bucket.ordered === true || bucket.merging !== undefined) return error;
@@ -165,7 +168,7 @@ const revoke = defineCommand({
     const { found, revision } = await client
       .revoke(context.args.bucket, name, { timeoutMs: context.timeoutMs })
       .catch((error: unknown) => {
-        if (!isRingraftError(error, 'BAD_REQUEST') || placementBytes(name).length < name.length) throw error;
+        if (!isRefusedWithoutTag(error, name)) throw error;
         const advice = '`kvctl lease ls` shows the names, and which lease holds a lock';
         throw new RingraftError('BAD_REQUEST', `${error.message}. ${advice}`, { fields: error.fields, cause: error });
       });

@@ -120,12 +120,7 @@ t.test('a saturated cluster spreads its leaders and packs them again, and no req
       await untilLeadersAre('packed', admin);
 
       const plain = await connectPlain(urls, connectBus);
-      const application = connectRequests(await connectBus(urls[1] as string), {
-        prefix: 'kv',
-        // Half of the callers wait for the others, for as long as the machine's speed requires.
-        timeoutMs: 30_000,
-        ownsBus: true,
-      });
+      const application = connectRequests(await connectBus(urls[1] as string), { prefix: 'kv', ownsBus: true });
       const callers = new Callers();
       endings.unshift(callers.stop.bind(callers), plain.close.bind(plain), application.close.bind(application));
       callers.start('plain', { put: plain.put, get: (key) => plain.get(key, 'linearizable') });

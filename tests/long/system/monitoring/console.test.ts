@@ -81,7 +81,9 @@ async function test(): Promise<void> {
     const titles = await page.getByRole('columnheader').allTextContents();
     t.same(titles.slice(4, 6), ['Data shards led', 'Data shard replicas']);
     await page.getByText('Details', { exact: true }).click();
-    await page.getByText('These counts exclude the system shard').waitFor();
+    await page
+      .getByText('These counts exclude the system shard, which holds the cluster map. kvctl status includes it.')
+      .waitFor();
     await page.getByText(/^n1 leads \d data shards?$/).waitFor();
     await page.getByRole('slider').press('ArrowRight');
     const isHandedOver = page.getByText('takes over again when it is healthy');

@@ -137,7 +137,7 @@ test('the kind of a bucket is shown, and --if-missing compares it', async (t) =>
   t.regex(await printed('ls'), / KIND\n.* sharded\n.* ordered\n$/);
   t.like(JSON.parse(await printed('ls -o json')), { buckets: [{ kind: 'sharded' }, { kind: 'ordered' }] });
   t.regex(await printed('info log'), /^kind +ordered$/m);
-  t.regex(await printed('create log --kind ordered --if-missing'), /^bucket log exists already and has id /);
+  t.is(await printed('create log --kind ordered --if-missing'), 'bucket log exists already and has id 4 (epoch 9)\n');
   t.like(await bucket(['create', 'log', '--kind', 'sharded', '--if-missing'], fake), {
     code: 4,
     err: 'kvctl: CONFLICT: bucket log already exists, and is ordered, not sharded\n',

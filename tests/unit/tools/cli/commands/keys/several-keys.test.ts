@@ -169,7 +169,7 @@ test('more keys than fit in a request are removed, and a failure says how far it
   t.deepEqual([code, out.toString()], [5, '']);
   t.regex(
     err,
-    /removed 1,000 keys before the error; run the command again to remove the rest\nkvctl: NO_LEADER: outcome unknown \(.*\): some keys were removed; then: no leader; run `kvctl status` .*\n$/,
+    /removed 1,000 keys before the error; run the command again to remove the rest\nkvctl: NO_LEADER: outcome unknown \(.*\): some keys were removed; then: no leader; run `kvctl status` .* repair the network\n$/,
   );
 });
 

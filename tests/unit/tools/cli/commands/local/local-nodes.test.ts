@@ -125,7 +125,7 @@ test('node add starts a node that joins, and records it', async (t) => {
   t.is(code, 0, err);
   t.regex(
     out.toString(),
-    /^n4 is in the cluster \(zone z4, weight 1, epoch \d+\); replicas move to it automatically\n$/,
+    /^n4 is in the cluster \(zone z4, weight 1, epoch 42\); replicas move to it automatically\n$/,
   );
   t.deepEqual(local.startedCommands, [joinFlags('n4', 'z4', '2')]);
   t.deepEqual(readMembership(local.directory), { added: [{ id: 'n4', zone: 'z4', weight: 2 }], removed: [] });

@@ -156,6 +156,8 @@ export class ContinuousArchive {
     this.head ??= await this.findHead();
     if (this.head === undefined) return this.renewBackup();
     if (!this.isNewBackupRequired) await this.renewIfChainDamaged(this.head);
+    // A backup that failed during the check may have cleared the head. The next step looks it up again.
+    if (this.head === undefined) return;
     const isRenewalDue = clock.wallMs() - this.head.backup.takenAtMs >= backupIntervalMs;
     if (isRenewalDue || this.isNewBackupRequired) this.renewInBackground();
     try {

@@ -1,5 +1,6 @@
-/** Goal: a restarted archive loses no write. Method: real archives of a scripted cluster. */
+/** Goal: an archive outlasts restarts and failures, and loses no write. Method: real archives of a scripted cluster. */
 import test from '#ava';
+import { RingraftError } from '../../../../../src/base/index.js';
 import { findChainAt } from '../../../../../src/tools/backup/index.js';
 import { useSyncGzip } from '../../../../support/backup/sync-gzip.js';
 import { DamagedStore } from '../damaged-store.js';
@@ -34,5 +35,44 @@ test('an archive that is restarted during a new full backup keeps the writes of 
 
   t.deepEqual(troubles, []);
   t.is(backups[0]?.bases, undefined);
+  t.deepEqual(await restoredFrom(await findChainAt(store, undefined)), cluster.pairs);
+});
+
+test('an archive goes on if a new backup fails while it checks a restore point that is half an hour old', async (t) => {
+  useSyncGzip(t);
+  const cluster = new ScriptedCluster();
+  const store = new DamagedStore();
+  await cluster.create(store);
+  cluster.write('a', 'after the backup');
+
+  // The new backup waits for its manifest, and fails during the archive's next listing.
+  const [put, list] = [store.put.bind(store), store.list.bind(store)];
+  let onTrouble = (): void => {};
+  store.put = (name, bytes) => {
+    if (!name.endsWith('/manifest.json')) return put(name, bytes);
+    store.put = put;
+    return new Promise((_, reject) => {
+      store.list = async (prefix) => {
+        store.list = list;
+        cluster.skip(31 * 60_000);
+        await new Promise<void>((resolve) => {
+          onTrouble = resolve;
+          reject(new RingraftError('UNREACHABLE', 'the storage is down'));
+        });
+        return list(prefix);
+      };
+    });
+  };
+  const troubles: string[] = [];
+  const onRetryableError = ({ message }: Error): void => {
+    troubles.push(message);
+    onTrouble();
+  };
+  await cluster.archive(store, 10, (count) => cluster.write('b', `point ${count}`), {
+    backupIntervalMs: 0,
+    onRetryableError,
+  });
+
+  t.deepEqual(troubles, ['the storage is down']);
   t.deepEqual(await restoredFrom(await findChainAt(store, undefined)), cluster.pairs);
 });

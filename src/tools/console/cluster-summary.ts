@@ -89,7 +89,7 @@ function nodeSummaryOf(
     operationsPerSecond: rate === undefined ? null : Math.floor(rate.reads + rate.writes),
     memoryBytes: status?.memory.residentBytes ?? null,
     memoryParts: namedMemoryParts(status?.memory.parts),
-    diskFreeBytes: status?.disk?.freeBytes ?? managerNode?.facts?.diskFreeBytes ?? null,
+    diskFreeBytes: (status && (status.disk?.freeBytes ?? managerNode?.facts?.diskFreeBytes)) ?? null,
     version: status?.version ?? null,
     uptimeMs: status?.uptimeMs ?? null,
   };

@@ -73,6 +73,16 @@ test('the summary has the verdict and the findings; a dead node leads nothing', 
   t.deepEqual(unled.shards[0]?.leader, null);
 });
 
+test('a node that does not respond has no disk figure, although the manager remembers its last one', (t) => {
+  const facts = { diskFreeBytes: 7 } as never;
+  const view = aView(['n1', 'n2', 'n3'].map((id) => aNodeView(id, { facts })));
+  const { nodes } = news({ view, nodes: [up('n1'), up('n2'), down('n3')] });
+  t.deepEqual(
+    nodes.map(({ diskFreeBytes }) => diskFreeBytes),
+    [7, 7, null],
+  );
+});
+
 test("the manager's reports are left out where they repeat the verdict", (t) => {
   const countOf = (problem: string): number => {
     const view = {

@@ -8,7 +8,7 @@
  *    `needsReadBack`, each key is first read, with retries until the read succeeds.
  * 3. A key with no unresolved write at that point is *sealed*: it must have the same value at the end of the run.
  */
-import { BackgroundPacer, type Random } from '../../base/index.js';
+import { BackgroundPacer, mapConcurrent, type Random } from '../../base/index.js';
 import type { Caller } from './caller.js';
 import { checkSealed } from './checkers/responses.js';
 import {
@@ -115,7 +115,7 @@ export class RotatingWorkload implements CheckedWorkload {
   async finish(verifiers: readonly Caller[]): Promise<WorkloadReport> {
     for (const generation of this.openGenerations.splice(0)) this.enqueueCheck(generation, verifiers);
     await this.checkQueue;
-    await inParallel(this.sealedReads, finalReadConcurrency, (sealedRead) => this.readAgain(sealedRead, verifiers));
+    await mapConcurrent(this.sealedReads, finalReadConcurrency, (sealedRead) => this.readAgain(sealedRead, verifiers));
     let undecided = 0;
     for (const operations of this.undecidedHistories) if (this.checkKey(operations, true)) undecided++;
     return {
@@ -217,7 +217,7 @@ export class RotatingWorkload implements CheckedWorkload {
     const keys = groupByKey(operations);
     const readKeys = new Set<string>();
     if (this.plan.needsReadBack) {
-      await inParallel([...keys.keys()], readBackConcurrency, async (key) => {
+      await mapConcurrent([...keys.keys()], readBackConcurrency, async (key) => {
         const read = await this.readUntilAnswered(key, callers);
         if (read === undefined) return;
         (keys.get(key) as RecordedOperation[]).push(read);
@@ -278,17 +278,4 @@ export class RotatingWorkload implements CheckedWorkload {
     this.checked.readAgain++;
     for (const violation of checkSealed(sealedRead, laterRead)) this.context.report(violation);
   }
-}
-
-/** Runs at most `concurrency` calls at a time. */
-async function inParallel<T>(
-  items: readonly T[],
-  concurrency: number,
-  action: (item: T) => Promise<void>,
-): Promise<void> {
-  let nextIndex = 0;
-  const runWorker = async (): Promise<void> => {
-    while (nextIndex < items.length) await action(items[nextIndex++] as T);
-  };
-  await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, runWorker));
 }

@@ -47,9 +47,10 @@ function isEmptyRange({ prefix = '', filter = '>', gte = '', lt = '\xff', afterK
 export function scan(bucket: ModelBucket, { op, options }: ModelCall): CallOutcome {
   const { prefix = '', filter = '>', gte = '', lt = '\xff', afterKey, reverse = false, limit } = options;
   const { snapshot = false, consistency, available } = options;
-  refuseIf(snapshot && (isLeaderless(bucket) || consistency === 'one' || available === true));
-  // A client asks no node for a range that no key can be in, so no node refuses the level.
-  skipIf(isLeaderless(bucket) && consistency === 'linearizable' && isEmptyRange(options));
+  refuseIf(snapshot && (consistency === 'one' || available === true));
+  // A client asks no node for a range that no key can be in, so no node refuses the level or the snapshot.
+  skipIf(isLeaderless(bucket) && (snapshot || consistency === 'linearizable') && isEmptyRange(options));
+  refuseIf(snapshot && isLeaderless(bucket));
   const level = snapshot ? 'linearizable' : levelOf(bucket, options);
   const isAfter = (key: string): boolean => afterKey === undefined || (reverse ? key < afterKey : key > afterKey);
   skipIf(isLeaderless(bucket) && bucket.settings.merge !== 'newest');

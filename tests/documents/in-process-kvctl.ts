@@ -10,6 +10,9 @@ import { kvctl } from '../support/kvctl.js';
 /** These commands wait for a signal, or pass their standard streams on to a program. */
 const needsProcessPattern = /^(watch|lock|elect|ui|exporter|autoscale|demo)\b/;
 
+/** Pages show what these commands print at a terminal. The shell has none, so they run here even at their first use. */
+const differsAtTerminalPattern = /^(status|bucket (create|config|index))$/;
+
 /** Such as `put` or `bucket create`. */
 async function commandOf(args: readonly string[]): Promise<string> {
   const [name = '', subcommand] = args.slice(commandIndexOf(args));
@@ -26,11 +29,13 @@ export class InProcessKvctl {
    * Returns shell code that prints the command's output and returns its exit code, or undefined if the command needs a
    * process. Calls must not overlap, because the working directory and the environment belong to the whole process.
    */
-  async run(directory: string, args: readonly string[]): Promise<string | undefined> {
+  async run(directory: string, args: readonly string[], isRedirected: boolean): Promise<string | undefined> {
     const command = await commandOf(args);
-    const isFirstUse = !this.usedCommands.has(command);
-    this.usedCommands.add(command);
-    if (isFirstUse || needsProcessPattern.test(command)) return undefined;
+    const isOutputAtTerminal = !isRedirected && differsAtTerminalPattern.test(command);
+    if (!isOutputAtTerminal && (!this.usedCommands.has(command) || needsProcessPattern.test(command))) {
+      this.usedCommands.add(command);
+      return undefined;
+    }
 
     const [previousDirectory, previousEnvironment] = [process.cwd(), process.env];
     process.chdir(directory);
@@ -40,7 +45,7 @@ export class InProcessKvctl {
       const printTo = (descriptor: number) => (text: string) => {
         script += `printf %s ${shellQuote(text)} >&${descriptor}\n`;
       };
-      const { code } = await kvctl(args, { onOutput: printTo(1), onErrorOutput: printTo(2) });
+      const { code } = await kvctl(args, { onOutput: printTo(1), onErrorOutput: printTo(2), isOutputAtTerminal });
       return `${script}return ${code}`;
     } finally {
       process.env = previousEnvironment;

@@ -9,19 +9,20 @@ const endMark = '\u0004 end of the command';
 const spawnKvctlCommand = 'command kvctl "$@"';
 
 /**
- * Sends the number of arguments, the directory and the arguments to the test, and executes its response. The test sees
- * neither the command's input nor the shell's variables, so with those kvctl is a process.
+ * Sends the number of arguments, the directory, where the output goes and the arguments to the test, and executes its
+ * response. The test sees neither the command's input nor the shell's variables, so with those kvctl is a process.
  */
 const kvctlFunction = `kvctl() {
   if [[ ! -c /dev/stdin || -n "\${!KV*}\${!NATS_URL*}" ]]; then ${spawnKvctlCommand}; return; fi
-  local response
-  printf '%s\\0' $# "$PWD" "$@" >&4
+  local response output=redirected
+  [[ /dev/fd/1 -ef /dev/fd/5 ]] && output=shown
+  printf '%s\\0' $# "$PWD" $output "$@" >&4
   IFS= read -r -d '' -u 4 response
   eval "$response" 4<&-
 }`;
 
 /** Commands arrive on a separate channel, so that one cannot read the next as its input. */
-const commandLoopScript = `exec 2>&1
+const commandLoopScript = `exec 2>&1 5>&1
 ${kvctlFunction}
 while IFS= read -r -d '' -u 3 command; do
   eval "$command" </dev/null 3<&-
@@ -45,10 +46,10 @@ function serveKvctl(channel: Duplex, kvctl: InProcessKvctl): void {
   channel.on('error', () => {});
   channel.setEncoding('utf8').on('data', async (text: string) => {
     request += text;
-    const [argumentCount, directory, ...args] = request.split('\0').slice(0, -1);
-    if (directory === undefined || args.length < Number(argumentCount)) return;
+    const [argumentCount, directory = '', output, ...args] = request.split('\0').slice(0, -1);
+    if (output === undefined || args.length < Number(argumentCount)) return;
     request = '';
-    channel.write(`${(await kvctl.run(directory, args)) ?? spawnKvctlCommand}\0`);
+    channel.write(`${(await kvctl.run(directory, args, output === 'redirected')) ?? spawnKvctlCommand}\0`);
   });
 }
 

@@ -30,6 +30,7 @@ export type KvctlOptions = {
   readonly onErrorOutput?: (output: string) => unknown;
   /** Whether standard error is a terminal. */
   readonly isAtTerminal?: boolean;
+  readonly isOutputAtTerminal?: boolean;
 };
 
 const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
@@ -66,7 +67,7 @@ export async function kvctl(
   const stdout: Buffer[] = [];
   const stderr: Buffer[] = [];
   const io = {
-    out: collectingStream(stdout, options.onOutput),
+    out: Object.assign(collectingStream(stdout, options.onOutput), { isTTY: options.isOutputAtTerminal === true }),
     err: Object.assign(collectingStream(stderr, options.onErrorOutput), { isTTY: options.isAtTerminal === true }),
     in: options.input instanceof Readable ? options.input : Readable.from([Buffer.from(options.input ?? '')]),
     env: { ...process.env, NO_COLOR: '1', ...options.env },

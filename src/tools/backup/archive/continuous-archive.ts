@@ -213,7 +213,8 @@ export class ContinuousArchive {
   private async renewBackup(): Promise<void> {
     const { store, onBackup } = this.deps;
     const { head } = this;
-    const canFold = head !== undefined && !this.isNewBackupRequired && head.last.id !== head.backup.id;
+    const takesPointsMeanwhile = head !== undefined && !this.isNewBackupRequired;
+    const canFold = takesPointsMeanwhile && head.last.id !== head.backup.id;
     // The cut is pinned before the first await. Otherwise the next point could tell the shards to forget it.
     this.pinnedCut = canFold ? head.last.cut : undefined;
     this.pointsSinceRenewal = [];
@@ -221,7 +222,7 @@ export class ContinuousArchive {
     const backup =
       canFold && (await canBuildOn(store, head.backup))
         ? await this.foldIntoBackup(head)
-        : await this.takeBackupFromNodes();
+        : await this.takeBackupFromNodes({ mayResume: !takesPointsMeanwhile });
     const last = (await copyPointsToBackup(store, backup, this.newBackupCut, this.pointsSinceRenewal ?? [])) ?? backup;
     if (this.head !== undefined) append(this.obsoleteCuts, [this.head.last, this.head.backup].flatMap(cutsOf));
     this.head = { backup, last };
@@ -237,14 +238,15 @@ export class ContinuousArchive {
     return this.obsoleteCuts.filter((cut) => !needed.has(cut));
   }
 
-  /** Takes a new backup from the nodes. It is incremental if the shards know their changes since the last one. */
-  private async takeBackupFromNodes(): Promise<Manifest> {
+  /**
+   * Takes a new backup from the nodes. It is incremental if the shards know their changes since the last one. Points that
+   * are taken meanwhile move to it, and would lack the changes since the older cut of a resumed backup.
+   */
+  private async takeBackupFromNodes({ mayResume }: { readonly mayResume: boolean }): Promise<Manifest> {
     const obsoleteCuts = this.forgettableCuts;
     const onCut = (cut: BackupCut): void => {
       this.newBackupCut = cut;
     };
-    // The points that are taken meanwhile move to the new backup. They lack the changes since an older cut, such as that of a resumed backup.
-    const mayResume = this.head === undefined;
     const backup = await createBackup({ ...this.deps, obsoleteCuts, mayResume, onCut, onProgress: () => {} });
     this.obsoleteCuts = this.obsoleteCuts.filter((name) => !obsoleteCuts.includes(name));
     return backup;
@@ -258,7 +260,7 @@ export class ContinuousArchive {
       const chain = newestPoint === undefined ? undefined : await openPoint(store, newestPoint, points);
       return chain === undefined ? undefined : foldPoints(this.deps, chain, backup);
     });
-    return foldedBackup ?? this.takeBackupFromNodes();
+    return foldedBackup ?? this.takeBackupFromNodes({ mayResume: false });
   }
 
   private async takePoint({ backup, last }: ArchiveHead): Promise<void> {

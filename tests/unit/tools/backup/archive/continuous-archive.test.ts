@@ -76,3 +76,30 @@ test('an archive goes on if a new backup fails while it checks a restore point t
   t.deepEqual(troubles, ['the storage is down']);
   t.deepEqual(await restoredFrom(await findChainAt(store, undefined)), cluster.pairs);
 });
+
+test('a backup that the archive must wait for is resumed after a failure, and no write is lost', async (t) => {
+  useSyncGzip(t);
+  const cluster = new ScriptedCluster();
+  const store = new DamagedStore();
+  cluster.write('a', 'before the first backup');
+  await cluster.create(store);
+  cluster.recover(1, []);
+
+  const put = store.put.bind(store);
+  let pairsAtFailure: readonly string[] = [];
+  store.put = async (name, bytes) => {
+    if (!name.endsWith('/manifest.json')) return put(name, bytes);
+    store.put = put;
+    pairsAtFailure = cluster.pairs;
+    cluster.write('b', 'after the cut of the interrupted backup');
+    throw new RingraftError('UNREACHABLE', 'the storage is down');
+  };
+  const { backups, troubles } = await cluster.archive(store, 1);
+
+  t.deepEqual(troubles, ['the storage is down']);
+  t.deepEqual(
+    backups.map((backup) => cluster.pairsAt(backup)),
+    [pairsAtFailure],
+  );
+  t.deepEqual(await restoredFrom(await findChainAt(store, undefined)), cluster.pairs);
+});

@@ -4,7 +4,7 @@
  *
  * - ```console: `$ command`, then what it prints, standard output and error together. Any number stands for any other, with its
  *   unit, any width for any other, and a line `...` for any lines. One shell runs a whole page. `npx kvctl` is `kvctl`,
- *   which mostly runs in this process (in-process-kvctl.ts). A command whose wording differs at a terminal prints that wording.
+ *   which mostly runs in this process (in-process-kvctl.ts). `status` and some `bucket` commands print as at a terminal.
  *   `timeout -s INT 5` interrupts its command later if that has not yet printed as many lines as the page shows.
  * - ```ts and ```js: a block that begins with `import` begins a program, those behind it go on with it. Its types are checked strictly, and
  *   it runs where its last block stands, with tsx or node. It must end by itself. `console.log(x); // 42` says what is printed.

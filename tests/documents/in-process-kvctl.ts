@@ -11,7 +11,7 @@ import { kvctl } from '../support/kvctl.js';
 const needsProcessPattern = /^(watch|lock|elect|ui|exporter|autoscale|demo)\b/;
 
 /** Pages show what these commands print at a terminal. The shell has none, so they run here even at their first use. */
-const differsAtTerminalPattern = /^(status|bucket (create|config|index))$/;
+const differsAtTerminalPattern = /^(status|bucket (create|index|rm))$/;
 
 /** Such as `put` or `bucket create`. */
 async function commandOf(args: readonly string[]): Promise<string> {

@@ -14,6 +14,8 @@ import type { Roster } from './roster.js';
 const helloEveryPeriods = 4;
 /** About this many nodes respond to a hello with their full state. */
 const targetHelloResponders = 4;
+/** About this many nodes exchange their state with the only dead member when it returns. */
+const targetReturnExchanges = 8;
 
 export class GossipExchange {
   private nextSyncMs = 0;
@@ -46,8 +48,20 @@ export class GossipExchange {
     this.startWith(pickOne(this.random, this.aliveMembers()));
   }
 
+  /**
+   * A dead member that is alive again may indicate a healed partition, and an exchange with it updates both sides. All
+   * nodes may notice the same member at once, so unless many others are dead, most choose a random partner instead. That
+   * spreads the refutations too.
+   */
+  onMemberReturned(nodeId: NodeId): void {
+    const deadCount = this.roster.nodeIdsInState((state) => state === 'dead').length;
+    const probability = (targetReturnExchanges + deadCount) / this.aliveMembers().length;
+    if (probability >= 1 || randomFraction(this.random) < probability) this.startWith(nodeId);
+    else this.startWithRandomMember();
+  }
+
   /** Starts an exchange with `nodeId`. If that is undefined because no member is alive, broadcasts a hello instead. */
-  startWith(nodeId: NodeId | undefined): void {
+  private startWith(nodeId: NodeId | undefined): void {
     if (this.lastExchangePeriod === this.counters.periods) return;
     this.lastExchangePeriod = this.counters.periods;
     this.counters.syncs++;

@@ -64,9 +64,8 @@ export class GossipReceiver {
     for (const record of [sender, ...news]) members.merge(record, nowMs, type);
     for (const heartbeat of heartbeats) members.mergeHeartbeat(heartbeat, nowMs, type);
     this.respond(message);
-    // A dead member that is alive again indicates a healed partition. A full state exchange between the first two nodes
-    // that meet updates both sides.
-    if (previousState === 'dead' && members.stateOf(sender.nodeId) === 'alive') exchange.startWith(sender.nodeId);
+    if (previousState === 'dead' && members.stateOf(sender.nodeId) === 'alive')
+      exchange.onMemberReturned(sender.nodeId);
     if (mapEpoch <= ownRecord.mapEpoch) return;
     for (const listener of this.mapEpochListeners) listener(mapEpoch, sender.nodeId);
   }

@@ -65,6 +65,21 @@ test('with a fifth of 20 nodes dead each other node sends at most 8 messages a p
   t.true(after.reduce((sum, each) => sum + each, 0) / after.length <= 2.5);
 });
 
+test('when a dead node of 100 returns, only a few of the others exchange their state with it', async (t) => {
+  const cluster = await GossipCluster.started(4, 100, { syncMs: 10_000_000 });
+  const name = cluster.names[0] as NodeId;
+  cluster.crash(name);
+  await cluster.periodsUntil(40, () => cluster.allSee(name, 'dead'), 'dead everywhere');
+  let syncs = 0;
+  cluster.network.intercept = ({ to, message }) => {
+    if (to === name && message.payload.includes('"type":"sync"')) syncs++;
+    return true;
+  };
+  cluster.start(name);
+  await cluster.periodsUntil(12, () => cluster.allSeeAll('alive'), 'alive everywhere');
+  t.true(syncs > 0 && syncs <= 20, `${syncs} exchanges`);
+});
+
 async function eventfulRun(seed: number): Promise<string> {
   const cluster = await GossipCluster.started(seed, 7);
   const [a, b, c, d] = cluster.names as [NodeId, NodeId, NodeId, NodeId, ...NodeId[]];

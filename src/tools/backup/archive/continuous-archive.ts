@@ -5,7 +5,8 @@
  * Invariants:
  * 1. A point holds the changes of all shards, at one consistent cut, since the previous point or its backup. If a point
  *    fails, the next one includes its changes, so only the ability to restore to the time in between is lost.
- * 2. While a new backup is being made, new points still build on the old one.
+ * 2. While a new backup is being made, new points still build on the old one. No second backup begins meanwhile,
+ *    because it would restart the list of those points.
  * 3. Once a file that the last point depends on is found missing or truncated, no point is taken until there is a new
  *    backup.
  * 4. If another cluster takes over the name, the archive reports that and begins a new chain. The old one is untouched.
@@ -154,7 +155,7 @@ export class ContinuousArchive {
   private async step(): Promise<void> {
     const { clock, backupIntervalMs = defaultBackupIntervalMs } = this.deps;
     this.head ??= await this.findHead();
-    if (this.head === undefined) return this.renewBackup();
+    if (this.head === undefined) return this.pendingRenewal === undefined ? this.renewBackup() : undefined;
     if (!this.isNewBackupRequired) await this.renewIfChainDamaged(this.head);
     // A backup that failed during the check may have cleared the head. The next step looks it up again.
     if (this.head === undefined) return;

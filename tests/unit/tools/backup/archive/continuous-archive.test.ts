@@ -103,3 +103,37 @@ test('a backup that the archive must wait for is resumed after a failure, and no
   );
   t.deepEqual(await restoredFrom(await findChainAt(store, undefined)), cluster.pairs);
 });
+
+test('an archive whose storage fails during a long backup begins no second one, and loses no write', async (t) => {
+  useSyncGzip(t);
+  const cluster = new ScriptedCluster();
+  const store = new DamagedStore();
+  await cluster.create(store);
+
+  let finishBackup = (): void => {};
+  const backupMayFinish = new Promise<void>((resolve) => {
+    finishBackup = resolve;
+  });
+  let outageEndMs = 0;
+  const [put, get] = [store.put.bind(store), store.get.bind(store)];
+  store.put = async (name, bytes) => {
+    if (name.endsWith('/manifest.json')) await backupMayFinish;
+    return put(name, bytes);
+  };
+  store.get = async (name) => {
+    if (cluster.clock.wallMs() < outageEndMs) throw new RingraftError('UNREACHABLE', 'the storage is down');
+    return get(name);
+  };
+  const afterPoint = (count: number): void => {
+    cluster.write(`key ${count}`, 'written beside the new backup');
+    if (count === 4) finishBackup();
+    if (count !== 3) return;
+    // After half an hour without a point, a failure makes the archive look for its last backup, which is unreadable.
+    cluster.skip(31 * 60_000);
+    outageEndMs = cluster.clock.wallMs() + 3500;
+  };
+  const { backups } = await cluster.archive(store, 5, afterPoint, { backupIntervalMs: 0, allowsPlaintext: true });
+
+  t.true(backups.length > 0);
+  t.deepEqual(await restoredFrom(await findChainAt(store, undefined)), cluster.pairs);
+});

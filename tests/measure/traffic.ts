@@ -56,7 +56,9 @@ async function run(stopSignal: AbortSignal): Promise<number> {
   const sizes: SizedTraffic[] = [];
   for (const nodes of options.nodes.toSorted((a, b) => a - b))
     sizes.push({ nodes, traffic: await unlessStopped(stopSignal, () => countTraffic({ ...options, nodes, only })) });
-  const excess = sizes.slice(1).flatMap((size, index) => excessiveGrowthOf(sizes[index] as SizedTraffic, size));
+  const excess = sizes
+    .slice(1)
+    .flatMap((size, index) => excessiveGrowthOf(sizes[index] as SizedTraffic, size, options.shards));
   process.stdout.write(
     options.json ? json({ program: 'traffic', sizes, excess }) : formatReport(sizes, options.kinds, excess),
   );

@@ -14,7 +14,7 @@ test('a message from every node that lists every node is found', (t) => {
     const peaks = { gossip: { messages: 100 * nodes, bytes: 1000 * nodes * nodes } };
     return { nodes, traffic: { idle: { node: {}, manager: {}, server: peaks } } };
   };
-  t.deepEqual(excessiveGrowthOf(trafficOf(6), trafficOf(18)), [
+  t.deepEqual(excessiveGrowthOf(trafficOf(6), trafficOf(18), 6), [
     "idle: the server's bytes (gossip) grow from 36000 to 324000",
   ]);
 });

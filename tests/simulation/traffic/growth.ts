@@ -1,6 +1,5 @@
 /** Finds the costs that grow with the square of a cluster. */
 import { type ClusterTraffic, countTraffic, type TrafficOptions, trafficRoles } from './count-traffic.js';
-import type { Count } from './counting-mesh.js';
 
 /**
  * With k times as many other nodes, a linear cost grows k times and a quadratic one k² times. An event may take a larger
@@ -12,15 +11,20 @@ const minCompared = { messages: 60, bytes: 20_000 };
 
 export type SizedTraffic = { readonly nodes: number; readonly traffic: ClusterTraffic };
 
-/** What timers of known cost may add to a count of the large cluster, by the kind of message. */
-type TimerCosts = Readonly<Record<string, Partial<Count>>>;
+const maxMapBytesPerShard = 200;
+
+/**
+ * What two timers of the manager cost it, by kind and unit. One asks each node for its feature level, and the other fetches
+ * a map. They fire only every few seconds, so they may fall into the counted time of the large cluster alone.
+ */
+const timerCostsOf = (nodes: number, shards: number): Readonly<Record<string, number>> => ({
+  'admin messages': 2 * nodes,
+  'map bytes': maxMapBytesPerShard * shards,
+});
 
 /** Describes each count of the large cluster that is too high beside that of the small one. */
-export function excessiveGrowthOf(
-  small: SizedTraffic,
-  large: SizedTraffic,
-  timers: TimerCosts = {},
-): readonly string[] {
+export function excessiveGrowthOf(small: SizedTraffic, large: SizedTraffic, shards: number): readonly string[] {
+  const timerCosts = timerCostsOf(large.nodes, shards);
   const factor = (large.nodes - 1) / (small.nodes - 1);
   return Object.entries(large.traffic).flatMap(([situation, traffic]) =>
     trafficRoles.flatMap((role) =>
@@ -28,8 +32,9 @@ export function excessiveGrowthOf(
         (['messages', 'bytes'] as const).flatMap((unit) => {
           // The manager is one node. It may have another duty in the large cluster only.
           const before = small.traffic[situation]?.[role === 'manager' ? 'node' : role][kind]?.[unit] ?? 0;
-          const limit = Math.max(before, minCompared[unit]) * factor ** maxExponent;
-          if (count[unit] <= limit + (timers[kind]?.[unit] ?? 0)) return [];
+          // A server both reads and writes each message.
+          const allowance = (timerCosts[`${kind} ${unit}`] ?? 0) * (role === 'server' ? 2 : 1);
+          if (count[unit] - allowance <= Math.max(before, minCompared[unit]) * factor ** maxExponent) return [];
           return `${situation}: the ${role}'s ${unit} (${kind}) grow from ${Math.round(before)} to ${Math.round(count[unit])}`;
         }),
       ),
@@ -40,8 +45,7 @@ export function excessiveGrowthOf(
 export async function findExcessiveGrowth(
   [fewNodes, manyNodes]: readonly [number, number],
   options: Omit<TrafficOptions, 'nodes'>,
-  timers?: TimerCosts,
 ): Promise<readonly string[]> {
   const count = async (nodes: number) => ({ nodes, traffic: await countTraffic({ ...options, nodes }) });
-  return excessiveGrowthOf(await count(fewNodes), await count(manyNodes), timers);
+  return excessiveGrowthOf(await count(fewNodes), await count(manyNodes), options.shards);
 }

@@ -16,6 +16,8 @@ const helloEveryPeriods = 4;
 const targetHelloResponders = 4;
 /** About this many nodes exchange their state with the only dead member when it returns. */
 const targetReturnExchanges = 8;
+/** Up to this size, a returning member can afford an exchange with every node, which spreads its facts fastest. */
+const maxSmallClusterNodes = 32;
 
 export class GossipExchange {
   private nextSyncMs = 0;
@@ -50,13 +52,14 @@ export class GossipExchange {
 
   /**
    * A dead member that is alive again may indicate a healed partition, and an exchange with it updates both sides. All
-   * nodes may notice the same member at once, so unless many others are dead, most choose a random partner instead. That
-   * spreads the refutations too.
+   * nodes may notice the same member at once, so in a large cluster with few other dead members, most choose a random
+   * partner instead. That spreads the refutations too.
    */
   onMemberReturned(nodeId: NodeId): void {
     const deadCount = this.roster.nodeIdsInState((state) => state === 'dead').length;
     const probability = (targetReturnExchanges + deadCount) / this.aliveMembers().length;
-    if (probability >= 1 || randomFraction(this.random) < probability) this.startWith(nodeId);
+    if (this.roster.nodeCount <= maxSmallClusterNodes || randomFraction(this.random) < probability)
+      this.startWith(nodeId);
     else this.startWithRandomMember();
   }
 

@@ -14,11 +14,13 @@ export type SizedTraffic = { readonly nodes: number; readonly traffic: ClusterTr
 const maxMapBytesPerShard = 200;
 
 /**
- * What two timers of the manager cost it, by kind and unit. One asks each node for its feature level, and the other fetches
- * a map. They fire only every few seconds, so they may fall into the counted time of the large cluster alone.
+ * What timers cost a node, by kind and unit: the manager asks each node for its feature level and fetches a map, and a few
+ * nodes exchange clock readings with all others. These timers fire seconds apart, so they may fall into the counted time of
+ * the large cluster alone.
  */
 const timerCostsOf = (nodes: number, shards: number): Readonly<Record<string, number>> => ({
   'admin messages': 2 * nodes,
+  'copies messages': 4 * nodes,
   'map bytes': maxMapBytesPerShard * shards,
 });
 

@@ -141,7 +141,10 @@ t.test('three full nodes free space for every kind of removal, also after a rest
 
   await Promise.all(expiring.map((key) => client.touch('default', key, 2000)));
   await small.fill();
-  await t.rejects(client.put('default', 'small', 'value'), { code: 'DISK_FULL' });
+  const putSmall = () => client.put('default', 'small', 'value');
+  // A shard begins to refuse writes at its node's next tick.
+  await until('the shard notices', async () => (await putSmall().catch(() => undefined)) === undefined);
+  await t.rejects(putSmall(), { code: 'DISK_FULL' });
   // No value file becomes wholly dead.
   await small.remove(
     'default',

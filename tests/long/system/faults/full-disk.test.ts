@@ -67,6 +67,8 @@ for (const engine of ['rocksdb', 'classic-level']) {
       disk.keepFull();
       const isFull = async (): Promise<boolean> => (await client.nodeStatus('n1')).disk?.state === 'full';
       await until('the node notices', isFull);
+      // A shard begins to refuse writes at the node's next tick.
+      await until('the shard notices', async () => (await codeOf(client.put(bucket, 'more', 'value'))) !== 'done');
       t.equal(await codeOf(client.put(bucket, 'more', 'value')), 'DISK_FULL, happened: no');
       t.equal(await codeOf(client.delete(bucket, 'gone')), 'done');
       // The state machine buffers its writes for some seconds.

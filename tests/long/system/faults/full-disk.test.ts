@@ -54,6 +54,10 @@ const codeOf = (work: Promise<unknown>): Promise<string> =>
 const textOf = async (client: RingraftClient, key: string): Promise<string | undefined> =>
   (await client.get(bucket, key))?.value.toString();
 
+/** A shard begins to refuse writes at the first tick at which it has a leader and the disk is known to be full. */
+const untilWritesFail = (client: RingraftClient) =>
+  until('the shard notices', async () => (await codeOf(client.put(bucket, 'more', 'value'))) !== 'done');
+
 for (const engine of ['rocksdb', 'classic-level']) {
   t.test(
     `${engine}: a full disk refuses writes, serves reads and deletes, and needs no operator action`,
@@ -67,8 +71,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
       disk.keepFull();
       const isFull = async (): Promise<boolean> => (await client.nodeStatus('n1')).disk?.state === 'full';
       await until('the node notices', isFull);
-      // A shard begins to refuse writes at the node's next tick.
-      await until('the shard notices', async () => (await codeOf(client.put(bucket, 'more', 'value'))) !== 'done');
+      await untilWritesFail(client);
       t.equal(await codeOf(client.put(bucket, 'more', 'value')), 'DISK_FULL, happened: no');
       t.equal(await codeOf(client.delete(bucket, 'gone')), 'done');
       // The state machine buffers its writes for some seconds.
@@ -140,6 +143,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
     cluster.startNode('n1');
     await cluster.untilLed();
     t.equal(await textOf(client, 'kept'), 'value', 'the reserve is enough to start');
+    await untilWritesFail(client);
     t.match(await codeOf(client.put(bucket, 'more', 'value')), 'DISK_FULL');
     await cluster.signal('n1', 'SIGKILL');
 

@@ -104,7 +104,7 @@ test('a backup that the archive must wait for is resumed after a failure, and no
   t.deepEqual(await restoredFrom(await findChainAt(store, undefined)), cluster.pairs);
 });
 
-test('an archive whose storage fails during a long backup begins no second one, and loses no write', async (t) => {
+test('an archive loses no write if its storage fails during a long backup', async (t) => {
   useSyncGzip(t);
   const cluster = new ScriptedCluster();
   const store = new DamagedStore();
@@ -132,8 +132,10 @@ test('an archive whose storage fails during a long backup begins no second one, 
     cluster.skip(31 * 60_000);
     outageEndMs = cluster.clock.wallMs() + 3500;
   };
-  const { backups } = await cluster.archive(store, 5, afterPoint, { backupIntervalMs: 0, allowsPlaintext: true });
+  const options = { backupIntervalMs: 0, allowsPlaintext: true };
+  const { backups, troubles } = await cluster.archive(store, 5, afterPoint, options);
 
+  t.true(troubles.some((message) => message.includes('the storage is down')));
   t.true(backups.length > 0);
   t.deepEqual(await restoredFrom(await findChainAt(store, undefined)), cluster.pairs);
 });

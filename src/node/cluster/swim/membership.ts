@@ -96,12 +96,14 @@ export class GossipMembership {
     const { gossipSender, prober, logger } = this.deps;
     const { entry, previousState, isNewIncarnation } = mergeResult;
     const { record } = entry;
-    // An update from these messages needs no further gossip: all nodes receive a `hello`, many get a full state
-    // exchange, and heartbeats also show that a member is alive.
+    // A routine update from these messages needs no further gossip: all nodes receive a `hello`, many get a full state
+    // exchange, and heartbeats also show that a member is alive. A member with a refutation may have been cut off.
     const isWidelyKnown = messageType === 'hello' || messageType === 'sync' || messageType === 'state';
     const isRoutineAlive = record.state === 'alive' && record.refutation === 0;
-    if (mergeResult.hasStateChange && !(isWidelyKnown && isRoutineAlive)) gossipSender.stateUpdates.add(record.nodeId);
-    if (mergeResult.hasNewMetadata && !isWidelyKnown) gossipSender.metadataUpdates.add(record.nodeId);
+    if (!(isWidelyKnown && isRoutineAlive)) {
+      if (mergeResult.hasStateChange) gossipSender.stateUpdates.add(record.nodeId);
+      if (mergeResult.hasNewMetadata) gossipSender.metadataUpdates.add(record.nodeId);
+    }
     if (record.state === previousState && !isNewIncarnation) return;
     if (!isDeadOrLeft(record.state) && (previousState === undefined || isDeadOrLeft(previousState)))
       prober.addProbeTarget(record.nodeId);

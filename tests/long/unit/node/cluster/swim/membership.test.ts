@@ -93,23 +93,29 @@ test('a 50|50 partition heals within 30 periods without further deaths', async (
   }
 });
 
-test('facts that changed behind a partition are known to all within 16 periods of its end', async (t) => {
-  for (const seed of [1, 2, 3]) {
-    const cluster = await GossipCluster.started(seed, 20);
-    cluster.cutBetween(cluster.names.slice(0, 10), cluster.names.slice(10));
-    await cluster.periods(20);
-    for (const { detector } of cluster.nodes.values()) detector.setMetadata(factsOf({ zone: 'moved' }));
-    await cluster.periods(80);
-    cluster.network.healAllLinks();
-    const isKnown = (): boolean =>
-      [...cluster.nodes.values()].every(({ detector }) =>
-        detector.members().every(({ metadata }) => metadata?.zone === 'moved'),
-      );
-    t.false(isKnown());
-    const took = await cluster.periodsUntil(16, isKnown, 'facts of the other side');
-    t.log(`${took.toFixed(1)} periods`);
-  }
-});
+// The periodic exchange comes only every 60 periods, so these bounds depend on the exchanges that the healing causes.
+for (const [nodeCount, cutOffCount, maxPeriods] of [
+  [20, 10, 16],
+  [48, 3, 50],
+]) {
+  test(`facts that changed while ${cutOffCount} of ${nodeCount} nodes were cut off are known to all within ${maxPeriods} periods of the healing`, async (t) => {
+    for (const seed of [1, 2, 3]) {
+      const cluster = await GossipCluster.started(seed, nodeCount);
+      cluster.cutBetween(cluster.names.slice(0, cutOffCount), cluster.names.slice(cutOffCount));
+      await cluster.periods(20);
+      for (const { detector } of cluster.nodes.values()) detector.setMetadata(factsOf({ zone: 'moved' }));
+      await cluster.periods(80);
+      cluster.network.healAllLinks();
+      const isKnown = (): boolean =>
+        [...cluster.nodes.values()].every(({ detector }) =>
+          detector.members().every(({ metadata }) => metadata?.zone === 'moved'),
+        );
+      t.false(isKnown());
+      const took = await cluster.periodsUntil(maxPeriods, isKnown, 'facts of the other side');
+      t.log(`${took.toFixed(1)} periods`);
+    }
+  });
+}
 
 test('a node that leaves has the state left, not dead, everywhere, and keeps it', async (t) => {
   for (const seed of [1, 2, 3]) {

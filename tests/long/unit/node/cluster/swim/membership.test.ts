@@ -93,7 +93,7 @@ test('a 50|50 partition heals within 30 periods without further deaths', async (
   }
 });
 
-// The periodic exchange comes only every 60 periods, so these bounds depend on the exchanges that the healing causes.
+// The periodic exchange has one partner and comes about every 60 periods, so it cannot meet these bounds alone.
 for (const [nodeCount, cutOffCount, maxPeriods] of [
   [20, 10, 16],
   [48, 3, 50],

@@ -94,6 +94,11 @@ export class Network {
   mayDuplicate: (subject: string) => boolean = () => true;
   /** The processes whose messages get no jitter and keep their order, as the order of JetStream writes requires. */
   readonly orderedSenders = new Set<string>();
+  /**
+   * When each machine was last rolled back with its whole cluster. Such a rollback requires that no earlier message
+   * between the nodes arrives after it (docs/internals/recovery.md), so a stalled server or route drops those.
+   */
+  readonly rolledBackAtMs = new Map<string, number>();
   /** Whether duplication also repeats whole snapshot transfers, so late that the receiver has newer entries. */
   replaysSnapshots = false;
   /** What clients learn about the number of servers. Undefined means unknown. */

@@ -223,6 +223,7 @@ export class SimCluster {
       deadNodes.clear();
       for (const node of deadAtImage) deadNodes.add(node);
       for (const [index, node] of nodes.entries()) {
+        this.network.rolledBackAtMs.set(node.name, this.nodeDeps.world.nowMs);
         node.lastMap = lastMaps[index];
         node.isRetired = retiredNodes.includes(node);
         node.start();

@@ -86,8 +86,11 @@ export class StoreSimulation implements Simulation {
 
   private createSite(name: string, source: SimSite | undefined, network?: SharedNetwork): SimSite {
     const { world, state: run, trace } = this;
+    const drawnSettings = drawNodeSettings(world, run.has('value-files'));
     const settings = {
-      ...drawNodeSettings(world, run.has('value-files')),
+      ...drawnSettings,
+      // A pinned leader stays behind a slow path, where a smaller window than the default cannot carry the load.
+      ...(network?.isPinned && { raft: { ...drawnSettings.raft, maxInflightAppends: 64 } }),
       ...(run.has('value-files') && run.has('bulk') ? { valueLimits: smallValueLimits } : {}),
       cpu: { isContended: run.has('burst') },
       sessions: { ...defaultSessionLimits, maxSessions: world.pick([3, 10_000]), idleMs: run.retentionMs },

@@ -14,7 +14,7 @@ import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
 import { type CallWindow, CheckedCall, mayHaveExpired } from '../checkers/reads.js';
 import { type BucketOracle, describeVersion, formatValue, type OracleVersion } from '../oracle/oracle.js';
-import type { ClientProgram } from '../program.js';
+import { type ClientProgram, callTimeoutsMs } from '../program.js';
 import type { StoreRun } from '../run.js';
 import { coldKey, hotKey, isDeletable, memberKeys, orderKey, pairKeys } from './keys.js';
 
@@ -40,7 +40,7 @@ type IssuedWrite = {
   readonly timelineCount?: number;
   /** In a transaction over several buckets: its write in the bucket that stores the request id, if that is another. */
   primaryWrite?: IssuedWrite;
-  /** Whether that bucket was replaced before the last attempt ended. A retry is then a new transaction. */
+  /** Whether that bucket was replaced before the last attempt timed out. A retry is then a new transaction. */
   hasLostId?: boolean;
 };
 
@@ -192,8 +192,15 @@ export class WriteLoad {
 
   /** Call whenever the request for these writes has ended. */
   recordAttempt(writes: readonly IssuedWrite[]): void {
-    for (const write of writes)
-      if (write.primaryWrite !== undefined) write.hasLostId = write.primaryWrite.call.era === undefined;
+    for (const write of writes) {
+      if (write.primaryWrite === undefined) continue;
+      const { era } = write.primaryWrite.call;
+      write.hasLostId = era === undefined;
+      // The client may have sent several copies, and a node can hold one of them until its timeout.
+      this.run.world.schedule(Math.max(...callTimeoutsMs), () => {
+        if (era?.oracle.isRemoved) write.hasLostId = true;
+      });
+    }
   }
 
   put(

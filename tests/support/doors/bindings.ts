@@ -56,6 +56,7 @@ export class Bindings {
     if (actual === undefined && omittedFields.some((field) => path.endsWith(`.${field}`))) return undefined;
     if (typeof expected !== 'object' || expected === null)
       return this.isSameLeaf(name, expected, actual) ? undefined : path;
+    if ('oneOf' in expected) return (expected.oneOf as unknown[]).includes(actual) ? undefined : path;
     if ('maybe' in expected)
       return actual ? this.firstDifference(expected.maybe, actual, omittedFields, path) : undefined;
     if (typeof actual !== 'object' || actual === null) return path;

@@ -34,7 +34,8 @@ function servedLevelOf(bucket: ModelBucket, options: ModelOptions): object {
   if (options.available === true) return {};
   refuseIf(readQuorum !== undefined && consistency !== 'quorum');
   refuseIf(maxStalenessMs !== undefined && consistency !== 'one');
-  return { consistency };
+  // A leader that cannot bound the age of its data confirms the read with a majority.
+  return { consistency: maxStalenessMs === undefined ? consistency : { oneOf: ['one', 'linearizable'] } };
 }
 
 export function read(bucket: ModelBucket, { op, key, options }: ModelCall): CallOutcome {

@@ -11,8 +11,6 @@ import { SimProcess } from '../world/sim-process.js';
 import { clusterName, subjectPrefix } from './node-services.js';
 import type { SimSite } from './site.js';
 
-export const callTimeoutsMs = [1000, 3000];
-
 /** Throws unless it is an error that the product reports to clients. */
 export function ignoreClientError(error: unknown): undefined {
   if (!isRingraftError(error)) throw error;
@@ -48,7 +46,7 @@ export class ClientProgram {
     const bus = network.connect(name, process);
     if (grants !== undefined) logIn(bus, process.clock, grants);
     if (!site.clients.includes(name)) site.clients.push(name);
-    const options = { clock: process.clock, random: world.fork(), timeoutMs: world.pick(callTimeoutsMs) };
+    const options = { clock: process.clock, random: world.fork(), timeoutMs: world.pick([1000, 3000]) };
     for (;;) {
       const keyClient = isDirect
         ? await connectClient(bus, { cluster: clusterName, ...options }).catch(ignoreClientError)

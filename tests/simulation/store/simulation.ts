@@ -29,6 +29,9 @@ import { StoreWorkloads } from './workloads/workloads.js';
 
 export const defaultStoreKinds = [...defaultClusterKinds, ...serverFaultKinds];
 
+/** A pinned leader stays behind a slow path, where fewer bytes of appends in flight cannot carry the load. */
+const minPinnedWindowBytes = 19_200;
+
 const smallUpkeep = { removals: { maxRecords: 48, maxBytes: 1500 }, minHintsPerPass: 8 };
 
 export class StoreSimulation implements Simulation {
@@ -87,10 +90,11 @@ export class StoreSimulation implements Simulation {
   private createSite(name: string, source: SimSite | undefined, network?: SharedNetwork): SimSite {
     const { world, state: run, trace } = this;
     const drawnSettings = drawNodeSettings(world, run.has('value-files'));
+    const { raft } = drawnSettings;
+    const minInflightAppends = network?.isPinned ? Math.ceil(minPinnedWindowBytes / raft.maxAppendBytes) : 1;
     const settings = {
       ...drawnSettings,
-      // A pinned leader stays behind a slow path, where a smaller window than the default cannot carry the load.
-      ...(network?.isPinned && { raft: { ...drawnSettings.raft, maxInflightAppends: 64 } }),
+      raft: { ...raft, maxInflightAppends: Math.max(raft.maxInflightAppends, minInflightAppends) },
       ...(run.has('value-files') && run.has('bulk') ? { valueLimits: smallValueLimits } : {}),
       cpu: { isContended: run.has('burst') },
       sessions: { ...defaultSessionLimits, maxSessions: world.pick([3, 10_000]), idleMs: run.retentionMs },

@@ -14,7 +14,7 @@ import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
 import { type CallWindow, CheckedCall, mayHaveExpired } from '../checkers/reads.js';
 import { type BucketOracle, describeVersion, formatValue, type OracleVersion } from '../oracle/oracle.js';
-import { type ClientProgram, callTimeoutsMs } from '../program.js';
+import type { ClientProgram } from '../program.js';
 import type { StoreRun } from '../run.js';
 import { coldKey, hotKey, isDeletable, memberKeys, orderKey, pairKeys } from './keys.js';
 
@@ -40,7 +40,7 @@ type IssuedWrite = {
   readonly timelineCount?: number;
   /** In a transaction over several buckets: its write in the bucket that stores the request id, if that is another. */
   primaryWrite?: IssuedWrite;
-  /** Whether that bucket was replaced before the last attempt timed out. A retry is then a new transaction. */
+  /** Whether that bucket was replaced before the last attempt ended. A retry is then a new transaction. */
   hasLostId?: boolean;
 };
 
@@ -57,6 +57,16 @@ type RepeatableRequest = {
 
 const timesApplied = (oracle: BucketOracle, key: string, value: string): number =>
   oracle.versionsOf(key).filter((version) => version.value === value && !version.isRestored).length;
+
+/**
+ * Whether the write's transaction ran both in the bucket that stored its request id and in that bucket's successor. A
+ * node can hold a copy of the request even after the client has its response.
+ */
+function ranInSuccessor({ primaryWrite, call }: IssuedWrite): boolean {
+  const values = [...(primaryWrite?.values ?? [])];
+  const hasRun = (oracle: BucketOracle): boolean => values.some(([key, value]) => timesApplied(oracle, key, value) > 0);
+  return call.site.timelines.some(({ buckets }) => [...buckets.values()].filter(hasRun).length > 1);
+}
 
 /** Whether the error is a definite refusal of the write. */
 const isRefusal = (error: unknown): boolean =>
@@ -192,15 +202,8 @@ export class WriteLoad {
 
   /** Call whenever the request for these writes has ended. */
   recordAttempt(writes: readonly IssuedWrite[]): void {
-    for (const write of writes) {
-      if (write.primaryWrite === undefined) continue;
-      const { era } = write.primaryWrite.call;
-      write.hasLostId = era === undefined;
-      // The client may have sent several copies, and a node can hold one of them until its timeout.
-      this.run.world.schedule(Math.max(...callTimeoutsMs), () => {
-        if (era?.oracle.isRemoved) write.hasLostId = true;
-      });
-    }
+    for (const write of writes)
+      if (write.primaryWrite !== undefined) write.hasLostId = write.primaryWrite.call.era === undefined;
   }
 
   put(
@@ -348,7 +351,7 @@ export class WriteLoad {
    * often.
    */
   checkFinalState(): void {
-    for (const write of this.writes.filter(({ hasLostId }) => hasLostId !== true)) {
+    for (const write of this.writes.filter((issued) => issued.hasLostId !== true && !ranInSuccessor(issued))) {
       const {
         call,
         values,

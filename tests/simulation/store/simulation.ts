@@ -29,8 +29,8 @@ import { StoreWorkloads } from './workloads/workloads.js';
 
 export const defaultStoreKinds = [...defaultClusterKinds, ...serverFaultKinds];
 
-/** A pinned leader stays behind a slow path, where fewer bytes of appends in flight cannot carry the load. */
-const minPinnedWindowBytes = 19_200;
+/** A leader may stay at a slow shared server, where fewer bytes of appends in flight cannot carry the load. */
+const minSharedWindowBytes = 19_200;
 
 const smallUpkeep = { removals: { maxRecords: 48, maxBytes: 1500 }, minHintsPerPass: 8 };
 
@@ -91,7 +91,7 @@ export class StoreSimulation implements Simulation {
     const { world, state: run, trace } = this;
     const drawnSettings = drawNodeSettings(world, run.has('value-files'));
     const { raft } = drawnSettings;
-    const minInflightAppends = network?.isPinned ? Math.ceil(minPinnedWindowBytes / raft.maxAppendBytes) : 1;
+    const minInflightAppends = network ? Math.ceil(minSharedWindowBytes / raft.maxAppendBytes) : 1;
     const settings = {
       ...drawnSettings,
       raft: { ...raft, maxInflightAppends: Math.max(raft.maxInflightAppends, minInflightAppends) },

@@ -44,6 +44,13 @@ const maxSilentSlowTicks = 25;
 const avoidServerMs = 5000;
 /** How long a lane's own server must be free of faults before the lane returns. The node's own load may be the fault. */
 const returnBackoff = new Backoff(60_000, 3_600_000);
+/**
+ * How long the Raft lane does not meet at a server that it has left. A server that is too slow for that lane may be fast
+ * enough for the anchor's client lane, and so stays announced.
+ */
+const meetingBackoff = new Backoff(avoidServerMs, 3_600_000);
+/** A server that has caused no trouble for this long starts again with the shortest time. */
+const meetingBackoffResetMs = 60_000;
 
 const hasNearPeers = ({ nodes }: ClusterMap): boolean =>
   nodes.length > 1 && nodes.every(({ region }) => region === nodes[0]?.region);
@@ -91,6 +98,7 @@ export class LanePlacer {
   private nextAnnounceMs = Number.NEGATIVE_INFINITY;
   private announced: { readonly server: string; readonly untilMs: number } | undefined;
   private frozen: { readonly server: string; readonly untilMs: number; readonly hadRequests: boolean } | undefined;
+  private leftByRaft: { readonly server: string; readonly untilMs: number; readonly repeats: number } | undefined;
 
   /** Start it as soon as the bus is connected, because a broken route may keep a node from finding its cluster. */
   constructor(private readonly deps: LanePlacerDeps) {
@@ -198,12 +206,20 @@ export class LanePlacer {
     const server = placed.lane.server as string;
     const hadRequests = placed.name === 'client' || this.frozen?.hadRequests === true;
     this.frozen = { server, hadRequests, untilMs: clock.nowMs() + avoidServerMs };
+    if (placed.name === 'raft') this.postponeMeetingAt(server);
     logger.warn(
       { server, name: this.probes.nameOf(server), lane: placed.name },
       'a nats-server does not respond: switching to another. Check that server and the network to it',
     );
     this.noteOrigin(placed, server);
     placed.lane.connection?.destroy();
+  }
+
+  private postponeMeetingAt(server: string): void {
+    const nowMs = this.deps.clock.nowMs();
+    const last = this.leftByRaft;
+    const repeats = last?.server === server && nowMs < last.untilMs + meetingBackoffResetMs ? last.repeats + 1 : 0;
+    this.leftByRaft = { server, repeats, untilMs: nowMs + meetingBackoff.delayMs(repeats) };
   }
 
   /** The leaf lane does not return, because a move ends its JetStream consumers. */
@@ -268,7 +284,8 @@ export class LanePlacer {
       placed.origin = undefined;
       if (!doLanesMeet || name !== 'raft') placed.returnCount++;
     }
-    const announced = configured.find(({ server }) => server === this.announced?.server);
+    const avoided = nowMs < (this.leftByRaft?.untilMs ?? 0) ? this.leftByRaft?.server : undefined;
+    const announced = configured.find(({ server }) => server === this.announced?.server && server !== avoided);
     if (doLanesMeet && name === 'raft' && announced !== undefined) return announced;
     if (origin === undefined || (name === 'client' && this.receivesOrderedWrites())) return undefined;
     if (doLanesMeet && !targets.some((target) => target.server === lane.server && !target.isConfigured))

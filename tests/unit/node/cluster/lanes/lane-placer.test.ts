@@ -371,6 +371,22 @@ test('a server that stalls briefly keeps its client lane, and gets the Raft lane
   t.is(site.places('raft'), 'BBB');
 });
 
+test('the Raft lanes stay away twice as long each time that a server stalls again soon after their return', async (t) => {
+  const site = await new Site(packed(3)).start();
+  const secondsAwayAfterStall = async (): Promise<number> => {
+    await site.freeze('B', 400);
+    let seconds = 0;
+    for (; site.places('raft') !== 'BBB' && seconds < 100; seconds++) await site.freeze('', 1000);
+    return seconds;
+  };
+  const secondsAway: number[] = [];
+  for (const calmMs of [0, 0, 0, 61_000]) {
+    await site.clock.advance(calmMs);
+    secondsAway.push(await secondsAwayAfterStall());
+  }
+  t.deepEqual(secondsAway, [5, 10, 20, 5]);
+});
+
 test('no connection is ended if all servers are silent, or the process itself pauses', async (t) => {
   const site = await new Site(packed(3)).start();
   await site.freeze('ABC', 1500);

@@ -97,7 +97,7 @@ test('a 50|50 partition heals within 30 periods without further deaths', async (
 for (const [nodeCount, cutOffCount, maxPeriods] of [
   [20, 10, 16],
   [48, 3, 50],
-]) {
+] as const) {
   test(`facts that changed while ${cutOffCount} of ${nodeCount} nodes were cut off are known to all within ${maxPeriods} periods of the healing`, async (t) => {
     for (const seed of [1, 2, 3]) {
       const cluster = await GossipCluster.started(seed, nodeCount);

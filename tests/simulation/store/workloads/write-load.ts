@@ -13,7 +13,13 @@ import type { WriteOptions } from '../../../../src/client/core/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
 import { type CallWindow, CheckedCall, mayHaveExpired } from '../checkers/reads.js';
-import { type BucketOracle, describeVersion, formatValue, type OracleVersion } from '../oracle/oracle.js';
+import {
+  type BucketOracle,
+  describeVersion,
+  formatValue,
+  type OracleVersion,
+  type Timeline,
+} from '../oracle/oracle.js';
 import type { ClientProgram } from '../program.js';
 import type { StoreRun } from '../run.js';
 import { coldKey, hotKey, isDeletable, memberKeys, orderKey, pairKeys } from './keys.js';
@@ -58,14 +64,21 @@ type RepeatableRequest = {
 const timesApplied = (oracle: BucketOracle, key: string, value: string): number =>
   oracle.versionsOf(key).filter((version) => version.value === value && !version.isRestored).length;
 
+const timesAppliedIn = ({ buckets }: Timeline, { values }: IssuedWrite): number =>
+  [...buckets.values()]
+    .flatMap((oracle) => [...values].map(([key, value]) => timesApplied(oracle, key, value)))
+    .reduce((sum, count) => sum + count, 0);
+
 /**
- * Whether the write's transaction ran both in the bucket that stored its request id and in that bucket's successor. A
- * node can hold a copy of the request even after the client has its response.
+ * Whether the write's transaction ran again, and whole, in the successor of the bucket that stored its request id. A node
+ * can hold a copy of the request even after the client has its response. The primary write's own check allows one run in
+ * each bucket.
  */
-function ranInSuccessor({ primaryWrite, call }: IssuedWrite): boolean {
-  const values = [...(primaryWrite?.values ?? [])];
-  const hasRun = (oracle: BucketOracle): boolean => values.some(([key, value]) => timesApplied(oracle, key, value) > 0);
-  return call.site.timelines.some(({ buckets }) => [...buckets.values()].filter(hasRun).length > 1);
+function ranInSuccessor(write: IssuedWrite): boolean {
+  return write.call.site.timelines.some((timeline) => {
+    const runs = write.primaryWrite === undefined ? 0 : timesAppliedIn(timeline, write.primaryWrite);
+    return runs > 1 && timesAppliedIn(timeline, write) === runs;
+  });
 }
 
 /** Whether the error is a definite refusal of the write. */

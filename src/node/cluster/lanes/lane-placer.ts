@@ -48,7 +48,7 @@ const returnBackoff = new Backoff(60_000, 3_600_000);
  * How long the Raft lane does not meet at a server that it has left. A server that is too slow for that lane may be fast
  * enough for the anchor's client lane, and so stays announced.
  */
-const meetingBackoff = new Backoff(avoidServerMs, 3_600_000);
+const meetingBackoff = new Backoff(avoidServerMs, 300_000);
 /** A server that has caused no trouble for this long starts again with the shortest time. */
 const meetingBackoffResetMs = 60_000;
 
@@ -98,7 +98,8 @@ export class LanePlacer {
   private nextAnnounceMs = Number.NEGATIVE_INFINITY;
   private announced: { readonly server: string; readonly untilMs: number } | undefined;
   private frozen: { readonly server: string; readonly untilMs: number; readonly hadRequests: boolean } | undefined;
-  private leftByRaft: { readonly server: string; readonly untilMs: number; readonly repeats: number } | undefined;
+  /** The servers that the Raft lane has recently left for their silence. */
+  private readonly postponedMeetings = new Map<string, { readonly untilMs: number; readonly repeats: number }>();
 
   /** Start it as soon as the bus is connected, because a broken route may keep a node from finding its cluster. */
   constructor(private readonly deps: LanePlacerDeps) {
@@ -217,9 +218,11 @@ export class LanePlacer {
 
   private postponeMeetingAt(server: string): void {
     const nowMs = this.deps.clock.nowMs();
-    const last = this.leftByRaft;
-    const repeats = last?.server === server && nowMs < last.untilMs + meetingBackoffResetMs ? last.repeats + 1 : 0;
-    this.leftByRaft = { server, repeats, untilMs: nowMs + meetingBackoff.delayMs(repeats) };
+    const { postponedMeetings } = this;
+    for (const [id, { untilMs }] of postponedMeetings)
+      if (nowMs >= untilMs + meetingBackoffResetMs) postponedMeetings.delete(id);
+    const repeats = (postponedMeetings.get(server)?.repeats ?? -1) + 1;
+    postponedMeetings.set(server, { repeats, untilMs: nowMs + meetingBackoff.delayMs(repeats) });
   }
 
   /** The leaf lane does not return, because a move ends its JetStream consumers. */
@@ -284,8 +287,9 @@ export class LanePlacer {
       placed.origin = undefined;
       if (!doLanesMeet || name !== 'raft') placed.returnCount++;
     }
-    const avoided = nowMs < (this.leftByRaft?.untilMs ?? 0) ? this.leftByRaft?.server : undefined;
-    const announced = configured.find(({ server }) => server === this.announced?.server && server !== avoided);
+    const announced = configured.find(
+      ({ server }) => server === this.announced?.server && nowMs >= (this.postponedMeetings.get(server)?.untilMs ?? 0),
+    );
     if (doLanesMeet && name === 'raft' && announced !== undefined) return announced;
     if (origin === undefined || (name === 'client' && this.receivesOrderedWrites())) return undefined;
     if (doLanesMeet && !targets.some((target) => target.server === lane.server && !target.isConfigured))

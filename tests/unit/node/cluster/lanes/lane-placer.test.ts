@@ -387,6 +387,21 @@ test('the Raft lanes stay away twice as long each time that a server stalls agai
   t.deepEqual(secondsAway, [5, 10, 20, 5]);
 });
 
+test('that wait grows although other servers stall in between, and does not prevent an escape to the server', async (t) => {
+  const site = await new Site(packed(3)).start();
+  for (const awayMs of [6000, 11_000]) {
+    await site.freeze('B', 400);
+    await site.freeze(site.places('raft').charAt(0), 400);
+    await site.freeze('', awayMs);
+    t.is(site.places('raft'), 'BBB');
+  }
+  await site.freeze('B', 400);
+  await site.freeze('', 11_000);
+  t.false(site.places('raft').includes('B'));
+  await site.delay({ AC: Infinity, CA: Infinity }, 5000);
+  t.is(site.places('raft'), 'BBB');
+});
+
 test('no connection is ended if all servers are silent, or the process itself pauses', async (t) => {
   const site = await new Site(packed(3)).start();
   await site.freeze('ABC', 1500);

@@ -32,6 +32,8 @@ export const defaultStoreKinds = [...defaultClusterKinds, ...serverFaultKinds];
 /** A leader may stay at a slow shared server, where fewer bytes of appends in flight cannot carry the load. */
 const minSharedWindowBytes = 19_200;
 
+const unblockMistakesAfterMs = 60_000;
+
 const smallUpkeep = { removals: { maxRecords: 48, maxBytes: 1500 }, minHintsPerPass: 8 };
 
 export class StoreSimulation implements Simulation {
@@ -172,6 +174,10 @@ export class StoreSimulation implements Simulation {
     await world.runUntil(world.nowMs + 1000);
     // The remaining mistakes mostly wait, and the full load would make that the costliest part of the run.
     for (const site of sites) site.loadShare = 0.1;
+    // Some mistakes wait until a dead node is replaced, which a replication factor of 5 can prevent.
+    world.schedule(unblockMistakesAfterMs, () => {
+      if (operator.isMakingMistakes) for (const site of sites) site.unblockSettling();
+    });
     await untilOperator(() => !operator.isMakingMistakes, 'has an opportunity for each mistake');
     await operator.oldMachines?.untilWithdrawn(finalChecks);
     await this.brokenPaths?.runLastingFault(finalChecks);

@@ -28,7 +28,7 @@ function tableOf(heading: string): readonly (readonly string[])[] {
     .map((row) => cellsOf(row).slice(1));
 }
 
-/** Levels 1 to 16. A new release adds its level; no line is ever edited. */
+/** Levels 1 to 17. A new release adds its level; no line is ever edited. */
 const released = [
   '',
   'levelInRecords valueChecksums durableOutcomes',
@@ -51,6 +51,7 @@ const released = [
     'keptTtls wildcardFilters mirrorSplits largeMaps',
   'scopedSubjects writeStamps packedLeaders receivers callOrder branchDigests pinnedListings versionTraits ' +
     'declaredBuckets',
+  'jointQuorums applicationSessions passGrace stalledDisks cutOffLeaders sparseKeepalives',
 ];
 
 test('released levels keep the features that they had at their release', (t) => {

@@ -27,6 +27,10 @@ test('keys, values and TTLs of a bucket are read, and deleted keys are not', asy
     const response = await requests.request(`$JS.API.STREAM.CREATE.KV_${bucket}`, Buffer.from(JSON.stringify(config)));
     t.falsy(JSON.parse(response.payload.toString()).error);
   };
+  const put = async (key: string, value: Buffer) => {
+    const response = await requests.request(`$KV.sessions.${key}`, value);
+    t.falsy(JSON.parse(response.payload.toString()).error);
+  };
   const read = async (bucket: string) => {
     const entries: JetStreamEntry[] = [];
     for await (const entry of readJetStreamBucket(options, bucket)) entries.push(entry);
@@ -39,10 +43,10 @@ test('keys, values and TTLs of a bucket are read, and deleted keys are not', asy
   await create('sessions', lifeMs);
   const before = Date.now();
   const bytes = Buffer.from([0, 255, 13, 10]);
-  await requests.request('$KV.sessions.a.b', Buffer.from('old'));
-  for (let at = 0; at < 3000; at++) await requests.request(`$KV.sessions.k${at}`, bytes);
-  await requests.request('$KV.sessions.a.b', Buffer.from('new'));
-  await requests.request('$KV.sessions.gone', Buffer.from('x'));
+  await put('a.b', Buffer.from('old'));
+  for (let at = 0; at < 3000; at++) await put(`k${at}`, bytes);
+  await put('a.b', Buffer.from('new'));
+  await put('gone', Buffer.from('x'));
   // A flush would show only that the server has read the message. The acknowledgement shows that it is stored.
   await new Promise((resolve) => {
     const replyTo = bus.newInbox();

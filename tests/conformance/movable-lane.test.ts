@@ -237,11 +237,12 @@ test('a search among many addresses causes no process warning', async (t) => {
 });
 
 test('a spare whose server is shutting down is given up before the server closes it', async (t) => {
-  const { b, node } = await setUp(t);
-  await node.refillUntil('there is a spare', () => node.spareAt(b.id) !== undefined);
+  // `a` has one address of `b`. A second connection could still be logging in, and nats-server would never tell that one.
+  const { a, b } = await setUp(t);
+  await a.refillUntil('there is a spare', () => a.spareAt(b.id) !== undefined);
   b.server.enterLameDuckMode();
-  await until('there is no spare', () => node.spareAt(b.id) === undefined);
-  t.false(await node.raft.moveTo([{ server: b.id }]));
+  await until('there is no spare', () => a.spareAt(b.id) === undefined);
+  t.false(await a.raft.moveTo([{ server: b.id }]));
 });
 
 test('a lane joins the announced server, and leaves it when it freezes', async (t) => {

@@ -4,10 +4,12 @@
  * Method: `kvctl` sets up and runs the cluster, leaders are moved and one is killed meanwhile, and the subscribers are
  * clients of the `nats` package.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NatsConnection } from 'nats';
 import t from '#tap';
 import { readState } from '../../../src/tools/local-cluster/state.js';
+import { succeeded } from '../../support/nats/succeeded.js';
 import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
 import { until } from '../../support/until.js';
 
@@ -61,7 +63,7 @@ t.test('each change reaches the subscribers that it concerns', async (t) => {
   const first = await write(shop, 'put', 'eu.17', 'two chairs');
   const second = await write(shop, 'put', 'a blank', 'x');
   await write(shop, 'put', 'short', 'x');
-  await shop.request('kv.touch.orders', '{"key":"short","ttlMs":200}', { timeout: 6000 });
+  await succeeded(shop.request('kv.touch.orders', '{"key":"short","ttlMs":200}', { timeout: 6000 }));
   const last = await write(shop, 'del', 'eu.17');
   for (const key of ['office.1', 'web.1']) await done('-b', 'carts', 'put', key, 'x');
   await done('put', 'silent', 'x');
@@ -105,7 +107,7 @@ t.test('an application may neither listen to other buckets nor announce anything
   })();
   for (const subject of ['kv-changed.orders.eu.17', 'kv-changed.orders']) shop.publish(subject, '{"op":"del"}');
   // NATS does not check whether a user may publish to its reply subject.
-  await shop.request('kv.put.orders', '{"key":"quiet","value":"{}"}', { timeout: 6000 });
+  await succeeded(shop.request('kv.put.orders', '{"key":"quiet","value":"{}"}', { timeout: 6000 }));
   for (const subject of ['kv.get.orders.quiet', '$SRV.PING'])
     shop.publish(subject, '', { reply: 'kv-changed.orders.x' });
   for (const subject of ['kv-changed.>', 'kv-changed.carts.>', 'kv-changed.*.eu']) {

@@ -3,6 +3,7 @@
  * up --secure` runs it, and the users are plain clients of the `nats` package. Every refusal is paired with the same
  * request from a user who is allowed.
  */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -22,6 +23,7 @@ import { collect } from '../../support/collect.js';
 import type { RunResult } from '../../support/kvctl.js';
 import { findNatsBinary } from '../../support/nats/nats-server.js';
 import { publishVerdict, subscribeVerdict } from '../../support/nats/permission-verdicts.js';
+import { succeeded } from '../../support/nats/succeeded.js';
 import { freePortWithLeaf, SecureCluster } from '../../support/real-cluster/secure-cluster.js';
 import { until } from '../../support/until.js';
 import { errorTexts } from '../../support/wordings.js';
@@ -58,7 +60,7 @@ t.test('an administrator uses kvctl with its configuration, and without: the loc
 
 t.test('an application reads and writes its own bucket, in both forms, and no other', async (t) => {
   const shop = await client('app-shop');
-  await sendRequest(shop, 'kv.put.orders.a', 'one');
+  await succeeded(sendRequest(shop, 'kv.put.orders.a', 'one'));
   t.equal(textOf(await sendRequest(shop, 'kv.get.orders.a')), 'one');
   t.match(JSON.parse(textOf(await sendRequest(shop, 'kv.put.orders', '{"key":"b","value":"two"}'))), { key: 'b' });
   t.match(JSON.parse(textOf(await sendRequest(shop, 'kv.get.orders', '{"key":"b"}'))), { value: 'two' });
@@ -87,7 +89,7 @@ t.test('an application reads and writes its own bucket, in both forms, and no ot
 t.test('an application with a key prefix lists and counts exactly its own keys', async (t) => {
   t.equal((await as('admin', '-b', 'carts', 'put', 'webshop.1', 'not of web')).code, 0);
   const web = await client('app-web');
-  await sendRequest(web, 'kv.put.carts.web.3.a', 'own');
+  await succeeded(sendRequest(web, 'kv.put.carts.web.3.a', 'own'));
   const { items, more } = JSON.parse(textOf(await sendRequest(web, 'kv.scan.carts.web.>')));
   t.strictSame(
     items.map(({ key }: { key: string }) => key),
@@ -95,12 +97,12 @@ t.test('an application with a key prefix lists and counts exactly its own keys',
   );
   t.notOk(more);
   t.equal(textOf(await sendRequest(web, 'kv.count.carts.web.>')), '2');
-  await sendRequest(web, 'kv.del.carts.web.3.a');
+  await succeeded(sendRequest(web, 'kv.del.carts.web.3.a'));
 });
 
 t.test('an application with a key prefix has the keys below it, and no body that could name another', async (t) => {
   const web = await client('app-web');
-  await sendRequest(web, 'kv.put.carts.web.2', 'own');
+  await succeeded(sendRequest(web, 'kv.put.carts.web.2', 'own'));
   t.equal(textOf(await sendRequest(web, 'kv.get.carts.web.1')), 'mine');
   const { items } = JSON.parse(textOf(await sendRequest(web, 'kv.scan.carts.web.2')));
   t.strictSame(
@@ -199,16 +201,16 @@ t.test(
   async (t) => {
     const [web, admin] = [await client('app-web'), await client('admin')];
     const lease = 'office.{t}';
-    await sendRequest(admin, 'kv.grant.carts', JSON.stringify({ key: lease, ttlMs: 3_600_000 }));
+    await succeeded(sendRequest(admin, 'kv.grant.carts', JSON.stringify({ key: lease, ttlMs: 3_600_000 })));
     const attaching = headers();
     attaching.set('Kv-Lease', lease);
-    await web.request('kv.put.carts.web.{t}', 'own', { timeout, headers: attaching });
+    await succeeded(web.request('kv.put.carts.web.{t}', 'own', { timeout, headers: attaching }));
     t.match(JSON.parse(textOf(await sendRequest(admin, 'kv.lease.carts', JSON.stringify({ key: lease })))), {
       keys: ['web.{t}'],
     });
     for (const verb of ['lease', 'renew', 'revoke'])
       await t.rejects(sendRequest(web, `kv.${verb}.carts.${lease}`), refused, verb);
-    await sendRequest(admin, `kv.revoke.carts.${lease}`);
+    await succeeded(sendRequest(admin, `kv.revoke.carts.${lease}`));
     t.equal(textOf(await sendRequest(web, 'kv.exists.carts.web.{t}')), 'false');
   },
 );
@@ -274,7 +276,7 @@ t.test('two applications do not hear each other, not even when one names the inb
   t.match(await subscribeVerdict(web, '_INBOX.app.shop.>'), 'PERMISSIONS_VIOLATION');
   const spied: string[] = [];
   web.subscribe('_INBOX.app.web.>', { callback: (_, message) => spied.push(textOf(message)) });
-  await sendRequest(shop, 'kv.put.orders.private', 'for shop only');
+  await succeeded(sendRequest(shop, 'kv.put.orders.private', 'for shop only'));
   for (let at = 0; at < 10; at++) t.equal(textOf(await sendRequest(shop, 'kv.get.orders.private')), 'for shop only');
   await sendRequest(web, 'kv.get.carts.web.1');
   await web.flush();
@@ -289,7 +291,7 @@ t.test('two applications do not hear each other, not even when one names the inb
 t.test('no response goes to an internal subject, so that no node acts on behalf of an application', async (t) => {
   const [shop, node] = [await client('app-shop'), await client('cluster')];
   const order = '{"op":"status","from":"an application"}';
-  await sendRequest(shop, 'kv.put.orders.order', order);
+  await succeeded(sendRequest(shop, 'kv.put.orders.order', order));
   const received: string[] = [];
   node.subscribe('_kv.main.>', { callback: (_, message) => received.push(textOf(message)) });
   await node.flush();

@@ -3,6 +3,7 @@
  * that package over JetStream, and with `ringraft/kv` over a real cluster and connections from both release lines of
  * the NATS client.
  */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,6 +16,7 @@ import { Base64KeyCodec, Kvm, NoopKvCodecs } from '../../../src/client/nats-kv/i
 import { type AnyKv, kvChecks } from '../../support/checks/kv-checks.js';
 import { readyCluster } from '../../support/cluster.js';
 import { collect } from '../../support/collect.js';
+import { succeeded } from '../../support/nats/succeeded.js';
 import { warningWith } from '../../support/warnings.js';
 
 const streams = mkdtempSync(join(tmpdir(), 'ringraft-streams-'));
@@ -173,7 +175,7 @@ t.test('many keys arrive page by page, and the caller can stop early', async (t)
   const ops = Array.from({ length: 1000 }, (_, at) => ({ op: 'put', value: 'x', key: `k.${at}` }));
   for (let first = 0; first < count; first += 1000) {
     const batch = ops.slice(0, count - first).map((op, at) => ({ ...op, key: `k.${first + at}` }));
-    await old.request('kv.batch.many', JSON.stringify({ ops: batch }), { timeout: 60_000 });
+    await succeeded(old.request('kv.batch.many', JSON.stringify({ ops: batch }), { timeout: 60_000 }));
   }
   t.equal(new Set(await collect(kv.keys())).size, count);
   const some = await kv.keys('k.>');

@@ -134,7 +134,7 @@ t.test('the NATS API serves history in all its forms', async (t) => {
     return { text: response.payload.toString(), headers: response.headers ?? {} };
   };
   const first = Number((await sendRequest('kv.put.notes.api', 'one')).headers['Kv-Revision']);
-  await sendRequest('kv.append.notes.api', ' two');
+  t.notOk((await sendRequest('kv.append.notes.api', ' two')).headers['Nats-Service-Error']);
   const raw = await sendRequest('kv.history.notes.api');
   t.match(JSON.parse(raw.text), [{ op: 'put', revision: first, value: 'one' }, { value: 'one two' }]);
   t.match(JSON.parse((await sendRequest('kv.history.notes', '{"key":"api"}')).text), {

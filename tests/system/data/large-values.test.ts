@@ -2,6 +2,7 @@
  * Goal: a value of 1 MiB passes through every API and every way of copying data, with the `max_payload` that kvctl
  * configures. Method: a real cluster, a second one as the target of restores and mirrors, and values that do not compress.
  */
+
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect as connectNats } from 'nats';
@@ -13,6 +14,7 @@ import type { TestCluster } from '../../support/cluster.js';
 import { readyCluster } from '../../support/cluster.js';
 import { collect } from '../../support/collect.js';
 import { leafListen } from '../../support/nats/nats-server.js';
+import { succeeded } from '../../support/nats/succeeded.js';
 import { digestOf, largeBuckets, largeValue, mebibyte } from '../../support/real-cluster/large-values.js';
 import { isFollowing, untilMirror } from '../../support/real-cluster/mirror-status.js';
 import { until } from '../../support/until.js';
@@ -53,9 +55,9 @@ async function contentOf(on: TestCluster, bucket: string): Promise<readonly stri
 
 for (const name of names) {
   t.test(`${name}: the NATS API`, async (t) => {
-    await sendRequest(`kv.put.${name}.api`, first);
+    await succeeded(sendRequest(`kv.put.${name}.api`, first));
     t.equal(digestOf((await sendRequest(`kv.get.${name}.api`)).data), one);
-    await sendRequest(`kv.put.${name}`, JSON.stringify({ key: 'api', valueB64: second.toString('base64') }));
+    await succeeded(sendRequest(`kv.put.${name}`, JSON.stringify({ key: 'api', valueB64: second.toString('base64') })));
     type Shown = { readonly valueB64: string };
     type Response = Shown & Record<'items' | 'events' | 'versions', Shown[]>;
     const json = async (operation: string, body: object) =>
@@ -76,7 +78,7 @@ for (const name of names) {
       message: /most 1048576 bytes$/,
       happened: 'no',
     });
-    await sendRequest(`kv.del.${name}.api`);
+    await succeeded(sendRequest(`kv.del.${name}.api`));
   });
 
   t.test(`${name}: the TypeScript client`, async (t) => {

@@ -3,6 +3,7 @@
  * added. Method: the unmodified clients of the `nats` package against a real cluster; their results are compared with
  * those from JetStream.
  */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -16,6 +17,7 @@ import {
 } from 'nats';
 import t from '#tap';
 import { TestCluster } from '../../support/cluster.js';
+import { succeeded } from '../../support/nats/succeeded.js';
 
 const buckets = [
   { name: 'orders', id: 1, history: 3 },
@@ -103,7 +105,7 @@ t.test('a write through the domain is read on the public subjects, and the other
   const response = await request('kv.get.orders.a.b');
   t.equal(response.string(), 'from JetStream');
   t.equal(response.headers?.get('Kv-Revision'), String(revision));
-  await request('kv.put.orders.a.b', 'from Ringraft');
+  await succeeded(request('kv.put.orders.a.b', 'from Ringraft'));
   t.equal((await kv.get('a.b'))?.string(), 'from Ringraft');
 });
 

@@ -4,6 +4,7 @@
  * Method: one script of bare pull requests against both kinds of server, and the ordered consumers of both release lines of
  * the JavaScript client against a real cluster.
  */
+
 import { jetstream } from '@nats-io/jetstream';
 import { Kvm } from '@nats-io/kv';
 import { connect as connectNew } from '@nats-io/transport-node';
@@ -11,6 +12,7 @@ import { type Consumer, connect, createInbox, type Msg, type NatsConnection } fr
 import t from '#tap';
 import { collect } from '../../support/collect.js';
 import { type ComparedServer, startJetStream, startRingraft } from '../../support/jetstream-comparison/servers.js';
+import { succeeded } from '../../support/nats/succeeded.js';
 import { until } from '../../support/until.js';
 import { logLines } from '../../support/wordings.js';
 
@@ -160,7 +162,7 @@ async function transcriptOfPhpAndElixir(nats: NatsConnection): Promise<Record<st
     (await call('STREAM.CREATE.KV_users', stream)).error,
     (await call('STREAM.CREATE.KV_users', stream)).error,
   ];
-  for (const key of ['a', 'b', 'c']) await nats.request(`$KV.users.${key}`, key, { timeout });
+  for (const key of ['a', 'b', 'c']) await succeeded(nats.request(`$KV.users.${key}`, key, { timeout }));
 
   await create(
     'CREATE.KV_users.php',
@@ -194,7 +196,7 @@ async function transcriptOfPhpAndElixir(nats: NatsConnection): Promise<Record<st
     max_deliver: 1,
   };
   seen.watcher = (await create('DURABLE.CREATE.KV_users.watcher', { ...durable, max_ack_pending: -1 })).name;
-  await nats.request('$KV.users.d', 'd', { timeout });
+  await succeeded(nats.request('$KV.users.d', 'd', { timeout }));
   seen.watched = (await collect(watcher)).map(({ subject }) => subject);
   seen.unwatched = (await call('CONSUMER.DELETE.KV_users.watcher', {})).error;
   return seen;

@@ -2,9 +2,11 @@
  * Goal: raw JetStream requests get nats-server's defaults, fields and errors. Method: the same expectations hold for three
  * nodes and, if the installed nats-server is 2.15 or newer, for its own JetStream.
  */
+
 import { connect, createInbox, headers as makeHeaders, type NatsConnection } from 'nats';
 import t from '#tap';
 import { startJetStream, startRingraft } from '../../support/jetstream-comparison/servers.js';
+import { succeeded } from '../../support/nats/succeeded.js';
 import { until } from '../../support/until.js';
 
 type Headers = Record<string, string>;
@@ -12,7 +14,7 @@ type Json = ReturnType<typeof JSON.parse>;
 
 const timeout = 60_000;
 
-function doorOf(connection: NatsConnection) {
+function doorOf(connection: NatsConnection, serverLog = (): string => '') {
   const optionsOf = (given: Headers) => {
     const headers = makeHeaders();
     for (const [name, value] of Object.entries(given)) headers.set(name, value);
@@ -23,15 +25,17 @@ function doorOf(connection: NatsConnection) {
   const sendRequest = async (subject: string, body: object = {}, headers: Headers = {}): Promise<Json> =>
     (await send(`$JS.API.${subject}`, JSON.stringify(body), headers)).json();
   /** The sequence or the status of each response to a direct get, and after a slash the number of pending messages. */
-  async function get(rest: string, query: object, attemptsLeft = 20): Promise<string> {
+  async function get(rest: string, query: object, mayRetry = true): Promise<string> {
     const reply = createInbox();
     const subscription = connection.subscribe(reply, { timeout });
     connection.publish(`$JS.API.DIRECT.GET.KV_${rest}`, JSON.stringify(query), { reply });
     const seen: string[] = [];
     for await (const { headers } of subscription) {
-      // A JetStream request cannot name a timeout, and a busy machine can exceed that of the search or of one page.
-      if (/^(TIMEOUT|NO_LEADER):/.test(headers?.description ?? '') && attemptsLeft > 1)
-        return get(rest, query, attemptsLeft - 1);
+      // A JetStream request cannot name a timeout, and a busy machine can exceed the 4 s of a search, or cause an election.
+      if (/^(TIMEOUT|NO_LEADER):/.test(headers?.description ?? '')) {
+        t.comment(`${rest} ${JSON.stringify(query)}: ${headers?.description}\n${serverLog()}`);
+        if (mayRetry) return get(rest, query, false);
+      }
       const pending = headers?.get('Nats-Num-Pending');
       seen.push(`${headers?.code ? `(${headers.code})` : headers?.get('Nats-Sequence')}${pending && `/${pending}`}`);
       if (headers?.code || !pending) break;
@@ -42,6 +46,8 @@ function doorOf(connection: NatsConnection) {
     connection,
     sendRequest,
     put: async (target: string, value: string, headers: Headers = {}): Promise<Json> =>
+      (await succeeded(send(`$KV.${target}`, value, headers))).json(),
+    tryPut: async (target: string, value: string, headers: Headers): Promise<Json> =>
       (await send(`$KV.${target}`, value, headers)).json(),
     create: (bucket: string, config: object = {}) =>
       sendRequest(`STREAM.CREATE.KV_${bucket}`, {
@@ -69,13 +75,15 @@ async function open({ url }: { readonly url: string }): Promise<NatsConnection> 
 
 const ringraft = await startRingraft(t);
 const connection = await open(ringraft);
-const ours = doorOf(connection);
+const { cluster } = ringraft;
+const client = await cluster.client();
+const ours = doorOf(connection, () => cluster.nodeIds.map((id) => cluster.logOf(id).slice(-2000)).join('\n'));
 const isRecent = Number(connection.info?.version.split('.')[1]) >= 15;
 const apis = { Ringraft: ours, ...(isRecent && { JetStream: doorOf(await open(await startJetStream(t))) }) };
 
 const fieldsOf = (object: object): string => Object.keys(object).sort().join(' ');
 
-for (const [server, { connection, sendRequest, put, create, consume, last, get }] of Object.entries(apis)) {
+for (const [server, { connection, sendRequest, put, tryPut, create, consume, last, get }] of Object.entries(apis)) {
   t.test(`${server}: a stream has the fields that strict clients know`, async (t) => {
     t.equal(fieldsOf(await create('b')), 'config created did_create state ts type');
     for (const key of ['a.1', 'a.2', 'b.1', 'a.1', 'c', 'a.2']) await put(`b.${key}`, 'v');
@@ -179,8 +187,8 @@ for (const [server, { connection, sendRequest, put, create, consume, last, get }
   t.test(`${server}: the headers of a write have their effect`, async (t) => {
     const error = { code: 400, err_code: 10071, description: 'wrong last sequence: 5' };
     const expecting = { 'Nats-Expected-Last-Subject-Sequence': '18446744073709551615' };
-    t.strictSame(await put('b.c', 'v', expecting), { error, stream: 'KV_b', seq: 0 });
-    t.has(await put('b.c', 'v', { 'Nats-Rollup': 'some' }), { error: { err_code: 10111 } });
+    t.strictSame(await tryPut('b.c', 'v', expecting), { error, stream: 'KV_b', seq: 0 });
+    t.has(await tryPut('b.c', 'v', { 'Nats-Rollup': 'some' }), { error: { err_code: 10111 } });
     t.has(await put('b.c', 'v', { 'Nats-Rollup': 'sub', 'Nats-Required-Api-Level': '1' }), { seq: 7 });
     t.equal(await get('b', { next_by_subj: '$KV.b.c' }), '7');
     await put('b.c', 'v', { 'Nats-TTL': '1h0m30s' });
@@ -223,10 +231,10 @@ for (const [server, { connection, sendRequest, put, create, consume, last, get }
 }
 
 t.test('a write cannot name other keys than that of its subject', async (t) => {
-  t.has(await ours.put('b.c', 'v', { 'Nats-Rollup': 'all' }), { error: { err_code: 10111 } });
+  t.has(await ours.tryPut('b.c', 'v', { 'Nats-Rollup': 'all' }), { error: { err_code: 10111 } });
   const expecting = { 'Nats-Expected-Last-Subject-Sequence': '3' };
   const other = { ...expecting, 'Nats-Expected-Last-Subject-Sequence-Subject': '$KV.b.b.1' };
-  t.has(await ours.put('b.c', 'v', other), { error: { err_code: 10003 } });
+  t.has(await ours.tryPut('b.c', 'v', other), { error: { err_code: 10003 } });
 });
 
 t.test('the subject of a get matches no more keys than a permission for it would', async (t) => {
@@ -238,7 +246,6 @@ t.test('the subject of a get matches no more keys than a permission for it would
 
 t.test('a get with wildcards omits a key with a line break', async (t) => {
   await ours.create('broken');
-  const client = await ringraft.cluster.client();
   for (const key of ['a', 'line\nbreak', 'b', 'last\nline']) await client.put('broken', key, 'v');
   t.equal(await ours.get('broken', { batch: 9, seq: 1 }), '1/1 3/0 (204)/0');
   t.equal(await ours.get('broken', { last_by_subj: '>' }), '3');
@@ -246,12 +253,13 @@ t.test('a get with wildcards omits a key with a line break', async (t) => {
 
 t.test('a batch ends at 4 MiB, and multi_last at 1,024 keys', async (t) => {
   await ours.create('large');
-  for (const key of 'abcdefghij') await ours.put(`large.${key}`, 'x'.repeat(500_000));
+  // Unlike a JetStream write, the client's can wait for as long as a busy machine needs.
+  for (const key of 'abcdefghij') await client.put('large', key, 'x'.repeat(500_000));
   t.match(await ours.get('large', { batch: 99, seq: 1 }), /^1\/9 .* 9\/1 \(204\)\/1$/);
   // The versions that fill the memory first are all superseded.
-  for (const key of 'abcdefghi') await ours.put(`large.${key}`, 'small');
+  for (const key of 'abcdefghi') await client.put('large', key, 'small');
   t.equal(await ours.get('large', { multi_last: ['>'], up_to_seq: 19, batch: 2 }), '10/9 11/8 (204)/8');
-  await Promise.all(Array.from({ length: 1025 }, (_, at) => ours.put(`large.many.${at}`, '')));
+  await Promise.all(Array.from({ length: 1025 }, (_, at) => client.put('large', `many.${at}`, '')));
   t.equal(await ours.get('large', { multi_last: ['$KV.large.many.*'] }), '(413)');
   t.equal(await ours.get('large', { last_by_subj: '$KV.large.*' }), '19');
 });

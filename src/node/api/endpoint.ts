@@ -67,8 +67,11 @@ export type PreparedRequest = {
   | { readonly wait: (context: RequestContext, request: LongPollHandle) => void }
 );
 
-/** Returns the request's bucket as the node's map has it, without waiting. */
-export type FindBucket = () => MapBucket | undefined;
+/**
+ * Returns the request's bucket as the node's map has it, without waiting. `majority` is the number of replicas that have a
+ * committed write, in the shard with the fewest.
+ */
+export type FindBucket = () => (MapBucket & { readonly majority: number }) | undefined;
 
 export type ApiEndpoint = {
   readonly name: string;

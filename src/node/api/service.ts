@@ -30,7 +30,6 @@ import {
   atMostOnceHeader,
   type ClusterMap,
   featureLevelOf,
-  findLiveBucket,
   keyBatchHeader,
   nodeHeader,
   type OperationResult,
@@ -62,6 +61,7 @@ import { forbiddenReplyReason } from './lost-writes.js';
 import { type ParsedOperation, usualMissError } from './operations.js';
 import { isCountingFind } from './ranges/find.js';
 import {
+  findBucketIn,
   parseSubjectTarget,
   peekFields,
   prepareRequest,
@@ -359,7 +359,7 @@ class KvService implements Service {
       const prepared =
         preparePlainRequest(endpoint, target, message) ??
         prepareRequest(endpoint, target, received.form, message, waitedMs, () =>
-          findLiveBucket(this.currentMap?.().buckets ?? [], bucket),
+          findBucketIn(this.currentMap?.(), bucket),
         );
       const refusal = prepared.hasSession ? this.sessionRefusal(bucket) : undefined;
       if (refusal !== undefined) throw refusal;

@@ -44,8 +44,6 @@ export type Door = {
   readonly acceptedNames?: (op: ModelOp) => Promise<readonly string[]>;
   /** The wire format has numbers in place of names, so a refusal cannot name an unknown field. */
   readonly hasNumericFields?: boolean;
-  /** The client omits `keepTtl: false`, so a leaderless bucket does not refuse it. */
-  readonly omitsFalseKeepTtl?: boolean;
   readonly send: (call: ModelCall) => Promise<CallOutcome>;
 };
 

@@ -324,7 +324,6 @@ export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 
   return {
     kvctl: {
       name: 'kvctl',
-      omitsFalseKeepTtl: true,
       ops: [...keyOps, ...multiKeyOps, ...findOps, 'find.where', 'txn', ...partsOf('txn'), ...adminOps],
       names,
       unsupportedOptions,

@@ -46,6 +46,7 @@ const raftOnlyOptions: readonly OptionName[] = [
   'requestId',
   'revision',
   'purge',
+  'keepTtl',
   'maxStalenessMs',
   'lease',
   'leaseRevision',
@@ -58,8 +59,7 @@ export const contextPrefix = (bucket: string, key: string): string => `context $
 function checkedKind(bucket: ModelBucket, { op, options }: ModelCall): string {
   const { merge = 'siblings' } = bucket.settings;
   const { field, consistency, readQuorum = 1, writeQuorum = 1, context } = options;
-  skipIf(options.ifAbsent === false || options.purge === false);
-  refuseIf(raftOnlyOptions.some((option) => options[option] !== undefined));
+  refuseIf(raftOnlyOptions.some((option) => options[option] !== undefined && options[option] !== false));
   refuseIf(consistency === 'linearizable' || consistency === 'lease');
   refuseIf(readQuorum > 1 || writeQuorum > 1 || context === malformedContext);
   refuseIf(merge !== 'map' && field !== undefined);

@@ -55,7 +55,6 @@ const leaderlessOps: readonly ModelOp[] = ['add', 'remove', 'contains', 'members
 function applyToKey(state: ModelState, call: ModelCall): ModelTransition {
   const { op, bucket: name, options } = call;
   const isRead = readOps.includes(op);
-  refuseIf(isLeaderless(state.bucket(name)) && options.keepTtl !== undefined);
   if (isLeaderless(state.bucket(name)))
     return atomically(state, (next) => applyLeaderless(next, next.bucket(name), call, isRead));
   const { field, strict, context, writeQuorum } = options;

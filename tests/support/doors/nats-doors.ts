@@ -328,8 +328,13 @@ type BodyExchange = (nats: NatsConnection, subject: string, op: string, request:
 /** A body refuses these values, while in a header they are redundant. */
 function isRedundantAsHeader({ op, bucket, options }: ModelCall, option: OptionName): boolean {
   if (option === 'ifRevision') return options.ifAbsent === true;
-  if (option === 'requestId')
-    return ['put', 'del'].includes(singleOps[op] ?? op) && dataBuckets[bucket]?.mode === 'leaderless';
+  const isLeaderless = dataBuckets[bucket]?.mode === 'leaderless';
+  if (option === 'requestId') return ['put', 'del'].includes(singleOps[op] ?? op) && isLeaderless;
+  if (option === 'strict' || option === 'writeQuorum') return !isLeaderless;
+  if (option === 'purge') return isLeaderless;
+  if (option === 'readQuorum' && options.consistency === 'one') return true;
+  if (option === 'readQuorum' || option === 'maxStalenessMs')
+    return !isLeaderless && options.consistency !== 'one' && options.consistency !== 'quorum';
   return option === 'consistency' && queries.includes(op) && ['lease', 'quorum'].includes(String(options.consistency));
 }
 

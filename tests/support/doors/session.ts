@@ -106,9 +106,7 @@ export class ModelSession {
     const stateBefore = this.state;
     const refusal = { state: stateBefore, outcome: { error: { code: allowedRefusalCode, happened: 'no' } } };
     const isRefused = allowedRefusalCode !== undefined && actual.error?.code === allowedRefusalCode;
-    const { keepTtl, ...otherOptions } = call.options;
-    const receivedCall = door.omitsFalseKeepTtl && keepTtl === false ? { ...call, options: otherOptions } : call;
-    const { state, outcome } = isRefused ? refusal : step(stateBefore, receivedCall);
+    const { state, outcome } = isRefused ? refusal : step(stateBefore, call);
     const bucket = stateBefore.buckets.get(call.bucket);
     const writesKeys = call.key !== '' && !readOps.includes(call.op) && !adminOps.includes(call.op);
     if (mayBeResent && writesKeys && bucket !== undefined && isLeaderless(bucket)) {

@@ -250,7 +250,6 @@ export function storeDoor(role: 'administrator' | 'application', store: Store, r
   const adapter: StoreAdapter = new StoreAdapter(store, random, () => door);
   const door: Door = {
     name: `${role}'s store`,
-    omitsFalseKeepTtl: role === 'application',
     ops: isAdministrator ? [...dataOps, ...adminOps] : dataOps,
     names,
     unsupportedOptions: { count: ['limit'] },

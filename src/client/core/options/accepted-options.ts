@@ -69,6 +69,10 @@ export type TakenOptions = {
   readonly either: KnownOptions;
 };
 
+/** A flag that is false asks for nothing, so no kind of bucket refuses it. */
+const isFalseFlag = ({ type }: RequestOption, value: unknown): boolean =>
+  value === false && (type === 'flag' || type === 'writeFlag');
+
 /** How an operation treats an option in a kind of bucket; undefined if it does not know the option. */
 function kindOfOption(
   optionSpec: RequestOption,
@@ -91,7 +95,7 @@ function kindOfOption(
   }
   if (optionSpec.refusedBy?.includes(name)) return refusedOption('means nothing to a deletion');
   if (bucketType === 'leaderless' && optionSpec.leaderlessRefusal !== undefined)
-    return refusedOption(optionSpec.leaderlessRefusal);
+    return { ...refusedOption(optionSpec.leaderlessRefusal), accepts: (value) => isFalseFlag(optionSpec, value) };
   return clientOptionKinds[optionSpec.name];
 }
 

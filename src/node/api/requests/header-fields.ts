@@ -4,11 +4,11 @@
  * Invariant: a header that asks for something is read, refused, or cannot change the result.
  */
 import { parseMessageTtl } from '../../../base/index.js';
-import { headersByField, type RequestOption, requestOptions } from '../../../protocol/operations/index.js';
+import { headersByField } from '../../../protocol/operations/index.js';
 import type { BusHeaders } from '../../../protocol/transport/index.js';
-import { atMostOnceHeader, maxTtlMs, nodeHeader, requestHeaders } from '../../../protocol/wire/index.js';
-import type { ApiEndpoint, FindBucket } from '../endpoint.js';
+import { maxTtlMs } from '../../../protocol/wire/index.js';
 import { badRequest, checkedInteger, fromBase64, integerIn, quoted, type RequestFieldReader } from './fields.js';
+import { deletes, isRedundantHeader, mayStayUnread, type RequestParts } from './redundant-headers.js';
 
 /**
  * The replacement character, which the NATS client substitutes for invalid UTF-8. The original bytes are lost, so
@@ -37,27 +37,6 @@ export function isOptionHeader(headers: BusHeaders, name: string): boolean {
   return headers[republishedHeader] === undefined || ttlPattern.test(name);
 }
 
-type Operation = Pick<ApiEndpoint, 'name' | 'isRead' | 'isLongPoll' | 'readsRange'>;
-
-const headersOfOptions = (isIncluded: (option: RequestOption) => boolean): ReadonlySet<string | undefined> =>
-  new Set(requestOptions.filter(isIncluded).map(({ header }) => header));
-const readOptionHeaders = headersOfOptions(({ operations }) => operations === 'reads');
-const headersIgnoredByReads = headersOfOptions(({ isIgnoredByReads }) => isIgnoredByReads === true);
-
-const knownHeaders = new Set([...headersByField.values()].flatMap((header) => [header, `${header}-B64`]));
-/** They leave nothing that could expire. */
-const deletes = ['del', 'getdel', 'revoke', 'remove', 'disable'];
-/** The writes to a leaderless bucket that clients repeat without a request id. */
-const repeatableWrites = ['put', 'del', 'add', 'remove', 'enable', 'disable'];
-
-/** A request, or an operation of a batch. */
-type RequestParts = {
-  readonly operation: Operation;
-  readonly body: RequestFieldReader;
-  readonly headers: BusHeaders | undefined;
-  readonly findBucket: FindBucket;
-};
-
 const isNever = (text: string): boolean => text.toLowerCase() === 'never';
 
 /** Whether the operation gives what one of JetStream's headers asks for anyway. */
@@ -69,47 +48,6 @@ function isJetStreamHeaderRedundant({ operation, findBucket }: RequestParts, hea
   if (bucket === undefined) return false;
   if (isTtl) return bucket.ttlMs === 0 && (isNever(text) || parseMessageTtl(text) === 0);
   return rollupPattern.test(header) && text.toLowerCase() === 'sub' && (bucket.history ?? 1) === 1;
-}
-
-/** Whether a scan, count or find is linearizable, and cannot fall back to a replica. */
-function isLinearizable({ body, headers = {}, findBucket }: RequestParts): boolean {
-  const bucket = findBucket();
-  const levelHeader = headers[requestHeaders.consistency];
-  const statedLevel = levelHeader === 'linearizable' || levelHeader === 'one' ? levelHeader : undefined;
-  const availableHeader = headers[requestHeaders.available];
-  const isAvailable =
-    body.boolean('available') ??
-    (availableHeader === undefined ? bucket?.mode === 'available' : availableHeader === 'true');
-  const level = body.string('consistency') ?? statedLevel ?? bucket?.defaultLevel;
-  return level !== 'one' && !isAvailable && bucket?.merging === undefined;
-}
-
-function isReadOptionRedundant(request: RequestParts, header: string, text: string): boolean {
-  const { operation, body } = request;
-  if (operation.readsRange !== true) return !operation.isRead || operation.isLongPoll === true;
-  // Renewing or releasing a snapshot reads nothing.
-  if (operation.name === 'scan' && (body.boolean('renew') || body.boolean('release'))) return true;
-  if (header === requestHeaders.consistency) return text === 'lease' || text === 'quorum';
-  return header !== requestHeaders.available && isLinearizable(request);
-}
-
-/**
- * Whether the operation does not take a `Kv-` header, and gives a right result without it. Releases up to 0.4 accept every
- * header beside a JSON or protobuf body, so a program may send these with all its requests.
- */
-function isRedundantBesideBody(request: RequestParts, header: string, text: string): boolean {
-  const { name, isRead } = request.operation;
-  if (header === nodeHeader || header === atMostOnceHeader) return true;
-  if (header === requestHeaders.expectedRevision) return name === 'putIfAbsent' && text === '0';
-  if (header === requestHeaders.session) return isRead;
-  if (header === requestHeaders.ttlMs) return isRead || deletes.includes(name);
-  if (readOptionHeaders.has(header)) return isReadOptionRedundant(request, header, text);
-  if (isRead) return headersIgnoredByReads.has(header) || !knownHeaders.has(header);
-  return (
-    header === requestHeaders.requestId &&
-    repeatableWrites.includes(name) &&
-    request.findBucket()?.merging !== undefined
-  );
 }
 
 /** The option headers for which `isIncluded` holds. Undefined if there are none, and then nothing is allocated. */
@@ -139,11 +77,18 @@ export function rawFieldsWithHeaders(request: RequestParts): RequestFieldReader 
 
 /** The fields of a request with a JSON or protobuf body, or of an operation in a batch. */
 export function bodyFieldsWithHeaders(request: RequestParts): RequestFieldReader {
-  const optionHeaders = optionHeadersOf(request.headers, (name, text) => {
-    const isRedundant = ownHeaderPattern.test(name) ? isRedundantBesideBody : isJetStreamHeaderRedundant;
+  const sentHeaders = optionHeadersOf(request.headers, () => true);
+  if (sentHeaders === undefined) return request.body;
+  const optionHeaders = optionHeadersOf(sentHeaders, (name, text) => {
+    const isRedundant = ownHeaderPattern.test(name) ? isRedundantHeader : isJetStreamHeaderRedundant;
     return !isRedundant(request, name, text);
   });
-  return optionHeaders === undefined ? request.body : new HeaderFields(request.body, optionHeaders);
+  // The body is wrapped even if no header is left, because its `hasOnlyTimeout` would skip the fields just looked at.
+  return new HeaderFields(
+    request.body,
+    optionHeaders ?? {},
+    (name, text) => ownHeaderPattern.test(name) && mayStayUnread(request, name, text),
+  );
 }
 
 /**
@@ -163,6 +108,7 @@ class HeaderFields implements RequestFieldReader {
   constructor(
     private readonly body: RequestFieldReader,
     private readonly headers: BusHeaders,
+    private readonly mayIgnore: (header: string, text: string) => boolean = () => false,
   ) {}
 
   nameOf(name: string, isBytes?: boolean): string {
@@ -192,7 +138,8 @@ class HeaderFields implements RequestFieldReader {
   /** The value of a field that the headers, the body or both may have. */
   private agreed<T>(name: string, inHeader: T | undefined, inBody: T | undefined): T | undefined {
     if (inHeader === undefined || inBody === undefined) return inHeader ?? inBody;
-    if (Buffer.isBuffer(inHeader) ? inHeader.equals(inBody as Buffer) : inHeader === inBody) return inBody;
+    if (inHeader === inBody || (inHeader as Buffer | string).length === 0) return inBody;
+    if (Buffer.isBuffer(inHeader) && inHeader.equals(inBody as Buffer)) return inBody;
     throw badRequest(`${this.nameOf(name)} contradicts ${this.body.nameOf(name)} in the body; send only one of them`);
   }
 
@@ -244,17 +191,17 @@ class HeaderFields implements RequestFieldReader {
     return this.body.nested?.(name);
   }
 
-  private firstUnreadHeader(): string | undefined {
-    return Object.keys(this.headers).find((header) => !this.consumedHeaders.has(header));
+  private unreadHeaders(): readonly string[] {
+    return Object.keys(this.headers).filter((header) => !this.consumedHeaders.has(header));
   }
 
   hasUnreadFields(): boolean {
-    return this.firstUnreadHeader() !== undefined || this.body.hasUnreadFields();
+    return this.unreadHeaders().length > 0 || this.body.hasUnreadFields();
   }
 
   /** Refuses headers that are misspelt or do not apply to this operation. */
   finish(): void {
-    const header = this.firstUnreadHeader();
+    const header = this.unreadHeaders().find((name) => !this.mayIgnore(name, this.headers[name] as string));
     if (header !== undefined) {
       const problem = ownHeaderPattern.test(header) ? 'unknown header' : 'unsupported JetStream header';
       throw badRequest(`${problem} ${quoted(header)}; valid headers: ${[...this.consumedHeaders].join(', ')}`);

@@ -36,6 +36,7 @@ function parseOption(fields: RequestFieldReader, { name, type, field }: RequestO
   switch (type) {
     case 'flag':
     case 'writeFlag':
+      return fields.boolean(field) || undefined;
     case 'boolean':
       return fields.boolean(field);
     case 'count':

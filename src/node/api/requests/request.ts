@@ -4,7 +4,14 @@
  */
 import { emptyBytes, findDuplicateField, isRingraftError } from '../../../base/index.js';
 import { type BusMessage, maxHeaderBytes } from '../../../protocol/transport/index.js';
-import { contentTypeHeader, keyBatchHeader, rawBatchHeader, scopeSeparator } from '../../../protocol/wire/index.js';
+import {
+  type ClusterMap,
+  contentTypeHeader,
+  findLiveBucket,
+  keyBatchHeader,
+  rawBatchHeader,
+  scopeSeparator,
+} from '../../../protocol/wire/index.js';
 import { deductQueueTime } from '../admission/queue-time.js';
 import { isBatchHeader } from '../batches/batch-items.js';
 import { prepareKeyBatch } from '../batches/key-batch.js';
@@ -48,6 +55,13 @@ export function wireFormOf(endpoint: ApiEndpoint, { key }: SubjectTarget, messag
 function prefixOf(endpoint: ApiEndpoint, { bucket, key }: SubjectTarget, { subject }: BusMessage): Buffer {
   if (key === undefined || endpoint.subjectLimitsKeys !== true) return emptyBytes;
   return bucket === scopeSeparator ? Buffer.from(key) : prefixInSubject(key, subject);
+}
+
+export function findBucketIn(map: ClusterMap | undefined, name: string): ReturnType<FindBucket> {
+  const bucket = map && findLiveBucket(map.buckets, name);
+  if (map === undefined || bucket === undefined) return undefined;
+  const voterCount = Math.min(...map.shards.map(({ replicas, adding = 0 }) => replicas.length - adding));
+  return { ...bucket, majority: Math.floor(voterCount / 2) + 1 };
 }
 
 /** No field that admission reads depends on the bucket. */

@@ -6,6 +6,7 @@
 import test from '#ava';
 import { type BucketId, newestFeatureLevel } from '../../../../../src/base/index.js';
 import type { WatchQuery } from '../../../../../src/node/watch/index.js';
+import { headersByField } from '../../../../../src/protocol/operations/index.js';
 import {
   callOrderHeader,
   decodePublicResponse,
@@ -132,9 +133,12 @@ test('beside a body, a header that cannot change the result is accepted, as in e
   const rows = [
     ['put', { ...put, ifAbsent: true }, { 'Kv-Expected-Revision': '0' }],
     ['putIfAbsent', { ...put, key: 'new' }, { 'Kv-Expected-Revision': '0' }],
+    ['touch', { key: put.key }, { 'Kv-Ttl': '0', 'Kv-Keep-Ttl': 'false' }],
     ['put', put, { 'Kv-Consistency': 'one', 'Kv-Available': 'true', 'Kv-Node': 'n1' }],
     ['get', { key: put.key }, { 'Kv-Request-Id': 'a', 'Kv-Write-Quorum': '2' }],
     ['scan', {}, { 'Kv-Consistency': 'lease', 'Kv-Request-Id': 'a' }],
+    ['get', { key: put.key, consistency: 'one' }, { 'Kv-Read-Quorum': '1', 'Kv-Expected-Revision': '0' }],
+    ['put', put, { 'Kv-Limit': '100', 'Kv-Reverse': 'true', 'Kv-By': '0' }],
     ['get', { key: put.key }, { 'Kv-Ttl': '1000', 'Kv-Tenant': 'a' }],
     ['scan', {}, { 'Kv-Max-Staleness': '500', 'Kv-Read-Quorum': '2', 'Kv-Tenant': 'a' }],
     ['count', { consistency: 'linearizable' }, { 'Kv-Max-Staleness': '500' }],
@@ -143,6 +147,104 @@ test('beside a body, a header that cannot change the result is accepted, as in e
   ] as const;
   for (const [op, body, headers] of rows)
     t.is(errorOf(await request(`kv.${op}.default`, body, headers)), undefined, op);
+});
+
+const bodiesByOperation = {
+  get: { key: 'k' },
+  put,
+  cas: { ...put, expectedRevision: 3 },
+  del: { key: 'k' },
+  incr: { key: 'n' },
+  touch: { key: 'k' },
+  grant: { key: '{a}', ttlMs: 1000 },
+  batch: { ops: [{ op: 'put', ...put }] },
+  txn: { else: [{ op: 'put', ...put }] },
+  scan: { prefix: 'a' },
+  count: { prefix: 'a' },
+};
+const allWith = (text: string, names: readonly string[]): Headers =>
+  Object.fromEntries(names.map((name) => [name.startsWith('Kv-') ? name : `Kv-${name}`, text]));
+
+test('beside a body, headers that ask for nothing change nothing', async (t) => {
+  const options = [...headersByField.values()].filter((name) => name !== 'Kv-Lt' && name !== 'Kv-After');
+  const rows: Headers[] = [
+    allWith('', [...options, 'Expected-Revison']),
+    allWith('0', ['Ttl', 'Timeout', 'Limit', 'At-Revision', 'Lease-Revision', 'Read-Quorum', 'Write-Quorum']),
+    allWith('false', ['Keep-Ttl', 'Purge', 'Strict', 'Reverse', 'Keys-Only', 'Exact', 'Fresh', 'Snapshot', 'Count']),
+    { 'Kv-Strict': 'true', 'Kv-Write-Quorum': '2', 'Kv-Read-Quorum': '2', 'Kv-Max-Staleness': '0', 'kv-ttl': '0' },
+    allWith('7', ['Tenant', 'Trace-Id', 'Client-Version', 'Version', 'Session-Id', 'Region', 'User-Agent', 'Source']),
+  ];
+  const outcomeOf = async (op: string, body: object, headers?: Headers) => {
+    const { request, cluster } = await startAtNewestLevel();
+    const response = await request(`kv.${op}.default`, body, headers);
+    return { body: response.body, operations: cluster.batches.flatMap(({ batch }) => batch.operations) };
+  };
+  for (const [op, body] of Object.entries(bodiesByOperation)) {
+    const expected = await outcomeOf(op, body);
+    t.true(expected.operations.length > 0 || !expected.body.includes('error'), expected.body);
+    for (const headers of rows)
+      t.deepEqual(await outcomeOf(op, body, headers), expected, `${op} ${JSON.stringify(headers)}`);
+  }
+});
+
+test('a field counts beside a header that asks for nothing', async (t) => {
+  const body = { ...put, ttlMs: 5000, expectedRevision: 3 };
+  t.deepEqual(
+    await operationsFor('kv.put.default', body, { 'Kv-Ttl': '0', 'Kv-Expected-Revision': '' }),
+    await operationsFor('kv.put.default', body),
+  );
+  t.deepEqual(
+    await operationsFor('kv.grant.default', bodiesByOperation.grant, { 'Kv-Expected-Revision': '0' }),
+    await operationsFor('kv.grant.default', bodiesByOperation.grant),
+  );
+  const read = encodePublicRequest('KvRequest', { key: Buffer.from('k'), consistency: 'lease' });
+  t.deepEqual(
+    await operationsFor('kv.get.default', read, { ...protobuf, 'Kv-Max-Staleness': '500' }),
+    await operationsFor('kv.get.default', read, protobuf),
+  );
+  const { request } = await startServiceFixture();
+  for (const key of ['a', 'b']) await request(`kv.put.default.${key}`, 'v');
+  const countOf = async (fields: object) =>
+    JSON.parse((await request('kv.count.default', fields, { 'Kv-Lt': '' })).body);
+  t.like([await countOf({ lt: 'b' }), await countOf({})], [{ count: 1 }, { count: 0 }]);
+});
+
+test('beside a body, no header hides a condition', async (t) => {
+  const { request, cluster } = await startAtNewestLevel();
+  const misspelt = ['Expected-Revison', 'Expcted-Rev', 'ExpectedRevision', 'Expected-Value', 'Expected-Version'];
+  const invented = ['Revision', 'If-Match', 'IfAbsent', 'If-Not-Exists', 'Ttl-Ms', 'Tll', 'Expires-At', 'Requestid'];
+  const rows = [
+    ...[...misspelt, ...invented, 'Leese', 'Context', 'Lt'].map((name) => ['put', put, `Kv-${name}`, '0'] as const),
+    ['put', put, 'kv-expected-revision', '0'],
+    ['put', put, 'Kv-Overwrite', 'false'],
+    ['put', put, 'Kv-Sesion', `${'a'.repeat(22)} 1 1`],
+    ['put', put, 'Kv-Write-Quorum', '3'],
+    ['put', { ...put, expectedRevision: 3 }, 'Kv-Expected-Revision', '0'],
+    ['del', { key: 'k', purge: true }, 'Kv-Purge', 'false'],
+    ['incr', { key: 'n', by: 5 }, 'Kv-By', '0'],
+    ['txn', bodiesByOperation.txn, 'Kv-Expected-Revision', '0'],
+    ['get', { key: 'k', consistency: 'one' }, 'Kv-Max-Staleness', '0'],
+    ['get', { key: 'k', available: true }, 'Kv-Max-Staleness', '0'],
+  ] as const;
+  for (const [op, body, header, text] of rows)
+    t.like(errorOf(await request(`kv.${op}.default`, body, { [header]: text })), refused, `${op} ${header}`);
+  t.deepEqual(cluster.batches, []);
+});
+
+test('a leaderless bucket accepts a flag that is false, and refuses one that is true', async (t) => {
+  const { request, cluster, client, clock } = await startServiceFixture({ hasMap: true });
+  new FakeLeaderless(cluster);
+  for (const isSet of [false, true]) {
+    const codes = [
+      await request('kv.put.siblings', { ...put, keepTtl: isSet }),
+      await request('kv.put.siblings', { ...put, ifAbsent: isSet }),
+      await request('kv.put.siblings.k', 'v', { 'Kv-Keep-Ttl': String(isSet) }),
+      await request('kv.del.siblings.k', '', { 'Kv-Purge': String(isSet) }),
+    ].map((response) => errorOf(response)?.code);
+    const write = client.put('siblings', 'k', 'v', { keepTtl: isSet, ifAbsent: isSet });
+    codes.push(await clock.until(write.then(() => undefined).catch(({ code }) => code)));
+    t.deepEqual(codes, new Array(5).fill(isSet ? 'BAD_REQUEST' : undefined));
+  }
 });
 
 test('a limit on staleness is refused by a scan that its bucket serves at level one', async (t) => {
@@ -169,7 +271,7 @@ test('beside a body, a leaderless bucket accepts a request id only for a write t
   new FakeLeaderless(cluster);
   const headers = { 'Kv-Request-Id': 'a' };
   t.is(errorOf(await request('kv.put.siblings', put, headers)), undefined);
-  t.is(errorOf(await request('kv.del.siblings', { key: put.key }, headers)), undefined);
+  t.is(errorOf(await request('kv.del.siblings', { key: put.key }, { ...headers, 'Kv-Purge': 'true' })), undefined);
   t.like(errorOf(await request('kv.put.siblings.k', 'v', headers)), refused);
   const ops = [
     { op: 'incr', key: 'n' },

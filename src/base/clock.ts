@@ -1,6 +1,7 @@
 /**
  * Time as a port, so that a simulation can own it. The real one is `systemClock`.
  */
+import { uptime } from 'node:os';
 import { clearTimeout, monotonicMs, setImmediate, setTimeout } from './real-timers.js';
 
 /** A scheduled action. */
@@ -11,6 +12,8 @@ export type Clock = {
   nowMs(): number;
   /** Wall-clock time in whole milliseconds since 1970. Use it only for timestamps in log entries and for display. */
   wallMs(): number;
+  /** The time since the machine started, which includes the time that it was suspended. It is coarse and slow to read. */
+  uptimeMs?(): number | undefined;
   /** Calls `action` once after at least `delayMs`. */
   after(delayMs: number, action: () => void): Timer;
   /**
@@ -39,6 +42,14 @@ export function afterLongDelay(clock: Pick<Clock, 'nowMs' | 'after'>, delayMs: n
 export const systemClock: Clock = {
   nowMs: monotonicMs,
   wallMs: () => Date.now(),
+  uptimeMs() {
+    try {
+      return uptime() * 1000;
+    } catch {
+      // A sandbox may hide the uptime.
+      return undefined;
+    }
+  },
   after(delayMs, action) {
     if (delayMs > maxTimerMs) return afterLongDelay(systemClock, delayMs, action);
     const timeoutHandle = setTimeout(action, delayMs);

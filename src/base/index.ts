@@ -38,5 +38,6 @@ export { TokenBucket } from './pacing/token-bucket.js';
 export * from './pacing/work-queue.js';
 export * from './random.js';
 export { nextTick, queueMicrotask } from './real-timers.js';
+export * from './remote-clock.js';
 export * from './runtime.js';
 export * from './warnings.js';

@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable, Writable } from 'node:stream';
-import { packageRoot } from '../../src/base/index.js';
+import { type Clock, packageRoot, systemClock } from '../../src/base/index.js';
 import {
   connect,
   connectForChanges,
@@ -31,6 +31,8 @@ export type KvctlOptions = {
   /** Whether standard error is a terminal. */
   readonly isAtTerminal?: boolean;
   readonly isOutputAtTerminal?: boolean;
+  /** How far kvctl's wall clock is ahead of the nodes'. */
+  readonly wallOffsetMs?: number;
 };
 
 const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
@@ -47,22 +49,27 @@ const collectingStream = (chunks: Buffer[], onOutput?: KvctlOptions['onOutput'])
 /** The `run` function of one build's kvctl, bound to that build's adapters. Returns the exit code. */
 export type KvctlProgram = (args: readonly string[], io: Parameters<typeof run>[1]) => Promise<number>;
 
-const thisBuild: KvctlProgram = (args, io) =>
-  run(args, io, {
-    version,
-    connect,
-    connectApplication: connectForChanges,
-    readChanges,
-    readJetStream,
-    openJetStream,
-    findClusterNames,
-    findServingClusters: findServingClusterIds,
-  });
+const clockAheadBy = (offsetMs: number): Clock => ({ ...systemClock, wallMs: () => Date.now() + offsetMs });
+
+const thisBuild =
+  (wallOffsetMs: number | undefined): KvctlProgram =>
+  (args, io) =>
+    run(args, io, {
+      version,
+      ...(wallOffsetMs !== undefined && { clock: clockAheadBy(wallOffsetMs) }),
+      connect,
+      connectApplication: connectForChanges,
+      readChanges,
+      readJetStream,
+      openJetStream,
+      findClusterNames,
+      findServingClusters: findServingClusterIds,
+    });
 
 export async function kvctl(
   args: readonly string[],
   options: KvctlOptions = {},
-  program = thisBuild,
+  program = thisBuild(options.wallOffsetMs),
 ): Promise<RunResult> {
   const stdout: Buffer[] = [];
   const stderr: Buffer[] = [];

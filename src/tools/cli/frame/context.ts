@@ -3,6 +3,7 @@ import {
   type Clock,
   isRingraftError,
   pauseUnlessAborted,
+  RemoteClock,
   RingraftError,
   systemClock,
   withAdviceIfDenied,
@@ -98,6 +99,9 @@ const keepAliveMs = 3_600_000;
 export class Context {
   private client: RingraftClient | undefined;
   private applicationConnection: ApplicationConnection | undefined;
+  private clusterClock: RemoteClock | undefined;
+  /** An administrator's connection for `clusterClock`. */
+  private clockConnection: ApplicationConnection | undefined;
   private readonly clusterSelection: ClusterSelection;
   private discoveredCluster: string | undefined;
 
@@ -214,7 +218,22 @@ export class Context {
   }
 
   get clock(): Clock {
-    return this.dependencies.clock ?? systemClock;
+    return this.clusterClock ?? this.dependencies.clock ?? systemClock;
+  }
+
+  /**
+   * Makes `clock` show the cluster's time of day, for a command that converts expiry times or records the time. If the
+   * cluster does not tell it, the local time remains. An application that is limited to some keys must name one.
+   */
+  async useClusterTime(key?: Buffer): Promise<void> {
+    const connect = async () => this.dependencies.connectApplication?.(await this.connectRequest());
+    // The command's own connection reports a failure.
+    if (this.applicationConnection === undefined) this.clockConnection ??= await connect().catch(() => undefined);
+    const connection = this.applicationConnection ?? this.clockConnection;
+    if (connection === undefined) return;
+    const fetchWallMs = async () => (await connection.describe(this.args.bucket, this.signal, key))?.nowMs;
+    this.clusterClock ??= new RemoteClock(this.clock, fetchWallMs);
+    await this.clusterClock.synchronize();
   }
 
   get processes(): LocalProcesses {
@@ -430,7 +449,9 @@ export class Context {
   async close(): Promise<void> {
     await this.client?.close();
     await this.applicationConnection?.close();
+    await this.clockConnection?.close();
     this.client = undefined;
+    this.clockConnection = undefined;
     this.applicationConnection = undefined;
   }
 

@@ -67,11 +67,11 @@ export const archive = defineCommand({
   ],
   async run(context, args) {
     context.runAsService();
-    const { io, clock, signal } = context;
     const intervalMs = args.every;
     context.warnOfBucketOption();
     const client = await context.connect();
-    const { cluster } = context;
+    await context.useClusterTime();
+    const { io, clock, signal, cluster } = context;
     const totals = new ArchiveTotals();
     const store = openBackupStorage({ io }, args);
     const reporter = backupReporter(context, client, store.displayPath);

@@ -66,7 +66,6 @@ export const create = defineCommand({
     ['kvctl backup create /backups -o json', 'print the backup id and size as JSON'],
   ],
   async run(context, args) {
-    const { io, clock, signal } = context;
     const maxBytesPerSecond = args.rate;
     context.warnOfBucketOption();
     let levelOneError: RingraftError | undefined;
@@ -80,7 +79,8 @@ export const create = defineCommand({
     }
     context.expectLargeBuffers();
     const client = await context.connect();
-    const { cluster } = context;
+    await context.useClusterTime();
+    const { io, clock, signal, cluster } = context;
     const gauge = startProgressGauge(io, 'backup', 'shards');
     const progressStartMs = clock.nowMs() + progressDelayMs;
     const { maxPayloadBytes = Number.POSITIVE_INFINITY } = client as { readonly maxPayloadBytes?: number };

@@ -146,10 +146,11 @@ async function runDryRun(context: Context, job: RestoreJob): Promise<number> {
 }
 
 async function runRestore(context: Context, job: RestoreJob, withSettings: boolean): Promise<number> {
+  const client = await context.connect();
+  await context.useClusterTime();
   const { io, clock, signal } = context;
   const { chain, options } = job;
   const { id, takenAtMs, settings: backupSettings } = chain.newestLayer.manifest;
-  const client = await context.connect();
   let progress = fileProgress({ io }, 'checking', chain);
   let hasStartedWriting = false;
   const onFile = ({ bytes }: { readonly bytes: number }): void => progress.advance(bytes);

@@ -181,6 +181,8 @@ async function runImport(context: Context, args: ImportArgs): Promise<number> {
 
 async function importFromSource(context: Context, args: ImportArgs, report: ImportReport): Promise<number> {
   refuseUrls([args.file, args.skipErrors, args.redisLeftOut]);
+  const keyPrefix = args.addPrefix ?? args.prefix;
+  await context.useClusterTime(keyPrefix === undefined ? undefined : context.parseKey(keyPrefix));
   const options = importOptions(context, args, report);
   const outputPaths = [options.redisLeftOut, args.skipErrors].map((path) => path && resolve(path));
   if (outputPaths[0] !== undefined && outputPaths[0] === outputPaths[1] && !outputPaths[0].startsWith('/dev/')) {

@@ -12,7 +12,7 @@ import { writeResultFields } from '../../options/leaderless-options.js';
 import { parseWriteOptions, requestFlags } from '../../options/request-flags.js';
 import { refuseSingleKeyOptions, reportKeyOutcomes } from '../../options/several-keys.js';
 import { readValue, reportWritten } from './key-writes.js';
-import { parseRedisSetOptions, warnOfRedisOptions } from './redis-set-options.js';
+import { isAbsoluteExpiryOption, parseRedisSetOptions, warnOfRedisOptions } from './redis-set-options.js';
 
 type KeyValuePair = readonly [name: string, value: string];
 
@@ -85,6 +85,7 @@ export const put = defineCommand({
   async run(context, args) {
     const { more: extraOperands } = args;
     const isSet = context.args.invokedAs === 'set';
+    if (isSet && extraOperands.some(isAbsoluteExpiryOption)) await context.useClusterTime(context.parseKey(args.key));
     const redisOptions = isSet
       ? parseRedisSetOptions(context, extraOperands, args.isOnCommandLine('ttlMs'))
       : undefined;

@@ -14,6 +14,9 @@ const expiryOptions: ReadonlyMap<string, RedisExpiryOption> = new Map([
   ['PXAT', { unitMs: 1, isAbsolute: true, unitName: 'milliseconds since 1970' }],
 ]);
 
+export const isAbsoluteExpiryOption = (word: string): boolean =>
+  expiryOptions.get(word.toUpperCase())?.isAbsolute === true;
+
 const readThenSwapAdvice = '`kvctl get KEY -o json`, then `kvctl cas KEY VALUE --revision N`';
 
 const adviceByUnsupportedOption: ReadonlyMap<string, string> = new Map([

@@ -67,6 +67,7 @@ export const ttl = defineCommand({
     if (metadata === undefined) return reportKeyNotFound(context, args.key);
     warnIfStale(context, metadata);
     const { expiresAtMs } = metadata;
+    if (expiresAtMs !== undefined) await context.useClusterTime(key);
     const ttlMs = expiresAtMs === undefined ? -1 : Math.max(0, expiresAtMs - context.clock.wallMs());
     await context.print({ ...keyFields(key), ttlMs, ...metadataFields(metadata) }, async (format) => {
       if (format === 'raw') return `${ttlMs}\n`;

@@ -13,9 +13,10 @@ export const ui = defineCommand({
   examples: [['kvctl ui', 'print the URL to open; anyone who has it has your permissions']],
   async run(context, args) {
     context.runAsService();
-    const { io, clock, timeoutMs } = context;
     const { port } = args;
     const client = await context.connect();
+    await context.useClusterTime();
+    const { io, clock, timeoutMs } = context;
     const changes = context.watchBucket.bind(context);
     const webConsole = await openConsole({ client, clock, timeoutMs, changes }, port);
     try {

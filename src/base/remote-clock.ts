@@ -1,0 +1,72 @@
+/**
+ * A clock whose wall time is that of another machine, for comparisons with timestamps that the other machine has set.
+ *
+ * A reading of the remote clock was taken between its request and its response, so it bounds the remote time from both
+ * sides. The local wall clock is used as long as it lies within these bounds, and also until there is a reading.
+ */
+import type { Clock, Timer } from './clock.js';
+
+/** A reading is renewed after this time, because clocks drift. */
+const maxReadingAgeMs = 60_000;
+const retryDelayMs = 5000;
+/** A greater change between the local clocks means that the wall clock was set, or that the machine was suspended. */
+const maxLocalShiftMs = 1000;
+
+/** Each offset is that of a wall clock from the local monotonic clock. */
+type Reading = { readonly minOffsetMs: number; readonly maxOffsetMs: number; readonly localOffsetMs: number };
+
+export class RemoteClock implements Clock {
+  private reading: Reading | undefined;
+  private pendingReading: Promise<void> | undefined;
+  private hasFailed = false;
+  private nextReadingMs = Number.NEGATIVE_INFINITY;
+
+  /** `fetchWallMs` resolves with undefined if the other machine does not tell its time. */
+  constructor(
+    private readonly local: Clock,
+    private readonly fetchWallMs: () => Promise<number | undefined>,
+  ) {}
+
+  nowMs(): number {
+    return this.local.nowMs();
+  }
+
+  after(delayMs: number, action: () => void): Timer {
+    return this.local.after(delayMs, action);
+  }
+
+  defer(action: () => void): void {
+    this.local.defer(action);
+  }
+
+  wallMs(): number {
+    void this.synchronize();
+    const [nowMs, wallMs] = [this.local.nowMs(), this.local.wallMs()];
+    if (this.reading === undefined) return wallMs;
+    const { minOffsetMs, maxOffsetMs } = this.reading;
+    return Math.min(Math.max(wallMs, Math.floor(nowMs + minOffsetMs)), Math.ceil(nowMs + maxOffsetMs));
+  }
+
+  /** Starts a reading if one is due. Returns a promise, which never rejects, only if `wallMs` may be far off until then. */
+  synchronize(): Promise<void> | undefined {
+    const nowMs = this.local.nowMs();
+    const { reading } = this;
+    const isReliable =
+      reading !== undefined && Math.abs(this.local.wallMs() - nowMs - reading.localOffsetMs) <= maxLocalShiftMs;
+    if (nowMs >= this.nextReadingMs || !(isReliable || this.hasFailed)) this.pendingReading ??= this.read();
+    return isReliable ? undefined : this.pendingReading;
+  }
+
+  private async read(): Promise<void> {
+    const { local } = this;
+    const sentMs = local.nowMs();
+    const localOffsetMs = local.wallMs() - sentMs;
+    const wallMs = await this.fetchWallMs().catch(() => undefined);
+    const receivedMs = local.nowMs();
+    this.pendingReading = undefined;
+    this.hasFailed = wallMs === undefined;
+    this.nextReadingMs = receivedMs + (this.hasFailed ? retryDelayMs : maxReadingAgeMs);
+    if (wallMs === undefined) return;
+    this.reading = { minOffsetMs: wallMs - receivedMs, maxOffsetMs: wallMs - sentMs, localOffsetMs };
+  }
+}

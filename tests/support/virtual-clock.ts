@@ -11,15 +11,21 @@ export class VirtualClock implements Clock {
   /** The next timer is the last. Timers of the same time fire in the order in which they were set. */
   private readonly timers: ScheduledTimer[] = [];
   private deferredActions: (() => void)[] = [];
-  /** How long the machine was suspended. Only the wall clock includes it. */
+  /** How long the machine was suspended. The monotonic clock does not include it. */
   suspendedMs = 0;
+  /** How far the wall clock has been set forward. */
+  wallOffsetMs = 0;
 
   nowMs(): number {
     return this.timeMs;
   }
 
   wallMs(): number {
-    return wallStartMs + this.suspendedMs + Math.floor(this.timeMs);
+    return wallStartMs + this.suspendedMs + this.wallOffsetMs + Math.floor(this.timeMs);
+  }
+
+  uptimeMs(): number {
+    return this.suspendedMs + this.timeMs;
   }
 
   after(delayMs: number, action: () => void): Timer {

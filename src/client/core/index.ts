@@ -69,6 +69,7 @@ export {
 export { type CaptureMode, captureBytes, copyIfBytes } from './options/capture.js';
 export { filterOptionKinds } from './options/option-descriptions.js';
 export { type OptionKindsOf, sdkOptionKinds, sdkWriteFlagKinds } from './options/request-option-kinds.js';
+export { type ClusterIdentity, type Origin, originKey, originOf, refuseOtherCluster } from './origin.js';
 export type { ResultOf } from './released-types.js';
 export { type ClientSession, ClientSessions } from './resending/client-sessions.js';
 export { maxSequenceWindowSize, OpenSequences } from './resending/open-sequences.js';

@@ -31,7 +31,7 @@ export class Held {
     protected readonly lease: KeptLease,
   ) {}
 
-  /** Aborted when the lock may be lost. `release` does not abort it. */
+  /** Aborted when the lock may be lost, even if the event loop was blocked until now. `release` does not abort it. */
   get signal(): AbortSignal {
     return this.lease.signal;
   }

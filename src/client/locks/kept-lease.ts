@@ -6,6 +6,7 @@
  *    aborted before the lease can expire.
  * 2. A renewal succeeds only if the required keys still exist. So `signal` is aborted within the TTL after one of them is removed.
  * 3. A renewal waits for no other call of its client. It names the lease's revision, so it needs no order.
+ * 4. Nothing that the holder reads depends on a timer having fired, because the event loop may have been blocked.
  */
 import {
   isRingraftError,
@@ -20,11 +21,15 @@ import {
   abortSignal,
   addErrorContext,
   type ErrorContext,
+  type Origin,
+  originKey,
   type PutResult,
   reportInBackground,
   unorderedOption,
 } from '../core/index.js';
+import { checkBeforeUse } from './checked-signal.js';
 import { type LeaseDeps, linearizable } from './deps.js';
+import { LeaseTerm } from './lease-term.js';
 import type { LockWait } from './lock-wait.js';
 
 /** The fraction of the TTL between two renewals. */
@@ -67,12 +72,10 @@ async function revokeIfOwn(
 
 export class KeptLease {
   private readonly abortController = new AbortController();
-  private expiresAtMs = 0;
   private renewalTimer: Timer | undefined;
   private expiryTimer: Timer | undefined;
   private lastRenewalError: unknown;
-  private isReleased = false;
-  /** Aborted when the background work ends. */
+  /** Aborted when the lease is released or lost, which ends the background work. */
   private readonly backgroundAbortController = new AbortController();
   private requiredKeys: readonly RequiredKey[] = [];
 
@@ -82,11 +85,12 @@ export class KeptLease {
     readonly ttlMs: number,
     /** The revision of the grant, which distinguishes the lease from others of the same name. */
     readonly revision: number,
-    sentMs: number,
+    private term: LeaseTerm,
     /** The program gets the lease of a lock only when this wait has ended. Until then, the waiter replaces a lost lease. */
     private readonly lockWait?: LockWait,
   ) {
-    this.restartTimers(sentMs);
+    checkBeforeUse(this.signal, this.markLostIfOver);
+    this.restartTimers();
     deps.lifetime?.addCloseListener(this.onClose);
   }
 
@@ -96,12 +100,12 @@ export class KeptLease {
   /** @internal */
   static async grant(deps: LeaseDeps, name: string, ttlMs: number): Promise<KeptLease> {
     if (deps.lifetime?.isClosed === true) throw new RingraftError('CLOSED', 'the client is closed');
-    const sentMs = deps.clock.nowMs();
+    const term = new LeaseTerm(deps.clock, ttlMs);
     const requestId = randomId(deps.random).toString('hex');
     const grant = () => deps.keyClient.grant(deps.bucket, name, ttlMs, { requestId });
     const grantPromise = grant().then(
       async ({ revision }) => {
-        const lease = new KeptLease(deps, name, ttlMs, revision, sentMs);
+        const lease = new KeptLease(deps, name, ttlMs, revision, term);
         if (deps.lifetime?.isClosed !== true) return lease;
         await lease.release().catch(() => {});
         throw new RingraftError('CLOSED', 'the client was closed', { happened: 'unknown' });
@@ -130,8 +134,8 @@ export class KeptLease {
     requestId: string,
     wait: LockWait,
   ): Promise<KeptLease> {
-    const { clock, keyClient, bucket } = deps;
-    const sentMs = clock.nowMs();
+    const { keyClient, bucket } = deps;
+    const term = new LeaseTerm(deps.clock, ttlMs);
     const options = { requestId, [abortSignal]: wait.signal };
     let mayExist = Promise.resolve(false);
     const grant = () => {
@@ -144,7 +148,7 @@ export class KeptLease {
       return grantPromise;
     };
     try {
-      return new KeptLease(deps, name, ttlMs, (await wait.retry(grant)).revision, sentMs, wait);
+      return new KeptLease(deps, name, ttlMs, (await wait.retry(grant)).revision, term, wait);
     } catch (error) {
       // No other client uses the name, so the revocation needs no revision. If it fails, the lease expires.
       const revocation = mayExist
@@ -155,6 +159,11 @@ export class KeptLease {
     }
   }
 
+  /** @internal */
+  get [originKey](): Origin {
+    return { cluster: this.deps.clusterIdentity, bucket: this.deps.bucket };
+  }
+
   /** Aborted when the lease may have expired, but not by `release`. The reason is an error that says why. */
   get signal(): AbortSignal {
     return this.abortController.signal;
@@ -162,11 +171,13 @@ export class KeptLease {
 
   /** Whether the lease is live at this moment. Correct even if the process was paused and no timer ran. */
   get isHeld(): boolean {
-    if (this.isReleased || this.signal.aborted) return false;
-    if (this.deps.clock.nowMs() < this.expiresAtMs) return true;
-    this.markLost();
-    return false;
+    this.markLostIfOver();
+    return !this.backgroundAbortController.signal.aborted;
   }
+
+  private readonly markLostIfOver = (): void => {
+    if (!this.backgroundAbortController.signal.aborted && this.term.isOver) this.markLost();
+  };
 
   /** For locks. From now on the lease counts as lost if one of these keys is gone. */
   require(keys: readonly RequiredKey[]): void {
@@ -187,18 +198,14 @@ export class KeptLease {
     watch().catch(() => {});
   }
 
-  private get isRunning(): boolean {
-    return !this.backgroundAbortController.signal.aborted && this.isHeld;
-  }
-
-  private restartTimers(sentMs: number): void {
+  private restartTimers(): void {
     const { clock } = this.deps;
+    const { startMs, endMs } = this.term;
     const nowMs = clock.nowMs();
     this.lastRenewalError = undefined;
-    this.expiresAtMs = sentMs + this.ttlMs;
     this.expiryTimer?.cancel();
-    this.expiryTimer = clock.after(Math.max(0, this.expiresAtMs - nowMs), () => void this.isHeld);
-    this.scheduleRenewal(Math.max(0, sentMs + this.ttlMs * renewalTtlFraction - nowMs));
+    this.expiryTimer = clock.after(Math.max(0, endMs - nowMs), this.markLostIfOver);
+    this.scheduleRenewal(Math.max(0, startMs + this.ttlMs * renewalTtlFraction - nowMs));
   }
 
   private scheduleRenewal(delayMs: number): void {
@@ -206,19 +213,22 @@ export class KeptLease {
   }
 
   private async renew(): Promise<void> {
-    if (!this.isRunning) return;
-    const { clock, keyClient, bucket } = this.deps;
-    const sentMs = clock.nowMs();
-    const timeoutMs = Math.max(1, Math.ceil(Math.min(this.ttlMs * renewalTtlFraction, this.expiresAtMs - sentMs)));
+    if (!this.isHeld) return;
+    const { keyClient, bucket } = this.deps;
+    const nextTerm = new LeaseTerm(this.deps.clock, this.ttlMs);
+    const remainingMs = this.term.endMs - nextTerm.startMs;
+    const timeoutMs = Math.max(1, Math.ceil(Math.min(this.ttlMs * renewalTtlFraction, remainingMs)));
     const options = { timeoutMs, [unorderedOption]: true, [abortSignal]: this.backgroundAbortController.signal };
     try {
       const renewal = keyClient.renew(bucket, this.name, { ifRevision: this.revision, ...options });
       await Promise.all([renewal, this.checkRequiredKeys(options)]);
-      if (this.isRunning) this.restartTimers(sentMs);
+      if (!this.isHeld) return;
+      this.term = nextTerm;
+      this.restartTimers();
     } catch (error) {
       this.lastRenewalError = error;
       this.markLostIfFinal(error);
-      if (this.isRunning) this.scheduleRenewal(this.ttlMs * retryTtlFraction);
+      if (this.isHeld) this.scheduleRenewal(this.ttlMs * retryTtlFraction);
     }
   }
 
@@ -228,8 +238,7 @@ export class KeptLease {
 
   /** Gives the lease up if the error is final. NOT_FOUND means that the bucket was removed. */
   private markLostIfFinal(error: unknown): void {
-    if (!this.isRunning || !isRingraftError(error) || !['LEASE_OVER', 'NOT_FOUND', 'CLOSED'].includes(error.code))
-      return;
+    if (!this.isHeld || !isRingraftError(error) || !['LEASE_OVER', 'NOT_FOUND', 'CLOSED'].includes(error.code)) return;
     this.markLost(error);
   }
 
@@ -262,7 +271,7 @@ export class KeptLease {
 
   /** Revokes the lease, and resolves once its keys are gone. If that fails, the lease expires. */
   async release(): Promise<void> {
-    this.isReleased = true;
+    this.markLostIfOver();
     this.stop();
     const { keyClient, bucket } = this.deps;
     const revocation = keyClient.revoke(bucket, this.name, { ifRevision: this.revision });

@@ -3,9 +3,10 @@
  * locks on an in-memory shard with a virtual clock.
  */
 import test from '#ava';
-import { pause, RingraftError } from '../../../../src/base/index.js';
-import { elect, type Held, lock, semaphore } from '../../../../src/client/locks/index.js';
+import { isRingraftError, pause, RingraftError } from '../../../../src/base/index.js';
+import { elect, type Held, KeptLease, type LockDeps, lock, semaphore } from '../../../../src/client/locks/index.js';
 import { LockStore } from '../../../support/fakes/lock-store.js';
+import type { VirtualClock } from '../../../support/virtual-clock.js';
 
 const ttlMs = 3000;
 const tryOnce = { ttlMs, waitMs: 0 };
@@ -47,6 +48,80 @@ test('a holder whose key cannot be read loses the lock after its TTL, although i
   isFailing = true;
   await store.clock.advance(ttlMs);
   t.true(held.signal.aborted);
+});
+
+const acquisitions: Readonly<Record<string, (deps: LockDeps) => Promise<Held | KeptLease>>> = {
+  lock: (deps) => lock(deps, 'job', { ttlMs }),
+  semaphore: (deps) => semaphore(deps, 'job', 2, { ttlMs }),
+  election: (deps) => elect<string>(deps, 'job', 'me', String, { ttlMs }),
+  lease: (deps) => KeptLease.grant(deps, '{job}', ttlMs),
+};
+
+/** No timer runs during a stall. */
+const stalls: Readonly<Record<string, (clock: VirtualClock, durationMs: number) => void>> = {
+  'the event loop was blocked': (clock, durationMs) => clock.skip(durationMs),
+  'the machine was suspended': (clock, durationMs) => {
+    clock.suspendedMs += durationMs;
+  },
+};
+
+function throwsIfAborted(signal: AbortSignal): boolean {
+  try {
+    signal.throwIfAborted();
+    return false;
+  } catch (error) {
+    return isRingraftError(error, 'LEASE_OVER');
+  }
+}
+
+const showsLoss: Readonly<Record<string, (signal: AbortSignal, held: Held | KeptLease) => unknown>> = {
+  aborted: (signal) => signal.aborted,
+  reason: (signal) => isRingraftError(signal.reason, 'LEASE_OVER'),
+  throwIfAborted: throwsIfAborted,
+  'AbortSignal.any': (signal) => AbortSignal.any([signal]).aborted,
+  isHeld: (_, held) => !held.isHeld,
+};
+
+for (const [kind, hold] of Object.entries(acquisitions)) {
+  for (const [stall, stallFor] of Object.entries(stalls)) {
+    test(`${kind}: the signal is aborted at its first use after ${stall} for a TTL`, async (t) => {
+      for (const [use, isLost] of Object.entries(showsLoss)) {
+        const store = new LockStore();
+        const held = await hold(store.client());
+        const { signal } = held;
+        let abortEvents = 0;
+        signal.addEventListener('abort', () => abortEvents++);
+        stallFor(store.clock, ttlMs - 1);
+        t.false(isLost(signal, held), use);
+        stallFor(store.clock, 1);
+        t.true(isLost(signal, held), use);
+        t.deepEqual([signal.aborted, abortEvents], [true, 1], use);
+      }
+    });
+  }
+}
+
+test('the signal shows a loss that came before the release, and none that would have come after it', async (t) => {
+  for (const blockedMs of [0, ttlMs]) {
+    const store = new LockStore();
+    const held = await lock(store.client(), 'job', { ttlMs });
+    store.clock.skip(blockedMs);
+    await held.release();
+    store.clock.skip(ttlMs);
+    t.is(held.signal.aborted, blockedMs > 0);
+  }
+});
+
+test('a holder keeps its lock when its wall clock is set forward or back', async (t) => {
+  const store = new LockStore();
+  const { clock } = store;
+  const held = await lock(store.client(), 'job', { ttlMs });
+  for (const jumpMs of [3_600_000, -7_200_000]) {
+    clock.wallOffsetMs += jumpMs;
+    t.false(held.signal.aborted);
+    await clock.advance(2 * ttlMs);
+    t.true(held.isHeld);
+  }
 });
 
 test('a holder with a long TTL learns of a removal through its watch, and the waiter follows', async (t) => {

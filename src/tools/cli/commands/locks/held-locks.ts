@@ -88,8 +88,8 @@ export async function runWhileHeld(context: Context, heldLock: Held, commandArgs
   };
   try {
     const exited = job.run();
-    heldLock.signal.addEventListener('abort', onLockLost);
     if (heldLock.signal.aborted) onLockLost();
+    else heldLock.signal.addEventListener('abort', onLockLost);
     const exitCode = await exited;
     return heldLock.signal.aborted ? exitCodes.conflict : exitCode;
   } finally {

@@ -3,7 +3,7 @@
  * administration. A subclass decides when calls are dispatched.
  */
 import { checkedOptions, isRingraftError } from '../../base/index.js';
-import type { ClusterMap, ClusterMapAnswer, MapBucket } from '../../protocol/wire/index.js';
+import { type ClusterMap, type ClusterMapAnswer, clusterIdOf, type MapBucket } from '../../protocol/wire/index.js';
 import type {
   BatchOperation,
   BatchResult,
@@ -160,6 +160,11 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
       onMapOutdated: () => this.refreshMapInBackground(outdatedMapRefreshMs),
       uniqueWrites: () => this.transactionComponents.uniqueWrites,
     };
+  }
+
+  /** @internal The id of the cluster whose map the client routes by. */
+  get clusterId(): string | undefined {
+    return clusterIdOf(this.deps.routes.map);
   }
 
   /** @internal The `max_payload` of the NATS server. */

@@ -3,6 +3,7 @@ import {
   bytesToMapKey,
   checkedOptions,
   type KnownOptions,
+  RingraftError,
   refuseExtraOptions,
   retryableWithRequestId,
   systemClock,
@@ -13,6 +14,7 @@ import type { WatchClient } from '../api/index.js';
 import type {
   AppendResult,
   Change,
+  ClusterIdentity,
   DeleteResult,
   DoneResult,
   GetResult,
@@ -30,6 +32,9 @@ import {
   checkList,
   copyIfBytes,
   type ErrorContext,
+  originKey,
+  originOf,
+  refuseOtherCluster,
   type StoreLifetime,
   startEagerly,
   toBytes,
@@ -53,6 +58,7 @@ import {
   type FoundListOptions,
   type FoundRangeOptions,
   type GetOptions,
+  type Lease,
   type LeaseOptions,
   type ListOptions,
   type LockOptions,
@@ -79,6 +85,7 @@ import { UpdateTurn } from './update-turns.js';
 import { Watch, watchTargetOf } from './watch.js';
 
 export type SdkBucketDeps<Read, Write, Key> = {
+  readonly clusterIdentity?: (() => ClusterIdentity) | undefined;
   readonly keyClient: KeyClient;
   readonly watcher: WatchClient;
   readonly timeoutMs: number;
@@ -147,6 +154,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   ): Promise<T> {
     try {
       const clientOptions = writeOptionsOf(options, acceptedOptionSet, this.deps.valueCodec.encode);
+      if (options?.lease) this.refuseForeignLease(options.lease);
       const writeResult = send(clientOptions);
       const { requestId } = clientOptions;
       if (requestId === undefined) return writeResult;
@@ -154,6 +162,17 @@ export class Bucket<Read, Write = Read, Key = string> {
     } catch (error) {
       return Promise.reject(error);
     }
+  }
+
+  /** Another bucket or cluster may have a lease with the same name and revision, which the key would be attached to. */
+  private refuseForeignLease(lease: Lease): void {
+    const origin = originOf(lease);
+    if (origin === undefined) return;
+    const fields = { option: 'lease' };
+    refuseOtherCluster(`lease ${lease.name}`, origin.cluster, this.deps.clusterIdentity?.(), fields);
+    if (origin.bucket === this.name) return;
+    const message = `lease ${lease.name} belongs to bucket ${origin.bucket}, and cannot hold a key of bucket ${this.name}. Create a lease in that bucket`;
+    throw new RingraftError('BAD_REQUEST', message, { fields });
   }
 
   /**
@@ -450,6 +469,7 @@ export class Bucket<Read, Write = Read, Key = string> {
       keyBytes: (key) => Buffer.from(this.codecs.keyBytes(key)),
       valueBytes: (value) => Buffer.from(toBytes(valueCodec.encode(value), 'value')),
       value: (key, bytes) => this.valueOf(key, bytes),
+      [originKey]: { cluster: this.deps.clusterIdentity?.(), bucket: this.name },
     };
   }
 
@@ -557,12 +577,22 @@ export class Bucket<Read, Write = Read, Key = string> {
   /** Creates an in-memory copy of the bucket that a watch keeps up to date. Close it when it is no longer needed. */
   replica(options: ReplicaOptions<Read, Key> = {}): Replica<Read, Key> {
     checkedOptions(options, acceptedOptions.replica);
-    const reader = this.deps.watcher.openReplicaReader(watchTargetOf(this.name, options, this.codecs));
-    return new Replica(this.codecs, reader, this.deps.timeoutMs, options, this.errorContext());
+    const { watcher, timeoutMs } = this.deps;
+    const watchTarget = watchTargetOf(this.name, options, this.codecs);
+    const reader = watcher.openReplicaReader(watchTarget);
+    return new Replica(
+      this.codecs,
+      reader,
+      watcher.createClusterClock(watchTarget),
+      timeoutMs,
+      options,
+      this.errorContext(),
+    );
   }
 
   private get lockDeps(): ReturnType<typeof lockDepsOf> {
-    return lockDepsOf(this.name, this.deps.keyClient, this.deps.watcher, this.deps.lifetime);
+    const { keyClient, watcher, lifetime, clusterIdentity } = this.deps;
+    return { ...lockDepsOf(this.name, keyClient, watcher, lifetime), clusterIdentity: clusterIdentity?.() };
   }
 
   /**

@@ -40,7 +40,7 @@ import {
   reportInBackground,
   StoreLifetime,
 } from '../core/index.js';
-import { connectCopyingClient } from '../direct/index.js';
+import { type Client, connectCopyingClient } from '../direct/index.js';
 import { duration, millisecondsOf } from './options.js';
 import { Store } from './store.js';
 import { serversOfUrls, splitUrls } from './urls.js';
@@ -261,17 +261,17 @@ export async function connectStoreAt(
   const cluster = target.cluster ?? (discovered?.cluster as string);
   const findPrefix = async (): Promise<string> => (discovered ?? (await discover())).prefix;
   const client = await directClientIfPermitted(bus, { cluster, timeoutMs, ...clientOptions }, runStep);
-  if (client !== undefined)
-    return createStore(bus, { cluster, keyClient: client, client, timeoutMs, lifetime }, findPrefix);
+  if (client !== undefined) {
+    const clusterId = () => client.clusterId;
+    return createStore(bus, { cluster, clusterId, keyClient: client, client, timeoutMs, lifetime }, findPrefix);
+  }
   const { prefix } = discovered ?? (await runStep(discover));
   const keyClient = await connectRequests(bus, { prefix, timeoutMs, ...clientOptions });
   return createStore(bus, { cluster, keyClient, client: undefined, timeoutMs, lifetime }, async () => prefix);
 }
 
 /** Returns undefined if NATS does not let this user reach nodes directly. */
-async function directClientIfPermitted(
-  ...args: Parameters<typeof connectCopyingClient>
-): Promise<(RingraftClient & CoreClient) | undefined> {
+async function directClientIfPermitted(...args: Parameters<typeof connectCopyingClient>): Promise<Client | undefined> {
   try {
     return await connectCopyingClient(...args);
   } catch (error) {
@@ -283,6 +283,7 @@ async function directClientIfPermitted(
 type StoreConnection = {
   readonly lifetime: StoreLifetime;
   readonly cluster: string;
+  readonly clusterId?: () => string | undefined;
   readonly keyClient: KeyClient & CoreClient;
   readonly client: RingraftClient | undefined;
   readonly timeoutMs: number;

@@ -5,6 +5,7 @@
  * 1. Reads of a key are monotonic: they never return an older value than before.
  * 2. The copy is never temporarily empty. After a reset, a new copy is built next to it and replaces it when it is
  *    complete.
+ * 3. Keys expire by the cluster's clock. The program's own may be far off.
  */
 import {
   bytesToMapKey,
@@ -12,6 +13,7 @@ import {
   guardCallback,
   isRingraftError,
   messageOf,
+  type RemoteClock,
   RingraftError,
   systemClock,
 } from '../../base/index.js';
@@ -49,8 +51,8 @@ class LazyReplicaEntry<Value, Key> {
   }
 
   /** Whether the TTL has passed. The entry is then hidden, even before the cluster removes it. */
-  get isExpired(): boolean {
-    return this.expiresAtMs > 0 && this.expiresAtMs <= systemClock.wallMs();
+  isExpiredBy(clusterClock: RemoteClock): boolean {
+    return this.expiresAtMs > 0 && this.expiresAtMs <= clusterClock.wallMs();
   }
 
   read(codecs: Codecs<Value, Key>): CopiedEntry<Value, Key> {
@@ -94,6 +96,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   constructor(
     private readonly codecs: Codecs<Value, Key>,
     private readonly reader: ChangeReader,
+    private readonly clusterClock: RemoteClock,
     private readonly timeoutMs: number,
     { onChange, onDecodeError }: ReplicaOptions<Value, Key>,
     private readonly errorContext: ErrorContext,
@@ -133,6 +136,10 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   private async runWatchLoop(onReady: () => void): Promise<never> {
     for (;;) {
       const page = await this.reader.next();
+      this.hasExpiringKeys ||= page.changes.some(({ expiresAtMs }) => expiresAtMs > 0);
+      const synchronization = this.hasExpiringKeys ? this.clusterClock.synchronize() : undefined;
+      if (synchronization !== undefined) await synchronization;
+      if (this.failure !== undefined) throw this.failure.error;
       this.applyPage(page);
       if (this.entries !== undefined) onReady();
       for (const waiter of this.freshnessWaiters) if (waiter.requiredConfirms <= page.confirms) waiter.settle();
@@ -157,7 +164,6 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     const { key, op } = change;
     const entries = this.pendingEntries ?? (this.entries as ReplicaEntries<Value, Key>);
     const name = bytesToMapKey(key);
-    this.hasExpiringKeys ||= change.expiresAtMs > 0;
     if (op === 'put') entries.set(name, new LazyReplicaEntry(change));
     else if (!entries.delete(name)) return;
     if (this.pendingEntries === undefined) this.emit(name, () => eventOf(this.codecs.withWrappedErrors, change));
@@ -235,7 +241,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
 
   private find(key: Key): LazyReplicaEntry<Value, Key> | undefined {
     const lazyEntry = this.loadedEntries.get(bytesToMapKey(this.codecs.keyBytes(key)));
-    return lazyEntry?.isExpired === true ? undefined : lazyEntry;
+    return lazyEntry?.isExpiredBy(this.clusterClock) === true ? undefined : lazyEntry;
   }
 
   /**
@@ -254,7 +260,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     const entries = this.loadedEntries;
     if (!this.hasExpiringKeys) return entries.size;
     let size = 0;
-    for (const { isExpired } of entries.values()) if (!isExpired) size++;
+    for (const lazyEntry of entries.values()) if (!lazyEntry.isExpiredBy(this.clusterClock)) size++;
     return size;
   }
 
@@ -264,7 +270,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
    */
   *[Symbol.iterator](): Generator<CopiedEntry<Value, Key>> {
     for (const lazyEntry of this.loadedEntries.values()) {
-      if (lazyEntry.isExpired) continue;
+      if (lazyEntry.isExpiredBy(this.clusterClock)) continue;
       let entry: CopiedEntry<Value, Key>;
       try {
         entry = lazyEntry.read(this.codecs);

@@ -15,6 +15,7 @@ import type { WatchClient } from '../api/index.js';
 import type { KeyClient, RingraftClient } from '../core/index.js';
 import {
   addErrorContext,
+  type ClusterIdentity,
   copyIfBytes,
   type StoreEventMap,
   type StoreLifetime,
@@ -30,6 +31,7 @@ import type { TransactionCallOptions } from './transaction-options.js';
 
 export type StoreDeps = {
   readonly cluster: string;
+  readonly clusterId?: () => string | undefined;
   readonly keyClient: KeyClient;
   /** The same client as `keys`, if this user has an administrator's permissions. */
   readonly client: RingraftClient | undefined;
@@ -93,6 +95,8 @@ export class Store {
     return this.deps.lifetime ?? systemClock;
   }
 
+  private readonly clusterIdentity = (): ClusterIdentity => ({ name: this.deps.cluster, id: this.deps.clusterId?.() });
+
   get cluster(): string {
     return this.deps.cluster;
   }
@@ -140,12 +144,13 @@ export class Store {
     const { keyClient, watcher, timeoutMs, lifetime } = this.deps;
     const valueCodec = bindCodec(codecs.codec ?? (bytes as Codec<unknown>));
     const keyCodec = bindCodec(codecs.keys ?? (text as Codec<unknown>));
-    return new Bucket(name, { keyClient, watcher, timeoutMs, lifetime, valueCodec, keyCodec });
+    const { clusterIdentity } = this;
+    return new Bucket(name, { clusterIdentity, keyClient, watcher, timeoutMs, lifetime, valueCodec, keyCodec });
   }
 
   /**
-   * Runs a function as one optimistic transaction over any buckets. Its writes commit atomically if nothing that it
-   * read has changed. On a conflict the function runs again until the timeout, so it must have no side effects outside
+   * Runs a function as one optimistic transaction over any buckets of this cluster. Its writes commit atomically if
+   * nothing that it read has changed. On a conflict the function runs again until the timeout, so it must have no side effects outside
    * the transaction.
    *
    * With a `requestId` it commits once, and a repeated call returns the first result, provided that the function begins
@@ -154,7 +159,8 @@ export class Store {
   transact<T>(work: (transaction: Transacting) => Promise<T>, options: TransactionCallOptions = {}): Promise<T> {
     const { keyClient, timeoutMs, lifetime } = this.deps;
     const events = lifetime?.events;
-    return transact({ clock: this.clock, random: systemRandom, keyClient, timeoutMs, events }, work, options);
+    const deps = { clock: this.clock, random: systemRandom, keyClient, timeoutMs, events };
+    return transact({ ...deps, clusterIdentity: this.clusterIdentity() }, work, options);
   }
 
   /**

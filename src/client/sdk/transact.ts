@@ -21,6 +21,7 @@ import {
 } from '../../base/index.js';
 import {
   CallDeadline,
+  type ClusterIdentity,
   CoreClient,
   contentionBackoff,
   type ErrorContext,
@@ -37,6 +38,7 @@ import { acceptedTransactionOptions, type TransactionCallOptions } from './trans
 
 export type TransactDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly keyClient: Pick<KeyClient, 'get' | 'transact'>;
+  readonly clusterIdentity?: ClusterIdentity;
   readonly timeoutMs: number;
   readonly events?: ErrorContext['events'];
 };
@@ -95,7 +97,7 @@ class TransactCall<T> {
   private async runUserFunction(readWriteSet: ReadWriteSet): Promise<RunOutcome<T>> {
     try {
       this.deadline.check();
-      const run = this.userFunction(new Transacting(readWriteSet));
+      const run = this.userFunction(new Transacting(readWriteSet, this.deps.clusterIdentity));
       const result = await this.deadline.waitFor(run, 'before its function returned', readErrorGraceMs);
       return readWriteSet.conflict === undefined ? { result } : { error: readWriteSet.conflict };
     } catch (error) {

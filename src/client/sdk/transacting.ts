@@ -5,13 +5,14 @@
 import { bytesToMapKey, ConflictError, describeValue, RingraftError, refuseExtraOptions } from '../../base/index.js';
 import type {
   CallDeadline,
+  ClusterIdentity,
   ErrorContext,
   KeyClient,
   TransactionComparison,
   TransactionRequest,
   TransactionWork,
 } from '../core/index.js';
-import { withErrorContext } from '../core/index.js';
+import { originOf, refuseOtherCluster, withErrorContext } from '../core/index.js';
 import { timeoutAndSignalOf } from './options.js';
 import type { Coding } from './transaction.js';
 import {
@@ -119,7 +120,10 @@ function conditionHoldsAfter(earlierWrite: Write, { ifAbsent, ifRevision, ifValu
 /** The reads and writes of one run of `store.transact`. Its methods throw BAD_REQUEST once the function has ended. */
 export class Transacting {
   /** @internal */
-  constructor(private readonly readWriteSet: ReadWriteSet) {}
+  constructor(
+    private readonly readWriteSet: ReadWriteSet,
+    private readonly clusterIdentity: ClusterIdentity | undefined,
+  ) {}
 
   /** Reads a key; undefined if it does not exist. It sees the function's own earlier writes. */
   async get<Read, Write, Key>(
@@ -181,10 +185,12 @@ export class Transacting {
       throw new RingraftError('BAD_REQUEST', message);
     }
     const coding = (bucket as Partial<typeof bucket> | undefined)?.coding;
-    if (coding !== undefined) return coding;
-    throw new RingraftError(
-      'BAD_REQUEST',
-      `${method} requires a bucket from store.bucket() as its first argument, not ${describeValue(bucket)}`,
-    );
+    if (coding === undefined) {
+      const message = `${method} requires a bucket from store.bucket() as its first argument, not ${describeValue(bucket)}`;
+      throw new RingraftError('BAD_REQUEST', message);
+    }
+    const { name } = coding;
+    refuseOtherCluster(`bucket ${name}`, originOf(coding)?.cluster, this.clusterIdentity, { bucket: name });
+    return coding;
   }
 }

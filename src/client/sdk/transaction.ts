@@ -7,7 +7,7 @@ import {
   withUnknownOutcome,
 } from '../../base/index.js';
 import type { KeyClient, TransactionComparison, TransactionOutcome, TransactionWork } from '../core/index.js';
-import { addErrorContext, copyIfBytes, type ErrorContext } from '../core/index.js';
+import { addErrorContext, copyIfBytes, type ErrorContext, type Origin, type originKey } from '../core/index.js';
 import { type Duration, millisecondsOf, timeoutAndSignalOf } from './options.js';
 import {
   acceptedTransactionOptions as known,
@@ -25,6 +25,8 @@ export type Coding<Read, Write, Key> = {
   readonly keyBytes: (key: Key) => Buffer;
   readonly valueBytes: (value: Write) => Buffer;
   readonly value: (key: Key, bytes: Buffer) => Read;
+  /** @internal */
+  readonly [originKey]?: Origin;
 };
 
 /** The result of one operation. Results are in the order of the operations. */

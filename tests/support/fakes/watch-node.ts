@@ -8,7 +8,7 @@ import { Bucket } from '../../../src/client/sdk/bucket.js';
 import { type Codec, text } from '../../../src/client/sdk/codecs.js';
 import type { BusMessage, BusSubscription } from '../../../src/protocol/transport/index.js';
 import { decodePublicRequest, encodePublicResponse, type ResetReason } from '../../../src/protocol/wire/index.js';
-import { VirtualClock } from '../virtual-clock.js';
+import { VirtualClock, wallStartMs } from '../virtual-clock.js';
 import { LocalBus } from './local-bus.js';
 
 export type FakeWatchEvent = {
@@ -104,6 +104,10 @@ export class WatchNode {
   private isDead = false;
   private isHung = false;
   sendsHeartbeats = true;
+  sendsDescriptions = true;
+  descriptionCount = 0;
+  /** How long the client's machine, whose monotonic clock the node shares, was suspended. */
+  suspendedMs = 0;
   /** The maximum number of events in a response. */
   maxEvents = 1000;
   /** Whether the last response was to a request that had to wait. */
@@ -148,7 +152,19 @@ export class WatchNode {
     return [...this.waitingCounts.values()].reduce((sum, count) => sum + count, 0);
   }
 
+  /** The node's wall clock is right, whatever a test does to the client's. */
+  private sendDescription(replyTo: string): void {
+    this.descriptionCount++;
+    if (this.isHung || !this.sendsDescriptions) return;
+    const description = { nowMs: wallStartMs + this.suspendedMs + Math.floor(this.clock.nowMs()) };
+    this.bus.publish('client', replyTo, Buffer.from(JSON.stringify({ description })));
+  }
+
   private receive(message: BusMessage): void {
+    if (message.payload.includes('"describe":true')) {
+      this.sendDescription(message.replyTo as string);
+      return;
+    }
     const request: FakeWatchRequest = decodePublicRequest('KvWatchRequest', message.payload);
     const { prefix, since, timeoutMs, fresh, beat } = request;
     const watchRequest = {

@@ -1,5 +1,5 @@
 /** Creates the readers for all watches of a process on one cluster. They share one subscription. */
-import { emptyBytes, RingraftError } from '../../../base/index.js';
+import { emptyBytes, RemoteClock, RingraftError } from '../../../base/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
 import type { SourceDescription } from '../../../protocol/wire/index.js';
 import type { KeyClient } from '../../core/index.js';
@@ -53,6 +53,12 @@ export class WatchClient {
   openReplicaReader(watchedKeys: WatchedKeyRange): ChangeReader {
     this.getLongPolls().hasLocalReplicas = true;
     return this.openReader(watchedKeys, undefined);
+  }
+
+  /** @internal The clock that the expiry times of these keys refer to. It needs only the permission to watch them. */
+  createClusterClock({ bucket, prefix }: WatchedKeyRange): RemoteClock {
+    const fetchWallMs = async () => (await this.describe(bucket, new AbortController().signal, prefix))?.nowMs;
+    return new RemoteClock(this.deps.clock, fetchWallMs);
   }
 
   /** Reads the changes of a leaderless bucket on behalf of another site that also writes it. */

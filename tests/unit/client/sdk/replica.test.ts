@@ -7,6 +7,7 @@ import test from '#ava';
 import type { RingraftError } from '../../../../src/base/index.js';
 import type { Replica } from '../../../../src/client/sdk/index.js';
 import { watchedBucket } from '../../../support/fakes/watch-node.js';
+import { wallStartMs } from '../../../support/virtual-clock.js';
 import { warningWith } from '../../../support/warnings.js';
 
 const contents = (replica: Replica<string>): Record<string, string> =>
@@ -122,13 +123,66 @@ test('a replica that has ended reports why, to new and to waiting callers', asyn
 test('an expired key is absent, even before the cluster reports its expiry', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   start('n1');
-  keys.put('a', '1', Date.now() - 1);
-  keys.put('b', '1', Date.now() + 100_000);
+  keys.put('a', '1', wallStartMs - 1);
+  keys.put('b', '1', wallStartMs + 100_000);
   const replica = bucket.replica();
   await clock.until(replica.ready);
   t.is(replica.get('a'), undefined);
   t.deepEqual([replica.has('a'), replica.has('b'), replica.size], [false, true, 1]);
   t.deepEqual(contents(replica), { b: '1' });
+});
+
+for (const offsetMs of [600_000, -600_000]) {
+  for (const when of ['from the start', 'after a jump']) {
+    test(`keys expire by the cluster's clock if the client's is off by ${offsetMs} ms ${when}`, async (t) => {
+      const { clock, keys, bucket, start } = watchedBucket();
+      start('n1');
+      keys.put('short', '1', wallStartMs + 10_000);
+      keys.put('long', '1', wallStartMs + 100_000);
+      if (when === 'from the start') clock.wallOffsetMs = offsetMs;
+      const replica = bucket.replica();
+      await clock.until(replica.ready);
+      clock.wallOffsetMs = offsetMs;
+      t.deepEqual(contents(replica), { short: '1', long: '1' });
+      await clock.advance(10_100);
+      t.deepEqual([replica.has('short'), replica.has('long'), replica.size], [false, true, 1]);
+    });
+  }
+}
+
+test('fresh() hides the keys that expired while the machine was suspended', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  const node = start('n1');
+  keys.put('a', '1', wallStartMs + 10_000);
+  const replica = bucket.replica();
+  await clock.until(replica.ready);
+  clock.suspendedMs = 20_000;
+  node.suspendedMs = 20_000;
+  await clock.until(replica.fresh());
+  t.false(replica.has('a'));
+});
+
+test('a replica asks for the time only if a key has a TTL, then once a minute, and again after a failure', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  const node = start('n1');
+  clock.wallOffsetMs = 600_000;
+  keys.put('a', '1');
+  const replica = bucket.replica();
+  await clock.until(replica.ready);
+  t.is(node.descriptionCount, 0);
+  node.sendsDescriptions = false;
+  keys.put('b', '1', wallStartMs + 300_000);
+  keys.put('a', '2');
+  await clock.advance(10_000);
+  t.is(replica.get('a')?.value, '2');
+  node.sendsDescriptions = true;
+  await clock.until(replica.fresh());
+  node.descriptionCount = 0;
+  for (let second = 0; second < 90; second++) {
+    t.true(replica.has('b'));
+    await clock.advance(1000);
+  }
+  t.is(node.descriptionCount, 1);
 });
 
 test('after a rollback onChange reports a key that has another value under the same revision', async (t) => {

@@ -6,7 +6,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { messageOf, warnOnce } from '../../base/index.js';
-import { echoMetadataKey, encodeEchoedSettings } from '../../protocol/wire/index.js';
+import { bucketCreateCommand, echoMetadataKey, encodeEchoedSettings } from '../../protocol/wire/index.js';
 import type { KvBucketCommand, KvClusterClient } from './cluster-client.js';
 import { badRequestError, isStoreError } from './errors.js';
 import type { OptionsOfCall } from './options.js';
@@ -103,7 +103,11 @@ function echoMetadataOf(
 const needsOrderedBucket = ({ ordered, markerTTL = 0, max_bytes = -1 }: Partial<KvBucketSettings>): boolean =>
   ordered ?? (markerTTL > 0 || max_bytes > 0);
 
-function createCommandOf(name: string, requested: Partial<KvBucketSettings>, replication: number): KvBucketCommand {
+function createCommandOf(
+  name: string,
+  requested: Partial<KvBucketSettings>,
+  replication: number,
+): Extract<KvBucketCommand, { readonly op: 'createBucket' }> {
   const { history, ttl, maxValueSize = -1, max_bytes = -1, markerTTL = 0, description } = requested;
   const ordered = needsOrderedBucket(requested);
   const metadata = { ...requested.metadata, ...echoMetadataOf(requested, ordered, replication) };
@@ -132,8 +136,8 @@ export async function createBucket(cluster: KvClusterClient, name: string, optio
   const [unsupportedOption] = namesOtherStream(name, options) ? ['streamName'] : unsupportedOptionsIn(options);
   if (unsupportedOption !== undefined)
     throw badRequestError(`Ringraft does not support the bucket option ${unsupportedOption}`, unsupportedOption);
-  const kvctlCommand = `kvctl bucket create ${name}`;
   const requested = requestedSettings(options);
+  const kvctlCommand = bucketCreateCommand(name, createCommandOf(name, { ordered: true, ...requested }, 1));
   const { replicas = 1, markerTTL = 0, storage, compression } = requested;
   const needsReplicationFactor = requested.replicas !== undefined || storage === 'memory' || compression === true;
   const replication = needsReplicationFactor ? await cluster.fetchReplicationFactor(kvctlCommand) : 1;

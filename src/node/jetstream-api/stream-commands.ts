@@ -9,6 +9,7 @@
 import { isRingraftError, RingraftError, withUnknownOutcome } from '../../base/index.js';
 import { hasBucket, latestMap, runBucketCommand } from '../../client/admin/index.js';
 import {
+  bucketCreateCommand,
   type ClusterMap,
   combineFilters,
   echoedSettingsOf,
@@ -105,12 +106,6 @@ function planStream(
   map: ClusterMap,
 ): StreamPlan | JetStreamRefusal {
   const existingBucket = findLiveBucket(map.buckets, name);
-  if (existingBucket === undefined && !deps.managesBuckets) {
-    return unsupported(
-      operation,
-      `bucket ${name} does not exist, and JetStream clients may not create buckets; run kvctl bucket create ${name}, ${manageBucketsHint}`,
-    );
-  }
   if (existingBucket?.merging !== undefined) return leaderlessRefusal(operation, existingBucket);
   const isUpdate = operation === 'STREAM.UPDATE' && deps.managesBuckets;
   // Programs for release 0.2 open an administrator's bucket with labels and replicas that it lacks. The response has the real ones.
@@ -122,8 +117,17 @@ function planStream(
   if ('error' in requested) return requested;
   if (existingBucket !== undefined && !isUpdate) return confirmUnchanged(deps, existingBucket, config, requested);
   if (existingBucket === undefined && isUpdate) return streamNotFound;
-  const reason = unsupportedReason(name, isSharded ? withoutPlacement(config) : config, map.replication);
+  const ignoresPlacement = isSharded || !deps.managesBuckets;
+  const reason = unsupportedReason(name, ignoresPlacement ? withoutPlacement(config) : config, map.replication);
+  // This precedes the advice: some clients open any bucket that exists, and would take an empty one for their mirror.
   if (reason !== undefined) return unsupported(operation, reason);
+  if (!deps.managesBuckets) {
+    const command = bucketCreateCommand(name, { ...requested, ordered: true });
+    return unsupported(
+      operation,
+      `bucket ${name} does not exist, and JetStream clients may not create buckets; run ${command}, ${manageBucketsHint}`,
+    );
+  }
   const storage =
     existingBucket !== undefined && hasDeclaredSettings(existingBucket)
       ? storedEchoedSettings(existingBucket)?.storage

@@ -33,6 +33,7 @@ export * from './codecs/scan-codec.js';
 export * from './codecs/service-codec.js';
 export * from './codes.js';
 export * from './failover-log.js';
+export * from './jetstream/create-advice.js';
 export * from './jetstream/echoed-settings.js';
 export * from './jetstream/jetstream-errors.js';
 export * from './jetstream/write-stamps.js';

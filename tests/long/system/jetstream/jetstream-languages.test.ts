@@ -32,7 +32,7 @@ const languages: Readonly<Record<string, Language>> = {
     withDomain: {
       source: 'jetstream-go-client.go',
       prints: `a bucket that is not there: nats: bucket not found
-making it: nats: bucket nowhere does not exist, and JetStream clients may not create buckets; run kvctl bucket create nowhere, or set jetstreamManagesBuckets in the configuration of the nodes
+making it: nats: bucket nowhere does not exist, and JetStream clients may not create buckets; run kvctl bucket create nowhere --kind ordered, or set jetstreamManagesBuckets in the configuration of the nodes
 making one that is there: orders
 get: true
 get: two chairs, its revision: true, written in 1970

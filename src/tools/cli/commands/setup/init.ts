@@ -196,6 +196,8 @@ async function createSecuredCluster(context: Context, args: InitArgs, directory:
       `note: if the cluster lacks these buckets, add them with \`kvctl bucket create\`: ${addedBuckets.join(', ')}\n`,
     );
   } else if (withoutKind.length > 0) remarks.push(`note: ${bucketsWithoutKindNote(args, withoutKind)}\n`);
+  if (withoutKind.length > 0 && servesJetStream(config))
+    remarks.push('note: only a bucket of the kind ordered behaves as JetStream KV clients expect\n');
   remarks.push(securedJetStreamNote(config, directory));
   return { secured, isLocalCluster: localCluster !== undefined, remarks: remarks.join('') };
 }

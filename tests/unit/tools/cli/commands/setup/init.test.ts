@@ -74,6 +74,10 @@ test('init says if JetStream KV clients are not served, and what serves them', a
   t.notRegex(again, /do not/);
   t.regex((await run()).err, /JetStream KV clients are not served.*"jetstreamDefault": true.*--refresh/);
   t.notRegex((await run('--force', '--jetstream-domain', 'store')).err, /not served/);
+  t.regex(
+    (await run('--force', '--jetstream-domain', 'store', '--app', 'a:new')).err,
+    /the kind ordered behaves as JetStream/,
+  );
 });
 
 test('securing a cluster keeps the default JetStream subjects, but does not let applications manage buckets', async (t) => {

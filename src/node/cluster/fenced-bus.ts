@@ -173,6 +173,10 @@ export class FencedBus implements Bus {
     return this.bus.hasOldServer === true;
   }
 
+  get cutsSubjectsAtSign(): boolean {
+    return this.bus.cutsSubjectsAtSign === true;
+  }
+
   get hasSingleServer(): boolean {
     return this.bus.hasSingleServer !== false;
   }

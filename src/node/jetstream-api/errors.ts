@@ -11,6 +11,8 @@ const refusal = (code: number, errCode: number, description: string): JetStreamR
 export const messageNotFound = refusal(404, 10037, 'no message found');
 export const streamNotFound = refusal(404, 10059, 'stream not found');
 export const consumerNotFound = refusal(404, 10014, 'consumer not found');
+export const consumerDoesNotExist = refusal(400, 10149, 'consumer does not exist');
+export const batchPublishDisabled = refusal(400, 10205, 'batch publish is disabled');
 export const filterMismatch = refusal(
   400,
   10131,

@@ -17,7 +17,8 @@ import { isOrdered, type OrderedBucket } from '../watch/index.js';
 import { badRequest, type JetStreamRefusal, messageNotFound, streamNotFound, unsupported } from './errors.js';
 import { MessageSearch } from './message-search.js';
 import { hasLineBreak, headersOf, valueTooLargeMessage } from './messages.js';
-import { type FieldTypes, firstMsFrom, parseNonEmptyFields, type RequestBody } from './request-fields.js';
+import type { RequestBody } from './request-body.js';
+import { type FieldTypes, firstMsFrom, parseNonEmptyFields } from './request-fields.js';
 import { bucketNameOfStream, type JetStreamDeps, keyOf, leaderlessRefusal, subjectOf, withBucket } from './streams.js';
 
 /** The fields of a get request that are set. */

@@ -1,7 +1,6 @@
 /** Checks the fields of a JSON request against their types in nats-server, which takes null and a zero value for "not set". */
 import { invalidJson, type JetStreamRefusal } from './errors.js';
-
-export type RequestBody = Readonly<Record<string, unknown>>;
+import type { RequestBody } from './request-body.js';
 
 const isText = (value: unknown): boolean => typeof value === 'string';
 const timePattern = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)$/;

@@ -19,7 +19,6 @@ import {
   unsupported,
 } from './errors.js';
 import { MessageSearch } from './message-search.js';
-import type { WriteSequencer } from './ordering/write-sequencer.js';
 import { purgeStream } from './purges.js';
 import {
   findMessage,
@@ -29,7 +28,7 @@ import {
   selectsNothing,
   withStreamBucket,
 } from './reads.js';
-import type { RequestBody } from './request-fields.js';
+import { parseBodyOrBlank, parseOptionalBody, parseRequestBody, type RequestBody } from './request-body.js';
 import {
   apiResponse,
   directGetResponse,
@@ -41,15 +40,10 @@ import {
 import { configureStream, deleteStream } from './stream-commands.js';
 import { handleStreamInfo, streamBucketsIn, streamInfoOf } from './stream-info.js';
 import { bucketNameOfStream, firstToken, type JetStreamDeps, streamNameOf, subjectOf } from './streams.js';
-import { handleWrite, refusedAck } from './writes.js';
+import { handleWrite, refusedAck, type WriteDeps } from './writes.js';
 
 /** The dependencies of the handlers. */
-export type JetStreamHandlerDeps = JetStreamDeps & {
-  /** Undefined for a request on the default subjects. */
-  readonly domain: string | undefined;
-  readonly consumers: ConsumerRegistry;
-  readonly writeSequencer: WriteSequencer;
-};
+export type JetStreamHandlerDeps = JetStreamDeps & WriteDeps & { readonly consumers: ConsumerRegistry };
 
 /** `subjectSuffix` is the subject after the tokens of the operation, usually a stream name. */
 type Handler = (
@@ -179,12 +173,18 @@ const consumerHandler =
     return response;
   };
 
+const consumerCreator =
+  (isDurable: boolean): Handler =>
+  ({ consumers, domain }, subjectSuffix, { config, action }, { replyTo = '' }) =>
+    consumers.create(subjectSuffix, config, flowControlPrefix(domain), replyTo, {
+      isDurable,
+      isUpdate: action === 'update',
+    });
+
 const handlers: Readonly<Record<string, Handler>> = {
   INFO: accountInfo,
-  'CONSUMER.CREATE': ({ consumers, domain }, subjectSuffix, { config }, { replyTo = '' }) =>
-    consumers.create(subjectSuffix, config, flowControlPrefix(domain), replyTo),
-  'CONSUMER.DURABLE.CREATE': ({ consumers, domain }, subjectSuffix, { config }, { replyTo = '' }) =>
-    consumers.create(subjectSuffix, config, flowControlPrefix(domain), replyTo, true),
+  'CONSUMER.CREATE': consumerCreator(false),
+  'CONSUMER.DURABLE.CREATE': consumerCreator(true),
   'CONSUMER.NAMES': consumerNames,
   'CONSUMER.INFO': consumerHandler('INFO'),
   'CONSUMER.DELETE': consumerHandler('DELETE'),
@@ -198,21 +198,21 @@ const handlers: Readonly<Record<string, Handler>> = {
   'STREAM.PURGE': purgeStream,
 };
 
-/** Returns undefined if the body is not a JSON object. */
-function parseBody({ payload }: BusMessage): RequestBody | undefined {
-  if (payload.length === 0) return {};
-  try {
-    const body: unknown = JSON.parse(payload.toString());
-    return typeof body === 'object' && body !== null && !Array.isArray(body) ? (body as RequestBody) : undefined;
-  } catch {
-    return undefined;
-  }
-}
+/** The operations for which nats-server takes more than an object. */
+const bodyParsers: Readonly<Record<string, typeof parseRequestBody>> = {
+  INFO: () => ({}),
+  'CONSUMER.NAMES': parseOptionalBody,
+  'STREAM.INFO': parseOptionalBody,
+  'STREAM.LIST': parseOptionalBody,
+  'STREAM.NAMES': parseOptionalBody,
+  // nats-server ignores other text here too, and so purges everything for a filter that lacks its braces.
+  'STREAM.PURGE': parseBodyOrBlank,
+};
 
 /** The query of a direct get, or the description of status 408. `subject` is the end of the request's subject. */
 function parseDirectQuery(subject: string, message: BusMessage): MessageQuery | string {
   if (subject !== '' && message.payload.length === 0) return { last_by_subj: subject, isInSubject: true };
-  const body = parseBody(message);
+  const body = parseBodyOrBlank(message.payload.toString());
   const query = body && parseMessageQuery(body);
   if (query === undefined || 'error' in query) return 'Malformed Request';
   if (subject !== '') {
@@ -321,7 +321,7 @@ async function handleApiCall(
   const operation = operationOf(apiSubject);
   if (operation === undefined) return jsonResponse(unsupportedRefusal(apiSubject));
   if (requiresHigherLevel(message.headers)) return apiResponse(operation, apiLevelRequired);
-  const body = parseBody(message);
+  const body = (bodyParsers[operation] ?? parseRequestBody)(message.payload.toString());
   if (body === undefined) return apiResponse(operation, invalidJson('the request must be an object'));
   const subjectSuffix = apiSubject.slice(operation.length + 1);
   const { [operation]: handler } = handlers;

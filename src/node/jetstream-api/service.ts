@@ -26,6 +26,7 @@ import { alwaysSubscribedReception, type Reception } from '../reception/index.js
 import { ConsumerRegistry, type ConsumerRegistryDeps } from './consumers/consumer-registry.js';
 import { maxPullRequestBytes } from './consumers/pull-request.js';
 import { DefaultSubjects } from './default-subjects.js';
+import { unsupported } from './errors.js';
 import { WriteSequencer } from './ordering/write-sequencer.js';
 import { ReceiverElection, type ReceiverElectionDeps, receiveOnEveryNode } from './receiver/election.js';
 import type { WriteSink } from './receiver/intake.js';
@@ -40,7 +41,7 @@ import {
   isSearch,
   type JetStreamHandlerDeps,
 } from './requests.js';
-import type { JetStreamResponse } from './responses.js';
+import { apiResponse, type JetStreamResponse } from './responses.js';
 import { ShardedBucketCounter } from './sharded-bucket-counter.js';
 import { streamNameOf } from './streams.js';
 
@@ -86,6 +87,17 @@ const ignoredPrefix = `${jetStreamApiPrefix(undefined)}$KV.`;
 
 const isDefaultSubjectWrite = ({ subject }: BusMessage): boolean => subject.startsWith('$KV.');
 
+/**
+ * nats-server sets up a mirror or a source with such a request, and shows the error in its stream's info. Without a response,
+ * the stream would just stay empty. This fixed text is all that a node sends to these otherwise reserved subjects.
+ */
+const isFromMirror = (apiSubject: string, replyTo: string): boolean =>
+  apiSubject.startsWith('CONSUMER.') && /^\$JSC\.R\.\w+$/.test(replyTo);
+const mirrorRefusal = apiResponse(
+  'CONSUMER.CREATE',
+  unsupported('CONSUMER.CREATE', 'a JetStream stream cannot mirror or source a Ringraft bucket'),
+);
+
 function warnOfSameDomain(bus: Bus, domain: string, logger: Logger): void {
   if (bus.streamDomain !== domain) return;
   const message = `nats-server has the JetStream domain ${domain} itself, so this cluster cannot serve JetStream clients in it`;
@@ -130,6 +142,7 @@ export class JetStreamService implements JetStreamApi {
         bucketCounter,
         clock,
         servers: bus,
+        deliveryServers: delivery.leaf && bus,
         orderedReads: watches.ordered,
       });
     const [domainRoute, defaultRoute] = [routeFor(domain), routeFor(undefined)];
@@ -212,6 +225,8 @@ export class JetStreamService implements JetStreamApi {
     const isWrite = !isNonWriteRequest(apiSubject);
     if (replyTo === undefined ? !isWrite && !isFlowControl(apiSubject) : !this.responder.isReplyAllowed(replyTo)) {
       if (isWrite) lostWrites.record(apiSubject, forbiddenReplyReason);
+      else if (replyTo !== undefined && isFromMirror(apiSubject, replyTo))
+        this.responder.sendSmall(replyTo, mirrorRefusal.payload, {});
       return;
     }
     this.inFlight++;

@@ -62,7 +62,7 @@ const comparedEchoFields = ['storage', 'compression', 'num_replicas', 'discard']
 
 /** Clients send null, false, 0 or an empty value for a field that the program has not set. */
 const isSet = (value: unknown): boolean =>
-  typeof value === 'object' && value !== null ? Object.values(value).some(Boolean) : Boolean(value);
+  typeof value === 'object' && value !== null ? Object.values(value).flat().some(Boolean) : Boolean(value);
 
 /** In JetStream, 0 and -1 both mean no limit. */
 const limitOf = (value: unknown): number => Math.max(0, (value ?? 0) as number);

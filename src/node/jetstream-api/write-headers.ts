@@ -27,7 +27,9 @@ const headerNames = {
   /** nats-server checks this only in API requests and atomic batches. */
   level: requiredLevelHeader,
 } as const;
-const knownHeaders: ReadonlySet<string> = new Set(Object.values(headerNames));
+/** A stream adds these to a message that it republishes. They say where it came from, and ask for nothing. */
+const republishHeaders = ['Nats-Stream', 'Nats-Subject', 'Nats-Sequence', 'Nats-Time-Stamp', 'Nats-Last-Sequence'];
+const knownHeaders: ReadonlySet<string> = new Set([...Object.values(headerNames), ...republishHeaders]);
 
 /** No key reaches this revision, so a write that expects it fails with the key's real one. */
 const impossibleRevision = 2 ** 48 - 1;

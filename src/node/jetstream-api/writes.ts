@@ -8,7 +8,7 @@ import {
   type SubmitOperation,
   stampedCallsOf,
 } from '../../client/routing/index.js';
-import type { BusMessage } from '../../protocol/transport/index.js';
+import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import {
   combineFilters,
   hasWildcards,
@@ -18,7 +18,8 @@ import {
   validateSubjectSuffix,
 } from '../../protocol/wire/index.js';
 import { isOrdered } from '../watch/index.js';
-import { badRequest, type JetStreamRefusal, rollupFailed } from './errors.js';
+import { undeliverableReason } from './consumers/entries.js';
+import { badRequest, batchPublishDisabled, type JetStreamRefusal, rollupFailed } from './errors.js';
 import { fenceOperation } from './ordering/fences.js';
 import type { WritePlan } from './ordering/write-chain.js';
 import type { WriteSequencer } from './ordering/write-sequencer.js';
@@ -28,6 +29,17 @@ import { firstToken, type JetStreamWriteDeps, leaderlessRefusal, streamNameOf, w
 import { parseWriteRequest, type WriteRequest, writeOptionsFor } from './write-headers.js';
 
 type PublishAck = { readonly stream: string; readonly seq: number; readonly domain: string | undefined };
+
+export type WriteDeps = JetStreamWriteDeps & {
+  /** Undefined for a request on the default subjects. */
+  readonly domain: string | undefined;
+  readonly writeSequencer: WriteSequencer;
+  /** The servers through which consumers deliver. Undefined without a leaf link, because all consumers are refused then. */
+  readonly deliveryServers?: Pick<Bus, 'cutsSubjectsAtSign'> | undefined;
+};
+
+/** The reply subject is all that marks a message of a fast batch. */
+const fastBatchSuffix = '.$FI';
 
 /** The acknowledgement of a write to `bucketAndKey` that has failed. */
 export const refusedAck = (
@@ -44,12 +56,12 @@ export const refusedAck = (
  * write. Writes with an `arrival` take effect in the order of the calls.
  */
 export async function handleWrite(
-  deps: JetStreamWriteDeps & { readonly domain: string | undefined; readonly writeSequencer: WriteSequencer },
+  deps: WriteDeps,
   bucketAndKey: string,
   message: BusMessage & { readonly arrival?: Arrival | undefined },
 ): Promise<PublishAck | JetStreamRefusal> {
   const name = firstToken(bucketAndKey);
-  const request = parsePublish(name, bucketAndKey.slice(name.length + 1), message);
+  const request = parsePublish(deps, name, bucketAndKey.slice(name.length + 1), message);
   if ('error' in request) return refusedAck(bucketAndKey, request);
   const { arrival } = message;
   let writtenBucket: MapBucket | undefined;
@@ -70,11 +82,21 @@ export async function handleWrite(
   return { stream: streamNameOf(name), seq, domain: deps.domain };
 }
 
-function parsePublish(bucket: string, key: string, message: BusMessage): WriteRequest | JetStreamRefusal {
+function parsePublish(
+  { deliveryServers }: WriteDeps,
+  bucket: string,
+  key: string,
+  message: BusMessage,
+): WriteRequest | JetStreamRefusal {
   if (message.hasBadHeaders === true) return badRequest('the headers are malformed, or too long');
   const keyProblem = key === '' ? 'an empty token' : validateSubjectSuffix(key);
   if (keyProblem !== undefined) return badRequest(`a key with ${keyProblem} cannot be part of a subject`);
-  return parseWriteRequest(bucket, key, message.payload, message.headers ?? {});
+  if (message.replyTo?.endsWith(fastBatchSuffix)) return batchPublishDisabled;
+  const request = parseWriteRequest(bucket, key, message.payload, message.headers ?? {});
+  // Such a key may exist, and can still be removed.
+  if ('error' in request || typeof request.valueOrMark === 'number') return request;
+  const reason = deliveryServers && undeliverableReason(key, deliveryServers);
+  return reason === undefined ? request : badRequest(`keys and watch could not deliver a key with ${reason}`);
 }
 
 /** Removes the key's versions before the one that was just written. Later writes are not affected, so it needs no stamp. */

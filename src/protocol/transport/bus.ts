@@ -97,6 +97,8 @@ export type Bus = {
   readonly streamDomain?: string | undefined;
   /** @internal Whether one of the servers is older than nats-server 2.10. */
   readonly hasOldServer?: boolean;
+  /** @internal Whether one of the servers cuts the subject that a leaf link gives a message at its last `@`. */
+  readonly cutsSubjectsAtSign?: boolean;
   /** The server is not part of a NATS cluster, so a process that cannot reach it cannot reach any peer. */
   readonly hasSingleServer?: boolean;
   /** The servers that the bus may connect to. Empty until a connection has used TLS. */

@@ -49,6 +49,7 @@ export type BusLane = Pick<
 export class NatsBus implements Bus {
   maxPayloadBytes: number;
   private previousMaxPayload = { bytes: 0, untilMs: 0 };
+  private didCutSubjectsAtSign = true;
   private readonly lanes: ReadonlyMap<Lane, BusLane>;
   private readonly connectionListeners: ((lane: Lane, connected: boolean) => void)[] = [];
   private readonly errorListeners: ((lane: Lane, error: RingraftError) => void)[] = [];
@@ -94,6 +95,14 @@ export class NatsBus implements Bus {
 
   get hasOldServer(): boolean {
     return [...this.lanes.values()].some(({ connection }) => /^2\.\d\./.test(connection?.info?.version ?? ''));
+  }
+
+  /** nats-server has done so before 2.12.9. While no lane is connected, the last answer stays. */
+  get cutsSubjectsAtSign(): boolean {
+    const versions = [...this.lanes.values()].flatMap(({ connection }) => connection?.info?.version ?? []);
+    if (versions.length > 0)
+      this.didCutSubjectsAtSign = versions.some((version) => /^2\.(?:\d\.|1[01]\.|12\.[0-8]\b)/.test(version));
+    return this.didCutSubjectsAtSign;
   }
 
   get hasSingleServer(): boolean {

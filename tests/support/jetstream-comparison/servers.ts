@@ -15,6 +15,7 @@ type Test = { teardown(end: () => Promise<void>): unknown };
 export type ComparedServer = {
   readonly url: string;
   readonly manager: JetStreamManager;
+  readonly version: string;
   /** Whether the release of nats-server is older than 2.10. */
   readonly isBefore210: boolean;
 };
@@ -23,7 +24,8 @@ async function connectTo(t: Test, url: string): Promise<ComparedServer> {
   const connection = await connect({ servers: url });
   t.teardown(() => connection.close());
   const manager = await until('JetStream answers', () => jetstreamManager(connection, { timeout: 60_000 }));
-  return { url, manager, isBefore210: /^2\.\d\./.test(connection.info?.version ?? '') };
+  const version = connection.info?.version ?? '';
+  return { url, manager, version, isBefore210: /^2\.\d\./.test(version) };
 }
 
 export async function startJetStream(t: Test): Promise<ComparedServer> {

@@ -18,6 +18,7 @@ import {
 import t from '#tap';
 import { TestCluster } from '../../support/cluster.js';
 import { succeeded } from '../../support/nats/succeeded.js';
+import { until } from '../../support/until.js';
 
 const buckets = [
   { name: 'orders', id: 1, history: 3 },
@@ -206,6 +207,32 @@ t.test('a refusal by the store carries its message, and nothing is written', asy
   t.match(wrong.json(), { error: { err_code: 10025 } });
 });
 
+t.test('the advice for a missing bucket gives the bucket that the program asks for', async (t) => {
+  const config = {
+    name: 'KV_routes',
+    max_msgs_per_subject: 5,
+    max_age: 90e9,
+    max_msg_size: 1000,
+    max_bytes: 1_000_001,
+    subject_delete_marker_ttl: 1.5e9,
+  };
+  const create = async (more = {}) =>
+    (await request('$JS.ringraft.API.STREAM.CREATE.KV_routes', JSON.stringify({ ...config, ...more }))).json<{
+      error?: { description: string };
+    }>();
+  t.equal(
+    (await create({ mirror: { name: 'KV_orders' } })).error?.description,
+    'Ringraft does not support the stream setting mirror',
+  );
+  const [, advice = ''] = /run kvctl (.*?),/.exec((await create()).error?.description ?? '') ?? [];
+  t.equal((await cluster.kvctl(advice.split(' '))).code, 0, advice);
+  t.has(await create(), { config });
+  const routes = await js.views.kv('routes');
+  t.same([await routes.put('north', 'open'), await routes.put('south', 'open')], [1, 2]);
+  await routes.delete('north');
+  t.equal((await routes.get('north'))?.operation, 'DEL');
+});
+
 t.test('JetStream on the same server serves only its own buckets', async (t) => {
   const own = await nats.jetstream({ timeout }).views.kv('own');
   await own.put('a', 'in JetStream');
@@ -214,6 +241,24 @@ t.test('JetStream on the same server serves only its own buckets', async (t) => 
   const orders = await js.views.kv('orders');
   await orders.put('both', 'in Ringraft');
   t.equal(await own.get('both'), null);
+});
+
+t.test('a JetStream stream that mirrors or sources a bucket shows an error', async (t) => {
+  const origin = { name: 'KV_orders', external: { api: '$JS.ringraft.API' } };
+  type Link = { error?: { description: string } };
+  for (const config of [
+    { name: 'mirroring', mirror: origin },
+    { name: 'sourcing', sources: [origin] },
+  ]) {
+    t.has((await request(`$JS.API.STREAM.CREATE.${config.name}`, JSON.stringify(config))).json(), {
+      config: { name: config.name },
+    });
+    const error = await until('the error', async () => {
+      const info = (await request(`$JS.API.STREAM.INFO.${config.name}`)).json<{ mirror?: Link; sources?: Link[] }>();
+      return (info.mirror ?? info.sources?.[0])?.error;
+    });
+    t.equal(error.description, 'a JetStream stream cannot mirror or source a Ringraft bucket');
+  }
 });
 
 t.test('clients that omit the domain from writes need a mapping in nats-server', async (t) => {

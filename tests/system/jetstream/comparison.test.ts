@@ -5,9 +5,11 @@
  * Two controls check the comparison itself. tests/long has the same with more seeds.
  */
 import t from '#tap';
+import { compareBodies } from '../../support/jetstream-comparison/bodies.js';
 import { compareWithJetStream } from '../../support/jetstream-comparison/compare.js';
 import { compareOverlaps, missedUnderWrites } from '../../support/jetstream-comparison/overlaps.js';
 import { startJetStream, startRingraft } from '../../support/jetstream-comparison/servers.js';
+import { expectedFates, fatesOfUnusualKeys } from '../../support/jetstream-comparison/unusual-keys.js';
 import { testSeed } from '../../support/seed.js';
 
 const [real, ringraft] = await Promise.all([startJetStream(t), startRingraft(t)]);
@@ -29,6 +31,14 @@ t.test('a bucket that the client creates agrees with JetStream', async (t) => {
     const report = await compareWithJetStream(real, ringraft, { seed, calls });
     t.ok(report === undefined, `seed ${seed}`, { report });
   }
+});
+
+t.test('a request body that JetStream takes has the same result', async (t) => {
+  t.strictSame(await compareBodies(real, ringraft), []);
+});
+
+t.test('a key that was acknowledged is listed and watched', async (t) => {
+  t.strictSame(await fatesOfUnusualKeys(ringraft), expectedFates(ringraft));
 });
 
 t.test('overlapping calls agree with JetStream', async (t) => {

@@ -19,6 +19,8 @@ export type AcknowledgedSourceDeps = {
   readonly clock: Clock;
   readonly canReplyTo: (subject: string) => boolean;
   readonly budget: ConsumerMemoryBudget;
+  /** Takes the pull request that follows `+NXT` in an acknowledgement, and answers it. */
+  readonly pull: (replyTo: string, body: Buffer) => void;
 };
 
 /** Mutable, because every delivery changes it. */
@@ -230,7 +232,9 @@ export class AcknowledgedSource implements ConsumerSource {
       else if (/^(?:\+ACK|\+OK|)$|^\+(?:TERM|NXT)/.test(text)) this.acknowledge(entry);
       this.wake();
     }
-    if (replyTo !== undefined && canReplyTo(replyTo)) bus.publish('client', replyTo, emptyBytes);
+    if (replyTo === undefined || !canReplyTo(replyTo)) return;
+    if (text.startsWith('+NXT')) this.deps.pull(replyTo, payload.subarray('+NXT'.length));
+    else bus.publish('client', replyTo, emptyBytes);
   }
 
   private acknowledge(ackedEntry: ConsumerEntry): void {

@@ -5,11 +5,11 @@ import type { Bus } from '../../../protocol/transport/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { Watches } from '../../watch/index.js';
 import type { ConsumerMemoryBudget } from './budget.js';
-import { type ConsumerEntry, isDeliverableKey, totalBytesOf } from './entries.js';
+import { type ConsumerEntry, totalBytesOf, undeliverableReason } from './entries.js';
 import type { ConsumerSettings } from './settings.js';
 
 export type ConsumerSourceDeps = Pick<Runtime, 'clock' | 'logger'> & {
-  readonly bus: Pick<Bus, 'newInbox'>;
+  readonly bus: Pick<Bus, 'newInbox' | 'cutsSubjectsAtSign'>;
   readonly client: Pick<RingraftClient, 'bucketNamed' | 'exists' | 'getMany' | 'history'>;
   readonly watches: Pick<Watches, 'watchOnce' | 'listRetainedRemovals' | 'ordered'>;
   /** The cluster's feature level. */
@@ -54,12 +54,13 @@ export abstract class BaseSource<Bucket extends MapBucket> {
   /** Warns of the first key that matches but cannot be delivered. */
   protected isSelected(key: string): boolean {
     if (!this.settings.filter.matches(key)) return false;
-    if (isDeliverableKey(key)) return true;
+    const reason = undeliverableReason(key, this.deps.bus);
+    if (reason === undefined) return true;
     const fields = { bucket: this.bucket.name, key: key.slice(0, 200) };
     if (!this.hasWarnedOfSkippedKey)
       this.deps.logger.warn(
         fields,
-        'a JetStream consumer skips a key that is not a valid subject, contains @ or is too long: rename the key, or read it through the NATS API',
+        `a JetStream consumer skips a key with ${reason}: rename the key, or read it through the NATS API`,
       );
     this.hasWarnedOfSkippedKey = true;
     return false;

@@ -6,14 +6,21 @@
  */
 
 import { randomBytes } from 'node:crypto';
-import { isRingraftError, type NodeId, pause, RingraftError } from '../../../base/index.js';
+import { emptyBytes, isRingraftError, type NodeId, pause, RingraftError } from '../../../base/index.js';
 import { hasBucket, latestMap } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { BusRuntime, BusSubscription, LeafPort, MessageStatus } from '../../../protocol/transport/index.js';
 import { Inbox } from '../../../protocol/transport/index.js';
 import { bucketNamePattern, consumerSubject, leafAuthorization, type MapBucket } from '../../../protocol/wire/index.js';
 import { isOrdered } from '../../watch/index.js';
-import { badRequest, consumerNotFound, type JetStreamRefusal, streamNotFound, unsupported } from '../errors.js';
+import {
+  badRequest,
+  consumerDoesNotExist,
+  consumerNotFound,
+  type JetStreamRefusal,
+  streamNotFound,
+  unsupported,
+} from '../errors.js';
 import { MessageSearch } from '../message-search.js';
 import { bucketNameOfStream, leaderlessRefusal, streamNameOf, withBucket } from '../streams.js';
 import { AcknowledgedSource } from './acknowledged-source.js';
@@ -152,14 +159,15 @@ export class ConsumerRegistry {
 
   /**
    * `subjectSuffix` is `<stream>[.<name>[.<filter>]]`, and `flowControlPrefix` the prefix of the client's answers to flow control.
-   * `isDurable`: the request came on `CONSUMER.DURABLE.CREATE`. Rejects with a RingraftError if the store refuses the listing.
+   * `isDurable`: the request came on `CONSUMER.DURABLE.CREATE`. `isUpdate`: it is to change an existing consumer. Rejects with a
+   * RingraftError if the store refuses the listing.
    */
   async create(
     subjectSuffix: string,
     config: unknown,
     flowControlPrefix: string,
     replyTo: string,
-    isDurable = false,
+    { isDurable = false, isUpdate = false } = {},
   ): Promise<object | JetStreamRefusal> {
     const { bus, client, canReplyTo } = this.deps;
     const [stream = '', name, ...filter] = subjectSuffix.split('.');
@@ -178,6 +186,8 @@ export class ConsumerRegistry {
       return badRequest(`the consumer config is too large for a response of ${bus.maxPayloadBytes} bytes`);
     const refusal = await withBucket(client, bucketName, async (bucket) => bucketKindRefusal(bucket, settings));
     if (refusal !== undefined) return refusal;
+    const updateRefusal = isUpdate ? await this.updateRefusal(`${stream}.${settings.name}`) : undefined;
+    if (updateRefusal !== undefined) return updateRefusal;
     await this.waitUntilDeliverable(leaf, () => isInboxHidden(leaf, settings, replyTo));
     if (this.registered.size + this.openingCount >= maxConsumers && !this.endOldestConsumer('isIdle')) {
       throw new RingraftError(
@@ -193,7 +203,26 @@ export class ConsumerRegistry {
         throw error;
       },
     );
+    // The consumer that this one replaces may be on another node, and would get the pull requests too, or deliver twice.
+    // This node subscribes only afterwards.
+    if (isUpdate || settings.type === 'pull' || settings.hasDurableName) {
+      const subject = consumerSubject(this.deps.cluster, bucketName, settings.name);
+      this.registered.get(subject)?.consumer.end('deleted');
+      bus.publish('client', subject, Buffer.from('DELETE'));
+    }
     return this.startConsumer(leafLink, flowControlPrefix, bucketName, settings, source, chargedBytes);
+  }
+
+  /** An update replaces the consumer, which is right only while it has no position to keep. */
+  private async updateRefusal(streamAndName: string): Promise<JetStreamRefusal | undefined> {
+    const info = await this.executeCommand('INFO', streamAndName);
+    if ('error' in info) return consumerDoesNotExist;
+    if ((info as { readonly delivered: { readonly consumer_seq: number } }).delivered.consumer_seq === 0)
+      return undefined;
+    return unsupported(
+      'CONSUMER.CREATE',
+      'Ringraft cannot update a consumer that has delivered messages; create a new one with opt_start_seq',
+    );
   }
 
   /** Throws UNREACHABLE after a short wait. Clients retry this error, and no refusal of the request itself. */
@@ -234,8 +263,10 @@ export class ConsumerRegistry {
         requestedSettings.seek === undefined ? requestedSettings : await this.resolveStart(bucket, requestedSettings);
       source = new ContinuingSource(deps, bucket, settings);
       if (settings.acks !== undefined) {
-        const subjectPrefix = `$JS.ACK.${streamNameOf(bucket.name)}.${settings.name}.`;
-        source = new AcknowledgedSource({ ...deps, budget: this.ackBudget }, source, settings.acks, subjectPrefix);
+        const streamAndName = `${streamNameOf(bucket.name)}.${settings.name}`;
+        const pull = (replyTo: string, body: Buffer): void => void this.pullAndRespond(streamAndName, replyTo, body);
+        const ackDeps = { ...deps, budget: this.ackBudget, pull };
+        source = new AcknowledgedSource(ackDeps, source, settings.acks, `$JS.ACK.${streamAndName}.`);
       }
       await source.open();
       return source;
@@ -260,8 +291,6 @@ export class ConsumerRegistry {
     const subject = consumerSubject(cluster, bucket, settings.name);
     // A client that repeats its request replaces the first consumer.
     this.registered.get(subject)?.consumer.end('deleted');
-    // That one may be on another node, and would get the pull requests too, or deliver twice. This node subscribes only afterwards.
-    if (settings.type === 'pull' || settings.hasDurableName) bus.publish('client', subject, Buffer.from('DELETE'));
     const deps = { ...this.deps, ...leafLink, waitingSlots: this.waitingSlots, onEnd: () => this.remove(subject) };
     const consumer =
       settings.type === 'pull'
@@ -316,6 +345,14 @@ export class ConsumerRegistry {
       if (isRingraftError(error, 'TIMEOUT')) return undefined;
       throw error;
     }
+  }
+
+  private async pullAndRespond(streamAndName: string, replyTo: string, body: Buffer): Promise<void> {
+    const status = await this.pull(streamAndName, replyTo, body).catch((error: unknown) => {
+      if (!isRingraftError(error)) throw error;
+      return noResponders;
+    });
+    if (status !== undefined) this.deps.bus.publish('client', replyTo, emptyBytes, { status });
   }
 
   /**

@@ -1,6 +1,6 @@
 /** The versions of keys that a consumer delivers, and the format in which it takes them from the node's watches. */
-import type { BusHeaders } from '../../../protocol/transport/index.js';
-import { type ChangeName, hasWildcards, validateSubjectSuffix } from '../../../protocol/wire/index.js';
+import type { Bus, BusHeaders } from '../../../protocol/transport/index.js';
+import { type ChangeName, validateSubjectSuffix } from '../../../protocol/wire/index.js';
 import type { PageFormat, WatchResponseEvent, WatchResult } from '../../watch/index.js';
 
 export type ConsumerEntry = {
@@ -22,8 +22,8 @@ export type ConsumerPage = WatchResult & { readonly entries: readonly ConsumerEn
 export const pageBytes = 256 * 1024;
 /** The approximate memory of an entry without its key and value. */
 const entryOverheadBytes = 160;
-/** With the other subjects, this stays below nats-server's default `max_control_line`. */
-const maxDeliverableKeyBytes = 2048;
+/** With the other subjects, this stays below the 64 KiB that nats-server allows the control line of a leaf node by default. */
+const maxDeliverableKeyBytes = 60 * 1024;
 
 export const bytesOf = ({ key, value }: ConsumerEntry): number =>
   entryOverheadBytes + key.length + (value?.length ?? 0);
@@ -31,12 +31,12 @@ export const bytesOf = ({ key, value }: ConsumerEntry): number =>
 export const totalBytesOf = (entries: readonly ConsumerEntry[]): number =>
   entries.reduce((sum, entry) => sum + bytesOf(entry), 0);
 
-/** Whether a message can be delivered under the key. Released nats-servers cut the subject at its last `@`. */
-export const isDeliverableKey = (key: string): boolean =>
-  validateSubjectSuffix(key) === undefined &&
-  !hasWildcards(key) &&
-  !key.includes('@') &&
-  Buffer.byteLength(key) <= maxDeliverableKeyBytes;
+/** What keeps a consumer from delivering a message under the key; undefined if nothing does. */
+export function undeliverableReason(key: string, servers: Pick<Bus, 'cutsSubjectsAtSign'>): string | undefined {
+  if (key.includes('@') && servers.cutsSubjectsAtSign === true) return '@, which requires nats-server 2.12.9 or newer';
+  if (Buffer.byteLength(key) > maxDeliverableKeyBytes) return `more than ${maxDeliverableKeyBytes} bytes`;
+  return validateSubjectSuffix(key);
+}
 
 export const entryOf = ({ op, key, revision, value }: WatchResponseEvent): ConsumerEntry => ({
   op,

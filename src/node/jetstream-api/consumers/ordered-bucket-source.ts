@@ -13,6 +13,8 @@
 import { isRingraftError, RingraftError, supports } from '../../../base/index.js';
 import {
   changeNames,
+  hasWildcards,
+  KeyChange,
   Mark,
   type OrderedKeyVersion,
   positionAfter,
@@ -130,7 +132,11 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
       const isLive = version.revision > this.query.retainedUpTo;
       if (isLive ? version.mark === Mark.Hidden : !isVisibleAsMessage(version, this.bucket, this.listedAtMs))
         return false;
-      return this.isSelected(version.key.toString());
+      const key = version.key.toString();
+      // `purgeDeletes` sends the key of each listed marker as a filter, which would also purge the keys that match it.
+      const isPast = !isLive && (version.isSuperseded || version.kind !== KeyChange.Put);
+      if (isPast && this.settings.start !== 'resumed' && hasWildcards(key)) return false;
+      return this.isSelected(key);
     });
   }
 

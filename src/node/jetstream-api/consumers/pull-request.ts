@@ -1,5 +1,6 @@
 /** Parses a pull request (`CONSUMER.MSG.NEXT`), and checks it against the limits of its consumer. */
 import type { MessageStatus } from '../../../protocol/transport/index.js';
+import { parseRequestBody, type RequestBody } from '../request-body.js';
 import { isLiteralSubject, minHeartbeatMs, nanosToMs, type PullSettings } from './settings.js';
 
 export type PullRequest = {
@@ -20,24 +21,16 @@ export const maxPullRequestBytes = 1024;
 const integerFields = ['batch', 'max_bytes', 'expires', 'idle_heartbeat'] as const;
 const priorityGroupFields = ['group', 'id', 'priority', 'min_pending', 'min_ack_pending'];
 
-type Body = Readonly<Record<string, unknown>>;
-
 export const badPullStatus = (reason: string): MessageStatus => ({ code: 400, description: `Bad Request - ${reason}` });
 
-/** A body may also be empty, or just the size of the batch. */
-function parseBody(text: string): Body | undefined {
-  if (text.trim() === '') return { batch: 1 };
-  try {
-    const body: unknown = JSON.parse(text);
-    if (typeof body === 'number') return { batch: body };
-    return typeof body === 'object' && body !== null && !Array.isArray(body) ? (body as Body) : undefined;
-  } catch {
-    return undefined;
-  }
+/** As in nats-server, a body that is no object is the size of the batch, or else asks for one message. */
+function parseBody(text: string): RequestBody | undefined {
+  if (text.startsWith('{')) return parseRequestBody(text);
+  return { batch: /^[+-]?\d+$/.test(text) ? Number(text) : 1 };
 }
 
 function parse(text: string): PullRequest | MessageStatus {
-  const body = parseBody(text);
+  const body = parseBody(text.trim());
   if (body === undefined) return badPullStatus('invalid JSON');
   const nonIntegerField = integerFields.find((name) => !Number.isInteger(body[name] ?? 0));
   if (nonIntegerField !== undefined) return badPullStatus(`${nonIntegerField} must be an integer`);

@@ -9,7 +9,8 @@ import {
   pushOnlyRefusals,
   unsupported,
 } from '../errors.js';
-import { type FieldTypes, firstMsFrom, parseNonEmptyFields, type RequestBody } from '../request-fields.js';
+import type { RequestBody } from '../request-body.js';
+import { type FieldTypes, firstMsFrom, parseNonEmptyFields } from '../request-fields.js';
 import { keyOf } from '../streams.js';
 
 /**
@@ -111,7 +112,7 @@ const configFields: FieldTypes = {
   direct: 'flag',
   rate_limit_bps: 'number',
   sample_freq: 'text',
-  pause_until: 'text',
+  pause_until: 'time',
   priority_groups: 'texts',
 };
 
@@ -200,8 +201,16 @@ function durableRefusal(
 }
 
 function unsupportedReason(config: Config): string | undefined {
-  const unsupportedFields = ['deliver_group', 'rate_limit_bps', 'pause_until', 'priority_groups'];
-  const setting = unsupportedFields.find((name) => config[name]);
+  const isRequested = {
+    deliver_group: config.deliver_group,
+    rate_limit_bps: config.rate_limit_bps,
+    priority_groups: config.priority_groups,
+    // A client may send the zero time of its language for "not set".
+    pause_until: config.pause_until && firstMsFrom(config.pause_until as string) > 0,
+    // Only acknowledgements are sampled.
+    sample_freq: config.ack_policy !== 'none' && Number.parseInt(config.sample_freq as string, 10) > 0,
+  };
+  const [setting] = Object.entries(isRequested).find(([, value]) => value) ?? [];
   if (setting !== undefined) return `Ringraft does not support the consumer setting ${setting}`;
   if (!['none', 'all', 'explicit'].includes(config.ack_policy as string))
     return 'ack_policy must be none, all or explicit';

@@ -18,7 +18,6 @@ import {
   type ConsumerPage,
   consumerPageFormat,
   entryOf,
-  isDeliverableKey,
   pageBytes,
   totalBytesOf,
 } from './entries.js';
@@ -111,7 +110,7 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
   private async addHistories(): Promise<void> {
     const { prefix, isOneKey } = this.settings.filter;
     // A deleted key is not listed, so its history is found only by its exact name.
-    const keys = isOneKey && isDeliverableKey(prefix) ? [prefix] : this.listing.keys;
+    const keys = isOneKey && this.isSelected(prefix) ? [prefix] : this.listing.keys;
     for (let index = 0; index < keys.length; index += historyBatchSize) {
       const batch = keys.slice(index, index + historyBatchSize);
       const read = (timeoutMs: number) =>

@@ -5,10 +5,12 @@
  * and with one of the release that Ringraft follows (`recent-server.ts`).
  */
 import t from '#tap';
+import { compareBodies } from '../../../support/jetstream-comparison/bodies.js';
 import { compareWithJetStream } from '../../../support/jetstream-comparison/compare.js';
 import { compareOverlaps, missedUnderWrites } from '../../../support/jetstream-comparison/overlaps.js';
 import { recentNatsServer } from '../../../support/jetstream-comparison/recent-server.js';
 import { startJetStream, startRingraft } from '../../../support/jetstream-comparison/servers.js';
+import { expectedFates, fatesOfUnusualKeys } from '../../../support/jetstream-comparison/unusual-keys.js';
 import { findNatsBinary } from '../../../support/nats/nats-server.js';
 import { sampled } from '../../../support/sampled.js';
 import { testSeed } from '../../../support/seed.js';
@@ -23,6 +25,8 @@ for (const [name, server] of Object.entries({ usual: { path: findNatsBinary() },
       else process.env.NATS_SERVER = before;
     });
 
+    t.strictSame(await compareBodies(real, ringraft), [], 'request bodies');
+    t.strictSame(await fatesOfUnusualKeys(ringraft), expectedFates(ringraft), 'unusual keys');
     for (let seed = testSeed; seed < testSeed + sampled(20, 2) && t.passing(); seed++) {
       const report =
         (await compareWithJetStream(real, ringraft, { seed, calls: 400 })) ??

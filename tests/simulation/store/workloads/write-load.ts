@@ -48,6 +48,8 @@ type IssuedWrite = {
   primaryWrite?: IssuedWrite;
   /** Whether that bucket was replaced before the last attempt ended. A retry is then a new transaction. */
   hasLostId?: boolean;
+  /** With `primaryWrite`: the index of the timeline in which the transaction was first sent. */
+  firstTimeline?: number;
 };
 
 type PutClient = {
@@ -64,22 +66,29 @@ type RepeatableRequest = {
 const timesApplied = (oracle: BucketOracle, key: string, value: string): number =>
   oracle.versionsOf(key).filter((version) => version.value === value && !version.isRestored).length;
 
+/** `restoreKeys` copies old values into a bucket of its own as new writes, which are no runs of their transactions. */
 const timesAppliedIn = ({ buckets }: Timeline, { values }: IssuedWrite): number =>
   [...buckets.values()]
+    .filter(({ settingsHistory }) => !settingsHistory.at(-1)?.name.endsWith('-keys'))
     .flatMap((oracle) => [...values].map(([key, value]) => timesApplied(oracle, key, value)))
     .reduce((sum, count) => sum + count, 0);
 
 /**
- * Whether the write's transaction ran again, and whole, in the successor of the bucket that stored its request id. A node
- * can hold a copy of the request even after the client has its response. The primary write's own check allows one run in
- * each bucket.
+ * The allowance for the open fault `open-faults/transaction-runs-twice.test.ts`, to be removed with its repair. If the
+ * bucket that stored a transaction's request id was replaced, this returns the number of runs, and each must be whole.
+ * The primary write's own check allows one run in each bucket.
  */
-function ranInSuccessor(write: IssuedWrite): boolean {
-  return write.call.site.timelines.some((timeline) => {
-    const runs = write.primaryWrite === undefined ? 0 : timesAppliedIn(timeline, write.primaryWrite);
-    return runs > 1 && timesAppliedIn(timeline, write) === runs;
-  });
+function excusedRunsOf({ call, primaryWrite, hasLostId }: IssuedWrite): number | undefined {
+  if (primaryWrite === undefined) return undefined;
+  const runs = Math.max(...call.site.timelines.map((timeline) => timesAppliedIn(timeline, primaryWrite)));
+  // A node can hold a copy of the request even after the client has its response.
+  const ranInSuccessor = runs > 1;
+  return hasLostId === true || ranInSuccessor ? runs : undefined;
 }
+
+/** A rollback or a forced recovery may lose a run's primary write with its request id, and keep the other writes. */
+const maxLostRunsOf = ({ call, hasLostId, firstTimeline }: IssuedWrite): number =>
+  hasLostId === true ? call.site.timelines.length - 1 - (firstTimeline ?? 0) : 0;
 
 /** Whether the error is a definite refusal of the write. */
 const isRefusal = (error: unknown): boolean =>
@@ -185,7 +194,10 @@ export class WriteLoad {
   ): Promise<void> {
     const reachable = writes.map(({ call }) => call.site.eras.reachableOf(call.bucket));
     const [primaryWrite, ...otherWrites] = writes as readonly [IssuedWrite, ...IssuedWrite[]];
-    for (const write of otherWrites) write.primaryWrite = primaryWrite;
+    for (const write of otherWrites) {
+      write.primaryWrite = primaryWrite;
+      write.firstTimeline = write.call.site.timelines.length - 1;
+    }
     this.writes.push(...writes);
     let expectedApplications: IssuedWrite['expectedApplications'];
     try {
@@ -364,7 +376,7 @@ export class WriteLoad {
    * often.
    */
   checkFinalState(): void {
-    for (const write of this.writes.filter((issued) => issued.hasLostId !== true && !ranInSuccessor(issued))) {
+    for (const write of this.writes) {
       const {
         call,
         values,
@@ -374,6 +386,8 @@ export class WriteLoad {
         successor,
         timelineCount = Number.POSITIVE_INFINITY,
       } = write;
+      const excusedRuns = excusedRunsOf(write);
+      const maxRuns = (excusedRuns ?? 0) + maxLostRunsOf(write);
       const appliedIn = (oracle: BucketOracle): readonly number[] =>
         [...values].map(([key, value]) => timesApplied(oracle, key, value));
       const describeOutcome = (appliedCounts: readonly number[]): string => {
@@ -390,7 +404,7 @@ export class WriteLoad {
         const maxApplications = (oracle: BucketOracle): number =>
           index >= timelineCount && hadUnique(oracle) ? 2 : isLost(oracle) ? 1 : (expectedApplications ?? 1);
         const overappliedBucket = [...buckets.values()].find((oracle) =>
-          appliedIn(oracle).some((count) => count > maxApplications(oracle)),
+          appliedIn(oracle).some((count) => count > Math.max(maxApplications(oracle), maxRuns)),
         );
         if (overappliedBucket !== undefined)
           throw new Violation(
@@ -400,7 +414,11 @@ export class WriteLoad {
       }
       call.check(check, (callWindow) => {
         const appliedCounts = appliedIn(callWindow.oracle);
-        return appliedCounts.every((count) => count === (expectedApplications ?? appliedCounts[0]))
+        const expectedCount =
+          excusedRuns === undefined
+            ? (expectedApplications ?? appliedCounts[0])
+            : Math.max(excusedRuns, expectedApplications ?? 0);
+        return appliedCounts.every((count) => count === expectedCount)
           ? (validateCondition(callWindow, write) ??
               validateKeptTtl(callWindow, write) ??
               validateAtomicity(callWindow, write))

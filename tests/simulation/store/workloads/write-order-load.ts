@@ -5,6 +5,7 @@
 import { allowsOneReceiver } from '../../../../src/protocol/wire/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { SharedNetwork } from '../../world/servers/shared-network.js';
+import type { ServerClient } from '../../world/servers/sim-server.js';
 import { CheckedCall } from '../checkers/reads.js';
 import { describeVersion, type OracleVersion } from '../oracle/oracle.js';
 import { type ClientProgram, ignoreClientError } from '../program.js';
@@ -16,7 +17,7 @@ import type { WriteLoad } from './write-load.js';
 const sharedKeys = ['hot-1', 'kept-1', 'kept-2'];
 /** No order is promised for this long after the cluster has reached the level, as a new one has just done. */
 const transitionMs = 2000;
-/** A write that NATS delays for longer may be overtaken, because the receiver leaves the slow path (docs/internals/protocol.md). */
+/** A write that NATS delays for longer may be overtaken if the receiver changes or reconnects meanwhile (docs/internals/protocol.md). */
 const maxNatsDelayMs = 50;
 
 export class WriteOrderLoad {
@@ -24,7 +25,14 @@ export class WriteOrderLoad {
   private readonly client: JetStreamClient;
   /** The position in the order of sending of each value whose order is promised. */
   private readonly positions = new Map<string | undefined, number>();
-  private readonly delayedValues = new Set<string | undefined>();
+  /** When each value that NATS has delayed was sent. */
+  private readonly delayedSinceMs = new Map<string | undefined, number>();
+  /** The periods in which the servers did not know one and the same connection as the receiver's. */
+  private readonly receiverChanges: { readonly fromMs: number; readonly untilMs: number }[] = [];
+  private lastSeen: { readonly receiver: ServerClient | undefined; readonly atMs: number } = {
+    receiver: undefined,
+    atMs: 0,
+  };
   private promisedFromMs = Number.POSITIVE_INFINITY;
 
   constructor(
@@ -35,10 +43,30 @@ export class WriteOrderLoad {
     this.client = new JetStreamClient(program);
     const { network } = program.site;
     if (!(network instanceof SharedNetwork)) return;
-    network.onServerRead = ({ from, sentAtMs, message }) => {
-      if (from === program.name && run.world.nowMs - sentAtMs > maxNatsDelayMs)
-        this.delayedValues.add(message.payload.toString());
+    network.onServerRead = ({ from, sentAtMs, subject, message }) => {
+      const value = from === program.name ? message.payload.toString() : undefined;
+      if (!this.positions.has(value)) return;
+      this.observeReceiver(network, subject);
+      if (run.world.nowMs - sentAtMs > maxNatsDelayMs) this.delayedSinceMs.set(value, sentAtMs);
     };
+  }
+
+  /** A change or a reconnect lasts from the new subscription until every server has forgotten the old one. */
+  private observeReceiver({ servers, world }: SharedNetwork, subject: string): void {
+    const interests = servers.flatMap((server) => server['interestsIn'](subject));
+    const connections = new Set(interests.filter(({ listener }) => !listener.isStandby).map(({ client }) => client));
+    const [receiver] = connections.size === 1 ? connections : [];
+    if (receiver === undefined || receiver !== this.lastSeen.receiver)
+      this.receiverChanges.push({ fromMs: this.lastSeen.atMs, untilMs: world.nowMs });
+    this.lastSeen = { receiver, atMs: world.nowMs };
+  }
+
+  private mayBeOvertaken({ value, appliedMs }: OracleVersion): boolean {
+    const sentAtMs = this.delayedSinceMs.get(value);
+    return (
+      sentAtMs !== undefined &&
+      this.receiverChanges.some(({ fromMs, untilMs }) => fromMs <= appliedMs && untilMs >= sentAtMs)
+    );
   }
 
   sendBurst(bucket: string): void {
@@ -83,7 +111,7 @@ export class WriteOrderLoad {
     let previous: { readonly version: OracleVersion; readonly position: number } | undefined;
     for (const version of versions.toSorted((a, b) => a.revision - b.revision)) {
       const position = this.positions.get(version.value);
-      if (position === undefined || version.isRestored || this.delayedValues.has(version.value)) continue;
+      if (position === undefined || version.isRestored || this.mayBeOvertaken(version)) continue;
       if (previous !== undefined && position <= previous.position)
         throw new Violation(
           'write-order',

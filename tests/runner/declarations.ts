@@ -3,7 +3,7 @@
  * the calls.
  */
 export type TestDeclaration = {
-  readonly kind: 'test' | 'skip' | 'before' | 'after';
+  readonly kind: 'test' | 'failing' | 'skip' | 'before' | 'after';
   readonly title: string;
   readonly implementation: unknown;
 };
@@ -25,7 +25,7 @@ function record(declaration: TestDeclaration): void {
 }
 
 const testOf =
-  (kind: 'test' | 'skip') =>
+  (kind: 'test' | 'failing' | 'skip') =>
   (title: string, implementation: unknown): void => {
     record({ kind, title, implementation });
   };
@@ -36,11 +36,11 @@ const hookOf =
     record({ kind, title: `${kind} hook`, implementation });
   };
 
-const skip = testOf('skip');
+const modifiers = { skip: testOf('skip'), failing: testOf('failing') };
 
 export default Object.assign(testOf('test'), {
-  skip,
-  serial: Object.assign(testOf('test'), { skip }),
+  ...modifiers,
+  serial: Object.assign(testOf('test'), modifiers),
   before: hookOf('before'),
   after: { always: hookOf('after') },
 });

@@ -13,13 +13,15 @@ import { declarations, type TestDeclaration } from './declarations.js';
 /** ava requires all tests to be declared in one turn of the event loop, so a suite loads all its files first. */
 export async function loadDeclarations(path: string): Promise<readonly TestDeclaration[]> {
   await import(pathToFileURL(path).href);
-  if (!declarations.some(({ kind }) => kind === 'test' || kind === 'skip')) throw new Error(`${path} declares no test`);
+  if (declarations.every(({ kind }) => kind === 'before' || kind === 'after'))
+    throw new Error(`${path} declares no test`);
   return declarations.splice(0);
 }
 
 export function declare({ kind, implementation }: TestDeclaration, title: string): void {
   const declareByKind = {
     test: test.serial,
+    failing: test.serial.failing,
     skip: test.serial.skip,
     before: test.serial.before,
     after: test.after.always,

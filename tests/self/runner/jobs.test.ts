@@ -4,12 +4,13 @@
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { getPriority } from 'node:os';
-import { join, relative } from 'node:path';
+import { dirname, join, relative } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
 import { packageRoot } from '../../../src/base/index.js';
 import { jobsFor, stopIdleWorkers, suiteJob, testFilesOf } from '../../runner/jobs.js';
 import { AvaOutput, type JobOutcome } from '../../runner/outcome.js';
 import { defaultTargets } from '../../runner/tiers.js';
+import { runProgram } from '../../support/cluster.js';
 
 const root = packageRoot();
 
@@ -24,7 +25,7 @@ function written(t: ExecutionContext, texts: readonly string[]): readonly string
   });
 }
 
-const countsOf = ({ files }: JobOutcome) => files.map(({ passed, failed, skipped }) => [passed, failed, skipped]);
+const countsOf = ({ files }: JobOutcome) => files.map(({ passed, failed, skips }) => [passed, failed, skips.length]);
 const withAva = (text: string): string => `import test from '#ava';\n${text}`;
 const withTap = (text: string): string => `import t from '#tap';\nt.test('good', async (t) => t.ok(true));\n${text}`;
 const passing = "test('same title', (t) => t.is(1, 1));";
@@ -40,6 +41,48 @@ test('files of a suite are counted apart, and a failure is reported with its fil
     [1, 1, 1],
   ]);
   t.regex(outcome.report, /1\.js › wrong.*'seen'.*'wanted'/s);
+});
+
+test('an expected failure fails the run if it passes, or fails for another reason', async (t) => {
+  const failing = (body: string): string =>
+    withAva(`import { failsWith } from '../../dist/tests/support/expected-failure.js';
+      test.failing('fault', failsWith(/^the fault/, async (t) => { ${body} }));`);
+  const paths = written(t, [
+    failing("t.is(1, 2, 'the fault');"),
+    failing("throw new Error('the fault');"),
+    failing('t.pass();'),
+    failing("t.is(1, 2, 'the set-up'); t.is(1, 2, 'the fault');"),
+    failing("throw new Error('no server');"),
+    failing(''),
+  ]);
+  const { files, report } = await suiteJob('suite', paths)();
+  t.deepEqual(
+    files.map(({ expectedFailures }) => expectedFailures),
+    [1, 1, 0, 0, 0, 0],
+  );
+  t.deepEqual(
+    files.map(({ failed }) => failed),
+    [0, 0, 1, 1, 1, 1],
+  );
+  t.regex(report, /but failed with: the set-up.*but failed with: no server/s);
+});
+
+test('with --no-skips a skipped test fails the run, and is named with what it lacks', async (t) => {
+  const [source = ''] = written(t, ['']).map((path) => path.replace('0.js', 'skips.test.ts'));
+  const compiled = join(root, 'dist', source.replace(/ts$/, 'js'));
+  t.teardown(() => rmSync(dirname(compiled), { recursive: true }));
+  mkdirSync(dirname(compiled), { recursive: true });
+  writeFileSync(join(root, source), '');
+  writeFileSync(compiled, withTap("t.test('outer', async (t) => t.test('in Go', { skip: 'needs go' }, () => {}));"));
+  const run = (...args: string[]) => runProgram(join(root, 'dist/tests/runner/main.js'), [...args, source]);
+  const [lenient, strict] = await Promise.all([run(), run('--no-skips')]);
+  t.deepEqual([lenient.code, strict.code], [0, 1]);
+  t.regex(String(strict.stdout), /skips\.test\.ts: in Go: needs go\n/);
+});
+
+test('the long tier has a fixed seed, and allows no skips', (t) => {
+  const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  t.regex(scripts['test:long'], / TEST_SEED=\d+ .* --no-skips /);
 });
 
 test('a suite fails when a rejection goes unhandled after its tests have passed', async (t) => {

@@ -51,6 +51,15 @@ for (const { tool, filter, otherTool } of [
   });
 }
 
+test.serial('ava accepts an expected failure, but not one that passes', async (t) => {
+  const expected = await run('ava', sampleOf('ava'), '--match', 'is still broken');
+  t.is(expected.code, 0, expected.output);
+  t.regex(expected.output, /1 known failure/);
+  const repaired = await run('ava', sampleOf('ava'), '--match', 'was repaired');
+  t.is(repaired.code, 1);
+  t.regex(repaired.output, /unexpected pass/);
+});
+
 test.serial('ava finds only test files in a directory', async (t) => {
   const { code, output } = await run('ava', 'tests/self/runner', '--match', 'CI runs every test file once*');
   t.is(code, 0, output);

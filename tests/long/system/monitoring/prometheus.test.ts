@@ -132,7 +132,7 @@ t.test('metrics, alerts and dashboard on a failing cluster', { skip }, async (t)
     t.pass(names.join(', '));
   };
 
-  if (disk === undefined) t.comment('no disk can be full here: that needs Linux and root');
+  if (disk === undefined) t.pass('the alerts of a full disk', { skip: 'needs Linux and root' });
   else {
     disk.fill(leftBytes);
     await untilFired('RingraftDiskFull', 'RingraftDiskNearlyFull');

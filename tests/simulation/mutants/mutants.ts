@@ -370,22 +370,17 @@ const mutants = {
 export type MutantName = keyof typeof mutants;
 export const mutantNames = Object.keys(mutants) as readonly MutantName[];
 
-/** Seeds do not find these. Each comment names the test below tests/simulation/scenarios that fails with them. */
+/** Seeds do not find these. A scenario confirms each one, and `coverage.test.ts` fails if it has none. */
 const scriptedMutants = [
-  // raft/clock-jump.test.ts
   'sessions-age-by-stamps',
-  // leaderless/leaderless-deletes.test.ts
   'strict-delete-reads-nothing',
   'difference-not-announced',
-  // raft/follower-reads.test.ts
   'follower-commits-other-entry',
   'follower-ignores-locks',
   'any-term-confirms',
-  // leaderless/leaderless-splits.test.ts
   'clock-counts-outside-its-arc',
   'former-holders-forgotten',
   'half-gets-dots-only',
-  // leaderless/leaderless-moves.test.ts
   'quorums-not-joint',
   'fenced-write-counted',
 ] as const satisfies readonly MutantName[];

@@ -3,7 +3,7 @@
  * fail in the expected way.
  */
 import test from '#ava';
-import { type lineageMutants, withLineageMutant } from '../../../simulation/mutants/lineage-mutants.js';
+import { lineageMutants, withLineageMutant } from '../../../simulation/mutants/lineage-mutants.js';
 import { type lineageScenarios, runLineageScenario } from '../../../simulation/scenarios/watches/lineage-scenarios.js';
 
 const wrongData = /caught up with wrong data/;
@@ -18,6 +18,10 @@ const cases: readonly (readonly [keyof typeof lineageMutants, keyof typeof linea
   ['newest-number-in-token', 'intact', /reset as \[diverged/],
   ['lost-events-overlooked', 'rolledBack', /reset as \[\] instead of \[diverged\]/],
 ];
+
+test('every mutant has a scenario', (t) => {
+  t.deepEqual(new Set(cases.map(([mutant]) => mutant)), new Set(Object.keys(lineageMutants)));
+});
 
 for (const [mutant, story, message] of cases) {
   test.serial(`${mutant} fails the scenario ${story}`, async (t) => {

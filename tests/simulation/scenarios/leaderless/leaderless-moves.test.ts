@@ -7,6 +7,7 @@ import type { NodeId } from '../../../../src/base/index.js';
 import { holdsNoReplicas } from '../../../../src/node/cluster/placement/planning.js';
 import { PeerRequest } from '../../../../src/node/leaderless/nodes/peers.js';
 import { decodeMergeMetadata, errorCodeOf, type MapShard, OperationKind } from '../../../../src/protocol/wire/index.js';
+import { findsMutant } from '../../mutants/finds-mutant.js';
 import { leaderlessReplicasOf } from '../../workloads/leaderless-buckets.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { LeaderlessSplitScenario, lowerShard, splitScenarioOptions } from './leaderless-split-scenario.js';
@@ -63,35 +64,42 @@ class MoveScenario extends LeaderlessSplitScenario {
 const [present, absent] = [true, false].map((found) => ({ found, overlap: true }));
 const { Get, Put, Delete } = OperationKind;
 
+const replacesAllReplicas = clusterScenario(options, async (t, s) => {
+  const scenario = await MoveScenario.start(s);
+  await scenario.put(['doomed']);
+  scenario.isSyncStopped = true;
+  for (const index of [1, 2, 3]) await scenario.move(`n${index}`, `n${index + 3}`);
+  await s.runFor(5000);
+  t.deepEqual(scenario.shard.formerReplicas?.toSorted(), ['n1', 'n2', 'n3'] as NodeId[]);
+  t.is(await scenario.outcomeAt('n4', Put, 'new'), 'ok');
+  t.is(await scenario.outcomeAt('n5', Delete, 'doomed'), 'ok');
+  const expectAllNodesToAgree = async (): Promise<void> => {
+    for (const { id } of s.cluster.members) {
+      const outcomes = [];
+      for (const key of ['old', 'new', 'doomed']) outcomes.push(await scenario.outcomeAt(id, Get, key));
+      t.deepEqual(outcomes, [present, present, absent], `the reads at ${id}`);
+    }
+  };
+  await expectAllNodesToAgree();
+  scenario.isSyncStopped = false;
+  // No request fails at the end of the handoff either.
+  const endMs = s.world.nowMs + 30_000;
+  while (leaderlessReplicasOf(s.node('n1').host).size > 0 && s.world.nowMs < endMs) {
+    await expectAllNodesToAgree();
+    await s.runFor(50);
+  }
+  await scenario.untilSettled();
+  t.deepEqual(await scenario.scan('n6'), ['new', 'old']);
+});
+
 test(
   'reads and removals cover earlier writes while all replicas are replaced, and the new ones have nothing yet',
-  clusterScenario(options, async (t, s) => {
-    const scenario = await MoveScenario.start(s);
-    await scenario.put(['doomed']);
-    scenario.isSyncStopped = true;
-    for (const index of [1, 2, 3]) await scenario.move(`n${index}`, `n${index + 3}`);
-    await s.runFor(5000);
-    t.deepEqual(scenario.shard.formerReplicas?.toSorted(), ['n1', 'n2', 'n3'] as NodeId[]);
-    t.is(await scenario.outcomeAt('n4', Put, 'new'), 'ok');
-    t.is(await scenario.outcomeAt('n5', Delete, 'doomed'), 'ok');
-    const expectAllNodesToAgree = async (): Promise<void> => {
-      for (const { id } of s.cluster.members) {
-        const outcomes = [];
-        for (const key of ['old', 'new', 'doomed']) outcomes.push(await scenario.outcomeAt(id, Get, key));
-        t.deepEqual(outcomes, [present, present, absent], id);
-      }
-    };
-    await expectAllNodesToAgree();
-    scenario.isSyncStopped = false;
-    // No request fails at the end of the handoff either.
-    const endMs = s.world.nowMs + 30_000;
-    while (leaderlessReplicasOf(s.node('n1').host).size > 0 && s.world.nowMs < endMs) {
-      await expectAllNodesToAgree();
-      await s.runFor(50);
-    }
-    await scenario.untilSettled();
-    t.deepEqual(await scenario.scan('n6'), ['new', 'old']);
-  }),
+  replacesAllReplicas,
+);
+
+test.serial(
+  'with the mutant quorums-not-joint, a strict read misses a write or a removal',
+  findsMutant('quorums-not-joint', /^the reads at n\d .*- found/, replacesAllReplicas),
 );
 
 test(
@@ -106,28 +114,35 @@ test(
   }),
 );
 
+const writesAtRemovedReplica = clusterScenario(options, async (t, s) => {
+  const scenario = await MoveScenario.start(s);
+  const [stale, behind, current] = ['n1', 'n2', 'n3']
+    .filter((id) => id !== s.cluster.manager.id)
+    .concat(s.cluster.manager.id) as [string, string, string];
+  await s.runFor(1000);
+  scenario.staleNodes = [stale];
+  scenario.deafNodes = [stale];
+  const { epoch } = s.map;
+  await scenario.move(stale, 'n4');
+  await s.runFor(5000);
+  scenario.isSyncStopped = true;
+  scenario.deafNodes = [stale, current];
+  t.is(s.node(stale).host?.localMap.current.epoch, epoch, 'it does not know');
+  // The nodes `current` and n4 would lack this write.
+  t.is(await scenario.outcomeAt(stale, Put, 'late'), 'NO_QUORUM', 'the late write');
+  t.is(await scenario.outcomeAt(stale, Get, 'old'), 'NO_QUORUM');
+  scenario.deafNodes = [stale];
+  t.deepEqual(await scenario.outcomeAt(behind, Get, 'old'), present);
+});
+
 test(
   'a replica that has not heard of its removal makes no quorum with one that missed a write',
-  clusterScenario(options, async (t, s) => {
-    const scenario = await MoveScenario.start(s);
-    const [stale, behind, current] = ['n1', 'n2', 'n3']
-      .filter((id) => id !== s.cluster.manager.id)
-      .concat(s.cluster.manager.id) as [string, string, string];
-    await s.runFor(1000);
-    scenario.staleNodes = [stale];
-    scenario.deafNodes = [stale];
-    const { epoch } = s.map;
-    await scenario.move(stale, 'n4');
-    await s.runFor(5000);
-    scenario.isSyncStopped = true;
-    scenario.deafNodes = [stale, current];
-    t.is(s.node(stale).host?.localMap.current.epoch, epoch, 'it does not know');
-    // The nodes `current` and n4 would lack this write.
-    t.is(await scenario.outcomeAt(stale, Put, 'late'), 'NO_QUORUM');
-    t.is(await scenario.outcomeAt(stale, Get, 'old'), 'NO_QUORUM');
-    scenario.deafNodes = [stale];
-    t.deepEqual(await scenario.outcomeAt(behind, Get, 'old'), present);
-  }),
+  writesAtRemovedReplica,
+);
+
+test.serial(
+  'with the mutant fenced-write-counted, it acknowledges the write',
+  findsMutant('fenced-write-counted', /^the late write - 'ok'/, writesAtRemovedReplica),
 );
 
 test(

@@ -157,11 +157,12 @@ export async function splitLate(t: ExecutionContext, s: ClusterScenario): Promis
   t.true(lateKeys.some(isInUpperShard) && !lateKeys.every(isInUpperShard));
   for (const key of lateKeys) await splitScenario.putAt('n3', key);
   await s.runFor(100);
-  t.deepEqual(await splitScenario.scan('n1'), [...keys.slice(8), ...laterKeys]);
+  t.deepEqual(await splitScenario.scan('n1'), [...keys.slice(8), ...laterKeys], 'the keys after the late writes');
   s.node('n3').crash(true);
   s.node('n3').start();
   await splitScenario.untilSettled();
   const allKeys = [...keys.slice(8), ...laterKeys];
-  for (const node of ['n1', 'n2', 'n3']) t.deepEqual(await splitScenario.scan(node), allKeys, node);
+  for (const node of ['n1', 'n2', 'n3'])
+    t.deepEqual(await splitScenario.scan(node), allKeys, `the final keys of ${node}`);
   return splitScenario;
 }

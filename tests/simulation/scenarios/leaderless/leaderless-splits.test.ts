@@ -6,6 +6,7 @@ import test from '#ava';
 import { isRingraftError, type NodeId, type ShardId, systemShardId } from '../../../../src/base/index.js';
 import { leaderlessSubject, OperationKind, supportsLeaderlessSplits } from '../../../../src/protocol/wire/index.js';
 import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
+import { findsMutant } from '../../mutants/finds-mutant.js';
 import { leaderlessReplicasOf } from '../../workloads/leaderless-buckets.js';
 import { scanIgnoringSplits } from '../../workloads/scan-ignoring-splits.js';
 import { TrafficMonitor } from '../../world/traffic.js';
@@ -48,11 +49,20 @@ test(
   }),
 );
 
-test(
-  'a node that splits late loses no key and revives none',
-  clusterScenario(splitScenarioOptions, async (t, s) => {
-    await splitLate(t, s);
-  }),
+const splitsLate = clusterScenario(splitScenarioOptions, async (t, s) => {
+  await splitLate(t, s);
+});
+
+test('a node that splits late loses no key and revives none', splitsLate);
+
+test.serial(
+  'with the mutant clock-counts-outside-its-arc, a key is lost',
+  findsMutant('clock-counts-outside-its-arc', /^the final keys of n\d/, splitsLate),
+);
+
+test.serial(
+  'with the mutant half-gets-dots-only, the other nodes lack its writes',
+  findsMutant('half-gets-dots-only', /^the keys after the late writes/, splitsLate),
 );
 
 test(
@@ -88,37 +98,44 @@ test(
   }),
 );
 
+const movesHalfBelowLevel = clusterScenario(
+  { ...splitScenarioOptions, spares: 3, management: { ...splitScenarioOptions.management, level: 14 } },
+  async (t, s) => {
+    const [story, keys] = [new LeaderlessSplitScenario(s), numberedKeys(12)];
+    await story.setUp(keys);
+    await story.split();
+    await story.moveUpperAway();
+    t.deepEqual([supportsLeaderlessSplits(s.map), leaderlessReplicasOf(s.node('n4').host).size], [false, 0]);
+    const { since } = await story.watch('n1');
+    const key = keys.find(isInUpperShard) as string;
+    // The old holders are slow to hand the half off.
+    for (const node of ['n1', 'n2', 'n3']) story.delaySplits(node, true);
+    await s.manage({ op: 'settings', set: { level: 0 } });
+    await s.until(() => supportsLeaderlessSplits(s.map), 20_000, 'the level rises');
+    await s.runFor(3000);
+    await s.wait(s.client.raw.map());
+    t.false(leaderlessReplicasOf(s.node('n4').host).get(upperShard)?.isComplete, 'the half is not complete');
+    t.is(String((await s.wait(s.client.raw.get('carts', key)))?.value), key);
+    const strict = await s.wait(
+      s.client.raw.get('carts', key, { strict: true, timeoutMs: 500 }).catch((error) => error),
+    );
+    t.true(isRingraftError(strict, 'NO_QUORUM') || String(strict?.value) === key);
+    for (const node of ['n1', 'n2', 'n3']) story.delaySplits(node, false);
+    await story.untilSettled();
+    t.deepEqual([...leaderlessReplicasOf(s.node('n1').host).keys()], [lowerShard]);
+    t.deepEqual(await story.scan(), keys);
+    t.like(await story.watch('n4', since), { isReset: false, changes: [] });
+  },
+);
+
 test(
   'a half that moved below feature level 15 gets its leaderless keys, and is not complete before',
-  clusterScenario(
-    { ...splitScenarioOptions, spares: 3, management: { ...splitScenarioOptions.management, level: 14 } },
-    async (t, s) => {
-      const [story, keys] = [new LeaderlessSplitScenario(s), numberedKeys(12)];
-      await story.setUp(keys);
-      await story.split();
-      await story.moveUpperAway();
-      t.deepEqual([supportsLeaderlessSplits(s.map), leaderlessReplicasOf(s.node('n4').host).size], [false, 0]);
-      const { since } = await story.watch('n1');
-      const key = keys.find(isInUpperShard) as string;
-      // The old holders are slow to hand the half off.
-      for (const node of ['n1', 'n2', 'n3']) story.delaySplits(node, true);
-      await s.manage({ op: 'settings', set: { level: 0 } });
-      await s.until(() => supportsLeaderlessSplits(s.map), 20_000, 'the level rises');
-      await s.runFor(3000);
-      await s.wait(s.client.raw.map());
-      t.false(leaderlessReplicasOf(s.node('n4').host).get(upperShard)?.isComplete);
-      t.is(String((await s.wait(s.client.raw.get('carts', key)))?.value), key);
-      const strict = await s.wait(
-        s.client.raw.get('carts', key, { strict: true, timeoutMs: 500 }).catch((error) => error),
-      );
-      t.true(isRingraftError(strict, 'NO_QUORUM') || String(strict?.value) === key);
-      for (const node of ['n1', 'n2', 'n3']) story.delaySplits(node, false);
-      await story.untilSettled();
-      t.deepEqual([...leaderlessReplicasOf(s.node('n1').host).keys()], [lowerShard]);
-      t.deepEqual(await story.scan(), keys);
-      t.like(await story.watch('n4', since), { isReset: false, changes: [] });
-    },
-  ),
+  movesHalfBelowLevel,
+);
+
+test.serial(
+  'with the mutant former-holders-forgotten, the empty half counts as complete',
+  findsMutant('former-holders-forgotten', /^the half is not complete/, movesHalfBelowLevel),
 );
 
 test(

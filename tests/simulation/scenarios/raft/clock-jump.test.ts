@@ -4,6 +4,7 @@
  */
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
+import { findsMutant } from '../../mutants/finds-mutant.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { type Scenario, scenario } from '../scenario.js';
 import { scenarioBucket } from '../scenario-client.js';
@@ -21,27 +22,35 @@ const counter = async (s: Scenario): Promise<string | undefined> => {
   return found?.value.toString();
 };
 
+const retriesOverJump = (hours: number) =>
+  scenario({ timeoutMs: 20_000 }, async (t, s) => {
+    const other = s.newClient('c2');
+    await s.wait(other.connect());
+    await s.wait(s.client.raw.incr(scenarioBucket, 'counter', 1));
+    const stopLosing = s.traffic.dropMatching(({ to, lane }) => to === s.client.name && lane === 'client');
+    const retried = s.client.raw.incr(scenarioBucket, 'counter', 1);
+    await s.runFor(50);
+    for (const node of s.nodes) jump(node, hours * hourMs);
+    // The shard learns the time only from the writes that it applies.
+    for (let n = 0; n < 5; n++) await s.wait(other.put('a', String(n)));
+    stopLosing();
+    await s.wait(retried);
+    t.is(await counter(s), '2', 'the counter after the retry');
+    for (const node of s.nodes) jump(node, -hours * hourMs);
+    t.is((await s.wait(s.client.raw.incr(scenarioBucket, 'counter', 1))).value, 3);
+  });
+
 for (const hours of [1, 24]) {
   test(
     `all clocks jump ${hours} h forward while a client waits for a response: its retry takes effect once`,
-    scenario({ timeoutMs: 20_000 }, async (t, s) => {
-      const other = s.newClient('c2');
-      await s.wait(other.connect());
-      await s.wait(s.client.raw.incr(scenarioBucket, 'counter', 1));
-      const stopLosing = s.traffic.dropMatching(({ to, lane }) => to === s.client.name && lane === 'client');
-      const retried = s.client.raw.incr(scenarioBucket, 'counter', 1);
-      await s.runFor(50);
-      for (const node of s.nodes) jump(node, hours * hourMs);
-      // The shard learns the time only from the writes that it applies.
-      for (let n = 0; n < 5; n++) await s.wait(other.put('a', String(n)));
-      stopLosing();
-      await s.wait(retried);
-      t.is(await counter(s), '2');
-      for (const node of s.nodes) jump(node, -hours * hourMs);
-      t.is((await s.wait(s.client.raw.incr(scenarioBucket, 'counter', 1))).value, 3);
-    }),
+    retriesOverJump(hours),
   );
 }
+
+test.serial(
+  'with the mutant sessions-age-by-stamps, that retry takes effect again',
+  findsMutant('sessions-age-by-stamps', /^the counter after the retry - '3'/, retriesOverJump(24)),
+);
 
 test(
   'a write retried across leaders whose clocks differ by an hour takes effect once',

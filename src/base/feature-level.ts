@@ -174,6 +174,8 @@ export const featureLevels = {
   cutOffLeaders: 17,
   /** Keepalives may be further apart than the vote hold. A quiescent follower of an older release would then vote too soon. */
   sparseKeepalives: 17,
+  /** Messages between nodes name their sender's start, so that those from before a rollback are ignored. */
+  startIds: 18,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

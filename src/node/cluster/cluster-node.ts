@@ -45,6 +45,7 @@ import {
   supportsForcedRecovery,
 } from './recovery/generations.js';
 import { RecoveryAgent } from './recovery/recovery-agent.js';
+import { StartFence } from './start-fence.js';
 import { clusterIdOrNone } from './strays/census.js';
 import { chooseClusterToJoin } from './strays/cluster-chooser.js';
 import type { StrayOptions } from './strays/precedence.js';
@@ -199,7 +200,7 @@ export class ClusterNode {
   ) {
     const { clock, logger, directoryLevel, onFatal } = deps;
     const { cluster, nodeId, highestLevel = newestFeatureLevel } = options;
-    this.mapSubscriber = new MapSubscriber({ bus, clock, logger, host, cluster, onFatal });
+    this.mapSubscriber = new MapSubscriber({ bus, clock, logger, host, cluster, onFatal, inbox: deps.bus.newInbox() });
     this.strayWatch = new StrayWatch(
       { ...deps, map: () => host.localMap.current, isManager: () => host.systemShard.leaderTerm > 0 },
       options,
@@ -246,9 +247,10 @@ export class ClusterNode {
         nodeMetadata.saveMap(encodeSavedMap(newerMap)),
       );
     };
-    const bus = new FencedBus(deps.bus, clock, map, directoryLevel.clusterId);
+    const startFence = new StartFence(deps, map);
+    const bus = new FencedBus(deps.bus, clock, map, startFence, directoryLevel.clusterId);
     const host = await Host.start(
-      { ...deps, bus, localMap: new LocalMap(map, directoryLevel.clusterId), saveMap },
+      { ...deps, bus, localMap: new LocalMap(map, directoryLevel.clusterId), saveMap, startIds: startFence },
       { ...options, incarnation, canBootstrap: mayBootstrap },
     );
     const failureDetector = new FailureDetector(

@@ -6,6 +6,7 @@
  * 1. The node listens on the scoped subjects as soon as it knows the id.
  * 2. It sends on them only once all nodes listen there. Its map says so, or a peer's scoped message proves it.
  * 3. Soon after that it leaves the plain subjects, except for those that clients use. It never goes back.
+ * 4. Every message on a scoped subject passes the `StartFence`, except for Raft envelopes, which confirm the starts.
  */
 import type { Clock, Timer } from '../../base/index.js';
 import type {
@@ -19,6 +20,7 @@ import type {
 } from '../../protocol/transport/index.js';
 import { trafficOf } from '../../protocol/transport/index.js';
 import { type ClusterMap, clusterIdOf, scopedSubject, usesScopedSubjects } from '../../protocol/wire/index.js';
+import type { StartFence } from './start-fence.js';
 
 /** How long plain messages are still accepted, because the peers switch a moment later. */
 const plainSubjectGraceMs = 2000;
@@ -27,6 +29,7 @@ const maxCachedSubjects = 4096;
 const clientSubjectKinds: ReadonlySet<string> = new Set(['map', 'manager', 'admin', 'node', 'scan']);
 /** The client subjects on which some requests are reserved for nodes. */
 const partlyNodeOnlyKinds: ReadonlySet<string> = new Set(['manager', 'admin']);
+const envelopeKinds: ReadonlySet<string> = new Set(['raft', 'raftpart']);
 
 type FencedSubscription = {
   readonly lane: Lane;
@@ -51,6 +54,7 @@ export class FencedBus implements Bus {
     private readonly bus: Bus,
     private readonly clock: Clock,
     map: ClusterMap,
+    private readonly startFence: StartFence,
     private clusterId = clusterIdOf(map),
   ) {
     this.subjectPrefix = `_kv.${map.cluster}.`;
@@ -61,6 +65,7 @@ export class FencedBus implements Bus {
   }
 
   onMap(map: ClusterMap): void {
+    this.startFence.onMap(map);
     if (this.clusterId === undefined) {
       this.clusterId = clusterIdOf(map);
       for (const listener of this.subscriptions) this.listenScoped(listener);
@@ -99,7 +104,10 @@ export class FencedBus implements Bus {
   }
 
   publish(lane: Lane, subject: string, payload: Buffer, options?: PublishOptions): void {
-    this.bus.publish(lane, this.outgoingSubjectOf(subject), payload, options);
+    const outgoingSubject = this.outgoingSubjectOf(subject);
+    const replyTo = this.startFence.noReplySubject;
+    const lacksStartId = options?.replyTo === undefined && replyTo !== undefined && outgoingSubject !== subject;
+    this.bus.publish(lane, outgoingSubject, payload, lacksStartId ? { ...options, replyTo } : options);
   }
 
   subscribe(
@@ -150,10 +158,17 @@ export class FencedBus implements Bus {
     const isFromPeer = !clientSubjectKinds.has(subjectKind);
     // A wildcard's handler identifies a transfer by its subject, which must not change in the middle of it.
     const isWildcard = subject.endsWith('*');
-    const receive = (message: BusMessage): void => {
+    const deliver = (message: BusMessage): void => {
       if (isFromPeer) this.switchToScopedSubjects();
       handler(isWildcard ? { ...message, subject: message.subject.replace(scope, '') } : message);
     };
+    // The subscription may end while the fence holds a message.
+    const deliverHeld = (message: BusMessage): void => {
+      if (this.subscriptions.has(listener)) deliver(message);
+    };
+    const receive = envelopeKinds.has(subjectKind)
+      ? deliver
+      : (message: BusMessage): void => this.startFence.receive(message, deliver, deliverHeld);
     listener.scopedSubscription = this.bus.subscribe(lane, scopedSubject(subject, this.clusterId), receive, options);
   }
 
@@ -202,7 +217,7 @@ export class FencedBus implements Bus {
   }
 
   newInbox(): string {
-    return this.bus.newInbox();
+    return this.startFence.newInbox();
   }
 
   flush(lane: Lane): Promise<void> {

@@ -4,6 +4,7 @@ import type { ClusterMap } from '../../protocol/wire/index.js';
 import type { SnapshotFiles } from '../../storage/state-machine/index.js';
 import type { ProcessStats } from './administration/status.js';
 import type { HostResources } from './context.js';
+import type { StartIds } from './event-loop/peers.js';
 import type { TracedOperation } from './operations/metrics/operation-metrics.js';
 import type { CpuState } from './operations/writes/proposal-pacing.js';
 import type { DirectoryLevel } from './replicas/directory-level.js';
@@ -22,6 +23,8 @@ export type HostDeps = HostResources & {
   readonly restart?: () => void;
   /** Absent if the map, and therefore the feature level, never changes. */
   readonly directoryLevel?: DirectoryLevel;
+  /** Absent if the host is no part of a self-managing cluster. */
+  readonly startIds?: StartIds;
   /** Receives the operations whose clients sent a trace context. Absent if tracing is off. */
   readonly onTraced?: ((tracedOperation: TracedOperation) => void) | undefined;
   /** The source of process metrics. Defaults to the running process. */

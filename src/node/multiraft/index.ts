@@ -3,6 +3,7 @@ export type { ProcessStats } from './administration/status.js';
 export type { SystemRecord, SystemShard } from './administration/system-shard.js';
 export * from './disks/delete-reserve.js';
 export * from './disks/disk-space-monitor.js';
+export type { StartIds } from './event-loop/peers.js';
 export type { RaftGroup } from './groups/group.js';
 export type { MemoryAdmission } from './groups/memory-admission.js';
 export type { HostLimits, HostOptions } from './groups/options.js';

@@ -98,7 +98,7 @@ export function buildContext(deps: HostDeps & { readonly clock: ClusterTime }, o
 
 /** The links to the other nodes, the disk health that travels over them, and the transfers that follow from it. */
 export function buildPeers(context: FullContext) {
-  const peers = new RaftPeers(context.bus, context.clock, context.options, context.logger);
+  const peers = new RaftPeers(context.bus, context.clock, context.options, context.logger, context.startIds);
   const diskHealth = new DiskHealth({ ...context, peers });
   return { peers, diskHealth, leaderTransfers: new LeaderTransfers({ ...context, diskHealth }) };
 }

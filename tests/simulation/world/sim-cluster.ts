@@ -212,6 +212,7 @@ export class SimCluster {
     const deadAtImage = [...deadNodes];
     const retiredNodes = nodes.filter(({ isRetired }) => isRetired);
     const lastMaps = nodes.map(({ lastMap }) => lastMap);
+    const isBelowStartIds = lastMaps.some((map) => map !== undefined && !supports(featureLevelOf(map), 'startIds'));
     const images = [
       this.checks.takeImage(),
       this.clusterChecks.takeImage(),
@@ -223,7 +224,7 @@ export class SimCluster {
       deadNodes.clear();
       for (const node of deadAtImage) deadNodes.add(node);
       for (const [index, node] of nodes.entries()) {
-        this.network.rolledBackAtMs.set(node.name, this.nodeDeps.world.nowMs);
+        if (isBelowStartIds) this.network.oldLevelRollbackAtMs.set(node.name, this.nodeDeps.world.nowMs);
         node.lastMap = lastMaps[index];
         node.isRetired = retiredNodes.includes(node);
         node.start();

@@ -334,12 +334,14 @@ export const envelopeReference = {
       logMark,
       heardLogMark,
       earlierLogMark,
+      fromStart,
+      toStart,
     } = messages.Envelope.decode(payload);
     const items = (wireMessages as WireMessage[]).flatMap((wireMessage) => {
       const message = fromWire(wireMessage);
       return message === undefined ? [] : [{ shardId: wireMessage.shard as ShardId, message }];
     });
-    const marks = { logMark, heardLogMark, earlierLogMark };
+    const marks = { logMark, heardLogMark, earlierLogMark, fromStart, toStart };
     return { fromNode: fromNode as NodeId, fromIncarnation, toIncarnation, items, diskWriteMs, diskState, ...marks };
   },
 };

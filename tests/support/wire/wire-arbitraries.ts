@@ -260,4 +260,6 @@ export const envelope: fc.Arbitrary<wire.Envelope> = fc.record({
   logMark: number,
   heardLogMark: number,
   earlierLogMark: number,
+  fromStart: u32,
+  toStart: u32,
 });

@@ -8,6 +8,7 @@
  * 2. Of two running processes, the one with the higher incarnation stays, because the peers drop the other's messages.
  * 3. The other nodes relay the claims of a start and their responses. Two processes that reach the cluster but not each
  *    other would otherwise displace each other at every restart.
+ * 4. Only a response to this process ends it. Any other claim may be from before a rollback of all disks.
  */
 import { assert, isNodeId, type NodeId, type Random, randomId, type Timer } from '../../../base/index.js';
 import type { BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
@@ -21,6 +22,7 @@ import {
   describeProcess,
   encodeClaim,
   mayShareCluster,
+  type NameClaimMessage,
   outranks,
   type ProcessLocation,
 } from './claimant.js';
@@ -131,11 +133,23 @@ export class NameClaim {
     const { ownClaim } = this;
     const rival = decodeClaim(payload);
     if (ownClaim === undefined || rival === undefined || rival.startId === ownClaim.startId) return;
-    if (supersedes(rival, ownClaim)) {
-      this.release();
-      this.deps.onFatal(new SupersededError(this.deps.nodeId, describeProcess(rival, ownClaim)));
-    } else if (rival.inResponseTo === ownClaim.startId) this.nameCheck?.onResponse(rival);
+    if (supersedes(rival, ownClaim)) this.onHigherClaim(rival, ownClaim);
+    else if (rival.inResponseTo === ownClaim.startId) this.nameCheck?.onResponse(rival);
     else if (rival.inResponseTo === undefined && mayShareCluster(rival, ownClaim)) this.respondTo(rival.startId);
+  }
+
+  private onHigherClaim(rival: NameClaimMessage, ownClaim: Claimant): void {
+    if (!this.isResponse(rival)) {
+      // A live rival responds to this claim.
+      this.send([nameClaimSubject, nameRelaySubject]);
+      return;
+    }
+    this.release();
+    this.deps.onFatal(new SupersededError(this.deps.nodeId, describeProcess(rival, ownClaim)));
+  }
+
+  private isResponse({ inResponseTo }: NameClaimMessage): boolean {
+    return inResponseTo === this.ownClaim?.startId;
   }
 
   private respondTo(to: string): void {

@@ -9,6 +9,8 @@
  *    has traffic. Each wakes the peer's process, so a link gets frequent ones only where a failover would wait for them.
  * 3. Nothing is buffered for a peer while the bus is disconnected. Raft resends what still matters.
  * 4. An envelope is sent whatever its size. It is fragmented if it exceeds the server's maximum payload.
+ * 5. An envelope that does not echo this node's start id changes nothing, because it may be from before a rollback of
+ *    all disks. Its sender gets a *greeting*, which echoes the sender's id and carries the log marks.
  */
 import {
   type Clock,
@@ -29,6 +31,7 @@ import {
   DiskState,
   decodeEnvelope,
   type Envelope,
+  type EnvelopeStarts,
   encodeEnvelopeChunks,
   envelopeItemBytes,
   featureLevelOf,
@@ -46,7 +49,7 @@ import type { HostOptions } from '../groups/options.js';
 type OutboxItem = { readonly shardId: ShardId; readonly message: RaftMessage };
 
 /** The size of an envelope without its items. */
-const envelopeOverheadBytes = 160;
+const envelopeOverheadBytes = 172;
 const diskReportIntervalMs = 500;
 /** The keepalives per election timeout on a sparse link. After a timeout without any, a peer is silent. */
 const sparseKeepalivesPerTimeout = 4;
@@ -79,6 +82,8 @@ type PeerLink = {
   diskSpeed: DiskSpeed | undefined;
   /** The log write counters to send in the next envelope, by which nodes detect a disk that was rolled back. */
   readonly logMarks: { -readonly [Field in keyof LogCounters]: number };
+  /** The start ids to send in the next envelope. `toStart` is the peer's confirmed one, or 0. */
+  readonly starts: { -readonly [Field in keyof EnvelopeStarts]: number };
   /** Whether the peer has addressed this node's current incarnation. */
   knowsThisIncarnation: boolean;
   /** Whether the peer has reported what it remembers of this node, or NATS has reported it absent. */
@@ -95,6 +100,17 @@ export type PeerRollbackListener = {
   /** Called instead if the peer addressed this incarnation before, so the greater one is a second process. */
   onSuperseded(from: NodeId): void;
 };
+
+/** The random ids by which the nodes tell live processes from dead ones. */
+export type StartIds = {
+  readonly own: number;
+  /** False if the node has started at a feature level at which its peers may echo no id. */
+  readonly isEchoRequired: boolean;
+  /** Called when the peer's envelopes come from another start than before. */
+  confirm(node: NodeId, startId: number): void;
+};
+
+const noStartIds: StartIds = { own: 0, isEchoRequired: false, confirm: () => {} };
 
 export type PeersOptions = Pick<HostOptions, 'cluster' | 'nodeId' | 'incarnation'> & {
   readonly raft: Pick<HostOptions['raft'], 'heartbeatIntervalMs' | 'electionTimeoutMs'>;
@@ -124,6 +140,7 @@ export class RaftPeers {
   private listener: PeerEventListener | undefined;
   private rollbackListener: PeerRollbackListener | undefined;
   private sendsLogMarks = false;
+  private sendsStartIds = false;
   private readonly subscriptions: BusSubscription[] = [];
   private readonly inbox: string;
   /** The reassembly buffers by subject. The subject identifies the sender. */
@@ -144,6 +161,7 @@ export class RaftPeers {
     private readonly clock: Clock,
     private readonly options: PeersOptions,
     private readonly logger: Logger,
+    private readonly startIds = noStartIds,
   ) {
     this.inbox = bus.newInbox();
   }
@@ -181,6 +199,7 @@ export class RaftPeers {
       diskReportDueMs: Number.NEGATIVE_INFINITY,
       diskSpeed: undefined,
       logMarks: { logMark: 0, heardLogMark: 0, earlierLogMark: 0 },
+      starts: { fromStart: this.startIds.own, toStart: 0 },
       knowsThisIncarnation: false,
       hasReportedLogMarks: false,
     });
@@ -196,6 +215,7 @@ export class RaftPeers {
   onMap(map: ClusterMap): void {
     this.reportsStalls = supports(featureLevelOf(map), 'stalledDisks');
     this.sendsLogMarks = supports(featureLevelOf(map), 'logMarks');
+    this.sendsStartIds = supports(featureLevelOf(map), 'startIds');
     const nodes = new Set(map.nodes.map(({ id }) => id));
     this.lostNodes = new Set(map.recovery?.lost.filter((nodeId) => !nodes.has(nodeId)));
     for (const nodeId of this.links.keys()) if (!nodes.has(nodeId)) this.links.delete(nodeId);
@@ -335,7 +355,9 @@ export class RaftPeers {
     }
     link.logMarks.logMark = this.rollbackListener?.logMark ?? 0;
     const logMarks = this.sendsLogMarks ? link.logMarks : undefined;
-    const chunks = encodeEnvelopeChunks(nodeId, incarnation, link.incarnation, items, dueDiskReport, logMarks);
+    // A peer that sends its id has a newer map than this node.
+    const starts = this.sendsStartIds || link.starts.toStart !== 0 ? link.starts : undefined;
+    const chunks = encodeEnvelopeChunks(nodeId, incarnation, link.incarnation, items, dueDiskReport, logMarks, starts);
     const { bus } = this;
     const bytes = chunks.reduce(addLength, 0);
     if (bytes > bus.maxPayloadBytes)
@@ -385,12 +407,10 @@ export class RaftPeers {
     this.envelopesReceived++;
     this.add(envelope.fromNode);
     const link = this.links.get(envelope.fromNode);
-    if (link === undefined || !this.admitByIncarnation(link, envelope)) {
+    if (link === undefined || !this.admit(link, envelope)) {
       this.messagesDropped += envelope.items.length;
       return;
     }
-    link.hasReportedLogMarks = true;
-    this.rollbackListener?.onLogMarks(link.nodeId, envelope);
     const { diskState, diskWriteMs } = envelope;
     if (diskState !== DiskState.Untold) {
       link.diskSpeed = { writeMs: diskWriteMs === 0 ? null : diskWriteMs, isSlow: diskState !== DiskState.Well };
@@ -405,6 +425,57 @@ export class RaftPeers {
     // as a clock jump.
     const nowMs = this.clock.nowMs();
     for (const item of envelope.items) this.listener?.onMessage(link.nodeId, item.shardId, item.message, nowMs);
+  }
+
+  /** Whether the envelope's messages may be delivered. */
+  private admit(link: PeerLink, envelope: Envelope): boolean {
+    const { fromStart, fromIncarnation, toIncarnation } = envelope;
+    const isOtherStart = fromStart !== 0 && fromStart !== link.starts.toStart;
+    if (!this.isForThisStart(envelope)) {
+      if (isOtherStart) this.greet(link, envelope);
+      // The sender is known to live, and may follow a second process with this node's name.
+      else if (fromStart !== 0) this.checkOwnIncarnation(link, toIncarnation);
+      return false;
+    }
+    const isAdmitted = this.admitByIncarnation(link, envelope);
+    if (isAdmitted) {
+      link.hasReportedLogMarks = true;
+      this.rollbackListener?.onLogMarks(link.nodeId, envelope);
+    }
+    if (isOtherStart && fromIncarnation === link.incarnation) {
+      link.starts.toStart = fromStart;
+      // The peer holds back this node's other messages until it has the echo.
+      this.sendEnvelope(link, this.clock.nowMs());
+      this.startIds.confirm(link.nodeId, fromStart);
+    } else if (isOtherStart && envelope.toStart === 0) {
+      // The sender must learn that its incarnation number is too low.
+      this.greet(link, envelope);
+    }
+    return isAdmitted;
+  }
+
+  private isForThisStart({ toStart }: Envelope): boolean {
+    return toStart === 0 ? !this.startIds.isEchoRequired : toStart === this.startIds.own;
+  }
+
+  /**
+   * Answers a sender that may be dead, so the link keeps nothing of its envelope. The log marks are those that the link
+   * would have with it, so that a restarted peer may vote after one round trip.
+   */
+  private greet(link: PeerLink, { fromStart, fromIncarnation }: Envelope): void {
+    const { nodeId, incarnation } = this.options;
+    const { heardLogMark, earlierLogMark } = link.logMarks;
+    const hasRestarted = fromIncarnation > link.incarnation;
+    const logMarks = {
+      logMark: this.rollbackListener?.logMark ?? 0,
+      heardLogMark: hasRestarted ? 0 : heardLogMark,
+      earlierLogMark: hasRestarted ? Math.max(earlierLogMark, heardLogMark) : earlierLogMark,
+    };
+    const starts = { fromStart: this.startIds.own, toStart: fromStart };
+    const toIncarnation = hasRestarted ? 0 : link.incarnation;
+    const chunks = encodeEnvelopeChunks(nodeId, incarnation, toIncarnation, [], undefined, logMarks, starts);
+    this.envelopesSent++;
+    this.bus.publish('raft', link.subject, concatChunks(chunks));
   }
 
   /**
@@ -427,8 +498,13 @@ export class RaftPeers {
     if (logMark > logMarks.heardLogMark) logMarks.heardLogMark = logMark;
     const { incarnation } = this.options;
     if (toIncarnation === incarnation) link.knowsThisIncarnation = true;
-    else if (toIncarnation > incarnation && link.knowsThisIncarnation) this.rollbackListener?.onSuperseded(link.nodeId);
-    else if (toIncarnation > incarnation) this.rollbackListener?.onHigherIncarnation(link.nodeId, toIncarnation);
+    else this.checkOwnIncarnation(link, toIncarnation);
     return toIncarnation === 0 || toIncarnation === incarnation;
+  }
+
+  private checkOwnIncarnation(link: PeerLink, knownIncarnation: number): void {
+    if (knownIncarnation <= this.options.incarnation) return;
+    if (link.knowsThisIncarnation) this.rollbackListener?.onSuperseded(link.nodeId);
+    else this.rollbackListener?.onHigherIncarnation(link.nodeId, knownIncarnation);
   }
 }

@@ -24,6 +24,10 @@ const emptyDiskReport: DiskReport = { diskWriteMs: 0, diskState: DiskState.Untol
 export type LogCounters = Pick<Envelope, 'logMark' | 'heardLogMark' | 'earlierLogMark'>;
 const noLogMarks: LogCounters = { logMark: 0, heardLogMark: 0, earlierLogMark: 0 };
 
+/** The start ids of the sender and the receiver (see raft.proto). 0: not sent. */
+export type EnvelopeStarts = Pick<Envelope, 'fromStart' | 'toStart'>;
+const noStarts: EnvelopeStarts = { fromStart: 0, toStart: 0 };
+
 /** Upper bounds for the tags and numeric fields of one message, and of one entry in it. */
 const messageOverheadBytes = 96;
 const entryOverheadBytes = 24;
@@ -63,10 +67,23 @@ export function encodeEnvelopeChunks(
   items: readonly EnvelopeItem[],
   { diskWriteMs, diskState }: DiskReport = emptyDiskReport,
   { logMark, heardLogMark, earlierLogMark }: LogCounters = noLogMarks,
+  { fromStart, toStart }: EnvelopeStarts = noStarts,
 ): readonly Buffer[] {
   const zeroCopyBytes = items.reduce(addZeroCopyBytes, 0);
   const writer = writeEnvelope(
-    { fromNode, fromIncarnation, toIncarnation, items, diskWriteMs, diskState, logMark, heardLogMark, earlierLogMark },
+    {
+      fromNode,
+      fromIncarnation,
+      toIncarnation,
+      items,
+      diskWriteMs,
+      diskState,
+      logMark,
+      heardLogMark,
+      earlierLogMark,
+      fromStart,
+      toStart,
+    },
     (size) => new WireWriter(Buffer.allocUnsafe(size - zeroCopyBytes + 1 + checksumBytes), minZeroCopyBytes),
     fieldsOfItem,
   );

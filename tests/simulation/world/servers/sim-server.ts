@@ -214,7 +214,7 @@ export class SimServer {
     }
     for (const { listener, client } of recipients.filter((interest) => interests.get(interest) === this)) {
       const to = listener.owner.name;
-      if (sentAtMs <= (network.rolledBackAtMs.get(from) ?? -1) && network.rolledBackAtMs.has(to)) continue;
+      if (sentAtMs <= (network.oldLevelRollbackAtMs.get(to) ?? -1) && network.oldLevelRollbackAtMs.has(from)) continue;
       if (network.intercept({ from, to, lane, message }) && !network.isLinkCut(from, to))
         client.sendMessage(listener, message);
     }

@@ -1,7 +1,8 @@
 /** Goal: every kind of message stays within its cluster. Method: buses of several clusters share one in-memory server. */
 import test from '#ava';
-import { emptyBytes } from '../../../../src/base/index.js';
+import { emptyBytes, seededRandom } from '../../../../src/base/index.js';
 import { FencedBus } from '../../../../src/node/cluster/fenced-bus.js';
+import { StartFence } from '../../../../src/node/cluster/start-fence.js';
 import type { Bus } from '../../../../src/protocol/transport/index.js';
 import * as wire from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/fakes/local-bus.js';
@@ -10,6 +11,9 @@ import { aMap, n1, n2 } from './fake-system.js';
 
 const mapOf = (digit: string, level = 16) =>
   aMap(1, [n1, n2], { level, lineage: { cluster: digit.repeat(16), buckets: {}, removed: [] } });
+
+const fencedBusOf = (bus: Bus, clock: VirtualClock, map: wire.ClusterMap): FencedBus =>
+  new FencedBus(bus, clock, map, new StartFence({ bus, clock, random: seededRandom(1) }, map));
 
 const ofClients = [
   wire.mapSubject,
@@ -39,8 +43,8 @@ for (const subjectOf of [...ofClients, ...ofNodes]) {
     const clock = new VirtualClock();
     const plain = new LocalBus(clock);
     const buses = Object.entries<Bus>({
-      a: new FencedBus(plain, clock, mapOf('a')),
-      b: new FencedBus(plain, clock, mapOf('b')),
+      a: fencedBusOf(plain, clock, mapOf('a')),
+      b: fencedBusOf(plain, clock, mapOf('b')),
       plain,
     });
     const received: string[] = [];
@@ -55,7 +59,7 @@ for (const subjectOf of [...ofClients, ...ofNodes]) {
 
 test('a snapshot transfer keeps its subject while the level rises', async (t) => {
   const clock = new VirtualClock();
-  const bus = new FencedBus(new LocalBus(clock), clock, mapOf('a', 15));
+  const bus = fencedBusOf(new LocalBus(clock), clock, mapOf('a', 15));
   const transfer = wire.snapshotSubject('test', n1, 't1');
   const received: string[] = [];
   bus.subscribe('snapshot', wire.snapshotSubject('test', n1, '*'), ({ subject }) => received.push(subject));
@@ -69,7 +73,7 @@ test('a snapshot transfer keeps its subject while the level rises', async (t) =>
 test("a peer's scoped message makes a node switch, and a client's does not", async (t) => {
   const clock = new VirtualClock();
   const plain = new LocalBus(clock);
-  const bus = new FencedBus(plain, clock, mapOf('a', 15));
+  const bus = fencedBusOf(plain, clock, mapOf('a', 15));
   for (const [subject, route] of [
     ['_kv.test.admin.n1', '_kv.test.raft.n2'],
     ['_kv.test.raft.n1', '_kv.test.raft.n2@aaaaaaaaaaaaaaaa'],

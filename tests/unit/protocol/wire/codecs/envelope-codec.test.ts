@@ -17,7 +17,15 @@ test('every message round-trips, together with its neighbours', (t) => {
     fc.property(fc.array(envelopeItem, { maxLength: 5 }), incarnation, incarnation, (items, from, to) => {
       const back = decodeEnvelope(encodeEnvelope(node, from, to, items));
       const untold = { diskWriteMs: 0, diskState: 0, logMark: 0, heardLogMark: 0, earlierLogMark: 0 };
-      const sent = { fromNode: node, fromIncarnation: from, toIncarnation: to, items, ...untold };
+      const sent = {
+        fromNode: node,
+        fromIncarnation: from,
+        toIncarnation: to,
+        items,
+        ...untold,
+        fromStart: 0,
+        toStart: 0,
+      };
       // Ava's own comparison takes long over large values.
       if (isDeepStrictEqual(back, sent)) t.pass();
       else t.deepEqual(back, sent);

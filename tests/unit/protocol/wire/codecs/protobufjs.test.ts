@@ -76,7 +76,7 @@ const cases: Readonly<Record<string, Case>> = {
     messages: envelope,
     ours: {
       encode: ({ fromNode, fromIncarnation, toIncarnation, items, ...news }: wire.Envelope) =>
-        encodeEnvelope(fromNode, fromIncarnation, toIncarnation, items, news, news),
+        encodeEnvelope(fromNode, fromIncarnation, toIncarnation, items, news, news, news),
       decode: wire.decodeEnvelope,
     },
     reference: envelopeReference,

@@ -6,6 +6,8 @@ export type DiscoveredCluster = {
   readonly cluster: string;
   /** The first token of the public subjects. */
   readonly prefix: string;
+  /** Distinguishes clusters of the same name. Nodes before release 0.6 do not report it. */
+  readonly clusterId?: string | undefined;
 };
 
 const subject = '$SRV.INFO.ringraft';
@@ -74,7 +76,10 @@ export const untilOthersResponded =
 
 function requireSingleCluster(discoveredClusters: readonly DiscoveredCluster[]): DiscoveredCluster | undefined {
   const clusters = new Map(discoveredClusters.map((response) => [response.cluster, response]));
-  if (clusters.size < 2) return discoveredClusters[0];
+  // Strays of the same name may have responded too.
+  const [clusterId, otherId] = new Set(discoveredClusters.flatMap((response) => response.clusterId ?? []));
+  const [first] = discoveredClusters;
+  if (clusters.size < 2) return first && { ...first, clusterId: otherId === undefined ? clusterId : undefined };
   const names = [...clusters.keys()].sort().join(', ');
   throw new RingraftError('CONFIG', `found several clusters: ${names}. Choose one with the option cluster`);
 }
@@ -86,17 +91,21 @@ function noNodesError(clusterName: string | undefined): RingraftError {
 }
 
 type ServiceInfo = {
-  readonly metadata?: { readonly cluster?: unknown };
+  readonly metadata?: { readonly cluster?: unknown; readonly clusterId?: unknown };
   readonly endpoints?: readonly { readonly name?: unknown; readonly subject?: unknown }[];
 };
 
 function parseClusterInfo({ payload }: BusMessage): DiscoveredCluster | undefined {
   try {
     const { metadata, endpoints = [] } = JSON.parse(payload.toString()) as ServiceInfo;
-    const cluster = metadata?.cluster;
+    const { cluster, clusterId } = metadata ?? {};
     const getSubject = endpoints.find(({ name }) => name === 'get')?.subject;
     if (typeof cluster !== 'string' || typeof getSubject !== 'string') return undefined;
-    return { cluster, prefix: getSubject.slice(0, getSubject.indexOf('.')) };
+    return {
+      cluster,
+      prefix: getSubject.slice(0, getSubject.indexOf('.')),
+      ...(typeof clusterId === 'string' && { clusterId }),
+    };
   } catch {
     return undefined;
   }

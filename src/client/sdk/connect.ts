@@ -265,9 +265,13 @@ export async function connectStoreAt(
     const clusterId = () => client.clusterId;
     return createStore(bus, { cluster, clusterId, keyClient: client, client, timeoutMs, lifetime }, findPrefix);
   }
-  const { prefix } = discovered ?? (await runStep(discover));
+  const { prefix, clusterId } = discovered ?? (await runStep(discover));
   const keyClient = await connectRequests(bus, { prefix, timeoutMs, ...clientOptions });
-  return createStore(bus, { cluster, keyClient, client: undefined, timeoutMs, lifetime }, async () => prefix);
+  return createStore(
+    bus,
+    { cluster, clusterId: () => clusterId, keyClient, client: undefined, timeoutMs, lifetime },
+    async () => prefix,
+  );
 }
 
 /** Returns undefined if NATS does not let this user reach nodes directly. */
@@ -283,7 +287,7 @@ async function directClientIfPermitted(...args: Parameters<typeof connectCopying
 type StoreConnection = {
   readonly lifetime: StoreLifetime;
   readonly cluster: string;
-  readonly clusterId?: () => string | undefined;
+  readonly clusterId: () => string | undefined;
   readonly keyClient: KeyClient & CoreClient;
   readonly client: RingraftClient | undefined;
   readonly timeoutMs: number;

@@ -3,7 +3,7 @@
  * instance.
  */
 import type { Bus, BusSubscription } from '../../protocol/transport/index.js';
-import { type PassOffer, passRequestPayload } from '../../protocol/wire/index.js';
+import { type ClusterMap, clusterIdOf, type PassOffer, passRequestPayload } from '../../protocol/wire/index.js';
 import type { EndpointStatistics } from './statistics.js';
 
 const serviceName = 'ringraft';
@@ -13,6 +13,8 @@ export type ServiceIdentity = {
   readonly version: string;
   readonly metadata: Readonly<Record<string, string>>;
   readonly startedAtMs: number;
+  /** The source of the cluster id, which a node may learn only after it has started. */
+  readonly map?: (() => ClusterMap) | undefined;
 };
 
 const description = 'A strongly consistent, sharded key-value store';
@@ -63,6 +65,7 @@ function discoveryResponse(verb: Verb, identity: ServiceIdentity, endpoints: rea
       return {
         ...commonFields,
         description,
+        metadata: { ...metadata, clusterId: identity.map && clusterIdOf(identity.map()) },
         endpoints: endpoints.map(({ name, subject, queueGroup }) => ({
           name,
           subject,

@@ -217,7 +217,13 @@ class KvService implements Service {
     this.subscriptions.push(this.atMostOnce.listen());
     for (const route of this.routes) this.subscribe(route, prefix, reception);
     const startedAtMs = this.clock.wallMs();
-    const identity = { id: `${cluster}-${nodeId}`, version, metadata: { cluster, node: nodeId }, startedAtMs };
+    const identity = {
+      id: `${cluster}-${nodeId}`,
+      version,
+      metadata: { cluster, node: nodeId },
+      startedAtMs,
+      map: options.map,
+    };
     const discovery = serveDiscovery(
       bus,
       identity,

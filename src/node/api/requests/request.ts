@@ -2,7 +2,7 @@
  * Turns a request in any of the three forms into `RequestFieldReader`. The raw form has the key in the subject and a raw body.
  * The other two have the bucket in the subject and a JSON or protobuf body. All three take options in headers.
  */
-import { emptyBytes, findDuplicateField, isRingraftError } from '../../../base/index.js';
+import { emptyBytes, findDuplicateField, isRingraftError, lowest } from '../../../base/index.js';
 import { type BusMessage, maxHeaderBytes } from '../../../protocol/transport/index.js';
 import {
   type ClusterMap,
@@ -60,7 +60,7 @@ function prefixOf(endpoint: ApiEndpoint, { bucket, key }: SubjectTarget, { subje
 export function findBucketIn(map: ClusterMap | undefined, name: string): ReturnType<FindBucket> {
   const bucket = map && findLiveBucket(map.buckets, name);
   if (map === undefined || bucket === undefined) return undefined;
-  const voterCount = Math.min(...map.shards.map(({ replicas, adding = 0 }) => replicas.length - adding));
+  const voterCount = lowest(map.shards.map(({ replicas, adding = 0 }) => replicas.length - adding));
   return { ...bucket, majority: Math.floor(voterCount / 2) + 1 };
 }
 

@@ -3,8 +3,8 @@
  * commands do. The first use of each command is left to a real process, so that its bundle and its exit are tested too.
  */
 import { shellQuote } from '../../src/base/text/index.js';
-import { loadCommands } from '../../src/tools/cli/catalogue.js';
-import { commandIndexOf } from '../../src/tools/cli/frame/command-index.js';
+import { isCommand, loadCommands } from '../../src/tools/cli/catalogue.js';
+import { locateCommand } from '../../src/tools/cli/frame/command-line.js';
 import { kvctl } from '../support/kvctl.js';
 
 /** These commands wait for a signal, or pass their standard streams on to a program. */
@@ -15,9 +15,8 @@ const differsAtTerminalPattern = /^(status|bucket (create|index|rm))$/;
 
 /** Such as `put` or `bucket create`. */
 async function commandOf(args: readonly string[]): Promise<string> {
-  const [name = '', subcommand] = args.slice(commandIndexOf(args));
-  const [command] = await loadCommands(name);
-  return command !== undefined && command.run === undefined ? `${name} ${subcommand}` : name;
+  const { nameIndexes, commandIndex } = await locateCommand(args, { isCommand, loadCommands });
+  return (nameIndexes.length > 0 ? nameIndexes : [commandIndex]).map((index) => args[index]).join(' ');
 }
 
 export class InProcessKvctl {

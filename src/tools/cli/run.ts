@@ -5,9 +5,8 @@
 import { exitCodes, type Io, withGuardedTerminals } from '../terminal/index.js';
 import { helpGroups, isCommand, loadCommands } from './catalogue.js';
 import { isOperand, type NamedArgument, namedArguments, type ParsedWords, readArguments } from './frame/arguments.js';
-import { argumentsOf, type CliCommand, namesOf, shortDescription, usageOf } from './frame/command.js';
-import { commandIndexOf } from './frame/command-index.js';
-import { findCommandPath } from './frame/command-tree.js';
+import { argumentsOf, type CliCommand, shortDescription, usageOf } from './frame/command.js';
+import { type CommandCatalogue, type LocatedCommand, locateCommand, withNamesFirst } from './frame/command-line.js';
 import {
   adaptCompletionScript,
   type CompletionNameRequest,
@@ -66,23 +65,32 @@ type ParsedCommandLine = {
   readonly operands: readonly string[];
 };
 
-async function parseCommandLine(rawArgv: readonly string[]): Promise<ParsedCommandLine> {
+async function translated(
+  argv: readonly string[],
+  catalogue: CommandCatalogue,
+): Promise<LocatedCommand & { readonly argv: readonly string[] }> {
+  const located = await locateCommand(argv, catalogue);
+  const translation = argv[0] === completionOption ? undefined : translateForeignSyntax(argv, located);
+  return translation === undefined ? { ...located, argv } : translated(translation, catalogue);
+}
+
+async function parseCommandLine(rawArgv: readonly string[], catalogue: CommandCatalogue): Promise<ParsedCommandLine> {
   const { argv: typedArgv, shell } = extractShellName(rawArgv);
   const isCompleting = typedArgv[0] === completionOption;
-  const wantsFullHelp = typedArgv.slice(commandIndexOf(typedArgv)).join(' ') === fullHelpWords;
-  const argv = isCompleting ? typedArgv : translateForeignSyntax(wantsFullHelp ? ['--help'] : typedArgv, isCommand);
-  const commandIndex = commandIndexOf(argv);
+  const { commandIndex: typedIndex } = await locateCommand(typedArgv, catalogue);
+  const wantsFullHelp = typedArgv.slice(typedIndex).join(' ') === fullHelpWords;
+  const located = await translated(wantsFullHelp ? ['--help'] : typedArgv, catalogue);
+  const { argv, commandIndex, path, nameIndexes } = located;
   // A word that is being completed may still become the name of another command, so load all commands.
-  const commands = await loadCommands(
-    isCompleting && commandIndex === argv.length - 1 ? undefined : argv[commandIndex],
-  );
-  const { path, end } = findCommandPath(argv, commands);
+  const needsAllCommands = path.length === 0 || (isCompleting && commandIndex === argv.length - 1);
+  const commands = needsAllCommands ? await catalogue.loadCommands(undefined) : path.slice(0, 1);
+  const end = (nameIndexes.at(-1) ?? -1) + 1;
   const declared = argumentsOf(path.at(-1));
   const takesData = path[0]?.takesData === true && declared.some(isOperand);
   const firstOperandIndex = path[0]?.readsHelpAsData === true ? end : end + 1;
   const { visible: maskedArgv, operands } = isCompleting
     ? { visible: argv, operands: [] }
-    : maskOperands(argv, declared, takesData ? firstOperandIndex : argv.length);
+    : maskOperands(withNamesFirst(argv, located), declared, takesData ? firstOperandIndex : argv.length);
   return {
     argv,
     commandIndex,
@@ -103,11 +111,10 @@ type CommandHandler = (command: CliCommand, masked: ParsedWords) => Promise<void
 /** Registers the commands and their options with yargs. */
 function withCommands(
   parser: Argv,
-  { argv, commandIndex, commands, isCompleting }: ParsedCommandLine,
+  { commands, path, isCompleting }: ParsedCommandLine,
   env: Io['env'],
   handle: CommandHandler,
 ): Argv {
-  const typedNames = argv.slice(commandIndex, commandIndex + 2);
   // yargs completes no hidden option.
   const withBriefHelp = (subParser: Argv): Argv => (isCompleting ? subParser : withoutGlobalOptions(subParser));
   const enter = (subParser: Argv, command: CliCommand): Argv => {
@@ -118,11 +125,10 @@ function withCommands(
     return subParser.demandCommand(1, `${name} requires a command: ${subcommandNames}`);
   };
   const addCommand = (parentParser: Argv, command: CliCommand): Argv => {
-    const isTyped = namesOf(command).some((name) => typedNames.includes(name));
     return parentParser.command({
       command: usageOf(command),
       aliases: command.aliases,
-      describe: isTyped ? command.describe : shortDescription(command.describe),
+      describe: path.includes(command) ? command.describe : shortDescription(command.describe),
       builder: (subParser) => enter(subParser, command),
       handler: (masked) => handle(command, masked),
     });
@@ -180,7 +186,7 @@ function finishHelp(output: string, { commands, path, wantsFullHelp }: ParsedCom
 
 /** Refuses what yargs has accepted but misread. Returns the options that the user typed, and warnings about likely slips. */
 function checkArguments(
-  { argv, maskedArgv, declared, takesData }: ParsedCommandLine,
+  { argv, commandIndex, maskedArgv, declared, takesData }: ParsedCommandLine,
   parsed: ParsedWords,
   masked: ParsedWords,
 ) {
@@ -191,16 +197,21 @@ function checkArguments(
   const [program] = declared.filter(({ gives }) => gives === 'program').flatMap(({ name }) => parsed[name] as string[]);
   const warnings = [
     ...overriddenSelectorWarnings(declared, explicit),
-    ...ambiguityWarnings(argv, program),
+    ...ambiguityWarnings(argv, commandIndex, program),
     ...(takesData ? swallowedArgumentWarnings(declared, maskedArgv) : []),
   ];
   return { typedNames: explicit.map(({ argument }) => argument.name), warnings };
 }
 
 /** Runs one command line and resolves with the exit code. It never throws for a user error. */
-export async function run(rawArgv: readonly string[], streams: Io, dependencies: CliDependencies): Promise<number> {
+export async function run(
+  rawArgv: readonly string[],
+  streams: Io,
+  dependencies: CliDependencies,
+  catalogue: CommandCatalogue = { isCommand, loadCommands },
+): Promise<number> {
   const io = withGuardedTerminals(streams);
-  const line = await parseCommandLine(rawArgv);
+  const line = await parseCommandLine(rawArgv, catalogue);
   const { argv, commandIndex, commands, path, declared, isCompleting, maskedArgv, operands } = line;
   let nameRequest: CompletionNameRequest | undefined;
   let exitCode: number = exitCodes.ok;
@@ -209,9 +220,9 @@ export async function run(rawArgv: readonly string[], streams: Io, dependencies:
     rawWords.map((word) => String(restoreOperand(word, operands)));
   const handle: CommandHandler = async (command, masked) => {
     if (isCompleting) return;
-    // The line was prepared for the arguments of `path`. Another command could misread its switches.
+    // If the line names no command or could name two, yargs may still guess one.
     if (command !== path.at(-1))
-      throw new UsageError(`put the command ${command.name} before its options and arguments`);
+      throw new UsageError('cannot tell which word is the command. Put the command before its options and arguments');
     const parsed = restoreOperands(declared, masked, operands);
     wantsJson = parsed.output === 'json';
     const { typedNames, warnings } = checkArguments(line, parsed, masked);

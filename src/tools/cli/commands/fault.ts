@@ -20,8 +20,11 @@ import { probe } from './fault/probe.js';
 
 const nodeOperand = operand('Node name, or leader-of:SHARD');
 
-/** The operands of a fault that affects the link between two nodes, in both directions. */
-const nodePair = { a: nodeOperand, b: nodeOperand };
+/**
+ * The operands of a fault that affects the link between two nodes, in both directions. The names are in capitals because
+ * yargs would merge `b` with the option `-b`.
+ */
+const nodePair = { a: { ...nodeOperand, name: 'A' }, b: { ...nodeOperand, name: 'B' } };
 
 const resolveNodePair = async (
   context: Context,

@@ -18,8 +18,13 @@ type ArgumentRules = {
   readonly requiresValue?: boolean;
   /** `--no-NAME` is allowed although the option takes a value, and gives it the text `false`. */
   readonly isNegatable?: boolean;
-  /** The `KVCTL_...` variable is ignored, because it may be meant for another command. */
-  readonly ignoresEnvironment?: boolean;
+  /**
+   * The `KVCTL_...` variable is ignored, because it may be meant for another command. With `exceptAlias`, the
+   * variable of the short option still counts, as it did in release 0.4.
+   */
+  readonly ignoresEnvironment?: boolean | 'exceptAlias';
+  /** The switch is newer than its command, so a script may use its variable for a value that is neither on nor off. */
+  readonly ignoresInvalidVariable?: boolean;
   /** Repeated values, or those that the function accepts, are joined with commas. Otherwise the last one wins. */
   readonly repeats?: true | ((text: string) => boolean);
   /** The option selects what the command acts on. A second value causes a warning, as the user may expect both to apply. */
@@ -140,6 +145,9 @@ export const inKebabCase = (name: string): string => name.replace(/[A-Z]/g, (let
 export const envVariableOf = (name: string): string => `KVCTL_${name.replaceAll('-', '_').toUpperCase()}`;
 
 export const isOperand = ({ kind }: Argument): boolean => kind === 'operand' || kind === 'operands';
+
+/** Any other word is data, even if it begins with a dash, as `-5`, `- milk` and `-----BEGIN` do. */
+export const isOption = (word: string): boolean => /^--?[A-Za-z]/.test(word);
 
 export type NamedArgument = Argument & { readonly key: string; readonly name: string };
 

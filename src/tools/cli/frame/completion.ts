@@ -63,8 +63,8 @@ const nameKindByOption: Readonly<Record<string, CompletionNameKind>> = {
 };
 
 const nameKindByArgument: Readonly<Record<string, CompletionNameKind | typeof noCandidates>> = {
-  a: 'nodes',
-  b: 'nodes',
+  A: 'nodes',
+  B: 'nodes',
   direction: 'nodes',
   file: noCandidates,
   groups: 'nodes',

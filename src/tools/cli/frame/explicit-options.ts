@@ -17,7 +17,9 @@ export function findExplicitOptions(
   maskedArgv: readonly string[],
 ): readonly ExplicitOption[] {
   return maskedArgv.flatMap((word, index): readonly ExplicitOption[] => {
-    const [, negation, option, inlineValue] = /^(--no-)?([\w-]+)(?:=(.*))?$/s.exec(word) ?? [];
+    // A short option may have its value attached, as in `-n5`.
+    const withEquals = word.replace(/^-[A-Za-z]+(?=[^A-Za-z=])/, '$&=');
+    const [, negation, option, inlineValue] = /^(--no-)?([\w-]+)(?:=(.*))?$/s.exec(withEquals) ?? [];
     if (option === undefined || !word.startsWith('-')) return [];
     const argument = argumentOf(declared, negation === undefined ? option : `--${option}`);
     if (argument === undefined) return [];

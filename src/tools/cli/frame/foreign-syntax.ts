@@ -2,24 +2,31 @@
  * Command lines as users of etcdctl, redis-cli and `nats kv` type them. A line is rewritten only if it would be a usage error
  * as it stands and its meaning is certain. Otherwise the usage error gets a hint.
  */
-import { commandIndexOf } from './command-index.js';
+import { isOption } from './arguments.js';
+import { argumentsOf } from './command.js';
+import { type LocatedCommand, operandIndexesOf } from './command-line.js';
 
 /** The commands that only read, and take a prefix as their argument. */
 const listingCommands = ['scan', 'ls', 'keys', 'count', 'watch'];
 
 /** In etcdctl `--prefix` is a switch that makes the argument a prefix, which it is anyway in the commands that list. */
-function withoutPrefixSwitch(args: readonly string[], index: number): readonly string[] {
-  const hasNoValue = args[index + 1]?.startsWith('-') ?? true;
-  const withoutSwitch = args.toSpliced(index, 1);
-  return hasNoValue && commandIndexOf(withoutSwitch) < withoutSwitch.length ? withoutSwitch : args;
+function withoutPrefixSwitch(
+  argv: readonly string[],
+  index: number,
+  { path }: LocatedCommand,
+): readonly string[] | undefined {
+  const nextWord = argv[index + 1] ?? '--';
+  const withoutSwitch = argv.toSpliced(index, 1);
+  const hasArgument = operandIndexesOf(withoutSwitch, argumentsOf(path.at(-1))).length > path.length;
+  return (nextWord === '--' || isOption(nextWord)) && hasArgument ? withoutSwitch : undefined;
 }
 
-/** Returns the line in kvctl's own terms. `isCommand` tells whether a word is the name or an alias of a command. */
+/** Rewrites one thing in kvctl's own terms, after which the command may be another. Returns undefined if nothing is left. */
 export function translateForeignSyntax(
   argv: readonly string[],
-  isCommand: (commandName: string) => boolean,
-): readonly string[] {
-  const commandIndex = commandIndexOf(argv);
+  located: LocatedCommand,
+): readonly string[] | undefined {
+  const { commandIndex, path } = located;
   const [leadingArgs, typedCommand = '', trailingArgs] = [
     argv.slice(0, commandIndex),
     argv[commandIndex],
@@ -27,18 +34,14 @@ export function translateForeignSyntax(
   ];
   const commandName = typedCommand.toLowerCase();
   if (commandName === 'version' && trailingArgs.length === 0) return [...leadingArgs, '--version'];
-  if (commandName === 'help')
-    return translateForeignSyntax([...leadingArgs, ...trailingArgs.slice(0, 2), '--help'], isCommand);
-  if (!isCommand(commandName)) return argv;
+  if (commandName === 'help') return [...leadingArgs, ...trailingArgs.slice(0, 2), '--help'];
+  if (path.length === 0) return undefined;
   const options = trailingArgs.includes('--') ? trailingArgs.slice(0, trailingArgs.indexOf('--')) : trailingArgs;
   const hasPrefix = options.some((option) => /^--prefix($|=(?!true$|false$))/.test(option));
   const name = commandName === 'get' && hasPrefix ? 'scan' : commandName;
+  if (name !== typedCommand) return argv.with(commandIndex, name);
   const hasSwitch = listingCommands.includes(name) && options.includes('--prefix');
-  return [
-    ...leadingArgs,
-    name,
-    ...(hasSwitch ? withoutPrefixSwitch(trailingArgs, options.indexOf('--prefix')) : trailingArgs),
-  ];
+  return hasSwitch ? withoutPrefixSwitch(argv, argv.indexOf('--prefix', commandIndex), located) : undefined;
 }
 
 const serverHint = 'To name a server, use --server nats://HOST:PORT';
@@ -129,8 +132,11 @@ const redisOptionWarnings: Readonly<Record<string, string>> = {
 };
 
 /** Returns warnings for a valid line that the user may have meant differently. `program` is the one that `lock` runs. */
-export function ambiguityWarnings(argv: readonly string[], program: string | undefined): readonly string[] {
-  const commandIndex = commandIndexOf(argv);
+export function ambiguityWarnings(
+  argv: readonly string[],
+  commandIndex: number,
+  program: string | undefined,
+): readonly string[] {
   const redisWarnings = argv
     .slice(0, commandIndex)
     .flatMap((word, index) =>

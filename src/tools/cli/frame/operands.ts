@@ -2,7 +2,7 @@
  * Processes the command line before and after yargs, so that keys and values stay text and the operands after `--` are
  * preserved.
  */
-import { inKebabCase, type NamedArgument, type ParsedWords } from './arguments.js';
+import { inKebabCase, isOption, type NamedArgument, type ParsedWords } from './arguments.js';
 import { completionOption } from './completion.js';
 import { normalizeSwitch } from './switches.js';
 
@@ -85,7 +85,7 @@ function joinRepeatedOptions(argv: readonly string[], declared: readonly NamedAr
     const name = inKebabCase(typedName);
     const hasInlineValue = word.length > typedName.length;
     const value = hasInlineValue ? word.slice(typedName.length + 1) : argv[index + 1];
-    if (value === undefined || !isRepeatable(declared, name, value) || (!hasInlineValue && value.startsWith('-'))) {
+    if (value === undefined || !isRepeatable(declared, name, value) || (!hasInlineValue && isOption(value))) {
       joinedArgv.push(word);
       continue;
     }

@@ -9,8 +9,8 @@ import {
   bucketFields,
   bucketOperand,
   bucketTable,
-  parseBucketSettings,
   settingOptions,
+  withBucketSettings,
 } from '../options/bucket-settings.js';
 import { printBucket, showBucket } from './bucket/bucket-details.js';
 import { create } from './bucket/create.js';
@@ -44,15 +44,15 @@ const config = defineCommand({
     ['kvctl bucket config users --max-value 0 --cache-share 0', 'reset both settings to their defaults'],
     ['kvctl bucket config carts -W 3 -R 1 --strict', 'set the quorums of a leaderless bucket'],
   ],
-  async run(context, args) {
-    const { name } = args;
-    const settings = parseBucketSettings(context, args);
-    if (Object.keys(settings).length === 0) return showBucket(context, name);
-    const client = await context.connect();
-    const request = { op: 'configureBucket', name, ...settings } as const;
-    const { bucket, epoch } = await runBucketCommand(client, request, context.timeoutMs);
-    await printBucket(context, bucket, epoch);
-  },
+  run: (context, args) =>
+    withBucketSettings(context, args, async (settings) => {
+      const { name } = args;
+      if (Object.keys(settings).length === 0) return showBucket(context, name);
+      const client = await context.connect();
+      const request = { op: 'configureBucket', name, ...settings } as const;
+      const { bucket, epoch } = await runBucketCommand(client, request, context.timeoutMs);
+      await printBucket(context, bucket, epoch);
+    }),
 });
 
 const rm = defineCommand({

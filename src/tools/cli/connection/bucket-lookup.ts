@@ -8,6 +8,8 @@ export type BucketLookup = {
   /** Undefined if there is no such bucket. */
   readonly bucket: MapBucket | undefined;
   readonly areLocksHeld: boolean;
+  /** Undefined if a node of release 0.3 has responded. */
+  readonly replication: number | undefined;
 };
 
 export const cannotDescribeError = (): RingraftError =>
@@ -21,11 +23,19 @@ export async function lookUpBucket(context: Context, name: string, key: Buffer =
   const application = await context.connectApplication();
   if (application === undefined) {
     const map = await latestMap(await context.connect(), hasBucket(name), context.timeoutMs);
-    return { bucket: findLiveBucket(map.buckets, name), areLocksHeld: areLocksSuspended(map, context.clock.wallMs()) };
+    return {
+      bucket: findLiveBucket(map.buckets, name),
+      areLocksHeld: areLocksSuspended(map, context.clock.wallMs()),
+      replication: map.replication,
+    };
   }
   const description = await application.describe(name, context.signal, key);
   if (description === undefined) throw cannotDescribeError();
-  return { bucket: description.bucket, areLocksHeld: description.areLocksHeld === true };
+  return {
+    bucket: description.bucket,
+    areLocksHeld: description.areLocksHeld === true,
+    replication: description.replication,
+  };
 }
 
 /**

@@ -84,11 +84,16 @@ export function declareCommand(parser: Argv, { args, conflicts, subcommands }: C
  */
 export function applyEnvironmentDefaults(parser: Argv, command: CliCommand, env: Io['env']): Argv {
   for (const argument of argumentsOf(command)) {
-    if (argument.ignoresEnvironment || isOperand(argument)) continue;
+    const { kind, alias, ignoresEnvironment = false, ignoresInvalidVariable } = argument;
+    if (ignoresEnvironment === true || isOperand(argument)) continue;
     // An alias has a variable too, except that of a choice.
-    for (const name of argument.kind === 'choice' ? [argument.name] : spellingsOf(argument)) {
-      const value = env[envVariableOf(name)];
-      if (value) parser.default(name, argument.kind === 'flag' ? (tryParseSwitch(value) ?? value) : value);
+    for (const name of kind === 'choice' ? [argument.name] : spellingsOf(argument)) {
+      const text = env[envVariableOf(name)];
+      if (!text || (ignoresEnvironment === 'exceptAlias' && name !== alias)) continue;
+      const value = kind === 'flag' ? tryParseSwitch(text) : text;
+      // Options share the variable of a letter: KVCTL_W=3 is a write quorum, and no fault of `--watch`.
+      const isMeantForOtherUse = value === undefined && (name.length === 1 || ignoresInvalidVariable);
+      if (!isMeantForOtherUse) parser.default(name, value ?? text);
     }
   }
   return parser;

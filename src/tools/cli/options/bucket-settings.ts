@@ -1,6 +1,6 @@
 /** Bucket settings: their command-line options, parsing and display. */
 
-import { formatDuration } from '../../../base/index.js';
+import { formatDuration, hasCode } from '../../../base/index.js';
 import { formatExactSize } from '../../../base/text/index.js';
 import { parseSetting, type ShownBucket, toBucketDescription } from '../../../client/admin/index.js';
 import {
@@ -10,7 +10,15 @@ import {
   type RequestedBucketSettings,
   usesSetting,
 } from '../../../protocol/wire/index.js';
-import { type Argument, type Arguments, choice, operand, option, optionalFlag } from '../frame/arguments.js';
+import {
+  type Argument,
+  type Arguments,
+  choice,
+  envVariableOf,
+  operand,
+  option,
+  optionalFlag,
+} from '../frame/arguments.js';
 import type { Context } from '../frame/context.js';
 
 export const bucketOperand = operand('Bucket name');
@@ -35,7 +43,7 @@ function optionOf(setting: BucketSetting): Argument {
   const { kind, flag: name, alias, words = [], isBasic } = setting;
   const help = kindSettingHelp[setting.name] ?? setting.help;
   // The variable of an uncommon setting means something else, or nothing, to other commands and buckets.
-  const rules = { name, alias, ignoresEnvironment: !isBasic };
+  const rules = { name, alias, ignoresEnvironment: isBasic ? false : ('exceptAlias' as const) };
   if (kind === 'boolean') return optionalFlag(help, rules);
   if (kind === 'choice') return choice(help, words, { ...rules, requiresValue: true });
   // Given without a value, a switch means `on` and a policy means `auto`.
@@ -52,14 +60,34 @@ export const settingOptions: { readonly [Name in BucketSetting['name']]?: Argume
   bucketSettingList.map((setting) => [setting.name, optionOf(setting)]),
 );
 
-/** Returns only the settings that were given, so that all others stay unchanged. */
-export function parseBucketSettings(context: Context, args: Arguments<typeof settingOptions>): RequestedBucketSettings {
+/**
+ * Calls `apply` with only the settings that were given, so that all others stay unchanged. KVCTL_W and KVCTL_R may be set
+ * for other buckets, or for `--watch`, `--reverse` or `--rate`. So a request that is refused with them is repeated without.
+ */
+export async function withBucketSettings<Result>(
+  context: Context,
+  args: Arguments<typeof settingOptions>,
+  apply: (settings: RequestedBucketSettings) => Promise<Result>,
+): Promise<Result> {
   if (context.args.consistency !== undefined && context.args.consistency !== context.io.env.KVCTL_CONSISTENCY)
     context.warn(
       "--consistency has no effect on the bucket. To set the default level of the bucket's reads, use --level",
     );
-  const entries = bucketSettingList.map(({ name }) => [name, args[name]]);
-  return Object.fromEntries(entries.filter(([, value]) => value !== undefined));
+  const parse = (settings: readonly BucketSetting[]): RequestedBucketSettings =>
+    Object.fromEntries(settings.map(({ name }) => [name, args[name]]).filter(([, value]) => value !== undefined));
+  const variableOf = ({ name, alias }: BucketSetting): readonly string[] =>
+    alias !== undefined && context.io.env[envVariableOf(alias)] && !args.isOnCommandLine(name)
+      ? [envVariableOf(alias)]
+      : [];
+  try {
+    return await apply(parse(bucketSettingList));
+  } catch (error) {
+    const variables = bucketSettingList.flatMap(variableOf);
+    if (variables.length === 0 || !hasCode(error, ['BAD_REQUEST', 'CONFLICT']) || error.happened !== 'no') throw error;
+    const result = await apply(parse(bucketSettingList.filter((setting) => variableOf(setting).length === 0)));
+    context.warn(`ignored ${variables.join(' and ')}: ${error.message}`);
+    return result;
+  }
 }
 
 function settingText(bucket: ShownBucket, { name, kind, unsetText = '-' }: BucketSetting): string {

@@ -14,8 +14,7 @@ export const prefixArgs = {
 export function parsePrefixOption(context: Context, args: Arguments<typeof prefixArgs>): { readonly prefix?: Buffer } {
   const { PREFIX: positional, prefix: optionText } = args;
   // As with every option, the command line takes precedence over the environment variable.
-  const isExplicit = optionText !== undefined && optionText !== context.io.env.KVCTL_PREFIX;
-  if (positional !== undefined && isExplicit && positional !== optionText) {
+  if (positional !== undefined && args.isOnCommandLine('prefix') && positional !== optionText) {
     const bothPrefixes = `${JSON.stringify(positional)} and --prefix ${JSON.stringify(optionText)}`;
     throw new RingraftError('BAD_REQUEST', `two prefixes are given, ${bothPrefixes}. Pass only one`);
   }

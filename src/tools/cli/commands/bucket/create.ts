@@ -11,8 +11,8 @@ import {
   bucketKinds,
   bucketOperand,
   kindOf,
-  parseBucketSettings,
   settingOptions,
+  withBucketSettings,
 } from '../../options/bucket-settings.js';
 
 const singleServerWarning =
@@ -66,30 +66,30 @@ export const create = defineCommand({
     ['kvctl bucket create config --kind ordered --history 10', 'one order of all changes, as in JetStream KV'],
     ['kvctl bucket create likes --kind leaderless --merge counter', 'counters that stay writable during a partition'],
   ],
-  async run(context, args) {
-    const { name, kind } = args;
-    const givenSettings = parseBucketSettings(context, args);
-    const settings = kind === undefined ? givenSettings : withKind(givenSettings, kind);
-    const { timeoutMs } = context;
-    const client = await context.connect();
-    const rethrow = (error: unknown) => rethrowWithKindAdvice(error, settings);
-    const ensureResult = args.ifMissing
-      ? await createBucketIfMissing(client, name, settings, new CallDeadline(context.clock, timeoutMs)).catch(rethrow)
-      : undefined;
-    const { bucket, epoch } =
-      ensureResult ??
-      (await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs).catch(rethrow));
-    const didExist = ensureResult?.isCreated === false;
-    // No setting stands for `sharded`, so the comparison of the settings cannot find this difference.
-    if (didExist && kind !== undefined && kindOf(bucket) !== kind)
-      throw new RingraftError('CONFLICT', `bucket ${name} already exists, and is ${kindOf(bucket)}, not ${kind}`);
-    const created = ensureResult && { created: ensureResult.isCreated };
-    const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket), ...created };
-    const line = context.successLine(
-      didExist ? `bucket ${name} already exists` : `created bucket ${name}`,
-      `bucket ${name} ${didExist ? 'exists already and ' : ''}has id ${bucket.id} (epoch ${epoch})`,
-    );
-    await context.printLine(data, line);
-    if (bucket.mode === 'leaderless' && client.hasSingleServer) context.remark(singleServerWarning);
-  },
+  run: (context, args) =>
+    withBucketSettings(context, args, async (givenSettings) => {
+      const { name, kind } = args;
+      const settings = kind === undefined ? givenSettings : withKind(givenSettings, kind);
+      const { timeoutMs } = context;
+      const client = await context.connect();
+      const rethrow = (error: unknown) => rethrowWithKindAdvice(error, settings);
+      const ensureResult = args.ifMissing
+        ? await createBucketIfMissing(client, name, settings, new CallDeadline(context.clock, timeoutMs)).catch(rethrow)
+        : undefined;
+      const { bucket, epoch } =
+        ensureResult ??
+        (await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs).catch(rethrow));
+      const didExist = ensureResult?.isCreated === false;
+      // No setting stands for `sharded`, so the comparison of the settings cannot find this difference.
+      if (didExist && kind !== undefined && kindOf(bucket) !== kind)
+        throw new RingraftError('CONFLICT', `bucket ${name} already exists, and is ${kindOf(bucket)}, not ${kind}`);
+      const created = ensureResult && { created: ensureResult.isCreated };
+      const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket), ...created };
+      const line = context.successLine(
+        didExist ? `bucket ${name} already exists` : `created bucket ${name}`,
+        `bucket ${name} ${didExist ? 'exists already and ' : ''}has id ${bucket.id} (epoch ${epoch})`,
+      );
+      await context.printLine(data, line);
+      if (bucket.mode === 'leaderless' && client.hasSingleServer) context.remark(singleServerWarning);
+    }),
 });

@@ -23,7 +23,12 @@ export const append = defineCommand({
     const key = context.parseKey(args.key);
     const value = await readValue(context, args);
     const client = await context.connectKeyClient();
-    const { bytes, revision } = await client.append(context.args.bucket, key, value, parseWriteOptions(context, args));
+    const { bytes, revision } = await client.append(
+      context.args.bucket,
+      key,
+      value,
+      await parseWriteOptions(context, args, key),
+    );
     await context.print({ ...keyFields(key), bytes, revision }, (format) =>
       format === 'table' ? `revision ${revision}, ${bytes} bytes\n` : '',
     );

@@ -44,7 +44,10 @@ export const cas = defineCommand({
     }
     const firstValue = context.parseValue(args.value);
     const value = replacement === undefined ? firstValue : context.parseValue(replacement);
-    const options = { ...parseWriteOptions(context, args), ...(comparesValue ? { ifValue: firstValue } : {}) };
+    const options = {
+      ...(await parseWriteOptions(context, args, key)),
+      ...(comparesValue ? { ifValue: firstValue } : {}),
+    };
     const client = await context.connectKeyClient();
     try {
       const writeResult = await client.put(context.args.bucket, key, value, options);

@@ -17,7 +17,7 @@ import { deleteWithPrefix } from './delete-prefix.js';
 async function deleteKey(context: Context, args: DelArgs, name: string): Promise<number> {
   const key = context.parseKey(name);
   const client = await context.connectKeyClient();
-  const deleteResult = await client.delete(context.args.bucket, key, parseWriteOptions(context, args));
+  const deleteResult = await client.delete(context.args.bucket, key, await parseWriteOptions(context, args, key));
   const { found } = deleteResult;
   await context.print({ ...keyFields(key), found, ...writeResultFields(deleteResult) }, '');
   warnIfQuorumMissed(context, deleteResult, 'stored on');
@@ -33,7 +33,7 @@ async function deleteKeys(context: Context, args: DelArgs, names: readonly strin
   });
   const keys = names.map((name) => context.parseKey(name));
   const client = await context.connectKeyClient();
-  const outcomes = await client.deleteMany(context.args.bucket, keys, parseWriteOptions(context, args));
+  const outcomes = await client.deleteMany(context.args.bucket, keys, await parseWriteOptions(context, args, keys[0]));
   const exitCode = await reportKeyOutcomes(context, { names, keys, outcomes }, (deleteResult) => ({
     item: { found: deleteResult.found, ...writeResultFields(deleteResult) },
     isMissing: !deleteResult.found,
@@ -70,7 +70,7 @@ async function runPrefixDelete(context: Context, args: DelArgs, prefix: string):
       '--prefix must not be empty, because it would match every key. Nothing was deleted',
     );
   }
-  const options = parseWriteOptions(context, args);
+  const options = await parseWriteOptions(context, args, context.parseKey(prefix));
   return deleteWithPrefix(context, prefix, {
     isConfirmed: args.yes,
     isDryRun: args.dryRun,

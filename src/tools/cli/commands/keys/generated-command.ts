@@ -151,7 +151,7 @@ export function generateCommand(name: OperationName): CliCommand {
     examples: examples[name] ?? [],
     async run(context, args) {
       const key = context.parseKey(args.key);
-      const options = isRead ? parseReadOptions(context, args) : parseWriteOptions(context, args);
+      const options = isRead ? parseReadOptions(context, args) : await parseWriteOptions(context, args, key);
       const operation = { ...(await operationOf(context, args, description)), key, options } as BatchOperation;
       const client = await context.connectKeyClient();
       const { result } = await client.run(context.args.bucket, operation);

@@ -57,7 +57,7 @@ export const incr = defineCommand({
     const key = context.parseKey(args.key);
     const increment = args.by ?? 1;
     const client = await context.connectKeyClient();
-    const incrementing = client.incr(context.args.bucket, key, increment, parseWriteOptions(context, args));
+    const incrementing = client.incr(context.args.bucket, key, increment, await parseWriteOptions(context, args, key));
     const incrResult = await incrementing.catch(async (error: unknown) => {
       throw await withCurrentValue(context, key, error);
     });

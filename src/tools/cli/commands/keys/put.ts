@@ -45,7 +45,7 @@ async function putSeveral(context: Context, args: PutArgs, words: readonly strin
   const values = pairs.map(([, value]) => context.parseValue(value));
   const client = await context.connectKeyClient();
   const entries = keys.map((key, index) => [key, values[index] as Buffer] as const);
-  const outcomes = await client.putMany(context.args.bucket, entries, parseWriteOptions(context, args));
+  const outcomes = await client.putMany(context.args.bucket, entries, await parseWriteOptions(context, args, keys[0]));
   await warnIfArgumentIsBucket(context, names[0] as string, 'a key');
   // An unquoted value of several words looks like several keys.
   if (context.io.err.isTTY === true && outcomes.every(({ ok }) => ok)) {
@@ -97,7 +97,7 @@ export const put = defineCommand({
     const value = await readValue(context, args);
     const client = await context.connectKeyClient();
     const writeResult = await client.put(context.args.bucket, key, value, {
-      ...parseWriteOptions(context, args),
+      ...(await parseWriteOptions(context, args, key)),
       ...redisOptions,
     });
     await reportWritten(context, key, writeResult);

@@ -42,7 +42,7 @@ export const revert = defineCommand({
     const name = args.key;
     const key = context.parseKey(name);
     const { revision } = args;
-    const options = parseWriteOptions(context, args);
+    const options = await parseWriteOptions(context, args, key);
     const client = await context.connectKeyClient();
     const history = await client.history(bucket, key, { timeoutMs, consistency: 'linearizable' });
     if (history === undefined) return reportKeyNotFound(context, name);

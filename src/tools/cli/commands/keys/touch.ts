@@ -29,7 +29,7 @@ export const touch = defineCommand({
       throw new RingraftError('BAD_REQUEST', 'touch requires --ttl DURATION or --forever');
     }
     const key = context.parseKey(args.key);
-    const { ttlMs, ...options } = parseWriteOptions(context, args);
+    const { ttlMs, ...options } = await parseWriteOptions(context, args, key);
     const client = await context.connectKeyClient();
     const touchResult = await client.touch(context.args.bucket, key, ttlMs, options);
     const { found } = touchResult;

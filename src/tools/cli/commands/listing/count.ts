@@ -16,7 +16,7 @@ export const count = defineCommand({
   args: {
     ...prefixArgs,
     // `KVCTL_PREFIX`, set for `scan`, must not silently reduce the count.
-    prefix: { ...prefixArgs.prefix, ignoresEnvironment: true },
+    prefix: { ...prefixArgs.prefix, ignoresEnvironment: 'exceptAlias' },
     filter: { ...filterOption, ignoresEnvironment: true },
     ...rangeOptions,
     available: availableOption,

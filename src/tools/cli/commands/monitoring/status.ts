@@ -454,7 +454,7 @@ export const status = defineCommand({
     memory: flag('Show a breakdown of the memory use of every node'),
     verbose: flag(
       'Also show the placement of leaders, the nodes that receive requests, the cluster id and the last backup. A pipe always gets these',
-      { alias: 'v' },
+      { alias: 'v', ignoresInvalidVariable: true },
     ),
   },
   examples: [

@@ -59,7 +59,7 @@ test('an invalid value fails only when the command reads it', (t) => {
   t.throws(() => args.maxRate, { code: 'BAD_REQUEST', message: /--max-rate/ });
 });
 
-test('an option that ignores the environment also ignores the variable of its alias', async (t) => {
+test('KVCTL_P does not make del delete by prefix', async (t) => {
   const client = new FakeClient();
   await client.put('default', 'a/1', 'v');
   t.is((await kvctl(['del', '--yes'], { client, env: { ...fakeServerEnv, KVCTL_P: 'a/' } })).code, 2);

@@ -1,0 +1,39 @@
+/**
+ * Goal: a script that sets KVCTL_W and KVCTL_R gets its quorums, as with release 0.4, and none of its commands fails that
+ * release 0.4 or 0.5 ran. Method: kvctl against real nodes.
+ */
+import t from '#tap';
+import { readyCluster } from '../../support/cluster.js';
+
+const cluster = await readyCluster(t, { inProcess: true, shards: 2 });
+
+async function ran(line: string, env: Record<string, string>) {
+  const { code, stdout, stderr } = await cluster.kvctl([...line.split(' '), '-o', 'json'], { env });
+  if (code !== 0) throw new Error(`kvctl ${line} exited with ${code}: ${stderr}`);
+  return { data: JSON.parse(String(stdout)), stderr };
+}
+
+const quorumsOf = ({ data: { bucket } }: Awaited<ReturnType<typeof ran>>) => [bucket.writeQuorum, bucket.readQuorum];
+
+t.test('the variables set the quorums of a leaderless bucket and of its writes', async (t) => {
+  t.same(quorumsOf(await ran('bucket create carts --kind leaderless', { KVCTL_W: '3', KVCTL_R: '1' })), [3, 1]);
+  t.same(quorumsOf(await ran('bucket config carts -R 2', { KVCTL_W: '1', KVCTL_R: '3' })), [1, 2]);
+  t.equal((await ran('put -b carts k v', { KVCTL_W: '3' })).data.copies, 3);
+});
+
+t.test('a bucket that would refuse the variables does without them', async (t) => {
+  const env = { KVCTL_W: '3', KVCTL_R: '1' };
+  t.match((await ran('bucket create jobs', env)).stderr, /ignored KVCTL_W and KVCTL_R: .* leaderless/);
+  t.equal((await ran('bucket config jobs --ttl 1h', env)).data.bucket.ttlMs, 3_600_000);
+  for (const line of ['put k 1', 'put a 1 b 2', 'incr k', 'touch k --forever', 'del k', 'del -y -p a'])
+    await ran(`${line} -b jobs`, env);
+  t.equal((await ran('count -b jobs', {})).data.count, 1);
+  for (const text of ['true', '1000'])
+    t.same(quorumsOf(await ran(`bucket create with-${text} --kind leaderless`, { KVCTL_R: text })), [2, 2]);
+  t.equal((await cluster.kvctl(['bucket', 'create', 'typed', '-W3'], { env })).code, 2);
+});
+
+t.test('status and node ls do not fail for a variable that is meant for something else', async (t) => {
+  t.ok((await ran('status', { KVCTL_V: '0.4', KVCTL_VERBOSE: '2' })).data.verdict);
+  t.equal((await ran('node ls', { KVCTL_W: '3' })).stderr, '');
+});

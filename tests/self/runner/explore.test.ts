@@ -47,7 +47,7 @@ test('each search of a group runs before any runs again, and no find gives exit 
 test('the searches cover every mode of the simulation, and the test files that use the seed', async (t) => {
   const stdout = String((await run('runner/explore/main.js', '--list')).stdout);
   const modeHelp = usage.slice(usage.indexOf('  --store'), usage.indexOf('  --faults'));
-  const flags = modeHelp.match(/(?<=^ {2})--\S+/gm) ?? [];
+  const flags: readonly string[] = modeHelp.match(/(?<=^ {2})--\S+/gm) ?? [];
   t.true(flags.includes('--calls'));
   t.deepEqual(
     flags.filter((flag) => !stdout.includes(` ${flag} `)),

@@ -31,7 +31,7 @@ test.serial.failing(
       const server = network.servers[0] as SimServer;
       for (const node of s.cluster.founders) {
         const endpoint = node.endpoint as SharedEndpoint;
-        await s.wait(endpoint.lane('client').moveTo([{ server: server.id, address: server.name }]));
+        await s.wait(endpoint.lane('client').moveTo([{ server: server.id }]));
         const connectLeaf = () => new SharedLeaf(endpoint);
         await s.wait(Promise.resolve(node.services?.start({ jetstreamDefault: true, connectLeaf })));
       }

@@ -76,7 +76,9 @@ function findSeededFiles(): readonly string[] {
   const importsByFile = new Map<string, readonly string[]>();
   const reached = new Set(testFiles);
   for (const path of reached) {
-    const specifiers = [...readFileSync(join(root, path), 'utf8').matchAll(/from ["'](\.[^"']+\.js)["']/g)];
+    const specifiers = [
+      ...readFileSync(join(root, path), 'utf8').matchAll(/^(?:import|export|\}).* from ["'](\.[^"']+)["']/gm),
+    ];
     const imports = specifiers
       .map(([, specifier = '']) => join(dirname(path), specifier))
       .filter((imported) => /^dist\/tests\/(?!runner\/)/.test(imported) && existsSync(join(root, imported)));

@@ -29,7 +29,7 @@ for (const path of paths.filter((candidate) => candidate.endsWith('mutants.ts'))
 /** A test of the long tier runs every seeded mutant. Any other mutant needs a test that names it, or goes through its table. */
 const isApplied = ({ name, table }: ListedMutant): boolean =>
   seededMutantNames.some((seeded) => seeded === name) ||
-  new RegExp(`(findsMutant|withMutant)\\(\\s*'${name}'|Mutants\\['${name}'\\]\\(\\)`).test(testCode) ||
+  new RegExp(`(findsMutant\\(|withMutant\\(|mutant:)\\s*'${name}'|Mutants\\['${name}'\\]\\(\\)`).test(testCode) ||
   new RegExp(`Object\\.(entries|keys)\\(${table}\\)`).test(testCode);
 
 test('every mutant is applied by a test', (t) => {

@@ -370,7 +370,7 @@ const mutants = {
 export type MutantName = keyof typeof mutants;
 export const mutantNames = Object.keys(mutants) as readonly MutantName[];
 
-/** Seeds do not find these. A scenario confirms each one, and `coverage.test.ts` fails if it has none. */
+/** Seeds find these rarely or never. A scenario confirms each one, and `coverage.test.ts` fails if it has none. */
 const scriptedMutants = [
   'sessions-age-by-stamps',
   'strict-delete-reads-nothing',
@@ -383,6 +383,7 @@ const scriptedMutants = [
   'half-gets-dots-only',
   'quorums-not-joint',
   'fenced-write-counted',
+  'fence-lost-in-split',
 ] as const satisfies readonly MutantName[];
 
 export type SeededMutantName = Exclude<MutantName, (typeof scriptedMutants)[number]>;

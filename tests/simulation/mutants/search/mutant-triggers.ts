@@ -222,7 +222,6 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'silent-shard-unnoticed': callsTrigger('application', 'outage', ['isCurrent']),
   'api-transactions-not-fenced': callsTrigger('application', 'episodes', ['order']),
   'forwarded-batch-not-stopped': callsTrigger('application', 'episodes', ['order']),
-  'fence-lost-in-split': callsTrigger('application', 'episodes', ['order']),
   'fence-lost-in-restart': callsTrigger('application', 'episodes', ['order']),
   'followers-not-withdrawn': callsTrigger('direct', 'episodes', ['order']),
   'direct-batch-not-fenced': callsTrigger('direct', 'episodes', ['order']),

@@ -1,10 +1,12 @@
 /**
  * Goal: a write that was given up is reported truthfully when it is repeated, and stays fenced when its bucket is
- * replaced. Method: a store with each kind of login on a simulated node, whose messages the test holds back.
+ * replaced or its shard is split. Method: a store with each kind of login on a simulated node, whose messages the test holds back.
  */
 import test from '#ava';
 import { text } from '../../../../src/client/sdk/index.js';
+import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { type ClientBus, openGate } from '../../calls/client-process.js';
+import { findsMutant } from '../../mutants/finds-mutant.js';
 import { logins, storeScenario } from '../store-scenario.js';
 
 const happened = (call: Promise<unknown>): Promise<unknown> => call.catch((error) => error.happened);
@@ -82,3 +84,27 @@ for (const [login, grants] of Object.entries(logins)) {
     t.is((await s.wait(bucket.get('web.a')))?.value, 'third');
   });
 }
+
+const splitsFencedKey = storeScenario({ grants: logins['an application'] }, async (t, s, { store, bus }) => {
+  const bucket = store.bucket('sharded', { codec: text });
+  await s.wait(bucket.put('web.a', 'first'));
+  const deliver = holdLate(bus);
+  // While an older call is open, the session cannot refuse the write, and only the fence does.
+  const olderCall = bucket.put('web.b', 'late', { timeout: 60_000 });
+  await s.runFor(10);
+  t.is(await s.wait(happened(bucket.put('web.a', 'late', { timeout: 300 }))), 'unknown');
+  await s.wait(bucket.put('web.a', 'second'));
+  await s.manage({ op: 'split', shard: 1, at: ringHash(Buffer.from('web.a')) });
+  await s.untilSettled('the shard is split');
+  deliver();
+  await s.wait(olderCall);
+  await s.runFor(500);
+  t.is((await s.wait(bucket.get('web.a')))?.value, 'second', 'the value in the new half');
+});
+
+test.serial('a fence holds in the new half of a split shard', splitsFencedKey);
+
+test.serial(
+  'with the mutant fence-lost-in-split, the write that was given up replaces a later one',
+  findsMutant('fence-lost-in-split', /^the value in the new half - 'late'/, splitsFencedKey),
+);

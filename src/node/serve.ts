@@ -38,6 +38,7 @@ import { streamNamesSubject } from './api/index.js';
 import {
   ClusterNode,
   foundingMap,
+  isCensusQuerySubject,
   isSupersededError,
   LanePlacer,
   NameClaim,
@@ -172,7 +173,11 @@ export async function serve(
   const memoryStatusSource = manageMemory(processContext, resources, storage, host);
   host.statusSources.push(credentialWatch, leafPortWatch, memoryStatusSource);
 
-  const ports = { ...servicePortsOf({ ...connectedContext, tracer }, node.bus), lanePlacer };
+  const ports = {
+    ...servicePortsOf({ ...connectedContext, tracer }, node.bus),
+    lanePlacer,
+    nodeMetadata: storage.nodeMetadata,
+  };
   services = await startServices(host, ports, { ...config, nodeId, version, admission: memoryBudget.service });
   if (services === undefined) return;
   healthSource.status = () => host.status;
@@ -211,7 +216,7 @@ function manageMemory(
 function servicePortsOf(
   context: ConnectedContext & { readonly tracer: Tracing | undefined },
   clusterBus: Bus,
-): ServicePorts {
+): Omit<ServicePorts, 'nodeMetadata'> {
   const { config, clock, logger, stopping, tracer } = context;
   return {
     clock,
@@ -301,7 +306,7 @@ async function connectToNats({
   });
   bus?.onError((lane, error) => {
     // The components that use these subjects report a refusal themselves, with an explanation.
-    if (error.fields.subject === streamNamesSubject) return;
+    if (error.fields.subject === streamNamesSubject || isCensusQuerySubject(error.fields.subject)) return;
     if (isAnnouncement(error.fields.subject, announcementRoot(config.subjectPrefix))) return;
     // A server that shuts down can cause the other errors.
     const loginAdvice =

@@ -15,8 +15,8 @@ import { connectNodeClient } from '../client/routing/index.js';
 import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
 import type { Bus, LeafPort } from '../protocol/transport/index.js';
 import { defaultLimits, type ServiceOptions, startService, warnIfStreamsOverlap } from './api/index.js';
-import type { LanePlacer } from './cluster/index.js';
-import { startJetStream } from './jetstream-api/index.js';
+import { type LanePlacer, SubjectGate, type SubjectGateDeps } from './cluster/index.js';
+import { type JetStreamApi, startJetStream } from './jetstream-api/index.js';
 import type { Host } from './multiraft/index.js';
 import { NodeReception, type Reception } from './reception/index.js';
 import {
@@ -37,6 +37,7 @@ export type ServicePorts = {
   readonly logger: Logger;
   /** Aborted when the process is to stop. It ends the wait for the cluster. */
   readonly stopping: AbortSignal;
+  readonly nodeMetadata: SubjectGateDeps['nodeMetadata'];
   /** Connects a mirror to its source cluster. */
   readonly connectRemote: MirrorSupervisorDeps['connect'];
   /** Called once. Without a leaf connection, the node is no standby, and the JetStream API refuses consumers. */
@@ -62,6 +63,7 @@ export type Services = {
   readonly client: InProcessClient;
   readonly watches: Watches;
   readonly mirrors: MirrorSupervisor;
+  readonly gate: SubjectGate;
   /** Stops accepting requests once clients can go to other nodes, and resolves when those in flight are answered. */
   stop(): Promise<void>;
 };
@@ -70,7 +72,11 @@ type ServicesContext = ServicePorts & {
   readonly host: Host;
   readonly client: InProcessClient;
   readonly config: ServicesConfig;
+  readonly gate: SubjectGate;
 };
+
+const domainRootsOf = ({ jetstreamDomain: domain }: ServicesConfig): readonly string[] =>
+  domain === undefined ? [] : [`$JS.${domain}.API`];
 
 /** Waits for the cluster, starts the services and attaches them to the host. Resolves with undefined if stopped first. */
 export async function startServices(
@@ -84,28 +90,40 @@ export async function startServices(
   const client = await connectOwnClient(host, ports, config);
   if (client === undefined) return undefined;
   host.transactionClient = client.homeDoor;
-  const context = { ...ports, host, client, config };
+  const gate = new SubjectGate({
+    ...ports,
+    timers: host.coarseTimers,
+    cluster: config.cluster,
+    roots: [config.subjectPrefix, ...domainRootsOf(config)],
+    nodeCount: () => host.localMap.current.nodes.length,
+  });
+  await gate.decide(ports.stopping);
+  host.statusSources.push(gate);
+  const context = { ...ports, host, client, config, gate };
   const watches = startWatches(context);
   const leaf = ports.connectLeaf?.();
   if (leaf?.lane !== undefined) lanePlacer?.addLane('leaf', leaf.lane);
   const reception = createReception(context, leaf);
   const { service, jetStream } = startApis(context, watches, reception, leaf);
-  if (lanePlacer !== undefined) lanePlacer.receivesOrderedWrites = () => jetStream?.receivesOrderedWrites === true;
+  if (lanePlacer !== undefined) lanePlacer.receivesOrderedWrites = () => jetStream()?.receivesOrderedWrites === true;
   reception.start();
+  gate.start((subject) => service.responder.isReplyAllowed(subject));
   host.onBucketsChanged = () => {
     watches.onMapChange();
-    jetStream?.onMap();
+    jetStream()?.onMap();
   };
   const mirrors = startMirrors(context, watches);
   return {
     client,
     watches,
     mirrors,
+    gate,
     async stop() {
+      const gateStopped = gate.stop();
       // A node that restarts within its process, for example to repair its state, must not go on serving.
       if (ports.stopping.aborted) await service.withdrawPasses();
       await reception.handOver();
-      await Promise.all([service.stop(), jetStream?.stop(), mirrors.stop()]);
+      await Promise.all([service.stop(), jetStream()?.stop(), mirrors.stop(), gateStopped]);
       await leaf?.close();
     },
   };
@@ -149,7 +167,7 @@ function startWatches({ config: { cluster, nodeId, watchCache }, bus, clock, hos
 }
 
 function createReception(context: ServicesContext, leaf: LeafPort | undefined): NodeReception {
-  const { config, bus, lanePlacer, clock, logger, host } = context;
+  const { config, bus, lanePlacer, clock, logger, host, gate } = context;
   const { cluster, nodeId } = config;
   const reception = new NodeReception({
     bus,
@@ -163,16 +181,16 @@ function createReception(context: ServicesContext, leaf: LeafPort | undefined): 
     timers: host.coarseTimers,
     hasRecentContact: (node) => host.hasRecentContact(node),
     leaderOf: (shard) => host.shardLocations.leaderOf(shard),
-    hasStrays: () => host.hasStrays(),
+    hasStrays: () => host.hasStrays() || gate.isShared,
   });
   host.statusSources.push(reception);
   host.avoidLeadersOn((node) => reception.hasWithdrawn(node));
   return reception;
 }
 
-/** Starts the NATS API and, if it is configured, the JetStream-compatible API. */
+/** Starts the NATS API and, if it is configured, the JetStream-compatible API. Each begins when the gate lets it. */
 function startApis(context: ServicesContext, watches: Watches, reception: Reception, leaf: LeafPort | undefined) {
-  const { config, bus, clock, logger, host, client, tracer } = context;
+  const { config, bus, clock, logger, host, client, tracer, gate } = context;
   const { cluster, nodeId, version, admission } = config;
   const service = startService(bus, client, {
     prefix: config.subjectPrefix,
@@ -185,6 +203,7 @@ function startApis(context: ServicesContext, watches: Watches, reception: Recept
     reception,
     tracer,
     logger,
+    gate,
     ...admission,
   });
   const { jetstreamDomain: domain, jetstreamDefault: isDefault, jetstreamManagesBuckets: managesBuckets } = config;
@@ -198,23 +217,26 @@ function startApis(context: ServicesContext, watches: Watches, reception: Recept
   });
   // The client finds a new bucket even while the node's own map lags.
   const featureLevel = (): number => Math.max(host.localMap.featureLevel, client.featureLevel);
-  const jetStream = servesJetStream(config)
-    ? startJetStream(bus, client, {
-        domain,
-        isDefault,
-        managesBuckets,
-        responder,
-        reception,
-        logger,
-        node: { nodeId, map: () => host.localMap.current },
-        delivery: { leaf, watches, clock, cluster, maxBytes, featureLevel },
-      })
-    : undefined;
-  if (jetStream !== undefined) host.counterSources.push(jetStream);
-  const subjectRoots = [config.subjectPrefix, `_kv.${cluster}`, ...(domain === undefined ? [] : [`$JS.${domain}.API`])];
-  const ownSubjects = subjectRoots.map((root) => `${root}.>`);
+  let jetStream: JetStreamApi | undefined;
+  const beginJetStream = (): void => {
+    jetStream = startJetStream(bus, client, {
+      domain,
+      isDefault,
+      managesBuckets,
+      responder,
+      reception,
+      logger,
+      node: { nodeId, map: () => host.localMap.current },
+      delivery: { leaf, watches, clock, cluster, maxBytes, featureLevel },
+    });
+    host.counterSources.push(jetStream);
+  };
+  const [domainRoot] = domainRootsOf(config);
+  if (domainRoot !== undefined) gate.whenOpen(domainRoot, beginJetStream);
+  else if (servesJetStream(config)) beginJetStream();
+  const ownSubjects = [config.subjectPrefix, `_kv.${cluster}`, ...domainRootsOf(config)].map((root) => `${root}.>`);
   warnIfStreamsOverlap(bus, ownSubjects, { clock, logger });
-  return { service, jetStream };
+  return { service, jetStream: () => jetStream };
 }
 
 function startMirrors(context: ServicesContext, { ordered }: Watches): MirrorSupervisor {

@@ -192,10 +192,12 @@ async function serveApi(loop: EventLoop, { id, host, bus, clock: counts }: Count
     clock: loop.clock(counts),
     random: seededRandom(10 + Number(id.slice(1))),
     stopping: new AbortController().signal,
+    nodeMetadata: { publicSubjects: async () => undefined, savePublicSubjects: async () => {} },
     connectRemote: () => assert.fail('no workload has a mirror'),
   };
   const services = await startServices(host, ports, { cluster, subjectPrefix: prefix, version: 'counted', nodeId: id });
-  // The periodic search for mirrors would be counted as timers of the operations.
+  // The periodic searches for mirrors and other clusters would be counted as work of the operations.
+  await services?.gate.stop();
   await services?.mirrors.stop();
 }
 

@@ -63,6 +63,10 @@ const inheritedFlags = compilerFlags.filter((flag) => process.execArgv.includes(
 const defaultTimeoutMs = 60_000;
 
 export type TestClusterOptions = {
+  /** Default: `test`. */
+  readonly name?: string;
+  /** The server of another cluster, which also stops it. */
+  readonly sharedNats?: NatsServer;
   readonly nodes?: number;
   readonly shards?: number;
   /** Added to the cluster's configuration. */
@@ -84,6 +88,7 @@ export type TestClusterOptions = {
 export class TestCluster {
   readonly directory = mkdtempSync(join(tmpdir(), 'ringraft test '));
   readonly configPath = join(this.directory, 'cluster.config.json');
+  readonly name: string;
   readonly nodeIds: readonly string[];
   private readonly processes = new Map<string, NodeProcess>();
   /** The zones of the nodes that joined without a configuration file. */
@@ -96,12 +101,13 @@ export class TestCluster {
     readonly nats: NatsServer,
     private readonly options: TestClusterOptions,
   ) {
+    this.name = options.name ?? 'test';
     this.kvd = options.kvd;
     this.nodeIds = Array.from({ length: options.nodes ?? 3 }, (_, at) => `n${at + 1}`);
     writeFileSync(
       this.configPath,
       JSON.stringify({
-        cluster: 'test',
+        cluster: this.name,
         nats: { servers: [nats.url] },
         shards: options.shards ?? 8,
         replication: Math.min(3, this.nodeIds.length),
@@ -136,7 +142,7 @@ export class TestCluster {
   /** Starts the server and writes the configuration, but starts no node. */
   static async create(options: TestClusterOptions = {}): Promise<TestCluster> {
     await initHash();
-    return new TestCluster(await startNatsServer(options.natsConfig), options);
+    return new TestCluster(options.sharedNats ?? (await startNatsServer(options.natsConfig)), options);
   }
 
   /** From now on the node with this id starts, and restarts, by joining. */
@@ -152,7 +158,7 @@ export class TestCluster {
     const zone = this.joinedZones.get(id);
     if (zone === undefined) return ['--config', this.configPath];
     const { nats } = this;
-    return ['--join', '--cluster', 'test', '--nats', nats.url, '--zone', zone, '--data', this.dataDirectoryOf(id)];
+    return ['--join', '--cluster', this.name, '--nats', nats.url, '--zone', zone, '--data', this.dataDirectoryOf(id)];
   }
 
   /** `output` is a file descriptor that receives the node's log instead of `logOf`. */
@@ -164,7 +170,7 @@ export class TestCluster {
   /** Starts a node that has no configuration file and is listed in none. */
   joinNode(id: string, extraArgs: readonly string[] = []): NodeProcess {
     const dataDirectory = join(this.directory, 'data', id);
-    const joinArgs = ['--join', '--cluster', 'test', '--node', id];
+    const joinArgs = ['--join', '--cluster', this.name, '--node', id];
     return this.startProcess(id, [...joinArgs, '--nats', this.nats.url, '--data', dataDirectory, ...extraArgs]);
   }
 
@@ -214,7 +220,7 @@ export class TestCluster {
 
   private async connect(name: string, timeoutMs: number): Promise<RingraftClient> {
     const bus = await connectNats({ servers: [this.nats.url], name }, ['client']);
-    return connectClient(bus, { cluster: 'test', timeoutMs, ownsBus: true });
+    return connectClient(bus, { cluster: this.name, timeoutMs, ownsBus: true });
   }
 
   async client(timeoutMs = this.options.timeoutMs ?? defaultTimeoutMs): Promise<RingraftClient> {
@@ -302,7 +308,7 @@ export class TestCluster {
   async stop(keepDirectory = false): Promise<void> {
     for (const client of this.clients) await client.close();
     await Promise.all([...this.processes.values()].map((node) => node.stop()));
-    await this.nats.stop();
+    if (this.options.sharedNats === undefined) await this.nats.stop();
     if (!keepDirectory) rmSync(this.directory, { recursive: true, force: true });
     this.checkNoCrash();
   }

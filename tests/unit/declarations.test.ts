@@ -55,6 +55,7 @@ const unexported: Readonly<Record<string, readonly string[]>> = {
     'StandbyObstacle',
     'StepsOf',
     'StrayNode',
+    'SubjectConflict',
     'ValueCheck',
     'VoterStatus',
     'WriteFlagKindsOf',

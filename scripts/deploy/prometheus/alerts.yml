@@ -114,6 +114,18 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'Another cluster named {{ $labels.cluster }} has a majority, and accepts writes'
+      - alert: RingraftSubjectsShared
+        expr: max by (cluster, other_cluster, subjects) (ringraft_subject_conflict{state="shared"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Clusters {{ $labels.cluster }} and {{ $labels.other_cluster }} both serve {{ $labels.subjects }}, so requests reach either'
+      - alert: RingraftSubjectsWithheld
+        expr: max by (cluster, other_cluster, subjects) (ringraft_subject_conflict{state="withheld"}) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Cluster {{ $labels.cluster }} does not serve {{ $labels.subjects }}, because cluster {{ $labels.other_cluster }} does'
       - alert: RingraftCertificateExpires
         expr: min by (cluster, kind, source, subject) (ringraft_certificate_expiry_timestamp_seconds) - time() <= 30 * 86400
         labels: { severity: warning }

@@ -13,6 +13,7 @@ import {
 import { type Bus, natsOptionNames } from '../../protocol/transport/index.js';
 import { connectKinds, defaultTimeoutMs, type TraceSource } from '../core/index.js';
 import { RequestsClient } from './client.js';
+import type { ClusterBinding } from './cluster-binding.js';
 
 /** A client on a network gains nothing from more. */
 const defaultMaxInFlight = 256;
@@ -50,14 +51,15 @@ export type RequestsOptions = {
 
 /**
  * Creates a client that needs only an application's permissions, on a bus that has the `client` lane. It sends nothing
- * until it is used. Throws BAD_REQUEST for invalid options.
+ * until it is used. Throws BAD_REQUEST for invalid options. Without a `binding`, any cluster on the prefix may serve it.
  */
-export function connectRequests(bus: Bus, options: RequestsOptions): RequestsClient {
+export function connectRequests(bus: Bus, options: RequestsOptions, binding?: ClusterBinding): RequestsClient {
   const optionError = validateOptions(options, requestsOptions);
   if (optionError !== undefined) throw optionError;
   if (options.prefix === undefined) throw new RingraftError('BAD_REQUEST', 'the option prefix is required');
   return new RequestsClient({
     bus,
+    binding,
     prefix: options.prefix,
     clock: options.clock ?? systemClock,
     random: options.random ?? systemRandom,

@@ -1,16 +1,14 @@
 /** Finds the cluster by NATS service discovery. Each node reports its cluster name and its public subjects. */
 import { type Clock, pause, RingraftError } from '../../base/index.js';
-import { type Bus, type BusMessage, gather } from '../../protocol/transport/index.js';
+import { type Bus, gather } from '../../protocol/transport/index.js';
+import {
+  clusterQueryOf,
+  type DiscoveredNode,
+  discoverySubject,
+  parseDiscoveredNode,
+} from '../../protocol/wire/index.js';
+import { ClusterBinding } from './cluster-binding.js';
 
-export type DiscoveredCluster = {
-  readonly cluster: string;
-  /** The first token of the public subjects. */
-  readonly prefix: string;
-  /** Distinguishes clusters of the same name. Nodes before release 0.6 do not report it. */
-  readonly clusterId?: string | undefined;
-};
-
-const subject = '$SRV.INFO.ringraft';
 /** How long to wait after the first response, so that nodes of other clusters can respond too. */
 const otherNodesWaitMs = 50;
 /** Timeout of one attempt. The request or its response may be lost. */
@@ -29,18 +27,27 @@ export async function findCluster(
   timeoutMs: number,
   clusterName: string | undefined,
   isClosed = (): boolean => false,
-): Promise<DiscoveredCluster> {
-  return requireSingleCluster(await findClusters(bus, clock, timeoutMs, clusterName, isClosed)) as DiscoveredCluster;
+): Promise<ClusterBinding> {
+  const nodes = await findClusters(bus, clock, timeoutMs, clusterName, isClosed);
+  const ownNode = requireSingleCluster(nodes.filter(({ cluster }) => cluster === (clusterName ?? cluster)));
+  const binding = new ClusterBinding(clock, ownNode, async () =>
+    (await queryNodes(bus, clock, attemptTimeoutMs, ownNode.cluster)).filter((node) => node !== null),
+  );
+  binding.observe(nodes);
+  return binding;
 }
 
-/** Returns the response of each node that matches `name`, at least one. Rejects with UNREACHABLE like `findCluster`. */
+/**
+ * Returns the responses of the nodes of all clusters, once one of them matches `clusterName`. Rejects with UNREACHABLE
+ * like `findCluster`.
+ */
 export async function findClusters(
   bus: Bus,
   clock: Clock,
   timeoutMs: number,
   clusterName: string | undefined,
   isClosed = (): boolean => false,
-): Promise<readonly DiscoveredCluster[]> {
+): Promise<readonly DiscoveredNode[]> {
   const checkOpen = (): void => {
     if (isClosed()) throw new RingraftError('CLOSED', 'the client is closed');
   };
@@ -48,65 +55,47 @@ export async function findClusters(
   for (let noRespondersCount = 0; ; ) {
     checkOpen();
     const remainingMs = deadlineMs - clock.nowMs();
-    const responses = await gather(bus, clock, {
-      subject,
-      timeoutMs: Math.min(attemptTimeoutMs, remainingMs),
-      parse: (message) => (message.noResponders ? null : parseClusterInfo(message)),
-      waitMsAfter: untilOthersResponded(otherNodesWaitMs),
-    });
+    const responses = await queryNodes(bus, clock, Math.min(attemptTimeoutMs, remainingMs), clusterName);
     checkOpen();
     if (responses.includes(null)) noRespondersCount++;
-    const discoveredClusters = responses
-      .filter((response) => response !== null)
-      .filter(({ cluster }) => cluster === (clusterName ?? cluster));
-    if (discoveredClusters.length > 0) return discoveredClusters;
+    const nodes = responses.filter((response) => response !== null);
+    if (nodes.some(({ cluster }) => cluster === (clusterName ?? cluster))) return nodes;
     if (noRespondersCount >= maxNoResponderAttempts || clock.nowMs() + retryDelayMs >= deadlineMs)
       throw noNodesError(clusterName);
     await pause(clock, retryDelayMs);
   }
 }
 
+/** Null stands for "no responders". */
+const queryNodes = (bus: Bus, clock: Clock, timeoutMs: number, clusterName: string | undefined) =>
+  gather(bus, clock, {
+    subject: discoverySubject,
+    payload: Buffer.from(clusterQueryOf(clusterName)),
+    timeoutMs,
+    parse: ({ noResponders, payload }) => (noResponders ? null : parseDiscoveredNode(payload.toString())),
+    waitMsAfter: untilOthersResponded(otherNodesWaitMs),
+  });
+
 /** Ends a discovery `waitMs` after its first response, or at once on null, which stands for "no responders". */
-export const untilOthersResponded =
+const untilOthersResponded =
   (waitMs: number) =>
   (response: unknown, count: number): number | undefined => {
     if (response === null) return 0;
     return count === 1 ? waitMs : undefined;
   };
 
-function requireSingleCluster(discoveredClusters: readonly DiscoveredCluster[]): DiscoveredCluster | undefined {
-  const clusters = new Map(discoveredClusters.map((response) => [response.cluster, response]));
+function requireSingleCluster(nodes: readonly DiscoveredNode[]): DiscoveredNode {
+  const clusters = new Set(nodes.map(({ cluster }) => cluster));
   // Strays of the same name may have responded too.
-  const [clusterId, otherId] = new Set(discoveredClusters.flatMap((response) => response.clusterId ?? []));
-  const [first] = discoveredClusters;
-  if (clusters.size < 2) return first && { ...first, clusterId: otherId === undefined ? clusterId : undefined };
-  const names = [...clusters.keys()].sort().join(', ');
+  const [clusterId, otherId] = new Set(nodes.flatMap((node) => node.clusterId ?? []));
+  if (clusters.size < 2)
+    return { ...(nodes[0] as DiscoveredNode), clusterId: otherId === undefined ? clusterId : undefined };
+  const names = [...clusters].sort().join(', ');
   throw new RingraftError('CONFIG', `found several clusters: ${names}. Choose one with the option cluster`);
 }
 
 function noNodesError(clusterName: string | undefined): RingraftError {
   const clusterLabel = clusterName === undefined ? 'any cluster' : `cluster ${clusterName}`;
-  const message = `no node of ${clusterLabel} responded on ${subject}. Check that kvd is running and uses this NATS server and account`;
-  return new RingraftError('UNREACHABLE', message, { fields: { subject } });
-}
-
-type ServiceInfo = {
-  readonly metadata?: { readonly cluster?: unknown; readonly clusterId?: unknown };
-  readonly endpoints?: readonly { readonly name?: unknown; readonly subject?: unknown }[];
-};
-
-function parseClusterInfo({ payload }: BusMessage): DiscoveredCluster | undefined {
-  try {
-    const { metadata, endpoints = [] } = JSON.parse(payload.toString()) as ServiceInfo;
-    const { cluster, clusterId } = metadata ?? {};
-    const getSubject = endpoints.find(({ name }) => name === 'get')?.subject;
-    if (typeof cluster !== 'string' || typeof getSubject !== 'string') return undefined;
-    return {
-      cluster,
-      prefix: getSubject.slice(0, getSubject.indexOf('.')),
-      ...(typeof clusterId === 'string' && { clusterId }),
-    };
-  } catch {
-    return undefined;
-  }
+  const message = `no node of ${clusterLabel} responded on ${discoverySubject}. Check that kvd is running and uses this NATS server and account`;
+  return new RingraftError('UNREACHABLE', message, { fields: { subject: discoverySubject } });
 }

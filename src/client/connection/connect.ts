@@ -122,10 +122,11 @@ export async function connectForChanges(
   const { cluster, timeoutMs } = request;
   const bus = await connectNats(natsOptions(request), ['client']);
   try {
-    const { prefix } = await findCluster(bus, systemClock, timeoutMs, cluster);
-    const keyClient = connectRequests(bus, { prefix, timeoutMs });
+    const binding = await findCluster(bus, systemClock, timeoutMs, cluster);
+    const { prefix } = binding;
+    const keyClient = connectRequests(bus, { prefix, timeoutMs }, binding);
     const watcherDeps = { bus, clock: systemClock, random: systemRandom, keyClient, ...(onFailing && { onFailing }) };
-    const watcher = new WatchClient({ ...watcherDeps, prefix: async () => prefix });
+    const watcher = new WatchClient({ ...watcherDeps, prefix: async () => prefix, binding: () => binding });
     const close = async (): Promise<void> => {
       watcher.close();
       await keyClient.close();

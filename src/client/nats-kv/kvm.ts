@@ -36,6 +36,7 @@ export class Kvm {
     const connection = connectionOf(connectionOrClient);
     const { prefix = 'kv', cluster } = validateOptions(options, knownKvOptions.Kvm);
     this.requester = new Requester(connection, prefix);
+    if (cluster !== undefined) this.requester.bindTo(cluster);
     this.cluster = new KvClusterClient(this.requester, cluster);
   }
 

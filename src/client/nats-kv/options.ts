@@ -70,6 +70,7 @@ const kvmOptions = {
   ),
   /**
    * The cluster's name. `create`, `list`, `status` and `destroy` need it if several clusters share the NATS servers.
+   * With it, no other cluster on the same prefix executes a call.
    */
   cluster: optionKinds.text,
 };

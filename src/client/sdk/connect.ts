@@ -30,7 +30,7 @@ import {
   natsLoginOptions,
   rejectWhenClosed,
 } from '../../protocol/transport/index.js';
-import { connectRequests, findCluster, type RequestsOptions, WatchClient } from '../api/index.js';
+import { type ClusterBinding, connectRequests, findCluster, type RequestsOptions, WatchClient } from '../api/index.js';
 import {
   CallDeadline,
   type CoreClient,
@@ -259,19 +259,28 @@ export async function connectStoreAt(
     findCluster(bus, lifetime, attemptMs, target.cluster, () => lifetime.isClosed);
   const discovered = target.cluster === undefined ? await runStep(discover) : undefined;
   const cluster = target.cluster ?? (discovered?.cluster as string);
-  const findPrefix = async (): Promise<string> => (discovered ?? (await discover())).prefix;
   const client = await directClientIfPermitted(bus, { cluster, timeoutMs, ...clientOptions }, runStep);
   if (client !== undefined) {
     const clusterId = () => client.clusterId;
-    return createStore(bus, { cluster, clusterId, keyClient: client, client, timeoutMs, lifetime }, findPrefix);
+    const bind = async () => discovered ?? discover();
+    return createStore(bus, { cluster, clusterId, keyClient: client, client, timeoutMs, lifetime }, bind);
   }
-  const { prefix, clusterId } = discovered ?? (await runStep(discover));
-  const keyClient = await connectRequests(bus, { prefix, timeoutMs, ...clientOptions });
+  const binding = discovered ?? (await runStep(async (attemptMs) => checkServes(await discover(attemptMs))));
+  const keyClient = await connectRequests(bus, { prefix: binding.prefix, timeoutMs, ...clientOptions }, binding);
+  const clusterId = () => binding.clusterId;
   return createStore(
     bus,
-    { cluster, clusterId: () => clusterId, keyClient, client: undefined, timeoutMs, lifetime },
-    async () => prefix,
+    { cluster, clusterId, keyClient, client: undefined, timeoutMs, lifetime },
+    async () => binding,
   );
+}
+
+/** Throws UNREACHABLE if the cluster leaves its prefix to another. */
+function checkServes(binding: ClusterBinding): ClusterBinding {
+  const { cluster, prefix, withheldFor } = binding;
+  if (withheldFor === undefined) return binding;
+  const message = `cluster ${cluster} does not serve ${prefix}.>, because cluster ${withheldFor} does; stop that cluster, or give this one another subjectPrefix`;
+  throw new RingraftError('UNREACHABLE', message);
 }
 
 /** Returns undefined if NATS does not let this user reach nodes directly. */
@@ -293,8 +302,8 @@ type StoreConnection = {
   readonly timeoutMs: number;
 };
 
-/** `prefix` resolves with the first token of the public subjects, which both clients use for watches. */
-function createStore(bus: Bus, storeConnection: StoreConnection, prefix: () => Promise<string>): Store {
+/** `bind` finds the public subjects, which both clients use for watches. */
+function createStore(bus: Bus, storeConnection: StoreConnection, bind: () => Promise<ClusterBinding>): Store {
   let closePromise: Promise<void> | undefined;
   const { keyClient, lifetime } = storeConnection;
   const { events } = lifetime;
@@ -304,7 +313,20 @@ function createStore(bus: Bus, storeConnection: StoreConnection, prefix: () => P
       events,
       bucket,
     });
-  const watcher = new WatchClient({ bus, clock: lifetime, random: systemRandom, prefix, keyClient, onFailing });
+  let binding: ClusterBinding | undefined;
+  const prefix = async (): Promise<string> => {
+    binding = await bind();
+    return binding.prefix;
+  };
+  const watcher = new WatchClient({
+    bus,
+    clock: lifetime,
+    random: systemRandom,
+    prefix,
+    binding: () => binding,
+    keyClient,
+    onFailing,
+  });
   lifetime.addCloseListener(() => {
     watcher.close();
     keyClient.beginClose();

@@ -3,7 +3,7 @@
  * instance.
  */
 import type { Bus, BusSubscription } from '../../protocol/transport/index.js';
-import { type ClusterMap, clusterIdOf, type PassOffer, passRequestPayload } from '../../protocol/wire/index.js';
+import { type ClusterMap, clusterIdOf, type PassOffer, parseDiscoveryQuery } from '../../protocol/wire/index.js';
 import type { EndpointStatistics } from './statistics.js';
 
 const serviceName = 'ringraft';
@@ -23,7 +23,8 @@ type Verb = (typeof verbs)[number];
 
 /**
  * Responds on `$SRV.<verb>`, `$SRV.<verb>.ringraft` and `$SRV.<verb>.ringraft.<id>`. `isReplyAllowed` checks whether a reply
- * subject is allowed. A request for a pass gets no response if `createPassOffer` makes no offer.
+ * subject is allowed. A request for a pass gets no response if `createPassOffer` makes no offer. While `withheldFor` names
+ * another cluster, only a client that names this one gets a response, so that all others find the cluster that serves them.
  */
 export function serveDiscovery(
   bus: Bus,
@@ -31,17 +32,22 @@ export function serveDiscovery(
   endpoints: () => readonly EndpointStatistics[],
   isReplyAllowed: (replyTo: string) => boolean,
   createPassOffer: () => PassOffer | undefined,
+  withheldFor: () => string | undefined,
 ): readonly BusSubscription[] {
   const subscriptions: BusSubscription[] = [];
   for (const verb of verbs) {
     for (const suffix of ['', `.${serviceName}`, `.${serviceName}.${identity.id}`]) {
       const subscription = bus.subscribe('client', `$SRV.${verb}${suffix}`, ({ replyTo, payload }) => {
         if (replyTo === undefined || !isReplyAllowed(replyTo)) return;
+        const query = parseDiscoveryQuery(payload);
+        const isNamed = query.type === 'cluster' && query.cluster === identity.metadata.cluster;
+        if (query.type === 'census' || (withheldFor() !== undefined && !isNamed)) return;
         const response = discoveryResponse(verb, identity, verb === 'PING' ? [] : endpoints());
-        const wantsPass = verb === 'PING' && payload.toString() === passRequestPayload;
+        const wantsPass = verb === 'PING' && query.type === 'pass';
         const offer = wantsPass ? createPassOffer() : undefined;
         if (wantsPass && offer === undefined) return;
-        bus.publish('client', replyTo, Buffer.from(JSON.stringify({ ...response, offer })));
+        const clusterFields = query.type === 'cluster' && { checksCluster: true, withheldFor: withheldFor() };
+        bus.publish('client', replyTo, Buffer.from(JSON.stringify({ ...response, offer, ...clusterFields })));
       });
       subscriptions.push(subscription);
     }

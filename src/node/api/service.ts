@@ -4,7 +4,8 @@
  *
  * Invariants:
  * 1. Every request with an allowed reply subject gets exactly one response, whatever its content. If it names a node
- *    (`Kv-Node`), only that node responds. The copies of a named request count as one request (at-most-once-requests.ts).
+ *    (`Kv-Node`), only that node responds. If it names another cluster, it is refused.
+ *    The copies of a named request count as one request (at-most-once-requests.ts).
  *    A streamed batch or watch may get further responses before its last one.
  * 2. A write without a reply subject is still executed, and its failure is counted and logged. A read without one is ignored.
  * 3. No response goes to one of the cluster's own subjects: a client that may not publish there must not make a node do
@@ -29,6 +30,7 @@ import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/
 import {
   atMostOnceHeader,
   type ClusterMap,
+  clusterHeader,
   featureLevelOf,
   keyBatchHeader,
   nodeHeader,
@@ -58,6 +60,7 @@ import type { ApiEndpoint, RequestContext, SendEarly } from './endpoint.js';
 import { endpoints } from './endpoints.js';
 import { encodeKeyResult, preparePlainRequest } from './key-requests.js';
 import { forbiddenReplyReason } from './lost-writes.js';
+import { NamedCluster } from './named-cluster.js';
 import { type ParsedOperation, usualMissError } from './operations.js';
 import { isCountingFind } from './ranges/find.js';
 import {
@@ -94,6 +97,11 @@ export type ServiceOptions = {
    */
   readonly map?: () => ClusterMap;
   readonly reception?: Reception;
+  /** Holds the service back while another cluster serves the prefix. Until then it serves only requests for this very node. */
+  readonly gate?: {
+    whenOpen(prefix: string, begin: () => void): void;
+    withheldFor(prefix: string): string | undefined;
+  };
   readonly limits?: AdmissionLimits;
   /** The memory of the requests that wait for admission. */
   readonly maxQueuedBytes?: number;
@@ -117,7 +125,7 @@ export type Service = {
   readonly rangeReadAdmission: Pick<RangeReadAdmission, 'counters'>;
 };
 
-/** Starts serving at once. The caller owns the bus and the client, and closes them after `stop`. */
+/** Starts serving as soon as `gate` allows. The caller owns the bus and the client, and closes them after `stop`. */
 export function startService(bus: Bus, client: NodeClient, options: ServiceOptions): Service {
   return new KvService(bus, client, options);
 }
@@ -125,12 +133,18 @@ export function startService(bus: Bus, client: NodeClient, options: ServiceOptio
 /** An endpoint, with its handler for admission control. */
 type Route = EndpointBinding & AdmittedRequestHandler;
 
+const subjectsOfRoute = ({ counter, endpoint }: Route, prefix: string): readonly string[] => [
+  counter.subject,
+  ...(endpoint.subjectLimitsKeys ? [`${prefix}.${endpoint.name}`] : []),
+];
+
 const smallestFormHint = 'a request with the key in the subject gets the smallest response';
 const rawMissResponse = errorResponse('raw', usualMissError);
 
 class KvService implements Service {
   private readonly clock: Clock;
-  private readonly nodeId: NodeId;
+  private readonly cluster: NamedCluster;
+  private isOpen = false;
   private readonly tracer: Tracer | undefined;
   private readonly routes: readonly Route[];
   private readonly endpointCounters: ReadonlyMap<string, EndpointCounter>;
@@ -165,8 +179,8 @@ class KvService implements Service {
     private readonly client: NodeClient,
     options: ServiceOptions,
   ) {
-    const { prefix, cluster, version, nodeId, reception = alwaysSubscribedReception(bus) } = options;
-    this.nodeId = nodeId;
+    const { prefix, cluster, nodeId, reception = alwaysSubscribedReception(bus) } = options;
+    this.cluster = new NamedCluster(cluster, nodeId);
     this.tracer = options.tracer;
     this.clock = options.clock ?? systemClock;
     this.responder = new Responder(bus, {
@@ -215,7 +229,22 @@ class KvService implements Service {
       refuse: (message, reason) => this.refuse(message, reason),
     });
     this.subscriptions.push(this.atMostOnce.listen());
-    for (const route of this.routes) this.subscribe(route, prefix, reception);
+    this.listen(options, reception);
+  }
+
+  private listen(options: ServiceOptions, reception: Reception): void {
+    const { prefix, cluster, version, nodeId, gate } = options;
+    const { bus } = this;
+    const begin = (): void => {
+      this.isOpen = true;
+      for (const route of this.routes) this.subscribe(route, prefix, reception);
+    };
+    if (gate === undefined) begin();
+    else gate.whenOpen(prefix, begin);
+    for (const route of this.routes.filter(({ endpoint }) => endpoint.isNodeAddressed)) {
+      for (const subject of subjectsOfRoute(route, prefix))
+        this.subscriptions.push(bus.subscribe('client', subject, (message) => this.receiveAddressed(route, message)));
+    }
     const startedAtMs = this.clock.wallMs();
     const identity = {
       id: `${cluster}-${nodeId}`,
@@ -230,28 +259,23 @@ class KvService implements Service {
       () => this.statistics,
       (replyTo) => this.responder.isReplyAllowed(replyTo),
       () => (reception.hasBetterCover ? undefined : this.createPassOffer(prefix, options.map?.())),
+      () => gate?.withheldFor(prefix),
     );
     append(this.subscriptions, discovery);
   }
 
   private subscribe(route: Route, prefix: string, reception: NonNullable<ServiceOptions['reception']>): void {
-    const handle = (message: BusMessage): void =>
-      message.headers?.[atMostOnceHeader] === undefined
-        ? this.receive(route, message)
-        : this.atMostOnce.receive(message);
-    const subjects = [
-      route.counter.subject,
-      ...(route.endpoint.subjectLimitsKeys ? [`${prefix}.${route.endpoint.name}`] : []),
-    ];
+    const handle = (received: BusMessage): void => {
+      const message = this.cluster.accept(received);
+      if (message === undefined) this.refuseForOtherCluster(route, received);
+      else if (message.headers?.[atMostOnceHeader] === undefined) this.receive(route, message);
+      else this.atMostOnce.receive(message);
+    };
     const subjectsOfBucket = (bucket: string) => [route.subjectRoot + bucket, `${route.subjectRoot}${bucket}.>`];
     const reach = route.endpoint.readsRange || route.endpoint.isLongPoll ? 'every-node' : 'receiver';
-    for (const subject of subjects) {
+    for (const subject of subjectsOfRoute(route, prefix)) {
       const subjectsOf = subject === route.counter.subject ? subjectsOfBucket : undefined;
       this.subscriptions.push(reception.subscribe(reach, subject, queueGroup, handle, subjectsOf));
-      if (!route.endpoint.isNodeAddressed) continue;
-      this.subscriptions.push(
-        this.bus.subscribe('client', subject, (message) => this.receiveAddressed(route, message)),
-      );
     }
   }
 
@@ -287,6 +311,22 @@ class KvService implements Service {
     this.replyError({ subject, replyTo, form }, new RingraftError('BAD_REQUEST', reason));
   }
 
+  private refuseForOtherCluster(route: Route, message: BusMessage): void {
+    const { replyTo, subject } = message;
+    // The node that such a request names has got a copy of its own.
+    if (route.endpoint.isNodeAddressed && message.headers?.[nodeHeader] !== undefined) return;
+    if (!this.mayExecute(route, message)) return;
+    const { name } = this.cluster;
+    const form = wireFormOf(route.endpoint, parseSubjectTarget(subject, route.subjectRoot), message);
+    const reason = `the request names another cluster, and has reached cluster ${name}; send it again`;
+    const { payload, headers, text } = errorResponse(
+      form,
+      new RingraftError('UNREACHABLE', reason, { happened: 'no' }),
+    );
+    if (replyTo === undefined) this.responder.lostWrites.record(subject, text);
+    else this.bus.publish('client', replyTo, payload, { headers: { ...headers, [clusterHeader]: name } });
+  }
+
   get statistics(): readonly EndpointStatistics[] {
     return this.routes.map(({ counter }) => counter.snapshot());
   }
@@ -318,8 +358,8 @@ class KvService implements Service {
   /** Every node receives this message, and only the one that it names responds. */
   private receiveAddressed(route: Route, message: BusMessage): void {
     this.cancellations.receive(message, route.subjectRoot);
-    const { [nodeHeader]: targetNode, ...headers } = message.headers ?? {};
-    if (targetNode === this.nodeId) this.receive(route, { ...message, headers });
+    const accepted = this.cluster.acceptAddressed(message, !this.isOpen);
+    if (accepted !== undefined) this.receive(route, accepted);
   }
 
   private receive(route: Route, message: BusMessage): void {

@@ -50,6 +50,7 @@ import { clusterIdOrNone } from './strays/census.js';
 import { chooseClusterToJoin } from './strays/cluster-chooser.js';
 import type { StrayOptions } from './strays/precedence.js';
 import { StrayWatch } from './strays/stray-watch.js';
+import { markAsNeverServed } from './strays/subject-gate.js';
 import { checkNotReplaced, type WithdrawalDeps, waitWhileStray } from './strays/withdrawal.js';
 import { FailureDetector, type FailureDetectorOptions } from './swim/index.js';
 
@@ -107,6 +108,7 @@ export async function resolveStartupMap(
   const bytes = await nodeMetadata.savedMap();
   const storedMap = bytes && decodeSavedMap(bytes);
   checkNotReplaced(directoryLevel.clusterId ?? (storedMap && clusterIdOrNone(storedMap)), options);
+  if (storedMap === undefined && deps.hasData !== true) await markAsNeverServed(nodeMetadata);
   const savedMap =
     storedMap && (await waitWhileStray(deps, options, () => latestGenerationMap(deps, nodeId, storedMap)));
   if (savedMap !== undefined) await markDirectoryForMap(savedMap, directoryLevel, options);

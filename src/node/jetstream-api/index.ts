@@ -1,2 +1,2 @@
 /** Serves buckets to JetStream key-value clients. */
-export { startJetStream } from './service.js';
+export { type JetStreamApi, startJetStream } from './service.js';

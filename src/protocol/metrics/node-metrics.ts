@@ -47,12 +47,15 @@ function collectNatsMetrics({ nats, reception }: NodeStatus, { gauge }: MetricSi
     gauge('nats_peer_cut_off', cutOffHelp, 1, { from: nats.server ?? 'unknown', peer });
 }
 
-function collectStrayMetrics({ strays = [] }: NodeStatus, { gauge }: MetricSink): void {
+function collectStrayMetrics({ strays = [], subjectConflicts = [] }: NodeStatus, { gauge }: MetricSink): void {
   const servingStrays = strays.filter(({ state }) => state !== 'withdrawn');
   gauge('stray_nodes', 'Running nodes of other clusters with the same name', strays.length);
   gauge('stray_nodes_serving', 'Nodes of other clusters with the same name that serve clients', servingStrays.length);
   const hasMajority = strays.some((stray) => stray.hasMajority);
   gauge('stray_majority', '1 while another cluster with the same name has a majority', hasMajority ? 1 : 0);
+  const conflictHelp = '1 while a cluster of another name is configured for the same public subjects';
+  for (const { cluster, subjects, state } of subjectConflicts)
+    gauge('subject_conflict', conflictHelp, 1, { other_cluster: cluster, subjects, state });
 }
 
 function collectCredentialMetrics({ credentials }: NodeStatus, { gauge }: MetricSink): void {

@@ -7,7 +7,7 @@ import type { BucketUse } from './buckets/quotas.js';
 import type { ClusterMap } from './cluster/cluster-map.js';
 import type { FinishedBackup } from './cluster/manager-requests.js';
 import type { RecoveryAnswer } from './cluster/recovery.js';
-import type { StrayNode } from './cluster/strays.js';
+import type { StrayNode, SubjectConflict } from './cluster/strays.js';
 import type { FollowedMirror, InspectedSource } from './mirrors/mirror-sources.js';
 import type { ScanSnapshotAnswer } from './scan-snapshots.js';
 import type { DigestResponse, NodeComparisons, ReplicaDifference } from './status/comparisons.js';
@@ -173,6 +173,8 @@ export type NodeStatus = {
   readonly openLeafPorts?: readonly string[];
   /** The running nodes of other clusters with the same name. Absent if there are none, and from older nodes. */
   readonly strays?: readonly StrayNode[];
+  /** The clusters of other names on this node's public subjects. Absent if there are none, and from older nodes. */
+  readonly subjectConflicts?: readonly SubjectConflict[];
   /** Why the node's leaf connection cannot serve JetStream consumers. Absent if it can, and from older nodes. */
   readonly leafProblem?: string;
   /** Absent below feature level 16, and until the node serves. */

@@ -45,6 +45,7 @@ export * from './mirrors/copy-steps.js';
 export * from './mirrors/mirror-sources.js';
 export * from './mirrors/mirrors.js';
 export * from './nats-api/announcements.js';
+export * from './nats-api/cluster-names.js';
 export * from './nats-api/named-requests.js';
 export * from './nats-api/order-header.js';
 export * from './nats-api/public-api.js';

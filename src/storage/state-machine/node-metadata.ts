@@ -1,7 +1,7 @@
 /**
  * The node's own metadata, stored in the same engine as its shards: the progress of its first start, the cluster map,
- * and its incarnation number together with `logMarkBase` and the directory's id. Each is one record, and each write is
- * synced.
+ * the public subjects that it has served, and its incarnation number together with `logMarkBase` and the directory's id.
+ * Each is one record, and each write is synced.
  */
 import { type Clock, systemShardId } from '../../base/index.js';
 import type { Engine } from '../engine/index.js';
@@ -63,6 +63,15 @@ export class NodeMetadata {
 
   saveMap(map: Buffer): Promise<void> {
     return this.write(SystemKind.ClusterMap, map);
+  }
+
+  /** The record of src/node/cluster/strays/subject-gate.ts. Releases before 0.6 neither write nor read it. */
+  publicSubjects(): Promise<Buffer | undefined> {
+    return this.read(SystemKind.PublicSubjects);
+  }
+
+  savePublicSubjects(record: Buffer): Promise<void> {
+    return this.write(SystemKind.PublicSubjects, record);
   }
 
   /**

@@ -12,6 +12,7 @@ import type {
   NodeCondition,
   ReplicaDifference,
   StrayNode,
+  SubjectConflict,
   UnreadableCredential,
 } from '../../protocol/wire/index.js';
 
@@ -86,6 +87,7 @@ export type StrayFinding = FindingOf<
 
 export type NodeFinding =
   | StrayFinding
+  | FindingOf<'subjectConflict', 'problem' | 'warning', SubjectConflict>
   | CredentialFinding
   | LeaderlessFinding
   | DiskFinding

@@ -8,7 +8,7 @@ import { checkLeaderlessReplicas, replicaBacklogOf } from './leaderless-replicas
 import { checkLeafPorts } from './leaf-ports.js';
 import { checkLinks } from './links.js';
 import { checkNatsPaths } from './nats-paths.js';
-import { checkStrays } from './strays.js';
+import { checkStrays, checkSubjectConflicts } from './strays.js';
 import type { SurveyedNode } from './survey.js';
 
 /** Reports a node on whose liveness this client disagrees with the manager or the node's peers. */
@@ -33,6 +33,7 @@ export const checkNodeHealth = (
   programs: readonly CredentialUser[] = [],
 ): readonly NodeFinding[] => [
   ...checkStrays(nodes),
+  ...checkSubjectConflicts(nodes),
   ...checkNatsPaths(nodes),
   ...checkLinks(nodes),
   ...nodes.flatMap(({ id, status }) => checkFreeSpace(id, status?.disk, status?.wal.isFull === true)),

@@ -1,6 +1,6 @@
-/** The health check for nodes of other clusters with the same name. Each is reported once, however many nodes see it. Pure. */
-import type { NodeStatus, StrayNode } from '../../protocol/wire/index.js';
-import type { StrayFinding } from './finding.js';
+/** The health checks for other clusters on the same subjects. Each is reported once, however many nodes see it. Pure. */
+import type { NodeStatus, StrayNode, SubjectConflict } from '../../protocol/wire/index.js';
+import type { NodeFinding, StrayFinding } from './finding.js';
 
 type StrayReport = { readonly status: Pick<NodeStatus, 'cluster' | 'strays'> | undefined };
 
@@ -30,3 +30,22 @@ export function checkStrays(nodes: readonly StrayReport[]): readonly StrayFindin
   }
   return [...findings.values()];
 }
+
+type ConflictReport = { readonly status: Pick<NodeStatus, 'subjectConflicts'> | undefined };
+
+const conflictStatesByRank: readonly SubjectConflict['state'][] = ['otherWaits', 'withheld', 'shared'];
+
+/** Where the reports on a cluster differ, the worst counts. */
+export function subjectConflictsOf(nodes: readonly ConflictReport[]): readonly SubjectConflict[] {
+  const conflicts = nodes
+    .flatMap(({ status }) => status?.subjectConflicts ?? [])
+    .sort((a, b) => conflictStatesByRank.indexOf(a.state) - conflictStatesByRank.indexOf(b.state));
+  return [...new Map(conflicts.map((conflict) => [`${conflict.cluster} ${conflict.subjects}`, conflict])).values()];
+}
+
+export const checkSubjectConflicts = (nodes: readonly ConflictReport[]): readonly NodeFinding[] =>
+  subjectConflictsOf(nodes).map((conflict) => ({
+    type: 'subjectConflict',
+    severity: conflict.state === 'otherWaits' ? 'warning' : 'problem',
+    ...conflict,
+  }));

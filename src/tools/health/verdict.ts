@@ -29,7 +29,7 @@ import { replicaBacklogOf } from './leaderless-replicas.js';
 import { checkNatsPaths } from './nats-paths.js';
 import { nodesOutOfReach, outOfReachPhrases, shardsInUnknownState } from './out-of-reach.js';
 import { replaceabilityOf } from './replacement.js';
-import { straysOf } from './strays.js';
+import { straysOf, subjectConflictsOf } from './strays.js';
 import type { NodeState, SurveyedNode } from './survey.js';
 
 export type ClusterVerdict = {
@@ -329,8 +329,10 @@ export function verdictOf(health: ClusterHealth, problems: readonly string[] = [
   }
   if (cause.length + effects.length + outlook.length === 0)
     return { state: 'healthy', sentence: healthySentence(context), ...commonFields };
-  const hasActiveStrays = straysOf(nodes).some(({ state }) => state !== 'withdrawn');
-  const workingSentence = `Reads and writes ${hasActiveStrays ? 'that reach this cluster ' : ''}work; ${nextFailureImpactText(context)}.`;
+  const doesAnotherClusterServe =
+    straysOf(nodes).some(({ state }) => state !== 'withdrawn') ||
+    subjectConflictsOf(nodes).some(({ state }) => state !== 'otherWaits');
+  const workingSentence = `Reads and writes ${doesAnotherClusterServe ? 'that reach this cluster ' : ''}work; ${nextFailureImpactText(context)}.`;
   return {
     state: 'degraded',
     sentence: ['Degraded:', ...cause, workingSentence, ...effects, ...outlook].join(' '),

@@ -11,7 +11,7 @@
  */
 import { type JetStreamSubjects, jetStreamSubjects } from '../../protocol/config/index.js';
 import { operationNames } from '../../protocol/operations/index.js';
-import { formatScope, scopeSeparator, type TransactionScope } from '../../protocol/wire/index.js';
+import { discoverySubject, formatScope, scopeSeparator, type TransactionScope } from '../../protocol/wire/index.js';
 import type { Application, Grant } from './grants.js';
 import { transactionScopes } from './transaction-grants.js';
 
@@ -72,8 +72,9 @@ export const nodePermissions = (roots: SubjectRoots): Permissions => ({
     `_kv.${roots.cluster}.>`,
     `${inboxRoot}.>`,
     `${announcementRoot(roots.subjectPrefix)}.>`,
-    // A node asks whether something else answers the default subjects.
-    ...jetStreamSubjects({ jetstreamDefault: roots.jetstreamDefault }, 'INFO'),
+    // A node asks whether something else answers its public subjects.
+    discoverySubject,
+    ...jetStreamSubjects(roots, 'INFO'),
   ],
   subscribe: [
     `_kv.${roots.cluster}.>`,

@@ -1,8 +1,10 @@
 /** Mutants of a self-managed cluster; see `mutants.ts`. */
 import { newestFeatureLevel } from '../../../src/base/index.js';
+import { ClusterBinding } from '../../../src/client/api/cluster-binding.js';
 import { FoundingStatePoller } from '../../../src/node/cluster/bootstrap/founding-states.js';
 import { FeatureLevelUpgrader } from '../../../src/node/cluster/feature-levels.js';
 import { Manager } from '../../../src/node/cluster/manager.js';
+import { SubjectGate } from '../../../src/node/cluster/strays/subject-gate.js';
 import { SystemShard } from '../../../src/node/multiraft/administration/system-shard.js';
 import { MapSaver } from '../../../src/node/multiraft/map/map-saver.js';
 import { isMoving } from '../../../src/protocol/wire/index.js';
@@ -54,10 +56,22 @@ function levelRaisedUnprepared(): void {
   };
 }
 
+/** A new cluster serves its prefix whatever it hears of another. */
+function beginsBesideOtherCluster(): void {
+  SubjectGate.prototype['followReports'] = () => false;
+}
+
+/** A client's requests do not name its cluster. */
+function requestsNameNoCluster(): void {
+  ClusterBinding.prototype.withName = (headers) => headers;
+}
+
 export const clusterMutants = {
   'move-not-waited-for': moveNotWaitedFor,
   'map-not-read-again': mapNotReadAgain,
   'founded-without-asking': foundedWithoutAsking,
   'map-not-kept-first': mapNotKeptFirst,
   'level-raised-unprepared': levelRaisedUnprepared,
+  'begins-beside-other-cluster': beginsBesideOtherCluster,
+  'requests-name-no-cluster': requestsNameNoCluster,
 } as const;

@@ -384,6 +384,8 @@ const scriptedMutants = [
   'quorums-not-joint',
   'fenced-write-counted',
   'fence-lost-in-split',
+  'begins-beside-other-cluster',
+  'requests-name-no-cluster',
 ] as const satisfies readonly MutantName[];
 
 export type SeededMutantName = Exclude<MutantName, (typeof scriptedMutants)[number]>;

@@ -14,7 +14,7 @@ export class NodeServices {
 
   constructor(
     private readonly host: Host,
-    private readonly ports: Pick<ServicePorts, 'bus' | 'clock' | 'random' | 'logger' | 'lanePlacer'>,
+    private readonly ports: Pick<ServicePorts, 'bus' | 'clock' | 'random' | 'logger' | 'lanePlacer' | 'nodeMetadata'>,
     private readonly config: Pick<ServicesConfig, 'cluster' | 'nodeId' | 'version'>,
   ) {}
 

@@ -55,6 +55,8 @@ export type SimClusterOptions = {
   readonly onServing?: (node: SimNode) => void;
   /** The network of an earlier cluster, whose clients live on. */
   readonly network?: Network;
+  /** Default: `sim`. */
+  readonly name?: string;
   /** Node ids are this letter and a number. Default: `n`. */
   readonly nodePrefix?: string;
   /** Precedes each node id in the name of its machine, for a second cluster on one network. */
@@ -137,7 +139,7 @@ export class SimCluster {
       nodeId(`${options.nodePrefix ?? 'n'}${index + 1}`),
     );
     const map = foundingMap({
-      cluster: 'sim',
+      cluster: options.name ?? 'sim',
       shards: options.shards,
       replication: options.replication,
       nodes: ids.slice(0, options.founders).map((id) => ({ id, zone: 'z', weight: 1, ...options.locationOf?.(id) })),

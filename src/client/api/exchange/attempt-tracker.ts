@@ -19,6 +19,7 @@ import {
 } from '../../../protocol/transport/index.js';
 import { atMostOnceHeader } from '../../../protocol/wire/index.js';
 import { InFlightList, RequestIdTable } from '../../core/index.js';
+import type { ClusterBinding } from '../cluster-binding.js';
 import type { OutgoingMessage } from './api-call.js';
 import type { RequestAttempt } from './attempt.js';
 import { DenialTracker } from './denial-tracker.js';
@@ -36,9 +37,12 @@ const resendsPerBackoffStep = 16;
 const roundTripIntervalMs = 100;
 /** How long the responses to a message without requests are awaited. */
 const emptyAttemptLifetimeMs = 60_000;
+/** NATS chooses a node at random, so this many refusals in a row suggest that no node of the cluster listens. */
+const maxRefusalsByOtherClusters = 32;
 
 export type AttemptTrackerDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly prefix: string;
+  readonly binding: ClusterBinding | undefined;
   readonly onRollCall: () => void;
   /** Called when NATS has denied the reply subscription: requests are delivered, but responses are not. */
   readonly onInboxDenied: (error: RingraftError) => void;
@@ -57,11 +61,11 @@ export class AttemptTracker {
   private roundTripDueMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: AttemptTrackerDeps) {
-    const { bus, clock, prefix, onRollCall, onInboxDenied } = deps;
+    const { bus, clock, prefix, binding, onRollCall, onInboxDenied } = deps;
     this.inbox = bus.newInbox();
     this.laneTraffic = trafficOf(bus, 'client');
     const replyRoot = `${this.inbox}.${rollCallTokenPrefix}`;
-    this.reachability = new ReachabilityProbe({ bus, clock, prefix, replyRoot, onResult: onRollCall });
+    this.reachability = new ReachabilityProbe({ bus, clock, prefix, binding, replyRoot, onResult: onRollCall });
     this.denials = new DenialTracker({
       isShared: bus.isShared === true,
       attempts: () => this.openAttempts.all,
@@ -88,15 +92,18 @@ export class AttemptTracker {
 
   /** Throws if the bus refuses the message. */
   publish(attempt: RequestAttempt, message: OutgoingMessage): void {
-    const { pass, resendIntervalMs } = this.reachability;
+    const { pass, needsPass, resendIntervalMs } = this.reachability;
     attempt.id = this.attemptsById.add(attempt);
     this.openAttempts.add(attempt);
-    if (pass !== undefined && message.payload.length + maxHeaderBytes <= this.deps.bus.maxPayloadBytes) {
+    const { bus, binding } = this.deps;
+    binding?.refreshIfDue();
+    const canBeRelayed = message.payload.length + maxHeaderBytes <= bus.maxPayloadBytes;
+    if (pass !== undefined && (canBeRelayed || needsPass)) {
       const onceValue = `${pass} ${this.inbox}.${receiptTokenPrefix}${attempt.id}`;
       attempt.nodePass = pass;
       attempt.message = { ...message, headers: { ...message.headers, [atMostOnceHeader]: onceValue } };
       attempt.resendDueMs = attempt.sentMs + resendIntervalMs;
-    }
+    } else if (binding !== undefined) attempt.message = message;
     try {
       this.transmit(attempt, attempt.message ?? message);
     } catch (error) {
@@ -144,7 +151,10 @@ export class AttemptTracker {
   }
 
   private transmit(attempt: RequestAttempt, { subject, payload, headers }: OutgoingMessage): void {
-    this.deps.bus.publish('client', subject, payload, { replyTo: `${this.inbox}.${attempt.id}`, headers });
+    const { bus, binding } = this.deps;
+    // Only one process accepts a pass, so a request with one needs no name.
+    const allHeaders = binding === undefined || attempt.nodePass !== undefined ? headers : binding.withName(headers);
+    bus.publish('client', subject, payload, { replyTo: `${this.inbox}.${attempt.id}`, headers: allHeaders });
     attempt.sentBytesOffset = this.laneTraffic.sentBytes;
   }
 
@@ -183,9 +193,30 @@ export class AttemptTracker {
       for (const pending of attempt.requests) pending.markCaptured(stream);
       return;
     }
+    const { binding } = this.deps;
+    if (attempt.nodePass === undefined && binding?.isRefusal(message)) {
+      if (!this.resendAfterRefusal(attempt))
+        this.onUndelivered(attempt, binding.refusalError(attempt.subject, message));
+      return;
+    }
     this.reachability.onResponse(this.deps.clock.nowMs());
     this.markReceivedByNode(attempt);
     if (!attempt.handler.onResponse(attempt, message)) this.remove(attempt);
+  }
+
+  /** To its requests, the refusal by another cluster is only a delay. Returns false if the attempt must end instead. */
+  private resendAfterRefusal(attempt: RequestAttempt): boolean {
+    const { message, requests, awaitingRequests } = attempt;
+    this.denials.onPermitted(attempt);
+    if (message === undefined || awaitingRequests.length < requests.length || this.reachability.needsPass) return false;
+    if (++attempt.refusalCount > maxRefusalsByOtherClusters || !this.deps.bus.isConnected('client')) return false;
+    try {
+      this.transmit(attempt, message);
+      return true;
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      return false;
+    }
   }
 
   private receiveRollCallOrReceipt(token: string, payload: Buffer): void {

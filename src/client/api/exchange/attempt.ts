@@ -7,7 +7,7 @@ import type { PendingRequest } from './pending-request.js';
 export type AttemptHandler = {
   /** Returns whether a further response follows. */
   onResponse(attempt: RequestAttempt, response: BusMessage): boolean;
-  /** The error is DENIED, or UNREACHABLE for "no responders". */
+  /** The error is DENIED, or UNREACHABLE for "no responders" and for the refusals of other clusters. */
   onUndelivered(attempt: RequestAttempt, error: RingraftError): void;
 };
 
@@ -24,10 +24,12 @@ export class RequestAttempt {
   isDisconnected = false;
   /** The token of the one node that may execute it, if there is one. */
   nodePass: string | undefined = undefined;
-  /** With a pass, copies of this message are sent until that node confirms one with a receipt. */
+  /** Kept until a node of the cluster has it. With a pass, copies are sent until that node confirms one with a receipt. */
   message: OutgoingMessage | undefined = undefined;
   sendCount = 1;
-  resendDueMs = 0;
+  resendDueMs = Number.POSITIVE_INFINITY;
+  /** How often NATS has given it to another cluster. */
+  refusalCount = 0;
   /** When the last copy was published, and its position in the connection's `LaneTraffic`. */
   lastSentMs: number;
   sentBytesOffset = 0;

@@ -21,6 +21,7 @@ import {
   type TraceSource,
   waitingSweepIntervalMs,
 } from '../../core/index.js';
+import type { ClusterBinding } from '../cluster-binding.js';
 import { KeyApiCall } from '../keys/key-call.js';
 import { isTransient, nodeTimeoutMs, responseMarginMs } from '../timeouts.js';
 import type { ApiCall, OutgoingMessage } from './api-call.js';
@@ -32,6 +33,7 @@ import { WeightedWindow } from './request-windows.js';
 export type ExchangeDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
   /** The subject prefix of the NATS API: one or more tokens. */
   readonly prefix: string;
+  readonly binding?: ClusterBinding | undefined;
   /** The maximum total weight of the range reads in flight. */
   readonly maxInFlight: number;
   /** Called after a reconnect. */
@@ -50,7 +52,7 @@ export class Exchange {
   private readonly heldWriteWaiters: (() => void)[] = [];
 
   constructor(private readonly deps: ExchangeDeps) {
-    const { bus, clock, prefix, maxInFlight } = deps;
+    const { bus, clock, prefix, binding, maxInFlight } = deps;
     this.liveRequests = new Resender(deps, {
       send: (pending) => this.send(pending),
       isSilent: (pending, nowMs) => this.isSilent(pending, nowMs),
@@ -67,6 +69,7 @@ export class Exchange {
       bus,
       clock,
       prefix,
+      binding,
       onRollCall: () => this.sendHeldRequests(),
       onInboxDenied: (error) => this.failAll(error),
     });

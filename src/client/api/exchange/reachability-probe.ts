@@ -12,6 +12,7 @@ import { isRingraftError } from '../../../base/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
 import { type PassOffer, passRequestPayload } from '../../../protocol/wire/index.js';
 import { reachableForMs } from '../../core/index.js';
+import type { ClusterBinding } from '../cluster-binding.js';
 import type { PendingRequest } from './pending-request.js';
 
 const subject = '$SRV.PING.ringraft';
@@ -23,13 +24,18 @@ const minResendIntervalMs = 30;
 
 export type ReachabilityProbeDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly prefix: string;
+  readonly binding: ClusterBinding | undefined;
   /** Responses go to `<replyRoot><number of the roll call>`. */
   readonly replyRoot: string;
   /** Called when the requests that waited for the roll call can be sent. */
   readonly onResult: () => void;
 };
 
-type RollCallResponse = { readonly id?: unknown; readonly offer?: PassOffer };
+type RollCallResponse = {
+  readonly id?: unknown;
+  readonly metadata?: { readonly cluster?: unknown } | undefined;
+  readonly offer?: PassOffer;
+};
 
 export class ReachabilityProbe {
   /**
@@ -64,6 +70,11 @@ export class ReachabilityProbe {
 
   constructor(private readonly deps: ReachabilityProbeDeps) {}
 
+  /** Whether only a pass keeps a request from another cluster. */
+  get needsPass(): boolean {
+    return this.deps.binding?.addressableNodes !== undefined;
+  }
+
   /** Whether a request has to wait for the first response to a roll call. Starts a roll call if one is due. */
   mustWait({ apiCall, session, deadlineMs, timeoutMs }: PendingRequest, nowMs: number): boolean {
     const isRepeatable = apiCall.isRepeatable || (session !== undefined && apiCall.sessions?.isConfirmed === true);
@@ -72,6 +83,11 @@ export class ReachabilityProbe {
     const isPassOld = this.pass !== undefined && nowMs - this.rollCallStartedMs >= reachableForMs;
     if (isPassOld || (needsVerifiedRoute && (isAfterPause || this.rollCallAwaitedSinceMs !== undefined)))
       this.startRollCall(nowMs);
+    if (this.needsPass && this.pass === undefined) {
+      this.deps.binding?.refreshIfDue();
+      this.startRollCall(nowMs);
+      return true;
+    }
     if (this.rollCallAwaitedSinceMs === undefined || deadlineMs - nowMs <= timeoutMs / 2) return false;
     return needsVerifiedRoute || nowMs - this.rollCallAwaitedSinceMs < rollCallTimeoutMs;
   }
@@ -119,7 +135,9 @@ export class ReachabilityProbe {
   receive(rollCallId: number, payload: Buffer): void {
     if (rollCallId !== this.rollCallId) return;
     if (payload.length === 0) this.releaseWaiters();
-    const { id, offer } = parseRollCallResponse(payload);
+    const { id, metadata, offer } = parseRollCallResponse(payload);
+    const { binding } = this.deps;
+    if (binding !== undefined && metadata?.cluster !== binding.cluster) return;
     if (id === undefined || (offer !== undefined && offer.prefix !== this.deps.prefix)) return;
     if (offer === undefined) {
       // A node of an older release offers no pass. It may belong to another cluster, so a node of this cluster may
@@ -134,7 +152,7 @@ export class ReachabilityProbe {
     }
     this.nodeCount = offer.nodes;
     const isComplete = this.passByRespondingNode.set(id, offer.pass).size >= offer.nodes;
-    if (isComplete) this.pass = undefined;
+    if (isComplete && !this.needsPass) this.pass = undefined;
     this.isPassUnavailable = !isComplete && this.pass === undefined;
     this.releaseWaiters();
   }
@@ -193,8 +211,8 @@ const processIdOfPass = (pass: unknown): string => String(pass).replace(/\d+$/, 
 
 function parseRollCallResponse(payload: Buffer): RollCallResponse {
   try {
-    const { id, offer } = JSON.parse(payload.toString()) as RollCallResponse;
-    return { id, ...(typeof offer?.prefix === 'string' && { offer }) };
+    const { id, metadata, offer } = JSON.parse(payload.toString()) as RollCallResponse;
+    return { id, metadata, ...(typeof offer?.prefix === 'string' && { offer }) };
   } catch {
     return {};
   }

@@ -5,11 +5,11 @@
  *
  * Requests are addressed to a node only after a request was lost, and only for `addressingAfterLossMs` after that.
  */
-import { randomBetween } from '../../../base/index.js';
+import { RingraftError, randomBetween } from '../../../base/index.js';
 import { type BusMessage, type BusRuntime, gather } from '../../../protocol/transport/index.js';
-import { untilOthersResponded } from '../discovery.js';
+import { clusterQueryOf, discoverySubject, parseDiscoveredNode } from '../../../protocol/wire/index.js';
+import type { ClusterBinding } from '../cluster-binding.js';
 
-const subject = '$SRV.INFO.ringraft';
 /** By default, nats-server drops a dead connection after six minutes. */
 export const addressingAfterLossMs = 400_000;
 /** The interval at which the list is refreshed, because nodes may come back. */
@@ -23,6 +23,8 @@ const otherNodesWaitMs = 20;
 export type LiveNodesDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
   /** Resolves with the subject prefix of the NATS API. It filters out the nodes of other clusters. */
   readonly prefix: () => Promise<string>;
+  /** Defined once `prefix` has resolved. Without it, any cluster on the prefix may respond. */
+  readonly binding?: () => ClusterBinding | undefined;
 };
 
 export class LiveNodes {
@@ -34,8 +36,31 @@ export class LiveNodes {
 
   constructor(private readonly deps: LiveNodesDeps) {}
 
+  /** Whether the last discovery found a node that can be addressed. */
+  get hasLiveNode(): boolean {
+    return this.nodes.length > 0;
+  }
+
+  /** Whether only the name of a node keeps a request from another cluster. */
+  get mustAddress(): boolean {
+    return this.deps.binding?.()?.addressableNodes !== undefined;
+  }
+
+  /** The node for a request. undefined: any node. Throws CONFIG if another cluster could respond to every choice. */
+  chooseNode(preferredNode: string | undefined): string | undefined {
+    const node = preferredNode ?? this.pickNode();
+    const binding = this.deps.binding?.();
+    binding?.refreshIfDue();
+    if (binding?.addressableNodes === undefined) return node;
+    const { cluster, prefix, addressableNodes: nodes } = binding;
+    if (nodes.length > 0 && !this.isAddressingDenied)
+      return nodes.find((name) => name === node) ?? nodes[randomBetween(this.deps.random, 0, nodes.length - 1)];
+    const message = `cannot watch cluster ${cluster}, because another cluster also serves ${prefix}.> and both run release 0.5 or older; upgrade one of them, or give it another subjectPrefix`;
+    throw new RingraftError('CONFIG', message);
+  }
+
   /** A random node that responded recently. undefined: any node will do, or none can be addressed. */
-  pickNode(): string | undefined {
+  private pickNode(): string | undefined {
     const { clock, random } = this.deps;
     const nowMs = clock.nowMs();
     if (this.isAddressingDenied || nowMs >= this.addressNodesUntilMs) return undefined;
@@ -91,26 +116,36 @@ export class LiveNodes {
   private async discover(): Promise<void> {
     const { bus, clock, prefix } = this.deps;
     const watchSubject = `${await prefix()}.watch-at.>`;
+    const binding = this.deps.binding?.();
+    let ownNodeCount = 0;
     const responses = await gather(bus, clock, {
-      subject,
+      subject: discoverySubject,
+      payload: Buffer.from(clusterQueryOf(binding?.cluster)),
       timeoutMs: discoveryTimeoutMs,
       ignoresDenial: true,
-      parse: (message) => (message.noResponders ? null : parseNodeName(message, watchSubject)),
-      waitMsAfter: untilOthersResponded(otherNodesWaitMs),
+      parse: (message) => (message.noResponders ? null : message),
+      waitMsAfter: (message) => {
+        if (message === null) return 0;
+        const isOwnNode = parseNodeName(message, watchSubject, binding?.cluster) !== undefined;
+        return isOwnNode && ownNodeCount++ === 0 ? otherNodesWaitMs : undefined;
+      },
     });
-    this.nodes = responses.filter((node) => node !== null);
+    const messages = responses.filter((message) => message !== null);
+    binding?.observe(messages.flatMap(({ payload }) => parseDiscoveredNode(payload.toString()) ?? []));
+    this.nodes = messages.flatMap((message) => parseNodeName(message, watchSubject, binding?.cluster) ?? []);
   }
 }
 
 type ServiceInfo = {
-  readonly metadata?: { readonly node?: unknown };
+  readonly metadata?: { readonly cluster?: unknown; readonly node?: unknown };
   readonly endpoints?: readonly { readonly subject?: unknown }[];
 };
 
 /** Returns undefined for a node of another cluster, and for an older node that cannot be addressed. */
-function parseNodeName({ payload }: BusMessage, watchSubject: string): string | undefined {
+function parseNodeName({ payload }: BusMessage, watchSubject: string, cluster: string | undefined): string | undefined {
   try {
     const { metadata, endpoints = [] } = JSON.parse(payload.toString()) as ServiceInfo;
+    if (cluster !== undefined && metadata?.cluster !== cluster) return undefined;
     const node = metadata?.node;
     return typeof node === 'string' && endpoints.some(({ subject }) => subject === watchSubject) ? node : undefined;
   } catch {

@@ -88,11 +88,13 @@ export class LongPolls {
 
   private readonly bus: Bus;
   private readonly clock: Clock;
+  private readonly binding: LiveNodesDeps['binding'];
 
   constructor(deps: LiveNodesDeps, onConnected: () => void) {
     const { bus, clock } = deps;
     this.bus = bus;
     this.clock = clock;
+    this.binding = deps.binding;
     this.nodes = new LiveNodes(deps);
     this.pushedPages = new PushedPages(clock);
     this.inbox = bus.newInbox();
@@ -267,8 +269,8 @@ export class LongPolls {
     const cohort = this.currentCohort();
     const nowMs = this.clock.nowMs();
     const timeoutMs = this.timeoutOf(request, nowMs);
-    const node = (request.attempt === undefined ? request.options.node : undefined) ?? this.nodes.pickNode();
     try {
+      const node = this.nodes.chooseNode(request.attempt === undefined ? request.options.node : undefined);
       const { subject, payload, headers } = request.apiCall.buildMessage(timeoutMs, cohort.subject, node);
       const attemptId = ++this.lastAttemptId;
       const deadlineMs = nowMs + timeoutMs + lateResponseGraceMs;
@@ -292,7 +294,7 @@ export class LongPolls {
       this.bus.publish('client', subject, payload, {
         replyTo: `${this.inbox}.${attemptId}`,
         headers: {
-          ...headers,
+          ...(this.binding?.()?.withName(headers) ?? headers),
           [cancelIdHeader]: request.cancelId,
           ...(streamOffer && { [streamHeader]: streamOffer }),
         },
@@ -331,6 +333,11 @@ export class LongPolls {
     // Ignore the acknowledgement of a JetStream stream that captured the request, and wait for the node's response.
     if (message.headers === undefined && ackedStreamName(message.payload) !== undefined) return;
     const { request, subject, node, sentMs } = attempt;
+    const binding = this.binding?.();
+    if (binding?.isRefusal(message)) {
+      void this.resendToOwnNode(attempt, binding.refusalError(subject, message));
+      return;
+    }
     const streamMark = parseStreamPosition(message.headers);
     const isInSequence = attempt.stream.accept(streamMark) || message.headers?.[errorHeaders.error] !== undefined;
     if (streamMark?.hasMore !== true) this.removeAttempt(attempt);
@@ -345,7 +352,7 @@ export class LongPolls {
     else if (!message.noResponders) this.succeed(request, message);
     // "No responders" for a superseded attempt says nothing about the latest one.
     else if (request.attempt !== attempt) return;
-    else if (node !== undefined) {
+    else if (node !== undefined && !this.nodes.mustAddress) {
       // No node listens for addressed requests any more, so resend this one to any node.
       this.nodes.reset();
       this.send(request);
@@ -357,6 +364,15 @@ export class LongPolls {
       );
       this.fail(request, error);
     }
+  }
+
+  /** Another cluster has refused the attempt. It would get its share of the next ones too, unless they name a node. */
+  private async resendToOwnNode(attempt: LongPollAttempt, refusal: RingraftError): Promise<void> {
+    this.removeAttempt(attempt);
+    if (isCurrentAttempt(attempt)) await this.nodes.onRequestLost();
+    if (!isCurrentAttempt(attempt)) return;
+    if (this.nodes.hasLiveNode) this.send(attempt.request);
+    else this.fail(attempt.request, refusal);
   }
 
   private onHeartbeat(token: string, payload: Buffer): void {

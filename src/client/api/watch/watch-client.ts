@@ -7,18 +7,20 @@ import { checkBucketName } from '../bucket-name.js';
 import { RequestForms } from '../request-forms.js';
 import { ChangeReader } from './change-reader.js';
 import { DescribeCall } from './describe-call.js';
+import type { LiveNodesDeps } from './live-nodes.js';
 import { LongPolls } from './long-polls.js';
 import { SiteReader } from './site-reader.js';
 import type { WatchedKeyRange } from './watch-call.js';
 
-export type WatchClientDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
-  /** Resolves with the subject prefix of the NATS API. It is called until it succeeds once. */
-  readonly prefix: () => Promise<string>;
-  /** Reads the values that are too large for a watch response. */
-  readonly keyClient: Pick<KeyClient, 'get'>;
-  /** Called when a request has failed several times in a row. Retries continue indefinitely. */
-  readonly onFailing?: (error: RingraftError, bucket?: string) => void;
-};
+export type WatchClientDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> &
+  Pick<LiveNodesDeps, 'binding'> & {
+    /** Resolves with the subject prefix of the NATS API. It is called until it succeeds once. */
+    readonly prefix: () => Promise<string>;
+    /** Reads the values that are too large for a watch response. */
+    readonly keyClient: Pick<KeyClient, 'get'>;
+    /** Called when a request has failed several times in a row. Retries continue indefinitely. */
+    readonly onFailing?: (error: RingraftError, bucket?: string) => void;
+  };
 
 const describeTimeoutMs = 4000;
 

@@ -1,4 +1,7 @@
-/** Strays: nodes of another cluster with the same name (docs/internals/recovery.md, "Strays"). */
+/**
+ * Other clusters on the same subjects: strays, which have the same name (docs/internals/recovery.md, "Strays"), and
+ * clusters of another name.
+ */
 import type { NodeId } from '../../../base/index.js';
 
 /** Stands for the id of a cluster that has none, because it is below feature level 15. */
@@ -14,3 +17,25 @@ export type StrayNode = {
   /** Whether its cluster has a majority. */
   readonly hasMajority: boolean;
 };
+
+/** A cluster of another name that is configured for the same public subjects. */
+export type SubjectConflict = {
+  readonly cluster: string;
+  /** `<subjectPrefix>.>` or `$JS.<jetstreamDomain>.API.>`. */
+  readonly subjects: string;
+  /** `shared`: both clusters serve them. `withheld`: only the other one does. `otherWaits`: only this one does. */
+  readonly state: 'shared' | 'withheld' | 'otherWaits';
+};
+
+export function subjectConflictText({ cluster, subjects, state }: SubjectConflict): string {
+  const setting = subjects.startsWith('$JS.') ? 'jetstreamDomain' : 'subjectPrefix';
+  const remedy = `another ${setting} or NATS account`;
+  switch (state) {
+    case 'shared':
+      return `cluster ${cluster} also serves ${subjects}, so requests reach either cluster at random. Stop one of them, or give it ${remedy}`;
+    case 'withheld':
+      return `this cluster does not serve ${subjects}, because cluster ${cluster} does. Direct clients work. Stop that cluster, or give this one ${remedy}`;
+    case 'otherWaits':
+      return `cluster ${cluster} waits for ${subjects}, and takes its requests if this cluster stops. Stop that cluster, or give it ${remedy}`;
+  }
+}

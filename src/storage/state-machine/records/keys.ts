@@ -66,6 +66,7 @@ export const SystemKind = {
   BucketHeads: 42,
   Receiver: 43,
   KeyFences: 44,
+  PublicSubjects: 50,
 } as const;
 export type SystemKind = (typeof SystemKind)[keyof typeof SystemKind];
 
@@ -96,7 +97,12 @@ export const shardRecordKinds = [
 export const replicaRecordKinds = [SystemKind.FieldIndexes] as const;
 
 /** The node's own records (`NodeMetadata`): one of each kind, under the system shard's id. */
-export const nodeRecordKinds = [SystemKind.Started, SystemKind.Incarnation, SystemKind.ClusterMap] as const;
+export const nodeRecordKinds = [
+  SystemKind.Started,
+  SystemKind.Incarnation,
+  SystemKind.ClusterMap,
+  SystemKind.PublicSubjects,
+] as const;
 
 /** A shard has at most one record of each of these kinds. */
 export const singletonRecordKinds: readonly SystemKind[] = [

@@ -9,6 +9,7 @@ import {
   type Liveness,
   openLeafPortWarning,
   slowDiskMessage,
+  subjectConflictText,
 } from '../../../protocol/wire/index.js';
 import {
   type ClusterFinding,
@@ -149,6 +150,8 @@ function nodeFindingText(finding: NodeFinding): string {
     }
     case 'credentialUnreadable':
       return `cannot read the expiry date in ${finding.source}: ${finding.reason} (used by ${formatShortList(finding.users)})`;
+    case 'subjectConflict':
+      return subjectConflictText(finding);
     case 'strays':
       return strayText(finding);
     case 'leafPortOpen':

@@ -43,6 +43,8 @@ const cases: readonly (readonly [string, Partial<NodeStatus>, number, number])[]
   ['RingraftStrayNodes', stray('withdrawn', false), 0, 1],
   ['RingraftStrayServes', stray('oldRelease', false), 0, 1],
   ['RingraftTwoClusters', stray('serving', true), 0, 1],
+  ['RingraftSubjectsShared', { subjectConflicts: [{ cluster: 'b', subjects: 'kv.>', state: 'shared' }] }, 0, 1],
+  ['RingraftSubjectsWithheld', { subjectConflicts: [{ cluster: 'b', subjects: 'kv.>', state: 'withheld' }] }, 0, 1],
   ['RingraftNatsServerBroken', { nats: { ...nats, brokenServers: [{ server: 's"2', state: 'slow' }] } }, 0.15, 0.25],
   ['RingraftNatsRouteBroken', { nats: { ...nats, brokenRoutes: [{ from: 's1', to: 's2' }] } }, 0.15, 0.25],
   ['RingraftNatsRouteBroken', { nats, reception: cutOff }, 0.15, 0.25],
@@ -56,7 +58,9 @@ t.test('each time-based alert starts firing at its hour', { skip }, async (t) =>
   const firing = 'count by (alertname) (ALERTS{alertstate="firing", alertname=~"NAME"})';
   for (const [alert, fields, silentHour, firingHour] of cases) {
     const text = await metricsText([aNode('n1', [], fields), aNode('n2', [], fields)]);
-    const series = [...text.matchAll(/^(ringraft_\w*(?:expiry|backup|stray|credential|nats)\w*\{.*\}) (\S+)$/gm)];
+    const series = [
+      ...text.matchAll(/^(ringraft_\w*(?:expiry|backup|stray|subject|credential|nats)\w*\{.*\}) (\S+)$/gm),
+    ];
     const expr = `${firing.replace('NAME', alert.includes('Backup') ? '.*Backup.*' : alert)} > bool 0`;
     const rulesTest = {
       rule_files: [join(packageRoot(), 'scripts', 'deploy', 'prometheus', 'alerts.yml')],

@@ -296,7 +296,10 @@ test('only nodes receive requests, and only nodes send responses, announcements 
       ...[announcementRoot(subjectPrefix), '_INBOX.app.other'].map((root) => [root, ...tail].join('.')),
     ];
     const node = nodePermissions(roots);
-    t.true(requests.every((subject) => isAllowed(node.subscribe, subject) && !isAllowed(node.publish, subject)));
+    t.true(requests.every((subject) => isAllowed(node.subscribe, subject)));
+    // A node may only ask who else serves its subjects.
+    const queries = ['$SRV.INFO.ringraft', `$JS.${roots.jetstreamDomain}.API.INFO`];
+    t.true(requests.every((subject) => queries.includes(subject) || !isAllowed(node.publish, subject)));
     t.true(ofNodes.every((subject) => isAllowed(node.publish, subject)));
     for (const user of [adminPermissions(roots), applicationPermissions({ name: 'x', grants }, roots)]) {
       t.deepEqual(

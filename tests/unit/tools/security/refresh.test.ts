@@ -233,7 +233,7 @@ test('a JetStream domain that was configured later gets its permissions', async 
   const path = join(directory, 'cluster.config.json');
   writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), jetstreamDomain: 'd' }));
   const added = addedTo(refreshSecureDirectory(directory));
-  t.deepEqual(added.node, ['$JS.d.API.>']);
+  t.deepEqual(added.node, ['$JS.d.API.INFO', '$JS.d.API.>']);
   t.true(added['app-web']?.includes('$JS.d.API.$KV.carts.web.>'));
   t.deepEqual(addedTo(refreshSecureDirectory(directory)), {});
   writeFileSync(path, 'no JSON');

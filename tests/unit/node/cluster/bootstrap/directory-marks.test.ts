@@ -25,6 +25,7 @@ async function begin(origin: NodeOrigin, highestLevel: number, saved?: ClusterMa
     firstStartStage: async () => (saved === undefined ? 'none' : 'done'),
     savedMap: async () => (saved === undefined ? undefined : encodeSavedMap(saved)),
     saveMap: async () => void actions.push('saved'),
+    savePublicSubjects: async () => {},
   } as unknown as NodeMetadata;
   const directoryLevel = {
     current: 1,

@@ -1,0 +1,86 @@
+/**
+ * How a request of the NATS API names its cluster, and how service discovery shows which cluster serves a prefix
+ * (docs/internals/cluster.md, "Two clusters on one prefix"). A cluster is named by its name and not by its id, so that a
+ * client goes on with a cluster that has replaced its own.
+ */
+import { atMostOnceHeader, passRequestPayload } from './named-requests.js';
+import { errorHeaders } from './public-api.js';
+
+export const discoverySubject = '$SRV.INFO.ringraft';
+
+/**
+ * In a request, the cluster that may execute it. Nodes before release 0.6 ignore it. In a response, the cluster that has
+ * refused a request for another.
+ */
+export const clusterHeader = 'Ringraft-Cluster';
+
+/**
+ * Appended to a node's name in `Kv-Node`, or as the whole value of `Kv-Once`, this names the cluster in a way that keeps
+ * older nodes from executing the request: they have no such name, and refuse such a pass.
+ */
+export const clusterSuffixOf = (cluster: string): string => `@${cluster}`;
+
+/** Released nodes give this refusal no field of its own. */
+const invalidPassPattern = new RegExp(`^BAD_REQUEST: (?:unknown )?header "?${atMostOnceHeader}`);
+
+/** Whether a node before release 0.6 has refused a request that names its cluster in `Kv-Once`. */
+export const isOldReleaseRefusal = (headerOf: (name: string) => string | undefined): boolean =>
+  invalidPassPattern.test(headerOf(errorHeaders.error) ?? '');
+
+const clusterQueryPrefix = 'cluster ';
+export const censusQueryPrefix = 'census ';
+
+/** The payload of a client's discovery. Nodes that withhold their subjects respond only if it has their cluster's name. */
+export const clusterQueryOf = (cluster = ''): string => clusterQueryPrefix + cluster;
+
+export type DiscoveryQuery =
+  | { readonly type: 'plain' | 'pass' | 'census' }
+  | { readonly type: 'cluster'; readonly cluster: string };
+
+export function parseDiscoveryQuery(payload: Buffer): DiscoveryQuery {
+  const text = payload.toString();
+  if (text === passRequestPayload) return { type: 'pass' };
+  if (text.startsWith(censusQueryPrefix)) return { type: 'census' };
+  if (text.startsWith(clusterQueryPrefix)) return { type: 'cluster', cluster: text.slice(clusterQueryPrefix.length) };
+  return { type: 'plain' };
+}
+
+export type DiscoveredNode = {
+  readonly cluster: string;
+  /** Distinguishes clusters of the same name. Nodes before release 0.6 do not report it. */
+  readonly clusterId?: string | undefined;
+  readonly node: string;
+  /** The first token of the public subjects. */
+  readonly prefix: string;
+  /** Whether the node understands requests that name a cluster. Only the response to `clusterQueryOf` says so. */
+  readonly checksCluster: boolean;
+  /** The cluster to which the node leaves the prefix. */
+  readonly withheldFor?: string;
+};
+
+type ServiceInfo = {
+  readonly metadata?: { readonly cluster?: unknown; readonly clusterId?: unknown; readonly node?: unknown };
+  readonly endpoints?: readonly { readonly name?: unknown; readonly subject?: unknown }[];
+  readonly checksCluster?: unknown;
+  readonly withheldFor?: unknown;
+};
+
+/** Returns undefined for anything but a node's response on `discoverySubject`. */
+export function parseDiscoveredNode(text: string): DiscoveredNode | undefined {
+  try {
+    const { metadata, endpoints = [], checksCluster, withheldFor } = JSON.parse(text) as ServiceInfo;
+    const cluster = metadata?.cluster;
+    const getSubject = endpoints.find(({ name }) => name === 'get')?.subject;
+    if (typeof cluster !== 'string' || typeof getSubject !== 'string') return undefined;
+    return {
+      cluster,
+      ...(typeof metadata?.clusterId === 'string' && { clusterId: metadata.clusterId }),
+      node: String(metadata?.node),
+      prefix: getSubject.slice(0, getSubject.indexOf('.')),
+      checksCluster: checksCluster === true,
+      ...(typeof withheldFor === 'string' && { withheldFor }),
+    };
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,159 @@
+/**
+ * Goal: two clusters on one prefix or JetStream domain never answer for each other in silence.
+ * Method: real clusters with the same node names share one NATS account, and start and stop in turn.
+ */
+import { connect as connectToNats, type NatsConnection } from 'nats';
+import t, { type Test } from '#tap';
+import { connect } from '../../../src/index.js';
+import { metricsText } from '../../../src/protocol/metrics/index.js';
+import { nodePermissions } from '../../../src/tools/security/permissions.js';
+import { readyCluster, type TestCluster, type TestClusterOptions } from '../../support/cluster.js';
+import {
+  checkCalls,
+  checkKvm,
+  checkWatches,
+  keysIn,
+  natsConfigWith,
+  openStore,
+  startNodes,
+  stopNodes,
+  untilStatusSays,
+  userEntry,
+} from '../../support/real-cluster/two-clusters.js';
+import { until } from '../../support/until.js';
+
+const small = { nodes: 1, shards: 1, inProcess: true } as const;
+
+async function startNamed(t: Test, options: TestClusterOptions): Promise<TestCluster> {
+  const cluster = await readyCluster(t, { ...small, ...options });
+  await (await cluster.client()).put('default', 'owner', cluster.name);
+  return cluster;
+}
+
+/** The different responses to many equal requests. */
+async function responsesTo(connection: NatsConnection, subject: string): Promise<string[]> {
+  const requests = Array.from({ length: 100 }, () => connection.request(subject, '', { timeout: 60_000 }));
+  return [...new Set((await Promise.all(requests)).map((response) => response.string()))].sort();
+}
+
+t.test('two clusters on one prefix', async (t) => {
+  const live = await startNamed(t, { name: 'live', nodes: 3, natsConfig: natsConfigWith() });
+  const application = await openStore(t, live, 'application');
+  const rehearsal = await startNamed(t, { name: 'rehearsal', sharedNats: live.nats });
+  const owners = () => responsesTo(application.connection, 'kv.get.default.owner');
+
+  await t.test('the second leaves the prefix to the first, also after a restart, and says why', async (t) => {
+    t.strictSame(await owners(), ['live']);
+    await stopNodes(rehearsal);
+    await startNodes(rehearsal);
+    t.strictSame(await owners(), ['live']);
+    const reason = 'this cluster does not serve kv.>, because cluster live does';
+    await rehearsal.untilLogged('n1', reason);
+    t.equal(await untilStatusSays(rehearsal, reason), 1);
+    await untilStatusSays(live, 'cluster rehearsal waits for kv.>');
+    await until('the first is healthy', async () => (await live.kvctl(['status', '--check'])).code === 0);
+  });
+
+  await t.test('the second works for direct clients, and refuses an application by name', async (t) => {
+    const administrator = await openStore(t, rehearsal, 'administrator');
+    await checkCalls(t, administrator, rehearsal, live, 'direct');
+    await checkWatches(t, administrator, rehearsal);
+    const { connection } = application;
+    const inboxPrefix = '_INBOX.app.shop';
+    await until('the application is told why', () =>
+      connect({ connection, inboxPrefix, cluster: 'rehearsal', timeout: 500 }).then(
+        () => t.fail('the application has connected'),
+        ({ message }) => message.includes('because cluster live does'),
+      ),
+    );
+    const unnamed = await connect({ connection, inboxPrefix, timeout: 60_000 });
+    t.equal(String((await unnamed.bucket('default').get('owner'))?.value), 'live');
+  });
+
+  await t.test('the second begins once the first is gone, and refuses the clients of the first', async (t) => {
+    await stopNodes(live);
+    await rehearsal.untilLogged('n1', 'beginning to serve');
+    await until('plain requests reach the second', async () => `${await owners()}` === 'rehearsal');
+    await until('a write is refused', () =>
+      application.store
+        .bucket('default')
+        .put('lost', 'v', { timeout: 500 })
+        .then(
+          () => t.fail('the write has succeeded'),
+          ({ code, happened, message }) =>
+            code === 'UNREACHABLE' && happened === 'no' && message.includes('cluster rehearsal responds'),
+        ),
+    );
+    t.strictSame(await keysIn(rehearsal, 'lost'), []);
+  });
+
+  await t.test('when the first returns, both go on, and each names the other', async (t) => {
+    await startNodes(live);
+    await until('both respond', async () => `${await owners()}` === 'live,rehearsal');
+    for (const [own, other] of [
+      [live, rehearsal],
+      [rehearsal, live],
+    ] as const) {
+      const problem = `cluster ${other.name} also serves kv.>`;
+      t.equal(await untilStatusSays(own, problem), 1);
+      await own.untilLogged('n1', problem);
+      const status = await (await own.client()).nodeStatus('n1');
+      t.match(
+        await metricsText([status]),
+        new RegExp(`ringraft_subject_conflict{.*other_cluster="${other.name}",subjects="kv.>",state="shared".*} 1`),
+      );
+    }
+  });
+
+  await t.test('clients stay with their cluster', async (t) => {
+    await checkCalls(t, application, live, rehearsal, 'first');
+    await checkWatches(t, application, live);
+    await checkKvm(t, application, live, rehearsal);
+    const second = await openStore(t, rehearsal, 'application');
+    await checkCalls(t, second, rehearsal, live, 'second');
+    await checkWatches(t, second, rehearsal);
+    await checkWatches(t, await openStore(t, rehearsal, 'administrator'), rehearsal);
+    const lock = await second.store.bucket('default').lock('job');
+    const nextLock = second.store.bucket('default').lock('job');
+    t.not((await keysIn(rehearsal, '{job}')).length, 0);
+    t.strictSame(await keysIn(live, '{job}'), []);
+    await lock.release();
+    await (await nextLock).release();
+  });
+});
+
+t.test('a JetStream domain is withheld apart from the prefix', async (t) => {
+  const live = await startNamed(t, { name: 'live', settings: { jetstreamDomain: 'shop' } });
+  const sharedNats = live.nats;
+  const sameDomain = { subjectPrefix: 'second', jetstreamDomain: 'shop' };
+  const second = await startNamed(t, { name: 'second', sharedNats, settings: sameDomain });
+  await startNamed(t, { name: 'third', sharedNats, settings: { jetstreamDomain: 'own' } });
+  const connection = await connectToNats({ servers: sharedNats.url });
+  t.teardown(() => connection.close());
+  const ownersIn = (domain: string) =>
+    responsesTo(connection, `$JS.${domain}.API.DIRECT.GET.KV_default.$KV.default.owner`);
+  t.strictSame(await ownersIn('shop'), ['live']);
+  t.strictSame(await ownersIn('own'), ['third']);
+  t.strictSame(await responsesTo(connection, 'second.get.default.owner'), ['second']);
+  t.equal(await untilStatusSays(second, 'does not serve $JS.shop.API.>, because cluster live does'), 1);
+});
+
+t.test('nodes find each other with logins that may not ask by service discovery', async (t) => {
+  const users = ['live', 'second'].map((cluster) => {
+    const { publish, subscribe } = nodePermissions({ cluster, subjectPrefix: 'kv' });
+    return userEntry(cluster, { publish: publish.filter((subject) => !subject.startsWith('$SRV')), subscribe });
+  });
+  const start = async (name: string, options: TestClusterOptions): Promise<TestCluster> => {
+    const settings: TestClusterOptions['settings'] = ({ url }) => ({
+      nats: { servers: [url.replace('//', `//${name}:secret@`)], inboxPrefix: '_INBOX.node' },
+    });
+    return startNamed(t, { name, settings, ...options });
+  };
+  const live = await start('live', { natsConfig: natsConfigWith(...users) });
+  const second = await start('second', { sharedNats: live.nats });
+  const { connection } = await openStore(t, live, 'application');
+  t.strictSame(await responsesTo(connection, 'kv.get.default.owner'), ['live']);
+  await second.untilLogged('n1', 'because cluster live does');
+  await live.untilLogged('n1', 'cluster second waits for kv.>');
+  t.notMatch(live.logOf('n1'), /"level":"error"/);
+});

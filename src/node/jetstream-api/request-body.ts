@@ -46,7 +46,7 @@ function splitObjects(text: string): readonly string[] {
 }
 
 /** Whether the body has only `null` or whitespace. */
-export const isBlank = (text: string): boolean => text.replaceAll('null', '').trim() === '';
+const isBlank = (text: string): boolean => text.replaceAll('null', '').trim() === '';
 
 /** Returns undefined unless the body is empty or consists of objects. */
 export function parseRequestBody(text: string): RequestBody | undefined {

@@ -69,8 +69,9 @@ async function main(targets: readonly string[], allowsSkips: boolean): Promise<n
     print([allowsSkips ? '\nSkipped:' : '\nThese skipped tests fail the run:', ...skips].join('\n'));
   const [seconds, cpuSeconds] = [performance.now() - startedMs, total('cpuMs')].map((ms) => Math.round(ms / 1000));
   print(`\nTests took ${seconds} s, and ${cpuSeconds} s of CPU time, with TEST_SEED=${testSeed}.`);
-  const notes = notesOf(total('expectedFailures'), skips.length);
-  print([`${total('passed')} passed`, `${total('failed')} failed`, ...notes].join(', '));
+  if (total('expectedFailures') > 0)
+    print(`Tests of open faults that failed as expected: ${total('expectedFailures')}.`);
+  print([`${total('passed')} passed`, `${total('failed')} failed`, ...notesOf(0, skips.length)].join(', '));
   const hasRunTests = total('passed') + total('expectedFailures') > 0;
   return total('failed') === 0 && hasRunTests && (allowsSkips || skips.length === 0) ? 0 : 1;
 }

@@ -68,10 +68,10 @@ export type PreparedRequest = {
 );
 
 /**
- * Returns the request's bucket as the node's map has it, without waiting. `majority` is the number of replicas that have a
- * committed write, in the shard with the fewest.
+ * Returns the request's bucket as the node's map has it, without waiting. `majority` counts the replicas that have a
+ * committed write, in the shard with the fewest. It goes through all shards, so only a request that needs it calls it.
  */
-export type FindBucket = () => (MapBucket & { readonly majority: number }) | undefined;
+export type FindBucket = () => (MapBucket & { readonly majority: () => number }) | undefined;
 
 export type ApiEndpoint = {
   readonly name: string;

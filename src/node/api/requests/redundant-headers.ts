@@ -12,7 +12,7 @@ import {
   requestOptions,
 } from '../../../protocol/operations/index.js';
 import type { BusHeaders } from '../../../protocol/transport/index.js';
-import { atMostOnceHeader, nodeHeader, requestHeaders } from '../../../protocol/wire/index.js';
+import { requestHeaders } from '../../../protocol/wire/index.js';
 import type { ApiEndpoint, FindBucket } from '../endpoint.js';
 import { integerIn, type RequestFieldReader } from './fields.js';
 
@@ -83,14 +83,14 @@ function isMetByMajority({ operation, findBucket }: RequestParts, field: string,
   // A transaction may name several buckets, and all of them have leaders.
   const hasLeaders = bucket === undefined ? operation.name === 'txn' : bucket.merging === undefined;
   if (field === 'strict') return hasLeaders && (text === 'true' || text === 'false');
-  return hasLeaders && integerIn(text) <= (bucket?.majority ?? 1);
+  return hasLeaders && integerIn(text) <= (bucket?.majority() ?? 1);
 }
 
 /** Whether the header asks for nothing, or for what the operation gives anyway. The parser does not get to see it. */
 export function isRedundantHeader(request: RequestParts, header: string, text: string): boolean {
   const { name, isRead } = request.operation;
   const field = fieldsByHeader.get(header);
-  if (field === undefined) return isRead || text === '' || header === nodeHeader || header === atMostOnceHeader;
+  if (field === undefined) return isRead || text === '';
   if (text === '') return !boundFields.includes(field);
   if ((text === '0' && fieldsWithoutZero.has(field)) || (isRead && fieldsIgnoredByReads.has(field))) return true;
   if (readOptionFields.has(field)) return isReadOptionRedundant(request, field, text);
@@ -113,8 +113,10 @@ export function isRedundantHeader(request: RequestParts, header: string, text: s
   }
 }
 
-/** The words in which a program would state a condition, a lifetime or a request id. The longer ones may be misspelt. */
-const shortOptionWords = new Set('if unless only when match etag cas nx xx rev seq ttl lease operation'.split(' '));
+/** The words in which a program would state a condition, a lifetime, a request id or a pass. The longer ones may be misspelt. */
+const shortOptionWords = new Set(
+  'if unless only when match etag cas nx xx rev seq ttl lease once operation'.split(' '),
+);
 const longOptionWords =
   'expect expected revision absent exists condition previous overwrite expire expiration idempotency'.split(' ');
 /** The options of writes, in lower case and without hyphens, as they are called in headers, fields and clients. */

@@ -57,11 +57,14 @@ function prefixOf(endpoint: ApiEndpoint, { bucket, key }: SubjectTarget, { subje
   return bucket === scopeSeparator ? Buffer.from(key) : prefixInSubject(key, subject);
 }
 
+function smallestMajorityOf({ shards }: ClusterMap): number {
+  const voterCount = lowest(shards.map(({ replicas, adding = 0 }) => replicas.length - adding));
+  return Math.floor(voterCount / 2) + 1;
+}
+
 export function findBucketIn(map: ClusterMap | undefined, name: string): ReturnType<FindBucket> {
   const bucket = map && findLiveBucket(map.buckets, name);
-  if (map === undefined || bucket === undefined) return undefined;
-  const voterCount = lowest(map.shards.map(({ replicas, adding = 0 }) => replicas.length - adding));
-  return { ...bucket, majority: Math.floor(voterCount / 2) + 1 };
+  return map && bucket && { majority: () => smallestMajorityOf(map), ...bucket };
 }
 
 /** No field that admission reads depends on the bucket. */

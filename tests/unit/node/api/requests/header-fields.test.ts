@@ -5,6 +5,7 @@
  */
 import test from '#ava';
 import { type BucketId, newestFeatureLevel } from '../../../../../src/base/index.js';
+import { findBucketIn } from '../../../../../src/node/api/requests/request.js';
 import type { WatchQuery } from '../../../../../src/node/watch/index.js';
 import { headersByField } from '../../../../../src/protocol/operations/index.js';
 import {
@@ -217,6 +218,7 @@ test('beside a body, no header hides a condition', async (t) => {
     ...[...misspelt, ...invented, 'Leese', 'Context', 'Lt'].map((name) => ['put', put, `Kv-${name}`, '0'] as const),
     ['put', put, 'kv-expected-revision', '0'],
     ['put', put, 'Kv-Overwrite', 'false'],
+    ['incr', { key: 'n' }, 'kv-once', 'n1/a/1 _INBOX.a'],
     ['put', put, 'Kv-Sesion', `${'a'.repeat(22)} 1 1`],
     ['put', put, 'Kv-Write-Quorum', '3'],
     ['put', { ...put, expectedRevision: 3 }, 'Kv-Expected-Revision', '0'],
@@ -229,6 +231,12 @@ test('beside a body, no header hides a condition', async (t) => {
   for (const [op, body, header, text] of rows)
     t.like(errorOf(await request(`kv.${op}.default`, body, { [header]: text })), refused, `${op} ${header}`);
   t.deepEqual(cluster.batches, []);
+});
+
+test("finding a request's bucket does not go through the shards", async (t) => {
+  const { map } = (await startAtNewestLevel()).cluster;
+  const unreadableShards = { get: () => t.fail('the shards were read') };
+  t.like(findBucketIn(Object.defineProperty({ ...map }, 'shards', unreadableShards), 'sessions'), { ttlMs: 1000 });
 });
 
 test('a leaderless bucket accepts a flag that is false, and refuses one that is true', async (t) => {

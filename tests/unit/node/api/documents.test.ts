@@ -76,7 +76,8 @@ test('docs/api.md links to the schema itself, which the package ships', (t) => {
 });
 
 test('docs/internals/protocol.md names only messages, fields and constants that the schema has', (t) => {
-  const schema = new Set(read('src', 'protocol', 'proto', 'kv.proto').match(/\w+/g));
+  const schemaText = ['kv.proto', 'raft.proto'].map((file) => read('src', 'protocol', 'proto', file)).join('\n');
+  const schema = new Set(schemaText.match(/\w+/g));
   const names =
     protocol.match(/(?<=`)(?:(?:[A-Z][a-z]+){2,}|[a-z]+(?:_[a-z]+)+|(?:OPERATION|STEP|TRANSACTION)_\w+)(?=`)/g) ?? [];
   const namedElsewhere = ['max_payload', 'allow_responses', 'for_site'];

@@ -3,7 +3,6 @@
  * Method: clusters of one node share a NATS account. This build's clients use each of them.
  */
 import t from '#tap';
-import { supports } from '../../src/base/index.js';
 import { readyCluster, type TestClusterOptions } from '../support/cluster.js';
 import {
   checkCalls,
@@ -17,7 +16,7 @@ import {
 } from '../support/real-cluster/two-clusters.js';
 import { releasedBuild, releases } from './releases.js';
 
-for (const release of releases.filter(({ level }) => supports(level, 'scopedSubjects') && level <= 17)) {
+for (const release of releases.filter(({ version }) => ['0.4', '0.5'].includes(version))) {
   t.test(`beside a cluster of release ${release.version}`, async (t) => {
     const { kvd } = await releasedBuild(release);
     const start = async (options: TestClusterOptions) => {

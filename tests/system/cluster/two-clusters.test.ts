@@ -70,6 +70,12 @@ t.test('two clusters on one prefix', async (t) => {
     t.equal(String((await unnamed.bucket('default').get('owner'))?.value), 'live');
   });
 
+  await t.test('the second mirrors a bucket of the first', async () => {
+    await rehearsal.output('mirror', 'create', 'copy', '--from', live.nats.url, '--source', 'default');
+    const client = await rehearsal.client();
+    await until('the key is mirrored', async () => String((await client.get('copy', 'owner'))?.value) === 'live');
+  });
+
   await t.test('the second begins once the first is gone, and refuses the clients of the first', async (t) => {
     await stopNodes(live);
     await rehearsal.untilLogged('n1', 'beginning to serve');

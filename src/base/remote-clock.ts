@@ -40,21 +40,28 @@ export class RemoteClock implements Clock {
   }
 
   wallMs(): number {
-    void this.synchronize();
-    const [nowMs, wallMs] = [this.local.nowMs(), this.local.wallMs()];
+    const nowMs = this.local.nowMs();
+    const wallMs = this.local.wallMs();
+    void this.synchronizeAt(nowMs, wallMs);
     if (this.reading === undefined) return wallMs;
     const { minOffsetMs, maxOffsetMs } = this.reading;
     return Math.min(Math.max(wallMs, Math.floor(nowMs + minOffsetMs)), Math.ceil(nowMs + maxOffsetMs));
   }
 
-  /** Starts a reading if one is due. Returns a promise, which never rejects, only if `wallMs` may be far off until then. */
+  /**
+   * Starts a reading if one is due. Returns a promise, which never rejects, only if `wallMs` may be far off until then.
+   * After a failure it returns none, because the next reading is likely to time out too.
+   */
   synchronize(): Promise<void> | undefined {
-    const nowMs = this.local.nowMs();
+    return this.synchronizeAt(this.local.nowMs(), this.local.wallMs());
+  }
+
+  private synchronizeAt(nowMs: number, wallMs: number): Promise<void> | undefined {
     const { reading } = this;
-    const isReliable =
-      reading !== undefined && Math.abs(this.local.wallMs() - nowMs - reading.localOffsetMs) <= maxLocalShiftMs;
-    if (nowMs >= this.nextReadingMs || !(isReliable || this.hasFailed)) this.pendingReading ??= this.read();
-    return isReliable ? undefined : this.pendingReading;
+    const isReliable = reading !== undefined && Math.abs(wallMs - nowMs - reading.localOffsetMs) <= maxLocalShiftMs;
+    const isUrgent = !isReliable && !this.hasFailed;
+    if (isUrgent || nowMs >= this.nextReadingMs) this.pendingReading ??= this.read();
+    return isUrgent ? this.pendingReading : undefined;
   }
 
   private async read(): Promise<void> {

@@ -41,7 +41,7 @@ class LazyReplicaEntry<Value, Key> {
   private entry: CopiedEntry<Value, Key> | undefined;
   private change: WatchedChange | undefined;
   readonly revision: number;
-  private readonly expiresAtMs: number;
+  readonly expiresAtMs: number;
 
   constructor(change: WatchedChange) {
     this.revision = change.revision;
@@ -259,8 +259,9 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   get size(): number {
     const entries = this.loadedEntries;
     if (!this.hasExpiringKeys) return entries.size;
+    const wallMs = this.clusterClock.wallMs();
     let size = 0;
-    for (const lazyEntry of entries.values()) if (!lazyEntry.isExpiredBy(this.clusterClock)) size++;
+    for (const { expiresAtMs } of entries.values()) if (expiresAtMs === 0 || expiresAtMs > wallMs) size++;
     return size;
   }
 

@@ -81,6 +81,8 @@ export class WatchClient {
   ): Promise<SourceDescription | undefined> {
     checkBucketName(bucket);
     const apiCall = new DescribeCall(await this.prefix(), bucket, key);
+    // Each denial is an error in the log of the NATS server, and can stop this client from addressing nodes.
+    if (this.forms.isKeyRestricted(bucket)) apiCall.tryOtherForm();
     const abortController = new AbortController();
     const onAbort = (): void => abortController.abort(signal.reason);
     const onTimeout = (): void =>

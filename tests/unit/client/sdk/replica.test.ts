@@ -177,12 +177,43 @@ test('a replica asks for the time only if a key has a TTL, then once a minute, a
   t.is(replica.get('a')?.value, '2');
   node.sendsDescriptions = true;
   await clock.until(replica.fresh());
+  await clock.advance(10_000);
   node.descriptionCount = 0;
   for (let second = 0; second < 90; second++) {
     t.true(replica.has('b'));
     await clock.advance(1000);
   }
   t.is(node.descriptionCount, 1);
+});
+
+test('changes do not wait for the time again once a request for it has failed', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  start('n1').sendsDescriptions = false;
+  keys.put('a', '0', wallStartMs + 300_000);
+  const replica = bucket.replica();
+  await clock.until(replica.ready);
+  for (let second = 1; second <= 20; second++) {
+    keys.put('a', String(second), wallStartMs + 300_000);
+    await clock.advance(1000);
+    t.is(replica.get('a')?.value, String(second));
+  }
+});
+
+test('a login that is limited to some keys asks for the time in the form that its watch may use', async (t) => {
+  const { clock, bus, bucket, watcher } = watchedBucket();
+  const bucketSubject = 'kv.watch.default';
+  bus.filter = ({ subject }) => {
+    if (subject === bucketSubject) clock.after(1, () => bus.denySubject(subject));
+    return false;
+  };
+  bucket.replica({ prefix: 'web.' });
+  await clock.advance(10);
+  void watcher.createClusterClock({ bucket: 'default', prefix: Buffer.from('web.'), isExact: false }).synchronize();
+  await clock.advance(10);
+  t.deepEqual(
+    bus.published.map(({ subject }) => subject),
+    [bucketSubject, 'kv.watch.default.web.>', 'kv.watch.default.web.>'],
+  );
 });
 
 test('after a rollback onChange reports a key that has another value under the same revision', async (t) => {

@@ -17,8 +17,9 @@ export const originOf = (object: object): Origin | undefined => (object as { [or
 
 const describeCluster = ({ name, id }: ClusterIdentity): string => (id === undefined ? name : `${name} (id ${id})`);
 
-/** Throws BAD_REQUEST if the two clusters are known to differ. `subject` names the object, as in "bucket orders". */
+/** Throws an error with `code` if the two clusters are known to differ. `subject` names the object, as in "bucket orders". */
 export function refuseOtherCluster(
+  code: RingraftError['code'],
   subject: string,
   cluster: ClusterIdentity | undefined,
   ownCluster: ClusterIdentity | undefined,
@@ -28,5 +29,5 @@ export function refuseOtherCluster(
   const hasOtherId = cluster.id !== undefined && ownCluster.id !== undefined && cluster.id !== ownCluster.id;
   if (cluster.name === ownCluster.name && !hasOtherId) return;
   const message = `${subject} belongs to another cluster, ${describeCluster(cluster)}, but this store is connected to ${describeCluster(ownCluster)}. Get it from this store`;
-  throw new RingraftError('BAD_REQUEST', message, { fields });
+  throw new RingraftError(code, message, { fields });
 }

@@ -164,15 +164,18 @@ export class Bucket<Read, Write = Read, Key = string> {
     }
   }
 
-  /** Another bucket or cluster may have a lease with the same name and revision, which the key would be attached to. */
+  /**
+   * Another bucket or cluster may have a lease with the same name and revision, which the key would be attached to.
+   * The code is the one with which a node refuses a lease that the bucket does not have.
+   */
   private refuseForeignLease(lease: Lease): void {
     const origin = originOf(lease);
     if (origin === undefined) return;
     const fields = { option: 'lease' };
-    refuseOtherCluster(`lease ${lease.name}`, origin.cluster, this.deps.clusterIdentity?.(), fields);
+    refuseOtherCluster('LEASE_OVER', `lease ${lease.name}`, origin.cluster, this.deps.clusterIdentity?.(), fields);
     if (origin.bucket === this.name) return;
-    const message = `lease ${lease.name} belongs to bucket ${origin.bucket}, and cannot hold a key of bucket ${this.name}. Create a lease in that bucket`;
-    throw new RingraftError('BAD_REQUEST', message, { fields });
+    const message = `lease ${lease.name} belongs to bucket ${origin.bucket}, and cannot hold a key of bucket ${this.name}. Create the lease in bucket ${this.name}`;
+    throw new RingraftError('LEASE_OVER', message, { fields });
   }
 
   /**

@@ -150,8 +150,8 @@ export class Store {
 
   /**
    * Runs a function as one optimistic transaction over any buckets of this cluster. Its writes commit atomically if
-   * nothing that it read has changed. On a conflict the function runs again until the timeout, so it must have no side effects outside
-   * the transaction.
+   * nothing that it read has changed. On a conflict the function runs again until the timeout, so it must have no side
+   * effects outside the transaction.
    *
    * With a `requestId` it commits once, and a repeated call returns the first result, provided that the function begins
    * with the same key.

@@ -190,7 +190,9 @@ export class Transacting {
       throw new RingraftError('BAD_REQUEST', message);
     }
     const { name } = coding;
-    refuseOtherCluster(`bucket ${name}`, originOf(coding)?.cluster, this.clusterIdentity, { bucket: name });
+    refuseOtherCluster('BAD_REQUEST', `bucket ${name}`, originOf(coding)?.cluster, this.clusterIdentity, {
+      bucket: name,
+    });
     return coding;
   }
 }

@@ -43,15 +43,17 @@ t.test('a write refuses a lease of another cluster or bucket, and takes one of a
     const foreign = await accountsOf(other).lease(name, { ttl: '1h' });
     const accounts = accountsOf(store);
     const key = `${name}/key`;
-    const expected = { ...refusal, fields: { option: 'lease' } };
+    const expected = { ...refusal, code: 'LEASE_OVER', fields: { option: 'lease' } };
     await t.rejects(accounts.put(key, 1, { lease: foreign }), expected, label);
     await t.rejects(accounts.create(key, 1, { lease: foreign }), expected, label);
     await t.rejects(accounts.putMany([[key, 1]], { lease: foreign }), expected, label);
     const ofOtherBucket = { ...expected, message: /belongs to bucket accounts/ };
     await t.rejects(store.bucket('other').put(key, '1', { lease: own }), ofOtherBucket, label);
+    const withoutOrigin = { name, revision: own.revision };
+    await t.rejects(store.bucket('other').put(key, '1', { lease: withoutOrigin }), { code: expected.code }, label);
     t.equal(await accounts.get(key), undefined);
     await accounts.put(key, 1, { lease: own });
-    await accounts.put(key, 2, { lease: { name, revision: own.revision } });
+    await accounts.put(key, 2, { lease: withoutOrigin });
     await Promise.all([own.release(), foreign.release()]);
     t.equal(await accounts.get(key), undefined);
   }

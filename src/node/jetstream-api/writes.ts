@@ -1,6 +1,6 @@
 /** Writes from JetStream clients, which publish to the subject of a key. */
 
-import { emptyBytes, withUnknownOutcome } from '../../base/index.js';
+import { emptyBytes, RingraftError, withUnknownOutcome } from '../../base/index.js';
 import { writeOperation } from '../../client/core/index.js';
 import {
   orderedCallsOf,
@@ -61,7 +61,7 @@ export async function handleWrite(
   message: BusMessage & { readonly arrival?: Arrival | undefined },
 ): Promise<PublishAck | JetStreamRefusal> {
   const name = firstToken(bucketAndKey);
-  const request = parsePublish(deps, name, bucketAndKey.slice(name.length + 1), message);
+  const request = parsePublish(name, bucketAndKey.slice(name.length + 1), message);
   if ('error' in request) return refusedAck(bucketAndKey, request);
   const { arrival } = message;
   let writtenBucket: MapBucket | undefined;
@@ -71,32 +71,40 @@ export async function handleWrite(
   };
   const seq = await (arrival === undefined
     ? withBucket(deps.client, name, async (bucket) => refusalFor(bucket) ?? writeUnstamped(deps, bucket, request))
-    : deps.writeSequencer.write(
-        name,
-        request.key,
-        arrival,
-        (bucket) => refusalFor(bucket) ?? planOf(deps, bucket, request),
-      ));
+    : deps.writeSequencer.write(name, request.key, arrival, (bucket) => {
+        const plan = refusalFor(bucket) ?? planOf(deps, bucket, request);
+        const check = existenceCheckOf(deps, bucket, request);
+        return check === undefined || 'error' in plan ? plan : { ...plan, check };
+      }));
   if (typeof seq !== 'number') return refusedAck(bucketAndKey, seq);
   if (request.isRollup) await trimOlderVersions(deps, writtenBucket as MapBucket, request.key, seq);
   return { stream: streamNameOf(name), seq, domain: deps.domain };
 }
 
-function parsePublish(
-  { deliveryServers }: WriteDeps,
-  bucket: string,
-  key: string,
-  message: BusMessage,
-): WriteRequest | JetStreamRefusal {
+function parsePublish(bucket: string, key: string, message: BusMessage): WriteRequest | JetStreamRefusal {
   if (message.hasBadHeaders === true) return badRequest('the headers are malformed, or too long');
   const keyProblem = key === '' ? 'an empty token' : validateSubjectSuffix(key);
   if (keyProblem !== undefined) return badRequest(`a key with ${keyProblem} cannot be part of a subject`);
   if (message.replyTo?.endsWith(fastBatchSuffix)) return batchPublishDisabled;
-  const request = parseWriteRequest(bucket, key, message.payload, message.headers ?? {});
-  // Such a key may exist, and can still be removed.
-  if ('error' in request || typeof request.valueOrMark === 'number') return request;
-  const reason = deliveryServers && undeliverableReason(key, deliveryServers);
-  return reason === undefined ? request : badRequest(`keys and watch could not deliver a key with ${reason}`);
+  return parseWriteRequest(bucket, key, message.payload, message.headers ?? {});
+}
+
+/** A put may not create a key that no consumer could deliver, but may update one. Undefined for any other write. */
+function existenceCheckOf(
+  { client, deliveryServers }: WriteDeps,
+  bucket: MapBucket,
+  { key, valueOrMark }: WriteRequest,
+): WritePlan['check'] {
+  if (deliveryServers === undefined || typeof valueOrMark === 'number') return undefined;
+  const reason = undeliverableReason(key, deliveryServers);
+  if (reason === undefined) return undefined;
+  return async () => {
+    if (await client.exists(bucket.name, key, { consistency: 'linearizable' })) return undefined;
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `keys and watch could not deliver a key with ${reason}: choose another key, or create it through the NATS API`,
+    );
+  };
 }
 
 /** Removes the key's versions before the one that was just written. Later writes are not affected, so it needs no stamp. */
@@ -134,7 +142,9 @@ const withPurgeAwareError = <T>(purgedCount: number, markerWrite: Promise<T>): P
     : markerWrite.catch((error) => Promise.reject(withUnknownOutcome(error, 'the matching keys were purged')));
 
 /** While every node receives, the writes that reach one node keep their order unless one must wait or be retried. */
-async function writeUnstamped(deps: JetStreamWriteDeps, bucket: MapBucket, request: WriteRequest): Promise<number> {
+async function writeUnstamped(deps: WriteDeps, bucket: MapBucket, request: WriteRequest): Promise<number> {
+  const check = existenceCheckOf(deps, bucket, request);
+  if (check !== undefined) await check();
   const { client } = deps;
   const { key, valueOrMark, isPurge } = request;
   const options = writeOptionsFor(bucket, request);

@@ -97,11 +97,11 @@ export class NatsBus implements Bus {
     return [...this.lanes.values()].some(({ connection }) => /^2\.\d\./.test(connection?.info?.version ?? ''));
   }
 
-  /** nats-server has done so before 2.12.9. While no lane is connected, the last answer stays. */
+  /** nats-server does so before 2.10.28, and in 2.11 before 2.11.2. While no lane is connected, the last answer stays. */
   get cutsSubjectsAtSign(): boolean {
     const versions = [...this.lanes.values()].flatMap(({ connection }) => connection?.info?.version ?? []);
     if (versions.length > 0)
-      this.didCutSubjectsAtSign = versions.some((version) => /^2\.(?:\d\.|1[01]\.|12\.[0-8]\b)/.test(version));
+      this.didCutSubjectsAtSign = versions.some((version) => /^2\.(?:\d|10\.(?:1?\d|2[0-7])|11\.[01])\b/.test(version));
     return this.didCutSubjectsAtSign;
   }
 

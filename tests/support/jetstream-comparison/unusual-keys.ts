@@ -37,11 +37,13 @@ export async function fatesOfUnusualKeys({ url }: ComparedServer): Promise<Recor
 
 /** The result that Ringraft must give through the server's release. */
 export function expectedFates({ version }: ComparedServer): Record<string, string> {
-  const cutsAtSign = version.localeCompare('2.12.9', 'en', { numeric: true }) < 0;
+  const firstVersion = version.startsWith('2.11.') ? '2.11.2' : '2.10.28';
+  const cutsAtSign = version.localeCompare(firstVersion, 'en', { numeric: true }) < 0;
   return {
     ...Object.fromEntries(Object.keys(keys).map((kind) => [kind, 'served'])),
     ...(cutsAtSign && {
-      at: 'keys and watch could not deliver a key with @, which requires nats-server 2.12.9 or newer',
+      // The client turns the text into lower case.
+      at: 'bad_request: keys and watch could not deliver a key with @, which requires nats-server 2.10.28, 2.11.2 or newer: choose another key, or create it through the nats api',
     }),
   };
 }

@@ -9,7 +9,7 @@ import { startRingraft } from '../../support/jetstream-comparison/servers.js';
 
 type Json = ReturnType<typeof JSON.parse>;
 
-const { url } = await startRingraft(t);
+const { url, cluster } = await startRingraft(t);
 const nats = await connect({ servers: url });
 t.teardown(() => nats.close());
 const js = nats.jetstream({ timeout });
@@ -21,10 +21,10 @@ const configure = (verb: string, bucket: string, config: object = {}) =>
 const consume = (name: string, config: object, action = '') =>
   call(`CONSUMER.CREATE.KV_b.${name}`, { action, config: { inactive_threshold: 600e9, ...config } });
 
-async function put(key: string, given: Record<string, string> = {}): Promise<Json> {
+async function put(key: string, given: Record<string, string> = {}, bucket = 'b'): Promise<Json> {
   const headers = makeHeaders();
   for (const [name, value] of Object.entries(given)) headers.set(name, value);
-  return (await nats.request(`$KV.b.${key}`, 'v', { timeout, headers })).json();
+  return (await nats.request(`$KV.${bucket}.${key}`, 'v', { timeout, headers })).json();
 }
 
 /** The first message that arrives at the reply subject, whatever its own subject is. */
@@ -152,6 +152,30 @@ t.test('purgeDeletes does not take a deleted key with a wildcard for a filter', 
   t.same(keys, ['x.1']);
 });
 
-t.test('a key with @ can be deleted through every release of nats-server', async (t) => {
+t.test('a key that no consumer could deliver is not created, but is still updated and deleted', async (t) => {
+  // With the subject for acknowledgements, its message would exceed the 4,096 bytes that Java's client takes for a line.
+  const key = 'k'.repeat(3990);
+  const client = await cluster.client();
+  for (const bucket of ['b', 'default']) {
+    const write = (headers = {}) => put(key, headers, bucket);
+    t.has(await write(), { error: { err_code: 10003 } }, bucket);
+    const { revision } = await client.put(bucket, key, 'from another API');
+    const expecting = (seq: number) => ({ 'Nats-Expected-Last-Subject-Sequence': String(seq) });
+    t.has(await write(expecting(0)), { error: { err_code: 10071 } });
+    const acks = await Promise.all([write(expecting(revision)), write(), write({ 'KV-Operation': 'DEL' }), write()]);
+    t.same(
+      acks.map(({ error }) => error?.err_code),
+      [undefined, undefined, undefined, 10003],
+    );
+    t.match(acks[3].error?.description, /more than 3900 bytes/);
+    t.equal(await client.exists(bucket, key), undefined);
+  }
+});
+
+t.test('a key with @ that exists is updated and deleted through every release of nats-server', async (t) => {
+  const client = await cluster.client();
+  await client.put('b', 'pat@example', 'from another API');
+  t.equal((await put('pat@example')).error, undefined);
+  t.equal((await client.get('b', 'pat@example'))?.value.toString(), 'v');
   t.equal((await put('pat@example', { 'KV-Operation': 'DEL' })).error, undefined);
 });

@@ -22,8 +22,8 @@ export type ConsumerPage = WatchResult & { readonly entries: readonly ConsumerEn
 export const pageBytes = 256 * 1024;
 /** The approximate memory of an entry without its key and value. */
 const entryOverheadBytes = 160;
-/** With the other subjects, this stays below the 64 KiB that nats-server allows the control line of a leaf node by default. */
-const maxDeliverableKeyBytes = 60 * 1024;
+/** With the other subjects, a message's control line stays within 4,096 bytes. Java's client drops its connection for a longer one. */
+const maxDeliverableKeyBytes = 3900;
 
 export const bytesOf = ({ key, value }: ConsumerEntry): number =>
   entryOverheadBytes + key.length + (value?.length ?? 0);
@@ -33,7 +33,8 @@ export const totalBytesOf = (entries: readonly ConsumerEntry[]): number =>
 
 /** What keeps a consumer from delivering a message under the key; undefined if nothing does. */
 export function undeliverableReason(key: string, servers: Pick<Bus, 'cutsSubjectsAtSign'>): string | undefined {
-  if (key.includes('@') && servers.cutsSubjectsAtSign === true) return '@, which requires nats-server 2.12.9 or newer';
+  if (key.includes('@') && servers.cutsSubjectsAtSign === true)
+    return '@, which requires nats-server 2.10.28, 2.11.2 or newer';
   if (Buffer.byteLength(key) > maxDeliverableKeyBytes) return `more than ${maxDeliverableKeyBytes} bytes`;
   return validateSubjectSuffix(key);
 }

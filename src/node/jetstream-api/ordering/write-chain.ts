@@ -22,6 +22,8 @@ export type WritePlan = {
   readonly operation: Operation;
   /** If present, it executes the write, and `operation` only locates it. */
   readonly runSteps?: (submit: SubmitOperation) => Promise<OperationResult>;
+  /** If present, it runs alone and first, and rejects to refuse the write. It cannot be combined with `runSteps`. */
+  readonly check?: () => Promise<undefined>;
 };
 
 export type SequencedWrite = {
@@ -82,12 +84,12 @@ export class WriteChain {
 
   /** Returns false if the write must wait for those in flight. */
   private tryStart(plannedWrite: PlannedWrite): boolean {
-    const { write, operation, runSteps } = plannedWrite;
+    const { write, operation, runSteps, check } = plannedWrite;
     const { fences, deadlineMs } = write;
     const remainingMs = deadlineMs - this.deps.calls.clock.nowMs();
     const arc = fences.arcAt(this.deps.position);
-    if (this.inFlightCount > 0 && (arc === undefined || runSteps !== undefined || !this.canPipelineIn(arc)))
-      return false;
+    const runsAlone = runSteps !== undefined || check !== undefined;
+    if (this.inFlightCount > 0 && (arc === undefined || runsAlone || !this.canPipelineIn(arc))) return false;
     const refusal = remainingMs <= 0 ? queueTimeoutError() : arc && fences.errorIfOvertaken(arc, write.arrivedMs);
     if (refusal !== undefined) {
       write.reject(refusal);
@@ -100,6 +102,7 @@ export class WriteChain {
         plannedWrite,
         fences.ensureFenced(operation.key, deadlineMs).then(() => undefined),
       );
+    else if (check !== undefined) void this.trackAttempt({ write, operation }, check());
     else if (runSteps !== undefined)
       void this.trackAttempt(
         plannedWrite,

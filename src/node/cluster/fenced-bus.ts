@@ -6,7 +6,8 @@
  * 1. The node listens on the scoped subjects as soon as it knows the id.
  * 2. It sends on them only once all nodes listen there. Its map says so, or a peer's scoped message proves it.
  * 3. Soon after that it leaves the plain subjects, except for those that clients use. It never goes back.
- * 4. Every message on a scoped subject passes the `StartFence`, except for Raft envelopes, which confirm the starts.
+ * 4. Every message on a scoped subject passes the `StartFence`, except for Raft envelopes, which confirm the starts. It
+ *    holds none of the `unfencedKinds`.
  */
 import type { Clock, Timer } from '../../base/index.js';
 import type {
@@ -29,6 +30,11 @@ const maxCachedSubjects = 4096;
 const clientSubjectKinds: ReadonlySet<string> = new Set(['map', 'manager', 'admin', 'node', 'scan']);
 /** The client subjects on which some requests are reserved for nodes. */
 const partlyNodeOnlyKinds: ReadonlySet<string> = new Set(['manager', 'admin']);
+/**
+ * These never wait for a start to be confirmed, so that a node whose Raft lane is broken can still forward requests, or
+ * leave them to its peers. A late one does no more than a client's late request.
+ */
+const unfencedKinds: ReadonlySet<string> = new Set(['map', 'node', 'scan', 'reception']);
 const envelopeKinds: ReadonlySet<string> = new Set(['raft', 'raftpart']);
 
 type FencedSubscription = {
@@ -166,9 +172,10 @@ export class FencedBus implements Bus {
     const deliverHeld = (message: BusMessage): void => {
       if (this.subscriptions.has(listener)) deliver(message);
     };
+    const lateHandler = unfencedKinds.has(subjectKind) ? undefined : deliverHeld;
     const receive = envelopeKinds.has(subjectKind)
       ? deliver
-      : (message: BusMessage): void => this.startFence.receive(message, deliver, deliverHeld);
+      : (message: BusMessage): void => this.startFence.receive(message, deliver, lateHandler);
     listener.scopedSubscription = this.bus.subscribe(lane, scopedSubject(subject, this.clusterId), receive, options);
   }
 

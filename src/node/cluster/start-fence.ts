@@ -8,9 +8,9 @@
  * sender's start in its reply subject, which costs less than a header.
  *
  * Invariants:
- * 1. If the node has started at the level of `startIds`, a message of an unconfirmed start reaches no handler.
+ * 1. If the node has started at the level of `startIds`, a message of an unconfirmed start reaches no fenced handler.
  * 2. Such a message is held for a while, because a live peer's first messages may overtake its confirmation.
- * 3. A message that names no start passes. It is from a client or a joining node, or it only asks for the map.
+ * 3. A message that names no start passes. It is from a client or a joining node.
  */
 import { type Clock, type NodeId, type Random, randomBetween, supports } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
@@ -23,8 +23,8 @@ const tagPrefix = '_kvS';
 const tagPattern = /^_kvS[0-9a-f]{8}$/;
 const tagOf = (startId: number): string => tagPrefix + startId.toString(16).padStart(8, '0');
 const tagLength = tagOf(0).length;
-/** Ends the reply subject of a message that expects no response. */
-const noReplySuffix = '.none';
+/** Ends the reply subject of a message that expects no response. Other reply subjects may end with a node's name, which has no capitals. */
+const noReplySuffix = '.None';
 
 const maxHoldMs = 5000;
 const maxHeldBytes = 8 * 1024 * 1024;
@@ -85,10 +85,10 @@ export class StartFence implements StartIds {
     }
   }
 
-  /** Passes the message to `handler` at once, to `lateHandler` later, or to neither. Hot path. */
-  receive(received: BusMessage, handler: MessageHandler, lateHandler: MessageHandler): void {
+  /** Passes the message to `handler` at once, to `lateHandler` later, or to neither. Without `lateHandler` it is never held. Hot path. */
+  receive(received: BusMessage, handler: MessageHandler, lateHandler: MessageHandler | undefined): void {
     const { replyTo = '' } = received;
-    const tagStart = replyTo.indexOf(tagPrefix);
+    const tagStart = replyTo.lastIndexOf(tagPrefix);
     const tag = tagStart < 0 ? '' : replyTo.slice(tagStart, tagStart + tagLength);
     const isConfirmed = this.confirmedTags.has(tag);
     if (!isConfirmed && !tagPattern.test(tag)) {
@@ -96,7 +96,7 @@ export class StartFence implements StartIds {
       return;
     }
     const message = replyTo.endsWith(noReplySuffix) ? { ...received, replyTo: undefined } : received;
-    if (isConfirmed || !this.isEchoRequired) handler(message);
+    if (isConfirmed || !this.isEchoRequired || lateHandler === undefined) handler(message);
     else this.hold(tag, message, lateHandler);
   }
 
@@ -107,7 +107,7 @@ export class StartFence implements StartIds {
     this.heldMessages.add(held);
     this.heldBytes += bytesOf(held);
     for (const oldest of this.heldMessages) {
-      if (this.heldBytes <= maxHeldBytes) return;
+      if (this.heldBytes <= maxHeldBytes && oldest.atMs >= held.atMs - maxHoldMs) return;
       this.forget(oldest);
     }
   }

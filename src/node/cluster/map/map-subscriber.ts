@@ -38,8 +38,6 @@ const maxEarlyChanges = 64;
 export type MapSubscriberDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly host: Host;
   readonly cluster: string;
-  /** Names no start, so that a node can fetch the map before its Raft envelopes have reached any peer. */
-  readonly inbox?: string;
   readonly onFatal: (error: unknown) => void;
 };
 
@@ -70,7 +68,7 @@ export class MapSubscriber {
   private stopped = false;
 
   constructor(private readonly deps: MapSubscriberDeps) {
-    this.calls = new NodeCalls(deps, 'client', deps.inbox);
+    this.calls = new NodeCalls(deps);
   }
 
   private get map(): ClusterMap {

@@ -5,12 +5,19 @@
  */
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
+import { NodeCalls } from '../../../../src/protocol/transport/index.js';
 import type { MapShard } from '../../../../src/protocol/wire/index.js';
 import { rollbackMutants } from '../../mutants/rollback-mutants.js';
 import type { SimDelivery } from '../../world/network.js';
 import type { SimNode } from '../../world/sim-node.js';
 import type { ClusterScenario } from '../cluster-scenario.js';
-import { olderDiskScenario, replicasOf, rollbacksFound, threeFoundersOf } from '../disks/older-disk-scenarios.js';
+import {
+  olderDiskScenario,
+  replicasOf,
+  restart,
+  rollbacksFound,
+  threeFoundersOf,
+} from '../disks/older-disk-scenarios.js';
 
 const kindOf = ({ message }: SimDelivery): string | undefined => /^_kv\.sim\.(\w+)/.exec(message.subject)?.[1];
 const isBetweenNodes = ({ from, to }: SimDelivery): boolean => [from, to].every((id) => id[0] === 'n');
@@ -231,5 +238,36 @@ test.serial(
       t.deepEqual(state(), restoredState);
     }
     t.true(await hasKey(s, 'orders'));
+  }),
+);
+
+test.serial(
+  'applications are served beside a restarted node whose Raft lane is broken, so that no peer can confirm its start',
+  olderDiskScenario({}, async (t, s) => {
+    const [n1, n2, n3] = threeFoundersOf(s);
+    const startServices = (node: SimNode) =>
+      s.wait(new Promise((resolve) => node.process?.run(() => resolve(node.services?.start({})))));
+    await s.runFor(1500);
+    // Only a node that starts at the newest level requires confirmations.
+    for (const node of [n1, n2, n3]) await restart(s, node);
+    for (const node of [n2, n3]) await startServices(node);
+    s.network.intercept = ({ from, to, lane }) => lane !== 'raft' || from === to || ![from, to].includes(n1.id);
+    n1.crash(false);
+    n1.start();
+    await s.until(() => n1.services !== undefined, 5000, 'n1 runs');
+    await startServices(n1);
+    await s.runFor(10_000);
+    const errors: (string | undefined)[] = [];
+    for (let count = 0; count < 30; count++) {
+      n3.process?.run(() =>
+        new NodeCalls(n3.cluster?.['deps'] as never).callRaw(`kv.put.default.k${count}`, Buffer.from('v'), (response) =>
+          errors.push(response.noResponders ? 'no responders' : response.headers?.['Nats-Service-Error']),
+        ),
+      );
+      await s.runFor(100);
+    }
+    await s.until(() => errors.length === 30, 15_000, 'every put is answered');
+    t.deepEqual(errors.filter(Boolean), []);
+    s.network.intercept = () => true;
   }),
 );

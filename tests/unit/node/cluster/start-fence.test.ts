@@ -11,13 +11,13 @@ import { aMap, n1, n2 } from './fake-system.js';
 const clusterId = 'a'.repeat(16);
 const subject = adminSubject('test', n1);
 
-function fixture(receiverLevel = 18, senderLevel = 18) {
+function fixture(receiverLevel = 18, senderLevel = 18, inboxPrefix = '') {
   const clock = new VirtualClock();
   const plain = new LocalBus(clock);
   const random = seededRandom(1);
   const start = (level: number) => {
     const map = aMap(1, [n1, n2], { level, lineage: { cluster: clusterId, buckets: {}, removed: [] } });
-    const fence = new StartFence({ bus: plain, clock, random }, map);
+    const fence = new StartFence({ bus: { newInbox: () => inboxPrefix + plain.newInbox() }, clock, random }, map);
     return { fence, bus: new FencedBus(plain, clock, map, fence) };
   };
   const [receiver, sender] = [start(receiverLevel), start(senderLevel)];
@@ -73,7 +73,7 @@ test('beyond 8 MiB, the oldest held messages are dropped', async (t) => {
 
 test("a client's request passes, even if its inbox resembles that of a node", async (t) => {
   const { clock, plain, received } = fixture();
-  const replyTo = '_INBOX_kvService.none';
+  const replyTo = '_INBOX_kvService.None';
   plain.publish('client', scopedSubject(subject, clusterId), Buffer.from('request'), { replyTo });
   await clock.advance(10);
   t.deepEqual(received, [['request', replyTo]]);
@@ -84,4 +84,13 @@ test('a node that has started below level 18 holds nothing, and such a node adds
   await send('unconfirmed');
   t.deepEqual(received, [['unconfirmed', undefined]]);
   t.is(fixture(18, 17).sender.fence.noReplySubject, undefined);
+});
+
+test('neither an inbox prefix nor the name of a node is mistaken for a mark of the fence', async (t) => {
+  const { sender, received, send, confirm } = fixture(18, 18, '_INBOX_kvStore.');
+  const inbox = `${sender.bus.newInbox()}.none`;
+  await send('request', inbox);
+  t.deepEqual(received, []);
+  confirm();
+  t.deepEqual(received, [['request', inbox]]);
 });

@@ -198,3 +198,44 @@ test('nodes without a common shard exchange few keepalives, and still never seem
   );
   t.deepEqual(suspected, []);
 });
+
+test('the first response to a restarted node tells it what the peer remembers of its disk', async (t) => {
+  const firstReportAfterRestartAs = async (incarnation: number): Promise<string | undefined> => {
+    const clock = new VirtualClock();
+    const bus = new LocalBus(clock);
+    const [n1, n2] = ['n1', 'n2'] as [NodeId, NodeId];
+    let lastStartId = 0;
+    const start = (nodeId: NodeId, peer: NodeId, incarnation: number, logMark: number) => {
+      const startIds = { own: ++lastStartId, isEchoRequired: true, confirm: () => {} };
+      const peers = new RaftPeers(bus, clock, { cluster: 'test', nodeId, incarnation, raft }, silentLogger, startIds);
+      const reports: string[] = [];
+      peers.onMap({ ...aClusterMap([n1, n2], []), level: 18 });
+      peers.add(peer);
+      peers.start(
+        { onMessage: () => {}, onUnreachable: () => {}, onPeerLivenessChange: () => {} },
+        {
+          logMark,
+          onLogMarks: (_, marks) => reports.push(`heard ${marks.heardLogMark}, earlier ${marks.earlierLogMark}`),
+          onHigherIncarnation: (_, known) => reports.push(`incarnation ${known}`),
+          onSuperseded: () => reports.push('superseded'),
+        },
+      );
+      const speak = (): Promise<void> => {
+        peers.send(peer, shard, beat(1));
+        peers.flush(clock.nowMs());
+        return clock.advance(10);
+      };
+      return { peers, reports, speak };
+    };
+    start(n2, n1, 21, 5);
+    const original = start(n1, n2, 11, 40);
+    await original.speak();
+    original.peers.stop();
+    const restored = start(n1, n2, incarnation, 30);
+    await restored.speak();
+    return restored.reports[0];
+  };
+  t.is(await firstReportAfterRestartAs(12), 'heard 0, earlier 40');
+  t.is(await firstReportAfterRestartAs(11), 'heard 40, earlier 0');
+  t.is(await firstReportAfterRestartAs(10), 'incarnation 11');
+});

@@ -40,7 +40,10 @@ import { type SizedCluster, withSizedClusters } from './scale-out/sized-cluster.
 
 const optionSpecs = {
   nodes: { defaults: [3, 6, 12], min: 3, description: 'cluster sizes' },
-  build: { text: 'this', description: 'with commas: this, 0.4, or the directory of a built checkout' },
+  build: {
+    text: 'this',
+    description: 'with commas: this, a release such as 0.5, or the directory of a built checkout',
+  },
   clients: { text: 'plain,application', description: 'plain requests, or the TypeScript client: application, direct' },
   workloads: { text: workloads.join(), description: 'mix: half gets and half puts, on zipfian keys' },
   loads: { text: loadKinds.join(), description: 'a fixed rate, and a fixed number of calls in flight for each node' },

@@ -7,10 +7,11 @@ import { MeasureUsageError } from '../runner/options.js';
 
 export const kvdIn = (root: string): string => join(root, 'dist', 'bin', 'kvd.js');
 
-/** `build` is `this`, `0.4`, or the directory of a built checkout. */
+/** `build` is `this`, a release such as `0.5`, or the directory of a built checkout. */
 export async function buildRootOf(build: string): Promise<string> {
   if (build === 'this') return packageRoot();
-  if (build === '0.4') return (await releasedBuild(releases[3])).root;
+  const release = releases.find(({ version }) => version === build);
+  if (release !== undefined) return (await releasedBuild(release)).root;
   if (existsSync(kvdIn(build))) return resolve(build);
   throw new MeasureUsageError(`--build ${build}: ${kvdIn(build)} not found`);
 }

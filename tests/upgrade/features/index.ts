@@ -24,6 +24,7 @@ import { mirrors } from './mirrors.js';
 import { orderedBuckets } from './ordered-buckets.js';
 import { replacedBuckets } from './replaced-buckets.js';
 import { requestOutcomes } from './request-outcomes.js';
+import { sessions } from './sessions.js';
 import { splits } from './splits.js';
 import { valueFiles } from './value-files.js';
 import { watchToken } from './watch-token.js';
@@ -47,6 +48,7 @@ const features: readonly (readonly [string, GatedFeature, FeatureScenario])[] = 
   ['values of 1 MiB', 'largeValues', largeValues],
   ['outcomes of requests', 'requestKinds', requestOutcomes],
   ['digests of transactions', 'branchDigests', branchDigests],
+  ['sessions of applications', 'applicationSessions', sessions],
   ['lineage', 'lineage', lineage],
   ['leaderless keys in split shards', 'leaderlessSplits', leaderlessSplits],
   ['split shards', 'splits', splits],

@@ -33,6 +33,24 @@ t.test('a bucket that would refuse the variables does without them', async (t) =
   t.equal((await cluster.kvctl(['bucket', 'create', 'typed', '-W3'], { env })).code, 2);
 });
 
+t.test('bucket config without a setting on the command line changes no quorum', async (t) => {
+  await ran('bucket create shown --kind leaderless', {});
+  const shown = await ran('bucket config shown', { KVCTL_W: '1' });
+  t.same(quorumsOf(shown), [2, 2]);
+  t.match(shown.stderr, /ignored KVCTL_W.* use -W/);
+  t.same(quorumsOf(await ran('bucket config shown', { KVCTL_W: '1', KVCTL_TTL: '1h' })), [2, 2]);
+  t.same(quorumsOf(await ran('bucket config shown --strict', { KVCTL_W: '3' })), [3, 2]);
+});
+
+t.test('a valid variable counts beside an invalid one', async (t) => {
+  const withW = await ran('bucket create valid-w --kind leaderless', { KVCTL_W: '3', KVCTL_R: 'true' });
+  t.same(quorumsOf(withW), [3, 2]);
+  t.match(withW.stderr, /ignored KVCTL_R: /);
+  const withR = await ran('bucket create valid-r --kind leaderless', { KVCTL_W: '1000', KVCTL_R: '3' });
+  t.same(quorumsOf(withR), [2, 3]);
+  t.match(withR.stderr, /ignored KVCTL_W: /);
+});
+
 t.test('status and node ls do not fail for a variable that is meant for something else', async (t) => {
   t.ok((await ran('status', { KVCTL_V: '0.4', KVCTL_VERBOSE: '2' })).data.verdict);
   t.equal((await ran('node ls', { KVCTL_W: '3' })).stderr, '');

@@ -1,5 +1,6 @@
 /** kvctl bucket: `ls`, `config` and `rm`, and the list of all subcommands in help order. */
 import { fetchBucket, runBucketCommand } from '../../../client/admin/index.js';
+import type { RequestedBucketSettings } from '../../../protocol/wire/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import { fetchMapWithFallback } from '../connection/without-majority.js';
 import { flag } from '../frame/arguments.js';
@@ -9,6 +10,7 @@ import {
   bucketFields,
   bucketOperand,
   bucketTable,
+  isAnySettingTyped,
   settingOptions,
   withBucketSettings,
 } from '../options/bucket-settings.js';
@@ -44,15 +46,17 @@ const config = defineCommand({
     ['kvctl bucket config users --max-value 0 --cache-share 0', 'reset both settings to their defaults'],
     ['kvctl bucket config carts -W 3 -R 1 --strict', 'set the quorums of a leaderless bucket'],
   ],
-  run: (context, args) =>
-    withBucketSettings(context, args, async (settings) => {
+  run(context, args) {
+    const configure = async (settings: RequestedBucketSettings) => {
       const { name } = args;
       if (Object.keys(settings).length === 0) return showBucket(context, name);
       const client = await context.connect();
       const request = { op: 'configureBucket', name, ...settings } as const;
       const { bucket, epoch } = await runBucketCommand(client, request, context.timeoutMs);
       await printBucket(context, bucket, epoch);
-    }),
+    };
+    return withBucketSettings(context, args, configure, { ignoresQuorumVariables: !isAnySettingTyped(args) });
+  },
 });
 
 const rm = defineCommand({

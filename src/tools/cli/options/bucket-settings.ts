@@ -60,33 +60,63 @@ export const settingOptions: { readonly [Name in BucketSetting['name']]?: Argume
   bucketSettingList.map((setting) => [setting.name, optionOf(setting)]),
 );
 
+type SettingArguments = Arguments<typeof settingOptions>;
+
+/** `isOnCommandLine` knows no flags. But no variable sets an uncommon setting that has no short option. */
+export const isAnySettingTyped = (args: SettingArguments): boolean =>
+  bucketSettingList.some(
+    ({ name, alias, isBasic }) =>
+      args.isOnCommandLine(name) || (!isBasic && alias === undefined && args[name] !== undefined),
+  );
+
 /**
  * Calls `apply` with only the settings that were given, so that all others stay unchanged. KVCTL_W and KVCTL_R may be set
- * for other buckets, or for `--watch`, `--reverse` or `--rate`. So a request that is refused with them is repeated without.
+ * for other buckets, or for `--watch`, `--reverse` or `--rate`. So a request that is refused with them is repeated without
+ * each of them, and then without both.
  */
 export async function withBucketSettings<Result>(
   context: Context,
-  args: Arguments<typeof settingOptions>,
+  args: SettingArguments,
   apply: (settings: RequestedBucketSettings) => Promise<Result>,
+  { ignoresQuorumVariables = false } = {},
 ): Promise<Result> {
   if (context.args.consistency !== undefined && context.args.consistency !== context.io.env.KVCTL_CONSISTENCY)
     context.warn(
       "--consistency has no effect on the bucket. To set the default level of the bucket's reads, use --level",
     );
-  const parse = (settings: readonly BucketSetting[]): RequestedBucketSettings =>
-    Object.fromEntries(settings.map(({ name }) => [name, args[name]]).filter(([, value]) => value !== undefined));
-  const variableOf = ({ name, alias }: BucketSetting): readonly string[] =>
+  const variables = bucketSettingList.flatMap(({ name, alias }) =>
     alias !== undefined && context.io.env[envVariableOf(alias)] && !args.isOnCommandLine(name)
-      ? [envVariableOf(alias)]
-      : [];
-  try {
-    return await apply(parse(bucketSettingList));
-  } catch (error) {
-    const variables = bucketSettingList.flatMap(variableOf);
-    if (variables.length === 0 || !hasCode(error, ['BAD_REQUEST', 'CONFLICT']) || error.happened !== 'no') throw error;
-    const result = await apply(parse(bucketSettingList.filter((setting) => variableOf(setting).length === 0)));
-    context.warn(`ignored ${variables.join(' and ')}: ${error.message}`);
-    return result;
+      ? [{ name, alias, variable: envVariableOf(alias) }]
+      : [],
+  );
+  const applyWithout = (ignored: typeof variables): Promise<Result> => {
+    const settings = bucketSettingList.filter((setting) => !ignored.some(({ name }) => name === setting.name));
+    return apply(
+      Object.fromEntries(settings.map(({ name }) => [name, args[name]]).filter(([, value]) => value !== undefined)),
+    );
+  };
+  if (ignoresQuorumVariables) {
+    for (const { variable, alias } of variables)
+      context.warn(
+        `ignored ${variable}, because no setting is on the command line. To change the quorum, use -${alias}`,
+      );
+    return applyWithout(variables);
+  }
+  const singleVariables = variables.length > 1 ? variables.map((variable) => [variable]).reverse() : [];
+  const attempts = [[], ...singleVariables];
+  let reason: string | undefined;
+  for (;;) {
+    const ignored = attempts.shift() ?? variables;
+    try {
+      const result = await applyWithout(ignored);
+      if (reason !== undefined)
+        context.warn(`ignored ${ignored.map(({ variable }) => variable).join(' and ')}: ${reason}`);
+      return result;
+    } catch (error) {
+      const isLastAttempt = ignored.length === variables.length;
+      if (isLastAttempt || !hasCode(error, ['BAD_REQUEST', 'CONFLICT']) || error.happened !== 'no') throw error;
+      reason ??= error.message;
+    }
   }
 }
 

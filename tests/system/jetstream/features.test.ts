@@ -95,13 +95,13 @@ t.test('a consumer setting that Ringraft lacks is refused by name', async (t) =>
     rate_limit_bps: 1000,
     replay_policy: 'original',
     ack_policy: 'flow_control',
-    sample_freq: '100%',
     pause_until: '2200-01-01T00:00:00Z',
     priority_groups: ['a'],
   };
   for (const [name, value] of Object.entries(settings))
     t.match((await consume('c', { ack_policy: 'explicit', [name]: value })).error?.description, name);
   t.has(await consume('c', { sample_freq: '100', pause_until: '0001-01-01T00:00:00Z' }), { num_pending: 2 });
+  t.has(await consume('sampled', { ack_policy: 'explicit', sample_freq: '100%' }), { num_pending: 2 });
 });
 
 t.test('an update of a consumer never starts it over', async (t) => {

@@ -207,8 +207,6 @@ function unsupportedReason(config: Config): string | undefined {
     priority_groups: config.priority_groups,
     // A client may send the zero time of its language for "not set".
     pause_until: config.pause_until && firstMsFrom(config.pause_until as string) > 0,
-    // Only acknowledgements are sampled.
-    sample_freq: config.ack_policy !== 'none' && Number.parseInt(config.sample_freq as string, 10) > 0,
   };
   const [setting] = Object.entries(isRequested).find(([, value]) => value) ?? [];
   if (setting !== undefined) return `Ringraft does not support the consumer setting ${setting}`;

@@ -150,6 +150,7 @@ export function mayStayUnread(request: RequestParts, header: string, text: strin
   const field = fieldsByHeader.get(header);
   if (field === undefined) {
     const knownHeader = headersByLowerCase.get(header.toLowerCase());
+    if (knownHeader === headersByField.get('keepTtl') && text === 'false') return !request.body.boolean('keepTtl');
     return knownHeader === undefined ? !resemblesOption(header, text) : isRedundantHeader(request, knownHeader, text);
   }
   if (text === '' || text === 'false' || (field === 'by' && text === '0')) return true;

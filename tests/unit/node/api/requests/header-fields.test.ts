@@ -173,6 +173,7 @@ test('beside a body, headers that ask for nothing change nothing', async (t) => 
     allWith('0', ['Ttl', 'Timeout', 'Limit', 'At-Revision', 'Lease-Revision', 'Read-Quorum', 'Write-Quorum']),
     allWith('false', ['Keep-Ttl', 'Purge', 'Strict', 'Reverse', 'Keys-Only', 'Exact', 'Fresh', 'Snapshot', 'Count']),
     { 'Kv-Strict': 'true', 'Kv-Write-Quorum': '2', 'Kv-Read-Quorum': '2', 'Kv-Max-Staleness': '0', 'kv-ttl': '0' },
+    { 'kv-keep-ttl': 'false' },
     allWith('7', ['Tenant', 'Trace-Id', 'Client-Version', 'Version', 'Session-Id', 'Region', 'User-Agent', 'Source']),
   ];
   const outcomeOf = async (op: string, body: object, headers?: Headers) => {
@@ -218,6 +219,8 @@ test('beside a body, no header hides a condition', async (t) => {
     ...[...misspelt, ...invented, 'Leese', 'Context', 'Lt'].map((name) => ['put', put, `Kv-${name}`, '0'] as const),
     ['put', put, 'kv-expected-revision', '0'],
     ['put', put, 'Kv-Overwrite', 'false'],
+    ['put', put, 'kv-keep-ttl', 'true'],
+    ['put', { ...put, keepTtl: true }, 'kv-keep-ttl', 'false'],
     ['incr', { key: 'n' }, 'kv-once', 'n1/a/1 _INBOX.a'],
     ['put', put, 'Kv-Sesion', `${'a'.repeat(22)} 1 1`],
     ['put', put, 'Kv-Write-Quorum', '3'],

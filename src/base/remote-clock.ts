@@ -27,6 +27,11 @@ export class RemoteClock implements Clock {
     private readonly fetchWallMs: () => Promise<number | undefined>,
   ) {}
 
+  /** False as long as `wallMs` is only the local time. */
+  get hasReading(): boolean {
+    return this.reading !== undefined;
+  }
+
   nowMs(): number {
     return this.local.nowMs();
   }

@@ -199,6 +199,7 @@ function standardRecord(fieldValues: StandardFieldValues, row: InputRow, options
     key,
     value,
     expiresAtMs: typeof expiry === 'string' ? undefined : expiry,
+    ...(expiry !== undefined && !fieldValues.expiresAtMs && { isExpiryRelative: true as const }),
     line,
     source,
     mark: typeof mark === 'string' && mark !== '' ? mark : undefined,

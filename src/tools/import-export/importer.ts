@@ -82,6 +82,8 @@ export type StoreRecordsOptions = {
   readonly rateLimit?: ImportRateLimit | undefined;
   readonly debtThrottle?: BulkThrottle | undefined;
   readonly wallMs?: () => number;
+  /** Called for each record whose TTL depends on `wallMs` being right. */
+  readonly onAbsoluteExpiry?: () => void;
 };
 
 type ImportRateLimit = {
@@ -226,6 +228,8 @@ class Importer {
     const record = this.withDetachedSourceText(parsedRecord);
     const { wallMs = Date.now } = this.options;
     if (keyId === '' && this.options.onRejected === undefined) throw emptyKeyRecord(record).error;
+    if ((record.expiresAtMs ?? record.memberExpiries) !== undefined && !record.isExpiryRelative)
+      this.options.onAbsoluteExpiry?.();
     if (keyId !== '' && record.expiresAtMs !== undefined && record.expiresAtMs <= wallMs()) {
       this.result.expired++;
       return;

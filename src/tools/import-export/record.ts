@@ -11,6 +11,8 @@ export type ImportedRecord = {
   readonly siblings?: readonly Buffer[] | undefined;
   /** The expiry time in Unix milliseconds, or undefined if the key never expires. */
   readonly expiresAtMs?: number | undefined;
+  /** Set if `expiresAtMs` was computed from a TTL, so that an error of the clock cancels out. */
+  readonly isExpiryRelative?: true;
   /** The expiry times of individual set members or map fields. `expiresAtMs` is then the latest of them. */
   readonly memberExpiries?: MemberExpiries | undefined;
   /** The line on which the record begins or, in a source without lines, the record's number. */

@@ -5,6 +5,8 @@
 import { join } from 'node:path';
 import t from '#tap';
 import { TestCluster } from '../../support/cluster.js';
+import { kvctl } from '../../support/kvctl.js';
+import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
 
 const hourMs = 3_600_000;
 const ttlMs = hourMs / 2;
@@ -47,3 +49,21 @@ for (const [direction, wallOffsetMs] of Object.entries({ ahead: hourMs, behind: 
     isNear(await expiryOf('session', direction), expiresAtMs, 'restore');
   });
 }
+
+t.test("an import warns once if it converts expiry times without the cluster's time", async (t) => {
+  const secured = await SecureCluster.start(['--app', 'shop:default.eu.>'], ['--nodes', '1', '--shards', '1']);
+  t.teardown(() => secured.stop());
+  const warningCount = async (expiry: object, ...options: string[]) => {
+    const input = ['eu.a', 'eu.b'].map((key) => `${JSON.stringify({ key, value: 'x', ...expiry })}\n`).join('');
+    const args = ['--config', secured.configOf('app-shop'), '--timeout', '60s', 'import', ...options];
+    const { code, stderr } = await kvctl(args, { input });
+    t.equal(code, 0, stderr);
+    return stderr.split("this machine's clock").length - 1;
+  };
+  const expiresAtMs = Date.now() + ttlMs;
+  t.equal(await warningCount({ expiresAtMs }), 1);
+  t.equal(await warningCount({ expiresAtMs: 1 }), 1, 'keys are dropped as expired');
+  t.equal(await warningCount({ expiresAtMs }, '--prefix', 'eu.'), 0);
+  t.equal(await warningCount({ ttlMs }), 0);
+  t.equal(await warningCount({}), 0);
+});

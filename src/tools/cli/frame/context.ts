@@ -236,6 +236,11 @@ export class Context {
     await this.clusterClock.synchronize();
   }
 
+  /** Whether `useClusterTime` has asked the cluster for its time in vain. */
+  get lacksClusterTime(): boolean {
+    return this.clusterClock?.hasReading === false;
+  }
+
   get processes(): LocalProcesses {
     return this.dependencies.processes ?? systemProcesses;
   }

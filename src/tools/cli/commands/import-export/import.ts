@@ -303,6 +303,9 @@ function uniqueValueExtractor(
     );
 }
 
+const localClockWarning =
+  "warning: expiry times were converted with this machine's clock, because the cluster did not tell its time. A login that is limited to some keys must name them with --prefix";
+
 /** The options that an import and its dry run share. */
 function storeOptions(
   context: Context,
@@ -325,6 +328,9 @@ function storeOptions(
     holdsSiblings: merge === 'siblings',
     uniqueValuesOf: uniqueValueExtractor(bucket),
     wallMs: () => context.clock.wallMs(),
+    onAbsoluteExpiry: () => {
+      if (context.lacksClusterTime && !job.notes.includes(localClockWarning)) job.notes.push(localClockWarning);
+    },
   };
 }
 

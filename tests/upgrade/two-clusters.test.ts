@@ -6,7 +6,6 @@ import t from '#tap';
 import { readyCluster, type TestClusterOptions } from '../support/cluster.js';
 import {
   checkCalls,
-  checkKvm,
   checkWatches,
   natsConfigWith,
   openStore,
@@ -57,7 +56,6 @@ for (const release of releases.filter(({ version }) => ['0.4', '0.5'].includes(v
         const program = await openStore(t, own, 'application');
         await checkCalls(t, program, own, foreign, `in-${own.name}`);
         await checkWatches(t, program, own);
-        await checkKvm(t, program, own, foreign);
       }
     });
 

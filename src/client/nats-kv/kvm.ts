@@ -36,7 +36,6 @@ export class Kvm {
     const connection = connectionOf(connectionOrClient);
     const { prefix = 'kv', cluster } = validateOptions(options, knownKvOptions.Kvm);
     this.requester = new Requester(connection, prefix);
-    if (cluster !== undefined) this.requester.bindTo(cluster);
     this.cluster = new KvClusterClient(this.requester, cluster);
   }
 

@@ -70,7 +70,6 @@ const kvmOptions = {
   ),
   /**
    * The cluster's name. `create`, `list`, `status` and `destroy` need it if several clusters share the NATS servers.
-   * With it, no other cluster on the same prefix executes a call.
    */
   cluster: optionKinds.text,
 };

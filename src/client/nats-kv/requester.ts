@@ -4,8 +4,6 @@
  */
 import { type Clock, type Random, systemClock, systemRandom } from '../../base/index.js';
 import {
-  clusterQueryOf,
-  discoverySubject,
   errorHeaders,
   keepsOrderHeader,
   leaderlessHeaders,
@@ -18,7 +16,6 @@ import {
 } from '../../protocol/wire/index.js';
 import type { Payload } from './codecs.js';
 import { badRequestError, errorOfWrite, maySucceedElsewhere } from './errors.js';
-import { NamedCluster } from './named-cluster.js';
 import { type BlockingWrite, RequestCarrier } from './request-carrier.js';
 import type { NatsConnection, NatsHeaders } from './types.js';
 
@@ -111,7 +108,6 @@ export class Requester {
   readonly carrier: RequestCarrier;
   private readonly spareHeaders: NatsHeaders[] = [];
   private headersClass: (new () => NatsHeaders) | undefined;
-  private cluster: NamedCluster | undefined;
 
   constructor(
     readonly connection: ExtendedConnection,
@@ -120,11 +116,6 @@ export class Requester {
     readonly random: Random = systemRandom,
   ) {
     this.carrier = new RequestCarrier(clock, random, async () => connection.flush?.());
-  }
-
-  /** From now on, no other cluster on the prefix executes a request. */
-  bindTo(cluster: string): void {
-    this.cluster = new NamedCluster(this.connection, this.clock, cluster);
   }
 
   /**
@@ -158,21 +149,17 @@ export class Requester {
         ? {}
         : { [requestHeaders.requestId]: requestId, [requestHeaders.timeoutMs]: timeoutMs, ...options };
     const headerPairs = headerEntries({ ...headerValues, [nodeHeader]: node });
-    // The request for a header object cannot have headers, so any cluster may respond to it.
-    const cluster = onResponseHeaders === this.recycleHeaders ? this.cluster : undefined;
     const headers =
-      headerPairs.length === 0 && cluster === undefined
+      headerPairs.length === 0
         ? undefined
-        : (request.headers ?? this.newHeaders() ?? (await this.fetchEmptyHeaders({ ...request, timeoutMs: waitMs })));
+        : (request.headers ?? this.newHeaders() ?? (await this.fetchEmptyHeaders(request)));
     for (const [name, value] of headerPairs) headers?.set(name, value);
     const subject = [this.prefix, operation, bucket, ...(key === undefined ? [] : [key])].join('.');
     const timeout = (waitMs ?? defaultTimeoutMs) * timeoutFactor + graceMs;
     let isResent = false;
-    const sendOnce = (remainingMs: number) =>
-      this.connection.request(subject, payload, { timeout: remainingMs, ...(headers && { headers }) });
     const send = (remainingMs: number, isCopy = false) => {
       isResent = isCopy;
-      return cluster && headers ? cluster.request(sendOnce, remainingMs, headers, node) : sendOnce(remainingMs);
+      return this.connection.request(subject, payload, { timeout: remainingMs, ...(headers && { headers }) });
     };
     const isRepeatable = !isWrite || hasSession || requestId !== undefined;
     const isRefusal = (response: NatsResponse): boolean => isWrite && isTransientRefusal(request, response);
@@ -190,12 +177,8 @@ export class Requester {
    */
   async findLiveNode(): Promise<string | undefined> {
     try {
-      const { data } = await this.connection.request(discoverySubject, clusterQueryOf(this.cluster?.name), {
-        timeout: discoveryTimeoutMs,
-      });
+      const { data } = await this.connection.request('$SRV.INFO.ringraft', '', { timeout: discoveryTimeoutMs });
       const { metadata, endpoints = [] } = JSON.parse(textOf(data)) as ServiceInfo;
-      this.cluster?.observe(textOf(data));
-      if (this.cluster !== undefined && metadata?.cluster !== this.cluster.name) return undefined;
       return endpoints.some(({ subject }) => subject === `${this.prefix}.watch-at.>`) ? metadata?.node : undefined;
     } catch {
       // The caller's next request goes to any node, and reports what is wrong with the connection.
@@ -248,11 +231,7 @@ export class Requester {
     let headers: NatsHeaders | undefined;
     await this.request({ operation: 'exists', bucket, key: sampleKeyOf(key) }, timeoutMs, (received) => {
       headers = received;
-    }).catch((error: unknown) => {
-      // Another cluster may lack the bucket.
-      if (this.cluster === undefined || headers === undefined) throw error;
     });
-    if (this.cluster !== undefined && headers?.constructor?.length === 0) this.recycleHeaders(headers);
     if (headers === undefined)
       throw badRequestError(
         `received a response without headers; check that no JetStream stream captures the subjects ${this.prefix}.>`,

@@ -1,7 +1,6 @@
 /** Two real clusters in one NATS account, with the same prefix and the same node names. */
 import { connect as connectToNats } from 'nats';
 import type { Test } from '#tap';
-import { Kvm } from '../../../src/client/nats-kv/index.js';
 import { connect } from '../../../src/index.js';
 import { parseGrant } from '../../../src/tools/security/grants.js';
 import { applicationPermissions, type Permissions } from '../../../src/tools/security/permissions.js';
@@ -89,18 +88,4 @@ export async function checkWatches(t: Test, { store }: Program, own: TestCluster
       break;
     }
   }
-}
-
-export async function checkKvm(t: Test, { connection }: Program, own: TestCluster, other: TestCluster) {
-  const bucket = await new Kvm(connection, { cluster: own.name }).open('default', { timeout });
-  const prefix = `kvm-${own.name}`;
-  for (let round = 0; round < rounds; round++) {
-    t.equal((await bucket.get('owner'))?.string(), own.name);
-    await bucket.put(`${prefix}.${round}`, 'v');
-    for await (const entry of await bucket.watch({ key: 'owner' })) {
-      t.equal(entry.string(), own.name);
-      break;
-    }
-  }
-  t.strictSame([(await keysIn(own, prefix)).length, await keysIn(other, prefix)], [rounds, []]);
 }

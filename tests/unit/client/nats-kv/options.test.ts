@@ -55,9 +55,7 @@ function scripted(bodies: Readonly<Record<string, object>> = {}) {
   const connection: NatsConnection = {
     async request(subject, _payload, options) {
       const given = options?.headers;
-      // The cluster's name is no option of a call.
-      const names = given?.keys().filter((name) => given.get(name) !== '@c') ?? [];
-      const headers = Object.fromEntries(names.map((name) => [name, given?.get(name) ?? '']));
+      const headers = Object.fromEntries(given?.keys().map((name) => [name, given.get(name)]) ?? []);
       sent.push({ subject, headers, timeout: options?.timeout });
       const body = bodies[subject.split('.')[1] ?? ''] ?? {};
       const map = new Map('error' in body ? [['Nats-Service-Error-Code', '404']] : []);
@@ -184,7 +182,7 @@ test("a bucket's timeout limits every request", async (t) => {
   await kv.put('k', 'v');
   await kv.destroy();
   const [check, ...others] = sent.map(({ timeout }) => Math.round(Number(timeout)));
-  t.deepEqual([check, others.pop(), others.length], [115_000, 100_000, 4]);
+  t.deepEqual([check, others.pop(), others.length], [115_000, 100_000, 3]);
   t.true(
     others.every((timeout) => timeout <= 115_000 && timeout > 5750),
     'the put and its check share one timeout',

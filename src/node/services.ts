@@ -18,7 +18,7 @@ import { defaultLimits, type ServiceOptions, startService, warnIfStreamsOverlap 
 import { type LanePlacer, SubjectGate, type SubjectGateDeps } from './cluster/index.js';
 import { type JetStreamApi, startJetStream } from './jetstream-api/index.js';
 import type { Host } from './multiraft/index.js';
-import { NodeReception, type Reception } from './reception/index.js';
+import { lacksMajority, NodeReception, type Reception } from './reception/index.js';
 import {
   combineTokens,
   highestTokenRevision,
@@ -48,7 +48,9 @@ export type ServicePorts = {
 };
 
 export type ServicesConfig = Pick<ClusterConfig, 'cluster' | 'subjectPrefix'> &
-  Partial<Pick<ClusterConfig, 'jetstreamDomain' | 'jetstreamDefault' | 'jetstreamManagesBuckets'>> & {
+  Partial<
+    Pick<ClusterConfig, 'jetstreamDomain' | 'jetstreamDefault' | 'jetstreamManagesBuckets' | 'detectSubjectConflicts'>
+  > & {
     readonly nodeId: NodeId;
     readonly version: string;
     readonly admission?: Pick<ServiceOptions, 'limits' | 'longPollLimits' | 'maxQueuedBytes'>;
@@ -96,7 +98,11 @@ export async function startServices(
     cluster: config.cluster,
     roots: [config.subjectPrefix, ...domainRootsOf(config)],
     nodeCount: () => host.localMap.current.nodes.length,
+    hearsMajority: () =>
+      !lacksMajority({ map: () => host.localMap.current, hasRecentContact: (node) => host.hasRecentContact(node) }),
+    detectsConflicts: config.detectSubjectConflicts !== false,
   });
+  host.muteAnnouncementsWhile(() => gate.withheldFor(config.subjectPrefix) !== undefined);
   await gate.decide(ports.stopping);
   host.statusSources.push(gate);
   const context = { ...ports, host, client, config, gate };

@@ -5,6 +5,7 @@ import {
   clusterQueryOf,
   type DiscoveredNode,
   discoverySubject,
+  everyCluster,
   parseDiscoveredNode,
 } from '../../protocol/wire/index.js';
 import { ClusterBinding } from './cluster-binding.js';
@@ -39,7 +40,7 @@ export async function findCluster(
 
 /**
  * Returns the responses of the nodes of all clusters, once one of them matches `clusterName`. Rejects with UNREACHABLE
- * like `findCluster`.
+ * like `findCluster`. With `everyCluster`, any node matches, and those that withhold their prefix respond too.
  */
 export async function findClusters(
   bus: Bus,
@@ -51,6 +52,7 @@ export async function findClusters(
   const checkOpen = (): void => {
     if (isClosed()) throw new RingraftError('CLOSED', 'the client is closed');
   };
+  const requiredName = clusterName === everyCluster ? undefined : clusterName;
   const deadlineMs = clock.nowMs() + timeoutMs;
   for (let noRespondersCount = 0; ; ) {
     checkOpen();
@@ -59,9 +61,9 @@ export async function findClusters(
     checkOpen();
     if (responses.includes(null)) noRespondersCount++;
     const nodes = responses.filter((response) => response !== null);
-    if (nodes.some(({ cluster }) => cluster === (clusterName ?? cluster))) return nodes;
+    if (nodes.some(({ cluster }) => cluster === (requiredName ?? cluster))) return nodes;
     if (noRespondersCount >= maxNoResponderAttempts || clock.nowMs() + retryDelayMs >= deadlineMs)
-      throw noNodesError(clusterName);
+      throw noNodesError(requiredName);
     await pause(clock, retryDelayMs);
   }
 }

@@ -18,6 +18,7 @@ import {
 import {
   clusterIdOf,
   establishedMapOf,
+  everyCluster,
   managerSubject,
   noClusterId,
   parseNodeResponse,
@@ -90,7 +91,7 @@ export async function findServingClusterIds(request: ConnectRequest, waitMs: num
 /** Returns the sorted names of the clusters on the servers. An application's permissions suffice. */
 export async function findClusterNames(request: Omit<ConnectRequest, 'cluster'>): Promise<readonly string[]> {
   const bus = await connectNats(natsOptions(request), ['client']);
-  const clusters = await findClusters(bus, systemClock, request.timeoutMs, undefined).finally(() => bus.close());
+  const clusters = await findClusters(bus, systemClock, request.timeoutMs, everyCluster).finally(() => bus.close());
   return [...new Set(clusters.map(({ cluster }) => cluster))].sort();
 }
 

@@ -3,7 +3,13 @@
  * instance.
  */
 import type { Bus, BusSubscription } from '../../protocol/transport/index.js';
-import { type ClusterMap, clusterIdOf, type PassOffer, parseDiscoveryQuery } from '../../protocol/wire/index.js';
+import {
+  type ClusterMap,
+  clusterIdOf,
+  everyCluster,
+  type PassOffer,
+  parseDiscoveryQuery,
+} from '../../protocol/wire/index.js';
 import type { EndpointStatistics } from './statistics.js';
 
 const serviceName = 'ringraft';
@@ -24,7 +30,8 @@ type Verb = (typeof verbs)[number];
 /**
  * Responds on `$SRV.<verb>`, `$SRV.<verb>.ringraft` and `$SRV.<verb>.ringraft.<id>`. `isReplyAllowed` checks whether a reply
  * subject is allowed. A request for a pass gets no response if `createPassOffer` makes no offer. While `withheldFor` names
- * another cluster, only a client that names this one gets a response, so that all others find the cluster that serves them.
+ * another cluster, only a client that names this one, or `everyCluster`, gets a response, so that all others find the
+ * cluster that serves them.
  */
 export function serveDiscovery(
   bus: Bus,
@@ -40,7 +47,7 @@ export function serveDiscovery(
       const subscription = bus.subscribe('client', `$SRV.${verb}${suffix}`, ({ replyTo, payload }) => {
         if (replyTo === undefined || !isReplyAllowed(replyTo)) return;
         const query = parseDiscoveryQuery(payload);
-        const isNamed = query.type === 'cluster' && query.cluster === identity.metadata.cluster;
+        const isNamed = query.type === 'cluster' && [identity.metadata.cluster, everyCluster].includes(query.cluster);
         if (query.type === 'census' || (withheldFor() !== undefined && !isNamed)) return;
         const response = discoveryResponse(verb, identity, verb === 'PING' ? [] : endpoints());
         const wantsPass = verb === 'PING' && query.type === 'pass';

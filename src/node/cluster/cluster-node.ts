@@ -108,7 +108,7 @@ export async function resolveStartupMap(
   const bytes = await nodeMetadata.savedMap();
   const storedMap = bytes && decodeSavedMap(bytes);
   checkNotReplaced(directoryLevel.clusterId ?? (storedMap && clusterIdOrNone(storedMap)), options);
-  if (storedMap === undefined && deps.hasData !== true) await markAsNeverServed(nodeMetadata);
+  if (storedMap === undefined) await markAsNeverServed(nodeMetadata);
   const savedMap =
     storedMap && (await waitWhileStray(deps, options, () => latestGenerationMap(deps, nodeId, storedMap)));
   if (savedMap !== undefined) await markDirectoryForMap(savedMap, directoryLevel, options);

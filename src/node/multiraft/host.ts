@@ -319,6 +319,11 @@ export class Host {
     this.components.leaderTransfers.isCutOff = isCutOff;
   }
 
+  /** See `Announcer.isMuted`. */
+  muteAnnouncementsWhile(isMuted: () => boolean): void {
+    this.components.announcer.isMuted = isMuted;
+  }
+
   get haveLeadersJustMoved(): boolean {
     return this.components.leaderTransfers.haveLeadersJustMoved;
   }

@@ -1,3 +1,3 @@
 /** Decides which requests a node subscribes to, and with what weight. */
-export { NodeReception } from './node-reception.js';
+export { lacksMajority, NodeReception } from './node-reception.js';
 export { alwaysSubscribedReception, type Reception } from './reception.js';

@@ -39,7 +39,10 @@ type ReceptionClusterView = {
 };
 
 /** Whether most shards have no majority among the nodes that this one hears. */
-function lacksMajority({ map, hasRecentContact }: ReceptionClusterView): boolean {
+export function lacksMajority({
+  map,
+  hasRecentContact,
+}: Pick<ReceptionClusterView, 'map' | 'hasRecentContact'>): boolean {
   const { nodes, shards } = map();
   if (nodes.every(({ id }) => hasRecentContact(id))) return false;
   const reachableShards = shards.filter(

@@ -214,6 +214,10 @@ const baseConfigSchema = z.strictObject({
     .default({})
     .describe('NATS settings of other clusters, under the names that `kvctl mirror create --from` accepts'),
   subjectPrefix: subjectTokenSchema.default('kv').describe('First token of the public subjects'),
+  detectSubjectConflicts: z
+    .boolean()
+    .exactOptional()
+    .describe('Whether nodes look for other clusters with the same subjectPrefix or jetstreamDomain; true if absent'),
   jetstreamDomain: subjectTokenSchema
     .exactOptional()
     .describe(

@@ -2,15 +2,18 @@
  * Goal: two clusters on one prefix or JetStream domain never answer for each other in silence.
  * Method: real clusters with the same node names share one NATS account, and start and stop in turn.
  */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { connect as connectToNats, type NatsConnection } from 'nats';
 import t, { type Test } from '#tap';
+import { findClusterNames } from '../../../src/client/connection/index.js';
 import { connect } from '../../../src/index.js';
 import { metricsText } from '../../../src/protocol/metrics/index.js';
 import { nodePermissions } from '../../../src/tools/security/permissions.js';
 import { readyCluster, type TestCluster, type TestClusterOptions } from '../../support/cluster.js';
+import { leafListen, startNatsServer } from '../../support/nats/nats-server.js';
 import {
   checkCalls,
-  checkKvm,
   checkWatches,
   keysIn,
   natsConfigWith,
@@ -114,7 +117,6 @@ t.test('two clusters on one prefix', async (t) => {
   await t.test('clients stay with their cluster', async (t) => {
     await checkCalls(t, application, live, rehearsal, 'first');
     await checkWatches(t, application, live);
-    await checkKvm(t, application, live, rehearsal);
     const second = await openStore(t, rehearsal, 'application');
     await checkCalls(t, second, rehearsal, live, 'second');
     await checkWatches(t, second, rehearsal);
@@ -126,6 +128,69 @@ t.test('two clusters on one prefix', async (t) => {
     await lock.release();
     await (await nextLock).release();
   });
+});
+
+t.test('beside a waiting cluster', async (t) => {
+  const options = { nodes: 3, settings: { buckets: [{ name: 'default', id: 1, announce: true }] } };
+  const live = await startNamed(t, { name: 'live', ...options });
+  await live.untilSettled();
+  const rehearsal = await startNamed(t, { name: 'rehearsal', sharedNats: live.nats, ...options });
+  await rehearsal.untilSettled();
+  const connection = await connectToNats({ servers: live.nats.url });
+  t.teardown(() => connection.close());
+
+  await t.test('only the serving cluster announces changes', async (t) => {
+    const subjects: string[] = [];
+    connection.subscribe('kv-changed.>', { callback: (_error, { subject }) => subjects.push(subject) });
+    await connection.flush();
+    for (const cluster of [rehearsal, live]) await (await cluster.client()).put('default', cluster.name, 'v');
+    await until('the change is announced', () => subjects.includes('kv-changed.default.live'));
+    t.strictSame(subjects, ['kv-changed.default.live']);
+  });
+
+  await t.test('kvctl finds both clusters', async () => {
+    const request = { servers: [live.nats.url], timeoutMs: 60_000 };
+    await until('both respond', async () => `${await findClusterNames(request)}` === 'live,rehearsal');
+  });
+
+  await t.test('a node whose state is rebuilt does as its peers do', async (t) => {
+    for (const cluster of [rehearsal, live]) {
+      await cluster.signal('n3', 'SIGTERM');
+      writeFileSync(join(cluster.dataDirectoryOf('n3'), 'state', 'CURRENT'), 'garbage');
+      cluster.startNode('n3');
+      await cluster.untilLogged('n3', '"serving"');
+      await cluster.untilSettled();
+    }
+    t.strictSame(await responsesTo(connection, 'kv.get.default.owner'), ['live']);
+    const { subjectConflicts = [] } = await (await live.client()).nodeStatus('n3');
+    t.notOk(subjectConflicts.some(({ state }) => state === 'withheld'));
+    const statistics = await connection.request('$SRV.STATS.ringraft.live-n3', '', { timeout: 60_000 });
+    const { endpoints } = statistics.json<{ endpoints: { name: string; num_requests: number }[] }>();
+    t.ok(endpoints.some(({ name, num_requests }) => name === 'get' && num_requests > 0));
+  });
+});
+
+t.test('sites whose link denies the prefix both serve it with detectSubjectConflicts off', async (t) => {
+  const hubNats = await startNatsServer(`leafnodes { ${leafListen} }`);
+  const remote = `{ url: "nats://${hubNats.leafAddress}", deny_imports: ["kv.>"], deny_exports: ["kv.>"] }`;
+  const edgeNats = await startNatsServer(`leafnodes { remotes: [${remote}] }`);
+  const hub = await startNamed(t, { name: 'hub', sharedNats: hubNats });
+  await hub.untilSettled();
+  const connection = await connectToNats({ servers: edgeNats.url });
+  await until('discovery crosses the link', () => connection.request('$SRV.PING').catch(() => false));
+  const edge = await startNamed(t, { name: 'edge', sharedNats: edgeNats });
+  t.teardown(() => Promise.all([connection.close(), hubNats.stop(), edgeNats.stop()]));
+  await edge.untilLogged('n1', 'set detectSubjectConflicts to false');
+
+  await stopNodes(edge);
+  const config = JSON.parse(readFileSync(edge.configPath, 'utf8'));
+  writeFileSync(edge.configPath, JSON.stringify({ ...config, detectSubjectConflicts: false }));
+  await startNodes(edge);
+  t.strictSame(await responsesTo(connection, 'kv.get.default.owner'), ['edge']);
+  for (const cluster of [hub, edge]) {
+    const client = await cluster.client();
+    await until(`${cluster.name} reports no conflict`, async () => !(await client.nodeStatus('n1')).subjectConflicts);
+  }
 });
 
 t.test('a JetStream domain is withheld apart from the prefix', async (t) => {

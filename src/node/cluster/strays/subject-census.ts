@@ -51,7 +51,7 @@ export class SubjectCensus {
   private oldReleaseCluster: string | undefined;
 
   constructor(
-    private readonly deps: Pick<BusRuntime, 'bus' | 'clock' | 'logger'>,
+    private readonly deps: Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & { readonly detectsConflicts: boolean },
     private readonly ownReport: () => SubjectReport,
   ) {
     const { bus, clock, logger } = deps;
@@ -90,7 +90,7 @@ export class SubjectCensus {
       const isPeer = asker.cluster === ownReport.cluster;
       const concernsAsker = isPeer
         ? asker.withheld.some((root) => ownReport.served.includes(root))
-        : rootsOf(asker).some((root) => rootsOf(ownReport).includes(root));
+        : this.deps.detectsConflicts && rootsOf(asker).some((root) => rootsOf(ownReport).includes(root));
       if (!concernsAsker) return;
       this.isAskedByOtherCluster ||= !isPeer;
       bus.publish('client', replyTo, Buffer.from(JSON.stringify(ownReport)));

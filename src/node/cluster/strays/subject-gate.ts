@@ -6,6 +6,7 @@
  * 1. A node that has served a root serves it at every later start, whatever it hears. So does a node of an earlier release.
  * 2. Any other node begins if a node of its own cluster serves the root, or if no other cluster does.
  * 3. A node that has seen another cluster serve the root waits out a restart of that cluster, also after its own restart.
+ *    Silence counts only while the node hears a majority of its own cluster, because it may be the one that is cut off.
  */
 import { type Clock, messageOf, pause, type Timer } from '../../../base/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
@@ -32,7 +33,7 @@ type RecordStore = Pick<NodeMetadata, 'publicSubjects' | 'savePublicSubjects'>;
 const saveRecord = (store: RecordStore, record: SubjectRecord): Promise<void> =>
   store.savePublicSubjects(Buffer.from(JSON.stringify(record)));
 
-/** Call it before an empty directory gets a map. A directory with a map and no record is from an earlier release. */
+/** Call it before a new or rebuilt state gets a map. A directory with a map and no record is from an earlier release. */
 export const markAsNeverServed = (store: RecordStore): Promise<void> =>
   saveRecord(store, { served: [], withheldFor: {} });
 
@@ -42,6 +43,9 @@ export type SubjectGateDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly cluster: string;
   readonly roots: readonly string[];
   readonly nodeCount: () => number;
+  readonly hearsMajority: () => boolean;
+  /** If false, the node serves every root, and neither asks nor responds to other clusters. */
+  readonly detectsConflicts: boolean;
 };
 
 export class SubjectGate {
@@ -68,6 +72,7 @@ export class SubjectGate {
     for (const [root, otherCluster] of Object.entries(record.withheldFor))
       if (roots.includes(root)) this.withheld.set(root, { otherCluster, silentTicks: 0 });
     if (bytes === undefined) this.save();
+    if (!this.deps.detectsConflicts) for (const root of this.unservedRoots) this.begin(root);
     const undecidedRoots = () => this.unservedRoots.filter((root) => !this.withheld.has(root));
     for (let queries = 0; undecidedRoots().length > 0 && !stopping.aborted; ) {
       this.census.query();
@@ -81,7 +86,7 @@ export class SubjectGate {
   /** Call it after `decide`. */
   start(isReplyAllowed: (subject: string) => boolean): void {
     this.census.listen(isReplyAllowed);
-    this.tick();
+    if (this.deps.detectsConflicts) this.tick();
   }
 
   async stop(): Promise<void> {
@@ -178,13 +183,13 @@ export class SubjectGate {
   }
 
   private tick(): void {
-    const { bus, timers, cluster, nodeCount } = this.deps;
+    const { bus, timers, cluster, nodeCount, hearsMajority } = this.deps;
     this.timer = timers.after(censusIntervalMs, () => this.tick());
     for (const [root, wait] of [...this.withheld]) {
       if (this.followReports(root)) continue;
       // Two waiting clusters would begin in the same second, so the first by name goes first.
       const isNext = this.otherClusters(({ withheld }) => withheld.includes(root)).every((name) => cluster < name);
-      wait.silentTicks = isNext && bus.isConnected('client') ? wait.silentTicks + 1 : 0;
+      wait.silentTicks = isNext && bus.isConnected('client') && hearsMajority() ? wait.silentTicks + 1 : 0;
       if (wait.silentTicks > minSilentTicks) this.begin(root);
     }
     const { conflicts } = this;

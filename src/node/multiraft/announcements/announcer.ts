@@ -26,6 +26,8 @@ const deniedPauseMs = 10_000;
 export class Announcer implements AppliedListener, RoleListener {
   /** The numbers of changes that were published and that could not be published. */
   readonly counters = { announcements: 0, announcementsLost: 0 };
+  /** Whether the node leaves its prefix, and so these subjects, to another cluster. */
+  isMuted: () => boolean = () => false;
   private readonly subjectRoot: string;
   /** Names of the buckets that announce their changes. */
   private announcingBucketNames: ReadonlyMap<BucketId, string> = new Map();
@@ -54,7 +56,7 @@ export class Announcer implements AppliedListener, RoleListener {
   }
 
   onApplied(group: RaftGroup, appliedEntries: readonly AppliedEntry[]): void {
-    if (this.announcingBucketNames.size === 0) return;
+    if (this.announcingBucketNames.size === 0 || this.isMuted()) return;
     const { raft, shardId } = group;
     const term = raft.isLeader ? raft.currentTerm : this.lastLedTerms.get(group);
     // Terms never decrease along the log, so the entries of one term are contiguous.

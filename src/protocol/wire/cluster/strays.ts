@@ -29,7 +29,7 @@ export type SubjectConflict = {
 
 export function subjectConflictText({ cluster, subjects, state }: SubjectConflict): string {
   const setting = subjects.startsWith('$JS.') ? 'jetstreamDomain' : 'subjectPrefix';
-  const remedy = `another ${setting} or NATS account`;
+  const remedy = `another ${setting} or NATS account. If NATS keeps their subjects apart, set detectSubjectConflicts to false`;
   switch (state) {
     case 'shared':
       return `cluster ${cluster} also serves ${subjects}, so requests reach either cluster at random. Stop one of them, or give it ${remedy}`;

@@ -30,6 +30,9 @@ export const isOldReleaseRefusal = (headerOf: (name: string) => string | undefin
 const clusterQueryPrefix = 'cluster ';
 export const censusQueryPrefix = 'census ';
 
+/** In `clusterQueryOf`, this stands for the name of every cluster. */
+export const everyCluster = '*';
+
 /** The payload of a client's discovery. Nodes that withhold their subjects respond only if it has their cluster's name. */
 export const clusterQueryOf = (cluster = ''): string => clusterQueryPrefix + cluster;
 

@@ -68,6 +68,22 @@ const laterClustersWait = clusterScenario(options, async (_t, s) => {
   crashAll([...second.nodes, ...third.nodes]);
 });
 
+const isolatedNodeWaits = clusterScenario(options, async (_t, s) => {
+  await s.start();
+  await serve(s, s.cluster);
+  const second = s.addCluster('second-', { name: 'second' });
+  await serve(s, second);
+  const { owners } = connectUser(s, 'user');
+  for (const { name } of second.nodes) {
+    s.isolate([name]);
+    await s.runFor(20_000);
+    s.healPartitions();
+    await s.runFor(5000);
+    assert.equal(await owners(), 'sim', `after ${name} was isolated`);
+  }
+  crashAll(second.nodes);
+});
+
 const servingClustersMeet = clusterScenario(options, async (_t, s) => {
   await s.start();
   await serve(s, s.cluster);
@@ -98,6 +114,7 @@ test.serial(
   'later clusters wait through a restart of the first, and only one begins when it is gone',
   laterClustersWait,
 );
+test.serial('an isolated node of a waiting cluster does not begin', isolatedNodeWaits);
 test.serial('clusters that meet go on and name each other, and a client stays with its own', servingClustersMeet);
 
 test.serial(

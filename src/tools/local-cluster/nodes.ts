@@ -30,7 +30,9 @@ function subjectFlags({ configPath }: LocalState): readonly string[] {
   const config = loadConfig(configPath);
   const prefix = config.subjectPrefix === 'kv' ? [] : [`subjectPrefix=${config.subjectPrefix}`];
   const domain = config.jetstreamDomain === undefined ? [] : [`jetstreamDomain=${config.jetstreamDomain}`];
-  const otherSettings = (['jetstreamDefault', 'jetstreamManagesBuckets', 'jetstreamLeafServers'] as const)
+  const otherSettings = (
+    ['detectSubjectConflicts', 'jetstreamDefault', 'jetstreamManagesBuckets', 'jetstreamLeafServers'] as const
+  )
     .filter((name) => config[name] !== undefined)
     .map((name) => `${name}=${JSON.stringify(config[name])}`);
   return [...prefix, ...domain, ...otherSettings].flatMap((setting) => ['--set', setting]);

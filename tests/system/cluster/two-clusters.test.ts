@@ -149,7 +149,7 @@ t.test('beside a waiting cluster', async (t) => {
   });
 
   await t.test('kvctl finds both clusters', async () => {
-    const request = { servers: [live.nats.url], timeoutMs: 60_000 };
+    const request = { config: undefined, servers: [live.nats.url], timeoutMs: 60_000 };
     await until('both respond', async () => `${await findClusterNames(request)}` === 'live,rehearsal');
   });
 

@@ -228,6 +228,7 @@ function startApis(context: ServicesContext, watches: Watches, reception: Recept
     jetStream = startJetStream(bus, client, {
       domain,
       isDefault,
+      onOtherCluster: (otherCluster) => gate.reportDefaultSubjectsLeftTo(otherCluster),
       managesBuckets,
       responder,
       reception,

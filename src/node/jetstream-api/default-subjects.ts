@@ -17,6 +17,8 @@ export type DefaultSubjectsDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> &
   readonly writeSubjects: WriteSubjects;
   readonly handle: (message: BusMessage) => void;
   readonly canReplyTo: (subject: string) => boolean;
+  /** Called when the node leaves the subjects to another cluster. */
+  readonly onOtherCluster?: ((cluster: string) => void) | undefined;
 };
 
 const writeSubject = '$KV.>';
@@ -54,12 +56,12 @@ export class DefaultSubjects {
   private onResponse({ noResponders, headers }: BusMessage): void {
     const respondingCluster = headers?.[probeHeader];
     if (noResponders || respondingCluster === this.deps.cluster) this.startServing();
-    else
-      this.stopServing(
-        respondingCluster === undefined
-          ? 'another nats-server has JetStream'
-          : `cluster ${respondingCluster.slice(0, 64)} already serves these subjects`,
-      );
+    else if (respondingCluster === undefined) this.stopServing('another nats-server has JetStream');
+    else {
+      const otherCluster = respondingCluster.slice(0, 64);
+      this.stopServing(`cluster ${otherCluster} already serves these subjects`);
+      this.deps.onOtherCluster?.(otherCluster);
+    }
   }
 
   private startServing(): void {

@@ -49,6 +49,8 @@ export type JetStreamOptions = {
   readonly domain: string | undefined;
   /** Whether to serve the default subjects too. */
   readonly isDefault?: boolean | undefined;
+  /** Called when the node leaves the default subjects to another cluster. */
+  readonly onOtherCluster?: ((cluster: string) => void) | undefined;
   readonly managesBuckets?: boolean | undefined;
   /** Shared with the NATS API, so that the same admission limits cover both. */
   readonly responder: Responder;
@@ -117,7 +119,7 @@ export class JetStreamService implements JetStreamApi {
   private onIdle: () => void = () => {};
 
   constructor(bus: Bus, client: RingraftClient, options: JetStreamOptions) {
-    const { domain, isDefault, managesBuckets = false, responder, logger, delivery } = options;
+    const { domain, isDefault, onOtherCluster, managesBuckets = false, responder, logger, delivery } = options;
     const canReplyTo = (subject: string): boolean => responder.isReplyAllowed(subject);
     const consumers = new ConsumerRegistry({
       ...delivery,
@@ -152,7 +154,16 @@ export class JetStreamService implements JetStreamApi {
       if (!message.subject.startsWith(ignoredPrefix)) this.receive(defaultRoute, message);
     };
     const defaultSubjects = isDefault
-      ? new DefaultSubjects({ ...delivery, bus, logger, canReplyTo, reception, writeSubjects: subjects, handle })
+      ? new DefaultSubjects({
+          ...delivery,
+          bus,
+          logger,
+          canReplyTo,
+          reception,
+          writeSubjects: subjects,
+          handle,
+          onOtherCluster,
+        })
       : undefined;
     if (defaultSubjects !== undefined) this.subscriptions.push(defaultSubjects);
     if (domain !== undefined) {

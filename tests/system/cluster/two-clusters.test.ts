@@ -24,6 +24,7 @@ import {
   userEntry,
 } from '../../support/real-cluster/two-clusters.js';
 import { until } from '../../support/until.js';
+import { logLines } from '../../support/wordings.js';
 
 const small = { nodes: 1, shards: 1, inProcess: true } as const;
 
@@ -227,4 +228,12 @@ t.test('nodes find each other with logins that may not ask by service discovery'
   await second.untilLogged('n1', 'because cluster live does');
   await live.untilLogged('n1', 'cluster second waits for kv.>');
   t.notMatch(live.logOf('n1'), /"level":"error"/);
+});
+
+t.test("a cluster that leaves JetStream's default subjects to another says so", async (t) => {
+  const first = await startNamed(t, { name: 'first', settings: { jetstreamDefault: true } });
+  await first.untilLogged('n1', logLines.servedWithoutDomain);
+  const settings = { jetstreamDefault: true, subjectPrefix: 'kv2' };
+  const second = await startNamed(t, { name: 'second', sharedNats: first.nats, settings });
+  t.equal(await untilStatusSays(second, 'this cluster has left $JS.API.> to cluster first'), 1);
 });

@@ -10,7 +10,12 @@
  */
 import { type Clock, messageOf, pause, type Timer } from '../../../base/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
-import { type NodeStatus, type SubjectConflict, subjectConflictText } from '../../../protocol/wire/index.js';
+import {
+  defaultJetStreamSubjects,
+  type NodeStatus,
+  type SubjectConflict,
+  subjectConflictText,
+} from '../../../protocol/wire/index.js';
 import type { NodeMetadata } from '../../../storage/state-machine/index.js';
 import { censusIntervalMs } from './census.js';
 import { rootsOf, SubjectCensus, type SubjectReport } from './subject-census.js';
@@ -54,6 +59,7 @@ export class SubjectGate {
   private readonly served = new Set<string>();
   private readonly withheld = new Map<string, { readonly otherCluster: string; silentTicks: number }>();
   private readonly beginCallbacks = new Map<string, () => void>();
+  private defaultSubjectsConflicts: readonly SubjectConflict[] = [];
   private lastSave: Promise<void> = Promise.resolve();
   private lastLoggedConflicts = '[]';
   private timer: Timer | undefined;
@@ -106,8 +112,14 @@ export class SubjectGate {
     return this.withheld.get(root)?.otherCluster;
   }
 
+  /** JetStream's default subjects have a probe of their own, which also finds a real JetStream. The gate only reports them. */
+  reportDefaultSubjectsLeftTo(cluster: string): void {
+    if (this.deps.detectsConflicts)
+      this.defaultSubjectsConflicts = [{ cluster, subjects: defaultJetStreamSubjects, state: 'withheld' }];
+  }
+
   get status(): Pick<NodeStatus, 'subjectConflicts'> {
-    const { conflicts } = this;
+    const conflicts = [...this.conflicts, ...this.defaultSubjectsConflicts];
     return conflicts.length === 0 ? {} : { subjectConflicts: conflicts };
   }
 

@@ -21,13 +21,17 @@ export type StrayNode = {
 /** A cluster of another name that is configured for the same public subjects. */
 export type SubjectConflict = {
   readonly cluster: string;
-  /** `<subjectPrefix>.>` or `$JS.<jetstreamDomain>.API.>`. */
+  /** `<subjectPrefix>.>`, `$JS.<jetstreamDomain>.API.>` or `defaultJetStreamSubjects`. */
   readonly subjects: string;
   /** `shared`: both clusters serve them. `withheld`: only the other one does. `otherWaits`: only this one does. */
   readonly state: 'shared' | 'withheld' | 'otherWaits';
 };
 
+export const defaultJetStreamSubjects = '$JS.API.>';
+
 export function subjectConflictText({ cluster, subjects, state }: SubjectConflict): string {
+  if (subjects === defaultJetStreamSubjects)
+    return `this cluster has left ${subjects} to cluster ${cluster}, so JetStream clients without a domain do not reach it. Remove jetstreamDefault from one of the two, and restart the nodes of both`;
   const setting = subjects.startsWith('$JS.') ? 'jetstreamDomain' : 'subjectPrefix';
   const remedy = `another ${setting} or NATS account. If NATS keeps their subjects apart, set detectSubjectConflicts to false`;
   switch (state) {

@@ -189,7 +189,8 @@ t.test('the nats req lines', async (t) => {
   await t.test('the nats command prints them', { skip: lackingProgram('nats') }, async (t) => {
     for (const { line, subject, body, output } of twice) {
       const printed = await run(['nats', '--server', cluster.nats.url, 'req', '--raw', subject, body]);
-      t.equal(printed.trim(), output || 'nil body', line);
+      // Newer versions of the command print these words for an empty response.
+      t.equal(printed.trim().replace(/^nil body$/, ''), output, line);
     }
   });
 });

@@ -202,7 +202,7 @@ export class ClusterNode {
   ) {
     const { clock, logger, directoryLevel, onFatal } = deps;
     const { cluster, nodeId, highestLevel = newestFeatureLevel } = options;
-    this.mapSubscriber = new MapSubscriber({ bus, clock, logger, host, cluster, onFatal });
+    this.mapSubscriber = new MapSubscriber({ bus, clock, logger, host, cluster, onFatal, inbox: deps.bus.newInbox() });
     this.strayWatch = new StrayWatch(
       { ...deps, map: () => host.localMap.current, isManager: () => host.systemShard.leaderTerm > 0 },
       options,

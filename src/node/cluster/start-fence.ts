@@ -10,7 +10,7 @@
  * Invariants:
  * 1. If the node has started at the level of `startIds`, a message of an unconfirmed start reaches no fenced handler.
  * 2. Such a message is held for a while, because a live peer's first messages may overtake its confirmation.
- * 3. A message that names no start passes. It is from a client or a joining node.
+ * 3. A message that names no start passes. It is from a client or a joining node, or it only asks for the map.
  */
 import { type Clock, type NodeId, type Random, randomBetween, supports } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';

@@ -25,7 +25,6 @@ const callTimeoutMs = 60_000;
 type MessageHandler = (message: BusMessage) => void;
 
 export class NodeCalls {
-  private readonly inbox: string;
   private readonly callsByRequest = new Map<string, { readonly replyTo: string; readonly timer: Timer }>();
   private readonly handlersByReplyTo = new Map<string, MessageHandler>();
   private subscription: BusSubscription | undefined;
@@ -35,9 +34,8 @@ export class NodeCalls {
   constructor(
     private readonly deps: { readonly bus: Bus; readonly clock: Clock },
     private readonly lane: Lane = 'client',
-  ) {
-    this.inbox = deps.bus.newInbox();
-  }
+    private readonly inbox = deps.bus.newInbox(),
+  ) {}
 
   /** Sends a JSON request, or an empty one for undefined. `onResponse` gets each response parsed and checked. */
   call(

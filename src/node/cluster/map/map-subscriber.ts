@@ -38,6 +38,8 @@ const maxEarlyChanges = 64;
 export type MapSubscriberDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly host: Host;
   readonly cluster: string;
+  /** Names no start, so that a node can fetch the map before its Raft envelopes have reached any peer. */
+  readonly inbox?: string;
   readonly onFatal: (error: unknown) => void;
 };
 
@@ -68,7 +70,7 @@ export class MapSubscriber {
   private stopped = false;
 
   constructor(private readonly deps: MapSubscriberDeps) {
-    this.calls = new NodeCalls(deps);
+    this.calls = new NodeCalls(deps, 'client', deps.inbox);
   }
 
   private get map(): ClusterMap {

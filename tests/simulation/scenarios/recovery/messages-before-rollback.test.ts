@@ -271,3 +271,20 @@ test.serial(
     s.network.intercept = () => true;
   }),
 );
+
+test.serial(
+  'a restarted node gets the newest map although no peer can confirm its start',
+  olderDiskScenario({}, async (t, s) => {
+    const [n1] = threeFoundersOf(s);
+    await s.runFor(1500);
+    for (const node of s.cluster.founders) await restart(s, node);
+    s.network.intercept = ({ from, to, lane }) => lane !== 'raft' || from === to || ![from, to].includes(n1.id);
+    n1.crash(false);
+    await s.runFor(3000);
+    await s.manage({ op: 'createBucket', name: 'later' });
+    n1.start();
+    const hasBucket = (): boolean => n1.host?.localMap.current.buckets.some(({ name }) => name === 'later') === true;
+    await t.notThrowsAsync(s.until(hasBucket, 15_000, 'n1 has the new bucket'));
+    s.network.intercept = () => true;
+  }),
+);

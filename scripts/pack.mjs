@@ -3,13 +3,16 @@
 // library, for programs that run no node and need no RocksDB. `npm run pack -- DIRECTORY` writes them to that
 // directory.
 import { spawnSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { dirname, join, posix, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { bootstrap, npmCommand } from './bootstrap.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
-const staging = join(root, '.build', 'packages');
+/** Each run has its own, because several may run at once. */
+const staging = mkdtempSync(join(tmpdir(), 'ringraft-pack-'));
+process.once('exit', () => rmSync(staging, { recursive: true, force: true }));
 const whole = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
 /**
@@ -17,7 +20,6 @@ const whole = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
  */
 function layOut(description, readme, parts) {
   const directory = join(staging, description.name);
-  rmSync(directory, { recursive: true, force: true });
   for (const [to, from] of Object.entries({ ...parts, LICENSE: 'LICENSE', 'README.md': readme })) {
     cpSync(join(root, from), join(directory, to), { recursive: true });
   }

@@ -101,6 +101,8 @@ test(
     t.is(shown(await read(s, snapshot, { filter: ['b', 'c', 'g'] })), 'b=1 c=1');
     const range = { gte: Buffer.from('b'), lt: Buffer.from('e') };
     t.is(shown(await read(s, snapshot, { ...range, reverse: true, limit: 3 })), 'd=1 c=1 brief=1');
+    // The removal of the expired keys must not fall into the final comparison of the engines.
+    await s.runFor(3000);
   }),
 );
 

@@ -110,7 +110,16 @@ const backgroundSubjectPattern = /\.(map|ping|cancel)\b|^\$SRV/;
 test('the table has every method of a bucket and of the admin API', (t) => {
   const rows = Object.keys({ ...callsWithLimits, ...callsWithStoreTimeout, ...adminCalls });
   const withoutDeadline = ['constructor', 'watch', 'replica'];
-  const internal = ['write', 'entryOf', 'errorContext', 'storeValue', 'keyBytes', 'valueOf', 'runSettingsCommand'];
+  const internal = [
+    'write',
+    'entryOf',
+    'errorContext',
+    'storeValue',
+    'keyBytes',
+    'valueOf',
+    'refuseForeignLease',
+    'runSettingsCommand',
+  ];
   const known = [...rows.map((row) => row.split(' ')[0]), ...withoutDeadline, ...internal];
   const members = [Bucket, StoreAdministration].flatMap(({ prototype }) =>
     Object.entries(Object.getOwnPropertyDescriptors(prototype)),

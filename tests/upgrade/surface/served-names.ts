@@ -21,8 +21,8 @@ type Connections = {
 /** Only nodes use these subjects, and they add the cluster id once no released node can be a member. */
 const scopeBetweenNodes = /(?<=^_kv\.test\.(?!node\.|scan\.|admin\.)[^@]+)@[0-9a-f]{16}/;
 
-/** The id of the cluster, and that of a node's reception, differ in every run. */
-const randomId = /(?<=@|\.reception\.n1\.)[0-9a-f]+/;
+/** The id of the cluster, and that of a node's reception, differ in every run. The latter may end with the id of the node's start. */
+const randomId = /(?<=@|\.reception\.n1\.)[0-9a-f]+(_kvS[0-9a-f]{8})?/;
 
 /** Reply inboxes have random names, and a receiver's tap lasts only for its takeover. Both are left out. */
 async function subscriptionsAt(monitorPort: number): Promise<SurfaceNames> {

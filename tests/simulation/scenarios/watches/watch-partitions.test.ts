@@ -5,6 +5,7 @@
  */
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
+import { censusQueryPrefix } from '../../../../src/protocol/wire/index.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { type Scenario, scenario } from '../scenario.js';
 import { scenarioBucket } from '../scenario-client.js';
@@ -230,9 +231,10 @@ test(
     await serveAll(s);
     const copies = programAt(s, 'elsewhere').replicas(10);
     await s.runFor(5000);
-    let messages = 0;
-    s.network.intercept = ({ lane }) => {
-      if (lane === 'client') messages++;
+    let [messages, censusMessages] = [0, 0];
+    s.network.intercept = ({ lane, message }) => {
+      if (message.payload.toString().startsWith(censusQueryPrefix)) censusMessages++;
+      else if (lane === 'client') messages++;
       return true;
     };
     const seconds = 20;
@@ -244,5 +246,7 @@ test(
     t.log(`${messages / seconds} messages a second`);
     // Per node and second: a request to both other nodes and their responses, two echoes and two heartbeats.
     t.true(messages <= 3 * 8 * seconds, `${messages} messages`);
+    // With or without a watch, each node looks for other clusters every 5 s, and each node hears that on two subscriptions.
+    t.true(censusMessages <= (3 * 6 * seconds) / 5, `${censusMessages} messages of the census`);
   }),
 );

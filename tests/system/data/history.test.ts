@@ -197,13 +197,8 @@ t.test('restarts keep the history, and so does a replica that a snapshot filled'
   for (const id of cluster.nodeIds) cluster.startNode(id);
   await cluster.untilLed();
   await check('after a crash of all nodes');
-  // Two nodes are enough to lead, but a rebuild needs the third as well.
-  for (const id of cluster.nodeIds) {
-    await until(`${id} runs its replicas`, async () => {
-      const { shards } = await client.nodeStatus(id);
-      return [1, 2].every((shard) => shards.some(({ shardId }) => shardId === shard));
-    });
-  }
+  // Two nodes are enough to lead, but a rebuild needs the third to have caught up as well.
+  await cluster.untilSettled();
   for (const shard of [1, 2]) {
     const rebuilt = await cluster.kvctl(['shard', 'rebuild', String(shard), '--node', 'n3', '--wait']);
     t.equal(rebuilt.code, 0, rebuilt.stderr);

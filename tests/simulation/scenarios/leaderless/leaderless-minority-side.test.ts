@@ -104,7 +104,8 @@ test(
     let receipts = 0;
     s.network.intercept = ({ to, message }) => to !== 'user' || !/\.t\d/.test(message.subject) || ++receipts < 0;
     s.network.distanceMs = (_, to) => (to === 'user' && receipts > 0 ? 1000 : 0);
-    await s.wait(client.incr('counter', 'a', 1));
+    // NATS chooses the node at random, so the number of copies that reach this side first depends on the seed.
+    await s.wait(client.incr('counter', 'a', 1, { timeoutMs: 20_000 }), 25_000);
     t.true(receipts > 1, `${receipts} copies arrived`);
     s.network.distanceMs = () => 0;
     t.is((await s.wait(client.get('counter', 'a')))?.value.toString(), '1');

@@ -15,6 +15,14 @@ const remainingReserveBytes = 4096;
 const isDamaged = ({ machine, host }: SimNode): boolean =>
   machine.engine.isDamaged || [...(host?.replicas() ?? [])].some(({ damage }) => damage !== undefined);
 
+/** Whether a replica lacks entries that another has already removed from its log, and so needs a snapshot. */
+function isAnyReplicaFarBehind(nodes: readonly SimNode[]): boolean {
+  const replicas = nodes.flatMap(({ host }) => [...(host?.replicas() ?? [])]);
+  return replicas.some(({ shardId, raft }) =>
+    replicas.some((other) => other.shardId === shardId && raft.lastIndex + 1 < other.raft.firstIndex),
+  );
+}
+
 export type FaultInjectorDeps = {
   readonly world: SimWorld;
   readonly network: Network;
@@ -228,7 +236,8 @@ export class FaultInjector {
         if (!this.deps.canLoseData(targetNode) || nodes.some(isDamaged) || !targetNode.machine.damageValues())
           return undefined;
         // Cached values are not read from disk, so force disk reads by a snapshot transfer or a restart.
-        if (strength >= 0.3)
+        // With one replica damaged and one rebuilt, the third holds the only complete copy, so it must be current.
+        if (strength >= 0.3 && !isAnyReplicaFarBehind(nodes))
           this.deps.changeMembership({ ...fault, nodes: fault.nodes.slice(1), strength: strength / 2 });
         else if (targetNode.isUp) {
           targetNode.crash(false);

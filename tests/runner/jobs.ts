@@ -126,8 +126,8 @@ function suiteOf(path: string): string {
   return tier === 'unit' && largeAreas.includes(area) ? join(tier, area) : tier;
 }
 
-/** These suites take long for their number of files: one computes, and the other waits for real servers. */
-const firstSuites = ['simulation', 'conformance'];
+/** These suites take long for their number of files. The simulations compute, and the other waits for real servers. */
+const firstSuites = ['simulation', 'conformance', 'dist/tests/long/simulation/seeds/store-seeds.test.js'];
 
 /** The longest suites come first, so that the run does not end with an idle core. */
 export const suitesOf = (avaPaths: readonly string[]): readonly { name: string; files: readonly string[] }[] =>

@@ -203,6 +203,8 @@ export class VersionReader {
       const keys = entries.map(({ key }) => key);
       const records = await this.recordsOf(bucketId, keys, pin);
       for (const [i, { revision, key }] of entries.entries()) {
+        if (pin !== undefined && hasDropped(records.get(bytesToMapKey(key)), revision, query))
+          records.set(bytesToMapKey(key), 'pinned');
         let record = records.get(bytesToMapKey(key));
         if (typeof record === 'string' && isOverBudget()) return pageEndingAt(revision - 1);
         while (typeof record === 'string') {
@@ -392,6 +394,14 @@ export class VersionReader {
 /** A record that was not written since the pin is read from the current state, where it may be cached. */
 const recordAsOfPin = (pin: PinnedBucket | undefined, record: StoredValue | undefined): FetchedRecord =>
   pin !== undefined && record !== undefined && record.revision > pin.head.revision ? 'pinned' : record;
+
+/** Whether a pinned version has since expired or been purged. Unlike a write, that gives the record no newer revision. */
+function hasDropped(record: FetchedRecord, revision: number, { isNewestOnly }: VersionReadQuery): boolean {
+  if (record === undefined) return true;
+  if (typeof record === 'string' || (isNewestOnly && record.revision >= revision)) return false;
+  for (const version of versionsOf(record)) if (version.revision === revision) return false;
+  return true;
+}
 
 function copyOfHead(shard: ShardState, bucketId: BucketId): FoundVersions['head'] {
   return { ...(shard.bucketHeads.headOf(bucketId) ?? emptyBucketHead) };

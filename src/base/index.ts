@@ -30,8 +30,13 @@ export { Backoff } from './pacing/backoff.js';
 export * from './pacing/concurrency.js';
 export * from './pacing/core-gate.js';
 export * from './pacing/debt-throttle.js';
-export { LatencyBaseline } from './pacing/latency-baseline.js';
-export { minUsefulTimeMs, QueueDelayEstimator } from './pacing/queue-delay.js';
+export {
+  type FlowSample,
+  FlowWindow,
+  OverloadDetector,
+  sustainableLoad,
+} from './pacing/flow-control.js';
+export { QueueDelayEstimator } from './pacing/queue-delay.js';
 export { retryUntilAvailable } from './pacing/retry.js';
 export { RetryPacer } from './pacing/retry-pacer.js';
 export { TokenBucket } from './pacing/token-bucket.js';

@@ -53,6 +53,7 @@ export type ServicesConfig = Pick<ClusterConfig, 'cluster' | 'subjectPrefix'> &
   > & {
     readonly nodeId: NodeId;
     readonly version: string;
+    readonly limits?: Pick<ClusterConfig['limits'], 'assumedTimeoutMs'>;
     readonly admission?: Pick<ServiceOptions, 'limits' | 'longPollLimits' | 'maxQueuedBytes'>;
     readonly watchCache?: Pick<WatchesDeps, 'recentBytes'>;
     readonly ownClient?: { readonly timeoutMs: number };
@@ -210,6 +211,7 @@ function startApis(context: ServicesContext, watches: Watches, reception: Recept
     tracer,
     logger,
     gate,
+    assumedTimeoutMs: config.limits?.assumedTimeoutMs,
     ...admission,
   });
   const { jetstreamDomain: domain, jetstreamDefault: isDefault, jetstreamManagesBuckets: managesBuckets } = config;

@@ -62,6 +62,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The disk of {{ $labels.node }} does not respond, or is much slower than those of the other nodes: the node gives up its leaderships'
+      - alert: RingraftOverloaded
+        expr: ringraft_api_overloaded == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Requests arrive faster than {{ $labels.node }} completes them, so some fail with BUSY: send fewer, batch them, or add CPU time or nodes'
       - alert: RingraftReplicasDiffer
         expr: ringraft_shards_differing > 0 or ringraft_leaderless_differing > 0
         labels: { severity: critical }

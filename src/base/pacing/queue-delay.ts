@@ -8,10 +8,6 @@ const sampleWindowMs = 400;
 /** A faster response has not waited in a queue. */
 const minQueuedResponseMs = 100;
 
-/** The time that a request should have left when it leaves a queue, if requests then take `meanDurationMs`. */
-export const minUsefulTimeMs = (timeoutMs: number, meanDurationMs: number): number =>
-  Math.min(timeoutMs / 2, timeoutMs / 20 + 2 * meanDurationMs);
-
 type DelayMaxima = { readonly windowNumber: number; currentMs: number; readonly previousMs: number };
 
 /** `kind` separates requests of different cost, so that a slow scan does not delay the resending of a get. */

@@ -29,6 +29,7 @@ export type ResponderOptions = {
   readonly clock: Clock;
   readonly limits: AdmissionLimits | undefined;
   readonly maxQueuedBytes?: number | undefined;
+  readonly assumedTimeoutMs?: number | undefined;
   readonly logger?: Logger | undefined;
   readonly isShardDown?: () => boolean;
 };
@@ -37,6 +38,9 @@ export type ResponderOptions = {
 const costlyRequestMinWindow = 128;
 /** A leader reads only a few versions at a time, and drops a read that waits for half a second. */
 const maxSequenceGets = 32;
+
+/** Overload is reported for this long after its last refusal, so that the pauses of a slight one do not hide it. */
+const overloadReportMs = 10_000;
 
 const responseBacklogError = new RingraftError(
   'BUSY',
@@ -71,6 +75,7 @@ export class Responder {
   readonly queueBudget: QueueBudget;
   readonly lostWrites: LostWriteLog;
   readonly refusalCounts = new RefusalCounts();
+  private readonly clock: Clock;
   private readonly largeResponses: LargeResponsePacer;
   private readonly reservedPrefixes: readonly string[];
 
@@ -83,11 +88,13 @@ export class Responder {
       isShardDown,
       limits = defaultLimits,
       maxQueuedBytes = defaultMaxQueuedBytes,
+      assumedTimeoutMs,
     }: ResponderOptions,
   ) {
     const smallBodyLimits = { ...limits, maxBytes: limits.maxBytes / 16 };
     const costlyLimits = { ...limits, minRequests: costlyRequestMinWindow, maxBytes: limits.maxBytes / 2 };
-    this.queueBudget = new QueueBudget(maxQueuedBytes);
+    this.clock = clock;
+    this.queueBudget = new QueueBudget(maxQueuedBytes, assumedTimeoutMs);
     this.keyRequestAdmission = new AdmissionController(
       clock,
       'requests',
@@ -137,6 +144,7 @@ export class Responder {
     ];
     return {
       apiInflightRequests: admissions.reduce((sum, { load }) => sum + load, 0),
+      apiOverloaded: Number(this.clock.nowMs() - this.queueBudget.lastOverloadMs < overloadReportMs),
       apiQueuedRequests: this.queueBudget.requests,
       apiQueuedBytes: this.queueBudget.bytes,
       apiQueueTimeouts: this.queueBudget.timeouts,

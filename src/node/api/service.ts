@@ -105,6 +105,8 @@ export type ServiceOptions = {
   readonly limits?: AdmissionLimits;
   /** The memory of the requests that wait for admission. */
   readonly maxQueuedBytes?: number;
+  /** How long a caller is taken to wait if its request states no timeout. */
+  readonly assumedTimeoutMs?: number | undefined;
   readonly logger?: Logger;
   /** The admission limits for long polls. */
   readonly longPollLimits?: AdmissionLimits;

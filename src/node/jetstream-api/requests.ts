@@ -329,8 +329,22 @@ async function handleApiCall(
   return apiResponse(operation, await handler(deps, subjectSuffix, body, message));
 }
 
-/** Encodes an error in the form that the request expects. */
+/** Under overload one error refuses thousands of requests, and encoding it would be much of their cost. */
+let lastError: { error: RingraftError; target: string; response: JetStreamResponse } | undefined;
+
 export function errorResponse(apiSubject: string, error: RingraftError): JetStreamResponse {
+  // The response does not depend on the key.
+  let target = isDirectGet(apiSubject) ? directGetPrefix : apiSubject;
+  if (!isNonWriteRequest(apiSubject)) target = writePrefix + firstToken(apiSubject.slice(writePrefix.length));
+  if (lastError?.error !== error || lastError.target !== target) {
+    const response = encodeError(apiSubject, error);
+    lastError = { error, target, response: { ...response, headers: Object.freeze(response.headers) } };
+  }
+  return lastError.response;
+}
+
+/** Encodes an error in the form that the request expects. */
+function encodeError(apiSubject: string, error: RingraftError): JetStreamResponse {
   const refusal = refusalFromError(error);
   // A client would take a body for a message of the stream. Status 409 lets it ask again.
   if (isPull(apiSubject)) return statusResponse(409, refusal.error.description);

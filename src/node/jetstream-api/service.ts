@@ -218,8 +218,7 @@ export class JetStreamService implements JetStreamApi {
     };
     const readHandler: AdmittedRequestHandler = {
       start: (message, ticket) => this.startRequest(handlerDeps, apiSubjectOf(message), message, ticket),
-      refuse: (message, error) =>
-        void this.awaitAndRespond(apiSubjectOf(message), message.replyTo, undefined, Promise.reject(error)),
+      refuse: (message, error) => this.refuse(apiSubjectOf(message), message.replyTo, error),
     };
     return { handlerDeps, apiSubjectOf, readHandler, writeHandler: { ...readHandler, isOrdered: true } };
   }
@@ -274,7 +273,7 @@ export class JetStreamService implements JetStreamApi {
   private async awaitAndRespond(
     apiSubject: string,
     replyTo: string | undefined,
-    ticket: Pick<AdmissionTicket, 'release'> | undefined,
+    ticket: Pick<AdmissionTicket, 'release'>,
     pendingResponse: Promise<JetStreamResponse | undefined>,
   ): Promise<void> {
     try {
@@ -285,16 +284,27 @@ export class JetStreamService implements JetStreamApi {
         if (message?.precedingMessages)
           for (const batchMessage of message.precedingMessages) await this.send(apiSubject, replyTo, batchMessage);
       } finally {
-        ticket?.release();
+        ticket.release();
       }
       if (!isNonWriteRequest(apiSubject)) this.writeCounts.succeeded++;
       const pendingSend = message && this.send(apiSubject, replyTo, message);
       if (pendingSend !== undefined) await pendingSend;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      this.responder.refusalCounts.record(error);
-      await this.send(apiSubject, replyTo, errorResponse(apiSubject, error));
+      this.refuse(apiSubject, replyTo, error);
+      return;
     }
+    this.endRequest(apiSubject);
+  }
+
+  /** Hot path under overload. An error response is small, so it is sent at once. */
+  private refuse(apiSubject: string, replyTo: string | undefined, error: RingraftError): void {
+    this.responder.refusalCounts.record(error);
+    void this.send(apiSubject, replyTo, errorResponse(apiSubject, error));
+    this.endRequest(apiSubject);
+  }
+
+  private endRequest(apiSubject: string): void {
     if (!isNonWriteRequest(apiSubject)) this.writeCounts.pending--;
     if (--this.inFlight === 0) this.onIdle();
   }

@@ -201,6 +201,12 @@ const limits = z
     maxInflightOperations: positiveInteger
       .default(16_384)
       .describe('Maximum number of operations in flight on a node; further ones get BUSY'),
+    assumedTimeoutMs: positiveInteger
+      .max(600_000)
+      .exactOptional()
+      .describe(
+        'How long a client is taken to wait if its request states no timeout, as JetStream requests do not; 5000 if unset. A growing queue is refused with BUSY before it gets that long',
+      ),
   })
   .prefault({})
   .describe('Limits on the requests that a node accepts');

@@ -14,6 +14,9 @@ export type Lane = (typeof lanes)[number];
 /** Larger headers are not parsed. That would be slow, and Ringraft's own are never this large. */
 export const maxHeaderBytes = 8192;
 
+/** A node's connection delivers about this many messages in one turn of the event loop at most. */
+export const maxMessagesPerTurn = 2048;
+
 /** Header names are case-sensitive, and each has one value. */
 export type BusHeaders = Readonly<Record<string, string>>;
 

@@ -100,6 +100,8 @@ export type NodeFinding =
   | FindingOf<'leafUnusable', 'problem', UsersField & { problem: string }>
   /** The node's wall clock is `errorMs` ahead of the cluster's time, or behind if that is negative. */
   | FindingOf<'clockWrong', 'warning', NodeField & { errorMs: number }>
+  /** Requests arrive faster than the node completes them. */
+  | FindingOf<'overloaded', 'warning', NodeField>
   /** The node started from an older copy of its disk. `rebuilding` counts its replicas that do not vote again yet. */
   | FindingOf<'olderDisk', 'warning', NodeField & { rebuilding: number }>
   | FindingOf<'replicasDamaged', 'warning', NodeField & { shards: readonly ShardId[]; damage: string | null }>

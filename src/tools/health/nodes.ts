@@ -26,6 +26,9 @@ function livenessDisagreements(
 const checkClock = (node: NodeId, errorMs = 0): readonly NodeFinding[] =>
   errorMs === 0 ? [] : [{ type: 'clockWrong', severity: 'warning', node, errorMs }];
 
+const checkLoad = (node: NodeId, isOverloaded = 0): readonly NodeFinding[] =>
+  isOverloaded === 0 ? [] : [{ type: 'overloaded', severity: 'warning', node }];
+
 /** `view` is undefined if no manager responds. */
 export const checkNodeHealth = (
   nodes: readonly SurveyedNode[],
@@ -40,6 +43,7 @@ export const checkNodeHealth = (
   ...nodes.flatMap(({ id, status }) => checkDiskSpeed(id, status?.diskSpeed)),
   ...nodes.flatMap(({ id, status }) => checkLeaderlessReplicas(id, status && replicaBacklogOf(status))),
   ...nodes.flatMap(({ id, status }) => checkClock(id, status?.counters.clockErrorMs)),
+  ...nodes.flatMap(({ id, status }) => checkLoad(id, status?.counters.apiOverloaded)),
   ...checkLeafPorts(nodes.map(({ id, status }) => ({ id, ...status }))),
   ...checkCredentialExpiry([...nodes.map(({ id, status }) => ({ id, credentials: status?.credentials })), ...programs]),
   ...nodes.flatMap((node) => livenessDisagreements(node, view)),

@@ -1,5 +1,6 @@
 /** Mutants with which calls outlive their end, starve each other, or miss changes; see `../mutants/mutants.ts`. */
 
+import { OverloadDetector } from '../../../src/base/pacing/flow-control.js';
 import { AttemptTracker } from '../../../src/client/api/exchange/attempt-tracker.js';
 import { Exchange } from '../../../src/client/api/exchange/exchange.js';
 import { PendingRequest } from '../../../src/client/api/exchange/pending-request.js';
@@ -69,14 +70,19 @@ export const lifetimeMutants = {
     };
   },
 
+  /** A queue that keeps growing is served in order, long after its callers have given up. */
+  'overload-taken-for-burst'() {
+    OverloadDetector.prototype.refusesArrival = () => false;
+  },
+
   'stalled-requests-fill-node'() {
     NodeAdmission.prototype['moveStalledOutOfWindow'] = () => {};
   },
 
   'stalled-transactions-fill-node'() {
     const shedStalled = NodeAdmission.prototype['moveStalledOutOfWindow'];
-    NodeAdmission.prototype['moveStalledOutOfWindow'] = function (isLoopLagging) {
-      if (!this['errors'].full.message.includes('transactions')) shedStalled.call(this, isLoopLagging);
+    NodeAdmission.prototype['moveStalledOutOfWindow'] = function () {
+      if (!this['errors'].full.message.includes('transactions')) shedStalled.call(this);
     };
   },
 

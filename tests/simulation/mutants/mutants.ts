@@ -386,6 +386,7 @@ const scriptedMutants = [
   'fence-lost-in-split',
   'begins-beside-other-cluster',
   'requests-name-no-cluster',
+  'overload-taken-for-burst',
 ] as const satisfies readonly MutantName[];
 
 export type SeededMutantName = Exclude<MutantName, (typeof scriptedMutants)[number]>;

@@ -7,11 +7,11 @@
  * 2. A call that takes much longer than usual has stalled, for example on a shard that is down, and gives its slot back.
  *    It still counts against its own bulk group, whose further calls would otherwise start their timeouts.
  * 3. No more small calls are in flight than the cluster completes in a fraction of their timeout. The excess waits here,
- *    where it costs the nodes nothing.
- * 4. A call that has waited until it can hardly succeed yields to the others. In strict order, lasting overload would
- *    send every call just before its deadline, and the nodes would work only for calls that time out.
+ *    where it costs the nodes nothing, and is refused under overload (`flow-control.ts`).
+ * 4. A call that has waited until it can hardly succeed yields to the others. In strict order, the calls after an outage
+ *    would all be sent just before their deadlines, and the nodes would work only for calls that time out.
  */
-import { type Clock, LatencyBaseline, minUsefulTimeMs } from '../../../base/index.js';
+import { type Clock, FlowWindow, OverloadDetector } from '../../../base/index.js';
 import { InFlightList } from '../collections/live-list.js';
 import { type BulkGroup, type Call, type CallTurn, isReady } from './call.js';
 import { Fifo } from './fifo.js';
@@ -30,9 +30,7 @@ const minTargetResponseMs = 500;
 /** A node refuses operations that have waited long, so a longer backlog would be sent many times. */
 const maxTargetResponseMs = 2500;
 const minWindow = 32;
-/** Light load shows little of the capacity, so fast responses do not shrink the window below this size. */
 const burstWindow = 1024;
-const fastResponseMs = 20;
 
 export type AdmissionDeps = {
   readonly clock: Clock;
@@ -52,52 +50,42 @@ class SlotPool {
   /** Includes stalled calls. */
   inFlight = 0;
   meanResponseMs = 0;
-  successCount = 0;
   lastSampleMs = Number.NEGATIVE_INFINITY;
   /** The number of slots that may be used, up to `limit`. */
-  private window: number;
-  /** The latency that a smaller window cannot reduce. */
-  private minResponseMs = Number.POSITIVE_INFINITY;
-  private readonly baseline = new LatencyBaseline();
+  readonly window: FlowWindow;
 
   constructor(
     readonly limit: number,
     readonly linkWindow: LinkWindow,
   ) {
-    this.window = limit;
-  }
-
-  /** Applies Little's law to the rate at which calls have succeeded while this one was in flight. */
-  resizeWindow({ admittedMs, earlierSuccesses, timeoutMs }: Call, responseMs: number): void {
-    this.minResponseMs = Math.min(this.minResponseMs, responseMs);
-    const allowedMs = Math.min(maxTargetResponseMs, targetTimeoutFraction * timeoutMs);
-    const latencyMs = Math.min(this.baseline.allowedMs, timeoutMs / 2);
-    const targetMs = Math.max(minTargetResponseMs, allowedMs, 2 * this.minResponseMs, latencyMs);
-    this.baseline.record(admittedMs, this.lastSampleMs, this.successCount, targetMs);
-    const sustainable = Math.ceil(((this.successCount - earlierSuccesses) * targetMs) / responseMs);
-    const minSize = responseMs > targetMs ? minWindow : Math.min(this.window, burstWindow);
-    this.window = Math.min(this.limit, Math.max(minSize, sustainable));
+    this.window = new FlowWindow(Math.min(minWindow, limit), Math.min(burstWindow, limit), limit);
+    this.window.size = limit;
   }
 
   restoreWindowIfIdle(): void {
-    if (this.inFlight === 0 && this.readyLanes.length === 0)
-      this.window = Math.min(this.limit, Math.max(this.window, burstWindow));
-  }
-
-  /** Fast responses hardly change a window that is wide open, so few of them are evaluated. */
-  get isDueForResize(): boolean {
-    return this.successCount % 256 === 1 || this.window < Math.min(this.limit, burstWindow);
+    const { window } = this;
+    if (this.inFlight === 0 && this.readyLanes.length === 0) window.size = Math.max(window.size, window.burstSize);
   }
 
   get hasCapacity(): boolean {
-    return this.admittedCalls.size < this.window && this.linkWindow.hasCapacity;
+    return this.admittedCalls.size < this.window.size && this.linkWindow.hasCapacity;
   }
 }
+
+/** The latest call of a turn has the most time left. */
+const latestCallOf = (turn: CallTurn): Call => (Array.isArray(turn) ? (turn.at(-1) as Call) : turn);
+
+/** The calls of a bulk group have no deadline until they are dispatched, and are never refused. */
+const hasDeadlines = (turn: CallTurn): boolean =>
+  Array.isArray(turn) ? turn.every(hasDeadlines) : turn.bulkGroup === undefined;
 
 export class AdmissionLane {
   readonly turns = new Fifo<CallTurn>();
   /** The turns that have yielded (invariant 4). */
   readonly lateTurns = new Fifo<CallTurn>();
+  /** The next sweep fails these. A program that retried an immediate refusal would never let the event loop run. */
+  private readonly refusedTurns: CallTurn[] = [];
+  readonly overload = new OverloadDetector();
   inFlight = 0;
   isInReadyList = false;
 
@@ -106,15 +94,35 @@ export class AdmissionLane {
     readonly limit: number,
   ) {}
 
+  add(turn: CallTurn, clock: Clock): void {
+    const isRefused = !this.pool.hasCapacity && hasDeadlines(turn) && this.refusesArrival(turn, clock.nowMs());
+    (isRefused ? this.refusedTurns : this.turns).push(turn);
+  }
+
+  private refusesArrival(turn: CallTurn, nowMs: number): boolean {
+    const oldestCall = latestCallOf(this.lateTurns.peek() ?? this.turns.peek() ?? turn);
+    const waitMs = nowMs - (oldestCall.deadlineMs - oldestCall.timeoutMs);
+    const { timeoutMs } = latestCallOf(turn);
+    const length = this.turns.length + this.lateTurns.length;
+    return this.overload.refusesArrival({ nowMs, waitMs, length, timeoutMs, isAssumed: false });
+  }
+
   takeTurn(nowMs: number): CallTurn | undefined {
     for (let turn = this.turns.shift(); turn !== undefined; turn = this.turns.shift()) {
-      const { deadlineMs, timeoutMs } = Array.isArray(turn) ? (turn.at(-1) as Call) : turn;
-      // The first test saves allocations.
-      if (2 * (deadlineMs - nowMs) >= timeoutMs) return turn;
-      if (deadlineMs - nowMs >= minUsefulTimeMs(timeoutMs, this.pool.meanResponseMs)) return turn;
+      const { deadlineMs, timeoutMs } = latestCallOf(turn);
+      if (deadlineMs - nowMs >= Math.min(timeoutMs / 2, timeoutMs / 20 + 2 * this.pool.meanResponseMs)) return turn;
       this.lateTurns.push(turn);
     }
     return this.lateTurns.shift();
+  }
+
+  /** Under overload, the turns that have yielded would never get another. */
+  takeRefusedTurns(nowMs: number): readonly CallTurn[] {
+    const { lateTurns, refusedTurns, overload } = this;
+    const isHopeless = (turn: CallTurn | undefined): boolean =>
+      turn !== undefined && hasDeadlines(turn) && overload.isOverloaded(nowMs, latestCallOf(turn).timeoutMs);
+    while (isHopeless(lateTurns.peek())) refusedTurns.push(lateTurns.shift() as CallTurn);
+    return refusedTurns.splice(0);
   }
 
   markReadyIfEligible(): void {
@@ -183,7 +191,7 @@ export class CallAdmission {
   }
 
   enqueue(lane: AdmissionLane, turn: CallTurn): void {
-    lane.turns.push(turn);
+    lane.add(turn, this.deps.clock);
     lane.markReadyIfEligible();
   }
 
@@ -205,7 +213,7 @@ export class CallAdmission {
 
   occupySlot(lane: AdmissionLane, call: Call): void {
     call.lane = lane;
-    call.earlierSuccesses = lane.pool.successCount;
+    call.earlierSuccesses = lane.pool.window.completed;
     lane.inFlight++;
     lane.pool.inFlight++;
     lane.pool.admittedCalls.add(call);
@@ -222,21 +230,37 @@ export class CallAdmission {
     if (--pool.inFlight === 0) pool.linkWindow.reset(!hasSucceeded);
     if (pool.admittedCalls.has(call)) pool.admittedCalls.remove(call);
     if (hasSucceeded) this.recordSuccess(pool, call);
+    lane.overload.onServed(pool.lastSampleMs);
     pool.restoreWindowIfIdle();
   }
 
   private recordSuccess(pool: SlotPool, call: Call): void {
     // Of fast calls a sample suffices, and saves reading the clock.
-    if (pool.successCount++ % 16 !== 0 && pool.meanResponseMs < minStallMs) return;
+    if (pool.window.completed++ % 16 !== 0 && pool.meanResponseMs < minStallMs) return;
     pool.lastSampleMs = this.deps.clock.nowMs();
     const responseMs = pool.lastSampleMs - call.admittedMs;
     pool.meanResponseMs += (responseMs - pool.meanResponseMs) / 8;
     // A call without bytes may have needed no request.
     if (call.bytes === 0) return;
-    if (pool === this.smallLane.pool && (responseMs >= fastResponseMs || pool.isDueForResize))
-      pool.resizeWindow(call, responseMs);
+    if (pool === this.smallLane.pool) {
+      const targetMs = Math.max(
+        minTargetResponseMs,
+        Math.min(maxTargetResponseMs, targetTimeoutFraction * call.timeoutMs),
+      );
+      const sample = {
+        startedMs: call.admittedMs,
+        completedAtStart: call.earlierSuccesses,
+        loadAtStart: pool.inFlight,
+      };
+      pool.window.onSample(sample, pool.lastSampleMs, targetMs);
+    }
     // A window's own round trips wait behind its bytes, so on a slow link they overstate the latency.
     for (const { linkWindow } of this.pools) linkWindow.estimate.recordRoundTrip(responseMs);
+  }
+
+  /** The calls that overload has displaced since the last sweep. */
+  takeRefusedCalls(nowMs: number): readonly Call[] {
+    return [this.smallLane, this.largeLane].flatMap((lane) => lane.takeRefusedTurns(nowMs)).flat();
   }
 
   /** Frees the slots of stalled calls, and drops waiting calls that have ended. Called periodically while calls wait. */

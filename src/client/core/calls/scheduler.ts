@@ -260,8 +260,16 @@ export class CallScheduler implements CallOwner {
     this.admission.freeStalledSlots(nowMs);
     const expiredCalls = this.waiting.all.filter((call) => nowMs >= call.deadlineMs);
     this.failAll(expiredCalls, (call) => this.timeoutError(call));
+    this.refuse(this.admission.takeRefusedCalls(nowMs));
     this.staleReads.bypassStuckReads(nowMs);
   };
+
+  private refuse(calls: readonly Call[]): void {
+    if (calls.length === 0) return;
+    const reason = 'the call was not sent: this client makes calls faster than the cluster completes them';
+    const error = new RingraftError('BUSY', reason);
+    this.failAll(calls, () => error);
+  }
 
   private timeoutError({ timeoutMs, state }: Call): RingraftError {
     const timeText = `${Math.round(timeoutMs)} ms`;

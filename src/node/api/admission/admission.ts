@@ -1,22 +1,28 @@
 /**
  * Admission control for one kind of request. A window of requests is in progress, and further ones wait in a queue that
- * is limited in bytes and, under overload, in age.
+ * is limited in bytes and, under overload, in age. `flow-control.ts` has the rules for the window and for overload.
  *
  * Invariants:
  * 1. A submitted request is either started or refused, once. It is not started after its own timeout.
  * 2. The requests of a flow start in arrival order (`FairQueue`).
  * 3. A client with no waiting request passes the queue through a small reserve, so neither another client's burst nor
  *    its requests to a shard that is down delay it.
- * 4. There is no timer while no request waits and there is no overload.
+ * 4. The timer runs from when a request has to wait until none waits and the window has room again.
  * 5. While a shard is down, a limited number of requests that take long leave the window, so that they do not hold up
  *    the requests for other shards.
  */
-import { type Clock, minUsefulTimeMs, RingraftError, type Timer } from '../../../base/index.js';
-import type { BusMessage } from '../../../protocol/transport/index.js';
+import {
+  type Clock,
+  type FlowSample,
+  FlowWindow,
+  OverloadDetector,
+  RingraftError,
+  type Timer,
+} from '../../../base/index.js';
+import { defaultTimeoutMs } from '../../../client/core/index.js';
+import { type BusMessage, maxMessagesPerTurn } from '../../../protocol/transport/index.js';
 import { maxTimeoutMs } from '../requests/options.js';
-import { AdmissionWindow, type WindowSample } from './admission-window.js';
-import { FairQueue, sharedFlow } from './fair-queue.js';
-import { OverloadDetector, targetWaitMs } from './overload-detector.js';
+import { FairQueue, type QueuedFlow, sharedFlow } from './fair-queue.js';
 import { QueuedRequest, type QueueHandler, queuedBytesOf } from './queued-request.js';
 
 export type AdmissionLimits = {
@@ -42,15 +48,21 @@ export const longPollLimits: AdmissionLimits = { maxRequests: 20_000, maxBytes: 
 
 export const defaultMaxQueuedBytes = 128 * 1024 * 1024;
 
-/** The memory of the waiting requests, which all queues of a node share. */
+/** The memory of the waiting requests, and what else all queues of a node share. */
 export class QueueBudget {
   requests = 0;
   bytes = 0;
   timeouts = 0;
+  /** When a queue last refused a request for overload. */
+  lastOverloadMs = Number.NEGATIVE_INFINITY;
   /** When the node began to stop. */
   stoppingSinceMs = Number.POSITIVE_INFINITY;
 
-  constructor(readonly maxBytes: number) {}
+  constructor(
+    readonly maxBytes: number,
+    /** How long a caller is taken to wait if its request states no timeout. */
+    readonly assumedTimeoutMs = defaultTimeoutMs,
+  ) {}
 }
 
 export type AdmittedRequestHandler = QueueHandler<AdmissionTicket>;
@@ -61,15 +73,26 @@ export const queueTimeoutError = new RingraftError(
 );
 
 const tickMs = 100;
-const maxTickLagMs = 50;
-/** The TypeScript clients resend a request after 400 ms unless they have seen slow responses lately. */
-const overloadWaitMs = 250;
-const maxOverloadWaitMs = 2 * targetWaitMs;
+/**
+ * The window's target time. The node's own client would resend slower requests, and they would outlive the young
+ * generation of the heap, which makes each of them dearer.
+ */
+const targetMs = 300;
+/** One in this many requests is timed, so that the others read no clock. */
+const sampleInterval = 16;
+/** A queue is stuck if no request has ended in this many ticks. They pass before timeouts look like progress. */
+const maxIdleTicks = 40;
+/** Only memory and lasting overload should cost a write without a reply subject, whose sender cannot learn of a refusal. */
+const noReplyPatienceFactor = 10;
 /** A stopping node then refuses what still waits. Its supervisor would soon kill it, and those requests would vanish. */
 const maxStoppingMs = 8000;
-/** Refusing or starting a whole queue at once would block the event loop. */
-const maxRefusalsPerTurn = 2048;
-const maxStartsPerTurn = 512;
+/** Starting or refusing a whole queue at once would block the event loop. */
+const maxRequestsPerTurn = 512;
+/**
+ * The limit under overload, while requests arrive as fast as the node can read them. Reading then has priority, because requests age unseen
+ * in the socket, and delay the responses and probes of other nodes.
+ */
+const maxRequestsPerFloodedTurn = 32;
 const flowOverheadBytes = 160;
 /** The weight of the stalled requests is limited to about this multiple of the largest window. */
 const maxStalledWindowMultiple = 8;
@@ -91,9 +114,7 @@ export class AdmissionTicket {
     readonly pool: LoadPool,
     readonly generation: AdmissionGeneration | undefined,
     readonly bytes: number,
-    /** Set only for a request that has waited, so that the others read no clock. */
-    readonly dequeuedMs: number | undefined,
-    readonly sample: WindowSample | undefined,
+    readonly sample: FlowSample | undefined,
   ) {}
 
   /** Sets the request's weight once it has been parsed. It may exceed the window, which then admits no other. */
@@ -114,27 +135,31 @@ export class AdmissionTicket {
   }
 }
 
-/** A client is identified by its reply subject without the last token. */
-const flowOf = ({ isOrdered }: AdmittedRequestHandler, { replyTo }: BusMessage): string =>
-  isOrdered === true || replyTo === undefined ? sharedFlow : replyTo.slice(0, replyTo.lastIndexOf('.') + 1);
+type WaitingRequest = QueuedRequest<AdmissionTicket>;
 
 export class AdmissionController {
-  private readonly queue = new FairQueue<QueuedRequest<AdmissionTicket>>();
-  private readonly window: AdmissionWindow;
+  private readonly queue = new FairQueue<WaitingRequest>();
+  /** The requests that have lost their place. A refusal takes time too, so they must not hold up the others. */
+  private shedRequests: WaitingRequest[] = [];
+  private arrivalsSinceStarts = 0;
+  private lastFlowName = sharedFlow;
+  private readonly overload = new OverloadDetector();
+  private readonly window: FlowWindow;
+  private readonly windowPool: LoadPool = { load: 0 };
   private readonly bypassReserve: LoadPool = { load: 0 };
   private readonly stalledPool: LoadPool = { load: 0 };
   private youngGeneration = newGeneration();
   private oldGeneration = newGeneration();
   private bytes = 0;
-  private overloadDetector = new OverloadDetector();
+  private admittedCount = 0;
   private timer: Timer | undefined;
-  private nextTickAtMs = 0;
+  /** The ticks since the backlog began. Unlike a time, they do not include a pause of the whole process. */
   private ticks = 0;
+  private lastEndTick = 0;
+  private completedSinceStall = 0;
   private isStartDeferred = false;
   /** No waiting request expires before this time. */
   private nextExpiryMs = Number.POSITIVE_INFINITY;
-  /** When the request that was queued last expires. */
-  private newestExpiryMs = 0;
   private refused = 0;
   private dropped = 0;
   /** Created once, because a stack trace costs more than the rest of a refusal. */
@@ -149,7 +174,8 @@ export class AdmissionController {
     private readonly isShardDown = (): boolean => false,
   ) {
     const { maxRequests, minRequests = maxRequests, minSaturatedRequests = minRequests } = limits;
-    this.window = new AdmissionWindow(Math.min(minRequests, maxRequests), maxRequests, minSaturatedRequests);
+    const burstSize = Math.min(minRequests, maxRequests);
+    this.window = new FlowWindow(Math.min(minSaturatedRequests, burstSize), burstSize, maxRequests, isShardDown);
     this.errors = {
       full: new RingraftError('BUSY', `too many ${name} are waiting on this node; send fewer at once`),
       overloaded: new RingraftError('BUSY', `${name} arrive faster than this node completes them; retry later`),
@@ -158,7 +184,7 @@ export class AdmissionController {
 
   /** The weight of the requests in progress. */
   get load(): number {
-    return this.window.load + this.bypassReserve.load + this.stalledPool.load;
+    return this.windowPool.load + this.bypassReserve.load + this.stalledPool.load;
   }
 
   /** `waiting` is a gauge. `refused` counts BUSY, and `dropped` TIMEOUT. */
@@ -166,27 +192,38 @@ export class AdmissionController {
     return { waiting: this.queue.length, refused: this.refused, dropped: this.dropped };
   }
 
+  private get hasRoom(): boolean {
+    return this.windowPool.load < this.window.size;
+  }
+
   /** Starts, queues or refuses the request. The handler may be called before this returns. */
   submit(handler: AdmittedRequestHandler, message: BusMessage): void {
     const bytes = message.payload.length;
-    const { queue } = this;
-    if (queue.length === 0 && this.window.load < this.window.size && this.fitsByteLimit(bytes)) {
-      handler.start(message, this.admit(this.window, bytes, undefined), 0);
+    if (this.queue.length === 0 && this.hasRoom && this.fitsByteLimit(bytes)) {
+      handler.start(message, this.admit(this.windowPool, bytes), 0);
       return;
     }
-    const flow = flowOf(handler, message);
-    const queuedAhead = queue.lengthOf(flow);
-    if (queuedAhead === 0 && this.canBypassQueue(bytes))
-      handler.start(message, this.admit(this.bypassReserve, bytes, undefined), 0);
-    else this.enqueue(handler, message, flow, queuedAhead);
+    this.arrivalsSinceStarts++;
+    const flowName = this.flowNameOf(handler, message);
+    const flow = this.queue.flow(flowName);
+    if (flow === undefined && this.canBypassQueue(bytes))
+      handler.start(message, this.admit(this.bypassReserve, bytes), 0);
+    else this.enqueue(handler, message, flowName, flow);
+  }
+
+  /** A client is identified by its reply subject without the last token. Reusing the last name saves hashing it. */
+  private flowNameOf({ isOrdered }: AdmittedRequestHandler, { replyTo }: BusMessage): string {
+    if (isOrdered === true || replyTo === undefined) return sharedFlow;
+    const name = replyTo.slice(0, replyTo.lastIndexOf('.') + 1);
+    if (name !== this.lastFlowName) this.lastFlowName = name;
+    return this.lastFlowName;
   }
 
   /** Moves an admitted request into this window if there is room, and returns its new ticket. */
   transfer(ticket: AdmissionTicket): AdmissionTicket | undefined {
-    const { window } = this;
-    if (ticket.pool === window || window.load >= window.size || !this.fitsByteLimit(ticket.bytes)) return undefined;
+    if (ticket.pool === this.windowPool || !this.hasRoom || !this.fitsByteLimit(ticket.bytes)) return undefined;
     ticket.release();
-    return this.admit(window, ticket.bytes, undefined);
+    return this.admit(this.windowPool, ticket.bytes);
   }
 
   /** A request of any size is admitted if no other has a body. */
@@ -197,21 +234,19 @@ export class AdmissionController {
   /** A passing request leaves the bytes that the next waiting one needs, which could otherwise wait forever. */
   private canBypassQueue(bytes: number): boolean {
     const nextRequest = this.queue.peek();
-    const { size, baseSize } = this.window;
+    const { burstSize, size } = this.window;
     // The request that begins a backlog is most likely part of a burst, which must not use up the reserve.
-    if ((nextRequest === undefined && size === baseSize) || this.bypassReserve.load + 1 > baseSize / 4) return false;
+    if (this.timer === undefined || this.bypassReserve.load + 1 > Math.min(burstSize, size) / 4) return false;
     return bytes === 0 || this.fitsByteLimit(bytes + (nextRequest?.payloadBytes ?? 0));
   }
 
-  private admit(pool: LoadPool, bytes: number, dequeuedMs: number | undefined): AdmissionTicket {
-    const ticket = new AdmissionTicket(
-      this,
-      pool,
-      pool === this.window ? this.youngGeneration : undefined,
-      bytes,
-      dequeuedMs,
-      pool === this.window ? this.window.beginSample(this.clock) : undefined,
-    );
+  private admit(pool: LoadPool, bytes: number): AdmissionTicket {
+    const isInWindow = pool === this.windowPool;
+    const sample =
+      isInWindow && ++this.admittedCount % sampleInterval === 0
+        ? { startedMs: this.clock.nowMs(), completedAtStart: this.window.completed, loadAtStart: pool.load }
+        : undefined;
+    const ticket = new AdmissionTicket(this, pool, isInWindow ? this.youngGeneration : undefined, bytes, sample);
     this.addLoad(ticket, 1);
     this.bytes += bytes;
     return ticket;
@@ -224,54 +259,62 @@ export class AdmissionController {
   }
 
   /** Called once a tick, so the older generation has been in progress for at least that long. */
-  private moveStalledOutOfWindow(isLoopLagging: boolean): void {
-    const [oldGeneration, stalledPool] = [this.oldGeneration, this.stalledPool];
-    if (
-      oldGeneration.load > 0 &&
-      (stalledPool.load >= maxStalledWindowMultiple * this.limits.maxRequests || !this.isShardDown())
-    )
+  private moveStalledOutOfWindow(): void {
+    const { stalledPool, window } = this;
+    const oldGeneration = this.oldGeneration;
+    const { load } = oldGeneration;
+    if (load > 0 && (stalledPool.load >= maxStalledWindowMultiple * this.limits.maxRequests || !this.isShardDown()))
       return;
     oldGeneration.isStalled = true;
-    stalledPool.load += oldGeneration.load;
-    this.window.removeStalled(oldGeneration.load, isLoopLagging);
+    stalledPool.load += load;
+    this.windowPool.load -= load;
+    // If hardly anything else has ended, the node had time to spare, and they count as requests that ended fast.
+    if (this.completedSinceStall < load / 8) window.grow(load);
+    if (load > 0) this.completedSinceStall = 0;
     this.oldGeneration = this.youngGeneration;
     this.youngGeneration = newGeneration();
   }
 
-  private enqueue(handler: AdmittedRequestHandler, message: BusMessage, flow: string, queuedAhead: number): void {
+  private enqueue(
+    handler: AdmittedRequestHandler,
+    message: BusMessage,
+    flowName: string,
+    flow: QueuedFlow<WaitingRequest> | undefined,
+  ): void {
     const { budget, clock } = this;
-    const bytes = queuedBytesOf(message) + (queuedAhead === 0 ? flowOverheadBytes : 0);
-    if (this.timer !== undefined) this.overloadDetector.intervalCounts.arrived++;
-    const isFull = budget.bytes + bytes > budget.maxBytes;
-    if (isFull || this.wouldWaitTooLong(flow, queuedAhead)) {
-      this.refuse(handler, message, isFull ? this.errors.full : this.errors.overloaded, 0);
+    const nowMs = clock.nowMs();
+    const statedMs = handler.timeoutOf?.(message);
+    const timeoutMs = statedMs ?? budget.assumedTimeoutMs * (message.replyTo === undefined ? noReplyPatienceFactor : 1);
+    const waitMs = this.expectedWaitMs(flow, nowMs, timeoutMs);
+    const { length } = this.queue;
+    if (this.overload.refusesArrival({ nowMs, waitMs, length, timeoutMs, isAssumed: statedMs === undefined })) {
+      budget.lastOverloadMs = nowMs;
+      this.refuse(handler, message, this.errors.overloaded, 0);
       return;
     }
-    const nowMs = clock.nowMs();
-    const timeoutMs = handler.timeoutOf?.(message) ?? maxTimeoutMs;
-    this.queue.push(flow, new QueuedRequest(handler, message, bytes, nowMs, timeoutMs));
-    this.nextExpiryMs = Math.min(this.nextExpiryMs, nowMs + timeoutMs);
-    this.newestExpiryMs = nowMs + timeoutMs;
+    const bytes = queuedBytesOf(message) + (flow === undefined ? flowOverheadBytes : 0);
+    if (budget.bytes + bytes > budget.maxBytes) {
+      this.refuse(handler, message, this.errors.full, 0);
+      return;
+    }
+    const request = new QueuedRequest(handler, message, bytes, nowMs, timeoutMs, nowMs + (statedMs ?? maxTimeoutMs));
+    this.queue.push(flowName, request);
+    this.nextExpiryMs = Math.min(this.nextExpiryMs, request.expiresAtMs);
     budget.requests++;
     budget.bytes += bytes;
-    if (this.timer === undefined) this.scheduleTick(nowMs);
+    this.timer ??= clock.after(tickMs, this.tick);
   }
 
-  private scheduleTick(nowMs: number): void {
-    this.nextTickAtMs = nowMs + tickMs;
-    this.timer = this.clock.after(tickMs, this.tick);
-  }
-
-  /** Under overload, a flow may hold its share of the requests that start within `overloadWaitMs`. */
-  private wouldWaitTooLong(flow: string, queuedAhead: number): boolean {
-    const { isOverloaded, drainRate } = this.overloadDetector;
-    if (!isOverloaded) return false;
-    const maxWaiting = Math.max((drainRate * overloadWaitMs) / targetWaitMs, this.window.minSize / 4);
-    return queuedAhead + 1 > maxWaiting * this.queue.turnShareOf(flow);
+  /** A request without a flow waits for one turn of every flow. */
+  private expectedWaitMs(flow: QueuedFlow<WaitingRequest> | undefined, nowMs: number, timeoutMs: number): number {
+    const { queue } = this;
+    const oldestWaitMs = nowMs - ((flow?.first ?? queue.peek())?.arrivedMs ?? nowMs);
+    if (!this.overload.isOverloaded(nowMs, timeoutMs)) return oldestWaitMs;
+    // The oldest request shows a short queue too late. A window's worth of requests takes about the target time.
+    return Math.max(oldestWaitMs, ((flow?.length ?? queue.flowCount) * targetMs) / this.window.size);
   }
 
   private refuse(handler: AdmittedRequestHandler, message: BusMessage, error: RingraftError, waitedMs: number): void {
-    this.overloadDetector.intervalCounts.refused++;
     if (error === queueTimeoutError) {
       this.dropped++;
       this.budget.timeouts++;
@@ -281,19 +324,19 @@ export class AdmissionController {
 
   /** Called only by `AdmissionTicket`. */
   release(ticket: AdmissionTicket, weight: number, bytes: number): void {
-    const { pool, dequeuedMs, sample } = ticket;
+    const { window } = this;
+    const { pool, sample } = ticket;
     this.addLoad(ticket, -weight);
     this.bytes -= bytes;
-    if (pool === this.window) this.window.completedWeight += weight;
-    if (sample !== undefined) this.window.endSample(sample, this.clock.nowMs(), this.isShardDown, weight);
-    if (this.queue.length === 0) {
-      if (this.window.load === 0) this.window.reset();
-      return;
+    if (pool === this.windowPool) {
+      window.completed += weight;
+      this.completedSinceStall += weight;
+      this.lastEndTick = this.ticks;
     }
-    if (pool === this.window) this.overloadDetector.intervalCounts.completedWeight += weight;
-    if (dequeuedMs !== undefined) this.window.recordDuration(this.clock.nowMs() - dequeuedMs);
-    else if (pool === this.window) this.window.recordUntimed();
-    this.deferStartWaiting();
+    if (sample !== undefined) window.onSample(sample, this.clock.nowMs(), targetMs);
+    if (this.queue.length > 0) this.deferStartWaiting();
+    // The next burst may be of a costlier kind of request.
+    else if (this.windowPool.load === 0 && this.timer === undefined) window.size = window.burstSize;
   }
 
   /** Requests that end without I/O would otherwise drain the whole queue in one turn of the event loop. */
@@ -304,87 +347,70 @@ export class AdmissionController {
   }
 
   private readonly startWaiting = (): void => {
+    const nowMs = this.clock.nowMs();
+    const isFlooded = this.arrivalsSinceStarts >= maxMessagesPerTurn && this.overload.isOverloaded(nowMs);
+    const maxCount = isFlooded ? maxRequestsPerFloodedTurn : maxRequestsPerTurn;
     this.isStartDeferred = false;
-    // Requests that time out have their own limit, or they could use up every turn.
-    const { intervalCounts } = this.overloadDetector;
-    const [maxStarted, maxRefused] = [
-      intervalCounts.started + maxStartsPerTurn,
-      intervalCounts.refused + maxRefusalsPerTurn,
-    ];
-    while (this.window.load < this.window.size) {
-      const request = this.queue.peek();
-      if (request === undefined || !this.fitsByteLimit(request.payloadBytes)) break;
-      if (intervalCounts.started >= maxStarted || intervalCounts.refused >= maxRefused) {
-        this.deferStartWaiting();
-        break;
-      }
-      this.queue.shift();
-      this.startOrRefuse(request, this.isTooLate(request) ? queueTimeoutError : undefined);
+    this.arrivalsSinceStarts = 0;
+    let startedCount = 0;
+    while (startedCount < maxCount && this.startNext(nowMs)) startedCount++;
+    for (const request of this.shedRequests.splice(0, maxCount)) {
+      const error = request.isExpired(nowMs) ? queueTimeoutError : this.errors.overloaded;
+      this.refuse(request.handler, this.takeMessage(request), error, nowMs - request.arrivedMs);
     }
-    if (this.queue.length > 0 || this.overloadDetector.isOverloaded) return;
-    this.timer?.cancel();
-    this.timer = undefined;
-    this.ticks = 0;
-    this.window.resetDurations();
-    this.overloadDetector = new OverloadDetector();
+    if (startedCount === maxCount || this.shedRequests.length > 0) this.deferStartWaiting();
+    else if (this.queue.length === 0 && this.hasRoom) {
+      this.timer?.cancel();
+      this.timer = undefined;
+      this.ticks = this.lastEndTick = 0;
+    }
   };
 
-  /**
-   * Whether the request would probably time out in progress, and take the place of one that would not. Under lasting
-   * overload, every request would otherwise start just before its timeout.
-   */
-  private isTooLate({ arrivedMs, timeoutMs }: QueuedRequest<AdmissionTicket>): boolean {
-    const { hasLastingArrivals, outgrownTimeoutMs } = this.overloadDetector;
-    if (!hasLastingArrivals) return false;
-    // If many such requests fail anyway, the others get enough time to outlast a stall.
-    const neededMs =
-      timeoutMs <= outgrownTimeoutMs ? timeoutMs / 2 : minUsefulTimeMs(timeoutMs, this.window.meanDurationMs);
-    const minEndMs = this.clock.nowMs() + neededMs;
-    return arrivedMs + timeoutMs < minEndMs && minEndMs <= this.newestExpiryMs;
+  /** Starts the next request that is still worth it, if there is room. */
+  private startNext(nowMs: number): boolean {
+    for (let request = this.queue.peek(); request !== undefined && this.hasRoom; request = this.queue.peek()) {
+      if (!this.fitsByteLimit(request.payloadBytes)) break;
+      this.queue.shift();
+      const waitedMs = nowMs - request.arrivedMs;
+      if (request.isExpired(nowMs) || this.overload.refusesStart(nowMs, waitedMs, request.patienceMs)) {
+        this.shedRequests.push(request);
+        continue;
+      }
+      this.overload.onServed(nowMs);
+      request.handler.start(this.takeMessage(request), this.admit(this.windowPool, request.payloadBytes), waitedMs);
+      return true;
+    }
+    return false;
   }
 
-  /** Starts a request that has left the queue, unless it has expired or there is a `refusal`. */
-  private startOrRefuse(request: QueuedRequest<AdmissionTicket>, refusal: RingraftError | undefined): void {
-    const { handler, arrivedMs } = request;
-    const nowMs = this.clock.nowMs();
+  private takeMessage(request: WaitingRequest): BusMessage {
     this.budget.requests--;
     this.budget.bytes -= request.queuedBytes;
-    const error = request.isExpired(nowMs) ? queueTimeoutError : refusal;
-    const { intervalCounts } = this.overloadDetector;
-    if (error === queueTimeoutError)
-      intervalCounts.maxExpiredTimeoutMs = Math.max(intervalCounts.maxExpiredTimeoutMs, request.timeoutMs);
-    if (error !== undefined) {
-      this.refuse(handler, request.toMessage(), error, nowMs - arrivedMs);
-      return;
-    }
-    intervalCounts.started++;
-    handler.start(request.toMessage(), this.admit(this.window, request.payloadBytes, nowMs), nowMs - arrivedMs);
+    return request.toMessage();
   }
 
-  /** Intervals are counted in ticks, so that a pause of the whole process does not look like overload. */
   private readonly tick = (): void => {
     const nowMs = this.clock.nowMs();
-    const isLoopLagging = nowMs - this.nextTickAtMs > maxTickLagMs;
-    this.scheduleTick(nowMs);
-    let longestWaitMs = 0;
-    for (const { arrivedMs } of this.queue.oldestItemPerFlow())
-      longestWaitMs = Math.max(longestWaitMs, nowMs - arrivedMs);
-    if (++this.ticks % (targetWaitMs / tickMs) === 0) this.overloadDetector.endInterval(longestWaitMs);
-    const normalMaxWaitMs = this.overloadDetector.isOverloaded ? maxOverloadWaitMs : maxTimeoutMs;
-    const maxWaitMs = nowMs - this.budget.stoppingSinceMs >= maxStoppingMs ? 0 : normalMaxWaitMs;
-    if (longestWaitMs > maxWaitMs || nowMs >= this.nextExpiryMs) this.refuseOverdueRequests(nowMs, maxWaitMs);
-    if (this.queue.length > 0) this.window.resize(isLoopLagging);
-    this.moveStalledOutOfWindow(isLoopLagging);
+    this.timer = this.clock.after(tickMs, this.tick);
+    if (this.ticks++ === 0) this.completedSinceStall = 0;
+    this.shedOverdueRequests(nowMs);
+    this.moveStalledOutOfWindow();
     this.deferStartWaiting();
   };
 
-  private refuseOverdueRequests(nowMs: number, maxWaitMs: number): void {
-    let nextExpiryMs = Number.POSITIVE_INFINITY;
-    const shedRequests = this.queue.remove((request) => {
-      nextExpiryMs = Math.min(nextExpiryMs, request.arrivedMs + request.timeoutMs);
-      return request.isExpired(nowMs) || nowMs - request.arrivedMs > maxWaitMs;
-    }, maxRefusalsPerTurn);
-    this.nextExpiryMs = shedRequests.length === maxRefusalsPerTurn ? nowMs : nextExpiryMs;
-    for (const request of shedRequests) this.startOrRefuse(request, this.errors.overloaded);
+  private shedOverdueRequests(nowMs: number): void {
+    const mustStop = nowMs - this.budget.stoppingSinceMs >= maxStoppingMs;
+    const idleTicks = this.ticks - this.lastEndTick;
+    // Each check takes the whole queue apart, so it is not repeated at every tick.
+    const isStuck = idleTicks >= maxIdleTicks && idleTicks % 10 === 0;
+    if (!mustStop && !isStuck && nowMs < this.nextExpiryMs) return;
+    this.nextExpiryMs = Number.POSITIVE_INFINITY;
+    const overdueRequests = this.queue.remove((request) => {
+      const isLate = OverloadDetector.isLate(nowMs - request.arrivedMs, request.patienceMs);
+      if (mustStop || request.isExpired(nowMs) || (isStuck && isLate)) return true;
+      this.nextExpiryMs = Math.min(this.nextExpiryMs, request.expiresAtMs);
+      return false;
+    });
+    this.shedRequests = this.shedRequests.concat(overdueRequests);
   }
 }

@@ -10,6 +10,7 @@ export const sharedFlow = '';
 export type Linked<Item> = { next: Item | undefined };
 
 type Flow<Item> = { readonly name: string; first: Item; last: Item; length: number; next: Flow<Item> | undefined };
+export type QueuedFlow<Item> = Readonly<Pick<Flow<Item>, 'first' | 'length'>>;
 
 export class FairQueue<Item extends Linked<Item>> {
   /** Invariant: no flow is empty. */
@@ -21,21 +22,12 @@ export class FairQueue<Item extends Linked<Item>> {
   private sharedTurns = 0;
   length = 0;
 
-  /** The fraction of all turns that a flow gets. */
-  turnShareOf(name: string): number {
-    const hasShared = this.flows.has(sharedFlow);
-    const otherFlowCount = this.flows.size - Number(hasShared);
-    if (name === sharedFlow) return otherFlowCount === 0 ? 1 : 0.5;
-    return (hasShared ? 0.5 : 1) / Math.max(1, otherFlowCount);
+  get flowCount(): number {
+    return this.flows.size;
   }
 
-  lengthOf(name: string): number {
-    return this.flows.get(name)?.length ?? 0;
-  }
-
-  /** The oldest item of each flow. */
-  *oldestItemPerFlow(): Iterable<Item> {
-    for (const { first } of this.flows.values()) yield first;
+  flow(name: string): QueuedFlow<Item> | undefined {
+    return this.flows.get(name);
   }
 
   push(name: string, item: Item): void {
@@ -76,8 +68,8 @@ export class FairQueue<Item extends Linked<Item>> {
     else this.enqueueFlow(flow);
   }
 
-  /** Removes and returns up to `maxCount` matching items. The others keep their order. */
-  remove(matches: (item: Item) => boolean, maxCount: number): Item[] {
+  /** Removes and returns the matching items. The others keep their order. */
+  remove(matches: (item: Item) => boolean): Item[] {
     const removed: Item[] = [];
     let flow = this.first;
     this.flows.clear();
@@ -87,7 +79,7 @@ export class FairQueue<Item extends Linked<Item>> {
     for (; flow !== undefined; flow = flow.next) {
       for (let item: Item | undefined = flow.first; item !== undefined; ) {
         const next: Item | undefined = item.next;
-        if (removed.length < maxCount && matches(item)) removed.push(item);
+        if (matches(item)) removed.push(item);
         else this.push(flow.name, item);
         item = next;
       }

@@ -35,7 +35,10 @@ export class QueuedRequest<Ticket> {
     message: BusMessage,
     readonly queuedBytes: number,
     readonly arrivedMs: number,
-    readonly timeoutMs: number,
+    /** How long its caller is known or assumed to wait. */
+    readonly patienceMs: number,
+    /** By the timeout that the request states. An assumed one is no reason not to start it. */
+    readonly expiresAtMs: number,
   ) {
     const { payload } = message;
     this.payloadText = payload.length < minUncopiedPayloadBytes ? payload.toString('latin1') : '';
@@ -55,6 +58,6 @@ export class QueuedRequest<Ticket> {
 
   /** Less than a millisecond cannot be passed on as a timeout. */
   isExpired(nowMs: number): boolean {
-    return nowMs - this.arrivedMs > this.timeoutMs - 1;
+    return nowMs > this.expiresAtMs - 1;
   }
 }

@@ -86,10 +86,12 @@ export function peekFields<T>(
 }
 
 /** The timeout that a request states. Without headers, only a JSON body can have one. */
-export const statedTimeoutOf = (binding: EndpointBinding, message: BusMessage): number | undefined =>
-  message.headers === undefined && !message.payload.includes('timeoutMs')
-    ? undefined
-    : peekFields(binding, message, timeoutOf);
+export function statedTimeoutOf(binding: EndpointBinding, message: BusMessage): number | undefined {
+  const { subject, headers, payload } = message;
+  const hasRawBody = binding.endpoint.subjectLimitsKeys !== true && subject.includes('.', binding.subjectRoot.length);
+  if (headers === undefined && (hasRawBody || !payload.includes('timeoutMs'))) return undefined;
+  return peekFields(binding, message, timeoutOf);
+}
 
 /** Throws BAD_REQUEST. */
 function fieldsOf(

@@ -279,12 +279,12 @@ export function errorResponse(form: WireForm, error: RingraftError): EncodedResp
   return {
     text,
     payload,
-    headers: {
+    headers: Object.freeze({
       ...headersOf(form),
       [errorHeaders.error]: text,
       [errorHeaders.errorCode]: String(statusOf(error.code)),
       ...rawHeadersOf(errorBody),
-    },
+    }),
   };
 }
 

@@ -7,7 +7,7 @@
  * 2. Operations that a client has sent behind each other to keep their order are passed on together.
  * 3. As an exception to the order, a lease renewal outside such a chain never waits, because its lease could expire.
  */
-import { type Clock, compactTimestampOf, msBetween } from '../../../base/index.js';
+import { type Clock, compactTimestampOf, msBetween, sustainableLoad } from '../../../base/index.js';
 import type { ReplyTo } from '../../../protocol/transport/index.js';
 import { type Operation, type OperationBatch, OperationKind } from '../../../protocol/wire/index.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -20,7 +20,6 @@ const initialTurnOperations = 128;
 const maxTurnOperations = 4096;
 /** Much of the work for an operation falls into later turns, so a short turn proves little. */
 const maxGrowthFactor = 1.25;
-const minShrinkFactor = 0.5;
 /** An operation is refused after this wait. A client that still wants it sends it again, and the others cost no more work. */
 const maxWaitMs = 1500;
 /** Beyond this size operations do not wait, so that the node's limits on memory apply to them. */
@@ -139,8 +138,9 @@ export class OperationIntake {
     if (groups.hasNodeEnded) return;
     const nowMs = clock.nowMs();
     const turnMs = nowMs - (this.pausedAtMs as number);
-    const factor = Math.max(minShrinkFactor, Math.min(maxGrowthFactor, targetTurnMs / turnMs));
-    this.turnLimit = Math.max(minTurnOperations, Math.min(maxTurnOperations, Math.round(factor * this.turnLimit)));
+    const maxLimit = Math.min(maxTurnOperations, Math.round(maxGrowthFactor * this.turnLimit));
+    const sustainable = sustainableLoad(this.turnLimit, turnMs, targetTurnMs);
+    this.turnLimit = Math.max(minTurnOperations, Math.min(maxLimit, sustainable));
     this.beginTurn();
     this.fillTurn(nowMs);
   };

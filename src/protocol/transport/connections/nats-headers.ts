@@ -10,8 +10,18 @@ const headerVersion = 'NATS/1.0';
 const invalidNameCharPattern = /[^!-9;-~]/;
 const lineBreakPattern = /[\r\n]/;
 
+/** Under overload, most messages have the headers of one refusal. */
+let lastFrozen: { headers: BusHeaders; status: MessageStatus | undefined; block: string } | undefined;
+
 /** Returns an empty string if there is neither a status nor a header. Values are trimmed, as every reader trims them. */
 export function formatHeaders(headers: BusHeaders | undefined, status: MessageStatus | undefined): string {
+  if (headers === undefined || !Object.isFrozen(headers)) return blockOf(headers, status);
+  if (lastFrozen?.headers !== headers || lastFrozen.status !== status)
+    lastFrozen = { headers, status, block: blockOf(headers, status) };
+  return lastFrozen.block;
+}
+
+function blockOf(headers: BusHeaders | undefined, status: MessageStatus | undefined): string {
   let lines = '';
   for (const name in headers) {
     const value = headers[name] as string;

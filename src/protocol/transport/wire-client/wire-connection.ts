@@ -5,7 +5,7 @@
 import { createConnection, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { systemClock } from '../../../base/index.js';
-import type { BusMessage, PublishOptions } from '../bus.js';
+import { type BusMessage, maxMessagesPerTurn, type PublishOptions } from '../bus.js';
 import {
   type Connection,
   type ConnectionEvents,
@@ -24,7 +24,6 @@ import { NatsReader, type ServerEvents } from './nats-reader.js';
 import { leafVerbs, NatsWriter } from './nats-writer.js';
 import type { SubjectSet } from './subject-set.js';
 
-const maxMessagesPerTurn = 2048;
 /** A server with gateways announces this subject to every leaf connection. */
 const gatewayReplySubject = Buffer.from('_GR_.>');
 

@@ -142,6 +142,8 @@ function nodeFindingText(finding: NodeFinding): string {
       return `${finding.node} has ${pluralize(finding.copies, 'leaderless replica')} to fill, and has completed none for ${formatAge(finding.forMs)}. Check that the nodes with the other replicas are up`;
     case 'guestsWaiting':
       return `${finding.node} holds leaderless writes of ${pluralize(finding.copies, 'shard')} for other nodes, and could not hand them off for ${formatAge(finding.forMs)}. Check that those nodes are up`;
+    case 'overloaded':
+      return `${finding.node} is overloaded, so requests fail with BUSY: send fewer, batch them, or add CPU time or nodes. \`kvctl hot\` shows the busiest keys`;
     case 'clockWrong':
       return `the clock of ${finding.node} is ${formatAge(Math.abs(finding.errorMs))} ${finding.errorMs > 0 ? 'ahead of' : 'behind'} the cluster's: check its time synchronization`;
     case 'credentialExpires': {

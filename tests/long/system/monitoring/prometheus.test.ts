@@ -29,7 +29,9 @@ const rules = readFileSync(join(deployed, 'prometheus', 'alerts.yml'), 'utf8');
 const { cluster: clusterName } = JSON.parse(readFileSync(join(packageRoot(), 'cluster.config.json'), 'utf8'));
 const alertNames = Array.from(rules.matchAll(/alert: (\w+)/g), ([, name]) => name as string);
 /** These need days to pass, or another setup. timed-alerts.test.ts tries them on Prometheus's simulated clock. */
-const timedAlerts = alertNames.filter((name) => /Expir|Credential|Backup|Stray|TwoClusters|Subjects|Nats/.test(name));
+const timedAlerts = alertNames.filter((name) =>
+  /Expir|Credential|Backup|Stray|TwoClusters|Subjects|Nats|Overloaded/.test(name),
+);
 /** Release 0.3 has this metric, so its name stays. */
 const releasedNameFinding = 'ringraft_scan_paused_ms_total metric names should not contain abbreviated units';
 

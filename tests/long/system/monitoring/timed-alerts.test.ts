@@ -1,5 +1,5 @@
 /**
- * Goal: the shipped alerts on expiry, backups and NATS fire when they should, and not before.
+ * Goal: the shipped alerts on expiry, backups, NATS and overload fire when they should, and not before.
  * Method: the metrics of a node, as the product prints them, go through `promtool test rules`, whose clock begins in 1970.
  */
 import { spawnSync } from 'node:child_process';
@@ -48,6 +48,7 @@ const cases: readonly (readonly [string, Partial<NodeStatus>, number, number])[]
   ['RingraftNatsServerBroken', { nats: { ...nats, brokenServers: [{ server: 's"2', state: 'slow' }] } }, 0.15, 0.25],
   ['RingraftNatsRouteBroken', { nats: { ...nats, brokenRoutes: [{ from: 's1', to: 's2' }] } }, 0.15, 0.25],
   ['RingraftNatsRouteBroken', { nats, reception: cutOff }, 0.15, 0.25],
+  ['RingraftOverloaded', { counters: { apiOverloaded: 1 } }, 0, 0.25],
   ['RingraftBackupOld', backedUp, 26, 28],
   ['RingraftNoBackup', { lastBackup: null }, 25, 28],
 ];
@@ -59,7 +60,7 @@ t.test('each time-based alert starts firing at its hour', { skip }, async (t) =>
   for (const [alert, fields, silentHour, firingHour] of cases) {
     const text = await metricsText([aNode('n1', [], fields), aNode('n2', [], fields)]);
     const series = [
-      ...text.matchAll(/^(ringraft_\w*(?:expiry|backup|stray|subject|credential|nats)\w*\{.*\}) (\S+)$/gm),
+      ...text.matchAll(/^(ringraft_\w*(?:expiry|backup|stray|subject|credential|nats|overloaded)\w*\{.*\}) (\S+)$/gm),
     ];
     const expr = `${firing.replace('NAME', alert.includes('Backup') ? '.*Backup.*' : alert)} > bool 0`;
     const rulesTest = {

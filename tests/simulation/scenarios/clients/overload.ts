@@ -11,7 +11,8 @@ const timeoutMs = 5000;
 const overheadShare = 0.1;
 const value = Buffer.from('v');
 
-export type Door = 'plain' | 'application' | 'direct';
+/** Like most NATS clients, those of the doors `plain` and `jetstream` do not tell the node when they give up. */
+export type Door = 'plain' | 'plain with timeout' | 'jetstream' | 'application' | 'direct';
 type Put = (key: string) => Promise<unknown>;
 
 /** Makes the events of a process wait for each other. Returns the function that charges it processor time. */
@@ -33,7 +34,7 @@ function serialize({ world }: ClusterScenario, process: SimProcess): (costMs: nu
 }
 
 export class SlowCluster {
-  readonly counts = { served: 0, failed: 0, executed: 0, refused: 0, messages: 0 };
+  readonly counts = { served: 0, failed: 0, busy: 0, executed: 0, refused: 0, messages: 0 };
   private readonly programs: Put[] = [];
   private putCount = 0;
 
@@ -72,19 +73,23 @@ export class SlowCluster {
     const { s } = this;
     const process = new SimProcess(`program${this.programs.length}`, s.world, { rate: 1, wallOffsetMs: 0 });
     const bus = s.network.connect(process.name, process);
-    if (door === 'plain') {
+    if (door !== 'application' && door !== 'direct') {
       const inbox = bus.newInbox();
-      const requests = new Map<string, (isServed: boolean) => void>();
-      bus.subscribe('client', `${inbox}.*`, ({ subject, headers }) =>
-        requests.get(subject)?.(headers?.['Nats-Service-Error'] === undefined),
-      );
-      const headers = { 'Kv-Timeout': String(timeoutMs) };
+      const requests = new Map<string, (response: string) => void>();
+      bus.subscribe('client', `${inbox}.*`, ({ subject, payload }) => requests.get(subject)?.(payload.toString()));
+      const headers = door === 'plain with timeout' ? { 'Kv-Timeout': String(timeoutMs) } : undefined;
+      const root = door === 'jetstream' ? '$KV' : 'kv.put';
       this.programs.push(
         (key) =>
           new Promise<void>((resolve, reject) => {
-            const [replyTo, deadlineMs] = [`${inbox}.${key}`, s.world.nowMs + timeoutMs];
-            requests.set(replyTo, (isServed) => (isServed && s.world.nowMs <= deadlineMs ? resolve() : reject()));
-            bus.publish('client', `kv.put.${bucket}.${key}`, value, { replyTo, headers });
+            const replyTo = `${inbox}.${key}`;
+            const timer = process.clock.after(timeoutMs, () => reject({ code: 'TIMEOUT' }));
+            requests.set(replyTo, (response) => {
+              timer.cancel();
+              if (response.includes('"error"')) reject({ code: response.includes('BUSY') && 'BUSY', happened: 'no' });
+              else resolve();
+            });
+            bus.publish('client', `${root}.${bucket}.${key}`, value, { replyTo, ...(headers && { headers }) });
           }),
       );
       return;
@@ -101,7 +106,10 @@ export class SlowCluster {
     const put = this.programs[this.putCount % this.programs.length] as Put;
     return put(`k${this.putCount++}`).then(
       () => this.counts.served++,
-      () => this.counts.failed++,
+      ({ code, happened }) => {
+        this.counts.failed++;
+        if (code === 'BUSY' && happened === 'no') this.counts.busy++;
+      },
     );
   }
 

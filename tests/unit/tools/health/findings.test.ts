@@ -109,6 +109,12 @@ test('a node that found its own clock wrong is named', (t) => {
   t.deepEqual(told(-5000), [{ type: 'clockWrong', severity: 'warning', node: n1, errorMs: -5000 }]);
 });
 
+test('an overloaded node is named', (t) => {
+  const told = (apiOverloaded: number) =>
+    checkNodeHealth([{ id: n1, state: 'up', status: aNode('n1', [], { counters: { apiOverloaded } }) }], undefined);
+  t.deepEqual([told(0), told(1)], [[], [{ type: 'overloaded', severity: 'warning', node: n1 }]]);
+});
+
 test('a majority is lost where half of the voters are silent, even if a quiescent replica still claims to lead', (t) => {
   const n4 = nodeId('n4');
   const homes = [

@@ -14,7 +14,6 @@ import {
   minSaturatedKeyRequests,
   QueueBudget,
 } from '../../../../../src/node/api/admission/admission.js';
-import { AdmissionWindow } from '../../../../../src/node/api/admission/admission-window.js';
 import type { BusMessage } from '../../../../../src/protocol/transport/index.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
@@ -27,9 +26,10 @@ function modelNode(
   maxQueuedBytes = defaultMaxQueuedBytes,
   limits: AdmissionLimits = { ...defaultLimits, minSaturatedRequests: minSaturatedKeyRequests },
   isShardDown = false,
+  assumedTimeoutMs = 5000,
 ) {
   const clock = new VirtualClock();
-  const budget = new QueueBudget(maxQueuedBytes);
+  const budget = new QueueBudget(maxQueuedBytes, assumedTimeoutMs);
   const admission = new AdmissionController(clock, 'requests', limits, budget, () => isShardDown);
   const running: AdmissionTicket[] = [];
   const started: { message: BusMessage; waitedMs: number }[] = [];
@@ -44,10 +44,14 @@ function modelNode(
     refuse: (_message, { code }, waitedMs) => refused.push({ code, waitedMs }),
   };
   let sent = 0;
-  const send = (count: number, { client = 'a', subject = 'up', isOrdered = false, timeoutMs = 0 } = {}): void => {
+  const send = (
+    count: number,
+    { client = 'a', subject = 'up', isOrdered = false, timeoutMs = 0, hasReply = true } = {},
+  ): void => {
     const chosen = { ...handler, isOrdered, ...(timeoutMs > 0 && { timeoutOf: () => timeoutMs }) };
     for (const end = sent + count; sent < end; sent++) {
-      const message = { subject, payload, replyTo: `${client}.${sent}`, headers: undefined, noResponders: false, sent };
+      const replyTo = hasReply ? `${client}.${sent}` : undefined;
+      const message = { subject, payload, replyTo, headers: undefined, noResponders: false, sent };
       admission.submit(chosen, message);
     }
   };
@@ -108,7 +112,7 @@ test('a burst for a shard that is down delays no other client, and is refused wi
   send(10_000, { subject: 'down' });
   await run(4.5, () => send(10, { client: 'b' }));
   t.is(started.filter(({ message, waitedMs }) => message.subject === 'up' && waitedMs <= stepMs).length, 450);
-  t.deepEqual([budget.requests, refused.length], [0, 10_000 - defaultLimits.maxRequests]);
+  t.deepEqual([budget.requests, refused.length], [0, 10_000 - 1024]);
 });
 
 test('500 requests a second for a shard that is down do not hold up the other requests of their client', async (t) => {
@@ -174,11 +178,11 @@ test('the window does not grow while a slow node works through the first request
   t.is(Math.max(...loads), 1024);
 });
 
-test('the window for key requests shrinks to what a slow cluster completes within a second', async (t) => {
+test('the window for key requests shrinks to what a slow cluster completes in its target time', async (t) => {
   const { admission, send, run } = modelNode(300);
   send(5000);
   await run(6);
-  t.true(admission.load > 150 && admission.load <= 300, `${admission.load}`);
+  t.true(admission.load > 64 && admission.load <= 150, `${admission.load}`);
 });
 
 test('a fixed delay is not taken for saturation', async (t) => {
@@ -196,13 +200,88 @@ test('one later request does not displace the rest of a burst that can be served
   t.deepEqual([started.length, refused.length], [4801, 0]);
 });
 
-test('once a queue has outgrown their timeout, requests start with half of it left', async (t) => {
-  const { started, send, run } = modelNode(1000);
-  await run(13, () => send(200, { timeoutMs: 5000 }));
+test('from the start of an overload, every request is started or refused well within its timeout', async (t) => {
+  for (const [factor, timeoutMs] of [
+    [1.2, 0],
+    [2, 0],
+    [5, 0],
+    [2, 5000],
+    [10, 5000],
+  ] as const) {
+    const { started, refused, send, run } = modelNode(1000);
+    await run(30, () => send(100 * factor, { timeoutMs }));
+    t.true(started.length >= 29_500 && refused.length > 0, `${started.length} started`);
+    t.true([...started, ...refused].every(({ waitedMs }) => waitedMs < 4000));
+    t.true(refused.every(({ code }) => code === 'BUSY'));
+  }
+});
+
+test('callers that wait for their responses are served however long their queue is', async (t) => {
+  const { started, refused, send, run } = modelNode(1000);
+  send(9000);
+  await run(90, () => send(100));
+  t.deepEqual([refused.length, started.length >= 90_000], [0, true]);
+});
+
+test('a long stream at twice the capacity is served if its callers are known to wait', async (t) => {
+  for (const [assumedTimeoutMs, options] of [
+    [5000, { timeoutMs: 60_000 }],
+    [60_000, {}],
+    [5000, { hasReply: false }],
+  ] as const) {
+    const { started, refused, send, run } = modelNode(1000, undefined, undefined, false, assumedTimeoutMs);
+    await run(20, () => send(200, options));
+    await run(21);
+    t.deepEqual([started.length, refused.length], [40_000, 0]);
+  }
+});
+
+test('overload is recognized although no client has more than one request waiting', async (t) => {
+  const { started, refused, send, run } = modelNode(1000);
+  let client = 0;
+  await run(20, () => {
+    for (const end = client + 200; client < end; client++) send(1, { client: `c${client}` });
+  });
+  t.true(started.length >= 19_500 && refused.length >= 18_000, `${started.length} started`);
+  t.true([...started, ...refused].every(({ waitedMs }) => waitedMs < 4000));
+});
+
+test('a stall of the node is not taken for overload', async (t) => {
+  for (const timeoutMs of [0, 5000]) {
+    const { clock, refused, send, run } = modelNode(10_000);
+    await run(1, () => send(400, { timeoutMs }));
+    for (let ms = 0; ms < 3000; ms += stepMs) {
+      send(400, { timeoutMs });
+      await clock.advance(stepMs);
+    }
+    await run(5, () => send(400, { timeoutMs }));
+    t.is(refused.length, 0);
+  }
+});
+
+test('a second burst does not end a first one if both fit into their timeout', async (t) => {
+  const { started, refused, send, run } = modelNode(3000);
+  send(20_000, { timeoutMs: 10_000 });
+  await run(4.1);
+  await run(1.5, () => send(500, { timeoutMs: 10_000 }));
+  await run(4);
+  t.deepEqual([started.length, refused.length], [27_500, 0]);
+});
+
+test('the overload of other writers does not displace accepted writes without a reply subject', async (t) => {
+  const { started, refused, send, run } = modelNode(2000);
+  send(20_000, { isOrdered: true, hasReply: false });
+  await run(12, () => send(300, { isOrdered: true }));
+  t.true(refused.length > 0);
+  t.is(started.filter(({ message }) => message.replyTo === undefined).length, 20_000);
+});
+
+test('overload is recognized although the queue is too full to grow', async (t) => {
+  const { started, send, run } = modelNode(1000, 2_000_000);
+  await run(10, () => send(500));
   started.length = 0;
-  await run(2, () => send(200, { timeoutMs: 5000 }));
-  t.true(started.length >= 1900, `${started.length} started`);
-  t.is(Math.max(...started.map(({ waitedMs }) => waitedMs)), 2500);
+  await run(1, () => send(500));
+  t.true(started.length >= 900 && started.every(({ waitedMs }) => waitedMs < 1000));
 });
 
 test('the timeouts of one client do not end the burst of another', async (t) => {
@@ -229,15 +308,7 @@ test('a turn starts a request that waits behind a thousand expired ones', (t) =>
   nowMs = 50;
   tickets[0]?.release();
   deferred[0]?.();
-  t.deepEqual([tickets.length, budget.timeouts], [2, 1000]);
-});
-
-test('one fast sample grows a saturated window by the weight that it stands for, and at most doubles it', (t) => {
-  const sizes = [1, 2, 32].map((weight) => {
-    const window = new AdmissionWindow(1024, 3072, 64);
-    Object.assign(window, { size: 64, completedWeight: 64 });
-    window.endSample({ startedMs: 0, earlierWeight: 0 }, 1, () => false, weight);
-    return window.size;
-  });
-  t.deepEqual(sizes, [64 + 16, 64 + 32, 2 * 64]);
+  t.is(tickets.length, 2);
+  deferred[1]?.();
+  t.is(budget.timeouts, 1000);
 });

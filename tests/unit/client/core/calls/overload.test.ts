@@ -1,0 +1,92 @@
+/**
+ * Goal: a client refuses its own excess with BUSY under lasting overload, and only then.
+ * Method: `CallScheduler` alone on a virtual clock, in front of a transport that completes calls at a fixed rate.
+ */
+import test from '#ava';
+import { RingraftError, systemRandom } from '../../../../../src/base/index.js';
+import { Call } from '../../../../../src/client/core/calls/call.js';
+import { CallScheduler } from '../../../../../src/client/core/calls/scheduler.js';
+import { VirtualClock } from '../../../../support/virtual-clock.js';
+
+const stepMs = 50;
+
+function startClient() {
+  const clock = new VirtualClock();
+  const outcomes: Record<string, number> = {};
+  const count = (outcome: string): void => {
+    outcomes[outcome] = (outcomes[outcome] ?? 0) + 1;
+  };
+  class ModelCall extends Call {
+    readonly bytes = 1;
+    constructor(readonly access: Call['access']) {
+      super(5000);
+    }
+    protected reject(error: Error): void {
+      count(error instanceof RingraftError ? `${error.code} ${error.happened}` : error.message);
+    }
+    complete(): void {
+      count(clock.nowMs() <= this.deadlineMs ? 'ok' : 'late');
+      this.settle(undefined);
+    }
+  }
+  const inFlight: ModelCall[] = [];
+  const scheduler = new CallScheduler({
+    clock,
+    random: systemRandom,
+    writer: 1,
+    gathersCalls: true,
+    maxInFlight: 64,
+    maxBulkInFlight: 1,
+    flush: async () => {},
+    isConnected: () => true,
+    dispatch: (call) => void inFlight.push(call as ModelCall),
+  });
+  const send = (calls: number, hasKeys = false): void => {
+    for (let index = 0; index < calls; index++)
+      scheduler.submit(new ModelCall(hasKeys ? { bucket: 'b', key: Buffer.from(`${index}`), isWrite: true } : []));
+  };
+  const run = async (seconds: number, sentPerSecond: number, completedPerSecond = 1000): Promise<void> => {
+    for (let ms = 0; ms < 1000 * seconds; ms += stepMs) {
+      send((sentPerSecond * stepMs) / 1000);
+      await clock.advance(stepMs);
+      for (const call of inFlight.splice(0, (completedPerSecond * stepMs) / 1000)) call.complete();
+    }
+  };
+  return { outcomes, send, run };
+}
+
+test('beyond the capacity, the excess fails with BUSY and no call times out', async (t) => {
+  for (const perSecond of [1200, 2000]) {
+    const { outcomes, run } = startClient();
+    await run(30, perSecond);
+    await run(5, 0);
+    t.deepEqual(Object.keys(outcomes).sort(), ['BUSY no', 'ok']);
+    t.true((outcomes.ok as number) >= 30_000);
+  }
+});
+
+test('calls that have waited behind their keys during an election are served', async (t) => {
+  const { outcomes, send, run } = startClient();
+  send(50, true);
+  send(50, true);
+  await run(2.5, 0, 0);
+  await run(1, 0);
+  t.deepEqual(outcomes, { ok: 100 });
+});
+
+test('calls that wait for most of their timeout are served while their queue does not grow', async (t) => {
+  const { outcomes, send, run } = startClient();
+  send(4000);
+  await run(20, 1000);
+  await run(5, 0);
+  t.deepEqual(outcomes, { ok: 24_000 });
+});
+
+test('calls outlast an outage that is shorter than their timeout', async (t) => {
+  const { outcomes, run } = startClient();
+  await run(1, 500);
+  await run(3.5, 500, 0);
+  await run(5, 500);
+  await run(1, 0);
+  t.deepEqual(outcomes, { ok: 4750 });
+});

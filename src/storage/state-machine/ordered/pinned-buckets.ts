@@ -10,7 +10,6 @@ import { type BucketId, type Clock, keyAfter } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { BucketHead } from '../../../protocol/wire/index.js';
 import type { Engine, EnginePair, EngineRange } from '../../engine/index.js';
-import { readAllOrThrow } from '../records/isolated-reads.js';
 import { dataKey } from '../records/keys.js';
 import { PinnedIterator } from '../records/pinned-iterator.js';
 import { PinnedRecords } from '../records/pinned-records.js';
@@ -31,7 +30,7 @@ export class PinnedBucket {
 
   /** `whenWritten` calls back while the engine holds exactly the state that `head` describes, or never. */
   constructor(
-    private readonly engine: Engine,
+    engine: Engine,
     readonly bucketId: BucketId,
     readonly head: BucketHead,
     index: EngineRange,
@@ -52,16 +51,11 @@ export class PinnedBucket {
     return result;
   }
 
-  /** Yields the entries of the revision index in the range. Rejects with CORRUPT. */
+  /** Yields the entries of the revision index in the range. They are not verified. */
   async *pages({ gte, lt }: EngineRange, perPage: number): AsyncGenerator<readonly EnginePair[]> {
     for (let startKey = gte; ; ) {
       const pairs = await this.withIterators(({ index }) => index.read(startKey, lt, perPage));
       if (pairs.length === 0) return;
-      // Only lookups verify the engine's blocks. `PairVerifier` would also examine each entry that a write has removed since.
-      await readAllOrThrow(
-        this.engine,
-        pairs.map(([key]) => key),
-      );
       yield pairs;
       startKey = keyAfter((pairs.at(-1) as EnginePair)[0]);
     }

@@ -24,18 +24,18 @@ import {
   KeyChange,
   Mark,
   type OrderedKeyVersion,
-  traitsOf,
   type VersionPage,
   type VersionQuery,
   type WildcardFilter,
 } from '../../../protocol/wire/index.js';
-import type { Engine } from '../../engine/index.js';
+import type { Engine, EnginePair } from '../../engine/index.js';
+import { readAllOrThrow } from '../records/isolated-reads.js';
 import { dataKey, userKeyOfDataKey } from '../records/keys.js';
 import { PairVerifier } from '../records/pair-verifier.js';
 import { readPages } from '../records/ranges.js';
 import { revisionIndexRange, revisionOfIndexKey } from '../records/revision-index.js';
 import type { StoredValue } from '../records/stored-values.js';
-import { versionsOf } from '../records/versions.js';
+import { versionAt, versionsOf } from '../records/versions.js';
 import { PipelineWaits } from '../shards/pipeline-waits.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
@@ -68,11 +68,17 @@ export type VersionReaderDeps = {
   readonly shardOf: (shardId: ShardId) => ShardState;
 };
 
-/** An entry of the revision index. `key` is a stored key. */
-type RevisionIndexEntry = { readonly revision: number; readonly key: Buffer };
+/** A key of the bucket. `key` is the stored key, and `name` its form for a map. */
+type NamedKey = { readonly key: Buffer; readonly userKey: Buffer; readonly name: string };
 
-/** The selected entries up to revision `upTo`. `count` is the number of entries examined for them. */
-type IndexPage = { readonly entries: readonly RevisionIndexEntry[]; readonly upTo: number; readonly count: number };
+type RevisionIndexEntry = NamedKey & { readonly revision: number };
+
+/** The selected entries up to revision `upTo`. `pairs` is what an iterator has returned for them, unverified. */
+type IndexPage = {
+  readonly entries: readonly RevisionIndexEntry[];
+  readonly upTo: number;
+  readonly pairs?: readonly EnginePair[];
+};
 
 /** A key's record, or why it is yet to be read: it is large, or it was written after the read's pin. */
 type FetchedRecord = StoredValue | 'large' | 'pinned' | undefined;
@@ -82,6 +88,8 @@ const maxExaminedEntries = 4096;
 const maxReadBytes = 8 * 1024 * 1024;
 /** Records up to this size are read together, and larger ones one at a time. */
 const maxSmallRecordBytes = 16 * 1024;
+/** A record has all versions of its key, so a read keeps about this many for their later entries. */
+const maxKeptRecords = 1024;
 /** The keys with a prefix are read directly if there are at most this many, instead of searching the index for them. */
 const maxDirectKeys = 256;
 /** Lookups in a pin are slow, and cannot skip a large record. A read that makes them ends before its request times out. */
@@ -90,11 +98,19 @@ const pinnedReadsPerBatch = 4;
 
 function keyPredicateOf({ prefix, isExact, filter }: VersionReadQuery): (key: Buffer) => boolean {
   const userPrefix = userKeyOf(prefix);
+  if (!isExact && userPrefix.length === 0 && filter === undefined) return () => true;
   return (key) =>
     (isExact
       ? key.equals(userPrefix)
       : key.length >= userPrefix.length && userPrefix.compare(key, 0, userPrefix.length) === 0) &&
     filter?.matches(key) !== false;
+}
+
+function entryOf(bucketPrefix: Buffer, userKey: Buffer, revision = 0): RevisionIndexEntry {
+  const key = Buffer.allocUnsafe(orderedPrefixBytes + userKey.length);
+  key.set(bucketPrefix);
+  key.set(userKey, orderedPrefixBytes);
+  return { revision, key, userKey, name: bytesToMapKey(userKey) };
 }
 
 const withoutValue = (version: OrderedKeyVersion): OrderedKeyVersion => ({ ...version, value: emptyBytes });
@@ -180,8 +196,26 @@ export class VersionReader {
   }
 
   private async readFromEngine(shard: ShardState, query: VersionReadQuery): Promise<FoundVersions> {
-    const { bucketId, maxBytes, maxCount } = query;
+    const { engine } = this.deps;
     const pin = this.getOrCreatePin(shard, query);
+    const examinedPairs: EnginePair[] = [];
+    const page = await this.readUnverified(shard, query, pin, examinedPairs);
+    const pairs = unconfirmedPairs(examinedPairs, page);
+    if (pairs.length === 0) return page;
+    const keys = pairs.map(([key]) => key);
+    // Only lookups verify the engine's blocks. For a pin, `PairVerifier` would also examine each entry that a write has removed since.
+    await (pin === undefined ? new PairVerifier(engine).verify(pairs) : readAllOrThrow(engine, keys));
+    return page;
+  }
+
+  /** Appends the pairs that it takes from the revision index to `examinedPairs`. */
+  private async readUnverified(
+    shard: ShardState,
+    query: VersionReadQuery,
+    pin: PinnedBucket | undefined,
+    examinedPairs: EnginePair[],
+  ): Promise<FoundVersions> {
+    const { bucketId, maxBytes, maxCount } = query;
     const lastRevision = (pin?.head ?? copyOfHead(shard, bucketId)).revision;
     const versions: OrderedKeyVersion[] = [];
     const pageEndingAt = (upTo: number): FoundVersions => ({
@@ -198,27 +232,29 @@ export class VersionReader {
     const { clock } = this.deps;
     const deadlineMs = pin === undefined ? Number.POSITIVE_INFINITY : clock.nowMs() + maxPinnedReadMs;
     const isOverBudget = (): boolean => readBytes > maxReadBytes || (readBytes > 0 && clock.nowMs() > deadlineMs);
-    let [bytes, readBytes, examinedCount] = [0, 0, 0];
-    for await (const { entries, upTo, count } of recentPages ?? this.entriesOf(query, lastRevision, pin)) {
-      const keys = entries.map(({ key }) => key);
-      const records = await this.recordsOf(bucketId, keys, pin);
-      for (const [i, { revision, key }] of entries.entries()) {
-        if (pin !== undefined && hasDropped(records.get(bytesToMapKey(key)), revision, query))
-          records.set(bytesToMapKey(key), 'pinned');
-        let record = records.get(bytesToMapKey(key));
+    let [bytes, readBytes] = [0, 0];
+    const records = new Map<string, FetchedRecord>();
+    for await (const { entries, upTo, pairs = [] } of recentPages ?? this.entriesOf(query, lastRevision, pin)) {
+      examinedPairs.push(...pairs);
+      if (records.size >= maxKeptRecords) records.clear();
+      await this.addRecords(bucketId, records, entries, pin);
+      for (let i = 0; i < entries.length; i++) {
+        const entry = entries[i] as RevisionIndexEntry;
+        const { revision, name } = entry;
+        if (pin !== undefined && hasDropped(records.get(name), revision, query)) records.set(name, 'pinned');
+        let record = records.get(name);
         if (typeof record === 'string' && isOverBudget()) return pageEndingAt(revision - 1);
         while (typeof record === 'string') {
-          readBytes += await this.readDeferredRecords(bucketId, records, keys.slice(i), pin);
-          record = records.get(bytesToMapKey(key));
+          readBytes += await this.readDeferredRecords(bucketId, records, entries.slice(i), pin);
+          record = records.get(name);
         }
-        const version = record && versionIn(shard, query, { revision, key }, record);
+        const version = record && versionIn(shard, query, entry, record);
         if (version === undefined) continue;
         bytes += bytesOfVersion(version);
         if (bytes > maxBytes && versions.length > 0) return pageEndingAt(revision - 1);
         if (versions.push(version) >= maxCount) return pageEndingAt(revision);
       }
-      examinedCount += count;
-      if (examinedCount >= maxExaminedEntries || this.pipelineWaits.isStopped) return pageEndingAt(upTo);
+      if (examinedPairs.length >= maxExaminedEntries || this.pipelineWaits.isStopped) return pageEndingAt(upTo);
     }
     return pageEndingAt(lastRevision);
   }
@@ -237,14 +273,11 @@ export class VersionReader {
     const tailPage = query.isExact ? undefined : tail.versionsAfter(query.after, keyPredicateOf(query), limits);
     if (tailPage === undefined || tailPage.truncatedAtRevision !== undefined) return undefined;
     const bucketPrefix = query.prefix.subarray(0, orderedPrefixBytes);
-    const entries = tailPage.versions.map(({ revision, key }) => ({
-      revision,
-      key: Buffer.concat([bucketPrefix, key]),
-    }));
+    const entries = tailPage.versions.map(({ revision, key }) => entryOf(bucketPrefix, key, revision));
     // The records of the second part are read only if the first does not fill the page.
     const entryGroups = [entries.slice(0, query.maxCount), entries.slice(query.maxCount)];
     return entryGroups.flatMap((group) =>
-      group.length === 0 ? [] : { entries: group, upTo: group.at(-1)?.revision ?? lastRevision, count: 0 },
+      group.length === 0 ? [] : { entries: group, upTo: group.at(-1)?.revision ?? lastRevision },
     );
   }
 
@@ -257,23 +290,21 @@ export class VersionReader {
     const { bucketId, prefix, after } = query;
     const directEntries = await this.entriesByKey(query, lastRevision, pin);
     if (directEntries !== undefined) {
-      yield { entries: directEntries, upTo: lastRevision, count: 0 };
+      yield { entries: directEntries, upTo: lastRevision };
       return;
     }
     const { engine } = this.deps;
-    const [isSelected, pairVerifier] = [keyPredicateOf(query), new PairVerifier(engine)];
+    const isSelected = keyPredicateOf(query);
     const bucketPrefix = prefix.subarray(0, orderedPrefixBytes);
-    const pageSize = Math.min(
-      entriesPerRead,
-      bucketPrefix.length === prefix.length && query.filter === undefined ? query.maxCount : entriesPerRead,
-    );
+    const isEachEntryWanted =
+      bucketPrefix.length === prefix.length && query.filter === undefined && !query.isNewestOnly;
+    const pageSize = Math.min(entriesPerRead, isEachEntryWanted ? query.maxCount : entriesPerRead);
     const range = revisionIndexRange(ringHash(bucketPrefix), bucketId, after, lastRevision);
     for await (const pairs of pin?.pages(range, pageSize) ?? readPages(engine, range, pageSize)) {
-      if (pin === undefined) await pairVerifier.verify(pairs);
       const entries = pairs
         .filter(([, key]) => isSelected(key))
-        .map(([entry, key]) => ({ revision: revisionOfIndexKey(entry), key: Buffer.concat([bucketPrefix, key]) }));
-      yield { entries, upTo: revisionOfIndexKey(pairs.at(-1)?.[0] as Buffer), count: pairs.length };
+        .map(([entry, key]) => entryOf(bucketPrefix, key, revisionOfIndexKey(entry)));
+      yield { entries, upTo: revisionOfIndexKey(pairs.at(-1)?.[0] as Buffer), pairs };
     }
   }
 
@@ -284,23 +315,26 @@ export class VersionReader {
     pin: PinnedBucket | undefined,
   ): Promise<readonly RevisionIndexEntry[] | undefined> {
     const { bucketId, prefix, isExact, after } = query;
-    if (!isExact && (prefix.length === orderedPrefixBytes || lastRevision - after <= maxExaminedEntries))
-      return undefined;
+    if (!isExact && (prefix.length === orderedPrefixBytes || lastRevision - after <= maxDirectKeys)) return undefined;
     const candidateKeys = isExact ? [prefix] : await this.keysWithPrefix(bucketId, prefix);
-    const keys = candidateKeys?.filter((key) => query.filter?.matches(userKeyOf(key)) !== false);
-    if (keys === undefined) return undefined;
-    const records = await this.recordsOf(bucketId, keys, pin);
+    if (candidateKeys === undefined) return undefined;
+    const bucketPrefix = prefix.subarray(0, orderedPrefixBytes);
+    const keys = candidateKeys
+      .map((key) => entryOf(bucketPrefix, userKeyOf(key)))
+      .filter(({ userKey }) => query.filter?.matches(userKey) !== false);
+    const records = new Map<string, FetchedRecord>();
+    await this.addRecords(bucketId, records, keys, pin);
     const entries: RevisionIndexEntry[] = [];
     let readBytes = 0;
-    for (const [i, key] of keys.entries()) {
-      let record = records.get(bytesToMapKey(key));
+    for (const [i, { key, userKey, name }] of keys.entries()) {
+      let record = records.get(name);
       while (typeof record === 'string') {
         if (!isExact && (record === 'large' || readBytes > maxReadBytes)) return undefined;
         readBytes += await this.readDeferredRecords(bucketId, records, keys.slice(i), pin);
-        record = records.get(bytesToMapKey(key));
+        record = records.get(name);
       }
       for (const { revision } of record === undefined ? [] : versionsOf(record))
-        if (revision > after && revision <= lastRevision) entries.push({ revision, key });
+        if (revision > after && revision <= lastRevision) entries.push({ revision, key, userKey, name });
     }
     return entries.sort((a, b) => a.revision - b.revision);
   }
@@ -321,53 +355,48 @@ export class VersionReader {
     return keys;
   }
 
-  private async recordsOf(
+  /** Adds the records of the keys that `records` lacks. */
+  private async addRecords(
     bucketId: BucketId,
-    keys: readonly Buffer[],
+    records: Map<string, FetchedRecord>,
+    keys: readonly NamedKey[],
     pin: PinnedBucket | undefined,
-  ): Promise<Map<string, FetchedRecord>> {
-    const distinctKeys = [...new Map(keys.map((key) => [bytesToMapKey(key), key]))];
+  ): Promise<void> {
     const { reader } = this.deps;
-    // A fetch waits for a thread of the engine even if it has nothing to read.
-    if (
-      distinctKeys.every(([, key]) => (reader.cachedStoredBytes({ bucketId, key }) ?? Infinity) <= maxSmallRecordBytes)
-    ) {
-      const cachedRecords = distinctKeys.map(([, key]) => reader.peek(bucketId, key));
-      if (!cachedRecords.includes(undefined))
-        return new Map(distinctKeys.map(([name], i) => [name, recordAsOfPin(pin, cachedRecords[i] ?? undefined)]));
+    const uncachedKeys: NamedKey[] = [];
+    for (const namedKey of keys) {
+      const { key, name } = namedKey;
+      if (records.has(name)) continue;
+      const isLarge = (reader.cachedStoredBytes({ bucketId, key }) ?? 0) > maxSmallRecordBytes;
+      const record = isLarge ? null : reader.peek(bucketId, key);
+      records.set(name, isLarge ? 'large' : recordAsOfPin(pin, record ?? undefined));
+      if (record === undefined) uncachedKeys.push(namedKey);
     }
+    // A fetch waits for a thread of the engine even if it has nothing to read.
+    if (uncachedKeys.length === 0) return;
     const largeIndexes = new Set<number>();
     const skipLarge = { maxBytes: maxSmallRecordBytes, onSkipped: (i: number): void => void largeIndexes.add(i) };
-    const fetchedRecords = await this.fetch(
-      bucketId,
-      distinctKeys.map(([, key]) => key),
-      skipLarge,
-    );
-    return new Map(
-      distinctKeys.map(([name], i) => [name, largeIndexes.has(i) ? 'large' : recordAsOfPin(pin, fetchedRecords[i])]),
-    );
+    const fetchedRecords = await this.fetch(bucketId, uncachedKeys, skipLarge);
+    for (const [i, { name }] of uncachedKeys.entries())
+      records.set(name, largeIndexes.has(i) ? 'large' : recordAsOfPin(pin, fetchedRecords[i]));
   }
 
-  /** Reads the record of the first key, which `recordsOf` has left out, and a few more from the pin. Returns their size. */
+  /** Reads the record of the first key, which `addRecords` has left out, and a few more from the pin. Returns their size. */
   private async readDeferredRecords(
     bucketId: BucketId,
     records: Map<string, FetchedRecord>,
-    keys: readonly Buffer[],
+    keys: readonly NamedKey[],
     pin: PinnedBucket | undefined,
   ): Promise<number> {
-    const firstKey = keys[0] as Buffer;
-    if (pin === undefined || records.get(bytesToMapKey(firstKey)) === 'large') {
+    const firstKey = keys[0] as NamedKey;
+    if (pin === undefined || records.get(firstKey.name) === 'large') {
       const [record] = await this.fetch(bucketId, [firstKey]);
-      records.set(bytesToMapKey(firstKey), recordAsOfPin(pin, record));
+      records.set(firstKey.name, recordAsOfPin(pin, record));
       return record?.encoded.length ?? 0;
     }
     const keysToRead = new Map<string, Buffer>();
-    for (const key of keys)
-      if (
-        records.get(bytesToMapKey(key)) === 'pinned' &&
-        keysToRead.set(bytesToMapKey(key), key).size === pinnedReadsPerBatch
-      )
-        break;
+    for (const { key, name } of keys)
+      if (records.get(name) === 'pinned' && keysToRead.set(name, key).size === pinnedReadsPerBatch) break;
     const fetchedRecords = await pin.recordsOf([...keysToRead.values()]);
     for (const [i, name] of [...keysToRead.keys()].entries()) records.set(name, fetchedRecords[i]);
     return fetchedRecords.reduce((sum, record) => sum + (record?.encoded.length ?? 0), 0);
@@ -376,10 +405,10 @@ export class VersionReader {
   /** Caches nothing, because a listing would displace the values that clients read. */
   private fetch(
     bucketId: BucketId,
-    keys: readonly Buffer[],
+    keys: readonly NamedKey[],
     skipLarge?: Parameters<ValueReader['fetch']>[3],
   ): Promise<readonly (StoredValue | undefined)[]> {
-    const dataKeys = keys.map((key) => dataKey(bucketId, ringHash(key), key));
+    const dataKeys = keys.map(({ key }) => dataKey(bucketId, ringHash(key), key));
     return new Promise((resolve, reject) => {
       this.deps.reader.fetch(
         dataKeys,
@@ -391,6 +420,20 @@ export class VersionReader {
   }
 }
 
+/**
+ * The pairs of the revision index that need a lookup to be trusted. A version from a verified record proves its own entry,
+ * and between consecutive revisions no entry can be hidden.
+ */
+function unconfirmedPairs(pairs: readonly EnginePair[], { versions, upTo }: FoundVersions): readonly EnginePair[] {
+  const revisions = pairs.map(([key]) => revisionOfIndexKey(key));
+  const foundRevisions = new Set(versions.map(({ revision }) => revision));
+  return pairs.filter((_, i) => {
+    const revision = revisions[i] as number;
+    const isInRun = revisions[i - 1] === revision - 1 && revisions[i + 1] === revision + 1;
+    return !isInRun || (revision <= upTo && !foundRevisions.has(revision));
+  });
+}
+
 /** A record that was not written since the pin is read from the current state, where it may be cached. */
 const recordAsOfPin = (pin: PinnedBucket | undefined, record: StoredValue | undefined): FetchedRecord =>
   pin !== undefined && record !== undefined && record.revision > pin.head.revision ? 'pinned' : record;
@@ -398,9 +441,8 @@ const recordAsOfPin = (pin: PinnedBucket | undefined, record: StoredValue | unde
 /** Whether a pinned version has since expired or been purged. Unlike a write, that gives the record no newer revision. */
 function hasDropped(record: FetchedRecord, revision: number, { isNewestOnly }: VersionReadQuery): boolean {
   if (record === undefined) return true;
-  if (typeof record === 'string' || (isNewestOnly && record.revision >= revision)) return false;
-  for (const version of versionsOf(record)) if (version.revision === revision) return false;
-  return true;
+  if (typeof record === 'string' || record.revision === revision) return false;
+  return !(isNewestOnly && record.revision > revision) && versionAt(record, revision) === undefined;
 }
 
 function copyOfHead(shard: ShardState, bucketId: BucketId): FoundVersions['head'] {
@@ -411,28 +453,29 @@ function copyOfHead(shard: ShardState, bucketId: BucketId): FoundVersions['head'
 function versionIn(
   shard: ShardState,
   query: VersionReadQuery,
-  { revision, key }: RevisionIndexEntry,
+  { revision, key, userKey }: RevisionIndexEntry,
   record: StoredValue,
 ): OrderedKeyVersion | undefined {
   const isSuperseded = record.revision !== revision;
   if (isSuperseded && query.isNewestOnly && revision <= query.retainedUpTo) return undefined;
-  for (const version of versionsOf(record)) {
-    if (version.revision !== revision) continue;
-    const { writtenAtMs, kind, mark = Mark.Plain, value } = version;
-    const isCurrent = !isSuperseded && kind === KeyChange.Put;
-    return {
-      key: userKeyOf(key),
-      revision,
-      writtenAtMs,
-      kind,
-      mark,
-      isSuperseded,
-      valueBytes: value.length,
-      value: query.withoutValues ? emptyBytes : value,
-      expiresAtMs: isCurrent ? record.expiresAtMs : 0,
-      isLeased: isCurrent && shard.leases.attachmentOf(query.bucketId, key)?.revision === revision,
-      ...traitsOf(version),
-    };
-  }
-  return undefined;
+  const version = versionAt(record, revision);
+  if (version === undefined) return undefined;
+  const { header, value } = version;
+  const isCurrent = !isSuperseded && header.kind === KeyChange.Put;
+  const found: { -readonly [Field in keyof OrderedKeyVersion]: OrderedKeyVersion[Field] } = {
+    key: userKey,
+    revision,
+    writtenAtMs: header.writtenAtMs,
+    kind: header.kind,
+    mark: header.mark ?? Mark.Plain,
+    isSuperseded,
+    valueBytes: value.length,
+    value: query.withoutValues ? emptyBytes : value,
+    expiresAtMs: isCurrent ? record.expiresAtMs : 0,
+    isLeased: isCurrent && shard.leases.attachmentOf(query.bucketId, key)?.revision === revision,
+  };
+  // Hot path: a spread of the traits would cost more than all the rest.
+  if (header.ownTtlMs) found.ownTtlMs = header.ownTtlMs;
+  else if (header.isCreate) found.isCreate = true;
+  return found;
 }

@@ -13,7 +13,7 @@
  */
 import { emptyBytes } from '../../../base/index.js';
 import { KeyChange, type Mark, type Version } from '../../../protocol/wire/index.js';
-import { u48At, writeU48 } from './numbers.js';
+import { u32At, u48At, writeU48 } from './numbers.js';
 import { encodedHistoryIn, isLive, type StoredValue, valueIn } from './stored-values.js';
 
 /** The expiry time that marks a removed key with history. No real TTL ends at this time. */
@@ -73,14 +73,16 @@ function writeHeader(
 }
 
 /** The write time and the kind of the newest version. A value without history counts as a put at an unknown time. */
-function readHeader(versions: Buffer): VersionHeader {
+function readHeader(versions: Buffer, offset = 0): VersionHeader {
   if (versions.length === 0) return { writtenAtMs: 0, kind: KeyChange.Put };
-  const byte = versions[headerBytes - 1] as number;
-  const header = { writtenAtMs: u48At(versions, 0), kind: (byte % createFlag) as KeyChange };
+  const byte = versions[offset + headerBytes - 1] as number;
+  const header = { writtenAtMs: u48At(versions, offset), kind: (byte % createFlag) as KeyChange };
   if (byte < createFlag) return header;
-  if (byte & createFlag) return { ...header, isCreate: true };
+  const { writtenAtMs, kind } = header;
+  if (byte & createFlag) return { writtenAtMs, kind, isCreate: true };
   const mark = (byte >> markShift) as Mark;
-  return byte & ttlFlag ? { ...header, mark, ownTtlMs: u48At(versions, headerBytes) } : { ...header, mark };
+  if (byte & ttlFlag) return { writtenAtMs, kind, mark, ownTtlMs: u48At(versions, offset + headerBytes) };
+  return { writtenAtMs, kind, mark };
 }
 
 /**
@@ -148,13 +150,33 @@ export function encodeVersionList([newestVersion, ...olderVersions]: readonly [V
   return bytes;
 }
 
+const traitBytesAt = (versions: Buffer, headerOffset: number): number =>
+  (versions[headerOffset + headerBytes - 1] as number) & ttlFlag ? ttlBytes : 0;
+
+/** One of `versionsOf`. Hot path: a replay calls it for every version, so it decodes none of those that it passes. */
+export function versionAt(
+  stored: StoredValue,
+  revision: number,
+): { readonly header: VersionHeader; readonly value: Buffer } | undefined {
+  const versions = encodedHistoryIn(stored);
+  if (stored.revision === revision) return { header: readHeader(versions), value: valueIn(stored) };
+  for (let offset = headerBytes + traitBytesAt(versions, 0); offset < versions.length; ) {
+    const valueOffset = offset + olderVersionHeaderBytes + traitBytesAt(versions, offset + 6);
+    const end = valueOffset + u32At(versions, valueOffset - 4);
+    if (u48At(versions, offset) === revision)
+      return { header: readHeader(versions, offset + 6), value: versions.subarray(valueOffset, end) };
+    offset = end;
+  }
+  return undefined;
+}
+
 /** Yields all versions of a key, newest first. The values are views. */
 export function* versionsOf(stored: StoredValue): Generator<Version> {
   const versions = encodedHistoryIn(stored);
   const newestVersion = readHeader(versions);
   yield { revision: stored.revision, ...newestVersion, value: valueIn(stored) };
   for (let offset = headerBytes + traitBytesOf(newestVersion); offset < versions.length; ) {
-    const header = readHeader(versions.subarray(offset + 6));
+    const header = readHeader(versions, offset + 6);
     const valueOffset = offset + olderVersionHeaderBytes + traitBytesOf(header);
     const end = valueOffset + versions.readUInt32BE(valueOffset - 4);
     yield { revision: u48At(versions, offset), ...header, value: versions.subarray(valueOffset, end) };

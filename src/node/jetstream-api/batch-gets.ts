@@ -5,6 +5,7 @@
 import { bytesToMapKey, emptyBytes } from '../../base/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import { isValueOmitted, type KeyFilter, type OrderedKeyVersion } from '../../protocol/wire/index.js';
+import { retainedVersionsQuery } from '../watch/index.js';
 import { messageNotFound } from './errors.js';
 import type { MessageSearch } from './message-search.js';
 import { filterForSubjects, type MessageQuery, startRevisionOf, toFoundMessage } from './reads.js';
@@ -98,14 +99,28 @@ async function nextMessagesResponse(search: MessageSearch, query: MessageQuery):
   return batch.toResponse(batch.isFull ? await countMatchesAfter(search, filter, lastVersion.revision) : 0);
 }
 
+type LastVersionsQuery = {
+  readonly filter: KeyFilter;
+  readonly maxRevision: number;
+  /** The values of earlier revisions are not kept. */
+  readonly fromRevision: number;
+  /** With it, only a first page of at most this many versions is read with its values. */
+  readonly valueCount: number | undefined;
+};
+
 /**
- * The last message of each matching key up to a revision, oldest first. Only the first values from revision `from` on are
- * kept. Returns undefined if there are too many keys.
+ * The last message of each matching key up to a revision, oldest first. Only the first values are kept. Returns undefined if
+ * there are too many keys.
  */
-async function lastVersionPerKey(search: MessageSearch, filter: KeyFilter, fromRevision: number, maxRevision: number) {
+async function lastVersionPerKey(
+  search: MessageSearch,
+  { filter, maxRevision, fromRevision, valueCount }: LastVersionsQuery,
+) {
   const lastByKey = new Map<string, OrderedKeyVersion>();
   let [valueBytes, upTo] = [0, 0];
-  for await (const page of search.pages(filter, { isNewestOnly: maxRevision === Infinity })) {
+  const { maxCount } = retainedVersionsQuery;
+  const firstQuery = { isNewestOnly: maxRevision === Infinity, maxCount: Math.min(valueCount ?? maxCount, maxCount) };
+  for await (const page of search.pages(filter, firstQuery, { maxCount, withoutValues: valueCount !== undefined })) {
     for (const version of page.versions) {
       if (version.revision > maxRevision) break;
       const keyId = bytesToMapKey(version.key);
@@ -124,26 +139,48 @@ async function lastVersionPerKey(search: MessageSearch, filter: KeyFilter, fromR
   return { versions: [...lastByKey.values()], upTo: maxRevision === Infinity ? upTo : maxRevision };
 }
 
+/** Reads the values that the versions lack. Returns undefined if a write has displaced one of them since. */
+async function withValues(
+  search: MessageSearch,
+  { filter, maxRevision }: LastVersionsQuery,
+  versions: readonly OrderedKeyVersion[],
+): Promise<readonly OrderedKeyVersion[] | undefined> {
+  const missingRevisions = new Set(versions.filter(isValueOmitted).map(({ revision }) => revision));
+  if (missingRevisions.size === 0) return versions;
+  const [firstRevision, lastRevision] = [Math.min(...missingRevisions), Math.max(...missingRevisions)];
+  const query = { after: firstRevision - 1, isNewestOnly: maxRevision === Infinity, maxCount: missingRevisions.size };
+  const foundVersions = new Map<number, OrderedKeyVersion>();
+  for await (const page of search.pages(filter, query)) {
+    for (const version of page.versions)
+      if (missingRevisions.has(version.revision)) foundVersions.set(version.revision, copyOf(version));
+    if (page.upTo >= lastRevision) break;
+  }
+  if (foundVersions.size < missingRevisions.size) return undefined;
+  return versions.map((version) => foundVersions.get(version.revision) ?? version);
+}
+
+/** It finds the keys without their values, and then reads only those that it sends. */
 async function multiLastResponse(search: MessageSearch, query: MessageQuery): Promise<JetStreamResponse> {
   const { multi_last: subjects = [], up_to_seq: upToSequence = Infinity, up_to_time: upToTime, seq = 1 } = query;
   const noResults = statusResponse(404, 'No Results');
   const filter = filterForSubjects(search.bucket, subjects);
   if (filter === undefined) return noResults;
   const maxRevision = upToTime === undefined ? upToSequence : (await search.revisionAt(firstMsFrom(upToTime))) - 1;
-  for (let fromRevision = seq; ; ) {
-    const lastVersions = await lastVersionPerKey(search, filter, fromRevision, maxRevision);
+  // After a write has come between the two reads, a single one takes the values along, so that a hot key cannot starve it.
+  for (let valueCount: number | undefined = query.batch ?? Infinity; ; valueCount = undefined) {
+    const lastQuery = { filter, maxRevision, fromRevision: seq, valueCount };
+    const lastVersions = await lastVersionPerKey(search, lastQuery);
     if (lastVersions === undefined) return statusResponse(413, 'Too Many Results');
     if (lastVersions.versions.length === 0) return noResults;
     const requestedVersions = lastVersions.versions.filter(({ revision }) => revision >= seq);
-    const [firstVersion] = requestedVersions;
-    // The values that were kept before this one have all been superseded.
-    if (firstVersion !== undefined && isValueOmitted(firstVersion) && firstVersion.revision !== fromRevision) {
-      fromRevision = firstVersion.revision;
-      continue;
-    }
+    const plannedBatch = new ResponseBatch(search, query);
+    for (const version of requestedVersions) if (!plannedBatch.isFull) plannedBatch.add(version);
+    const versions = await withValues(search, lastQuery, plannedBatch.versions);
+    if (versions === undefined) continue;
     const batch = new ResponseBatch(search, query);
-    for (const version of requestedVersions) {
-      if (batch.isFull || (version !== firstVersion && isValueOmitted(version))) break;
+    for (const version of versions) {
+      // A value that no message can carry fails only the request in which it comes first.
+      if (version !== versions[0] && isValueOmitted(version)) break;
       batch.add(version);
     }
     return batch.toResponse(requestedVersions.length - batch.versions.length, {

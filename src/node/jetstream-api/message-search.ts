@@ -8,7 +8,7 @@ import {
   type VersionQuery,
 } from '../../protocol/wire/index.js';
 import { type OrderedBucket, retainedVersionsQuery } from '../watch/index.js';
-import { allKeysSelection, hasLineBreak, readTimeoutMs, selectionOf, visibleMessagesIn } from './messages.js';
+import { allKeysSelection, hasLineBreak, narrowSelectionOf, readTimeoutMs, visibleMessagesIn } from './messages.js';
 import type { JetStreamDeps } from './streams.js';
 
 /** The revisions before the newest in which the last match is looked for first. */
@@ -34,9 +34,13 @@ export class MessageSearch {
     return (await this.deps.orderedReads.read(this.bucket, allKeysSelection, query, readTimeoutMs)).head.revision;
   }
 
-  /** Yields pages with only the matching messages, until one reaches the bucket's newest revision. */
-  async *pages(filter: KeyFilter | undefined, initialQuery: Partial<VersionQuery>): AsyncGenerator<VersionPage> {
-    const selection = filter === undefined ? allKeysSelection : selectionOf(filter);
+  /** Yields pages with only the matching messages, until one reaches the bucket's newest revision. `laterQuery` applies from the second page on. */
+  async *pages(
+    filter: KeyFilter | undefined,
+    initialQuery: Partial<VersionQuery>,
+    laterQuery: Partial<VersionQuery> = {},
+  ): AsyncGenerator<VersionPage> {
+    const selection = filter === undefined ? allKeysSelection : narrowSelectionOf(filter);
     const isSelected = (key: string): boolean => filter === undefined || (filter.matches(key) && !hasLineBreak(key));
     const after = Math.min(initialQuery.after ?? 0, 2 ** 48);
     for (let query = { ...retainedVersionsQuery, ...initialQuery, after }; ; ) {
@@ -57,6 +61,7 @@ export class MessageSearch {
         ...query,
         ...positionAfter(page),
         maxCount: Math.min(query.maxCount * 16, retainedVersionsQuery.maxCount),
+        ...laterQuery,
       };
     }
   }

@@ -1,9 +1,10 @@
 /** Presents the versions of an ordered bucket as the messages of a stream. */
-import { RingraftError } from '../../base/index.js';
+import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import {
   defaultMarkerTtlMs,
   KeyChange,
+  type KeyFilter,
   type MapBucket,
   Mark,
   maxTtlMs,
@@ -11,6 +12,7 @@ import {
   positionAfter,
   responseTooLargeAdvice,
   type VersionPage,
+  WildcardFilter,
 } from '../../protocol/wire/index.js';
 import { type KeySelection, type OrderedBucket, type OrderedReads, retainedVersionsQuery } from '../watch/index.js';
 
@@ -86,6 +88,21 @@ export const selectionOf = ({
   prefix: Buffer.from(prefix),
   isExact: isOneKey,
 });
+
+/**
+ * With the filter itself, the leader of an ordered bucket reads only the records that match. It accepts fewer filters than
+ * JetStream, so the caller must still test each key.
+ */
+export function narrowSelectionOf(filter: KeyFilter): KeySelection {
+  const selection = selectionOf(filter);
+  if (filter.isOneKey || filter.patterns.includes(`${filter.prefix}>`)) return selection;
+  try {
+    return { ...selection, filter: new WildcardFilter(filter.patterns) };
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    return selection;
+  }
+}
 
 export const allKeysSelection = selectionOf({ prefix: '', isOneKey: false });
 

@@ -17,7 +17,7 @@ import {
 } from '../../protocol/wire/index.js';
 import { isOrdered, type OrderedBucket } from '../watch/index.js';
 import { badRequest, type JetStreamRefusal, streamNotFound, unsupported } from './errors.js';
-import { pagesWithoutValues, selectionOf } from './messages.js';
+import { narrowSelectionOf, pagesWithoutValues } from './messages.js';
 import { bucketNameOfStream, type JetStreamWriteDeps, keyOf, withBucket } from './streams.js';
 
 /** The body of `STREAM.PURGE`. */
@@ -39,7 +39,7 @@ async function listKeyRevisions(
   const revisionsByKey = new Map<string, KeyRevisions>();
   let bytes = 0;
   let lastRevision: number | undefined;
-  for await (const { versions, head } of pagesWithoutValues(orderedReads, bucket, selectionOf(filter))) {
+  for await (const { versions, head } of pagesWithoutValues(orderedReads, bucket, narrowSelectionOf(filter))) {
     lastRevision ??= head.revision;
     for (const { key, revision, mark } of versions) {
       if (revision > lastRevision || mark === Mark.Hidden || !filter.matches(key.toString())) continue;

@@ -6,6 +6,7 @@ import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { Watches } from '../../watch/index.js';
 import type { ConsumerMemoryBudget } from './budget.js';
 import { type ConsumerEntry, totalBytesOf, undeliverableReason } from './entries.js';
+import type { ListingStarts } from './listing-starts.js';
 import type { ConsumerSettings } from './settings.js';
 
 export type ConsumerSourceDeps = Pick<Runtime, 'clock' | 'logger'> & {
@@ -14,6 +15,7 @@ export type ConsumerSourceDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly watches: Pick<Watches, 'watchOnce' | 'listRetainedRemovals' | 'ordered'>;
   /** The cluster's feature level. */
   readonly featureLevel?: () => number;
+  readonly listingStarts: ListingStarts;
   readonly listingBudget: ConsumerMemoryBudget;
   /** For the page that each consumer is delivering. */
   readonly pageBudget: ConsumerMemoryBudget;

@@ -29,6 +29,7 @@ import { ConsumerMemoryBudget } from './budget.js';
 import type { Consumer, ConsumerDeps } from './consumer.js';
 import { ContinuingSource, type ContinuingSourceDeps } from './continuing-source.js';
 import { InterestTracker, reachesInbox } from './interest.js';
+import { ListingStarts } from './listing-starts.js';
 import { fetchNamesFrom, serveConsumerNames } from './names.js';
 import { PullConsumer } from './pull.js';
 import { badPullStatus, maxPullRequestBytes } from './pull-request.js';
@@ -93,6 +94,7 @@ export class ConsumerRegistry {
   private readonly waitingSlots = { free: maxWaitingPulls };
   private readonly leafLink: Pick<ConsumerDeps, 'leaf' | 'interest'> | undefined;
   private readonly budgets: Pick<ContinuingSourceDeps, 'listingBudget' | 'pageBudget' | 'knownKeys'>;
+  private readonly listingStarts: ListingStarts;
   private readonly configBudget: ConsumerMemoryBudget;
   private readonly ackBudget: ConsumerMemoryBudget;
   private readonly inbox: Inbox;
@@ -112,6 +114,7 @@ export class ConsumerRegistry {
     this.ackBudget = new ConsumerMemoryBudget(deps.maxBytes, () =>
       this.endOldestConsumer('isIdle', (registration) => !!registration.consumer.acks),
     );
+    this.listingStarts = new ListingStarts(deps.clock);
     this.inbox = new Inbox(deps.bus, deps.clock);
     this.namesSubscription =
       deps.nodeId &&
@@ -255,7 +258,7 @@ export class ConsumerRegistry {
   }
 
   private async open(bucket: MapBucket, requestedSettings: ConsumerSettings): Promise<ConsumerSource> {
-    const deps = { ...this.deps, ...this.budgets };
+    const deps = { ...this.deps, ...this.budgets, listingStarts: this.listingStarts };
     let source: ConsumerSource | undefined;
     this.openingCount++;
     try {

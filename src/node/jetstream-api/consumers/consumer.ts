@@ -33,6 +33,7 @@ const windowBytes = 256 * 1024;
 /** The size of a message's subjects and headers, roughly. */
 const messageOverheadBytes = 128;
 const retryMs = 250;
+const placeholderMs = Date.parse(placeholderTime);
 /** The time that a client has to subscribe, to pull, or to answer flow control, before others come first. */
 export const clientGraceMs = 2000;
 
@@ -183,14 +184,7 @@ export abstract class Consumer {
   /** The message of the page's next entry. It stays the next one until `deliver` is called. */
   protected nextMessage(): ConsumerMessage {
     const entry = this.page.at(-1) as ConsumerEntry;
-    const {
-      op,
-      key,
-      revision,
-      value,
-      writtenAtMs = Date.parse(placeholderTime),
-      headers: entryHeaders = markerHeaders[op],
-    } = entry;
+    const { op, key, revision, value, writtenAtMs = placeholderMs, headers: entryHeaders = markerHeaders[op] } = entry;
     const effectiveHeaders = this.acks === undefined ? entryHeaders : natsServerHeaders(entryHeaders);
     const { name, isHeadersOnly } = this.settings;
     const deliveries = (this.acks?.deliveriesOf(entry) ?? 0) + 1;

@@ -9,6 +9,7 @@
  *    messages.
  * 3. The listing has the messages of one moment, so that number covers every key. It is one page during which nothing was
  *    written, or the leader pins the bucket for it. Without the pin, an overwritten key comes at the end instead.
+ * 4. Without a filter or a start revision, a large listing opens with a few entries read: the bucket's head has its count.
  */
 import { isRingraftError, RingraftError, supports } from '../../../base/index.js';
 import {
@@ -16,18 +17,34 @@ import {
   hasWildcards,
   KeyChange,
   Mark,
-  type OrderedKeyVersion,
   positionAfter,
   type VersionPage,
   type VersionQuery,
 } from '../../../protocol/wire/index.js';
 import { isLostRevision, type OrderedBucket, retainedVersionsQuery } from '../../watch/index.js';
-import { headersOf, isVisibleAsMessage, pagesWithoutValues, readTimeoutMs, selectionOf } from '../messages.js';
+import { headersOf, isVisibleAsMessage, narrowSelectionOf, pagesWithoutValues, readTimeoutMs } from '../messages.js';
 import { BaseSource, type ConsumerSource, longPollMs } from './base-source.js';
 import type { ConsumerEntry } from './entries.js';
+import type { ListingStart } from './listing-starts.js';
 import type { ConsumerSettings } from './settings.js';
 
 const maxCountingMs = 1500;
+/** No page has more entries, so a longer listing is announced with the count in the bucket's head anyway. */
+const maxEntriesPerPage = 1310;
+/** A listing that fits into this many entries needs no pin. Any other reads them again. */
+const unpinnedEntries = 256;
+/** The number of revisions at the end of a large listing in which an entry is looked for. */
+const proofRevisions = 16;
+
+/** The listing's last revision and its time. A value whose TTL ends later is listed, because its key may be written again in time. */
+type ListingMoment = { readonly retainedUpTo: number; readonly listedAtMs: number };
+
+const momentOf = ({ firstHead, wallMs }: VersionPage): ListingMoment => ({
+  retainedUpTo: firstHead,
+  listedAtMs: wallMs,
+});
+
+const isLastPage = ({ upTo, head }: VersionPage): boolean => upTo >= head.revision;
 
 const queryOf = ({ start, startRevision, isHeadersOnly }: ConsumerSettings): VersionQuery => ({
   ...retainedVersionsQuery,
@@ -38,15 +55,17 @@ const queryOf = ({ start, startRevision, isHeadersOnly }: ConsumerSettings): Ver
 });
 
 export class OrderedBucketSource extends BaseSource<OrderedBucket> implements ConsumerSource {
-  private readonly selection = selectionOf(this.settings.filter);
+  private readonly selection = narrowSelectionOf(this.settings.filter);
   private query = queryOf(this.settings);
   /** Entries that were read but not yet returned. */
   private buffer: readonly ConsumerEntry[] = [];
   private isCaughtUp = false;
   /** The expected number of listed entries that `next` has not returned. */
   private expectedCount = 0;
-  /** The listing's moment. A value whose TTL ends later is listed, because its key may be written again in time. */
-  private listedAtMs = 0;
+  private moment: ListingMoment = { retainedUpTo: 0, listedAtMs: 0 };
+  /** Delivered if a purge leaves the listing without any entry, because the client waits for a last one. */
+  private proof: ConsumerEntry | undefined;
+  private pinUsers = { count: 1 };
 
   /** The revision up to which the bucket has been read. */
   get readUpToRevision(): number {
@@ -58,101 +77,170 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
   }
 
   async open(): Promise<void> {
-    const { clock } = this.deps;
+    const { clock, listingStarts } = this.deps;
     const deadlineMs = clock.nowMs() + readTimeoutMs;
-    const isFromNow = this.settings.start === 'nothing';
-    const firstPage = await this.readFirstPage(deadlineMs);
-    this.query = { ...this.query, retainedUpTo: firstPage.firstHead, maxCount: retainedVersionsQuery.maxCount };
-    this.listedAtMs = firstPage.wallMs;
-    // As in JetStream, a start beyond the newest revision means the next one.
-    this.bufferPage(isFromNow || firstPage.isDiverged ? { ...firstPage, upTo: firstPage.head.revision } : firstPage);
-    while (!this.isCaughtUp && this.buffer.length === 0) {
-      if (clock.nowMs() >= deadlineMs)
-        throw new RingraftError(
-          'TIMEOUT',
-          'timed out searching for a matching key; use a filter that does not begin with a wildcard',
-        );
-      if (!(await this.fetchIntoBuffer(0)))
-        throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
-    }
-    if (!this.isCaughtUp)
-      this.expectedCount = await this.countEntries(firstPage, Math.min(deadlineMs, clock.nowMs() + maxCountingMs));
+    const { query } = this;
+    const key = JSON.stringify([this.bucket.id, this.settings.start, this.settings.filter.patterns, query]);
+    const start = await listingStarts.share(key, () => this.readStart(query, deadlineMs));
+    this.query = start.query;
+    this.pinUsers = start.pinUsers;
+    this.moment = { retainedUpTo: start.query.retainedUpTo, listedAtMs: start.listedAtMs };
+    this.proof = start.proof;
+    this.expectedCount = start.expectedCount;
+    this.setBuffer(start.entries, start.isCaughtUp);
   }
 
-  private async readFirstPage(deadlineMs: number): Promise<VersionPage> {
+  private read(query: VersionQuery, deadlineMs: number): Promise<VersionPage> {
+    const { clock, watches } = this.deps;
+    return watches.ordered.read(this.bucket, this.selection, query, deadlineMs - clock.nowMs());
+  }
+
+  /** The leader may have made the pin even if its response did not arrive. */
+  private readAndPin(query: VersionQuery, deadlineMs: number): Promise<VersionPage> {
+    return this.read(query, deadlineMs).catch((error: unknown) => {
+      this.releasePin(query);
+      throw error;
+    });
+  }
+
+  /** Other consumers share the result, so this and what it calls leave the position of this one alone. */
+  private async readStart(initialQuery: VersionQuery, deadlineMs: number): Promise<ListingStart> {
     const { bus, clock, featureLevel, watches } = this.deps;
-    const read = (): Promise<VersionPage> =>
-      watches.ordered.read(this.bucket, this.selection, this.query, deadlineMs - clock.nowMs());
-    let page = await read();
-    if (page.isDiverged || this.settings.start === 'nothing') return page;
-    const lastSeen = { revision: this.query.after, head: page.head };
+    const { start, filter } = this.settings;
+    const canPin = supports(featureLevel?.() ?? 0, 'pinnedListings');
+    const isWholeBucket = start !== 'resumed' && filter.isEverything;
+    let query = initialQuery;
+    const readUnpinned = (): Promise<VersionPage> =>
+      this.read(canPin ? { ...query, maxCount: Math.min(query.maxCount, unpinnedEntries) } : query, deadlineMs);
+    if (canPin && isWholeBucket && start !== 'nothing') {
+      const { head } = await this.read({ ...query, maxCount: 0 }, deadlineMs);
+      const count = query.isNewestOnly ? head.keys : head.versions;
+      if (count > maxEntriesPerPage || head.versions > retainedVersionsQuery.maxCount)
+        return this.startFromEnd({ ...query, pin: bus.newInbox() }, head.revision, deadlineMs);
+    }
+    let page = await readUnpinned();
+    // As in JetStream, a start beyond the newest revision means the next one.
+    if (page.isDiverged || start === 'nothing')
+      return this.startAt(query, { ...page, upTo: page.head.revision }, deadlineMs);
+    const lastSeen = { revision: query.after, head: page.head };
     if (await isLostRevision(watches.ordered, this.bucket, lastSeen, deadlineMs - clock.nowMs())) {
       // The client may have values that the bucket has lost, so it gets every key again.
-      this.query = { ...this.query, after: 0, isNewestOnly: true };
-      page = await read();
+      query = { ...query, after: 0, isNewestOnly: true };
+      page = await readUnpinned();
     }
-    if (page.upTo >= page.head.revision || !supports(featureLevel?.() ?? 0, 'pinnedListings')) return page;
-    this.query = { ...this.query, pin: bus.newInbox() };
-    page = await read();
-    this.query = { ...this.query, pinnedAt: page.node };
-    return page;
+    if (isLastPage(page) || !canPin) return this.startAt(query, page, deadlineMs);
+    query = { ...query, pin: bus.newInbox() };
+    page = await this.readAndPin(query, deadlineMs);
+    return this.startAt(query, page.isDiverged ? { ...page, upTo: page.head.revision } : page, deadlineMs);
   }
 
-  /** If this request is lost, the pin ends when it has been idle for long. */
-  private unpin(): void {
-    const { pin, pinnedAt, ...query } = this.query;
-    if (pin === undefined) return;
-    this.query = query;
-    this.deps.watches.ordered
-      .read(this.bucket, this.selection, { ...query, pin, pinnedAt, maxCount: 0 }, 0)
-      .catch((error: unknown) => {
-        if (!isRingraftError(error)) throw error;
-      });
+  /** The newest revision is never superseded, whereas a search from the oldest may have to pass most of the history. */
+  private async startFromEnd(query: VersionQuery, newestRevision: number, deadlineMs: number): Promise<ListingStart> {
+    const after = Math.max(0, newestRevision - proofRevisions);
+    const page = await this.readAndPin({ ...query, after, maxCount: proofRevisions }, deadlineMs);
+    const proof = this.entriesIn(page, momentOf(page)).at(-1);
+    // A view would retain the whole page.
+    const copy = proof && { ...proof, value: proof.value && Buffer.from(proof.value) };
+    return this.startAt(query, { ...page, versions: [], upTo: 0 }, deadlineMs, copy);
   }
 
-  private async countEntries({ head }: VersionPage, deadlineMs: number): Promise<number> {
+  /** Continues from the listing's first page until an entry is known, and counts the rest. */
+  private async startAt(
+    firstQuery: VersionQuery,
+    firstPage: VersionPage,
+    deadlineMs: number,
+    proof?: ConsumerEntry,
+  ): Promise<ListingStart> {
+    const { clock } = this.deps;
+    const moment = momentOf(firstPage);
+    const { retainedUpTo, listedAtMs } = moment;
+    const { maxCount } = retainedVersionsQuery;
+    let query = { ...firstQuery, ...positionAfter(firstPage), retainedUpTo, maxCount, pinnedAt: firstPage.node };
+    let [page, entries] = [firstPage, this.entriesIn(firstPage, moment)];
+    try {
+      while (!isLastPage(page) && entries.length === 0 && proof === undefined) {
+        if (clock.nowMs() >= deadlineMs)
+          throw new RingraftError(
+            'TIMEOUT',
+            'timed out searching for a matching key; use a filter that does not begin with a wildcard',
+          );
+        page = await this.read(query, deadlineMs);
+        if (page.isDiverged) throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
+        query = { ...query, ...positionAfter(page) };
+        entries = this.entriesIn(page, moment);
+      }
+      const isCaughtUp = isLastPage(page);
+      const expectedCount = isCaughtUp ? 0 : await this.countEntries(query, firstPage, entries.length, deadlineMs);
+      return { query, entries, isCaughtUp, expectedCount, listedAtMs, proof };
+    } catch (error) {
+      this.releasePin(query);
+      throw error;
+    }
+  }
+
+  /** The size of a listing that has `knownCount` entries before the position of `query`. */
+  private async countEntries(
+    query: VersionQuery,
+    firstPage: VersionPage,
+    knownCount: number,
+    openDeadlineMs: number,
+  ): Promise<number> {
     const { clock, watches } = this.deps;
     const { start, filter } = this.settings;
-    const upperBound = Math.max(this.query.isNewestOnly ? head.keys : head.versions, this.buffer.length + 1);
+    const deadlineMs = Math.min(openDeadlineMs, clock.nowMs() + maxCountingMs);
+    const upperBound = Math.max(query.isNewestOnly ? firstPage.head.keys : firstPage.head.versions, knownCount + 1);
     if (start !== 'resumed' && filter.isEverything) return upperBound;
-    let count = this.buffer.length;
-    for await (const page of pagesWithoutValues(watches.ordered, this.bucket, this.selection, {
-      ...this.query,
-      withoutValues: true,
-    })) {
-      count += this.selectedVersions(page).length;
+    let count = knownCount;
+    const countQuery = { ...query, withoutValues: true };
+    for await (const page of pagesWithoutValues(watches.ordered, this.bucket, this.selection, countQuery)) {
+      count += this.entriesIn(page, momentOf(firstPage)).length;
       if (clock.nowMs() >= deadlineMs) return Math.min(upperBound, count + page.head.revision - page.upTo);
     }
     return count;
   }
 
+  private unpin(): void {
+    const { pin, pinnedAt, ...query } = this.query;
+    if (pin === undefined) return;
+    if (--this.pinUsers.count === 0) this.releasePin(this.query);
+    this.query = query;
+  }
+
+  /** If this request is lost, the pin ends when it has been idle for long. */
+  private releasePin(query: VersionQuery): void {
+    if (query.pin === undefined) return;
+    this.deps.watches.ordered
+      .read(this.bucket, this.selection, { ...query, maxCount: 0 }, 0)
+      .catch((error: unknown) => {
+        if (!isRingraftError(error)) throw error;
+      });
+  }
+
   /** A live change is delivered even if it has expired since, as it would have been a moment earlier. */
-  private selectedVersions({ versions }: VersionPage): readonly OrderedKeyVersion[] {
-    return versions.filter((version) => {
-      const isLive = version.revision > this.query.retainedUpTo;
-      if (isLive ? version.mark === Mark.Hidden : !isVisibleAsMessage(version, this.bucket, this.listedAtMs))
-        return false;
+  private entriesIn({ versions }: VersionPage, { retainedUpTo, listedAtMs }: ListingMoment): readonly ConsumerEntry[] {
+    const { bucket, settings } = this;
+    const entries: ConsumerEntry[] = [];
+    for (const version of versions) {
+      const { kind, revision, valueBytes, writtenAtMs } = version;
+      const isLive = revision > retainedUpTo;
+      if (isLive ? version.mark === Mark.Hidden : !isVisibleAsMessage(version, bucket, listedAtMs)) continue;
       const key = version.key.toString();
       // `purgeDeletes` sends the key of each listed marker as a filter, which would also purge the keys that match it.
-      const isPast = !isLive && (version.isSuperseded || version.kind !== KeyChange.Put);
-      if (isPast && this.settings.start !== 'resumed' && hasWildcards(key)) return false;
-      return this.isSelected(key);
-    });
+      const isPast = !isLive && (version.isSuperseded || kind !== KeyChange.Put);
+      if ((isPast && settings.start !== 'resumed' && hasWildcards(key)) || !this.isSelected(key)) continue;
+      const [headers, value] = [headersOf(version, bucket), settings.isHeadersOnly ? undefined : version.value];
+      entries.push({ op: changeNames[kind], key, headers, revision, valueBytes, writtenAtMs, value });
+    }
+    return entries;
   }
 
   /** Throws BUSY, and then changes nothing. */
-  private bufferPage(page: VersionPage): void {
-    const { isHeadersOnly } = this.settings;
-    const entries = this.selectedVersions(page).map((version): ConsumerEntry => {
-      const { kind, key, revision, value, valueBytes, writtenAtMs } = version;
-      const entryFields = { op: changeNames[kind], key: key.toString(), headers: headersOf(version, this.bucket) };
-      return { ...entryFields, revision, valueBytes, writtenAtMs, value: isHeadersOnly ? undefined : value };
-    });
-    const buffer = [...this.buffer, ...entries];
-    this.chargePage(buffer);
+  private setBuffer(entries: readonly ConsumerEntry[], isCaughtUp: boolean): void {
+    const buffer = isCaughtUp && entries.length === 0 && this.proof !== undefined ? [this.proof] : entries;
+    this.chargePage(buffer.length === 0 && this.proof !== undefined ? [this.proof] : buffer);
     this.buffer = buffer;
-    this.query = { ...this.query, ...positionAfter(page) };
-    this.isCaughtUp ||= page.upTo >= page.head.revision;
+    if (buffer.length > 0) this.proof = undefined;
+    this.isCaughtUp ||= isCaughtUp;
     if (this.isCaughtUp) this.unpin();
   }
 
@@ -173,7 +261,8 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
       );
       this.unpin();
     }
-    this.bufferPage(page);
+    this.setBuffer([...this.buffer, ...this.entriesIn(page, this.moment)], isLastPage(page));
+    this.query = { ...this.query, ...positionAfter(page) };
     return true;
   }
 
@@ -192,7 +281,7 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
     if (this.pending > 0) return true;
     const query = { ...this.query, withoutValues: true };
     for await (const page of pagesWithoutValues(this.deps.watches.ordered, this.bucket, this.selection, query)) {
-      if (this.selectedVersions(page).length > 0) return true;
+      if (this.entriesIn(page, this.moment).length > 0) return true;
     }
     return false;
   }

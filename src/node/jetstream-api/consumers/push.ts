@@ -172,7 +172,9 @@ export class PushConsumer extends Consumer {
     const { payload, options } = message;
     if (!this.deliver(this.pushSettings.deliverSubject, message)) return;
     this.lastSentMs = this.deps.clock.nowMs();
-    this.lastMessage = payload.length > maxLastMessageBytes ? undefined : { payload: Buffer.from(payload), options };
+    if (payload.length > maxLastMessageBytes) this.lastMessage = undefined;
+    // A view would retain its page after the last entry.
+    else this.lastMessage = this.needsPage ? { payload: Buffer.from(payload), options } : message;
   }
 
   /**

@@ -2,7 +2,7 @@
  * Reads ordered buckets for this node's watchers and JetStream clients: from the bucket's feed where it reaches, and
  * otherwise from the leader.
  */
-import type { BucketId, ShardId } from '../../../base/index.js';
+import { type BucketId, defaultWorkLimits, type ShardId, WorkQueue } from '../../../base/index.js';
 import { noHistoryClaim, positionAfter, type VersionPage, type VersionQuery } from '../../../protocol/wire/index.js';
 import type { KeySelection } from '../prefix-index.js';
 import { backfillReadKind, type ReadAdmission } from '../read-admission.js';
@@ -32,10 +32,18 @@ export type FollowOptions = {
 const outlineTimeoutMs = 5000;
 const maxBytesPerFeed = 1024 * 1024;
 const maxTotalFeedBytes = 8 * 1024 * 1024;
+/**
+ * The pages of consumers' listings wait on this node. In the leader's queue they would crowd out the reads that a client's
+ * request waits for, such as the opening of the next consumer.
+ */
+const listingLimits = { ...defaultWorkLimits, maxWaiting: 20_000, maxWaitMs: 30_000 };
 
 export class OrderedReads {
   private readonly requests: VersionRequests;
   private readonly feeds = new Map<BucketId, OrderedFeed>();
+  private readonly listingQueues = new Map<ShardId, WorkQueue>();
+  /** The pages of pins that are waiting or being read, by pin and position. */
+  private readonly pinnedReads = new Map<string, Promise<VersionPage>>();
   /** A linearizable read of one page. */
   readonly read: VersionRequests['read'] = (...args) => this.requests.read(...args);
 
@@ -74,7 +82,9 @@ export class OrderedReads {
         await options.readAdmission?.acquire(
           query.after < query.retainedUpTo ? backfillReadKind(selection) : 'changes',
         );
-        page = await this.read(bucket, selection, query, options.timeoutMs);
+        page = await (query.pin === undefined
+          ? this.read(bucket, selection, query, options.timeoutMs)
+          : this.readPinned(bucket, selection, query, options.timeoutMs));
       }
       const mayLackRemoval =
         (!page.isComplete && page.head.droppedUpTo > query.after) || page.head.vanishedAt > query.shardRevision;
@@ -90,6 +100,25 @@ export class OrderedReads {
       if (quietPosition.after >= query.after && quietPosition.shardRevision >= query.shardRevision)
         query = { ...query, ...quietPosition };
     }
+  }
+
+  /** The readers of one pin have the same selection and query, so those at the same position share a page. */
+  private readPinned(
+    bucket: OrderedBucket,
+    selection: KeySelection,
+    query: VersionQuery,
+    timeoutMs: number,
+  ): Promise<VersionPage> {
+    const [key, shardId] = [`${query.pin} ${query.after}`, this.shardOf(bucket)];
+    const queue = this.listingQueues.get(shardId) ?? new WorkQueue(this.deps.clock, 'listings', listingLimits);
+    this.listingQueues.set(shardId, queue);
+    const page =
+      this.pinnedReads.get(key) ??
+      queue
+        .run(Number.POSITIVE_INFINITY, () => this.read(bucket, selection, query, timeoutMs))
+        .finally(() => this.pinnedReads.delete(key));
+    this.pinnedReads.set(key, page);
+    return page;
   }
 
   private getOrStartFeed(bucket: OrderedBucket, lastPage: VersionPage): OrderedFeed {

@@ -44,12 +44,12 @@ export class VersionRequests {
     return this.deps.shardAt(ringHash(orderedPrefix(ringTag)));
   }
 
-  /** Makes one attempt at a linearizable read. Returns undefined if the leader is unknown, silent or busy. */
+  /** Makes one attempt at a linearizable read. Returns undefined if the leader is unknown or silent. */
   private async tryRead(
     bucket: OrderedBucket,
     selection: KeySelection,
     versions: VersionQuery,
-  ): Promise<VersionPage | undefined> {
+  ): Promise<VersionPage | 'busy' | undefined> {
     const { leaders, changeRequests } = this.deps;
     const shardId = this.shardOf(bucket);
     const node = versions.pinnedAt ?? leaders.nodeToAskFor(shardId);
@@ -58,10 +58,14 @@ export class VersionRequests {
     const response = await changeRequests.send(node, query);
     if (versions.pinnedAt === undefined) leaders.recordResponse(node, [shardId], response);
     const page = response?.versions ?? undefined;
+    if (page === undefined && response?.notLed.length === 0) return 'busy';
     return page && versions.pin ? { ...page, node } : page;
   }
 
-  /** A linearizable read, with retries. Rejects with NO_LEADER after `timeoutMs`, TOO_LARGE, and the errors of `checkBucketWatchable`. */
+  /**
+   * A linearizable read, with retries. Rejects with BUSY or NO_LEADER after `timeoutMs`, with TOO_LARGE, and with the errors
+   * of `checkBucketWatchable`.
+   */
   async read(
     bucket: OrderedBucket,
     selection: KeySelection,
@@ -72,16 +76,18 @@ export class VersionRequests {
     if (selection.prefix.length > maxPrefixBytes)
       throw new RingraftError('TOO_LARGE', `a key or filter can have at most ${maxPrefixBytes} bytes`);
     const deadlineMs = clock.nowMs() + timeoutMs;
-    for (let attempt = 0; ; attempt++) {
+    let wasBusy = false;
+    for (let failures = 0; ; ) {
       checkBucketWatchable(bucket);
-      // The node that has the pin may be gone, or only busy.
-      const page = await this.tryRead(bucket, selection, attempt < 2 ? query : { ...query, pinnedAt: undefined });
-      if (page !== undefined) return page;
+      // The node that has the pin may be gone.
+      const page = await this.tryRead(bucket, selection, failures < 2 ? query : { ...query, pinnedAt: undefined });
+      if (typeof page === 'object') return page;
+      if (page === 'busy') wasBusy = true;
+      else failures++;
       if (clock.nowMs() + retryDelayMs >= deadlineMs)
-        throw new RingraftError(
-          'NO_LEADER',
-          `the shard of bucket ${bucket.name} has no leader, or its leader is overloaded; retry later`,
-        );
+        throw wasBusy
+          ? new RingraftError('BUSY', `the leader of bucket ${bucket.name} has too many reads waiting; retry later`)
+          : new RingraftError('NO_LEADER', `no leader of the shard of bucket ${bucket.name} responds; retry later`);
       await pause(clock, retryDelayMs);
     }
   }

@@ -7,6 +7,7 @@ import { setImmediate } from 'node:timers/promises';
 import test, { type ExecutionContext } from '#ava';
 import { systemClock as clock, emptyBytes, nodeId } from '../../../../../src/base/index.js';
 import { ConsumerMemoryBudget } from '../../../../../src/node/jetstream-api/consumers/budget.js';
+import { ListingStarts } from '../../../../../src/node/jetstream-api/consumers/listing-starts.js';
 import { OrderedBucketSource } from '../../../../../src/node/jetstream-api/consumers/ordered-bucket-source.js';
 import { parseConsumerSettings } from '../../../../../src/node/jetstream-api/consumers/settings.js';
 import type { OrderedBucket, WatchResponseEvent } from '../../../../../src/node/watch/index.js';
@@ -156,7 +157,12 @@ async function keysListed(reads: OrderedReads, config: object): Promise<readonly
     config,
     'name',
   );
-  const deps = { clock, watches: { ordered: reads }, pageBudget: new ConsumerMemoryBudget(2 ** 30, () => false) };
+  const deps = {
+    clock,
+    watches: { ordered: reads },
+    listingStarts: new ListingStarts(clock),
+    pageBudget: new ConsumerMemoryBudget(2 ** 30, () => false),
+  };
   const source = new OrderedBucketSource(deps as never, bucket, settings as never);
   await source.open();
   const keys = [];
@@ -225,6 +231,18 @@ test('a prefix that is longer than any key is refused, and does not make the lea
   script.push(pageOf({}, { upTo: 1, head: {} }));
   await t.throwsAsync(read(65_536), { code: 'TOO_LARGE' });
   t.like(await read(65_535), { upTo: 1 });
+});
+
+test('a leader that has no capacity for a read is reported as busy, and only a missing one as NO_LEADER', async (t) => {
+  const readWith = (response: object | undefined) => {
+    const leaders = { nodeToAskFor: () => 'n1', recordResponse: () => {} };
+    const changeRequests = { send: async () => response };
+    const deps = { clock, changeRequests, leaders, shardAt: () => 1, checkBucketWatchable: () => {} };
+    return new OrderedReads(deps as never).read(bucket, selection, retainedVersionsQuery, 0);
+  };
+  await t.throwsAsync(readWith({ shards: [], notLed: [], leaders: [] }), { code: 'BUSY' });
+  await t.throwsAsync(readWith({ shards: [], notLed: [1], leaders: [''] }), { code: 'NO_LEADER' });
+  await t.throwsAsync(readWith(undefined), { code: 'NO_LEADER' });
 });
 
 test('a token of an empty bucket is reset if a marker was dropped, since its watcher may have the key', async (t) => {

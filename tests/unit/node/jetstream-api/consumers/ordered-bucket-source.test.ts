@@ -1,0 +1,126 @@
+/**
+ * Goal: opening a consumer costs little, however large its bucket is and however many open with it, and its count is right.
+ * Method: consumers' sources read from a store in memory, which counts their work.
+ */
+import test from '#ava';
+import { systemClock as clock, levelFor } from '../../../../../src/base/index.js';
+import { ConsumerMemoryBudget } from '../../../../../src/node/jetstream-api/consumers/budget.js';
+import { ListingStarts } from '../../../../../src/node/jetstream-api/consumers/listing-starts.js';
+import { OrderedBucketSource } from '../../../../../src/node/jetstream-api/consumers/ordered-bucket-source.js';
+import { parseConsumerSettings } from '../../../../../src/node/jetstream-api/consumers/settings.js';
+import { CommandKind } from '../../../../../src/protocol/wire/index.js';
+import { numberedKeys, type OrderedLeader, orderedLeader } from '../../../../support/storage/ordered-leader.js';
+import { until } from '../../../../support/until.js';
+
+function openerOf({ reads, bucket }: OrderedLeader) {
+  let inboxCount = 0;
+  const deps = {
+    // A clock that stands still, so that no count is cut short on a slow machine.
+    clock: { nowMs: () => 0 },
+    logger: { warn: () => {} },
+    bus: { newInbox: () => `pin${++inboxCount}` },
+    featureLevel: () => levelFor('pinnedListings'),
+    watches: { ordered: reads },
+    listingStarts: new ListingStarts(clock),
+    pageBudget: new ConsumerMemoryBudget(2 ** 30, () => false),
+  };
+  return async (filter = '>', policy = 'last_per_subject'): Promise<OrderedBucketSource> => {
+    const subjectFields = { name: undefined, filter: undefined, replyTo: '_INBOX.b' };
+    const config = { deliver_policy: policy, filter_subject: `$KV.b.${filter}` };
+    const settings = parseConsumerSettings('b', subjectFields, config, 'name');
+    const source = new OrderedBucketSource(deps as never, bucket, settings as never);
+    await source.open();
+    return source;
+  };
+}
+
+async function listed(source: OrderedBucketSource): Promise<string[]> {
+  const entries: string[] = [];
+  while (source.pending > 0) for (const { key, value } of (await source.next()) ?? []) entries.push(`${key}=${value}`);
+  return entries;
+}
+
+const keys = numberedKeys(1500);
+const withValue = (value: string): string[] => keys.map((key) => `${key}=${value}`);
+
+async function filledLeader(history = 1): Promise<OrderedLeader> {
+  const leader = await orderedLeader(history);
+  for (let times = 0; times < history; times++) await leader.write(keys, { value: 'old' });
+  return leader;
+}
+
+test('opening a watch reads a few entries, whatever the size and the history of the bucket', async (t) => {
+  const leader = await filledLeader(4);
+  const source = await openerOf(leader)();
+  t.like(leader.takeWork(), { requests: 2, versions: 16, indexEntries: 16 });
+  t.is(source.pending, keys.length);
+  await leader.write(keys.slice(0, 100), { value: 'new' });
+  t.deepEqual(await listed(source), withValue('old'));
+});
+
+test('a watch of a few keys with a prefix does not search the whole bucket', async (t) => {
+  const leader = await filledLeader();
+  await leader.write(['own.a', 'own.b'], { value: 'v' });
+  t.is((await openerOf(leader)('own.>')).pending, 2);
+  t.like(leader.takeWork(), { requests: 1, indexEntries: 0 });
+});
+
+test('the count leaves out what is not delivered, in a bucket of one page', async (t) => {
+  const leader = await orderedLeader();
+  await leader.write([...numberedKeys(600), 'no subject'], { value: 'v' });
+  t.is((await openerOf(leader)()).pending, 600);
+});
+
+test('a large bucket without a deliverable entry announces none', async (t) => {
+  const leader = await orderedLeader();
+  await leader.write(numberedKeys(1500, 'no subject'), { value: 'v' });
+  t.is((await openerOf(leader)()).pending, 0);
+});
+
+test('a listing that was announced has a last entry, even if a purge removes every key', async (t) => {
+  const leader = await filledLeader();
+  const source = await openerOf(leader)();
+  await leader.write(keys, { kind: CommandKind.Trim, revision: 10_000 });
+  t.deepEqual(await listed(source), ['k.1499=old']);
+});
+
+test('consumers that open together share one count, one pin and its pages', async (t) => {
+  const leader = await filledLeader();
+  const open = openerOf(leader);
+  const sources = await Promise.all(Array.from({ length: 300 }, () => open('k.*')));
+  t.deepEqual([...new Set(sources.map(({ pending }) => pending))], [keys.length]);
+  t.deepEqual(leader.pinStates(), [true]);
+  const [last, ...readers] = sources.splice(0, 4) as [OrderedBucketSource, ...OrderedBucketSource[]];
+  for (const source of sources) source.close();
+  await leader.write(keys, { value: 'new' });
+  t.deepEqual(await Promise.all(readers.map(listed)), Array(3).fill(withValue('old')));
+  t.true(leader.takeWork().versions < 2 * keys.length);
+  t.deepEqual(await listed(last), withValue('old'), 'the pin stays for its last reader');
+  await until('the pin is released', () => leader.pinStates()[0] === false);
+});
+
+test('a consumer does not share a start that began before its request', async (t) => {
+  const leader = await orderedLeader();
+  const open = openerOf(leader);
+  const { read } = leader.reads;
+  let later: Promise<OrderedBucketSource> | undefined;
+  const readThenWrite: typeof read = async (...args) => {
+    const page = await read(...args);
+    if (later === undefined) {
+      await leader.write(['a'], { value: 'v' });
+      later = open('a');
+    }
+    return page;
+  };
+  Object.assign(leader.reads, { read: readThenWrite });
+  t.deepEqual([(await open('a')).pending, (await later)?.pending], [0, 1]);
+});
+
+test('the listings of a node send their leader two reads at a time', async (t) => {
+  const leader = await filledLeader();
+  const open = openerOf(leader);
+  const sources = [await open(), await open(), await open(), await open()];
+  leader.takeWork();
+  await Promise.all(sources.map((source) => source.next()));
+  t.is(leader.takeWork().maxRunning, 2);
+});

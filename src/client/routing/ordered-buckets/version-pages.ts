@@ -55,6 +55,7 @@ export async function readVersionPage(
   const { id, name, ringTag } = bucket;
   if (ringTag === undefined) throw new RingraftError('BAD_REQUEST', `bucket ${name} is not ordered`);
   const deadlineMs = clock.nowMs() + timeoutMs;
+  let wasBusy = false;
   for (let link: NodeLink | undefined; clock.nowMs() < deadlineMs; await pause(clock, retryMs)) {
     const route = routes.routeAt(ringHash(orderedPrefix(ringTag)));
     link = routes.choose(route, link, clock.nowMs());
@@ -70,10 +71,13 @@ export async function readVersionPage(
     if (response?.versions) return response.versions;
     if (response === undefined) routes.onSilent(route, link);
     else if (response.notLed.length > 0) routes.onNotLeader(route, link, response.leaders[0] ?? '', clock.nowMs());
+    else wasBusy = true;
     // The shard may have been split or moved, or the bucket removed.
     await maps.fetch(timeoutMs);
     if (routes.isLost(bucket) || removedBucketsOf(routes.map).has(id))
       throw new RingraftError('NOT_FOUND', `bucket ${name} was removed`);
   }
-  throw new RingraftError('NO_LEADER', `the shard of bucket ${name} has no leader, or its leader is overloaded`);
+  throw wasBusy
+    ? new RingraftError('BUSY', `the leader of bucket ${name} has too many reads waiting; retry later`)
+    : new RingraftError('NO_LEADER', `no leader of the shard of bucket ${name} responds; retry later`);
 }

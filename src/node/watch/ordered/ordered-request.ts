@@ -9,7 +9,7 @@
  * Invariant: a watcher that may have missed the marker of a key that it knows is reset, unless it has asked for
  * `versions`. Such a watcher gets what the history retains, markers included, and is reset only for another history.
  */
-import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
+import { type Clock, RingraftError } from '../../../base/index.js';
 import {
   changeNames,
   hasUpdates,
@@ -32,7 +32,7 @@ import { minRequestHoldMs } from '../sharded/hold-deadline.js';
 import type { ActiveWatchQuery } from '../watch-source.js';
 import { isLostRevision } from './lost-revisions.js';
 import { type OrderedReads, retainedVersionsQuery } from './ordered-reads.js';
-import type { OrderedBucket } from './version-requests.js';
+import { isLeaderUnavailable, type OrderedBucket } from './version-requests.js';
 
 export type OrderedRequestDeps = {
   readonly clock: Clock;
@@ -163,7 +163,7 @@ export class OrderedRequest {
       this.lostRevision = revision;
   }
 
-  /** Returns undefined if the leader is unreachable, and the watcher has a position to try another node with. */
+  /** Returns undefined if the leader is unreachable or busy, and the watcher has a position to try another node with. */
   private async nextPage(remainingMs: number, isFresh: boolean): Promise<VersionPage | undefined> {
     const { reads } = this.deps;
     const { bucket, selection, since, readAdmission, isFromNow, isStrict, hasHeartbeats } = this.query;
@@ -185,7 +185,7 @@ export class OrderedRequest {
     try {
       return await reads.follow(bucket, selection, this.position, { isFresh, waitMs, timeoutMs, readAdmission });
     } catch (error) {
-      if (!canResume || !isRingraftError(error, 'NO_LEADER')) throw error;
+      if (!canResume || !isLeaderUnavailable(error)) throw error;
       return undefined;
     }
   }

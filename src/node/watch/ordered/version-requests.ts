@@ -2,6 +2,7 @@
 import {
   type Clock,
   emptyBytes,
+  isRingraftError,
   orderedPrefix,
   pause,
   RingraftError,
@@ -36,6 +37,10 @@ export const scopeOf = (bucket: OrderedBucket, shardId: ShardId, { prefix, isExa
 const retryDelayMs = 25;
 /** No cluster allows longer keys. A request that is too large to send would count as silence of the leader. */
 const maxPrefixBytes = 65_535;
+
+/** Whether a read failed because the leader was missing or had no capacity, and not because of this node. */
+export const isLeaderUnavailable = (error: unknown): boolean =>
+  isRingraftError(error) && (error.code === 'NO_LEADER' || error.fields.isLeaderBusy === true);
 
 export class VersionRequests {
   constructor(private readonly deps: VersionRequestsDeps) {}
@@ -86,7 +91,9 @@ export class VersionRequests {
       else failures++;
       if (clock.nowMs() + retryDelayMs >= deadlineMs)
         throw wasBusy
-          ? new RingraftError('BUSY', `the leader of bucket ${bucket.name} has too many reads waiting; retry later`)
+          ? new RingraftError('BUSY', `the leader of bucket ${bucket.name} has too many reads waiting; retry later`, {
+              fields: { isLeaderBusy: true },
+            })
           : new RingraftError('NO_LEADER', `no leader of the shard of bucket ${bucket.name} responds; retry later`);
       await pause(clock, retryDelayMs);
     }

@@ -245,6 +245,17 @@ test('a leader that has no capacity for a read is reported as busy, and only a m
   await t.throwsAsync(readWith(undefined), { code: 'NO_LEADER' });
 });
 
+test('a watcher with a position gets it back, and no error, while the leader has no capacity', async (t) => {
+  const leaders = { nodeToAskFor: () => 'n1', recordResponse: () => {} };
+  const changeRequests = { send: async () => ({ shards: [], notLed: [], leaders: [] }) };
+  let nowMs = 0;
+  const hastyClock = { nowMs: () => (nowMs += hourMs) };
+  const deps = { clock: hastyClock, changeRequests, leaders, shardAt: () => 1, checkBucketWatchable: () => {} };
+  const requestDeps = { clock, reads: new OrderedReads(deps as never), selectionNumber: 1 };
+  const request = new OrderedRequest(requestDeps, { bucket, selection, since: '7', timeoutMs: 0 } as never);
+  t.like(await request.run(), { since: '7', isCaughtUp: false, isLeaderUnreachable: true });
+});
+
 test('a token of an empty bucket is reset if a marker was dropped, since its watcher may have the key', async (t) => {
   const node = nodeOf(t);
   const later = pageOf(

@@ -315,7 +315,9 @@ export class VersionReader {
     pin: PinnedBucket | undefined,
   ): Promise<readonly RevisionIndexEntry[] | undefined> {
     const { bucketId, prefix, isExact, after } = query;
-    if (!isExact && (prefix.length === orderedPrefixBytes || lastRevision - after <= maxDirectKeys)) return undefined;
+    // A damaged block can hide a key from the scan for the prefix, so the index is preferred where one read covers it.
+    if (!isExact && (prefix.length === orderedPrefixBytes || lastRevision - after <= maxExaminedEntries))
+      return undefined;
     const candidateKeys = isExact ? [prefix] : await this.keysWithPrefix(bucketId, prefix);
     if (candidateKeys === undefined) return undefined;
     const bucketPrefix = prefix.subarray(0, orderedPrefixBytes);

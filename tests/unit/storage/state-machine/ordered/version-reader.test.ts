@@ -57,3 +57,23 @@ for (const pin of ['', 'pin']) {
     });
   }
 }
+
+test('a damaged block that hides a key from a scan does not hide it from a read by prefix', async (t) => {
+  const { bucket, fixture, reads } = await leaderWithHistory();
+  const { engine } = fixture;
+  const { iterate } = engine;
+  engine.iterate = (range) => {
+    const iterator = iterate(range);
+    const { next } = iterator;
+    const isVisible = ([key]: EnginePair): boolean => !key.toString('latin1').endsWith('k.50');
+    iterator.next = (count, callback) => next(count, (error, pairs) => callback(error, pairs.filter(isVisible)));
+    return iterator;
+  };
+  const { versions } = await reads.read(
+    bucket,
+    { prefix: Buffer.from('k.'), isExact: false },
+    retainedVersionsQuery,
+    0,
+  );
+  t.is(versions.length, 500);
+});

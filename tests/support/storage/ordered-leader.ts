@@ -12,7 +12,12 @@ const isIndexKey = (key: Buffer): boolean => key[0] === 0x6f;
 export async function orderedLeader(history = 1) {
   const fixture = await StoreFixture.start();
   const bucket = { id: bucketId(2), name: 'b', ordered: true, ringTag: 1, ttlMs: 0, history } as OrderedBucket;
-  const state = { work: noWork(), running: 0, beforeRead: async (_: VersionsQuery): Promise<unknown> => undefined };
+  const state = {
+    work: noWork(),
+    running: 0,
+    wallMs: 1000,
+    beforeRead: async (_: VersionsQuery): Promise<unknown> => undefined,
+  };
   const pins = new Set<string>();
   const { engine } = fixture;
   const [getMany, iterate] = [engine.getMany.bind(engine), engine.iterate.bind(engine)];
@@ -44,7 +49,7 @@ export async function orderedLeader(history = 1) {
     if (query.pin) pins.add(query.pin);
     work.versions += found.versions.length;
     for (const { value } of found.versions) work.valueBytes += value.length;
-    const header = { firstHead, shardRevision: 0, failoverNumber: 0, wallMs: 1000, isDiverged: false };
+    const header = { firstHead, shardRevision: 0, failoverNumber: 0, wallMs: state.wallMs, isDiverged: false };
     return { shards: [], notLed: [], leaders: [], versions: { ...header, ...found } };
   }
 
@@ -78,6 +83,9 @@ export async function orderedLeader(history = 1) {
     pinStates: () => [...pins].map((pin) => fixture.store.versionReader.hasPin(pin)),
     onRead(beforeRead: typeof state.beforeRead): void {
       state.beforeRead = beforeRead;
+    },
+    setWallMs(wallMs: number): void {
+      state.wallMs = wallMs;
     },
     /** The work since the last call. */
     takeWork() {

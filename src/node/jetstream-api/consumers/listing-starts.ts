@@ -16,8 +16,6 @@ export type ListingStart = {
   /** The expected number of entries in the whole listing. */
   readonly expectedCount: number;
   readonly listedAtMs: number;
-  /** If `entries` is empty although the listing is not: an entry from its end, which proves that. */
-  readonly proof?: ConsumerEntry | undefined;
 };
 
 /** `pinUsers` counts the consumers that have yet to release the pin of `query`. */

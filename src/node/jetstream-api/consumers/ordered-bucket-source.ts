@@ -9,7 +9,7 @@
  *    messages.
  * 3. The listing has the messages of one moment, so that number covers every key. It is one page during which nothing was
  *    written, or the leader pins the bucket for it. Without the pin, an overwritten key comes at the end instead.
- * 4. Without a filter or a start revision, a large listing opens with a few entries read: the bucket's head has its count.
+ * 4. The first `pending` is exact if the first page with an entry is also the last. Some clients only count the messages.
  */
 import { isRingraftError, RingraftError, supports } from '../../../base/index.js';
 import {
@@ -33,8 +33,8 @@ const maxCountingMs = 1500;
 const maxEntriesPerPage = 1310;
 /** A listing that fits into this many entries needs no pin. Any other reads them again. */
 const unpinnedEntries = 256;
-/** The number of revisions at the end of a large listing in which an entry is looked for. */
-const proofRevisions = 16;
+/** The size of the first page of a listing that is announced with the count in the bucket's head. */
+const openingEntries = 16;
 
 /** The listing's last revision and its time. A value whose TTL ends later is listed, because its key may be written again in time. */
 type ListingMoment = { readonly retainedUpTo: number; readonly listedAtMs: number };
@@ -63,8 +63,6 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
   /** The expected number of listed entries that `next` has not returned. */
   private expectedCount = 0;
   private moment: ListingMoment = { retainedUpTo: 0, listedAtMs: 0 };
-  /** Delivered if a purge leaves the listing without any entry, because the client waits for a last one. */
-  private proof: ConsumerEntry | undefined;
   private pinUsers = { count: 1 };
 
   /** The revision up to which the bucket has been read. */
@@ -85,7 +83,6 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
     this.query = start.query;
     this.pinUsers = start.pinUsers;
     this.moment = { retainedUpTo: start.query.retainedUpTo, listedAtMs: start.listedAtMs };
-    this.proof = start.proof;
     this.expectedCount = start.expectedCount;
     this.setBuffer(start.entries, start.isCaughtUp);
   }
@@ -114,9 +111,8 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
       this.read(canPin ? { ...query, maxCount: Math.min(query.maxCount, unpinnedEntries) } : query, deadlineMs);
     if (canPin && isWholeBucket && start !== 'nothing') {
       const { head } = await this.read({ ...query, maxCount: 0 }, deadlineMs);
-      const count = query.isNewestOnly ? head.keys : head.versions;
-      if (count > maxEntriesPerPage || head.versions > retainedVersionsQuery.maxCount)
-        return this.startFromEnd({ ...query, pin: bus.newInbox() }, head.revision, deadlineMs);
+      if ((query.isNewestOnly ? head.keys : head.versions) > maxEntriesPerPage)
+        return this.startLargeListing({ ...query, pin: bus.newInbox() }, deadlineMs);
     }
     let page = await readUnpinned();
     // As in JetStream, a start beyond the newest revision means the next one.
@@ -134,23 +130,16 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
     return this.startAt(query, page.isDiverged ? { ...page, upTo: page.head.revision } : page, deadlineMs);
   }
 
-  /** The newest revision is never superseded, whereas a search from the oldest may have to pass most of the history. */
-  private async startFromEnd(query: VersionQuery, newestRevision: number, deadlineMs: number): Promise<ListingStart> {
-    const after = Math.max(0, newestRevision - proofRevisions);
-    const page = await this.readAndPin({ ...query, after, maxCount: proofRevisions }, deadlineMs);
-    const proof = this.entriesIn(page, momentOf(page)).at(-1);
-    // A view would retain the whole page.
-    const copy = proof && { ...proof, value: proof.value && Buffer.from(proof.value) };
-    return this.startAt(query, { ...page, versions: [], upTo: 0 }, deadlineMs, copy);
+  /** If the first few versions are no entries, the listing may be far shorter than the head says, so a whole page is read. */
+  private async startLargeListing(query: VersionQuery, deadlineMs: number): Promise<ListingStart> {
+    let page = await this.readAndPin({ ...query, maxCount: openingEntries }, deadlineMs);
+    if (page.versions.length > 0 && this.entriesIn(page, momentOf(page)).length === 0)
+      page = await this.readAndPin({ ...query, pinnedAt: page.node }, deadlineMs);
+    return this.startAt(query, page, deadlineMs);
   }
 
   /** Continues from the listing's first page until an entry is known, and counts the rest. */
-  private async startAt(
-    firstQuery: VersionQuery,
-    firstPage: VersionPage,
-    deadlineMs: number,
-    proof?: ConsumerEntry,
-  ): Promise<ListingStart> {
+  private async startAt(firstQuery: VersionQuery, firstPage: VersionPage, deadlineMs: number): Promise<ListingStart> {
     const { clock } = this.deps;
     const moment = momentOf(firstPage);
     const { retainedUpTo, listedAtMs } = moment;
@@ -158,7 +147,7 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
     let query = { ...firstQuery, ...positionAfter(firstPage), retainedUpTo, maxCount, pinnedAt: firstPage.node };
     let [page, entries] = [firstPage, this.entriesIn(firstPage, moment)];
     try {
-      while (!isLastPage(page) && entries.length === 0 && proof === undefined) {
+      while (!isLastPage(page) && entries.length === 0) {
         if (clock.nowMs() >= deadlineMs)
           throw new RingraftError(
             'TIMEOUT',
@@ -171,7 +160,7 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
       }
       const isCaughtUp = isLastPage(page);
       const expectedCount = isCaughtUp ? 0 : await this.countEntries(query, firstPage, entries.length, deadlineMs);
-      return { query, entries, isCaughtUp, expectedCount, listedAtMs, proof };
+      return { query, entries, isCaughtUp, expectedCount, listedAtMs };
     } catch (error) {
       this.releasePin(query);
       throw error;
@@ -236,10 +225,8 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
 
   /** Throws BUSY, and then changes nothing. */
   private setBuffer(entries: readonly ConsumerEntry[], isCaughtUp: boolean): void {
-    const buffer = isCaughtUp && entries.length === 0 && this.proof !== undefined ? [this.proof] : entries;
-    this.chargePage(buffer.length === 0 && this.proof !== undefined ? [this.proof] : buffer);
-    this.buffer = buffer;
-    if (buffer.length > 0) this.proof = undefined;
+    this.chargePage(entries);
+    this.buffer = entries;
     this.isCaughtUp ||= isCaughtUp;
     if (this.isCaughtUp) this.unpin();
   }
@@ -254,7 +241,7 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
       if (!isRingraftError(error, 'BUSY') || (await client.bucketNamed(bucket.name)).id === bucket.id) throw error;
     });
     if (!page || page.isDiverged) return false;
-    if (query.pin !== undefined && (page.node !== query.pinnedAt || page.head.revision !== query.retainedUpTo)) {
+    if (this.query.pin !== undefined && (page.node !== query.pinnedAt || page.head.revision !== query.retainedUpTo)) {
       logger.warn(
         { bucket: bucket.name },
         'a JetStream listing lost its fixed view of the bucket, and may deliver more entries than it announced; no action is needed',

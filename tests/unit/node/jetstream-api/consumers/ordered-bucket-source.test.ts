@@ -12,12 +12,12 @@ import { CommandKind } from '../../../../../src/protocol/wire/index.js';
 import { numberedKeys, type OrderedLeader, orderedLeader } from '../../../../support/storage/ordered-leader.js';
 import { until } from '../../../../support/until.js';
 
-function openerOf({ reads, bucket }: OrderedLeader) {
+function openerOf({ reads, bucket }: OrderedLeader, warn = (): void => {}) {
   let inboxCount = 0;
   const deps = {
     // A clock that stands still, so that no count is cut short on a slow machine.
     clock: { nowMs: () => 0 },
-    logger: { warn: () => {} },
+    logger: { warn },
     bus: { newInbox: () => `pin${++inboxCount}` },
     featureLevel: () => levelFor('pinnedListings'),
     watches: { ordered: reads },
@@ -49,17 +49,17 @@ async function filledLeader(history = 1): Promise<OrderedLeader> {
   return leader;
 }
 
-test('opening a watch reads a few entries, whatever the size and the history of the bucket', async (t) => {
-  const leader = await filledLeader(4);
+test('opening a watch reads a few entries, whatever the size of the bucket', async (t) => {
+  const leader = await filledLeader();
   const source = await openerOf(leader)();
-  t.like(leader.takeWork(), { requests: 2, versions: 16, indexEntries: 16 });
+  t.like(leader.takeWork(), { requests: 2, versions: 16, indexEntries: 256 });
   t.is(source.pending, keys.length);
   await leader.write(keys.slice(0, 100), { value: 'new' });
   t.deepEqual(await listed(source), withValue('old'));
 });
 
-test('a watch of a few keys with a prefix does not search the whole bucket', async (t) => {
-  const leader = await filledLeader();
+test('a watch of a few keys with a prefix does not search a large bucket', async (t) => {
+  const leader = await filledLeader(3);
   await leader.write(['own.a', 'own.b'], { value: 'v' });
   t.is((await openerOf(leader)('own.>')).pending, 2);
   t.like(leader.takeWork(), { requests: 1, indexEntries: 0 });
@@ -69,6 +69,32 @@ test('the count leaves out what is not delivered, in a bucket of one page', asyn
   const leader = await orderedLeader();
   await leader.write([...numberedKeys(600), 'no subject'], { value: 'v' });
   t.is((await openerOf(leader)()).pending, 600);
+});
+
+test('the count leaves out what is not delivered, if one page has the newest versions of a long history', async (t) => {
+  const leader = await orderedLeader(42);
+  for (let times = 0; times < 42; times++) await leader.write([...numberedKeys(99), 'no subject'], { value: 'v' });
+  t.is((await openerOf(leader)()).pending, 99);
+});
+
+test('the count leaves out expired values that are not reclaimed yet, if one page has the others', async (t) => {
+  const leader = await orderedLeader();
+  await leader.write(numberedKeys(1320), { value: 'v', expiresAtMs: 1500 });
+  await leader.write(numberedKeys(100, 'live'), { value: 'v' });
+  leader.setWallMs(2000);
+  t.is((await openerOf(leader)()).pending, 100);
+});
+
+test('a consumer that ends while its page is waiting does not report a lost pin', async (t) => {
+  const leader = await filledLeader();
+  let warnings = 0;
+  const source = await openerOf(leader, () => void warnings++)();
+  await source.next();
+  await leader.write(['a'], { value: 'v' });
+  const waiting = source.next();
+  source.close();
+  await waiting;
+  t.is(warnings, 0);
 });
 
 test('a large bucket without a deliverable entry announces none', async (t) => {
@@ -81,7 +107,7 @@ test('a listing that was announced has a last entry, even if a purge removes eve
   const leader = await filledLeader();
   const source = await openerOf(leader)();
   await leader.write(keys, { kind: CommandKind.Trim, revision: 10_000 });
-  t.deepEqual(await listed(source), ['k.1499=old']);
+  t.deepEqual(await listed(source), withValue('old').slice(0, 16));
 });
 
 test('consumers that open together share one count, one pin and its pages', async (t) => {
@@ -120,6 +146,8 @@ test('the listings of a node send their leader two reads at a time', async (t) =
   const leader = await filledLeader();
   const open = openerOf(leader);
   const sources = [await open(), await open(), await open(), await open()];
+  // The first entries were read for the opening.
+  for (const source of sources) await source.next();
   leader.takeWork();
   await Promise.all(sources.map((source) => source.next()));
   t.is(leader.takeWork().maxRunning, 2);

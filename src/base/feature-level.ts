@@ -176,6 +176,10 @@ export const featureLevels = {
   sparseKeepalives: 17,
   /** Messages between nodes name their sender's start, so that those from before a rollback are ignored. */
   startIds: 18,
+  /** A session is parked without its older outcomes, which stay on disk in pages. */
+  outcomePages: 18,
+  /** A split begins a new epoch of parked sessions, and the child gets the older ones while it serves. */
+  sessionEpochs: 18,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -42,6 +42,7 @@ import { type ArcOf, isOfShard, type ShardPosition, ShardState } from './shards/
 import { type PendingLimits, pendingLimits, WritePipeline } from './shards/write-pipeline.js';
 import type { SnapshotFiles } from './snapshots/snapshot-files.js';
 import { StateReplacer } from './snapshots/state-replacer.js';
+import { InheritedSessions } from './splits/inherited-sessions.js';
 import type { ScanCallback, ScanDeps } from './values/page-builder.js';
 import { type ScanQuery, scan } from './values/scan.js';
 import { type CachedRead, ValueReader } from './values/value-reader.js';
@@ -95,6 +96,7 @@ export abstract class KeyStore {
   readonly expiryHints: ExpiryHints;
   protected readonly shardCleaner: ShardCleaner;
   readonly stateReplacer: StateReplacer;
+  protected readonly inheritedSessions: InheritedSessions;
   // What the writer and the replacer keep in step with the keys, for features to read.
   protected readonly changeRing: ChangeRing;
   readonly removals: RemovalTrimmer;
@@ -140,12 +142,15 @@ export abstract class KeyStore {
     backgroundTasks.add({ stop: sync });
     this.removals = backgroundTasks.add(new RemovalTrimmer(deps));
     this.expiryHints = backgroundTasks.add(new ExpiryHints({ ...deps, minHintsPerPass }));
-    const { expiryHints, removals: removalTrimmer } = this;
+    this.inheritedSessions = backgroundTasks.add(new InheritedSessions({ ...deps, sync }));
+    const { expiryHints, inheritedSessions, removals: removalTrimmer } = this;
     const isOpen = (shard: ShardState): boolean => shards.get(shard.shardId) === shard;
     const onRemoved = (bucketId: BucketId): Promise<void> => localBuckets.forgetIfEmpty(bucketId);
-    this.shardCleaner = backgroundTasks.add(new ShardCleaner({ ...deps, sync, isOpen, expiryHints, onRemoved }));
+    this.shardCleaner = backgroundTasks.add(
+      new ShardCleaner({ ...deps, sync, isOpen, expiryHints, inheritedSessions, onRemoved }),
+    );
     this.stateReplacer = backgroundTasks.add(
-      new StateReplacer({ ...deps, files, indexes: knownIndexes, foregroundActivity }),
+      new StateReplacer({ ...deps, files, indexes: knownIndexes, inheritedSessions, foregroundActivity }),
     );
 
     const onDropped = (shard: ShardState, bucketId: BucketId): void => {
@@ -274,6 +279,7 @@ export abstract class KeyStore {
   protected onShardOpened(_shard: ShardState): void {}
 
   protected async load(shard: ShardState, leases?: LeaseTable): Promise<void> {
+    shard.sessionCopy = this.inheritedSessions.copyTo(shard.shardId);
     if (!(await loadShard(this.engine, shard, this.knownIndexes, leases))) return;
     this.writePipeline.setWrittenPosition(shard.position);
     for (const id of this.buckets.onShardLoaded(shard)) this.shardCleaner.removeBucket(shard, id);

@@ -36,6 +36,7 @@ import type { ShardPosition, ShardState } from './shards/shard-state.js';
 import type { TransactionTable } from './shards/transaction-table.js';
 import { openSnapshot, type SnapshotSource } from './snapshots/snapshot-source.js';
 import type { ReceivedSnapshot } from './snapshots/state-replacer.js';
+import { lostSessionsError } from './splits/inherited-sessions.js';
 import { Splitter, type SplitterDeps } from './splits/splitter.js';
 import { TransactionParticipant } from './transactions/participant.js';
 import { type FindQuery, find } from './values/find.js';
@@ -81,6 +82,7 @@ export class StateMachine extends KeyStore {
       valueReader,
       writer,
       removals,
+      inheritedSessions,
       foregroundActivity,
     } = this;
     const sync = (): Promise<void> => this.syncApplied();
@@ -121,7 +123,7 @@ export class StateMachine extends KeyStore {
     const applier = new Applier(writePipeline, valueReader, writer, onSlotEnded, onDigest, onBarrier, transactions);
     const open: SplitterDeps['open'] = (id, leases) => this.openShard(id, leases).then(() => shardOf(id));
     this.applier = applier;
-    this.splitter = backgroundTasks.add(new Splitter({ ...deps, applier, removals, open }));
+    this.splitter = backgroundTasks.add(new Splitter({ ...deps, applier, removals, inheritedSessions, open }));
     this.oldValueBudget = backgroundTasks.add(new OldValueBudget(shards, valueReader, writePipeline));
     this.entryQueue = new EntryQueue(engine, valueReader, applier, damagedShards, this.splitter, this.oldValueBudget);
   }
@@ -234,11 +236,15 @@ export class StateMachine extends KeyStore {
     return this.shards.get(shardId)?.keyFences.isFencedInUndroppedBucket(writerId, removedBuckets) === true;
   }
 
-  /** Whether memory shows that the write has succeeded. `clientId` owns its sequence. */
+  /**
+   * Whether memory shows that the write has succeeded. One whose outcome would be in a page is taken to have succeeded.
+   * `clientId` owns its sequence.
+   */
   isKnownToHaveSucceeded(shardId: ShardId, write: WriteIdentity, clientId: string): boolean {
     const shard = this.shards.get(shardId);
     if (shard === undefined) return false;
-    if (shard.sessions.find(clientId)?.recall(write.sequence)?.code === okCode) return true;
+    const session = shard.sessions.find(clientId);
+    if (session?.isPaged(write.sequence) || session?.recall(write.sequence)?.code === okCode) return true;
     return requestKeysOf(shard.sessionSlot, write).some((key) =>
       isSuccessRecordFor(shard.readPending(bytesToMapKey(key)), write),
     );
@@ -331,6 +337,9 @@ export class StateMachine extends KeyStore {
   createSnapshot(shardId: ShardId): Promise<SnapshotSource> {
     const shard = this.requireShard(shardId);
     const { engine, writePipeline, buckets, damagedShards } = this;
+    if (this.inheritedSessions.copyTo(shardId) !== undefined)
+      return this.inheritedSessions.finish(shardId).then(() => this.createSnapshot(shardId));
+    if (shard.sessionCopy?.isLost === true) return Promise.reject(lostSessionsError());
     const deferredSnapshot = shard.removals.copyFromParentPromise?.then(() => this.createSnapshot(shardId));
     return deferredSnapshot ?? openSnapshot({ engine, pipeline: writePipeline, buckets, damagedShards }, shard);
   }

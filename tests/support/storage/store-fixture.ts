@@ -268,9 +268,9 @@ export class StoreFixture {
   }
 
   /** Takes a snapshot and stages it in `files`. Returns its path and its description. */
-  async stageSnapshot(files: MemoryFiles = this.files, chunkBytes = 100) {
-    const source = await this.store.createSnapshot(testShard);
-    const file = await files.create(testShard);
+  async stageSnapshot(files: MemoryFiles = this.files, chunkBytes = 100, id = testShard) {
+    const source = await this.store.createSnapshot(id);
+    const file = await files.create(id);
     for (;;) {
       const chunk = await source.nextChunk(chunkBytes);
       if (chunk === undefined) break;

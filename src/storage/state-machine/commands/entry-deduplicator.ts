@@ -9,14 +9,13 @@
 import { createHash } from 'node:crypto';
 import { assert, bytesToMapKey, supports } from '../../../base/index.js';
 import { isApplicationSession, type LogCommand, StepKind, type TransactionStep } from '../../../protocol/wire/index.js';
-import { parkedSessionKey, requestRecordKey } from '../records/deduplication-keys.js';
+import { requestRecordKey } from '../records/deduplication-keys.js';
 import { type Outcome, reusedIdOutcome } from '../sessions/outcome.js';
 import type { SessionTouch } from '../sessions/outcome-record.js';
+import { ParkedSessions } from '../sessions/parked-sessions.js';
 import {
   decodeOutcome,
-  decodeParkedSession,
   encodeOutcome,
-  encodeParkedSession,
   isRequestIdCaller,
   liveSessionSlots,
   requestKindOf,
@@ -41,6 +40,7 @@ const originOf = ({ kind, key }: LogCommand): string =>
 
 export class EntryDeduplicator {
   private readonly hasDurableOutcomes: boolean;
+  private readonly parked: ParkedSessions;
   /** The callers that number their writes. */
   private readonly sessionClients: readonly SessionTouch[];
   /** The caller of the command that was last passed to `recall`. */
@@ -57,6 +57,7 @@ export class EntryDeduplicator {
     private readonly pendingWritesOf: (shard: ShardState) => PendingWrites,
   ) {
     this.hasDurableOutcomes = supports(shard.featureLevel, 'durableOutcomes');
+    this.parked = new ParkedSessions(shard, prefetchedRecords, pendingWritesOf);
     this.sessionClients =
       this.hasDurableOutcomes && callers.some(isRequestIdCaller)
         ? callers.filter((caller) => !isRequestIdCaller(caller))
@@ -81,13 +82,8 @@ export class EntryDeduplicator {
     for (let i = 0; i < this.sessionClients.length; i++) {
       const { clientId } = this.sessionClients[i] as SessionTouch;
       if (shard.sessions.find(clientId) !== undefined) continue;
-      for (const slot of liveSessionSlots(shard.sessionSlot)) {
-        const bytes = this.readRecord(parkedSessionKey(shard.shardId, clientId, slot));
-        if (bytes === undefined) continue;
-        parkedByClient ??= new Map();
-        parkedByClient.set(clientId, decodeParkedSession(bytes));
-        break;
-      }
+      const session = this.parked.take(clientId);
+      if (session !== undefined) parkedByClient = (parkedByClient ?? new Map()).set(clientId, session);
     }
     return parkedByClient;
   }
@@ -128,7 +124,9 @@ export class EntryDeduplicator {
     if (caller !== this.lastCaller) this.selectCaller(caller);
     if (caller === undefined) return undefined;
     if (this.hasDurableOutcomes && isRequestIdCaller(caller)) return this.recallRequest(command, caller.clientId);
-    const outcome = this.session?.recall(command.sequence);
+    const { session } = this;
+    const { sequence } = command;
+    const outcome = session?.isPaged(sequence) ? this.parked.recall(session, sequence) : session?.recall(sequence);
     return outcome?.origin === undefined || outcome.origin === originOf(command) ? outcome : reusedIdOutcome;
   }
 
@@ -198,6 +196,10 @@ export class EntryDeduplicator {
     const stored = isApplicationSession(lastCaller)
       ? { code, revision, found, number, oldValue, origin: originOf(command) }
       : outcome;
+    if (session?.isPaged(command.sequence)) {
+      this.parked.remember(session, command.sequence, stored);
+      return;
+    }
     if (session !== undefined) shard.sessions.remember(session, command.sequence, stored);
     shard.outcomeRecord.add(this.clientIndexInRecord, command.sequence, stored);
   }
@@ -211,11 +213,8 @@ export class EntryDeduplicator {
     const { shard } = this;
     if (this.sessionClients.length > 0) shard.outcomeRecord.finishEntry(index);
     if (!this.hasDurableOutcomes) return;
-    shard.sessions.evictSessions(shard.sessionTimeMs, (session) =>
-      this.writeRecord(
-        parkedSessionKey(shard.shardId, session.clientId, shard.sessionSlot),
-        encodeParkedSession(session),
-      ),
-    );
+    // A restart replays only the entries that have sessions, and must evict the same sessions at the same entries.
+    if (this.sessionClients.length === 0 && supports(shard.featureLevel, 'outcomePages')) return;
+    shard.sessions.evictSessions(shard.sessionTimeMs, (session) => this.parked.park(session));
   }
 }

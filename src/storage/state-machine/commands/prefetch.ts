@@ -25,13 +25,16 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import { layoutOf } from '../records/bucket-layouts.js';
-import { parkedSessionKey, requestRecordKey } from '../records/deduplication-keys.js';
+import { outcomePageKey, parkedSessionKey, requestRecordKey } from '../records/deduplication-keys.js';
 import { minLargeValueBytes } from '../records/index-entries.js';
 import { KeyMap } from '../records/key-map.js';
 import { dataKey } from '../records/keys.js';
 import { MetadataOnlyValue, type StoredValue } from '../records/stored-values.js';
+import { pageStartOf } from '../sessions/outcome-pages.js';
+import { liveEpochsOf } from '../sessions/parked-sessions.js';
 import { isRequestIdCaller, liveSessionSlots } from '../sessions/request-records.js';
 import type { ShardState } from '../shards/shard-state.js';
+import { lostSessionsError } from '../splits/inherited-sessions.js';
 import type { ValueReader } from '../values/value-reader.js';
 import { definitionOf, needsOldBytes, needsOldValue } from './command-kinds.js';
 import { pageKeysOf } from './effects/key-page.js';
@@ -112,10 +115,22 @@ export function needsPrefetch(shard: ShardState, prepared: readonly PreparedEntr
     if (needsOldValues(shard, entry.commands)) return true;
     featureLevel = Math.max(featureLevel, entry.featureLevel);
     if (!supports(featureLevel, 'durableOutcomes')) continue;
-    for (const caller of entry.sessions)
-      if (isRequestIdCaller(caller) || shard.sessions.find(caller.clientId) === undefined) return true;
+    let hasPages = false;
+    for (const caller of entry.sessions) {
+      const session = isRequestIdCaller(caller) ? undefined : shard.sessions.find(caller.clientId);
+      if (session === undefined) return true;
+      hasPages ||= session.paging !== undefined;
+    }
+    if (hasPages && entry.commands.some((command) => pagedClientOf(shard, entry, command) !== undefined)) return true;
   }
   return false;
+}
+
+/** The command's client, if its outcome may be in a page. Whether a parked session has pages is not known yet. */
+function pagedClientOf(shard: ShardState, { sessions }: PreparedEntry, command: LogCommand): string | undefined {
+  const caller = sessions[command.session - 1];
+  if (caller === undefined || isRequestIdCaller(caller)) return undefined;
+  return shard.sessions.find(caller.clientId)?.isPaged(command.sequence) === false ? undefined : caller.clientId;
 }
 
 /** Whether an operation of a transaction needs the key's old value. A put needs it only where a single put would. */
@@ -297,7 +312,12 @@ export class Prefetch implements Prefetched {
   bufferedBytes = 0;
 
   /** With `isChunked`, nothing is copied from memory before `fetchChunk`. */
-  constructor(shard: ShardState, prepared: readonly PreparedEntry[], reader: ValueReader, isChunked = false) {
+  constructor(
+    private readonly shard: ShardState,
+    prepared: readonly PreparedEntry[],
+    reader: ValueReader,
+    isChunked = false,
+  ) {
     this.keysNeedingBytes = isChunked ? new Set() : undefined;
     let { featureLevel } = shard;
     const needs = new ShardOldValueNeeds(shard, prepared);
@@ -305,6 +325,7 @@ export class Prefetch implements Prefetched {
       featureLevel = Math.max(featureLevel, entry.featureLevel);
       visitKeysOfEntry(shard, needs, entry, (name, needsBytes) => this.planValueRead(shard, name, needsBytes, reader));
       if (supports(featureLevel, 'durableOutcomes')) this.planDedupRecordReads(shard, entry, reader);
+      if (supports(featureLevel, 'outcomePages')) this.planPageReads(shard, entry);
     }
   }
 
@@ -353,8 +374,8 @@ export class Prefetch implements Prefetched {
     for (const caller of sessions) {
       if (isRequestIdCaller(caller)) hasRequests = true;
       else if (shard.sessions.find(caller.clientId) === undefined)
-        for (const slot of slots)
-          this.planDedupRecordRead(shard, parkedSessionKey(shard.shardId, caller.clientId, slot));
+        for (const epoch of liveEpochsOf(shard))
+          this.planDedupRecordRead(shard, parkedSessionKey(shard.shardId, caller.clientId, epoch));
     }
     steps?.forEach((step, i) => {
       if (step?.kind !== StepKind.Decide || step.requestClient.length === 0) return;
@@ -368,6 +389,21 @@ export class Prefetch implements Prefetched {
       if (caller === undefined || !isRequestIdCaller(caller)) continue;
       this.bufferedBytes += returnedBytesOf(command, steps?.[i], reader);
       for (const slot of slots) this.planDedupRecordRead(shard, requestRecordKey(command, caller.clientId, slot));
+    }
+  }
+
+  private planPageReads(shard: ShardState, entry: PreparedEntry): void {
+    let lastClientId: string | undefined;
+    let lastPageStart = 0;
+    for (const command of entry.commands) {
+      const clientId = pagedClientOf(shard, entry, command);
+      if (clientId === undefined) continue;
+      const pageStart = pageStartOf(command.sequence);
+      if (clientId === lastClientId && pageStart === lastPageStart) continue;
+      lastClientId = clientId;
+      lastPageStart = pageStart;
+      for (const epoch of liveEpochsOf(shard))
+        this.planDedupRecordRead(shard, outcomePageKey(shard.shardId, clientId, pageStart, epoch));
     }
   }
 
@@ -432,9 +468,13 @@ export class Prefetch implements Prefetched {
         finish(error);
       });
     const recordNames = [...this.recordsToRead.keys()];
+    // Located only now, because the source of a copy may be deleted as soon as that is complete.
+    const { sessionCopy } = this.shard;
+    const recordKeys = [...this.recordsToRead.values()].map((key) => (sessionCopy ? sessionCopy.locate(key) : key));
     if (recordNames.length === 0) finish(undefined);
+    else if (!recordKeys.every((key) => key !== undefined)) finish(lostSessionsError());
     else
-      engine.getMany([...this.recordsToRead.values()], (error, foundRecords) => {
+      engine.getMany(recordKeys, (error, foundRecords) => {
         recordNames.forEach((name, i) => {
           const record = foundRecords[i];
           if (record !== undefined) this.records.set(name, record);

@@ -16,6 +16,7 @@ import { bucketOfKeyString, dataRange, SystemKind, systemRange } from '../record
 import { clearRange, readPages, writeBatch } from '../records/ranges.js';
 import { revisionIndexRange } from '../records/revision-index.js';
 import { isOfShard, type ShardState } from '../shards/shard-state.js';
+import type { InheritedSessions } from '../splits/inherited-sessions.js';
 import type { ValueReader } from '../values/value-reader.js';
 import type { ExpiryHints } from './expiry-hints.js';
 
@@ -28,6 +29,7 @@ export type ShardCleanerDeps = {
   readonly isOpen: (shard: ShardState) => boolean;
   readonly onFailure: (error: Error) => void;
   readonly expiryHints: Pick<ExpiryHints, 'recordGrowth'>;
+  readonly inheritedSessions: Pick<InheritedSessions, 'finish'>;
   /** Called once the shard holds no data of the bucket any more. */
   readonly onRemoved: (bucketId: BucketId) => Promise<void>;
 };
@@ -122,6 +124,8 @@ export class ShardCleaner {
     // otherwise delete the records of other shards, which expire by those shards' session time.
     if (shard.shardId === systemShardId) return;
     const oldestLiveSlot = shard.sessionSlot - 1;
+    // The child of a split has its own session time, in which these records may still be valid.
+    await this.deps.inheritedSessions.finish(shard.shardId);
     for (const range of [requestRecordRange(shard.arc), systemRange(shard.shardId, SystemKind.ParkedSession)]) {
       for await (const pairs of readPages(engine, { ...range, keysOnly: true })) {
         if (!this.shouldContinue(shard)) return;

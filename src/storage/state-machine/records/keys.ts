@@ -57,6 +57,8 @@ export const SystemKind = {
   CopyEvents: 13,
   Removals: 14,
   FieldIndexes: 15,
+  SessionCopy: 16,
+  SessionsIncomplete: 17,
   Leases: 30,
   LeasedKeys: 31,
   UniqueFields: 32,
@@ -94,7 +96,7 @@ export const shardRecordKinds = [
 ] as const;
 
 /** The records that are local to a replica. They are removed with the shard, but are not in snapshots. */
-export const replicaRecordKinds = [SystemKind.FieldIndexes] as const;
+export const replicaRecordKinds = [SystemKind.FieldIndexes, SystemKind.SessionsIncomplete] as const;
 
 /** The node's own records (`NodeMetadata`): one of each kind, under the system shard's id. */
 export const nodeRecordKinds = [

@@ -79,25 +79,30 @@ export function writeOutcome(bytes: Buffer, offset: number, sequence: number, ou
   return end;
 }
 
+/** Loading a session table reads many outcomes, and assigning a field costs a fraction of a spread. */
+type OutcomeDraft = { -readonly [Field in keyof Outcome]: Outcome[Field] };
+
 export function readSessionOutcome(bytes: Buffer, offset: number): Outcome {
-  const outcome = readOutcome(bytes, offset);
+  const outcome: OutcomeDraft = readOutcome(bytes, offset);
   if (((bytes[offset + 7] as number) & originFlag) === 0) return outcome;
   const start = offset + outcomeBytesOf(outcome) + 1;
-  return { ...outcome, origin: bytes.toString('latin1', start, start + (bytes[start - 1] as number)) };
+  outcome.origin = bytes.toString('latin1', start, start + (bytes[start - 1] as number));
+  return outcome;
 }
 
 /** Reads all but the origin. */
 export function readOutcome(bytes: Buffer, offset: number): Outcome {
   const flags = bytes[offset + 7] as number;
-  const outcome = {
+  const outcome: OutcomeDraft = {
     code: bytes[offset + 6] as number,
     found: (flags & foundFlag) !== 0,
     revision: bytes.readUIntBE(offset + 8, 6),
   };
   const hasNumber = (flags & numberFlag) !== 0;
-  const withNumber = hasNumber ? { ...outcome, number: bytes.readDoubleBE(offset + outcomeBytes) } : outcome;
-  if ((flags & oldValueFlag) === 0) return withNumber;
+  if (hasNumber) outcome.number = bytes.readDoubleBE(offset + outcomeBytes);
+  if ((flags & oldValueFlag) === 0) return outcome;
   const valueOffset = offset + outcomeBytes + (hasNumber ? numberBytes : 0) + oldValueLengthBytes;
   const length = bytes.readUInt32BE(valueOffset - oldValueLengthBytes);
-  return { ...withNumber, oldValue: Buffer.from(bytes.subarray(valueOffset, valueOffset + length)) };
+  outcome.oldValue = Buffer.from(bytes.subarray(valueOffset, valueOffset + length));
+  return outcome;
 }

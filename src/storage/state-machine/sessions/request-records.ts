@@ -4,7 +4,8 @@
  * memory. Both are looked up when a write may be a retry.
  *
  *   under a request key: sequence and outcome (`writeOutcome`) [old value]
- *   under a parked key:  a session (`Session.encodeTo`)
+ *   under a parked key:  a session (`Session.encodeTo`), or a placeholder if it was loaded again
+ *   under a page key:    older outcomes of a session (`outcome-pages.ts`)
  *
  * The outcome flag 4 means that an old value follows, up to the end of the record. The upper four bits of the flags are
  * the kind of the write (`requestKindOf`).
@@ -21,7 +22,6 @@ import { CommandKind, type LogCommand, type Operation, okCode } from '../../../p
 import { clientIdBytes, requestRecordKey } from '../records/deduplication-keys.js';
 import { lastBucketId } from '../records/keys.js';
 import { type Outcome, outcomeBytesOf, readOutcome, writeOutcome } from './outcome.js';
-import { decodeSession, type Session } from './sessions.js';
 
 /**
  * Whether a caller is a single request with its own id. Such a caller acknowledges nothing, whereas a client that
@@ -83,14 +83,6 @@ export function decodeOutcome(bytes: Buffer, sequence: number): Outcome | undefi
   if (((bytes[flagsOffset] as number) & oldValueFlag) === 0) return outcome;
   return { ...outcome, oldValue: bytes.subarray(outcomeBytesOf(outcome)) };
 }
-
-export function encodeParkedSession(session: Session): Buffer {
-  const bytes = Buffer.allocUnsafe(session.encodedBytes);
-  session.encodeTo(bytes, 0);
-  return bytes;
-}
-
-export const decodeParkedSession = (bytes: Buffer): Session => decodeSession(bytes, 0).session;
 
 export type WriteIdentity = Pick<Operation, 'bucketId' | 'key' | 'clientId' | 'sequence'>;
 

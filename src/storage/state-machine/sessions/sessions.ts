@@ -9,7 +9,7 @@
  *    retry, so it is a stale duplicate of a message.
  * 3. Sessions are bounded by count and idle time, and outcomes by count per session. Dropping an outcome raises
  *    `ackedBelow` past it, so a retry is refused and never applied again.
- * 4. A session that is evicted for capacity is passed to a callback that parks it on disk (`request-records.ts`). At
+ * 4. A session that is evicted for capacity is passed to a callback that parks it on disk (`parked-sessions.ts`). At
  *    the first feature level it is forgotten.
  * 5. Applications' sessions have limits of their own, so they never evict those of nodes and direct clients.
  */
@@ -18,6 +18,7 @@ import { codeNumber, isApplicationSession, maxSessionValueBytes } from '../../..
 import { clientIdBytes } from '../records/deduplication-keys.js';
 import { writeU48 } from '../records/numbers.js';
 import { type Outcome, outcomeBytesOf, readSessionOutcome, writeOutcome } from './outcome.js';
+import { type NumberedOutcome, type Paging, pagingAsOutcome, pagingIn } from './outcome-pages.js';
 
 export type SessionLimits = { readonly maxSessions: number; readonly maxOutcomes: number; readonly idleMs: number };
 
@@ -41,6 +42,8 @@ export class Session {
   ackedBelow = 0;
   /** The total size of the values in its outcomes. */
   valueBytes = 0;
+  /** Undefined if all its outcomes are in memory. */
+  paging: Paging | undefined = undefined;
   private sequences: number[] = [];
   private outcomes: Outcome[] = [];
 
@@ -56,7 +59,20 @@ export class Session {
     this.dropFirst(this.indexOf(ackedBelow));
   }
 
-  /** The earlier outcome of this write, or SESSION_EXPIRED for a stale duplicate. Undefined if the write is new. */
+  /** The outcomes below this sequence number are in pages, and the others in memory. */
+  get pagedBelow(): number {
+    return this.paging?.runs.at(-1)?.below ?? 0;
+  }
+
+  /** Whether only a page can tell if this write is new. */
+  isPaged(sequence: number): boolean {
+    return sequence < this.pagedBelow && sequence >= this.ackedBelow;
+  }
+
+  /**
+   * The earlier outcome of this write, or SESSION_EXPIRED for a stale duplicate. Undefined if the write is new, or
+   * `isPaged`.
+   */
   recall(sequence: number): Outcome | undefined {
     if (sequence < this.ackedBelow) return sessionExpiredOutcome;
     const index = this.indexOf(sequence);
@@ -64,6 +80,11 @@ export class Session {
   }
 
   remember(sequence: number, outcome: Outcome, maxOutcomes: number): void {
+    const paging = sequence === 0 ? pagingIn(outcome) : undefined;
+    if (paging !== undefined) {
+      this.paging = paging;
+      return;
+    }
     const { sequences, outcomes } = this;
     const index = this.indexOf(sequence);
     this.valueBytes += valueBytesOf(outcome);
@@ -96,17 +117,32 @@ export class Session {
     this.outcomes = withoutFirst(this.outcomes, count);
   }
 
-  /** The remembered outcomes, in sequence order. */
-  *rememberedOutcomes(): Generator<readonly [sequence: number, outcome: Outcome]> {
+  /** Removes outcomes from memory without acknowledging them. */
+  takeOutcomesBelow(sequence: number): readonly NumberedOutcome[] {
+    const count = this.indexOf(sequence);
+    const taken = this.outcomes.slice(0, count).map((outcome, i) => [this.sequences[i] as number, outcome] as const);
+    this.dropFirst(count);
+    return taken;
+  }
+
+  /** What `remember` must be given to rebuild the session: its paging, and the outcomes in memory in sequence order. */
+  *rememberedOutcomes(): Generator<NumberedOutcome> {
+    if (this.paging !== undefined) yield pagingAsOutcome(this.paging);
     for (const [i, outcome] of this.outcomes.entries()) yield [this.sequences[i] as number, outcome];
   }
 
+  /** The highest sequence number in memory, or 0. */
+  get lastSequence(): number {
+    return this.sequences.at(-1) ?? 0;
+  }
+
+  /** The number of outcomes in memory. */
   get rememberedCount(): number {
     return this.outcomes.length;
   }
 
   get encodedBytes(): number {
-    let bytes = sessionHeadBytes;
+    let bytes = sessionHeadBytes + (this.paging === undefined ? 0 : outcomeBytesOf(pagingAsOutcome(this.paging)[1]));
     for (const outcome of this.outcomes) bytes += outcomeBytesOf(outcome);
     return bytes;
   }
@@ -116,7 +152,8 @@ export class Session {
     let offset = start + bytes.write(this.clientId, start, clientIdBytes, 'latin1');
     offset = writeU48(bytes, this.ackedBelow, offset);
     offset = writeU48(bytes, this.lastUsedMs, offset);
-    offset = bytes.writeUInt32BE(this.outcomes.length, offset);
+    offset = bytes.writeUInt32BE(this.outcomes.length + (this.paging === undefined ? 0 : 1), offset);
+    if (this.paging !== undefined) offset = writeOutcome(bytes, offset, ...pagingAsOutcome(this.paging));
     for (const [i, outcome] of this.outcomes.entries()) {
       offset = writeOutcome(bytes, offset, this.sequences[i] as number, outcome);
     }
@@ -180,8 +217,8 @@ class SessionList {
     for (const session of this.sessions.values()) {
       this.earliestTimeoutMs = session.lastUsedMs + this.limits.idleMs;
       if (nowMs <= this.earliestTimeoutMs && this.isWithinLimits) return;
-      if (nowMs <= this.earliestTimeoutMs) park?.(session);
       this.remove(session);
+      if (nowMs <= this.earliestTimeoutMs) park?.(session);
     }
   }
 

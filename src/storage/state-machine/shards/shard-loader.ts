@@ -14,6 +14,7 @@ import { SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { readRange } from '../records/ranges.js';
 import { decodeTransactionKey, transactionRange } from '../records/transaction-records.js';
 import { replayOutcomes } from '../sessions/outcome-record.js';
+import { lostSessionsError } from '../splits/inherited-sessions.js';
 import { BucketHeads } from './bucket-heads.js';
 import { ReceiverState } from './receiver-state.js';
 import { decodeDroppedBuckets, decodeStoredArc } from './shard-records.js';
@@ -37,6 +38,7 @@ export async function loadShard(
     SystemKind.FailoverLog,
     SystemKind.BucketHeads,
     SystemKind.Receiver,
+    SystemKind.SessionsIncomplete,
   ] as const;
   const moreKinds = [SystemKind.FieldIndexes, SystemKind.UniqueFields, SystemKind.Cuts, SystemKind.Arc] as const;
   const keys = [...[...kinds, ...moreKinds].map((kind) => systemKey(shardId, kind)), removalKey(shardId, 0)];
@@ -47,6 +49,7 @@ export async function loadShard(
     failoverRecord,
     heads,
     receiver,
+    sessionsIncomplete,
     indexes,
     uniqueFieldsRecord,
     cuts,
@@ -54,6 +57,7 @@ export async function loadShard(
     removalsFrom,
   ] = await readAllOrThrow(engine, keys);
   if (position === undefined) return false;
+  if (sessionsIncomplete !== undefined && shard.sessionCopy === undefined) throw lostSessionsError();
   shard.decodePosition(position);
   if (arc !== undefined) shard.storedArc = decodeStoredArc(arc);
   if (droppedRecord !== undefined) shard.droppedBuckets = decodeDroppedBuckets(droppedRecord);

@@ -92,12 +92,17 @@ export function decodeDroppedBuckets(bytes: Buffer): IdRanges<BucketId> {
 export type StoredArc = Arc & {
   /** Until this session time, clients' acknowledgements do not release their outcomes. */
   readonly keepsOutcomesUntilMs: number;
+  /** The slot of session time of each recent split that has begun an epoch of parked sessions. */
+  readonly splitSlots?: readonly number[];
 };
 
-/** u48s: start, end, `keepsOutcomesUntilMs`. */
-export function encodeStoredArc({ start, end, keepsOutcomesUntilMs }: StoredArc): Buffer {
-  const bytes = Buffer.allocUnsafe(18);
+const arcBytes = 18;
+
+/** u48s: start, end, `keepsOutcomesUntilMs`; then `splitSlots` as u32s. */
+export function encodeStoredArc({ start, end, keepsOutcomesUntilMs, splitSlots = [] }: StoredArc): Buffer {
+  const bytes = Buffer.allocUnsafe(arcBytes + 4 * splitSlots.length);
   writeU48(bytes, keepsOutcomesUntilMs, writeU48(bytes, end, writeU48(bytes, start, 0)));
+  for (const [i, slot] of splitSlots.entries()) bytes.writeUInt32BE(slot, arcBytes + 4 * i);
   return bytes;
 }
 
@@ -105,4 +110,5 @@ export const decodeStoredArc = (bytes: Buffer): StoredArc => ({
   start: bytes.readUIntBE(0, 6),
   end: bytes.readUIntBE(6, 6),
   keepsOutcomesUntilMs: bytes.readUIntBE(12, 6),
+  splitSlots: Array.from({ length: (bytes.length - arcBytes) / 4 }, (_, i) => bytes.readUInt32BE(arcBytes + 4 * i)),
 });

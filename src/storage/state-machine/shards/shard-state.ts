@@ -35,6 +35,7 @@ import {
 import { KeyFences } from '../sessions/key-fences.js';
 import { OutcomeRecord } from '../sessions/outcome-record.js';
 import { type SessionLimits, SessionTable } from '../sessions/sessions.js';
+import type { SessionCopy } from '../splits/inherited-sessions.js';
 import { BucketHeads } from './bucket-heads.js';
 import type { BucketTally } from './bucket-tally.js';
 import type { PendingWrites } from './pending-writes.js';
@@ -48,6 +49,8 @@ import { TransactionTable } from './transaction-table.js';
  */
 const sessionTableEveryEntries = 512;
 const maxOutcomeRecordBytes = 128 * 1024;
+/** A large table waits for more entries, so that each pays for encoding no more than this. */
+const maxSessionTableBytesPerEntry = 256;
 
 /**
  * If a timestamp is behind log time by more than this, log time is reset to it: the earlier leader's clock was wrong.
@@ -123,6 +126,8 @@ export class ShardState {
   private outcomeRecords: number[] = [];
   /** Their total size. */
   private outcomeRecordBytes = 0;
+  /** The copy of its ancestors' parked sessions, if that was unfinished when the shard was loaded. */
+  sessionCopy: SessionCopy | undefined;
   needsSnapshot = false;
   /** The arc that the log has assigned. Undefined if the shard has never been part of a split. */
   storedArc: StoredArc | undefined;
@@ -328,7 +333,8 @@ export class ShardState {
 
   /** Whether the whole session table should be written now. */
   get isSessionTableDue(): boolean {
-    if (this.appliedIndex - this.sessionTableIndex >= sessionTableEveryEntries) return true;
+    const everyEntries = Math.max(sessionTableEveryEntries, this.sessionTableBytes / maxSessionTableBytesPerEntry);
+    if (this.appliedIndex - this.sessionTableIndex >= everyEntries) return true;
     // A large table is written less often, so that it costs less than the records that it replaces.
     return (
       this.outcomeRecordBytes + this.outcomeRecord.size >= Math.max(maxOutcomeRecordBytes, 2 * this.sessionTableBytes)

@@ -41,6 +41,7 @@ import {
 } from '../records/keys.js';
 import { firstKey, rangesOfShard, writeBatch } from '../records/ranges.js';
 import { decodeDroppedBuckets, decodePosition, decodeStoredArc } from '../shards/shard-records.js';
+import { lostSessionsError } from '../splits/inherited-sessions.js';
 import { clearShard } from './snapshot-install.js';
 import { SnapshotParser } from './snapshot-parser.js';
 import { openSnapshotSource, type SnapshotSource } from './snapshot-source.js';
@@ -201,12 +202,13 @@ async function openShardSource(
   { shardId, arc }: ShardIdAndArc,
   bucketIds: readonly BucketId[],
 ): Promise<{ readonly source: SnapshotSource; readonly featureLevel: number } | string | undefined> {
-  const kinds = [SystemKind.Installing, SystemKind.Position, SystemKind.DroppedBuckets];
+  const kinds = [SystemKind.Installing, SystemKind.Position, SystemKind.DroppedBuckets, SystemKind.SessionsIncomplete];
   const keys = kinds.map((kind) => systemKey(shardId, kind));
   const records = await readAllOrThrow(engine, keys).catch(ifDamaged(messageOf));
   if (typeof records === 'string') return records;
-  const [installIntent, position, droppedRecord] = records;
+  const [installIntent, position, droppedRecord, sessionsIncomplete] = records;
   if (installIntent !== undefined || position === undefined) return undefined;
+  if (sessionsIncomplete !== undefined) return messageOf(lostSessionsError());
   const { appliedIndex, appliedTerm, configuration, featureLevel } = decodePosition(shardId, position);
   const droppedBuckets = droppedRecord === undefined ? new IdRanges<BucketId>() : decodeDroppedBuckets(droppedRecord);
   const liveBuckets = bucketIds.filter((id) => !droppedBuckets.has(id));

@@ -26,6 +26,7 @@ import type { LocalBuckets } from '../shards/local-buckets.js';
 import { encodePosition, encodeStoredArc } from '../shards/shard-records.js';
 import { isOfShard, type ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
+import type { InheritedSessions } from '../splits/inherited-sessions.js';
 import type { ValueReader } from '../values/value-reader.js';
 import type { SnapshotFiles } from './snapshot-files.js';
 import {
@@ -49,6 +50,7 @@ export type StateReplacerDeps = {
   readonly pipeline: WritePipeline;
   readonly buckets: LocalBuckets;
   readonly indexes: KnownIndexes;
+  readonly inheritedSessions: Pick<InheritedSessions, 'finish'>;
   /** The open shards. */
   readonly shards: ReadonlyMap<ShardId, ShardState>;
   readonly foregroundActivity: ForegroundCounter;
@@ -246,6 +248,7 @@ export class StateReplacer {
     const replacement = reader.beginReplacing((name) => isOfShard(name, { shardId, arc }));
     const onCleared = replacement.forget;
     try {
+      await this.deps.inheritedSessions.finish(shardId);
       const bucketIds = await buckets.existingBucketsOf({ shardId });
       return await replace({ engine, files, shardId, arc, bucketIds, indexes, pacer, onCleared });
     } finally {

@@ -8,8 +8,9 @@
  *    and every step can be repeated.
  * 3. That batch is durable before the child is opened.
  * 4. No command depends on removal records, so they are copied afterwards, while parent and child serve (`RemovalTrimmer`).
+ * 5. Parked sessions are copied afterwards too (`InheritedSessions`), or beforehand below the level of `sessionEpochs`.
  */
-import { assert, BackgroundPacer, type Clock, messageOf, type ShardId } from '../../../base/index.js';
+import { assert, BackgroundPacer, type Clock, messageOf, type ShardId, supports } from '../../../base/index.js';
 import { FailoverLog, type SplitRecord } from '../../../protocol/wire/index.js';
 import type { Configuration } from '../../../raft/index.js';
 import type { Engine } from '../../engine/index.js';
@@ -19,12 +20,11 @@ import type { AppliedEntry, Applier } from '../commands/apply.js';
 import { emptyPrefetch } from '../commands/prefetch.js';
 import type { PreparedEntry } from '../commands/prepared-entry.js';
 import { encodeShardIndexes } from '../indexes/shard-indexes.js';
-import { sessionSlotOfKey } from '../records/deduplication-keys.js';
+import { epochOf } from '../records/deduplication-keys.js';
 import { isUnreadable } from '../records/isolated-reads.js';
-import { type Arc, SystemKind, systemKey, systemRange } from '../records/keys.js';
-import { PairVerifier } from '../records/pair-verifier.js';
-import { clearRange, readPages } from '../records/ranges.js';
-import { liveSessionSlots } from '../sessions/request-records.js';
+import { type Arc, SystemKind, systemKey } from '../records/keys.js';
+import { clearRange } from '../records/ranges.js';
+import { currentEpochOf } from '../sessions/parked-sessions.js';
 import { encodeSessionRecord } from '../sessions/sessions.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { PendingWrites } from '../shards/pending-writes.js';
@@ -32,10 +32,12 @@ import { PipelineWaits } from '../shards/pipeline-waits.js';
 import { encodeDroppedBuckets, encodePosition, encodeStoredArc, type PositionRecord } from '../shards/shard-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
+import { copyParkedSessions, type InheritedSessions } from './inherited-sessions.js';
 import { SplitRecordCopier } from './split-record-copier.js';
 
 const recordsPerPage = 4096;
-const readAheadBytes = 256 * 1024;
+
+const oldestLiveEpochOf = ({ sessionSlot }: ShardState): number => epochOf(Math.max(0, sessionSlot - 1), 0);
 
 /**
  * Keeps the tallies of the parent in the shard, and returns those of the child. Tallies that cannot be divided
@@ -73,6 +75,7 @@ export type SplitterDeps = {
   readonly damagedShards: DamagedShards;
   /** See `RemovalTrimmer`. */
   readonly removals: { inheritRemovals(parent: ShardState, child: ShardState): void };
+  readonly inheritedSessions: InheritedSessions;
   /** Makes everything applied durable. */
   readonly sync: () => Promise<void>;
   readonly open: (shardId: ShardId, leases: ShardState['leases']) => Promise<ShardState>;
@@ -137,7 +140,10 @@ export class Splitter {
     if (this.isStopped) return undefined;
     await this.clearChildRecords(splitRecord.into);
     const copier = new SplitRecordCopier(engine, splitRecord.into);
-    await this.copyParkedSessions(shard, copier);
+    if (!supports(Math.max(shard.featureLevel, entry.featureLevel), 'sessionEpochs')) {
+      const source = { shardId, from: oldestLiveEpochOf(shard), below: Number.POSITIVE_INFINITY };
+      await copyParkedSessions(engine, source, copier, recordsPerPage);
+    }
     const leaseRecordKeys = await this.copyLeases(shard, childArc, copier);
     await copier.finish();
     assert(shard.isApplying, 'a shard must apply nothing while it is split');
@@ -161,23 +167,11 @@ export class Splitter {
    * Removes what an interrupted split has left. It uses one range for all record kinds, because each iterator may have
    * to skip the tombstones after its range.
    */
-  private clearChildRecords(shardId: ShardId): Promise<void> {
-    const { engine, clock } = this.deps;
+  private async clearChildRecords(shardId: ShardId): Promise<void> {
+    const { engine, clock, inheritedSessions } = this.deps;
+    await inheritedSessions.finish(shardId);
     const range = { gte: systemKey(shardId, SystemKind.Position), lt: systemKey(shardId, 0xff as SystemKind) };
-    return clearRange(engine, range, { pacer: new BackgroundPacer(clock), onCleared: () => {} });
-  }
-
-  /** The parent keeps all parked sessions too, because a session does not belong to a key. */
-  private async copyParkedSessions({ shardId, sessionSlot }: ShardState, copier: SplitRecordCopier): Promise<void> {
-    const { engine } = this.deps;
-    const range = { ...systemRange(shardId, SystemKind.ParkedSession), readAheadBytes };
-    const slots = liveSessionSlots(sessionSlot);
-    const pairVerifier = new PairVerifier(engine);
-    for await (const pairs of readPages(engine, range, recordsPerPage)) {
-      const liveRecords = pairs.filter(([key]) => slots.includes(sessionSlotOfKey(key)));
-      await pairVerifier.verify(liveRecords);
-      for (const [key, record] of liveRecords) if (copier.add(key, record)) await copier.flush();
-    }
+    await clearRange(engine, range, { pacer: new BackgroundPacer(clock), onCleared: () => {} });
   }
 
   /** Copies the records of the child's leases, and returns their keys in the parent. */
@@ -204,10 +198,18 @@ export class Splitter {
     const { pipeline } = this.deps;
     const pending = pipeline.pendingWritesOf(shard);
     const put = (kind: SystemKind, record: Buffer): void => pending.put(systemKey(childShardId, kind), record);
+    const hasEpochs = supports(shard.featureLevel, 'sessionEpochs');
+    const { keepsOutcomesUntilMs = 0, splitSlots: earlierSlots = [] } = shard.storedArc ?? {};
+    const { sessionSlot } = shard;
+    const splitSlots = hasEpochs ? [...earlierSlots.filter((slot) => slot >= sessionSlot - 1), sessionSlot] : [];
     put(SystemKind.Position, encodePosition(this.childPosition(shard)));
     put(
       SystemKind.Arc,
-      encodeStoredArc({ ...childArc, keepsOutcomesUntilMs: shard.sessionTimeMs + shard.outcomeRetentionMs }),
+      encodeStoredArc({
+        ...childArc,
+        keepsOutcomesUntilMs: shard.sessionTimeMs + shard.outcomeRetentionMs,
+        splitSlots,
+      }),
     );
     this.copySessions(shard, childShardId, pending);
     shard.keyFences.copyTo(childShardId, pending);
@@ -227,9 +229,13 @@ export class Splitter {
     // The next backup of parent and child is a full one.
     shard.backupCuts = new RememberedCuts();
     pending.delete(systemKey(shard.shardId, SystemKind.Cuts));
-    const { keepsOutcomesUntilMs = 0 } = shard.storedArc ?? {};
-    shard.storedArc = { start: shard.arc.start, end: childArc.start, keepsOutcomesUntilMs };
+    shard.storedArc = { start: shard.arc.start, end: childArc.start, keepsOutcomesUntilMs, splitSlots };
     pending.put(systemKey(shard.shardId, SystemKind.Arc), encodeStoredArc(shard.storedArc));
+    if (hasEpochs) {
+      // The parent keeps all parked sessions too, because a session does not belong to a key.
+      const source = { shardId: shard.shardId, from: oldestLiveEpochOf(shard), below: currentEpochOf(shard) };
+      this.deps.inheritedSessions.begin(source, shard.sessionCopy, childShardId, pending);
+    }
     pipeline.markDirty(shard);
     return leases;
   }

@@ -1,7 +1,7 @@
 /** A shard's tables in memory must be what a restart would load from the engine. */
 
 import { isDeepStrictEqual } from 'node:util';
-import type { ShardId } from '../../../../src/base/index.js';
+import { type ShardId, supports } from '../../../../src/base/index.js';
 import { dataRange, userKeyOfDataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { decodeValue, encodedHistoryIn, valueIn } from '../../../../src/storage/state-machine/records/stored-values.js';
 import { loadShard } from '../../../../src/storage/state-machine/shards/shard-loader.js';
@@ -35,6 +35,7 @@ function tablesOf(shard: ShardState): Readonly<Record<string, unknown>> {
     cuts: shard.backupCuts.encode().toString('hex'),
     droppedBuckets: shard.droppedBuckets.ranges,
     heads: liveHeadsOf(shard),
+    sessions: supports(shard.featureLevel, 'outcomePages') ? shard.sessions.encode().toString('hex') : undefined,
   };
 }
 
@@ -51,6 +52,7 @@ export async function checkTables(node: SimNode): Promise<number> {
   const knownIndexes = (node.store as StateMachine)['knownIndexes'];
   for (const [shard, inMemory] of shards.map((shardState) => [shardState, tablesOf(shardState)] as const)) {
     const loaded = new ShardState(shard.shardId, () => shard.arc, shard['limits']);
+    loaded.sessionCopy = shard.sessionCopy;
     await loadShard(engineCopy, loaded, knownIndexes);
     const inEngine = tablesOf(loaded);
     const table = Object.keys(inMemory).find((name) => !isDeepStrictEqual(inMemory[name], inEngine[name]));

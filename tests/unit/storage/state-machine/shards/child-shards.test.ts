@@ -28,9 +28,9 @@ async function filled(): Promise<StoreFixture> {
   return fixture;
 }
 
-const split = (fixture: StoreFixture) => {
+const split = (fixture: StoreFixture, level = featureLevel) => {
   const value = encodeSplitRecord({ at: middle, into: half }).toString('latin1');
-  return fixture.apply({ featureLevel, commands: [{ kind: CommandKind.Split, bucketId: 0, key: '', value }] });
+  return fixture.apply({ featureLevel: level, commands: [{ kind: CommandKind.Split, bucketId: 0, key: '', value }] });
 };
 
 test('clearing a shard deletes only its own arc, whatever arc an empty shard would claim', async (t) => {
@@ -186,7 +186,8 @@ test('a split neither hashes nor decodes the names of leases and their keys agai
   }
 });
 
-test('a split gathers parked sessions into few batches, however short the pages of the engine are', async (t) => {
+test('a split at an older level gathers parked sessions into few batches, however short the pages of the engine are', async (t) => {
+  const featureLevel = levelFor('sessionEpochs') - 1;
   const fixture = await StoreFixture.start({ sessions: { maxSessions: 1, maxOutcomes: 10, idleMs: 3_600_000 } });
   const { engine, store } = fixture;
   const write = (at: number): EntrySpec => ({
@@ -209,7 +210,7 @@ test('a split gathers parked sessions into few batches, however short the pages 
     batches++;
     return batch();
   };
-  await split(fixture);
+  await split(fixture, featureLevel);
   t.true(batches <= 4, `${batches} batches`);
   const retries = Array.from({ length: 50 }, (_, at) => entryAt(fixture.nextIndex + at, write(at + 1)));
   const applied = await new Promise<readonly AppliedEntry[]>((resolve) => store.apply(half, retries, resolve));

@@ -6,7 +6,7 @@
 import { leaderlessShards, type ManagerRequest, type MapBucket } from '../../src/protocol/wire/index.js';
 import { checkLeases, engineDelayMs, runUntilMet } from './checkers/convergence.js';
 import { countClusterWork, type SimContext, type Simulation } from './driver.js';
-import { drawNodeSettings, leadersSettingOf } from './node-settings.js';
+import { drawNodeSettings, leadersSettingOf, tinySessionLimits } from './node-settings.js';
 import type { SimRunCounts } from './run.js';
 import { ScenarioClient } from './scenarios/scenario-client.js';
 import { HotKeyLoad } from './workloads/hot-key-load.js';
@@ -61,7 +61,10 @@ export class ClusterSimulation implements Simulation {
 
   constructor(private readonly context: SimContext) {
     const { world, options, trace } = context;
-    const settings = drawNodeSettings(world, options.hasValueFiles);
+    const settings = {
+      ...drawNodeSettings(world, options.hasValueFiles),
+      ...(options.hasSplits && world.seed % 2 === 0 ? { sessions: tinySessionLimits } : {}),
+    };
     const founders = world.pick([3, 3, 4, 5]);
     this.splitWorkload = options.hasSplits ? splitWorkloadOf(world.seed) : undefined;
     this.leaderlessBuckets = options.isLeaderless || this.splitWorkload === 'leaderless' ? drawBuckets(world) : [];

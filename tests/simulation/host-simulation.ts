@@ -21,7 +21,7 @@ import { type IndexChecker, indexedNodeDeps } from './checkers/index-checker.js'
 import { RaftChecks } from './checkers/raft-checks.js';
 import { ReadIndexProbe } from './checkers/read-index-probe.js';
 import { countRaftWork, type SimContext, type Simulation } from './driver.js';
-import { drawHostSettings } from './node-settings.js';
+import { drawHostSettings, tinySessionLimits } from './node-settings.js';
 import type { SimRunCounts } from './run.js';
 import { HotKeyLoad } from './workloads/hot-key-load.js';
 import { drawBuckets, markShared, withBuckets } from './workloads/leaderless-buckets.js';
@@ -149,7 +149,7 @@ export class HostSimulation implements Simulation {
       ...(options.isWatched ? { changeBytes: world.pick([2000, 20_000, 1_000_000]) } : {}),
       // Under the first release's rules a full session table forgets clients, so it is tiny only if the level rises at
       // once.
-      ...(levelRisesAtMs === 0 ? { sessions: { maxSessions: 1, maxOutcomes: 4096, idleMs: 3_600_000 } } : {}),
+      ...(levelRisesAtMs === 0 ? { sessions: tinySessionLimits } : {}),
     };
     const indexDeps = options.isIndexed ? indexedNodeDeps(world, startMap, bucket.name) : undefined;
     this.indexChecker = indexDeps?.indexChecker;

@@ -78,3 +78,6 @@ function drawSettings(world: SimWorld, sizes: SizeChoices): SimNodeSettings {
 /** The setting `leaders` at the bootstrap. Absent is as in a cluster that was upgraded. */
 export const leadersSettingOf = (seed: number): Pick<ClusterSettings, 'leaders'> =>
   seed % 7 < 4 ? { leaders: 'auto' } : {};
+
+/** Nearly every session is parked, and most of its outcomes are in pages. */
+export const tinySessionLimits = { maxSessions: 1, maxOutcomes: 4096, idleMs: 3_600_000, sequencesPerPage: 2 };

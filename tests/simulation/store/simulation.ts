@@ -7,7 +7,7 @@ import { gzip } from '../../../src/tools/backup/data-files/gzip.js';
 import { syncGzip } from '../../support/backup/sync-gzip.js';
 import { defaultClusterKinds } from '../cluster-simulation.js';
 import { countClusterWork, type SimContext, type Simulation } from '../driver.js';
-import { drawNodeSettings, smallValueLimits } from '../node-settings.js';
+import { drawNodeSettings, smallValueLimits, tinySessionLimits } from '../node-settings.js';
 import type { SimRunCounts } from '../run.js';
 import { WorkloadSet } from '../workloads/workload.js';
 import { isAction, type SimFault, serverFaultKinds } from '../world/faults/faults.js';
@@ -99,7 +99,7 @@ export class StoreSimulation implements Simulation {
       raft: { ...raft, maxInflightAppends: Math.max(raft.maxInflightAppends, minInflightAppends) },
       ...(run.has('value-files') && run.has('bulk') ? { valueLimits: smallValueLimits } : {}),
       cpu: { isContended: run.has('burst') },
-      sessions: { ...defaultSessionLimits, maxSessions: world.pick([3, 10_000]), idleMs: run.retentionMs },
+      sessions: { ...tinySessionLimits, maxSessions: world.pick([3, 10_000]), idleMs: run.retentionMs },
       changeBytes: world.pick([4000, 1_000_000]),
       upkeep: run.retentionMs === defaultSessionLimits.idleMs ? {} : smallUpkeep,
     };

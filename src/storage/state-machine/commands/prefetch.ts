@@ -30,8 +30,7 @@ import { minLargeValueBytes } from '../records/index-entries.js';
 import { KeyMap } from '../records/key-map.js';
 import { dataKey } from '../records/keys.js';
 import { MetadataOnlyValue, type StoredValue } from '../records/stored-values.js';
-import { pageStartOf } from '../sessions/outcome-pages.js';
-import { liveEpochsOf } from '../sessions/parked-sessions.js';
+import { liveEpochsOf, pageStartOf } from '../sessions/parked-sessions.js';
 import { isRequestIdCaller, liveSessionSlots } from '../sessions/request-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import { lostSessionsError } from '../splits/inherited-sessions.js';
@@ -398,7 +397,7 @@ export class Prefetch implements Prefetched {
     for (const command of entry.commands) {
       const clientId = pagedClientOf(shard, entry, command);
       if (clientId === undefined) continue;
-      const pageStart = pageStartOf(command.sequence);
+      const pageStart = pageStartOf(shard, command.sequence);
       if (clientId === lastClientId && pageStart === lastPageStart) continue;
       lastClientId = clientId;
       lastPageStart = pageStart;

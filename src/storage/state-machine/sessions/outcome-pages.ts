@@ -12,10 +12,8 @@
 import { writeU48 } from '../records/numbers.js';
 import { type Outcome, outcomeBytesOf, readSessionOutcome, writeOutcome } from './outcome.js';
 
-/** This constant is on disk. */
-export const sequencesPerPage = 32;
-
-export const pageStartOf = (sequence: number): number => sequence - (sequence % sequencesPerPage);
+/** The keys of pages depend on this, so changing it requires a feature level. */
+export const defaultSequencesPerPage = 32;
 
 export type NumberedOutcome = readonly [sequence: number, outcome: Outcome];
 

@@ -13,19 +13,15 @@ import { placeholderValue } from '../records/keys.js';
 import type { PendingWrites } from '../shards/pending-writes.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { Outcome } from './outcome.js';
-import {
-  encodePage,
-  expiredBelow,
-  findInPage,
-  type NumberedOutcome,
-  pageStartOf,
-  sequencesPerPage,
-} from './outcome-pages.js';
+import { encodePage, expiredBelow, findInPage, type NumberedOutcome } from './outcome-pages.js';
 import { liveSessionSlots } from './request-records.js';
 import { decodeSession, type Session, sessionExpiredOutcome } from './sessions.js';
 
 /** Covers the sequence numbers that a client may have open. Further pages are left to expire. */
 const maxDeletedPages = 128;
+
+export const pageStartOf = ({ sequencesPerPage }: ShardState, sequence: number): number =>
+  sequence - (sequence % sequencesPerPage);
 
 const splitsIn = ({ storedArc }: ShardState, slot: number): number =>
   storedArc?.splitSlots?.filter((splitSlot) => splitSlot === slot).length ?? 0;
@@ -85,19 +81,25 @@ export class ParkedSessions {
     session.acknowledge(expiredBelow(session.paging, sessionSlot));
     this.deleteAcknowledgedPages(session);
     let runs = session.paging?.runs.filter(({ below }) => below > session.ackedBelow) ?? [];
-    if (session.rememberedCount > sequencesPerPage) {
-      const below = pageStartOf(session.lastSequence);
+    if (session.rememberedCount > this.shard.sequencesPerPage) {
+      const below = pageStartOf(this.shard, session.lastSequence);
       this.writePages(session.clientId, session.takeOutcomesBelow(below));
       runs = [...runs.filter(({ slot }) => slot !== sessionSlot), { slot: sessionSlot, below }];
     }
-    session.paging = runs.length === 0 ? undefined : { firstSequence: pageStartOf(session.ackedBelow), runs };
+    session.paging =
+      runs.length === 0 ? undefined : { firstSequence: pageStartOf(this.shard, session.ackedBelow), runs };
   }
 
   /** The pages of earlier epochs are left to expire. */
   private deleteAcknowledgedPages({ clientId, paging, pagedBelow, ackedBelow }: Session): void {
     if (paging === undefined) return;
     const { firstSequence } = paging;
-    const end = Math.min(pagedBelow, pageStartOf(ackedBelow), firstSequence + maxDeletedPages * sequencesPerPage);
+    const { sequencesPerPage } = this.shard;
+    const end = Math.min(
+      pagedBelow,
+      pageStartOf(this.shard, ackedBelow),
+      firstSequence + maxDeletedPages * sequencesPerPage,
+    );
     for (let start = firstSequence; start < end; start += sequencesPerPage)
       this.pendingWritesOf(this.shard).delete(this.currentPageKey(clientId, start));
   }
@@ -108,7 +110,7 @@ export class ParkedSessions {
     let firstIndex = 0;
     for (const [i, [sequence]] of outcomes.entries()) {
       const next = outcomes[i + 1];
-      if (next !== undefined && pageStartOf(next[0]) === pageStartOf(sequence)) continue;
+      if (next !== undefined && pageStartOf(this.shard, next[0]) === pageStartOf(this.shard, sequence)) continue;
       pending.putReadable(this.currentPageKey(clientId, sequence), encodePage(outcomes.slice(firstIndex, i + 1)));
       firstIndex = i + 1;
     }
@@ -120,12 +122,15 @@ export class ParkedSessions {
   }
 
   private currentPageKey(clientId: string, sequence: number): Buffer {
-    return outcomePageKey(this.shard.shardId, clientId, pageStartOf(sequence), currentEpochOf(this.shard));
+    return outcomePageKey(this.shard.shardId, clientId, pageStartOf(this.shard, sequence), currentEpochOf(this.shard));
   }
 
   private readPage(clientId: string, sequence: number): Buffer {
     const { shardId } = this.shard;
-    return this.readNewest((epoch) => outcomePageKey(shardId, clientId, pageStartOf(sequence), epoch)) ?? emptyBytes;
+    return (
+      this.readNewest((epoch) => outcomePageKey(shardId, clientId, pageStartOf(this.shard, sequence), epoch)) ??
+      emptyBytes
+    );
   }
 
   private readNewest(keyOf: (epoch: number) => Buffer): Buffer | undefined {

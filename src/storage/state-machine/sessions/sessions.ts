@@ -20,7 +20,13 @@ import { writeU48 } from '../records/numbers.js';
 import { type Outcome, outcomeBytesOf, readSessionOutcome, writeOutcome } from './outcome.js';
 import { type NumberedOutcome, type Paging, pagingAsOutcome, pagingIn } from './outcome-pages.js';
 
-export type SessionLimits = { readonly maxSessions: number; readonly maxOutcomes: number; readonly idleMs: number };
+export type SessionLimits = {
+  readonly maxSessions: number;
+  readonly maxOutcomes: number;
+  readonly idleMs: number;
+  /** Only simulations set this. */
+  readonly sequencesPerPage?: number;
+};
 
 export const defaultSessionLimits: SessionLimits = { maxSessions: 10_000, maxOutcomes: 4096, idleMs: 3_600_000 };
 

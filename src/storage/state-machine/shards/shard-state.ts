@@ -33,6 +33,7 @@ import {
   systemKey,
 } from '../records/keys.js';
 import { KeyFences } from '../sessions/key-fences.js';
+import { defaultSequencesPerPage } from '../sessions/outcome-pages.js';
 import { OutcomeRecord } from '../sessions/outcome-record.js';
 import { type SessionLimits, SessionTable } from '../sessions/sessions.js';
 import type { SessionCopy } from '../splits/inherited-sessions.js';
@@ -205,6 +206,10 @@ export class ShardState {
   /** The current slot of session time. Deduplication records on disk expire by slot (`request-records.ts`). */
   get sessionSlot(): number {
     return Math.floor(this.sessionTimeMs / this.limits.idleMs);
+  }
+
+  get sequencesPerPage(): number {
+    return this.limits.sequencesPerPage ?? defaultSequencesPerPage;
   }
 
   /** Reads a record that is not in the engine yet. `name` is its engine key as a string. */

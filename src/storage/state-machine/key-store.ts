@@ -25,7 +25,6 @@ import { ChangeRing } from './changes/change-ring.js';
 import type { RemovalLimits } from './changes/removal-tally.js';
 import { KeyWriter } from './commands/writers/key-writer.js';
 import { KnownIndexes } from './indexes/known-indexes.js';
-import type { LeaseTable } from './leases/lease-table.js';
 import { Compactor } from './maintenance/compactor.js';
 import { defaultMinHintsPerPass, ExpiryHints } from './maintenance/expiry-hints.js';
 import { RemovalTrimmer } from './maintenance/removal-trimmer.js';
@@ -37,7 +36,7 @@ import { bytesOfRange } from './records/ranges.js';
 import { defaultSessionLimits, type SessionLimits } from './sessions/sessions.js';
 import { DamagedShards } from './shards/damaged-shards.js';
 import { LocalBuckets } from './shards/local-buckets.js';
-import { loadShard } from './shards/shard-loader.js';
+import { type InheritedTables, loadShard } from './shards/shard-loader.js';
 import { type ArcOf, isOfShard, type ShardPosition, ShardState } from './shards/shard-state.js';
 import { type PendingLimits, pendingLimits, WritePipeline } from './shards/write-pipeline.js';
 import type { SnapshotFiles } from './snapshots/snapshot-files.js';
@@ -142,7 +141,7 @@ export abstract class KeyStore {
     backgroundTasks.add({ stop: sync });
     this.removals = backgroundTasks.add(new RemovalTrimmer(deps));
     this.expiryHints = backgroundTasks.add(new ExpiryHints({ ...deps, minHintsPerPass }));
-    this.inheritedSessions = backgroundTasks.add(new InheritedSessions({ ...deps, sync }));
+    this.inheritedSessions = backgroundTasks.add(new InheritedSessions({ ...deps, sync, foregroundActivity }));
     const { expiryHints, inheritedSessions, removals: removalTrimmer } = this;
     const isOpen = (shard: ShardState): boolean => shards.get(shard.shardId) === shard;
     const onRemoved = (bucketId: BucketId): Promise<void> => localBuckets.forgetIfEmpty(bucketId);
@@ -253,15 +252,15 @@ export abstract class KeyStore {
   /**
    * Loads a shard, and finishes a snapshot installation that a crash interrupted. In the result, an `appliedIndex` of 0
    * means that the node has no state of the shard. `needsSnapshot` means that an interrupted installation has lost its
-   * staged file, or that the shard's system records are unreadable (`damagedShards`). For `leases`, see `loadShard`.
+   * staged file, or that the shard's system records are unreadable (`damagedShards`).
    */
-  async openShard(shardId: ShardId, leases?: LeaseTable): Promise<ShardPosition> {
+  async openShard(shardId: ShardId, tables?: InheritedTables): Promise<ShardPosition> {
     const shard = this.resetShardState(shardId);
     shard.isInTransition = true;
     const isComplete = !(await this.hasUnfinishedReplacement(shardId)) || (await this.stateReplacer.resume(shard));
     this.buckets.onShardOpened(shardId);
     try {
-      await this.load(shard, leases);
+      await this.load(shard, tables);
       shard.needsSnapshot = !isComplete;
       shard.isInTransition = false;
       this.onShardOpened(shard);
@@ -278,9 +277,9 @@ export abstract class KeyStore {
   /** Called when a shard's state has been loaded, replaced or cleared. */
   protected onShardOpened(_shard: ShardState): void {}
 
-  protected async load(shard: ShardState, leases?: LeaseTable): Promise<void> {
+  protected async load(shard: ShardState, tables?: InheritedTables): Promise<void> {
     shard.sessionCopy = this.inheritedSessions.copyTo(shard.shardId);
-    if (!(await loadShard(this.engine, shard, this.knownIndexes, leases))) return;
+    if (!(await loadShard(this.engine, shard, this.knownIndexes, tables))) return;
     this.writePipeline.setWrittenPosition(shard.position);
     for (const id of this.buckets.onShardLoaded(shard)) this.shardCleaner.removeBucket(shard, id);
   }

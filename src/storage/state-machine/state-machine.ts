@@ -121,7 +121,7 @@ export class StateMachine extends KeyStore {
       this.checkpoints.takeCheckpoint(shard, barrier);
     const transactions = new TransactionParticipant(writer, writePipeline);
     const applier = new Applier(writePipeline, valueReader, writer, onSlotEnded, onDigest, onBarrier, transactions);
-    const open: SplitterDeps['open'] = (id, leases) => this.openShard(id, leases).then(() => shardOf(id));
+    const open: SplitterDeps['open'] = (id, tables) => this.openShard(id, tables).then(() => shardOf(id));
     this.applier = applier;
     this.splitter = backgroundTasks.add(new Splitter({ ...deps, applier, removals, inheritedSessions, open }));
     this.oldValueBudget = backgroundTasks.add(new OldValueBudget(shards, valueReader, writePipeline));

@@ -7,13 +7,14 @@ import { ringHash } from '../../../src/protocol/ring/index.js';
 import { defaultSplitPosition, featureLevelOf, isMoving, splittingShards } from '../../../src/protocol/wire/index.js';
 import { isOnArc } from '../../../src/storage/state-machine/records/keys.js';
 import { lockKey } from '../../../src/storage/state-machine/records/transaction-records.js';
+import { SessionTable } from '../../../src/storage/state-machine/sessions/sessions.js';
 import { TransactionTable } from '../../../src/storage/state-machine/shards/transaction-table.js';
 import { StateReplacer } from '../../../src/storage/state-machine/snapshots/state-replacer.js';
 import { Splitter } from '../../../src/storage/state-machine/splits/splitter.js';
 
 /** The new half does not inherit the parent's client sessions. */
 function sessionsNotCopied(): void {
-  Splitter.prototype['copySessions'] = () => {};
+  Splitter.prototype['copySessions'] = ({ sessions }) => new SessionTable(sessions['limits']);
 }
 
 function revisionFromZero(): void {

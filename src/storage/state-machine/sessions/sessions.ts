@@ -58,6 +58,17 @@ export class Session {
     public lastUsedMs: number,
   ) {}
 
+  /** The copy shares the outcomes, which never change. */
+  clone(): Session {
+    const copy = new Session(this.clientId, this.lastUsedMs);
+    copy.ackedBelow = this.ackedBelow;
+    copy.valueBytes = this.valueBytes;
+    copy.paging = this.paging;
+    copy.sequences = this.sequences.slice();
+    copy.outcomes = this.outcomes.slice();
+    return copy;
+  }
+
   /** Notes that the client has the responses to all writes below `ackedBelow`. */
   acknowledge(ackedBelow: number): void {
     if (ackedBelow <= this.ackedBelow) return;
@@ -299,6 +310,13 @@ export class SessionTable {
   evictSessions(nowMs: number, park?: (session: Session) => void): void {
     this.direct.evict(nowMs, park);
     this.applications.evict(nowMs, park);
+  }
+
+  clone(): SessionTable {
+    const copy = new SessionTable(this.limits);
+    for (const session of this.direct.sessions.values()) copy.direct.moveToEnd(session.clone());
+    for (const session of this.applications.sessions.values()) copy.applications.moveToEnd(session.clone());
+    return copy;
   }
 
   /** The format is the count, then the sessions of each kind in order of use. */

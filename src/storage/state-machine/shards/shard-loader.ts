@@ -8,7 +8,6 @@ import { decodeRemovalsFrom, removalKey } from '../changes/removals.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
 import { ShardIndexes } from '../indexes/shard-indexes.js';
 import { UniqueFields } from '../indexes/unique-fields.js';
-import type { LeaseTable } from '../leases/lease-table.js';
 import { readAllOrThrow } from '../records/isolated-reads.js';
 import { SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { readRange } from '../records/ranges.js';
@@ -20,15 +19,18 @@ import { ReceiverState } from './receiver-state.js';
 import { decodeDroppedBuckets, decodeStoredArc } from './shard-records.js';
 import type { ShardState } from './shard-state.js';
 
+/** The tables that a split has in memory for its child, so that they need not be decoded while the shard waits. */
+export type InheritedTables = Partial<Pick<ShardState, 'leases' | 'sessions'>>;
+
 /**
  * Fills the new `shard`. Resolves to false, and leaves it empty, if the engine has no state of it. Rejects with CORRUPT
- * on damage. `leases` is given when they are already in memory, as after a split.
+ * on damage.
  */
 export async function loadShard(
   engine: Engine,
   shard: ShardState,
   knownIndexes: KnownIndexes,
-  leases?: LeaseTable,
+  { leases, sessions }: InheritedTables = {},
 ): Promise<boolean> {
   const { shardId } = shard;
   const kinds = [
@@ -73,7 +75,8 @@ export async function loadShard(
   if (sessionTable !== undefined) {
     shard.sessionTableIndex = sessionTable.readUIntBE(0, 6);
     shard.sessionTableBytes = sessionTable.length;
-    shard.sessions.decode(sessionTable.subarray(6));
+    if (sessions === undefined) shard.sessions.decode(sessionTable.subarray(6));
+    else shard.sessions = sessions;
   }
   if (leases === undefined) await loadLeases(engine, shard);
   else shard.leases = leases;

@@ -15,6 +15,7 @@
 import {
   BackgroundPacer,
   type Clock,
+  type ForegroundCounter,
   isFileLimitError,
   messageOf,
   type Pacer,
@@ -106,6 +107,7 @@ export type InheritedSessionsDeps = {
   readonly engine: Engine;
   readonly clock: Clock;
   readonly damagedShards: DamagedShards;
+  readonly foregroundActivity: ForegroundCounter;
   /** Makes everything applied durable. */
   readonly sync: () => Promise<void>;
   readonly onFailure: (error: Error) => void;
@@ -181,7 +183,7 @@ export class InheritedSessions {
   private async copyAll(childShardId: ShardId, copy: SessionCopy): Promise<void> {
     const { engine, clock, damagedShards } = this.deps;
     const copier = new SplitRecordCopier(engine, childShardId);
-    const pacer = new BackgroundPacer(clock);
+    const pacer = new BackgroundPacer(clock, 'maintenance', this.deps.foregroundActivity);
     const pace = async (): Promise<void> => {
       if (this.isStopped) throw new RingraftError('CLOSED', 'the store is closed');
       if (!copy.isAwaited) await pacer.pace();

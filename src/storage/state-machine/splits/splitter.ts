@@ -29,6 +29,7 @@ import { encodeSessionRecord } from '../sessions/sessions.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { PendingWrites } from '../shards/pending-writes.js';
 import { PipelineWaits } from '../shards/pipeline-waits.js';
+import type { InheritedTables } from '../shards/shard-loader.js';
 import { encodeDroppedBuckets, encodePosition, encodeStoredArc, type PositionRecord } from '../shards/shard-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
@@ -78,7 +79,7 @@ export type SplitterDeps = {
   readonly inheritedSessions: InheritedSessions;
   /** Makes everything applied durable. */
   readonly sync: () => Promise<void>;
-  readonly open: (shardId: ShardId, leases: ShardState['leases']) => Promise<ShardState>;
+  readonly open: (shardId: ShardId, tables: InheritedTables) => Promise<ShardState>;
   readonly onFailure: (error: Error) => void;
 };
 
@@ -149,11 +150,11 @@ export class Splitter {
     assert(shard.isApplying, 'a shard must apply nothing while it is split');
     const applied = [applier.applyEntry(shard, entry, emptyPrefetch)];
     const { lastChangePosition } = shard;
-    const leases = this.divideState(shard, splitRecord.into, childArc, leaseRecordKeys);
+    const tables = this.divideState(shard, splitRecord.into, childArc, leaseRecordKeys);
     const tallies = splitTallies(shard, splitRecord.at);
     this.listener.onSplit(shardId, splitRecord);
     await sync();
-    const childShard = await openChildShard(splitRecord.into, leases);
+    const childShard = await openChildShard(splitRecord.into, tables);
     // The parent's changes in the change ring serve parent and child.
     childShard.lastChangePosition = lastChangePosition;
     childShard.quotaTallies = tallies;
@@ -188,13 +189,13 @@ export class Splitter {
     return keys;
   }
 
-  /** Divides the shard's state between parent and child. Returns the leases of the child. */
+  /** Divides the shard's state between parent and child. Returns the tables of the child. */
   private divideState(
     shard: ShardState,
     childShardId: ShardId,
     childArc: Arc,
     leaseRecordKeys: readonly Buffer[],
-  ): ShardState['leases'] {
+  ): InheritedTables {
     const { pipeline } = this.deps;
     const pending = pipeline.pendingWritesOf(shard);
     const put = (kind: SystemKind, record: Buffer): void => pending.put(systemKey(childShardId, kind), record);
@@ -211,7 +212,7 @@ export class Splitter {
         splitSlots,
       }),
     );
-    this.copySessions(shard, childShardId, pending);
+    const sessions = this.copySessions(shard, childShardId, pending);
     shard.keyFences.copyTo(childShardId, pending);
     if (Number.isFinite(shard.removalsFrom))
       pending.put(removalKey(childShardId, 0), encodeRemovalsFrom(shard.revision));
@@ -237,7 +238,7 @@ export class Splitter {
       this.deps.inheritedSessions.begin(source, shard.sessionCopy, childShardId, pending);
     }
     pipeline.markDirty(shard);
-    return leases;
+    return { leases, sessions };
   }
 
   /** Learners stay with the parent, because each is about to replace one of its replicas. */
@@ -251,7 +252,12 @@ export class Splitter {
     return { featureLevel, appliedIndex, appliedTerm, revision, timeMs, sessionTimeMs, configuration };
   }
 
-  private copySessions({ appliedIndex, sessions }: ShardState, childShardId: ShardId, pending: PendingWrites): void {
+  private copySessions(
+    { appliedIndex, sessions }: ShardState,
+    childShardId: ShardId,
+    pending: PendingWrites,
+  ): ShardState['sessions'] {
     pending.put(systemKey(childShardId, SystemKind.SessionTable), encodeSessionRecord(appliedIndex, sessions));
+    return sessions.clone();
   }
 }

@@ -52,8 +52,8 @@ test('an index created while a half opens does not count as built there', async 
   const builtParts: (number | undefined)[] = [];
   store.indexes.setDesired([index], 10);
   while (store.indexes.builtFractionOf(testShard, index) !== 1) await new Promise((resolve) => setImmediate(resolve));
-  store.openShard = (id, leases) => {
-    const opened = openShard(id, leases);
+  store.openShard = (id, tables) => {
+    const opened = openShard(id, tables);
     store.indexes.setDesired([index], 11);
     builtParts.push(store.indexes.builtFractionOf(half, index));
     return opened;
@@ -184,6 +184,22 @@ test('a split neither hashes nor decodes the names of leases and their keys agai
     await fixture.restart();
     await fixture.store.openShard(half);
   }
+});
+
+test('a split does not decode the sessions in memory, and each half then has its own', async (t) => {
+  const fixture = await StoreFixture.start();
+  const write = (sequence: number, key: string): EntrySpec => ({
+    featureLevel,
+    client: 'client-1',
+    ackedBelow: 1,
+    commands: [{ key, value: 'x', sequence }],
+  });
+  const [outcome] = await fixture.apply(write(1, keys.find(isInHalf) as string));
+  await split(fixture);
+  await fixture.apply(write(2, keys.find((key) => !isInHalf(key)) as string));
+  const session = fixture.store['shards'].get(half)?.sessions.find('client-1');
+  t.is(session?.recall(1), outcome);
+  t.is(session?.recall(2), undefined);
 });
 
 test('a split at an older level gathers parked sessions into few batches, however short the pages of the engine are', async (t) => {

@@ -6,6 +6,7 @@
  *    begins a new epoch, so the records that the child inherits never change (`inherited-sessions.ts`).
  * 2. From the level of `outcomePages` on, a session is in memory or parked, never both. Otherwise an old record would
  *    reappear when the session times out, and only on replicas that have prefetched it.
+ * 3. For the same reason, a page from before the slot of its run does not count. A session that has timed out left it.
  */
 import { bytesToMapKey, emptyBytes, supports } from '../../../base/index.js';
 import { epochOf, outcomePageKey, parkedSessionKey } from '../records/deduplication-keys.js';
@@ -65,15 +66,15 @@ export class ParkedSessions {
   }
 
   /** Like `Session.recall`, for a sequence number of which `Session.isPaged` holds. */
-  recall({ clientId, paging }: Session, sequence: number): Outcome | undefined {
-    if (sequence < expiredBelow(paging, this.shard.sessionSlot)) return sessionExpiredOutcome;
-    return findInPage(this.readPage(clientId, sequence), sequence);
+  recall(session: Session, sequence: number): Outcome | undefined {
+    if (sequence < expiredBelow(session.paging, this.shard.sessionSlot)) return sessionExpiredOutcome;
+    return findInPage(this.readPage(session, sequence), sequence);
   }
 
   /** Records the outcome of a write that arrived after its page was written. */
-  remember({ clientId }: Session, sequence: number, outcome: Outcome): void {
-    const page = Buffer.concat([this.readPage(clientId, sequence), encodePage([[sequence, outcome]])]);
-    this.pendingWritesOf(this.shard).putReadable(this.currentPageKey(clientId, sequence), page);
+  remember(session: Session, sequence: number, outcome: Outcome): void {
+    const page = Buffer.concat([this.readPage(session, sequence), encodePage([[sequence, outcome]])]);
+    this.pendingWritesOf(this.shard).putReadable(this.currentPageKey(session.clientId, sequence), page);
   }
 
   private moveOutcomesToPages(session: Session): void {
@@ -125,16 +126,16 @@ export class ParkedSessions {
     return outcomePageKey(this.shard.shardId, clientId, pageStartOf(this.shard, sequence), currentEpochOf(this.shard));
   }
 
-  private readPage(clientId: string, sequence: number): Buffer {
-    const { shardId } = this.shard;
-    return (
-      this.readNewest((epoch) => outcomePageKey(shardId, clientId, pageStartOf(this.shard, sequence), epoch)) ??
-      emptyBytes
-    );
+  private readPage({ clientId, paging }: Session, sequence: number): Buffer {
+    const { shard } = this;
+    const keyOf = (epoch: number): Buffer =>
+      outcomePageKey(shard.shardId, clientId, pageStartOf(shard, sequence), epoch);
+    return this.readNewest(keyOf, paging?.runs.find(({ below }) => sequence < below)?.slot) ?? emptyBytes;
   }
 
-  private readNewest(keyOf: (epoch: number) => Buffer): Buffer | undefined {
+  private readNewest(keyOf: (epoch: number) => Buffer, oldestSlot = 0): Buffer | undefined {
     for (const epoch of liveEpochsOf(this.shard)) {
+      if (epoch < epochOf(oldestSlot, 0)) break;
       const name = bytesToMapKey(keyOf(epoch));
       const bytes = this.shard.readPending(name) ?? this.prefetchedRecords.get(name);
       if (bytes !== undefined) return bytes;

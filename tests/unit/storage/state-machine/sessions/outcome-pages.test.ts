@@ -224,3 +224,22 @@ test('a replica that parks, splits, restarts and installs snapshots decides like
     t.deepEqual(await outcomesOf(log, seed, true), await outcomesOf(log, seed + 1, false));
   }
 });
+
+test('the pages of a session that has timed out count on no replica, however it batches entries', async (t) => {
+  const answers: unknown[] = [];
+  for (const isTogether of [false, true]) {
+    const fixture = await StoreFixture.start(oneSession);
+    await fixture.apply(increments(1, 1, range(1, 100)));
+    for (const client of [2, 1]) await fixture.apply(increments(client, 1, [101]));
+    const timeMs = idleMs + 20_000;
+    for (const step of range(1, timeMs / 10_000))
+      await fixture.apply({ featureLevel, timeMs: step * 10_000, commands: [] });
+    await fixture.apply({ ...increments(3, 1, [1]), timeMs });
+    await fixture.apply({ ...increments(1, 1, range(200, 100)), timeMs });
+    await fixture.sync();
+    const entries = [4, 1].map((client) => entryAt(fixture.nextIndex++, { ...increments(client, 1, [1]), timeMs }));
+    for (const part of isTogether ? [entries] : entries.map((entry) => [entry])) await fixture.applyEntries(part);
+    answers.push(await fixture.readText('n'));
+  }
+  t.is(answers[0], answers[1]);
+});

@@ -384,6 +384,8 @@ const scriptedMutants = [
   'quorums-not-joint',
   'fenced-write-counted',
   'fence-lost-in-split',
+  'ancestor-not-read',
+  'outcome-page-lost',
   'begins-beside-other-cluster',
   'requests-name-no-cluster',
   'overload-taken-for-burst',

@@ -7,14 +7,26 @@ import { ringHash } from '../../../src/protocol/ring/index.js';
 import { defaultSplitPosition, featureLevelOf, isMoving, splittingShards } from '../../../src/protocol/wire/index.js';
 import { isOnArc } from '../../../src/storage/state-machine/records/keys.js';
 import { lockKey } from '../../../src/storage/state-machine/records/transaction-records.js';
+import { ParkedSessions } from '../../../src/storage/state-machine/sessions/parked-sessions.js';
 import { SessionTable } from '../../../src/storage/state-machine/sessions/sessions.js';
 import { TransactionTable } from '../../../src/storage/state-machine/shards/transaction-table.js';
 import { StateReplacer } from '../../../src/storage/state-machine/snapshots/state-replacer.js';
+import { SessionCopy } from '../../../src/storage/state-machine/splits/inherited-sessions.js';
 import { Splitter } from '../../../src/storage/state-machine/splits/splitter.js';
 
 /** The new half does not inherit the parent's client sessions. */
 function sessionsNotCopied(): void {
   Splitter.prototype['copySessions'] = ({ sessions }) => new SessionTable(sessions['limits']);
+}
+
+/** The new half looks for parked sessions under its own id before they are copied. */
+function ancestorNotRead(): void {
+  SessionCopy.prototype.locate = (key) => key;
+}
+
+/** A session is parked without its older outcomes, and their pages are not written. */
+function outcomePageLost(): void {
+  ParkedSessions.prototype['writePages'] = () => {};
 }
 
 function revisionFromZero(): void {
@@ -68,6 +80,8 @@ function lockNotCopied(): void {
 
 export const splitMutants = {
   'sessions-not-copied': sessionsNotCopied,
+  'ancestor-not-read': ancestorNotRead,
+  'outcome-page-lost': outcomePageLost,
   'revision-from-zero': revisionFromZero,
   'snapshot-clears-the-other-half': snapshotClearsTheOtherHalf,
   'split-while-moving': splitWhileMoving,

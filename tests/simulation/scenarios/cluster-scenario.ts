@@ -33,6 +33,7 @@ export type ClusterScenarioOptions = Pick<SimClusterOptions, 'locationOf'> & {
   readonly limits?: Partial<SimNodeSettings['limits']>;
   readonly raft?: Partial<SimNodeSettings['raft']>;
   readonly cpu?: SimNodeSettings['cpu'];
+  readonly storage?: Pick<SimNodeSettings, 'sessions' | 'snapshotDelayMs'>;
   /** By default each process has its own nats-server. */
   readonly servers?: SharedServers;
   readonly seeds?: readonly number[];
@@ -62,6 +63,7 @@ export class ClusterScenario extends BaseScenario {
       limits = {},
       raft = {},
       cpu,
+      storage,
       servers,
       ...otherOptions
     }: ClusterScenarioOptions,
@@ -74,6 +76,7 @@ export class ClusterScenario extends BaseScenario {
       segmentBytes: 256 * 1024,
       cacheBytes: 100_000,
       cpu,
+      ...storage,
     };
     const options = { founders, spares, shards, replication, settings, ...otherOptions };
     this.options = {

@@ -22,6 +22,14 @@ export function delaySnapshots(store: StateMachine, clock: Clock, delayMs = 0): 
   store.createSnapshot = (shardId) => create(shardId).finally(() => pause(clock, delayMs));
 }
 
+/** Delays the copy of parked sessions after a split, so that the child reads them from its ancestors. */
+export function delaySessionCopies(store: StateMachine, clock: Clock, delayMs = 0): void {
+  if (delayMs === 0) return;
+  const inheritedSessions = store['inheritedSessions'];
+  const copyAll = inheritedSessions['copyAll'].bind(inheritedSessions);
+  inheritedSessions['copyAll'] = (...args) => pause(clock, delayMs).then(() => copyAll(...args));
+}
+
 /** Memory is trimmed ten times as often as the disk. */
 export const trimLimits = (trimEveryBytes: number): Pick<HostLimits, 'trimEveryBytes' | 'packEveryBytes'> => ({
   trimEveryBytes,

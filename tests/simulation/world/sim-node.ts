@@ -46,7 +46,7 @@ import { type RaftChecks, Violation } from '../checkers/raft-checks.js';
 import { mutationHooks } from '../mutants/mutants.js';
 import type { Network, SimEndpoint } from './network.js';
 import { NodeServices } from './node-services.js';
-import { delaySnapshots } from './retention.js';
+import { delaySessionCopies, delaySnapshots } from './retention.js';
 import { SharedEndpoint } from './servers/shared-network.js';
 import { SimMachine } from './sim-disk.js';
 import { type ClockFault, SimProcess } from './sim-process.js';
@@ -273,6 +273,7 @@ export class SimNode {
       pending: pendingLimits,
     });
     delaySnapshots(store, clock, settings.snapshotDelayMs);
+    if (sessions !== undefined) delaySessionCopies(store, clock, settings.snapshotDelayMs);
     this.deps.onStore?.(store, this);
     const apply = store.apply.bind(store);
     store.apply = (shardId, entries, done) => {

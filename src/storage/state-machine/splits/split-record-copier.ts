@@ -1,5 +1,5 @@
 /**
- * Copies a shard's system records to the id of its child in a split. The shard waits for all copies, and each batch
+ * Copies a shard's system records to the id of its child in a split. The shard may wait for the copies, and each batch
  * waits for the disk. So batches are large, and the next one is filled while the engine writes the previous one.
  */
 import type { ShardId } from '../../../base/index.js';

@@ -38,10 +38,10 @@ export class FlowWindow {
   }
 
   onSample({ startedMs, completedAtStart, loadAtStart }: FlowSample, nowMs: number, targetMs: number): void {
-    const { size, completed, baseline } = this;
+    const { size, completed } = this;
     const durationMs = nowMs - startedMs;
-    const formerSize = baseline.record(startedMs, nowMs, completed, targetMs, size === this.minSize);
-    const allowedMs = Math.max(targetMs, baseline.allowedMs);
+    const formerSize = this.baseline.record(startedMs, nowMs, completed, targetMs, size === this.minSize);
+    const allowedMs = Math.max(targetMs, this.baseline.allowedMs);
     const isFast = durationMs <= allowedMs;
     // A fast request shows that the load around it delays nothing, even if that load waits for something else.
     const load = Math.max(completed - completedAtStart, isFast ? loadAtStart : 0);
@@ -89,7 +89,8 @@ class LatencyBaseline {
 
   /** Returns the size from which the window has shrunk in vain, or 0. */
   record(startedMs: number, nowMs: number, totalCompleted: number, targetMs: number, isAtMinimum: boolean): number {
-    const { round, slowRound } = this;
+    const round = this.round;
+    const slowRound = this.slowRound;
     const durationMs = nowMs - startedMs;
     const hasJumped = durationMs > jumpFactor * this.lastDurationMs;
     this.lastDurationMs = durationMs;

@@ -2,7 +2,7 @@
  * Direct gets of several messages of an ordered bucket: a batch from a sequence on, or the last message of several keys.
  * The response is a series of messages and a status that tells the client where to continue.
  */
-import { bytesToMapKey, emptyBytes } from '../../base/index.js';
+import { bytesToMapKey, emptyBytes, highest, lowest } from '../../base/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import { isValueOmitted, type KeyFilter, type OrderedKeyVersion } from '../../protocol/wire/index.js';
 import { retainedVersionsQuery } from '../watch/index.js';
@@ -147,7 +147,7 @@ async function withValues(
 ): Promise<readonly OrderedKeyVersion[] | undefined> {
   const missingRevisions = new Set(versions.filter(isValueOmitted).map(({ revision }) => revision));
   if (missingRevisions.size === 0) return versions;
-  const [firstRevision, lastRevision] = [Math.min(...missingRevisions), Math.max(...missingRevisions)];
+  const [firstRevision, lastRevision] = [lowest(missingRevisions), highest(missingRevisions)];
   const query = { after: firstRevision - 1, isNewestOnly: maxRevision === Infinity, maxCount: missingRevisions.size };
   const foundVersions = new Map<number, OrderedKeyVersion>();
   for await (const page of search.pages(filter, query)) {

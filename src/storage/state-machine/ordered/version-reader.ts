@@ -9,6 +9,7 @@
  * 4. A read with a pin sees no write after the pin's head. It leaves out only versions that were trimmed or dropped since.
  */
 import {
+  append,
   type BucketId,
   bytesToMapKey,
   type Clock,
@@ -235,7 +236,7 @@ export class VersionReader {
     let [bytes, readBytes] = [0, 0];
     const records = new Map<string, FetchedRecord>();
     for await (const { entries, upTo, pairs = [] } of recentPages ?? this.entriesOf(query, lastRevision, pin)) {
-      examinedPairs.push(...pairs);
+      append(examinedPairs, pairs);
       if (records.size >= maxKeptRecords) records.clear();
       await this.addRecords(bucketId, records, entries, pin);
       for (let i = 0; i < entries.length; i++) {

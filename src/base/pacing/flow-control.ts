@@ -112,7 +112,8 @@ class LatencyBaseline {
     const isEquallySlow = slowRound !== undefined && Math.abs(meanMs - slowRound.meanMs) < durationTolerance * meanMs;
     if (meanMs <= allowedMs) this.slowRound = undefined;
     else if (!isEquallySlow || completed > slowRound.completed) this.slowRound = { completed, meanMs };
-    else if (completed <= shrunkFraction * slowRound.completed) {
+    // A round that drains a queue can have the mean of the one that built it, but its last request is faster.
+    else if (completed <= shrunkFraction * slowRound.completed && durationMs >= shrunkFraction * meanMs) {
       this.baselineMs = meanMs;
       return slowRound.completed;
     }

@@ -103,11 +103,11 @@ test('a large bucket without a deliverable entry announces none', async (t) => {
   t.is((await openerOf(leader)()).pending, 0);
 });
 
-test('a listing that was announced has a last entry, even if a purge removes every key', async (t) => {
+test('a listing that was announced has all its entries, even if a purge removes every key', async (t) => {
   const leader = await filledLeader();
   const source = await openerOf(leader)();
   await leader.write(keys, { kind: CommandKind.Trim, revision: 10_000 });
-  t.deepEqual(await listed(source), withValue('old').slice(0, 16));
+  t.deepEqual(await listed(source), withValue('old'));
 });
 
 test('consumers that open together share one count, one pin and its pages', async (t) => {

@@ -40,7 +40,7 @@ const originOf = ({ kind, key }: LogCommand): string =>
 
 export class EntryDeduplicator {
   private readonly hasDurableOutcomes: boolean;
-  private readonly parked: ParkedSessions;
+  private parkedSessionsOfEntry: ParkedSessions | undefined;
   /** The callers that number their writes. */
   private readonly sessionClients: readonly SessionTouch[];
   /** The caller of the command that was last passed to `recall`. */
@@ -57,7 +57,6 @@ export class EntryDeduplicator {
     private readonly pendingWritesOf: (shard: ShardState) => PendingWrites,
   ) {
     this.hasDurableOutcomes = supports(shard.featureLevel, 'durableOutcomes');
-    this.parked = new ParkedSessions(shard, prefetchedRecords, pendingWritesOf);
     this.sessionClients =
       this.hasDurableOutcomes && callers.some(isRequestIdCaller)
         ? callers.filter((caller) => !isRequestIdCaller(caller))
@@ -73,6 +72,12 @@ export class EntryDeduplicator {
     if (this.sessionClients.length === 0) return;
     if (parkedByClient === undefined) outcomeRecord.beginEntry(sessionTimeMs, this.sessionClients, commandCount);
     else this.beginOutcomeRecord(parkedByClient, commandCount);
+  }
+
+  /** Most entries never need it. */
+  private get parked(): ParkedSessions {
+    this.parkedSessionsOfEntry ??= new ParkedSessions(this.shard, this.prefetchedRecords, this.pendingWritesOf);
+    return this.parkedSessionsOfEntry;
   }
 
   /** The sessions of this entry's clients that were evicted from memory to disk. Undefined if there are none. */

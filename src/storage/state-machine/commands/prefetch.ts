@@ -120,10 +120,14 @@ export function needsPrefetch(shard: ShardState, prepared: readonly PreparedEntr
       if (session === undefined) return true;
       hasPages ||= session.paging !== undefined;
     }
-    if (hasPages && entry.commands.some((command) => pagedClientOf(shard, entry, command) !== undefined)) return true;
+    if (hasPages && readsPages(shard, entry)) return true;
   }
   return false;
 }
+
+/** A separate function, so that its caller allocates no closure in the common case of sessions without pages. */
+const readsPages = (shard: ShardState, entry: PreparedEntry): boolean =>
+  entry.commands.some((command) => pagedClientOf(shard, entry, command) !== undefined);
 
 /** The command's client, if its outcome may be in a page. Whether a parked session has pages is not known yet. */
 function pagedClientOf(shard: ShardState, { sessions }: PreparedEntry, command: LogCommand): string | undefined {

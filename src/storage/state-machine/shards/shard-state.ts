@@ -338,8 +338,9 @@ export class ShardState {
 
   /** Whether the whole session table should be written now. */
   get isSessionTableDue(): boolean {
-    const everyEntries = Math.max(sessionTableEveryEntries, this.sessionTableBytes / maxSessionTableBytesPerEntry);
-    if (this.appliedIndex - this.sessionTableIndex >= everyEntries) return true;
+    const entries = this.appliedIndex - this.sessionTableIndex;
+    if (entries >= sessionTableEveryEntries && entries * maxSessionTableBytesPerEntry >= this.sessionTableBytes)
+      return true;
     // A large table is written less often, so that it costs less than the records that it replaces.
     return (
       this.outcomeRecordBytes + this.outcomeRecord.size >= Math.max(maxOutcomeRecordBytes, 2 * this.sessionTableBytes)

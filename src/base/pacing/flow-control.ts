@@ -205,7 +205,7 @@ export class OverloadDetector {
     late.arrived++;
     late.peakLength = Math.max(late.peakLength, length);
     const { sinceMs, arrived, served, peakLength } = late;
-    if (!isLate || nowMs - sinceMs < minObservedFraction * timeoutMs) return false;
+    if (!isLate || served === 0 || nowMs - sinceMs < minObservedFraction * timeoutMs) return false;
     const expectedWaitMs = Math.max(waitMs, (length * (nowMs - sinceMs)) / served);
     const maxBurstWaitMs = peakLength < maxBurstLength ? maxBurstWaitFactor * timeoutMs : timeoutMs;
     const mayBeBurst = isAssumed && arrived >= burstArrivalRatio * served && waitMs < maxBurstWaitMs;

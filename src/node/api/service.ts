@@ -105,7 +105,7 @@ export type ServiceOptions = {
   readonly limits?: AdmissionLimits;
   /** The memory of the requests that wait for admission. */
   readonly maxQueuedBytes?: number;
-  /** How long a caller is taken to wait if its request states no timeout. */
+  /** How long a caller is assumed to wait if its request states no timeout. */
   readonly assumedTimeoutMs?: number | undefined;
   readonly logger?: Logger;
   /** The admission limits for long polls. */

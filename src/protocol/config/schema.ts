@@ -205,7 +205,7 @@ const limits = z
       .max(600_000)
       .exactOptional()
       .describe(
-        'How long a client is taken to wait if its request states no timeout, as JetStream requests do not; 5000 if unset. A growing queue is refused with BUSY before it gets that long',
+        'How long a client is assumed to wait if its request states no timeout, as with all JetStream requests; 5000 if unset. If the queue keeps growing, requests that would wait longer get BUSY',
       ),
   })
   .prefault({})

@@ -11,7 +11,7 @@
  * 4. A call that has waited until it can hardly succeed yields to the others. In strict order, the calls after an outage
  *    would all be sent just before their deadlines, and the nodes would work only for calls that time out.
  */
-import { type Clock, FlowWindow, OverloadDetector } from '../../../base/index.js';
+import { type Clock, FlowWindow, highest, OverloadDetector } from '../../../base/index.js';
 import { InFlightList } from '../collections/live-list.js';
 import { type BulkGroup, type Call, type CallTurn, isReady } from './call.js';
 import { Fifo } from './fifo.js';
@@ -59,7 +59,8 @@ class SlotPool {
     readonly linkWindow: LinkWindow,
   ) {
     this.window = new FlowWindow(Math.min(minWindow, limit), Math.min(burstWindow, limit), limit);
-    this.window.size = limit;
+    // The window's arithmetic needs a finite size.
+    this.window.size = Math.min(limit, 2 ** 30);
   }
 
   restoreWindowIfIdle(): void {
@@ -75,9 +76,12 @@ class SlotPool {
 /** The latest call of a turn has the most time left. */
 const latestCallOf = (turn: CallTurn): Call => (Array.isArray(turn) ? (turn.at(-1) as Call) : turn);
 
-/** The calls of a bulk group have no deadline until they are dispatched, and are never refused. */
-const hasDeadlines = (turn: CallTurn): boolean =>
-  Array.isArray(turn) ? turn.every(hasDeadlines) : turn.bulkGroup === undefined;
+/** The calls of a bulk group have no deadline until they are dispatched, and an urgent call keeps a lease alive. */
+const isRefusable = (turn: CallTurn): boolean =>
+  Array.isArray(turn) ? turn.every(isRefusable) : turn.bulkGroup === undefined && !turn.isUrgent;
+
+const longestTimeoutOf = (turn: CallTurn): number =>
+  Array.isArray(turn) ? highest(turn.map(({ timeoutMs }) => timeoutMs)) : turn.timeoutMs;
 
 export class AdmissionLane {
   readonly turns = new Fifo<CallTurn>();
@@ -95,14 +99,15 @@ export class AdmissionLane {
   ) {}
 
   add(turn: CallTurn, clock: Clock): void {
-    const isRefused = !this.pool.hasCapacity && hasDeadlines(turn) && this.refusesArrival(turn, clock.nowMs());
+    const isRefused = !this.pool.hasCapacity && isRefusable(turn) && this.refusesArrival(turn, clock.nowMs());
     (isRefused ? this.refusedTurns : this.turns).push(turn);
   }
 
   private refusesArrival(turn: CallTurn, nowMs: number): boolean {
     const oldestCall = latestCallOf(this.lateTurns.peek() ?? this.turns.peek() ?? turn);
-    const waitMs = nowMs - (oldestCall.deadlineMs - oldestCall.timeoutMs);
-    const { timeoutMs } = latestCallOf(turn);
+    const { deadlineMs } = oldestCall;
+    const waitMs = Number.isFinite(deadlineMs) ? nowMs - (deadlineMs - oldestCall.timeoutMs) : 0;
+    const timeoutMs = longestTimeoutOf(turn);
     const length = this.turns.length + this.lateTurns.length;
     return this.overload.refusesArrival({ nowMs, waitMs, length, timeoutMs, isAssumed: false });
   }
@@ -120,7 +125,7 @@ export class AdmissionLane {
   takeRefusedTurns(nowMs: number): readonly CallTurn[] {
     const { lateTurns, refusedTurns, overload } = this;
     const isHopeless = (turn: CallTurn | undefined): boolean =>
-      turn !== undefined && hasDeadlines(turn) && overload.isOverloaded(nowMs, latestCallOf(turn).timeoutMs);
+      turn !== undefined && isRefusable(turn) && overload.isOverloaded(nowMs, longestTimeoutOf(turn));
     while (isHopeless(lateTurns.peek())) refusedTurns.push(lateTurns.shift() as CallTurn);
     return refusedTurns.splice(0);
   }

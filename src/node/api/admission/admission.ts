@@ -60,7 +60,7 @@ export class QueueBudget {
 
   constructor(
     readonly maxBytes: number,
-    /** How long a caller is taken to wait if its request states no timeout. */
+    /** How long a caller is assumed to wait if its request states no timeout. */
     readonly assumedTimeoutMs = defaultTimeoutMs,
   ) {}
 }
@@ -305,10 +305,11 @@ export class AdmissionController {
     this.timer ??= clock.after(tickMs, this.tick);
   }
 
-  /** A request without a flow waits for one turn of every flow. */
+  /** A request without a flow waits for one turn of every flow, which is only a share of the queue. */
   private expectedWaitMs(flow: QueuedFlow<WaitingRequest> | undefined, nowMs: number, timeoutMs: number): number {
     const { queue } = this;
-    const oldestWaitMs = nowMs - ((flow?.first ?? queue.peek())?.arrivedMs ?? nowMs);
+    const share = flow === undefined ? queue.flowCount / Math.max(1, queue.length) : 1;
+    const oldestWaitMs = share * (nowMs - ((flow?.first ?? queue.peek())?.arrivedMs ?? nowMs));
     if (!this.overload.isOverloaded(nowMs, timeoutMs)) return oldestWaitMs;
     // The oldest request shows a short queue too late. A window's worth of requests takes about the target time.
     return Math.max(oldestWaitMs, ((flow?.length ?? queue.flowCount) * targetMs) / this.window.size);

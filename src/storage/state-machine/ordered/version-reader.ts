@@ -6,7 +6,8 @@
  * 1. A page has every selected version in its range that was retained during the whole read.
  * 2. A version that is left out because it was superseded has a successor at or below the page's `head.revision`.
  * 3. One read examines a bounded number of index entries and bytes, whether or not they match.
- * 4. A read with a pin sees no write after the pin's head. It leaves out only versions that were trimmed or dropped since.
+ * 4. A read with a pin sees no write after the pin's head. It keeps the versions that were trimmed or dropped since,
+ *    unless it goes by key (`entriesByKey`).
  */
 import {
   append,
@@ -242,12 +243,12 @@ export class VersionReader {
       for (let i = 0; i < entries.length; i++) {
         const entry = entries[i] as RevisionIndexEntry;
         const { revision, name } = entry;
-        if (pin !== undefined && hasDropped(records.get(name), revision, query)) records.set(name, 'pinned');
-        let record = records.get(name);
+        let record = recordWith(records, entry, pin && query);
         if (typeof record === 'string' && isOverBudget()) return pageEndingAt(revision - 1);
         while (typeof record === 'string') {
+          const isFromPin: boolean = record === 'pinned';
           readBytes += await this.readDeferredRecords(bucketId, records, entries.slice(i), pin);
-          record = records.get(name);
+          record = isFromPin ? records.get(name) : recordWith(records, entry, pin && query);
         }
         const version = record && versionIn(shard, query, entry, record);
         if (version === undefined) continue;
@@ -440,6 +441,16 @@ function unconfirmedPairs(pairs: readonly EnginePair[], { versions, upTo }: Foun
 /** A record that was not written since the pin is read from the current state, where it may be cached. */
 const recordAsOfPin = (pin: PinnedBucket | undefined, record: StoredValue | undefined): FetchedRecord =>
   pin !== undefined && record !== undefined && record.revision > pin.head.revision ? 'pinned' : record;
+
+/** The entry's record. For a pinned query, one that lacks the entry's version is marked to be read from the pin. */
+function recordWith(
+  records: Map<string, FetchedRecord>,
+  { name, revision }: RevisionIndexEntry,
+  pinnedQuery: VersionReadQuery | undefined,
+): FetchedRecord {
+  if (pinnedQuery !== undefined && hasDropped(records.get(name), revision, pinnedQuery)) records.set(name, 'pinned');
+  return records.get(name);
+}
 
 /** Whether a pinned version has since expired or been purged. Unlike a write, that gives the record no newer revision. */
 function hasDropped(record: FetchedRecord, revision: number, { isNewestOnly }: VersionReadQuery): boolean {

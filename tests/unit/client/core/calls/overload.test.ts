@@ -10,7 +10,7 @@ import { VirtualClock } from '../../../../support/virtual-clock.js';
 
 const stepMs = 50;
 
-function startClient() {
+function startClient({ maxInFlight = 64, timeoutMs = 5000 } = {}) {
   const clock = new VirtualClock();
   const outcomes: Record<string, number> = {};
   const count = (outcome: string): void => {
@@ -19,7 +19,7 @@ function startClient() {
   class ModelCall extends Call {
     readonly bytes = 1;
     constructor(readonly access: Call['access']) {
-      super(5000);
+      super(timeoutMs);
     }
     protected reject(error: Error): void {
       count(error instanceof RingraftError ? `${error.code} ${error.happened}` : error.message);
@@ -35,7 +35,7 @@ function startClient() {
     random: systemRandom,
     writer: 1,
     gathersCalls: true,
-    maxInFlight: 64,
+    maxInFlight,
     maxBulkInFlight: 1,
     flush: async () => {},
     isConnected: () => true,
@@ -89,4 +89,18 @@ test('calls outlast an outage that is shorter than their timeout', async (t) => 
   await run(5, 500);
   await run(1, 0);
   t.deepEqual(outcomes, { ok: 4750 });
+});
+
+test('calls with a short timeout outlast a short stall', async (t) => {
+  const { outcomes, run } = startClient({ maxInFlight: 8, timeoutMs: 1000 });
+  await run(1, 100);
+  await run(0.7, 400, 0);
+  await run(2, 0, 20_000);
+  t.is(outcomes['BUSY no'], undefined);
+});
+
+test('a client without a limit on its calls in flight keeps sending', async (t) => {
+  const { outcomes, run } = startClient({ maxInFlight: Number.POSITIVE_INFINITY });
+  await run(2, 500);
+  t.deepEqual(outcomes, { ok: 1000 });
 });

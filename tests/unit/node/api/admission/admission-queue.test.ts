@@ -246,6 +246,16 @@ test('overload is recognized although no client has more than one request waitin
   t.true([...started, ...refused].every(({ waitedMs }) => waitedMs < 4000));
 });
 
+test('a new client is not judged by the wait of a client with a long timeout', async (t) => {
+  const { refused, send, run } = modelNode(1000);
+  await run(8, () => send(200, { timeoutMs: 60_000 }));
+  await run(8, () => {
+    for (let client = 0; client < 3; client++) send(1, { client: `b${client}`, subject: 'down' });
+    send(200, { timeoutMs: 60_000 });
+  });
+  t.is(refused.length, 0);
+});
+
 test('a stall of the node is not taken for overload', async (t) => {
   for (const timeoutMs of [0, 5000]) {
     const { clock, refused, send, run } = modelNode(10_000);

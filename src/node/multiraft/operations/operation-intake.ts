@@ -20,6 +20,8 @@ const initialTurnOperations = 128;
 const maxTurnOperations = 4096;
 /** Much of the work for an operation falls into later turns, so a short turn proves little. */
 const maxGrowthFactor = 1.25;
+/** One long turn proves little either: a garbage collection or a flood of requests may have caused it. */
+const minShrinkFactor = 0.5;
 /** An operation is refused after this wait. A client that still wants it sends it again, and the others cost no more work. */
 const maxWaitMs = 1500;
 /** Beyond this size operations do not wait, so that the node's limits on memory apply to them. */
@@ -138,9 +140,10 @@ export class OperationIntake {
     if (groups.hasNodeEnded) return;
     const nowMs = clock.nowMs();
     const turnMs = nowMs - (this.pausedAtMs as number);
-    const maxLimit = Math.min(maxTurnOperations, Math.round(maxGrowthFactor * this.turnLimit));
-    const sustainable = sustainableLoad(this.turnLimit, turnMs, targetTurnMs);
-    this.turnLimit = Math.max(minTurnOperations, Math.min(maxLimit, sustainable));
+    const { turnLimit } = this;
+    const minLimit = Math.max(minTurnOperations, Math.round(minShrinkFactor * turnLimit));
+    const maxLimit = Math.min(maxTurnOperations, Math.round(maxGrowthFactor * turnLimit));
+    this.turnLimit = Math.max(minLimit, Math.min(maxLimit, sustainableLoad(turnLimit, turnMs, targetTurnMs)));
     this.beginTurn();
     this.fillTurn(nowMs);
   };

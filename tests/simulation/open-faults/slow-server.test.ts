@@ -1,5 +1,5 @@
 /**
- * Open fault: nodes do not leave a nats-server that is about 400 ms late, because their probes accept that delay. A put
+ * Open fault: nodes do not leave a nats-server that is about 450 ms late, because their probes accept that delay. A put
  * passes the server several times, and times out.
  * Method: all nodes use one of three servers. Its delay grows in small steps, so that no node takes it for frozen.
  */
@@ -12,7 +12,7 @@ import { SharedLeaf } from '../world/servers/shared-leaf.js';
 import type { SharedEndpoint, SharedNetwork } from '../world/servers/shared-network.js';
 import type { SimServer } from '../world/servers/sim-server.js';
 
-const maxDelayMs = 420;
+const maxDelayMs = 460;
 const stepMs = 60;
 
 const options = {
@@ -22,7 +22,7 @@ const options = {
 } as const;
 
 test.serial.failing(
-  'puts are served while one of three nats-servers is about 400 ms late',
+  'puts are served while one of three nats-servers is about 450 ms late',
   failsWith(
     /^availability: .*puts at s\d failed \(no response/,
     clusterScenario(options, async (t, s) => {

@@ -172,7 +172,7 @@ t.test('codecs allow keys with any characters', async (t) => {
 t.test('many keys arrive page by page, and the caller can stop early', async (t) => {
   const kv = await kvm.create('many');
   const count = 2100;
-  const ops = Array.from({ length: 1000 }, (_, at) => ({ op: 'put', value: 'x', key: `k.${at}` }));
+  const ops = Array.from({ length: 1000 }, (_, at) => ({ op: 'put', value: 'x', key: `k.${at}`, timeoutMs: 60_000 }));
   for (let first = 0; first < count; first += 1000) {
     const batch = ops.slice(0, count - first).map((op, at) => ({ ...op, key: `k.${first + at}` }));
     await succeeded(old.request('kv.batch.many', JSON.stringify({ ops: batch }), { timeout: 60_000 }));

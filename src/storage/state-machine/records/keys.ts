@@ -96,7 +96,7 @@ export const shardRecordKinds = [
 ] as const;
 
 /** The records that are local to a replica. They are removed with the shard, but are not in snapshots. */
-export const replicaRecordKinds = [SystemKind.FieldIndexes, SystemKind.SessionsIncomplete] as const;
+export const replicaRecordKinds = [SystemKind.FieldIndexes] as const;
 
 /** The node's own records (`NodeMetadata`): one of each kind, under the system shard's id. */
 export const nodeRecordKinds = [

@@ -112,7 +112,9 @@ export async function clearShard(deps: Omit<InstallDeps, 'files'>): Promise<void
   const { engine, shardId, arc, bucketIds, indexes, pacer, onCleared } = deps;
   const clearedEntries = new ClearedIndexEntryFinder(engine, indexes, arc, pacer);
   const replicaRanges = replicaRecordKinds.map((kind) => systemRange(shardId, kind));
-  for (const range of [...replicaRanges, ...rangesOfShard(shardId, arc, bucketIds)]) {
+  // This record must outlast the position, or a crash would leave a shard that takes its lost sessions for absent.
+  const incompleteRange = systemRange(shardId, SystemKind.SessionsIncomplete);
+  for (const range of [...replicaRanges, ...rangesOfShard(shardId, arc, bucketIds), incompleteRange]) {
     const isIndexed = isDataKey(range.gte) && indexes.forBucket(bucketOfDataKey(range.gte)).length > 0;
     const derivedKeysOf = isIndexed ? (pairs: readonly EnginePair[]) => clearedEntries.entryKeysOf(pairs) : undefined;
     await clearRange(engine, range, { pacer, onCleared, derivedKeysOf, hasNoConcurrentWrites: true });

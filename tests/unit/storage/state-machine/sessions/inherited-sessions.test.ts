@@ -7,7 +7,7 @@ import { newestFeatureLevel, type ShardId, shardId } from '../../../../../src/ba
 import { ringHash } from '../../../../../src/protocol/ring/index.js';
 import { CommandKind, encodeSplitRecord } from '../../../../../src/protocol/wire/index.js';
 import type { Outcome } from '../../../../../src/storage/state-machine/index.js';
-import { SystemKind } from '../../../../../src/storage/state-machine/records/keys.js';
+import { SystemKind, systemKey } from '../../../../../src/storage/state-machine/records/keys.js';
 import { type EntrySpec, entryAt, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
 import { until } from '../../../../support/until.js';
 
@@ -179,4 +179,20 @@ test('a child whose sessions cannot be copied is damaged, also after a restart, 
   t.true((await fixture.store.openShard(child)).needsSnapshot);
   await fixture.store.clearShard(child);
   t.false(fixture.engine.dump().some(([key]) => isOfKind(key, SystemKind.SessionsIncomplete)));
+});
+
+test('a crash while a child without its sessions is cleared does not make it whole', async (t) => {
+  const scene = await Scene.start(({ engine }) => {
+    engine.flipBit(engine.dump().find(([key]) => isParked(key))?.[0] as Buffer, 3);
+  });
+  const { engine, store } = scene.fixture;
+  scene.release();
+  await scene.untilCopied();
+  const has = (kind: SystemKind): boolean => engine.dump().some(([key]) => key.equals(systemKey(child, kind)));
+  const { batch } = engine;
+  engine.batch = () => {
+    t.true(has(SystemKind.SessionsIncomplete) || !has(SystemKind.Position));
+    return batch();
+  };
+  await store.clearShard(child);
 });

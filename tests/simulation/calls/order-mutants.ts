@@ -90,7 +90,7 @@ export const orderMutants = {
   },
 
   'fence-lost-in-split'() {
-    KeyFences.prototype.copyTo = () => {};
+    KeyFences.prototype.copyTo = () => [];
   },
 
   'fence-lost-in-restart'() {

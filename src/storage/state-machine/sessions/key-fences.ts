@@ -28,7 +28,7 @@ const recordBytes = 28;
 /** The key hash of a fence on all keys of a bucket. */
 const allKeysHash = 0n;
 
-type Fence = {
+export type Fence = {
   readonly serial: number;
   readonly bucketId: BucketId;
   readonly writerId: number;
@@ -54,7 +54,7 @@ function encodeFence({ bucketId, writerId, keyHash, callSequence, raisedAtMs }: 
   return bytes;
 }
 
-const decodeFence = ([key, record]: EnginePair): Fence => ({
+export const decodeFence = ([key, record]: EnginePair): Fence => ({
   serial: key.readUIntBE(4, 6),
   writerId: record.readUIntBE(0, 6),
   keyHash: record.readBigUInt64BE(6),
@@ -78,9 +78,9 @@ export class KeyFences {
     return this.byAge.size;
   }
 
-  /** `pairs` must be in key order. */
-  load(pairs: readonly EnginePair[]): void {
-    for (const pair of pairs) this.add(decodeFence(pair));
+  /** `fences` must be in the order of their serial numbers. */
+  load(fences: readonly Fence[]): void {
+    for (const fence of fences) this.add(fence);
   }
 
   /**
@@ -145,10 +145,14 @@ export class KeyFences {
     }
   }
 
-  /** Writes the records for the child of a split. Parent and child keep all fences, as they keep all sessions. */
-  copyTo(shardId: ShardId, records: FenceRecordSink): void {
+  /**
+   * Writes the records for the child of a split, and returns what it must `load`. Parent and child keep all fences, as
+   * they keep all sessions.
+   */
+  copyTo(shardId: ShardId, records: FenceRecordSink): readonly Fence[] {
     for (const fence of this.byAge)
       records.put(systemKey(shardId, SystemKind.KeyFences, fence.serial), encodeFence(fence));
+    return [...this.byAge];
   }
 
   /** An equal fence is renewed. */

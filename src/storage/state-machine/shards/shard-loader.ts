@@ -12,6 +12,7 @@ import { readAllOrThrow } from '../records/isolated-reads.js';
 import { SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { readRange } from '../records/ranges.js';
 import { decodeTransactionKey, transactionRange } from '../records/transaction-records.js';
+import { decodeFence, type Fence } from '../sessions/key-fences.js';
 import { replayOutcomes } from '../sessions/outcome-record.js';
 import { lostSessionsError } from '../splits/inherited-sessions.js';
 import { BucketHeads } from './bucket-heads.js';
@@ -20,7 +21,7 @@ import { decodeDroppedBuckets, decodeStoredArc } from './shard-records.js';
 import type { ShardState } from './shard-state.js';
 
 /** The tables that a split has in memory for its child, so that they need not be decoded while the shard waits. */
-export type InheritedTables = Partial<Pick<ShardState, 'leases' | 'sessions'>>;
+export type InheritedTables = Partial<Pick<ShardState, 'leases' | 'sessions'> & { readonly fences: readonly Fence[] }>;
 
 /**
  * Fills the new `shard`. Resolves to false, and leaves it empty, if the engine has no state of it. Rejects with CORRUPT
@@ -30,7 +31,7 @@ export async function loadShard(
   engine: Engine,
   shard: ShardState,
   knownIndexes: KnownIndexes,
-  { leases, sessions }: InheritedTables = {},
+  { leases, sessions, fences }: InheritedTables = {},
 ): Promise<boolean> {
   const { shardId } = shard;
   const kinds = [
@@ -87,7 +88,9 @@ export async function loadShard(
     shard.trackOutcomeRecord(index, record.length);
   }
   if (supports(shard.featureLevel, 'callOrder'))
-    shard.keyFences.load(await readRange(engine, systemRange(shardId, SystemKind.KeyFences)));
+    shard.keyFences.load(
+      fences ?? (await readRange(engine, systemRange(shardId, SystemKind.KeyFences))).map(decodeFence),
+    );
   if (shardId !== systemShardId) await loadTransactions(engine, shard);
   return true;
 }

@@ -213,7 +213,7 @@ export class Splitter {
       }),
     );
     const sessions = this.copySessions(shard, childShardId, pending);
-    shard.keyFences.copyTo(childShardId, pending);
+    const fences = shard.keyFences.copyTo(childShardId, pending);
     if (Number.isFinite(shard.removalsFrom))
       pending.put(removalKey(childShardId, 0), encodeRemovalsFrom(shard.revision));
     const { droppedBuckets, uniqueFields, indexes, featureLevel } = shard;
@@ -238,7 +238,7 @@ export class Splitter {
       this.deps.inheritedSessions.begin(source, shard.sessionCopy, childShardId, pending);
     }
     pipeline.markDirty(shard);
-    return { leases, sessions };
+    return { leases, sessions, fences };
   }
 
   /** Learners stay with the parent, because each is about to replace one of its replicas. */

@@ -12,12 +12,14 @@ import {
 } from '../../../../../src/protocol/wire/index.js';
 import { maxEntryReadBytes } from '../../../../../src/storage/state-machine/commands/entry-order.js';
 import type { AppliedEntry, Outcome } from '../../../../../src/storage/state-machine/index.js';
+import { SystemKind } from '../../../../../src/storage/state-machine/records/keys.js';
 import {
   keyFenceLifetimeMs,
   maxFencedWriters,
   maxKeyFences,
 } from '../../../../../src/storage/state-machine/sessions/key-fences.js';
 import {
+  bucket,
   type CommandSpec,
   type EntrySpec,
   entryAt,
@@ -128,6 +130,39 @@ test('replicas agree on evicted fences and on those of a dropped bucket, after a
     fixture.store.apply(shardId(2), [entryAt(fixture.nextIndex, entry(...late))], resolve),
   );
   t.like(half?.outcomes, [{ code: Fenced }, { code: Fenced }]);
+});
+
+test('the child of a split reads no fence, and continues like one that has read them', async (t) => {
+  const child = shardId(2);
+  const dumps: (readonly string[])[] = [];
+  for (const restarts of [false, true]) {
+    const fixture = await StoreFixture.start();
+    await fixture.apply(entry(fence(3, 'a'), fence(5), fence(4, 'a')));
+    const { engine } = fixture;
+    const { iterate } = engine;
+    engine.iterate = (range) => {
+      t.not(range.gte[3], SystemKind.KeyFences);
+      return iterate(range);
+    };
+    const value = encodeSplitRecord({ at: 1, into: child }).toString('latin1');
+    await fixture.apply({ featureLevel, commands: [{ kind: CommandKind.Split, bucketId: 0, key: '', value }] });
+    engine.iterate = iterate;
+    if (restarts) {
+      await fixture.store.close();
+      await fixture.restart();
+      await fixture.store.openShard(child);
+    }
+    const late = entryAt(fixture.nextIndex, entry(put(4), fence(9, 'a'), fence(9, 'b')));
+    const applied = await new Promise<readonly AppliedEntry[]>((resolve) =>
+      fixture.store.apply(child, [late], resolve),
+    );
+    t.like(applied[0]?.outcomes, [{ code: Fenced }, { code: okCode }, { code: okCode }]);
+    t.false(fixture.store.isFenced(testShard, { bucketId: bucket, key: Buffer.from('a') }, writer, 8));
+    await fixture.sync();
+    dumps.push(fixture.dump().filter((line) => Buffer.from(line, 'hex')[3] === SystemKind.KeyFences));
+  }
+  t.is(dumps[0]?.length, 5);
+  t.deepEqual(dumps[0], dumps[1]);
 });
 
 test('a fence expires by session time, which a clock that jumps ahead does not advance', async (t) => {

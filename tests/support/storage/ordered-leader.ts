@@ -9,8 +9,8 @@ import { type CommandSpec, StoreFixture, testShard } from './store-fixture.js';
 const noWork = () => ({ requests: 0, versions: 0, valueBytes: 0, indexEntries: 0, indexLookups: 0, maxRunning: 0 });
 const isIndexKey = (key: Buffer): boolean => key[0] === 0x6f;
 
-export async function orderedLeader(history = 1) {
-  const fixture = await StoreFixture.start();
+export async function orderedLeader(history = 1, options?: Parameters<typeof StoreFixture.start>[0]) {
+  const fixture = await StoreFixture.start(options);
   const bucket = { id: bucketId(2), name: 'b', ordered: true, ringTag: 1, ttlMs: 0, history } as OrderedBucket;
   const state = {
     work: noWork(),

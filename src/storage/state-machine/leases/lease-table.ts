@@ -137,7 +137,7 @@ export class LeaseTable implements Iterable<ShardLease> {
 
   /** The key's attachment and its lease, or undefined if the key is not leased. */
   attachmentOf(bucketId: BucketId, key: Buffer): (AttachedKey & { readonly lease: ShardLease }) | undefined {
-    return this.attachments.get(bucketKeyString(bucketId, key));
+    return this.attachments.size === 0 ? undefined : this.attachments.get(bucketKeyString(bucketId, key));
   }
 
   /** The orphaned leases of a replaced bucket whose names have the {tag} of this key. */

@@ -6,7 +6,7 @@
  * 1. A pin has exactly the versions that its head describes.
  * 2. Pins keep write buffers and table files, so their number, their idle time and those buffers are bounded.
  */
-import { type BucketId, type Clock, keyAfter } from '../../../base/index.js';
+import { type BucketId, type Clock, keyAfter, lowerBound } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { BucketHead } from '../../../protocol/wire/index.js';
 import type { Engine, EnginePair, EngineRange } from '../../engine/index.js';
@@ -24,6 +24,8 @@ export class PinnedBucket {
   private iterators: { readonly index: PinnedIterator; readonly records: PinnedRecords } | undefined;
   /** Serializes the use of the iterators. A request that timed out may overlap its repetition. */
   private useQueue: Promise<unknown>;
+  /** A listing's page usually ends within these pairs. To seek back to the rest would discard the iterator's read-ahead. */
+  private lastRead: { readonly startKey: Buffer; readonly pairs: readonly EnginePair[] } | undefined;
   /** Resolves once the engine has the pinned state, or the store has stopped. */
   readonly ready: Promise<void>;
   lastUsedMs = 0;
@@ -51,10 +53,17 @@ export class PinnedBucket {
     return result;
   }
 
-  /** Yields the entries of the revision index in the range. They are not verified. */
+  /** Yields the entries of the revision index in the range, which must end at the pin's head. They are not verified. */
   async *pages({ gte, lt }: EngineRange, perPage: number): AsyncGenerator<readonly EnginePair[]> {
     for (let startKey = gte; ; ) {
-      const pairs = await this.withIterators(({ index }) => index.read(startKey, lt, perPage));
+      const pairs = await this.withIterators(async ({ index }) => {
+        const known =
+          this.lastRead !== undefined && this.lastRead.startKey.compare(startKey) <= 0 ? this.lastRead.pairs : [];
+        const rest = known.slice(lowerBound(known, ([key]) => key.compare(startKey) < 0));
+        if (rest.length > 0) return rest;
+        this.lastRead = { startKey, pairs: await index.read(startKey, lt, perPage) };
+        return this.lastRead.pairs;
+      });
       if (pairs.length === 0) return;
       yield pairs;
       startKey = keyAfter((pairs.at(-1) as EnginePair)[0]);

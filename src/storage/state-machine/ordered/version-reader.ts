@@ -12,7 +12,6 @@
 import {
   append,
   type BucketId,
-  bytesToMapKey,
   type Clock,
   emptyBytes,
   orderedPrefixBytes,
@@ -44,6 +43,7 @@ import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { ValueReader } from '../values/value-reader.js';
 import { PinnedBucket, PinnedBuckets } from './pinned-buckets.js';
 import type { RecentVersions } from './recent-versions.js';
+import { RecordLookup } from './record-lookup.js';
 import { bytesOfVersion } from './version-tail.js';
 
 /** `prefix` is a stored key, so it has at least the bucket's own prefix. */
@@ -70,10 +70,8 @@ export type VersionReaderDeps = {
   readonly shardOf: (shardId: ShardId) => ShardState;
 };
 
-/** A key of the bucket. `key` is the stored key, and `name` its form for a map. */
-type NamedKey = { readonly key: Buffer; readonly userKey: Buffer; readonly name: string };
-
-type RevisionIndexEntry = NamedKey & { readonly revision: number };
+/** An entry of the revision index. `key` is the stored form of `userKey`. */
+type RevisionIndexEntry = { readonly revision: number; readonly key: Buffer; readonly userKey: Buffer };
 
 /** The selected entries up to revision `upTo`. `pairs` is what an iterator has returned for them, unverified. */
 type IndexPage = {
@@ -82,21 +80,13 @@ type IndexPage = {
   readonly pairs?: readonly EnginePair[];
 };
 
-/** A key's record, or why it is yet to be read: it is large, or it was written after the read's pin. */
-type FetchedRecord = StoredValue | 'large' | 'pinned' | undefined;
-
 const entriesPerRead = 256;
 const maxExaminedEntries = 4096;
 const maxReadBytes = 8 * 1024 * 1024;
-/** Records up to this size are read together, and larger ones one at a time. */
-const maxSmallRecordBytes = 16 * 1024;
-/** A record has all versions of its key, so a read keeps about this many for their later entries. */
-const maxKeptRecords = 1024;
 /** The keys with a prefix are read directly if there are at most this many, instead of searching the index for them. */
 const maxDirectKeys = 256;
 /** Lookups in a pin are slow, and cannot skip a large record. A read that makes them ends before its request times out. */
 const maxPinnedReadMs = 200;
-const pinnedReadsPerBatch = 4;
 
 function keyPredicateOf({ prefix, isExact, filter }: VersionReadQuery): (key: Buffer) => boolean {
   const userPrefix = userKeyOf(prefix);
@@ -108,11 +98,11 @@ function keyPredicateOf({ prefix, isExact, filter }: VersionReadQuery): (key: Bu
     filter?.matches(key) !== false;
 }
 
-function entryOf(bucketPrefix: Buffer, userKey: Buffer, revision = 0): RevisionIndexEntry {
+function entryOf(bucketPrefix: Buffer, userKey: Buffer, revision: number): RevisionIndexEntry {
   const key = Buffer.allocUnsafe(orderedPrefixBytes + userKey.length);
   key.set(bucketPrefix);
   key.set(userKey, orderedPrefixBytes);
-  return { revision, key, userKey, name: bytesToMapKey(userKey) };
+  return { revision, key, userKey };
 }
 
 const withoutValue = (version: OrderedKeyVersion): OrderedKeyVersion => ({ ...version, value: emptyBytes });
@@ -233,23 +223,18 @@ export class VersionReader {
     if (this.pipelineWaits.isStopped) return pageEndingAt(query.after);
     const { clock } = this.deps;
     const deadlineMs = pin === undefined ? Number.POSITIVE_INFINITY : clock.nowMs() + maxPinnedReadMs;
-    const isOverBudget = (): boolean => readBytes > maxReadBytes || (readBytes > 0 && clock.nowMs() > deadlineMs);
-    let [bytes, readBytes] = [0, 0];
-    const records = new Map<string, FetchedRecord>();
+    const records = new RecordLookup(this.deps.reader, query, pin);
+    const isOverBudget = (): boolean =>
+      records.slowBytes > maxReadBytes || (records.slowBytes > 0 && clock.nowMs() > deadlineMs);
+    let bytes = 0;
     for await (const { entries, upTo, pairs = [] } of recentPages ?? this.entriesOf(query, lastRevision, pin)) {
       append(examinedPairs, pairs);
-      if (records.size >= maxKeptRecords) records.clear();
-      await this.addRecords(bucketId, records, entries, pin);
       for (let i = 0; i < entries.length; i++) {
         const entry = entries[i] as RevisionIndexEntry;
-        const { revision, name } = entry;
-        let record = recordWith(records, entry, pin && query);
+        const { revision } = entry;
+        let record = records.get(entry);
         if (typeof record === 'string' && isOverBudget()) return pageEndingAt(revision - 1);
-        while (typeof record === 'string') {
-          const isFromPin: boolean = record === 'pinned';
-          readBytes += await this.readDeferredRecords(bucketId, records, entries.slice(i), pin);
-          record = isFromPin ? records.get(name) : recordWith(records, entry, pin && query);
-        }
+        for (; typeof record === 'string'; record = records.get(entry)) await records.load(record, entries.slice(i));
         const version = record && versionIn(shard, query, entry, record);
         if (version === undefined) continue;
         bytes += bytesOfVersion(version);
@@ -322,23 +307,19 @@ export class VersionReader {
       return undefined;
     const candidateKeys = isExact ? [prefix] : await this.keysWithPrefix(bucketId, prefix);
     if (candidateKeys === undefined) return undefined;
-    const bucketPrefix = prefix.subarray(0, orderedPrefixBytes);
     const keys = candidateKeys
-      .map((key) => entryOf(bucketPrefix, userKeyOf(key)))
+      .map((key) => ({ key, userKey: userKeyOf(key) }))
       .filter(({ userKey }) => query.filter?.matches(userKey) !== false);
-    const records = new Map<string, FetchedRecord>();
-    await this.addRecords(bucketId, records, keys, pin);
+    const records = new RecordLookup(this.deps.reader, query, pin);
     const entries: RevisionIndexEntry[] = [];
-    let readBytes = 0;
-    for (const [i, { key, userKey, name }] of keys.entries()) {
-      let record = records.get(name);
-      while (typeof record === 'string') {
-        if (!isExact && (record === 'large' || readBytes > maxReadBytes)) return undefined;
-        readBytes += await this.readDeferredRecords(bucketId, records, keys.slice(i), pin);
-        record = records.get(name);
+    for (const [i, wanted] of keys.entries()) {
+      let record = records.get(wanted);
+      for (; typeof record === 'string'; record = records.get(wanted)) {
+        if (!isExact && (record === 'large' || records.slowBytes > maxReadBytes)) return undefined;
+        await records.load(record, keys.slice(i));
       }
       for (const { revision } of record === undefined ? [] : versionsOf(record))
-        if (revision > after && revision <= lastRevision) entries.push({ revision, key, userKey, name });
+        if (revision > after && revision <= lastRevision) entries.push({ revision, ...wanted });
     }
     return entries.sort((a, b) => a.revision - b.revision);
   }
@@ -358,70 +339,6 @@ export class VersionReader {
     }
     return keys;
   }
-
-  /** Adds the records of the keys that `records` lacks. */
-  private async addRecords(
-    bucketId: BucketId,
-    records: Map<string, FetchedRecord>,
-    keys: readonly NamedKey[],
-    pin: PinnedBucket | undefined,
-  ): Promise<void> {
-    const { reader } = this.deps;
-    const uncachedKeys: NamedKey[] = [];
-    for (const namedKey of keys) {
-      const { key, name } = namedKey;
-      if (records.has(name)) continue;
-      const isLarge = (reader.cachedStoredBytes({ bucketId, key }) ?? 0) > maxSmallRecordBytes;
-      const record = isLarge ? null : reader.peek(bucketId, key);
-      records.set(name, isLarge ? 'large' : recordAsOfPin(pin, record ?? undefined));
-      if (record === undefined) uncachedKeys.push(namedKey);
-    }
-    // A fetch waits for a thread of the engine even if it has nothing to read.
-    if (uncachedKeys.length === 0) return;
-    const largeIndexes = new Set<number>();
-    const skipLarge = { maxBytes: maxSmallRecordBytes, onSkipped: (i: number): void => void largeIndexes.add(i) };
-    const fetchedRecords = await this.fetch(bucketId, uncachedKeys, skipLarge);
-    for (const [i, { name }] of uncachedKeys.entries())
-      records.set(name, largeIndexes.has(i) ? 'large' : recordAsOfPin(pin, fetchedRecords[i]));
-  }
-
-  /** Reads the record of the first key, which `addRecords` has left out, and a few more from the pin. Returns their size. */
-  private async readDeferredRecords(
-    bucketId: BucketId,
-    records: Map<string, FetchedRecord>,
-    keys: readonly NamedKey[],
-    pin: PinnedBucket | undefined,
-  ): Promise<number> {
-    const firstKey = keys[0] as NamedKey;
-    if (pin === undefined || records.get(firstKey.name) === 'large') {
-      const [record] = await this.fetch(bucketId, [firstKey]);
-      records.set(firstKey.name, recordAsOfPin(pin, record));
-      return record?.encoded.length ?? 0;
-    }
-    const keysToRead = new Map<string, Buffer>();
-    for (const { key, name } of keys)
-      if (records.get(name) === 'pinned' && keysToRead.set(name, key).size === pinnedReadsPerBatch) break;
-    const fetchedRecords = await pin.recordsOf([...keysToRead.values()]);
-    for (const [i, name] of [...keysToRead.keys()].entries()) records.set(name, fetchedRecords[i]);
-    return fetchedRecords.reduce((sum, record) => sum + (record?.encoded.length ?? 0), 0);
-  }
-
-  /** Caches nothing, because a listing would displace the values that clients read. */
-  private fetch(
-    bucketId: BucketId,
-    keys: readonly NamedKey[],
-    skipLarge?: Parameters<ValueReader['fetch']>[3],
-  ): Promise<readonly (StoredValue | undefined)[]> {
-    const dataKeys = keys.map(({ key }) => dataKey(bucketId, ringHash(key), key));
-    return new Promise((resolve, reject) => {
-      this.deps.reader.fetch(
-        dataKeys,
-        (error, fetchedRecords) => (error ? reject(error) : resolve(fetchedRecords)),
-        0,
-        skipLarge,
-      );
-    });
-  }
 }
 
 /**
@@ -430,40 +347,21 @@ export class VersionReader {
  */
 function unconfirmedPairs(pairs: readonly EnginePair[], { versions, upTo }: FoundVersions): readonly EnginePair[] {
   const revisions = pairs.map(([key]) => revisionOfIndexKey(key));
-  const foundRevisions = new Set(versions.map(({ revision }) => revision));
+  let next = 0;
   return pairs.filter((_, i) => {
     const revision = revisions[i] as number;
+    const isFound = versions[next]?.revision === revision;
+    if (isFound) next++;
     const isInRun = revisions[i - 1] === revision - 1 && revisions[i + 1] === revision + 1;
-    return !isInRun || (revision <= upTo && !foundRevisions.has(revision));
+    return !isInRun || (revision <= upTo && !isFound);
   });
-}
-
-/** A record that was not written since the pin is read from the current state, where it may be cached. */
-const recordAsOfPin = (pin: PinnedBucket | undefined, record: StoredValue | undefined): FetchedRecord =>
-  pin !== undefined && record !== undefined && record.revision > pin.head.revision ? 'pinned' : record;
-
-/** The entry's record. For a pinned query, one that lacks the entry's version is marked to be read from the pin. */
-function recordWith(
-  records: Map<string, FetchedRecord>,
-  { name, revision }: RevisionIndexEntry,
-  pinnedQuery: VersionReadQuery | undefined,
-): FetchedRecord {
-  if (pinnedQuery !== undefined && hasDropped(records.get(name), revision, pinnedQuery)) records.set(name, 'pinned');
-  return records.get(name);
-}
-
-/** Whether a pinned version has since expired or been purged. Unlike a write, that gives the record no newer revision. */
-function hasDropped(record: FetchedRecord, revision: number, { isNewestOnly }: VersionReadQuery): boolean {
-  if (record === undefined) return true;
-  if (typeof record === 'string' || record.revision === revision) return false;
-  return !(isNewestOnly && record.revision > revision) && versionAt(record, revision) === undefined;
 }
 
 function copyOfHead(shard: ShardState, bucketId: BucketId): FoundVersions['head'] {
   return { ...(shard.bucketHeads.headOf(bucketId) ?? emptyBucketHead) };
 }
 
-/** Undefined if the record no longer has the version, or the read does not want it. */
+/** Undefined if the record no longer has the version, or the read does not want it. The result does not refer to `record`. */
 function versionIn(
   shard: ShardState,
   query: VersionReadQuery,
@@ -484,7 +382,7 @@ function versionIn(
     mark: header.mark ?? Mark.Plain,
     isSuperseded,
     valueBytes: value.length,
-    value: query.withoutValues ? emptyBytes : value,
+    value: query.withoutValues ? emptyBytes : Buffer.from(value),
     expiresAtMs: isCurrent ? record.expiresAtMs : 0,
     isLeased: isCurrent && shard.leases.attachmentOf(query.bucketId, key)?.revision === revision,
   };

@@ -76,9 +76,9 @@ function writeHeader(
 function readHeader(versions: Buffer, offset = 0): VersionHeader {
   if (versions.length === 0) return { writtenAtMs: 0, kind: KeyChange.Put };
   const byte = versions[offset + headerBytes - 1] as number;
-  const header = { writtenAtMs: u48At(versions, offset), kind: (byte % createFlag) as KeyChange };
-  if (byte < createFlag) return header;
-  const { writtenAtMs, kind } = header;
+  const writtenAtMs = u48At(versions, offset);
+  const kind = (byte % createFlag) as KeyChange;
+  if (byte < createFlag) return { writtenAtMs, kind };
   if (byte & createFlag) return { writtenAtMs, kind, isCreate: true };
   const mark = (byte >> markShift) as Mark;
   if (byte & ttlFlag) return { writtenAtMs, kind, mark, ownTtlMs: u48At(versions, offset + headerBytes) };

@@ -122,6 +122,13 @@ export class ValueReader {
     return cached === undefined && this.isAbsent(bucketId, key) ? null : cached;
   }
 
+  /** A plain read from memory that copies nothing and does not count as a use. The caller must be done with it before it yields. */
+  view(bucketId: BucketId, key: Buffer): CachedValue {
+    const recordRef = this.values.find(bucketId, key);
+    if (recordRef === 0) return undefined;
+    return this.values.isDeleted(recordRef) ? null : this.values.storedView(recordRef);
+  }
+
   /** Whether memory knows the key's state, so that the engine need not be read. */
   isCached(bucketId: BucketId, key: Buffer): boolean {
     return this.values.find(bucketId, key) !== 0 || this.isAbsent(bucketId, key);

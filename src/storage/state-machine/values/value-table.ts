@@ -36,6 +36,7 @@ import {
 import { u32At } from '../records/numbers.js';
 import {
   checksumBytes,
+  decodeValue,
   encodedValueBytes,
   expiryOfValueAt,
   revisionOfValueAt,
@@ -267,6 +268,11 @@ export class ValueTable {
       expiresAtMs: expiryOfValueAt(segment.bytes, offset),
       encoded: copyOf(segment.bytes, offset, offset + segment.encodedBytes(wordOffset)),
     };
+  }
+
+  /** Like `storedValue`, without the copy. The result is valid for as long as the reference, and until the key is written. */
+  storedView(recordRef: number): StoredValue {
+    return decodeValue(this.arena.segmentOf(recordRef).encoded(wordOffsetOf(recordRef)));
   }
 
   /** Notes a read of the record, which keeps it cached longer. */

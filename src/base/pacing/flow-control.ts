@@ -179,9 +179,12 @@ export class OverloadDetector {
     return waitMs >= lateFraction * timeoutMs;
   }
 
-  /** Without a timeout: whether any request is affected. */
-  isOverloaded(nowMs: number, timeoutMs = 0): boolean {
-    return nowMs < this.overloadedUntilMs && timeoutMs <= this.overloadedTimeoutMs;
+  affectsAny(nowMs: number): boolean {
+    return nowMs < this.overloadedUntilMs;
+  }
+
+  isOverloaded(nowMs: number, timeoutMs: number): boolean {
+    return this.affectsAny(nowMs) && timeoutMs <= this.overloadedTimeoutMs;
   }
 
   refusesArrival(arrival: QueueArrival): boolean {

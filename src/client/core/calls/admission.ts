@@ -31,6 +31,8 @@ const minTargetResponseMs = 500;
 const maxTargetResponseMs = 2500;
 const minWindow = 32;
 const burstWindow = 1024;
+/** The limit may be infinite, and the window's arithmetic needs a finite size. */
+const maxFiniteWindow = 2 ** 30;
 
 export type AdmissionDeps = {
   readonly clock: Clock;
@@ -59,8 +61,7 @@ class SlotPool {
     readonly linkWindow: LinkWindow,
   ) {
     this.window = new FlowWindow(Math.min(minWindow, limit), Math.min(burstWindow, limit), limit);
-    // The window's arithmetic needs a finite size.
-    this.window.size = Math.min(limit, 2 ** 30);
+    this.window.size = Math.min(limit, maxFiniteWindow);
   }
 
   restoreWindowIfIdle(): void {

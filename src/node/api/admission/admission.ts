@@ -89,10 +89,10 @@ const maxStoppingMs = 8000;
 /** Starting or refusing a whole queue at once would block the event loop. */
 const maxRequestsPerTurn = 512;
 /**
- * The limit under overload, while requests arrive as fast as the node can read them. Reading then has priority, because requests age unseen
- * in the socket, and delay the responses and probes of other nodes.
+ * The limit under overload, while requests arrive as fast as the node can read them. Reading then has priority, because
+ * requests age unseen in the socket, and delay the responses and probes of other nodes.
  */
-const maxRequestsPerFloodedTurn = 32;
+const maxRequestsPerFloodedTurn = 64;
 const flowOverheadBytes = 160;
 /** The weight of the stalled requests is limited to about this multiple of the largest window. */
 const maxStalledWindowMultiple = 8;
@@ -297,7 +297,7 @@ export class AdmissionController {
       this.refuse(handler, message, this.errors.full, 0);
       return;
     }
-    const request = new QueuedRequest(handler, message, bytes, nowMs, timeoutMs, nowMs + (statedMs ?? maxTimeoutMs));
+    const request = new QueuedRequest(handler, message, bytes, nowMs, timeoutMs, statedMs ?? maxTimeoutMs);
     this.queue.push(flowName, request);
     this.nextExpiryMs = Math.min(this.nextExpiryMs, request.expiresAtMs);
     budget.requests++;
@@ -349,15 +349,16 @@ export class AdmissionController {
 
   private readonly startWaiting = (): void => {
     const nowMs = this.clock.nowMs();
-    const isFlooded = this.arrivalsSinceStarts >= maxMessagesPerTurn && this.overload.isOverloaded(nowMs);
+    const isFlooded = this.arrivalsSinceStarts >= maxMessagesPerTurn && this.overload.affectsAny(nowMs);
     const maxCount = isFlooded ? maxRequestsPerFloodedTurn : maxRequestsPerTurn;
     this.isStartDeferred = false;
     this.arrivalsSinceStarts = 0;
     let startedCount = 0;
     while (startedCount < maxCount && this.startNext(nowMs)) startedCount++;
     for (const request of this.shedRequests.splice(0, maxCount)) {
+      this.releaseMemory(request);
       const error = request.isExpired(nowMs) ? queueTimeoutError : this.errors.overloaded;
-      this.refuse(request.handler, this.takeMessage(request), error, nowMs - request.arrivedMs);
+      this.refuse(request.handler, request.toMessage(false), error, nowMs - request.arrivedMs);
     }
     if (startedCount === maxCount || this.shedRequests.length > 0) this.deferStartWaiting();
     else if (this.queue.length === 0 && this.hasRoom) {
@@ -378,16 +379,16 @@ export class AdmissionController {
         continue;
       }
       this.overload.onServed(nowMs);
-      request.handler.start(this.takeMessage(request), this.admit(this.windowPool, request.payloadBytes), waitedMs);
+      this.releaseMemory(request);
+      request.handler.start(request.toMessage(true), this.admit(this.windowPool, request.payloadBytes), waitedMs);
       return true;
     }
     return false;
   }
 
-  private takeMessage(request: WaitingRequest): BusMessage {
+  private releaseMemory(request: WaitingRequest): void {
     this.budget.requests--;
     this.budget.bytes -= request.queuedBytes;
-    return request.toMessage();
   }
 
   private readonly tick = (): void => {

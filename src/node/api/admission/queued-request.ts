@@ -5,7 +5,7 @@ import type { BusMessage } from '../../../protocol/transport/index.js';
 /** What an API does with the requests that it submits. Exactly one of `start` and `refuse` is called for each. */
 export type QueueHandler<Ticket> = {
   start(message: BusMessage, ticket: Ticket, waitedMs: number): void;
-  /** The request was not executed. The error is BUSY or TIMEOUT. */
+  /** The request was not executed. The error is BUSY or TIMEOUT. The message may have lost its payload. */
   refuse(message: BusMessage, error: RingraftError, waitedMs: number): void;
   /** The timeout that the request itself states. */
   timeoutOf?(message: BusMessage): number | undefined;
@@ -25,10 +25,21 @@ export function queuedBytesOf({ subject, replyTo = '', payload, headers }: BusMe
   return bytes;
 }
 
+/** Whether a message is just its subjects and a small payload, as most are. */
+function isBare(message: BusMessage): boolean {
+  let fieldCount = 0;
+  for (const _ in message) fieldCount++;
+  return fieldCount === 5 && message.headers === undefined && !message.noResponders;
+}
+
+/** The garbage collector visits every object of every waiting request, so a request consists of as few as possible. */
 export class QueuedRequest<Ticket> {
   next: QueuedRequest<Ticket> | undefined;
-  private readonly retainedMessage: BusMessage;
+  private readonly subject: string;
+  private readonly replyTo: string | undefined;
   private readonly payloadText: string;
+  /** Undefined if the three fields above are all of the message. */
+  private readonly retainedMessage: BusMessage | undefined;
 
   constructor(
     readonly handler: QueueHandler<Ticket>,
@@ -37,23 +48,34 @@ export class QueuedRequest<Ticket> {
     readonly arrivedMs: number,
     /** How long its caller is known or assumed to wait. */
     readonly patienceMs: number,
-    /** By the timeout that the request states. An assumed one is no reason not to start it. */
-    readonly expiresAtMs: number,
+    /** The timeout that the request states. An assumed one is no reason not to start it. */
+    private readonly timeoutMs: number,
   ) {
     const { payload } = message;
-    this.payloadText = payload.length < minUncopiedPayloadBytes ? payload.toString('latin1') : '';
-    this.retainedMessage = this.payloadText === '' ? message : { ...message, payload: emptyBytes };
+    const isCopied = payload.length < minUncopiedPayloadBytes;
+    this.subject = message.subject;
+    this.replyTo = message.replyTo;
+    this.payloadText = isCopied ? payload.toString('latin1') : '';
+    this.retainedMessage = !isCopied ? message : isBare(message) ? undefined : { ...message, payload: emptyBytes };
   }
 
   get payloadBytes(): number {
-    return this.payloadText.length + this.retainedMessage.payload.length;
+    return this.payloadText.length + (this.retainedMessage?.payload.length ?? 0);
+  }
+
+  get expiresAtMs(): number {
+    return this.arrivedMs + this.timeoutMs;
   }
 
   /** The message as it was submitted, with every field that its receiver attached. */
-  toMessage(): BusMessage {
-    return this.payloadText === ''
-      ? this.retainedMessage
-      : { ...this.retainedMessage, payload: Buffer.from(this.payloadText, 'latin1') };
+  toMessage(needsPayload: boolean): BusMessage {
+    const { subject, replyTo, payloadText, retainedMessage } = this;
+    if (retainedMessage !== undefined && payloadText === '') return retainedMessage;
+    const payload = payloadText === '' || !needsPayload ? emptyBytes : Buffer.from(payloadText, 'latin1');
+    // With the shape of a message that has not waited, the code that V8 has optimized for those stays valid.
+    return retainedMessage === undefined
+      ? { subject, payload, replyTo, headers: undefined, noResponders: false }
+      : { ...retainedMessage, payload };
   }
 
   /** Less than a millisecond cannot be passed on as a timeout. */

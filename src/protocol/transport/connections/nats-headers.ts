@@ -15,10 +15,11 @@ let lastFrozen: { headers: BusHeaders; status: MessageStatus | undefined; block:
 
 /** Returns an empty string if there is neither a status nor a header. Values are trimmed, as every reader trims them. */
 export function formatHeaders(headers: BusHeaders | undefined, status: MessageStatus | undefined): string {
-  if (headers === undefined || !Object.isFrozen(headers)) return blockOf(headers, status);
-  if (lastFrozen?.headers !== headers || lastFrozen.status !== status)
-    lastFrozen = { headers, status, block: blockOf(headers, status) };
-  return lastFrozen.block;
+  if (lastFrozen !== undefined && lastFrozen.headers === headers && lastFrozen.status === status)
+    return lastFrozen.block;
+  const block = blockOf(headers, status);
+  if (headers !== undefined && Object.isFrozen(headers)) lastFrozen = { headers, status, block };
+  return block;
 }
 
 function blockOf(headers: BusHeaders | undefined, status: MessageStatus | undefined): string {

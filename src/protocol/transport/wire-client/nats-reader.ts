@@ -60,22 +60,29 @@ const letterS = 0x73;
 
 /** The read buffer of all sockets. Everything that outlives a read is copied out of it. */
 const sharedReadBuffer = Buffer.allocUnsafeSlow(64 * 1024);
-/** The start and end offsets of the fields of the line being parsed. */
+/** The start and end offsets of the first fields of the line being parsed, and the number of all its fields. */
 const fieldOffsets = new Int32Array(2 * maxFields);
+let fieldCount = 0;
 
-/** Fills `fieldOffsets`, and returns the number of fields, or 0 if there are too many. */
-function splitFields(bytes: Buffer, start: number, end: number): number {
+/** Finds the fields of a line. Returns the offset of its line feed, or -1 if the bytes end before it. */
+function scanLine(bytes: Buffer, start: number, length: number): number {
   let count = 0;
-  let isInField = false;
-  for (let offset = start; offset <= end; offset++) {
+  for (let offset = start, fieldStart = start; offset < length; offset++) {
     const byte = bytes[offset] as number;
-    const isSeparator = byte <= space && (byte === space || byte === tab || byte === carriageReturn || offset === end);
-    if (isSeparator !== isInField) continue;
-    if (count === fieldOffsets.length) return 0;
-    fieldOffsets[count++] = offset;
-    isInField = !isInField;
+    // Hot path: a literal is faster than a constant of the module. It is the code of a space.
+    if (byte > 0x20) continue;
+    if (byte !== space && byte !== tab && byte !== carriageReturn && byte !== lineFeed) continue;
+    if (offset > fieldStart && ++count <= maxFields) {
+      fieldOffsets[2 * count - 2] = fieldStart;
+      fieldOffsets[2 * count - 1] = offset;
+    }
+    if (byte === lineFeed) {
+      fieldCount = count;
+      return offset;
+    }
+    fieldStart = offset + 1;
   }
-  return count / 2;
+  return -1;
 }
 
 const textField = (bytes: Buffer, fieldIndex: number): string =>
@@ -164,9 +171,8 @@ export class NatsReader {
     let payloadCopy: Buffer | undefined;
     let copyStart = 0;
     for (let offset = 0; offset < length && !this.isMalformed; ) {
-      let lineFeedOffset = offset;
-      while (lineFeedOffset < length && bytes[lineFeedOffset] !== lineFeed) lineFeedOffset++;
-      if (lineFeedOffset === length) {
+      const lineFeedOffset = scanLine(bytes, offset, length);
+      if (lineFeedOffset < 0) {
         if (length - offset > maxLineBytes) this.fail();
         else this.partialLine = unpooledCopy(bytes, offset, length);
         return;
@@ -193,13 +199,13 @@ export class NatsReader {
     }
   }
 
-  /** Returns true if the line begins a message, which `head` then describes. */
+  /** Follows `scanLine`. Returns true if the line begins a message, which `head` then describes. */
   private parseLine(bytes: Buffer, start: number, lineFeedOffset: number): boolean {
     // No other operation of a server begins with the first letter of MSG or HMSG.
     const firstLetter = (bytes[start] as number) | lowerCaseBit;
     if (this.isLeaf) {
       const secondLetter = (bytes[start + 1] as number) | lowerCaseBit;
-      if (firstLetter === letterL && secondLetter === letterS) return this.parseInterest(bytes, start, lineFeedOffset);
+      if (firstLetter === letterL && secondLetter === letterS) return this.parseInterest(bytes, start);
       const isWithoutHeaders = firstLetter === letterL && secondLetter === letterM;
       if (isWithoutHeaders || firstLetter === letterH)
         return this.parseLeafLine(bytes.toString('utf8', start, lineFeedOffset), !isWithoutHeaders);
@@ -211,7 +217,6 @@ export class NatsReader {
       return false;
     }
     const { head } = this;
-    const fieldCount = splitFields(bytes, start, lineFeedOffset);
     const replyFields = fieldCount - (firstLetter === letterH ? 5 : 4);
     if (replyFields !== 0 && replyFields !== 1) return this.fail();
     head.subject = textField(bytes, 1);
@@ -223,10 +228,10 @@ export class NatsReader {
   }
 
   /** `LS+ subject` or `LS- subject`. A queue subscription has further fields. */
-  private parseInterest(bytes: Buffer, start: number, lineFeedOffset: number): false {
+  private parseInterest(bytes: Buffer, start: number): false {
     const sign = bytes[start + 2];
     if (sign !== plus && sign !== minus) return this.fail();
-    if (splitFields(bytes, start, lineFeedOffset) === 2)
+    if (fieldCount === 2)
       this.events.onInterest?.(bytes, fieldOffsets[2] as number, fieldOffsets[3] as number, sign === plus);
     return false;
   }

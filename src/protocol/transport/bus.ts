@@ -75,6 +75,7 @@ export type LaneTraffic = {
   readonly sentBytes: number;
   /** The bytes that have arrived, in both directions. It grows by whole messages. */
   readonly movedBytes: number;
+  readonly receivedMessages: number;
   /**
    * False while the message at `position` is part of a backlog, so that a copy would only queue behind it. True does not
    * prove delivery: the message may have been lost with its connection, or be among the next 64 KiB to arrive.
@@ -82,7 +83,7 @@ export type LaneTraffic = {
   hasLeft(position: number): boolean;
 };
 
-const noBacklogTraffic: LaneTraffic = { sentBytes: 0, movedBytes: 0, hasLeft: () => true };
+const noBacklogTraffic: LaneTraffic = { sentBytes: 0, movedBytes: 0, receivedMessages: 0, hasLeft: () => true };
 
 /** The result stays current for the life of the bus. */
 export const trafficOf = (bus: Bus, lane: Lane): LaneTraffic => bus.traffic?.(lane) ?? noBacklogTraffic;

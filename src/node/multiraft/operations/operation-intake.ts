@@ -8,7 +8,7 @@
  * 3. As an exception to the order, a lease renewal outside such a chain never waits, because its lease could expire.
  */
 import { type Clock, compactTimestampOf, msBetween, sustainableLoad } from '../../../base/index.js';
-import type { ReplyTo } from '../../../protocol/transport/index.js';
+import { type Bus, type ReplyTo, trafficOf } from '../../../protocol/transport/index.js';
 import { type Operation, type OperationBatch, OperationKind } from '../../../protocol/wire/index.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
@@ -20,8 +20,13 @@ const initialTurnOperations = 128;
 const maxTurnOperations = 4096;
 /** Much of the work for an operation falls into later turns, so a short turn proves little. */
 const maxGrowthFactor = 1.25;
-/** One long turn proves little either: a garbage collection or a flood of requests may have caused it. */
+/** One long turn proves little either: a garbage collection may have caused it. */
 const minShrinkFactor = 0.5;
+/**
+ * A message that is only read, and queued or refused, counts as this much of an operation. A flood of requests would
+ * otherwise pass for slow operations, and starve those that have been admitted.
+ */
+const messageWeight = 0.25;
 /** An operation is refused after this wait. A client that still wants it sends it again, and the others cost no more work. */
 const maxWaitMs = 1500;
 /** Beyond this size operations do not wait, so that the node's limits on memory apply to them. */
@@ -35,6 +40,7 @@ type ReceivedBatch = Pick<PendingNodeOperation, 'receivedAt'> & {
 };
 
 export type OperationIntakeDeps = {
+  readonly bus: Bus;
   readonly clock: Clock;
   readonly groups: Pick<RaftGroups, 'turnCount' | 'isShuttingDown' | 'hasNodeEnded'>;
   readonly options: Pick<HostOptions, 'limits'>;
@@ -62,6 +68,7 @@ export class OperationIntake {
   private takenInTurn = 0;
   /** Undefined unless `resume` is scheduled. */
   private pausedAtMs: number | undefined;
+  private messagesAtPause = 0;
 
   constructor(
     private readonly deps: OperationIntakeDeps,
@@ -117,6 +124,10 @@ export class OperationIntake {
     while (this.waitingCount > 0) this.take(Number.POSITIVE_INFINITY, false);
   }
 
+  private get receivedMessages(): number {
+    return trafficOf(this.deps.bus, 'client').receivedMessages;
+  }
+
   private beginTurn(): void {
     this.turn = this.deps.groups.turnCount;
     this.takenInTurn = 0;
@@ -126,6 +137,7 @@ export class OperationIntake {
     const { clock } = this.deps;
     const limit = this.turnLimit;
     this.pausedAtMs = nowMs;
+    this.messagesAtPause = this.receivedMessages;
     const now = compactTimestampOf(nowMs);
     while (this.waitingCount > 0 && this.takenInTurn < limit) {
       const isShed = msBetween((this.waitingBatches[0] as ReceivedBatch).receivedAt, now) > maxWaitMs;
@@ -141,9 +153,10 @@ export class OperationIntake {
     const nowMs = clock.nowMs();
     const turnMs = nowMs - (this.pausedAtMs as number);
     const { turnLimit } = this;
+    const load = turnLimit + messageWeight * (this.receivedMessages - this.messagesAtPause);
     const minLimit = Math.max(minTurnOperations, Math.round(minShrinkFactor * turnLimit));
     const maxLimit = Math.min(maxTurnOperations, Math.round(maxGrowthFactor * turnLimit));
-    this.turnLimit = Math.max(minLimit, Math.min(maxLimit, sustainableLoad(turnLimit, turnMs, targetTurnMs)));
+    this.turnLimit = Math.max(minLimit, Math.min(maxLimit, sustainableLoad(load, turnMs, targetTurnMs)));
     this.beginTurn();
     this.fillTurn(nowMs);
   };

@@ -13,6 +13,7 @@ const overheadBytes = 128;
 
 export class TrafficMeter implements LaneTraffic {
   sentBytes = 0;
+  receivedMessages = 0;
   private sentBytesAtLastPing = 0;
   private confirmedBytes = 0;
   private receivedBytes = 0;
@@ -34,6 +35,7 @@ export class TrafficMeter implements LaneTraffic {
   }
 
   onReceived(payloadBytes: number): void {
+    this.receivedMessages++;
     this.receivedBytes += payloadBytes + overheadBytes;
   }
 

@@ -20,7 +20,8 @@ function startIntake() {
   const shed: number[] = [];
   const groups = { turnCount: 0, isShuttingDown: false, hasNodeEnded: false };
   const clock = { nowMs: () => nowMs, defer: (action: () => void) => deferred.push(action) };
-  const deps = { clock, groups, options: { limits: { maxInflightOperations: 1000 } } };
+  const traffic = { receivedMessages: 0 };
+  const deps = { bus: { traffic: () => traffic }, clock, groups, options: { limits: { maxInflightOperations: 1000 } } };
   const intake = new OperationIntake(deps as unknown as OperationIntakeDeps, (_, operations, isShed) => {
     for (const { requestId } of operations) (isShed ? shed : started).push(requestId);
   });
@@ -43,7 +44,7 @@ function startIntake() {
     deferred.shift()?.();
     return started.length - before;
   };
-  return { intake, groups, started, shed, send, endTurn };
+  return { intake, traffic, groups, started, shed, send, endTurn };
 }
 
 test('short turns grow, long turns shrink, and a stopping node takes the rest', (t) => {
@@ -56,6 +57,17 @@ test('short turns grow, long turns shrink, and a stopping node takes the rest', 
   send(1);
   t.deepEqual(started, range(0, 602));
   t.is(endTurn(1), 0);
+});
+
+test('turns that a flood of requests lengthens do not starve the operations', (t) => {
+  const { traffic, send, endTurn } = startIntake();
+  let startedCount = 0;
+  for (let turn = 0; turn < 20; turn++) {
+    send(500);
+    traffic.receivedMessages += 2048;
+    startedCount = endTurn(100);
+  }
+  t.true(startedCount > 400, `${startedCount}`);
 });
 
 test('chained operations start together, and large ones do not wait', (t) => {

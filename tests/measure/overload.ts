@@ -3,6 +3,7 @@
  * Method: three nodes with a small CPU quota each, so that one process can outrun them. A closed loop gives the capacity.
  * An open loop then offers multiples of it, each followed by half of it, while another client holds a lock.
  */
+import { randomUUID } from 'node:crypto';
 import { highest } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { connect } from '../../src/client/sdk/index.js';
@@ -29,7 +30,11 @@ const optionSpecs = {
   factors: { defaults: [2, 5], min: 1, description: 'the multiples of the capacity that are offered' },
   steps: { default: 6, min: 1, description: 'the length of each overload, in steps of 5 s' },
   quota: { default: 0.15, min: 0.1, allowsFraction: true, description: "each node's share of a core" },
-  'warm-up': { default: 8, min: 1, description: 'seconds of load without the quota, and then to measure the capacity' },
+  'warm-up': {
+    default: 10,
+    min: 1,
+    description: 'seconds of load without the quota, and then to measure the capacity',
+  },
 };
 type Options = OptionValues<typeof optionSpecs>;
 
@@ -79,6 +84,9 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
   await measuredCluster.waitUntilSettled(admin);
   const load = await connectLoad(root, cluster.nats.url, options.door, options.kind);
   const store = await connect(cluster.nats.url);
+  // The first use of a feature makes V8 compile much of a node's code again, which takes seconds under the quota.
+  const takeLock = () => store.bucket(bucket).lock(`lock-${randomUUID()}`, { ttl: '5s' });
+  let lock = await takeLock();
   await load.runClosedLoop(options['warm-up']);
   const liftLimits = nodeIds.map((id) => limitCpu(measuredCluster.pidOf(id), options.quota));
   const lift = (): void => {
@@ -87,10 +95,11 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
   measuredCluster.abortSignal.addEventListener('abort', lift);
   await load.runClosedLoop(options['warm-up'] / 4);
   const capacity = await load.runClosedLoop(options['warm-up']);
+  if (capacity === 0) throw new Error(`nothing was served: ${formatErrors(load.takeFailures())}`);
   const rows = [];
   for (const factor of options.factors) {
     log(`offering ${factor} times ${Math.round(capacity)} requests a second`);
-    const lock = await store.bucket(bucket).lock(`lock-${rows.length}`, { ttl: '5s' });
+    if (!lock.isHeld) lock = await takeLock();
     rows.push({ ...(await runOverload(context, admin, load, capacity, factor)), isLockHeld: lock.isHeld });
   }
   lift();

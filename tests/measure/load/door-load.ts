@@ -2,8 +2,6 @@
  * An open loop of writes at each door of each nats-server, and a JetStream watcher at each server. The clients stay at
  * their servers. Only the TypeScript clients retry, as they do for any program.
  */
-import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { Kvm, KvWatchInclude } from '@nats-io/kv';
 import { connect, type NatsConnection } from '@nats-io/transport-node';
 import { messageOf } from '../../../src/base/index.js';
@@ -11,6 +9,7 @@ import type * as Api from '../../../src/client/api/index.js';
 import type * as Direct from '../../../src/client/direct/index.js';
 import type * as Transport from '../../../src/protocol/transport/index.js';
 import { BrokerRequester } from '../../harness/benchmarks/jetstream/broker-requester.js';
+import { importFrom } from '../cluster/builds.js';
 import { bucket } from '../runner/program.js';
 import type { TimedWrite } from './pauses.js';
 import { errorIn, failureOf, orderedBucket, type RequestKind } from './request-probe.js';
@@ -54,11 +53,9 @@ class Watcher {
 
 /** The TypeScript clients are those of the build in `root`. A write resolves with its error code, if it has one. */
 async function connectDoors(root: string, url: string) {
-  const load = <Module>(folder: string): Promise<Module> =>
-    import(pathToFileURL(join(root, 'dist', 'src', folder, 'index.js')).href);
-  const { connectNats } = await load<typeof Transport>('protocol/transport');
-  const { connectRequests } = await load<typeof Api>('client/api');
-  const { connectClient } = await load<typeof Direct>('client/direct');
+  const { connectNats } = await importFrom<typeof Transport>(root, 'protocol/transport');
+  const { connectRequests } = await importFrom<typeof Api>(root, 'client/api');
+  const { connectClient } = await importFrom<typeof Direct>(root, 'client/direct');
   const newBus = () => connectNats({ servers: [url], name: 'load' }, ['client']);
   const requester = new BrokerRequester(await newBus(), writeTimeoutMs);
   const applicationBus = await newBus();

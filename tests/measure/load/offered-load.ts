@@ -1,12 +1,11 @@
 /** Requests of one kind at one door, in a closed loop or at a fixed rate. Only the TypeScript clients retry. */
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pathToFileURL } from 'node:url';
 import { emptyBytes } from '../../../src/base/index.js';
 import type * as Api from '../../../src/client/api/index.js';
 import type * as Direct from '../../../src/client/direct/index.js';
 import type * as Transport from '../../../src/protocol/transport/index.js';
 import { BrokerRequester } from '../../harness/benchmarks/jetstream/broker-requester.js';
+import { importFrom } from '../cluster/builds.js';
 import { MeasureUsageError } from '../runner/options.js';
 import { bucket } from '../runner/program.js';
 import { writeTimeoutMs as timeoutMs } from './door-load.js';
@@ -37,7 +36,7 @@ function sendRequests(requester: BrokerRequester, door: string, kind: string): S
     if (kind !== 'transaction')
       return send(`kv.put.${kind === 'put' ? bucket : leaderlessBucket}.${randomKey()}`, value);
     const puts = [randomKey(), randomKey()].map((key) => ({ op: 'put', key, value: 'v' }));
-    return send(`kv.txn.${bucket}`, Buffer.from(JSON.stringify({ do: puts })));
+    return send(`kv.txn.${bucket}`, Buffer.from(JSON.stringify({ then: puts })));
   };
   return () =>
     request().then((response) => {
@@ -48,9 +47,7 @@ function sendRequests(requester: BrokerRequester, door: string, kind: string): S
 
 /** The TypeScript clients are those of the build in `root`. */
 export async function connectLoad(root: string, url: string, door: string, kind: string): Promise<OfferedLoad> {
-  const load = <Module>(folder: string): Promise<Module> =>
-    import(pathToFileURL(join(root, 'dist', 'src', folder, 'index.js')).href);
-  const { connectNats } = await load<typeof Transport>('protocol/transport');
+  const { connectNats } = await importFrom<typeof Transport>(root, 'protocol/transport');
   const bus = await connectNats({ servers: [url], name: 'load' }, ['client']);
   if (door === 'plain' || door === 'jetstream') {
     const requester = new BrokerRequester(bus, timeoutMs);
@@ -58,12 +55,16 @@ export async function connectLoad(root: string, url: string, door: string, kind:
   }
   const client =
     door === 'direct'
-      ? await (await load<typeof Direct>('client/direct')).connectClient(bus, {
+      ? await (await importFrom<typeof Direct>(root, 'client/direct')).connectClient(bus, {
           cluster: 'test',
           timeoutMs,
           ownsBus: true,
         })
-      : (await load<typeof Api>('client/api')).connectRequests(bus, { prefix: 'kv', timeoutMs, ownsBus: true });
+      : (await importFrom<typeof Api>(root, 'client/api')).connectRequests(bus, {
+          prefix: 'kv',
+          timeoutMs,
+          ownsBus: true,
+        });
   const call = (): Promise<unknown> => {
     if (kind === 'get') return client.get(bucket, randomKey());
     if (kind !== 'transaction') return client.put(kind === 'put' ? bucket : leaderlessBucket, randomKey(), value);

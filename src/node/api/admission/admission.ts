@@ -93,6 +93,8 @@ const maxRequestsPerTurn = 512;
  * requests age unseen in the socket, and delay the responses and probes of other nodes.
  */
 const maxRequestsPerFloodedTurn = 64;
+/** A refusal costs a fraction of a start, and is of no use once the caller has given up. */
+const refusalsPerStart = 4;
 const flowOverheadBytes = 160;
 /** The weight of the stalled requests is limited to about this multiple of the largest window. */
 const maxStalledWindowMultiple = 8;
@@ -355,7 +357,7 @@ export class AdmissionController {
     this.arrivalsSinceStarts = 0;
     let startedCount = 0;
     while (startedCount < maxCount && this.startNext(nowMs)) startedCount++;
-    for (const request of this.shedRequests.splice(0, maxCount)) {
+    for (const request of this.shedRequests.splice(0, refusalsPerStart * maxCount)) {
       this.releaseMemory(request);
       const error = request.isExpired(nowMs) ? queueTimeoutError : this.errors.overloaded;
       this.refuse(request.handler, request.toMessage(false), error, nowMs - request.arrivedMs);

@@ -121,6 +121,11 @@ t.test('it leaves out a server that is down, prints JSON, and keeps its bucket o
     return run.stdout.length > 0 && run.stderr.match(/is left out/g)?.length === 1 && run;
   });
   await output('fault', 'heal');
+  // A restarted server accepts clients before it has joined the others.
+  await until('all servers reach each other', async () => {
+    const { stdout } = await cluster.kvctl('fault', 'probe', '-o', 'json');
+    return JSON.parse(stdout.toString()).every(({ reached }: { reached: boolean }) => reached);
+  });
   const { verdict, bucket, bucketRemoved, clients } = JSON.parse(stdout.toString());
   // On a slow machine, one second may be too short for a write of every workload.
   t.equal(verdict, code === 0 ? 'passed' : 'inconclusive');

@@ -33,12 +33,22 @@ const optionSpecs = {
   'warm-up': {
     default: 10,
     min: 1,
-    description: 'seconds of load without the quota, and then to measure the capacity',
+    description: 'seconds of load without the quota, and of the measurement of capacity',
   },
 };
 type Options = OptionValues<typeof optionSpecs>;
 
 const stepSeconds = 5;
+
+/** The rate rises while V8 compiles within the quota. The capacity is the mean of two periods after that. */
+async function measureCapacity(load: OfferedLoad, periodSeconds: number): Promise<number> {
+  await load.runClosedLoop(periodSeconds);
+  for (let previous = await load.runClosedLoop(periodSeconds); ; ) {
+    const rate = await load.runClosedLoop(periodSeconds);
+    if (rate <= 1.1 * previous) return (previous + rate) / 2;
+    previous = rate;
+  }
+}
 
 async function runOverload(
   { measuredCluster, options }: MeasurementContext<Options>,
@@ -93,8 +103,7 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
     for (const liftLimit of liftLimits.splice(0)) liftLimit();
   };
   measuredCluster.abortSignal.addEventListener('abort', lift);
-  await load.runClosedLoop(options['warm-up'] / 4);
-  const capacity = await load.runClosedLoop(options['warm-up']);
+  const capacity = await measureCapacity(load, options['warm-up'] / 2);
   if (capacity === 0) throw new Error(`nothing was served: ${formatErrors(load.takeFailures())}`);
   const rows = [];
   for (const factor of options.factors) {

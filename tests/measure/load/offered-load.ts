@@ -36,7 +36,7 @@ function sendRequests(requester: BrokerRequester, door: string, kind: string): S
     if (kind !== 'transaction')
       return send(`kv.put.${kind === 'put' ? bucket : leaderlessBucket}.${randomKey()}`, value);
     const puts = [randomKey(), randomKey()].map((key) => ({ op: 'put', key, value: 'v' }));
-    return send(`kv.txn.${bucket}`, Buffer.from(JSON.stringify({ then: puts })));
+    return send(`kv.txn.${bucket}`, Buffer.from(`{"then":${JSON.stringify(puts)}}`));
   };
   return () =>
     request().then((response) => {

@@ -48,7 +48,11 @@ export class RequestsClient extends CoreClient implements KeyClient {
     this.transport = new ApiTransport(deps);
     const maxBulkInFlight =
       maxPublicBatchOperations * Math.min(maxBulkBatches, Math.ceil(maxInFlight / inFlightSlotsPerBatch));
-    this.calls = createOrderedScheduler(this.transport, clock, random, { maxInFlight, maxBulkInFlight });
+    this.calls = createOrderedScheduler(this.transport, clock, random, {
+      maxInFlight,
+      maxBulkInFlight,
+      onOverload: () => this.transport.exchange.reportOverload(),
+    });
     this.snapshots = new OpenSnapshots(clock);
   }
 

@@ -7,7 +7,7 @@ import { checkTimeout } from './call-deadline.js';
 import { BulkBacklog, BulkBacklogs, maxSubmittedInBulk } from './calls/bulk-backlog.js';
 import { type Call, writesAnyKey } from './calls/call.js';
 import { transactionIdempotencyKey } from './calls/repeated-writes.js';
-import { CallScheduler } from './calls/scheduler.js';
+import { CallScheduler, type SchedulerDeps } from './calls/scheduler.js';
 import { KeyCall, type OutcomeCallback, unorderedOption } from './key-call.js';
 import { batchMethods } from './key-methods.js';
 import { type ManyKeys, ManyMethods } from './many-methods.js';
@@ -39,7 +39,7 @@ export type Abortable = { readonly [abortSignal]?: AbortSignal | undefined };
 export type CallSink = Pick<CallScheduler, 'submit' | 'close' | 'failWaitingCalls'> &
   Partial<Pick<CallScheduler, 'repeatedWrites'>>;
 
-export type CallLimits = { readonly maxInFlight: number; readonly maxBulkInFlight: number; readonly writer?: number };
+export type CallLimits = Pick<SchedulerDeps, 'maxInFlight' | 'maxBulkInFlight' | 'writer' | 'onOverload'>;
 
 /** For a program's client, whose calls on one key keep their order. */
 export const createOrderedScheduler = (

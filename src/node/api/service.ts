@@ -35,6 +35,7 @@ import {
   keyBatchHeader,
   nodeHeader,
   type OperationResult,
+  overloadedHeader,
   type PassOffer,
   parseTraceParent,
   passGraceMs,
@@ -368,6 +369,7 @@ class KvService implements Service {
     if (route.endpoint.isNodeAddressed && message.headers?.[nodeHeader] !== undefined) return;
     if (!this.mayExecute(route, message)) return;
     this.inFlight++;
+    if (message.headers?.[overloadedHeader] === 'true') this.responder.queueBudget.lastOverloadMs = this.clock.nowMs();
     // Admission comes before parsing, so that a refusal costs less than the work.
     this.admissionOf(route, message).submit(route, message);
   }

@@ -3,7 +3,8 @@
 /** Values that can fall, which are exported as gauges. A name that ends in `Ms` is exported in seconds. */
 export const gaugeHelp: Readonly<Record<string, string>> = {
   apiInflightRequests: 'Requests of the NATS API in progress, without scans and watches; a batch counts by operations',
-  apiOverloaded: '1 if the node has lately refused requests because they arrive faster than it completes them',
+  apiOverloaded:
+    '1 if the node or a client has lately refused requests that arrive faster than the node completes them',
   apiQueuedBytes: 'Memory held by the requests that wait for admission',
   apiQueuedRequests: 'Requests of the NATS and JetStream APIs that wait for admission',
   apiScansWaiting: 'Scans, finds and counts of the NATS API that wait for admission',

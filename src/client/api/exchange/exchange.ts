@@ -8,7 +8,7 @@
  */
 import { isRingraftError, QueueDelayEstimator, RingraftError } from '../../../base/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
-import { callOrderHeader, formatCallOrder, isSessionRefusal } from '../../../protocol/wire/index.js';
+import { callOrderHeader, formatCallOrder, isSessionRefusal, overloadedHeader } from '../../../protocol/wire/index.js';
 import {
   abortedError,
   addAbortListener,
@@ -50,6 +50,7 @@ export class Exchange {
   private readonly rangeReadWindow: WeightedWindow;
   private readonly queueDelay = new QueueDelayEstimator();
   private readonly heldWriteWaiters: (() => void)[] = [];
+  private mustReportOverload = false;
 
   constructor(private readonly deps: ExchangeDeps) {
     const { bus, clock, prefix, binding, maxInFlight } = deps;
@@ -190,6 +191,18 @@ export class Exchange {
     }
   }
 
+  /** The nodes do not see the calls that the client refuses, so the next request tells its node. */
+  reportOverload(): void {
+    this.mustReportOverload = true;
+  }
+
+  private withOverloadHeader(message: OutgoingMessage): OutgoingMessage {
+    // A large message may have no room for another header.
+    if (!this.mustReportOverload || message.payload.length > this.deps.bus.maxPayloadBytes / 2) return message;
+    this.mustReportOverload = false;
+    return { ...message, headers: { ...message.headers, [overloadedHeader]: 'true' } };
+  }
+
   /** Sends one message as the next attempt of all the requests, or makes them wait. Throws if the bus refuses it. */
   publish(
     message: OutgoingMessage,
@@ -207,7 +220,7 @@ export class Exchange {
       return;
     }
     const attempt = new RequestAttempt(subject, requests, handler, timeoutFactor, nowMs);
-    attempts.publish(attempt, withOrderAndTraceHeaders(message, requests));
+    attempts.publish(attempt, this.withOverloadHeader(withOrderAndTraceHeaders(message, requests)));
     const timeoutsPerStep = attempts.reachability.isPassUnavailable ? attemptsPerBackoffStep : 1;
     const wallMs = attempt.hasSession ? this.deps.clock.wallMs() : 0;
     for (const pending of requests) pending.markSent(attempt, wallMs, timeoutsPerStep);

@@ -42,6 +42,8 @@ export type SchedulerDeps = AdmissionDeps & {
   readonly gathersCalls?: boolean;
   /** Absent for a client without transactions. */
   readonly mixedBatches?: MixedBatchSupport;
+  /** Called when calls have been refused for overload. */
+  readonly onOverload?: () => void;
   /** Must not throw, and must settle each call by its deadline. */
   readonly dispatch: (turn: CallTurn) => void;
 };
@@ -269,6 +271,7 @@ export class CallScheduler implements CallOwner {
     const reason = 'the call was not sent: this client makes calls faster than the cluster completes them';
     const error = new RingraftError('BUSY', reason);
     this.failAll(calls, () => error);
+    this.deps.onOverload?.();
   }
 
   private timeoutError({ timeoutMs, state }: Call): RingraftError {

@@ -53,7 +53,7 @@ export class QueueBudget {
   requests = 0;
   bytes = 0;
   timeouts = 0;
-  /** When a queue last refused a request for overload. */
+  /** When a queue, or a client of this node, last refused a request for overload. */
   lastOverloadMs = Number.NEGATIVE_INFINITY;
   /** When the node began to stop. */
   stoppingSinceMs = Number.POSITIVE_INFINITY;

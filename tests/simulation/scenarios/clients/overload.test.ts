@@ -6,8 +6,11 @@
 import test from '#ava';
 import { logLines } from '../../../support/wordings.js';
 import { findsMutant } from '../../mutants/finds-mutant.js';
-import { clusterScenario } from '../cluster-scenario.js';
+import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { keepsThroughput, oneNode, options, sharesServed, startSlowCluster } from './overload-scenarios.js';
+
+const isOverloadReported = ({ cluster }: ClusterScenario) =>
+  cluster.founders[0]?.host?.counterSources.some(({ counters }) => counters.apiOverloaded);
 
 for (const door of ['plain', 'plain with timeout', 'jetstream', 'application', 'direct'] as const) {
   for (const bucket of door === 'jetstream' ? ['default'] : ['default', 'leaderless'])
@@ -27,14 +30,24 @@ test(
   'at five times the capacity, something is served in every 5 s, and the node reports the overload',
   clusterScenario(oneNode, async (t, s) => {
     const cluster = await startSlowCluster(s, 'plain', 'default');
-    const isReported = () => s.cluster.founders[0]?.host?.counterSources.some(({ counters }) => counters.apiOverloaded);
     const capacity = await cluster.measureCapacity();
-    t.false(isReported());
+    t.false(isOverloadReported(s));
     const shares = await sharesServed(cluster, capacity, 5, 3);
     t.true(Math.min(...shares) > 0.02 && (shares[2] as number) > 0.2, `${shares}`);
-    t.true(isReported());
+    t.true(isOverloadReported(s));
     await cluster.offer(capacity / 10, 15);
-    t.false(isReported());
+    t.false(isOverloadReported(s));
+  }),
+);
+
+test(
+  'a node reports the overload that an application refuses in its own process',
+  clusterScenario(oneNode, async (t, s) => {
+    const cluster = await startSlowCluster(s, 'application', 'default');
+    const capacity = await cluster.measureCapacity();
+    t.false(isOverloadReported(s));
+    await cluster.offer(2 * capacity, 8);
+    t.true(isOverloadReported(s));
   }),
 );
 

@@ -10,6 +10,9 @@ import { VirtualClock } from '../../../../support/virtual-clock.js';
 
 const stepMs = 50;
 
+/** A call whose outcome is counted under its name. */
+type SpecialCall = { readonly name: string; readonly timeoutMs?: number };
+
 function startClient({ maxInFlight = 64, timeoutMs = 5000 } = {}) {
   const clock = new VirtualClock();
   const outcomes: Record<string, number> = {};
@@ -18,14 +21,23 @@ function startClient({ maxInFlight = 64, timeoutMs = 5000 } = {}) {
   };
   class ModelCall extends Call {
     readonly bytes = 1;
-    constructor(readonly access: Call['access']) {
-      super(timeoutMs);
+    constructor(
+      readonly access: Call['access'],
+      private readonly special?: SpecialCall,
+    ) {
+      super(special?.timeoutMs ?? timeoutMs);
+    }
+    override get isUrgent(): boolean {
+      return this.special?.name === 'urgent';
+    }
+    private count(outcome: string): void {
+      count(this.special === undefined ? outcome : `${this.special.name}: ${outcome}`);
     }
     protected reject(error: Error): void {
-      count(error instanceof RingraftError ? `${error.code} ${error.happened}` : error.message);
+      this.count(error instanceof RingraftError ? `${error.code} ${error.happened}` : error.message);
     }
     complete(): void {
-      count(clock.nowMs() <= this.deadlineMs ? 'ok' : 'late');
+      this.count(clock.nowMs() <= this.deadlineMs ? 'ok' : 'late');
       this.settle(undefined);
     }
   }
@@ -52,7 +64,8 @@ function startClient({ maxInFlight = 64, timeoutMs = 5000 } = {}) {
       for (const call of inFlight.splice(0, (completedPerSecond * stepMs) / 1000)) call.complete();
     }
   };
-  return { outcomes, send, run };
+  const sendSpecial = (special: SpecialCall): void => scheduler.submit(new ModelCall([], special));
+  return { outcomes, send, sendSpecial, run };
 }
 
 test('beyond the capacity, the excess fails with BUSY and no call times out', async (t) => {
@@ -63,6 +76,16 @@ test('beyond the capacity, the excess fails with BUSY and no call times out', as
     t.deepEqual(Object.keys(outcomes).sort(), ['BUSY no', 'ok']);
     t.true((outcomes.ok as number) >= 30_000);
   }
+});
+
+test('overload refuses neither an urgent call nor one with a much longer timeout', async (t) => {
+  const { outcomes, sendSpecial, run } = startClient();
+  await run(10, 2000);
+  await run(0.2, 2000, 0);
+  for (const special of [{ name: 'usual' }, { name: 'urgent' }, { name: 'patient', timeoutMs: 60_000 }])
+    sendSpecial(special);
+  await run(5, 2000);
+  t.like(outcomes, { 'usual: BUSY no': 1, 'urgent: ok': 1, 'patient: ok': 1 });
 });
 
 test('calls that have waited behind their keys during an election are served', async (t) => {

@@ -43,6 +43,7 @@ export type ExchangeDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
 
 /** When a node is gone, a write on another node may be waiting for an election. It gets this long before it is given up. */
 const maxFailoverWaitMs = 2000;
+const maxOverloadReportDelayMs = 1000;
 
 export class Exchange {
   private readonly attempts: AttemptTracker;
@@ -50,7 +51,7 @@ export class Exchange {
   private readonly rangeReadWindow: WeightedWindow;
   private readonly queueDelay = new QueueDelayEstimator();
   private readonly heldWriteWaiters: (() => void)[] = [];
-  private mustReportOverload = false;
+  private reportsOverloadUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: ExchangeDeps) {
     const { bus, clock, prefix, binding, maxInFlight } = deps;
@@ -193,13 +194,14 @@ export class Exchange {
 
   /** The nodes do not see the calls that the client refuses, so the next request tells its node. */
   reportOverload(): void {
-    this.mustReportOverload = true;
+    this.reportsOverloadUntilMs = this.deps.clock.nowMs() + maxOverloadReportDelayMs;
   }
 
-  private withOverloadHeader(message: OutgoingMessage): OutgoingMessage {
+  private withOverloadHeader(message: OutgoingMessage, nowMs: number): OutgoingMessage {
     // A large message may have no room for another header.
-    if (!this.mustReportOverload || message.payload.length > this.deps.bus.maxPayloadBytes / 2) return message;
-    this.mustReportOverload = false;
+    if (nowMs > this.reportsOverloadUntilMs || message.payload.length > this.deps.bus.maxPayloadBytes / 2)
+      return message;
+    this.reportsOverloadUntilMs = Number.NEGATIVE_INFINITY;
     return { ...message, headers: { ...message.headers, [overloadedHeader]: 'true' } };
   }
 
@@ -220,7 +222,7 @@ export class Exchange {
       return;
     }
     const attempt = new RequestAttempt(subject, requests, handler, timeoutFactor, nowMs);
-    attempts.publish(attempt, this.withOverloadHeader(withOrderAndTraceHeaders(message, requests)));
+    attempts.publish(attempt, this.withOverloadHeader(withOrderAndTraceHeaders(message, requests), nowMs));
     const timeoutsPerStep = attempts.reachability.isPassUnavailable ? attemptsPerBackoffStep : 1;
     const wallMs = attempt.hasSession ? this.deps.clock.wallMs() : 0;
     for (const pending of requests) pending.markSent(attempt, wallMs, timeoutsPerStep);

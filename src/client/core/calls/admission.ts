@@ -168,6 +168,12 @@ export class CallAdmission {
     return this.pools.reduce((sum, pool) => sum + pool.inFlight, 0);
   }
 
+  /** Whether the program has allowed so few calls in flight that they wait here even for an idle cluster. */
+  get isHeldBackBySmallLimit(): boolean {
+    const { limit, window } = this.smallLane.pool;
+    return limit < burstWindow && window.size === limit;
+  }
+
   get hasWaitingTurns(): boolean {
     return (
       this.urgentLane.pool.readyLanes.length +

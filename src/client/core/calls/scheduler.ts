@@ -42,7 +42,7 @@ export type SchedulerDeps = AdmissionDeps & {
   readonly gathersCalls?: boolean;
   /** Absent for a client without transactions. */
   readonly mixedBatches?: MixedBatchSupport;
-  /** Called when calls have been refused for overload. */
+  /** Called when calls have been refused because the cluster is too slow for them. */
   readonly onOverload?: () => void;
   /** Must not throw, and must settle each call by its deadline. */
   readonly dispatch: (turn: CallTurn) => void;
@@ -271,7 +271,7 @@ export class CallScheduler implements CallOwner {
     const reason = 'the call was not sent: this client makes calls faster than the cluster completes them';
     const error = new RingraftError('BUSY', reason);
     this.failAll(calls, () => error);
-    this.deps.onOverload?.();
+    if (!this.admission.isHeldBackBySmallLimit) this.deps.onOverload?.();
   }
 
   private timeoutError({ timeoutMs, state }: Call): RingraftError {

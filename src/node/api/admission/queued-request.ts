@@ -25,11 +25,14 @@ export function queuedBytesOf({ subject, replyTo = '', payload, headers }: BusMe
   return bytes;
 }
 
-/** Whether a message is just its subjects and a small payload, as most are. */
+/** The required fields of `BusMessage`. */
+const bareFieldCount = 5;
+
+/** Whether a message is just its subjects and its payload, as most are. */
 function isBare(message: BusMessage): boolean {
   let fieldCount = 0;
   for (const _ in message) fieldCount++;
-  return fieldCount === 5 && message.headers === undefined && !message.noResponders;
+  return fieldCount === bareFieldCount && message.headers === undefined && !message.noResponders;
 }
 
 /** The garbage collector visits every object of every waiting request, so a request consists of as few as possible. */

@@ -23,8 +23,8 @@ const maxGrowthFactor = 1.25;
 /** One long turn proves little either: a garbage collection may have caused it. */
 const minShrinkFactor = 0.5;
 /**
- * A message that is only read, and queued or refused, counts as this much of an operation. A flood of requests would
- * otherwise pass for slow operations, and starve those that have been admitted.
+ * Reading a client's message counts as this much of an operation. A flood of requests would otherwise pass for slow
+ * operations, and starve those that have been admitted.
  */
 const messageWeight = 0.25;
 /** An operation is refused after this wait. A client that still wants it sends it again, and the others cost no more work. */

@@ -88,7 +88,10 @@ export const maxPublicBatchOperations = 1000;
  */
 export const streamedHeader = 'Ringraft-Streamed';
 
-/** On any request: its client has just refused calls for overload, which the node then reports. Nodes before release 0.6 ignore it. */
+/**
+ * On a request other than a raw batch: its client has just refused calls for overload, which the node then reports. Nodes
+ * before release 0.6 ignore it.
+ */
 export const overloadedHeader = 'Ringraft-Overloaded';
 
 /** `true` on a count: the response has `bytesHeader`. Nodes up to release 0.3 ignore it. */

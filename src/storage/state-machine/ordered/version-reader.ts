@@ -342,7 +342,7 @@ export class VersionReader {
 }
 
 /**
- * The pairs of the revision index that need a lookup to be trusted. A version from a verified record proves its own entry,
+ * The pairs of the revision index that need a lookup to be trusted. A version that its record holds proves its own entry,
  * and between consecutive revisions no entry can be hidden.
  */
 function unconfirmedPairs(pairs: readonly EnginePair[], { versions, upTo }: FoundVersions): readonly EnginePair[] {

@@ -95,9 +95,6 @@ export const shardRecordKinds = [
   SystemKind.KeyFences,
 ] as const;
 
-/** The records that are local to a replica. They are removed with the shard, but are not in snapshots. */
-export const replicaRecordKinds = [SystemKind.FieldIndexes] as const;
-
 /** The node's own records (`NodeMetadata`): one of each kind, under the system shard's id. */
 export const nodeRecordKinds = [
   SystemKind.Started,

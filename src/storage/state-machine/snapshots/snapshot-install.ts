@@ -12,15 +12,7 @@ import type { SnapshotMetadata } from '../../../raft/index.js';
 import type { Engine, EnginePair } from '../../engine/index.js';
 import { ClearedIndexEntryFinder } from '../indexes/cleared-entries.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
-import {
-  type Arc,
-  bucketOfDataKey,
-  isDataKey,
-  replicaRecordKinds,
-  SystemKind,
-  systemKey,
-  systemRange,
-} from '../records/keys.js';
+import { type Arc, bucketOfDataKey, isDataKey, SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { clearRange, rangesOfShard, readRange, writeBatch } from '../records/ranges.js';
 import type { SnapshotFiles } from './snapshot-files.js';
 import { SnapshotParser } from './snapshot-parser.js';
@@ -111,10 +103,11 @@ async function replaceState(deps: InstallDeps, path: string): Promise<void> {
 export async function clearShard(deps: Omit<InstallDeps, 'files'>): Promise<void> {
   const { engine, shardId, arc, bucketIds, indexes, pacer, onCleared } = deps;
   const clearedEntries = new ClearedIndexEntryFinder(engine, indexes, arc, pacer);
-  const replicaRanges = replicaRecordKinds.map((kind) => systemRange(shardId, kind));
+  // These two kinds of records are local to a replica, and so not in snapshots.
+  const indexRange = systemRange(shardId, SystemKind.FieldIndexes);
   // This record must outlast the position, or a crash would leave a shard that takes its lost sessions for absent.
   const incompleteRange = systemRange(shardId, SystemKind.SessionsIncomplete);
-  for (const range of [...replicaRanges, ...rangesOfShard(shardId, arc, bucketIds), incompleteRange]) {
+  for (const range of [indexRange, ...rangesOfShard(shardId, arc, bucketIds), incompleteRange]) {
     const isIndexed = isDataKey(range.gte) && indexes.forBucket(bucketOfDataKey(range.gte)).length > 0;
     const derivedKeysOf = isIndexed ? (pairs: readonly EnginePair[]) => clearedEntries.entryKeysOf(pairs) : undefined;
     await clearRange(engine, range, { pacer, onCleared, derivedKeysOf, hasNoConcurrentWrites: true });

@@ -41,6 +41,7 @@ function startClient({ maxInFlight = 64, timeoutMs = 5000 } = {}) {
       this.settle(undefined);
     }
   }
+  const reports = { count: 0 };
   const inFlight: ModelCall[] = [];
   const scheduler = new CallScheduler({
     clock,
@@ -51,6 +52,7 @@ function startClient({ maxInFlight = 64, timeoutMs = 5000 } = {}) {
     maxBulkInFlight: 1,
     flush: async () => {},
     isConnected: () => true,
+    onOverload: () => void reports.count++,
     dispatch: (call) => void inFlight.push(call as ModelCall),
   });
   const send = (calls: number, hasKeys = false): void => {
@@ -65,7 +67,7 @@ function startClient({ maxInFlight = 64, timeoutMs = 5000 } = {}) {
     }
   };
   const sendSpecial = (special: SpecialCall): void => scheduler.submit(new ModelCall([], special));
-  return { outcomes, send, sendSpecial, run };
+  return { outcomes, reports, send, sendSpecial, run };
 }
 
 test('beyond the capacity, the excess fails with BUSY and no call times out', async (t) => {
@@ -75,6 +77,17 @@ test('beyond the capacity, the excess fails with BUSY and no call times out', as
     await run(5, 0);
     t.deepEqual(Object.keys(outcomes).sort(), ['BUSY no', 'ok']);
     t.true((outcomes.ok as number) >= 30_000);
+  }
+});
+
+test('the cluster is blamed for refusals unless a small limit of the program causes them', async (t) => {
+  for (const [maxInFlight, isBlamed] of [
+    [8, false],
+    [8192, true],
+  ] as const) {
+    const { outcomes, reports, run } = startClient({ maxInFlight });
+    await run(20, 2000);
+    t.deepEqual([(outcomes['BUSY no'] as number) > 0, reports.count > 0], [true, isBlamed]);
   }
 });
 

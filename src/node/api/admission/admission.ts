@@ -88,6 +88,8 @@ const noReplyPatienceFactor = 10;
 const maxStoppingMs = 8000;
 /** Starting or refusing a whole queue at once would block the event loop. */
 const maxRequestsPerTurn = 512;
+/** So would fewer requests on a node that is short of CPU time. Most of their work follows in later turns. */
+const maxStartingMsPerTurn = 30;
 /**
  * The limit under overload, while requests arrive as fast as the node can read them. Reading then has priority, because
  * requests age unseen in the socket, and delay the responses and probes of other nodes.
@@ -356,13 +358,17 @@ export class AdmissionController {
     this.isStartDeferred = false;
     this.arrivalsSinceStarts = 0;
     let startedCount = 0;
-    while (startedCount < maxCount && this.startNext(nowMs)) startedCount++;
+    let isTurnFull = false;
+    while (!isTurnFull && this.startNext(nowMs)) {
+      const isLate = ++startedCount % sampleInterval === 0 && this.clock.nowMs() - nowMs > maxStartingMsPerTurn;
+      isTurnFull = isLate || startedCount === maxCount;
+    }
     for (const request of this.shedRequests.splice(0, refusalsPerStart * maxCount)) {
       this.releaseMemory(request);
       const error = request.isExpired(nowMs) ? queueTimeoutError : this.errors.overloaded;
       this.refuse(request.handler, request.toMessage(false), error, nowMs - request.arrivedMs);
     }
-    if (startedCount === maxCount || this.shedRequests.length > 0) this.deferStartWaiting();
+    if (isTurnFull || this.shedRequests.length > 0) this.deferStartWaiting();
     else if (this.queue.length === 0 && this.hasRoom) {
       this.timer?.cancel();
       this.timer = undefined;

@@ -27,6 +27,9 @@ import type { SubjectSet } from './subject-set.js';
 /** A server with gateways announces this subject to every leaf connection. */
 const gatewayReplySubject = Buffer.from('_GR_.>');
 
+/** Messages that start costly work, or code that V8 has not yet compiled, reach this limit before their number does. */
+const maxBusyMsPerTurn = 100;
+
 export class WireConnection implements Connection, ServerEvents {
   /** Undefined until the server's greeting. */
   info: ServerInfo | undefined;
@@ -60,6 +63,7 @@ export class WireConnection implements Connection, ServerEvents {
   /** The size of the largest message published, with its headers. */
   largestMessageBytes = 0;
   private messagesSinceYield = 0;
+  private busyMsSinceYield = 0;
 
   /** With `isLeaf` it speaks the protocol of a leaf node, and subscribes only through `LeafQueues`. */
   constructor(
@@ -73,9 +77,9 @@ export class WireConnection implements Connection, ServerEvents {
     const reader = new NatsReader(this, isLeaf);
     this.reader = reader;
     const callback = (byteCount: number): boolean => {
-      this.reads++;
+      const startedMs = this.beginRead();
       reader.consume(byteCount);
-      this.yieldIfBusy();
+      this.yieldIfBusy(startedMs);
       return true;
     };
     const onread = { buffer: () => reader.readBuffer, callback };
@@ -86,13 +90,19 @@ export class WireConnection implements Connection, ServerEvents {
     this.writer = this.attachSocket(this.socket);
   }
 
+  private beginRead(): number {
+    this.reads++;
+    return systemClock.nowMs();
+  }
+
   /**
    * Node.js reads up to 2 MiB from a socket before it turns to timers and other sockets. With small messages on a slow
    * machine, that delays Raft's heartbeats beyond the election timeout.
    */
-  private yieldIfBusy(): void {
-    if (this.messagesSinceYield < maxMessagesPerTurn) return;
-    this.messagesSinceYield = 0;
+  private yieldIfBusy(startedMs: number): void {
+    this.busyMsSinceYield += systemClock.nowMs() - startedMs;
+    if (this.messagesSinceYield < maxMessagesPerTurn && this.busyMsSinceYield < maxBusyMsPerTurn) return;
+    this.messagesSinceYield = this.busyMsSinceYield = 0;
     const socket = this.socket.pause();
     systemClock.defer(() => socket.resume());
   }
@@ -140,9 +150,9 @@ export class WireConnection implements Connection, ServerEvents {
       this.reader = new NatsReader(this, this.isLeaf);
       this.writer = this.attachSocket(this.socket);
       this.socket.on('data', (bytes: Buffer) => {
-        this.reads++;
+        const startedMs = this.beginRead();
         this.reader.push(bytes);
-        this.yieldIfBusy();
+        this.yieldIfBusy(startedMs);
       });
     });
   }

@@ -322,3 +322,23 @@ test('a turn starts a request that waits behind a thousand expired ones', (t) =>
   deferred[1]?.();
   t.is(budget.timeouts, 1000);
 });
+
+test('a turn starts fewer requests if each takes long to start', (t) => {
+  const deferred: (() => void)[] = [];
+  let nowMs = 0;
+  const clock = { nowMs: () => nowMs, after: () => undefined, defer: (action: () => void) => deferred.push(action) };
+  const budget = new QueueBudget(defaultMaxQueuedBytes);
+  const admission = new AdmissionController(clock as never, 'requests', { maxRequests: 400, maxBytes: 1e6 }, budget);
+  const tickets: AdmissionTicket[] = [];
+  const start = (_: BusMessage, ticket: AdmissionTicket): void => {
+    tickets.push(ticket);
+    nowMs++;
+  };
+  const message = { subject: 'up', payload, replyTo: 'a.1', headers: undefined, noResponders: false };
+  for (let count = 0; count < 800; count++) admission.submit({ start, refuse() {} }, message);
+  for (const ticket of tickets.splice(0)) ticket.release();
+  deferred.shift()?.();
+  t.is(tickets.length, 32);
+  while (deferred.length > 0) deferred.shift()?.();
+  t.is(tickets.length, 400);
+});

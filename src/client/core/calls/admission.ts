@@ -31,6 +31,8 @@ const minTargetResponseMs = 500;
 const maxTargetResponseMs = 2500;
 const minWindow = 32;
 const burstWindow = 1024;
+/** This many calls in flight keep a nearby cluster busy. It is an application's default. */
+const minSaturatingLimit = 256;
 /** The limit may be infinite, and the window's arithmetic needs a finite size. */
 const maxFiniteWindow = 2 ** 30;
 
@@ -171,7 +173,7 @@ export class CallAdmission {
   /** Whether the program has allowed so few calls in flight that they wait here even for an idle cluster. */
   get isHeldBackBySmallLimit(): boolean {
     const { limit, window } = this.smallLane.pool;
-    return limit < burstWindow && window.size === limit;
+    return limit < minSaturatingLimit && window.size === limit;
   }
 
   get hasWaitingTurns(): boolean {

@@ -83,6 +83,7 @@ test('beyond the capacity, the excess fails with BUSY and no call times out', as
 test('the cluster is blamed for refusals unless a small limit of the program causes them', async (t) => {
   for (const [maxInFlight, isBlamed] of [
     [8, false],
+    [256, true],
     [8192, true],
   ] as const) {
     const { outcomes, reports, run } = startClient({ maxInFlight });

@@ -180,6 +180,10 @@ export const featureLevels = {
   outcomePages: 18,
   /** A split begins a new epoch of parked sessions, and the child gets the older ones while it serves. */
   sessionEpochs: 18,
+  /** An application's session can remember the outcome of a transaction. */
+  transactionSessions: 18,
+  /** The request id of a transaction over several buckets has a record that outlasts its first bucket. */
+  requestHomes: 18,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

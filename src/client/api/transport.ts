@@ -22,7 +22,8 @@ import { type ApiBucketTarget, KeyApiCall } from './keys/key-call.js';
 import type { SingleKeyRequest } from './keys/key-request.js';
 import { SameKeyBatch } from './keys/same-key-batch.js';
 import { RequestForms } from './request-forms.js';
-import { sendTransactions, shardLabelOf } from './transactions/transaction-batcher.js';
+import { shardLabelOf } from './transactions/transaction-batcher.js';
+import { TransactionSender } from './transactions/transaction-sender.js';
 
 export type ApiTransportDeps = Omit<ExchangeDeps, 'onConnected'>;
 
@@ -89,6 +90,7 @@ export class ApiTransport implements Transport {
   private readonly random: Random;
   private readonly forms = new RequestForms();
   private readonly batchers = new Map<string, AutoBatcher>();
+  private readonly transactionSender: TransactionSender;
   private readonly downlink = new DownlinkMeasurements();
   private readonly readWindows = new WeakMap<object, ReadWindow>();
 
@@ -97,6 +99,7 @@ export class ApiTransport implements Transport {
     this.deps = { bus: deps.bus, clock: deps.clock, exchange: this.exchange };
     this.prefix = deps.prefix;
     this.random = deps.random;
+    this.transactionSender = new TransactionSender(this.deps, deps.random, (bucket) => this.targetOf(bucket));
   }
 
   send(call: KeyCall): void {
@@ -123,7 +126,7 @@ export class ApiTransport implements Transport {
   }
 
   transact(calls: readonly TransactionCall[]): void {
-    sendTransactions(this.deps, (bucket) => this.targetOf(bucket), calls);
+    this.transactionSender.send(calls);
   }
 
   shardLabelOf(bucket: string, key: Buffer): string | undefined {
@@ -145,10 +148,12 @@ export class ApiTransport implements Transport {
     await this.deps.bus.flush('client');
   }
 
-  /** Whether a write may need the connection again: a bulk call leaves at the end of the turn, and a session may be refused. */
+  /** Whether a write may need the connection again: bulk calls and transactions leave at the end of the turn, and a session may be refused. */
   get hasUnsentWrites(): boolean {
     return (
-      this.exchange.hasUnconfirmedSession || [...this.batchers.values()].some((batcher) => batcher.isGatheringBulk)
+      this.exchange.hasUnconfirmedSession ||
+      this.transactionSender.sharedTransactions.isGathering ||
+      [...this.batchers.values()].some((batcher) => batcher.isGatheringBulk)
     );
   }
 
@@ -212,5 +217,6 @@ export class ApiTransport implements Transport {
   private onConnected(): void {
     this.forms.reset();
     for (const batcher of this.batchers.values()) batcher.stopStreaming();
+    this.transactionSender.sharedTransactions.stopStreaming();
   }
 }

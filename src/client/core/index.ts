@@ -136,6 +136,7 @@ export * from './transactions/fields.js';
 export {
   type BucketResolver,
   conditionsOf,
+  firstKeyOf,
   type ResolvedTransaction,
   receiptPosition,
   receiptProbe,

@@ -91,7 +91,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   constructor(deps: RoutingDeps, options: ConnectOptions, capture: CaptureMode) {
     const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
     super({ timeoutMs, traceparent: options.traceparent, capture, findBulkError: findLookupError });
-    const { bus, routes, clock, random } = deps;
+    const { bus, routes, clock } = deps;
     this.deps = deps;
     this.timeoutMs = timeoutMs;
     const context = this.wiringContextFor(options);
@@ -112,7 +112,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
       takeOverMany: this.takeOverMany,
     } = buildBulkWrites(context, keyPath, (call) => this.calls.submit(call)));
     const submit = featureLevelWait.onceKnown('transactions', submitToLeader);
-    this.homeDoor = new PrimaryClient(submit, new Coordinator({ clock, random, routes, submit, newIdentity }));
+    this.homeDoor = new PrimaryClient(submit, new Coordinator({ clock, routes, submit, newIdentity }));
     this.shutdown = new Shutdown({
       clock,
       pendingReleases: () => this.transactionComponents.coordinator.pendingLockReleases,

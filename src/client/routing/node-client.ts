@@ -59,6 +59,8 @@ export type ForwardedTransaction = {
   readonly request: TransactionRequest;
   readonly options: TransactionOptions;
   readonly order: OrderedCall | undefined;
+  /** It counts only if the options have no request id. */
+  readonly session: SessionPlace | undefined;
   readonly isResent: boolean;
   readonly maxJsonBytes: number;
   readonly allowedScope: TransactionScope | undefined;
@@ -125,12 +127,13 @@ export class NodeClient extends RoutingClient {
   executeTransactions(bucket: string, transactions: readonly ForwardedTransaction[]): Promise<TransactionResult>[] {
     const calls: TransactionCall[] = [];
     const results = transactions.map(
-      ({ request, options, order, isResent, maxJsonBytes, allowedScope, onMergeChange }) =>
+      ({ request, options, order, session, isResent, maxJsonBytes, allowedScope, onMergeChange }) =>
         new Promise<TransactionResult>((resolve, reject) => {
           checkTransaction(request, options.requestId);
           const { timeoutMs = this.timeoutMs } = options;
           const callOptions = { [forwardedOption]: { isResent }, ...options };
           const call = new TransactionCall(bucket, request, callOptions, timeoutMs, resolve, reject);
+          call.session = session;
           call.maxJsonBytes = maxJsonBytes;
           call.allowedScope = allowedScope;
           call.onMergeChange = onMergeChange;

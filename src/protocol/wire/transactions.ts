@@ -10,10 +10,13 @@ import {
   type KeyLock,
   type KeyName,
   StepKind,
+  TransactionStatus,
   type TransactionStep,
+  type TransactionStepResponse,
   typedMessages,
 } from '../proto/index.js';
 import { decode, encode } from './codecs/message-codec.js';
+import { codeNumber } from './codes.js';
 
 export {
   Branch,
@@ -45,6 +48,12 @@ export const decodeKeyLock = (payload: Buffer): KeyLock =>
 export const encodeDecision = (decision: Decision): Buffer => encode(typedMessages.Decision, decision);
 export const decodeDecision = (payload: Buffer): Decision =>
   decode(typedMessages.Decision, payload, 'malformed transaction outcome');
+
+/** A *claim* is a recorded outcome that only says in which ordered bucket the request is decided. It has this code. */
+export const claimCode = codeNumber('WRONG_SHARD');
+
+export const isClaim = ({ status, outcomes }: TransactionStepResponse): boolean =>
+  status === TransactionStatus.Impossible && outcomes[0]?.code === claimCode;
 
 /** The keys that a step touches in its own shard, possibly with duplicates. */
 export const keysOfStep = ({ kind, keys, comparisons, thenDo, elseDo }: TransactionStep): readonly KeyName[] =>

@@ -230,9 +230,9 @@ export const orderMutants = {
 
   /** The stored results of a transaction are given to any other that has its request id. */
   'results-by-position'() {
-    const { run } = Coordinator.prototype;
-    Coordinator.prototype.run = function ({ digests: _digests, ...transaction }, ...otherArgs) {
-      return run.call(this, transaction, ...otherArgs);
+    const { attempt } = Coordinator.prototype;
+    Coordinator.prototype.attempt = function ({ digests: _digests, ...transaction }, ...otherArgs) {
+      return attempt.call(this, transaction, ...otherArgs);
     };
   },
 } as const;

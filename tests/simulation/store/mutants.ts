@@ -54,13 +54,13 @@ function filterIsPrefix(): void {
 
 /** The outcome of a transaction over several buckets is stored without its scope, and without the digests that also guard it. */
 function scopeNotStored(): void {
-  const { run } = Coordinator.prototype;
-  Coordinator.prototype.run = function (
+  const { attempt } = Coordinator.prototype;
+  Coordinator.prototype.attempt = function (
     this: Coordinator,
     { scope: _scope, digests: _digests, ...transaction },
     ...otherArgs
   ) {
-    return run.call(this, transaction, ...otherArgs);
+    return attempt.call(this, transaction, ...otherArgs);
   };
 }
 

@@ -10,7 +10,7 @@ export type ApiCall<T> = {
   readonly isRepeatable: boolean;
   /** How many requests a range read counts as in a node's admission control. A request without a weight never queues. */
   readonly weight?: number;
-  /** The sessions of its bucket, for a single-key request. */
+  /** The sessions that it may join, for a single-key request or a transaction. */
   readonly sessions?: BucketSessions;
   /** The attempt timeout, as a multiple of that of a single-key request. */
   readonly timeoutFactor: number;

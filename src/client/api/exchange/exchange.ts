@@ -301,6 +301,11 @@ export class Exchange {
       for (const other of this.liveRequests.all)
         if (other.apiCall.sessions === sessions && !other.wasSent) other.leaveSession();
     }
+    // A transaction would go on under a request id, which does not know the attempts in the session.
+    if (pending.happened === 'unknown' && pending.apiCall.isRepeatable) {
+      this.liveRequests.backOff(pending);
+      return;
+    }
     pending.leaveSession();
     if (!pending.hasOpenAttempt || pending.isRepeatable) this.send(pending);
     else if (!pending.awaitLostAttempt(nowMs)) pending.abandon('the call cannot be retried without a session');

@@ -6,8 +6,7 @@
  * Invariants:
  * 1. Each call keeps its own deadline, retries and outcome.
  * 2. Single calls share only streamed batches (src/node/api/batches/streamed-batch.ts), in which a slow key delays no other.
- * 3. Batches are streamed only after an empty one has shown that NATS permits the subject, a node streams its results,
- *    and a second response reaches this client.
+ * 3. Batches are streamed only after a probe has shown that they can be (streaming-probe.ts).
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import type { BusMessage, BusRuntime } from '../../../protocol/transport/index.js';
@@ -17,35 +16,28 @@ import { protobufHeaders } from '../dual-form-call.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { Exchange } from '../exchange/exchange.js';
 import type { PendingKeyRequest, RequestBatcher } from '../exchange/pending-request.js';
+import { probeIntervalMs, StreamingProbe } from '../exchange/streaming-probe.js';
 import { invalidResponseError } from '../responses.js';
 import { BatchContents, batchFieldsOf, deliverResult, parseBatchResponse } from './batch-message.js';
 import type { ApiBucketTarget } from './key-call.js';
 
 /** With fewer calls in flight, each is sent at once in a message of its own. */
-const minInFlightToBatch = 8;
-/** The empty batch is sent after this many calls on the bucket could have been batched. */
-const callsBeforeStreamingProbe = 16;
-/** An empty batch without both responses is repeated after this time, since a node of release 0.2 may have answered. */
-const probeIntervalMs = 60_000;
+export const minInFlightToBatch = 8;
 /** After a value did not fit into a batch, the bucket's reads are not streamed for this long. */
 export const largeValueCooldownMs = 10_000;
 /** The limits for single calls. A larger request gains nothing from sharing a message. */
-const maxCallsPerBatch = 128;
-const maxBatchBytes = 32 * 1024;
-const maxBatchedCallBytes = 4096;
+export const maxCallsPerBatch = 128;
+export const maxBatchBytes = 32 * 1024;
+export const maxBatchedCallBytes = 4096;
 /** For the batches of a bulk call that exceed those limits. A copy of writes in a session is only answered, not applied. */
 const largeBatchTimeoutFactor = ({ session }: PendingKeyRequest): number => (session === undefined ? 4 : 2);
-const streamedHeaders = { ...protobufHeaders, [streamedHeader]: 'true' };
+export const streamedHeaders = { ...protobufHeaders, [streamedHeader]: 'true' };
 
 export type AutoBatcherDeps = Pick<BusRuntime, 'bus' | 'clock'> & { readonly exchange: Exchange };
 
 export class AutoBatcher implements RequestBatcher, AttemptHandler {
   private readonly subject: string;
-  private isStreamingVerified = false;
-  private batchableCallCount = 0;
-  private streamingProbeDueMs = Number.NEGATIVE_INFINITY;
-  /** The empty batch whose first response has announced a second. */
-  private streamingProbe: RequestAttempt | undefined;
+  private readonly streamingProbe = new StreamingProbe();
   private noStreamedReadsUntilMs = Number.NEGATIVE_INFINITY;
   /** The batches to send at the end of this turn, by their bulk call. */
   private pendingBatches = new Map<object | undefined, BatchContents[]>();
@@ -106,20 +98,15 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
     // The trial of a session would have its whole batch refused.
     if (pending.session !== undefined && apiCall.sessions.isRefused) return false;
     if (call.isUrgent || requestForms.isKeyRestricted(bucket) || requestForms.isDenied(this.subject)) return false;
-    if (
-      !this.isStreamingVerified &&
-      ++this.batchableCallCount >= callsBeforeStreamingProbe &&
-      nowMs >= this.streamingProbeDueMs
-    ) {
-      this.streamingProbeDueMs = nowMs + probeIntervalMs;
-      this.publish([], true, nowMs);
-    }
+    if (this.streamingProbe.startsWithCall(nowMs)) this.publish([], true, nowMs);
     return isBulk ? resultOverflowCount < (apiCall.isWrite ? 1 : 2) : this.mayStream(pending, nowMs);
   }
 
   private mayStream({ apiCall }: PendingKeyRequest, nowMs: number): boolean {
     return (
-      this.isStreamingVerified && apiCall.hasSmallResult && (apiCall.isWrite || nowMs >= this.noStreamedReadsUntilMs)
+      this.streamingProbe.isVerified &&
+      apiCall.hasSmallResult &&
+      (apiCall.isWrite || nowMs >= this.noStreamedReadsUntilMs)
     );
   }
 
@@ -198,16 +185,14 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
     if (response instanceof RingraftError) return this.failBatch(attempt, response);
     const { positions, more } = response;
     const results = response.results ?? [];
-    if (requests.length === 0) {
-      this.isStreamingVerified = this.streamingProbe === attempt;
-      this.streamingProbe = more ? attempt : undefined;
-    } else if (!positions?.length) {
+    if (requests.length === 0) this.streamingProbe.onResponse(attempt, more === true);
+    else if (!positions?.length) {
       if (results.length !== requests.length) {
         const reason = `${results.length} results for ${requests.length} operations`;
         return this.failBatch(attempt, invalidResponseError(this.subject, reason, true));
       }
       // A node of release 0.2 sends all results in one response, so a slow key delays them all.
-      if (requests[0]?.call?.bulkGroup === undefined) this.stopStreaming(clock.nowMs() + probeIntervalMs);
+      if (requests[0]?.call?.bulkGroup === undefined) this.streamingProbe.stop(clock.nowMs() + probeIntervalMs);
     }
     if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
     results.forEach((result, index) => {
@@ -219,7 +204,7 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
   }
 
   onUndelivered(attempt: RequestAttempt, error: RingraftError): void {
-    this.stopStreaming(this.streamingProbeDueMs);
+    this.streamingProbe.stop();
     if (error.code !== 'DENIED') {
       this.failBatch(attempt, error);
       return;
@@ -242,9 +227,8 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
     return false;
   }
 
-  /** Also called after a reconnect, which may be to another server and with other permissions. */
-  stopStreaming(streamingProbeDueMs = Number.NEGATIVE_INFINITY): void {
-    this.isStreamingVerified = false;
-    this.streamingProbeDueMs = streamingProbeDueMs;
+  /** Called after a reconnect, which may be to another server and with other permissions. */
+  stopStreaming(): void {
+    this.streamingProbe.stop(Number.NEGATIVE_INFINITY);
   }
 }

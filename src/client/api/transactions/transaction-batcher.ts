@@ -9,23 +9,16 @@
 import { asBuffer, isRingraftError, type RingraftError } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicRequest } from '../../../protocol/wire/index.js';
-import { hashTagLabelOf, maxPipelinedTransactions, OperationState, type TransactionCall } from '../../core/index.js';
+import { hashTagLabelOf, maxPipelinedTransactions, OperationState } from '../../core/index.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
-import type { Exchange } from '../exchange/exchange.js';
-import type { PendingRequest, RequestBatcher } from '../exchange/pending-request.js';
+import type { RequestBatcher } from '../exchange/pending-request.js';
 import type { AutoBatcherDeps } from '../keys/auto-batcher.js';
 import type { ApiBucketTarget } from '../keys/key-call.js';
 import { isAbandoned, keyBatchRefusalCooldownMs, maxBestEffortRoundTrips } from '../keys/same-key-batch.js';
 import { decodeResponse, toRingraftError } from '../responses.js';
-import { nodeTimeoutMs } from '../timeouts.js';
-import { commonSubjectOf, TransactionApiCall } from './transaction-call.js';
+import { batchOf, commonSubjectOf, type PendingTransaction, type TransactionApiCall } from './transaction-call.js';
 
 const batchTimeoutFactor = 2;
-
-export type PendingTransaction = PendingRequest & {
-  readonly apiCall: TransactionApiCall;
-  readonly call: TransactionCall;
-};
 
 /** Nodes of release 0.4 refuse a request with more transactions. */
 const maxTransactionsOfOlderNodes = 128;
@@ -108,9 +101,7 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
 
   private publish(head: TransactionApiCall, dueRequests: readonly PendingTransaction[], nowMs: number): void {
     try {
-      const batch = dueRequests.map(({ apiCall, deadlineMs }) =>
-        apiCall.requestFields(nodeTimeoutMs(deadlineMs - nowMs)),
-      );
+      const batch = batchOf(dueRequests, nowMs);
       const message = head.messageWithPayload(encodePublicRequest('KvTransactionRequest', { batch }));
       const subject = commonSubjectOf(dueRequests.map(({ apiCall }) => apiCall));
       this.deps.exchange.publish({ ...message, subject }, dueRequests, this, batchTimeoutFactor, nowMs);
@@ -181,49 +172,4 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
       else exchange.onRefusal(pending, attempt, error);
     }
   }
-}
-
-export function sendTransactions(
-  deps: AutoBatcherDeps,
-  targetOf: (bucket: string) => ApiBucketTarget,
-  calls: readonly TransactionCall[],
-): void {
-  const { exchange } = deps;
-  const requests: PendingTransaction[] = [];
-  for (const call of calls) {
-    try {
-      if (!call.isSettled) requests.push(openTransactionRequest(exchange, targetOf(call.bucket), call));
-    } catch (error) {
-      call.fail(error as Error);
-    }
-  }
-  const batcher = requests.length > 1 ? new TransactionBatcher(deps, requests) : undefined;
-  for (const pending of requests) {
-    pending.sendThrough(batcher);
-    exchange.send(pending);
-  }
-}
-
-function openTransactionRequest(
-  exchange: Exchange,
-  target: ApiBucketTarget,
-  call: TransactionCall,
-): PendingTransaction {
-  const apiCall = new TransactionApiCall(target, call.request, call.options);
-  const queryOutcomeAfterError = async (error: Error) => {
-    const outcomeQuery = apiCall.outcomeQueryAfter(error);
-    if (outcomeQuery === undefined) throw apiCall.withAdvice(error);
-    return exchange.requestForCall(outcomeQuery, call).catch((queryError: unknown) => {
-      // A stored refusal is the outcome. After any other failure the first attempt may still have been committed.
-      throw isRingraftError(queryError) && (queryError.mayRetry || ['DENIED', 'CLOSED'].includes(queryError.code))
-        ? error
-        : queryError;
-    });
-  };
-  const succeed = call.succeed.bind(call);
-  const fail = (error: Error): void =>
-    void queryOutcomeAfterError(error).then(succeed, (finalError: Error) => call.fail(finalError));
-  const pending = exchange.open(apiCall, call, { succeed, fail });
-  apiCall.isResent = () => pending.happened === 'unknown';
-  return pending as PendingTransaction;
 }

@@ -20,6 +20,7 @@ import {
   probeOption,
   receiptProbe,
   referencedKeys,
+  type TransactionCall,
   type TransactionOptions,
   type TransactionRequest,
   type TransactionResult,
@@ -31,9 +32,12 @@ import {
 import { checkBucketName } from '../bucket-name.js';
 import { DualFormCall, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
+import type { BucketSessions } from '../exchange/bucket-sessions.js';
+import type { PendingRequest } from '../exchange/pending-request.js';
 import type { ApiBucketTarget } from '../keys/key-call.js';
 import { subjectTokensOf } from '../ranges/scan-call.js';
 import { decodeResponse, invalidResponseError, toRingraftError } from '../responses.js';
+import { nodeTimeoutMs } from '../timeouts.js';
 import { TransactionSubjects } from './transaction-subjects.js';
 
 const keyBytes = (key: TransactionWork['key']): Buffer => toBytes(key, 'key');
@@ -103,13 +107,28 @@ class SingleBucketForm extends DualFormCall<[]> {
   }
 }
 
+const isGet = ({ op }: TransactionWork): boolean => op === 'get';
+
 const resentHeaders = { ...protobufHeaders, [resentHeader]: 'true' };
+
+export type PendingTransaction = PendingRequest & {
+  readonly apiCall: TransactionApiCall;
+  readonly call: TransactionCall;
+};
+
+/** The field `batch` of a request. */
+export const batchOf = (requests: readonly PendingTransaction[], nowMs: number) =>
+  requests.map(({ apiCall, deadlineMs, session, sequence }) =>
+    apiCall.requestFields(nodeTimeoutMs(deadlineMs - nowMs), session?.format([sequence])),
+  );
 
 export class TransactionApiCall implements ApiCall<TransactionResult> {
   readonly isWrite = true;
   readonly isRepeatable = true;
-  /** The caller's request id or a random one, so that the transaction can always be retried. */
-  private readonly requestId: string;
+  /** The caller's request id. Outside a session it gets a random one, so that it can always be retried. */
+  private requestId: string | undefined;
+  /** Whether it reads no values. */
+  readonly hasSmallResult: boolean;
   /** Whether an earlier attempt may have been executed. */
   isResent = (): boolean => false;
   readonly timeoutFactor = 1;
@@ -122,6 +141,7 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
   /** `scope` replaces the narrowest scope that contains the request's keys. */
   constructor(
     readonly target: ApiBucketTarget,
+    readonly sessions: BucketSessions,
     private readonly transaction: TransactionRequest,
     options: TransactionOptions,
     scope?: TransactionScope,
@@ -133,7 +153,8 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
     const [bucket = target.bucket] = buckets;
     const isSingleBucket = buckets.size < 2 && scope === undefined;
     this.isProbe = probeOption in options;
-    this.requestId = options.requestId ?? randomUUID();
+    this.requestId = options.requestId;
+    this.hasSmallResult = !this.isProbe && !transaction.do?.some(isGet) && !transaction.else?.some(isGet);
     this.subject = isSingleBucket ? `${prefix}.txn.${bucket}` : `${prefix}.txn`;
     this.form = isSingleBucket
       ? new SingleBucketForm(target, bucket, this.subject, this.keys)
@@ -150,20 +171,24 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
     return form instanceof TransactionSubjects || nextSubject === subject ? nextSubject : `${subject}.`;
   }
 
-  buildMessage(timeoutMs: number): OutgoingMessage {
+  buildMessage(timeoutMs: number, session?: string): OutgoingMessage {
     if (this.isProbe) {
       this.probedSubject = this.nextSubject;
       if (this.target.requestForms.isDenied(this.probedSubject))
         throw new RingraftError('DENIED', `NATS refuses this user the publish to ${this.probedSubject}`);
     }
-    return this.messageWithPayload(encodePublicRequest('KvTransactionRequest', this.requestFields(timeoutMs)));
+    return this.messageWithPayload(encodePublicRequest('KvTransactionRequest', this.requestFields(timeoutMs, session)));
   }
 
   messageWithPayload(payload: Buffer): OutgoingMessage {
     return { subject: this.nextSubject, payload, headers: this.isResent() ? resentHeaders : protobufHeaders };
   }
 
-  requestFields(timeoutMs: number): Parameters<typeof encodePublicRequest<'KvTransactionRequest'>>[1] {
+  requestFields(
+    timeoutMs: number,
+    session: string | undefined,
+  ): Parameters<typeof encodePublicRequest<'KvTransactionRequest'>>[1] {
+    if (session === undefined) this.requestId ??= randomUUID();
     const { if: comparisons = [], do: successOps = [], else: failureOps = [], receipt } = this.transaction;
     const defaultBucket = this.form instanceof TransactionSubjects ? this.target.bucket : null;
     return {
@@ -185,7 +210,8 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
               key: keyBytes(receipt.key),
               value: toBytes(receipt.value, 'value'),
             },
-      requestId: this.requestId,
+      requestId: this.requestId ?? null,
+      memorySession: session ?? null,
       timeoutMs,
     };
   }
@@ -194,13 +220,14 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
     const { subject } = this;
     const { bucket } = this.target;
     if (this.form instanceof TransactionSubjects) this.form.onPermitted();
-    const { error, succeeded, results, receipt, receiptRevision } = decodeResponse(
+    const { error, succeeded, results, receipt, receiptRevision, takesMemorySession } = decodeResponse(
       'KvTransactionAnswer',
       message,
       subject,
       true,
     );
     if (error) throw toRingraftError(error, bucket);
+    if (takesMemorySession) this.sessions.onAccepted();
     if (this.transaction.receipt !== undefined && succeeded != null) {
       return {
         succeeded,
@@ -237,6 +264,12 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
     const scope = isRingraftError(error, 'DENIED') ? error.fields.scope : undefined;
     if (receipt === undefined || typeof scope !== 'string') return undefined;
     const request = receiptProbe({ bucket: receipt.bucket ?? this.target.bucket, key: receipt.key });
-    return new TransactionApiCall(this.target, request, { requestId: this.requestId }, parseScope(scope));
+    return new TransactionApiCall(
+      this.target,
+      this.sessions,
+      request,
+      { requestId: this.requestId },
+      parseScope(scope),
+    );
   }
 }

@@ -85,6 +85,16 @@ export const referencedKeys = (
     key: toBytes(part.key, 'key'),
   }));
 
+/** The key with which the request's outcome is recorded. Undefined if the request names no key. */
+export function firstKeyOf(
+  { if: comparisons, do: thenBranch = [], else: elseBranch = [], receipt }: TransactionRequest,
+  bucket: string,
+): { readonly bucket: string; readonly key: Buffer } | undefined {
+  const operations = concatLists(thenBranch, elseBranch);
+  const part = receipt ?? operations.find(({ op }) => op !== 'get') ?? operations[0] ?? comparisons?.[0];
+  return part && { bucket: part.bucket ?? bucket, key: toBytes(part.key, 'key') };
+}
+
 const keyNameOf = (bucket: MapBucket, key: Key): KeyName => ({
   bucketId: bucket.id,
   key: toStoredKey(bucket, keyBytes(key)),

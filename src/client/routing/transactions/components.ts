@@ -10,16 +10,14 @@ import type { RoutingTable } from '../cluster-map/routing-table.js';
 import { lostHistoryError } from '../pipeline/operation-errors.js';
 import type { BucketScans } from '../scans/bucket-scans.js';
 import { UniqueChecks } from '../unique/checks.js';
+import { UniquePlanner } from '../unique/planner.js';
 import { ValueLookups } from '../unique/value-lookups.js';
 import { UniqueWrites } from '../unique/writes.js';
 import { Coordinator } from './coordinator.js';
 import type { SubmitOperation } from './steps.js';
+import type { TransactionLoopDeps } from './transaction-loop.js';
 
-export type TransactionComponents = {
-  readonly submit: SubmitOperation;
-  readonly coordinator: Coordinator;
-  readonly uniqueWrites: UniqueWrites;
-};
+export type TransactionComponents = TransactionLoopDeps & { readonly uniqueWrites: UniqueWrites };
 
 export type TransactionComponentsDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly maps: MapSource;
@@ -43,20 +41,13 @@ export function createTransactionComponents(deps: TransactionComponentsDeps): Tr
     return submitToLeader(operation, timeoutMs, scope);
   };
   const submit = levels.onceKnown('transactions', submitInHistory);
-  const coordinator = new Coordinator({ clock, random, routes, submit, newIdentity });
+  const coordinator = new Coordinator({ clock, routes, submit, newIdentity });
   const uniqueChecks = new UniqueChecks({
     routes,
     valueLookups: new ValueLookups({ clock, routes, scans, submit }),
     submit,
   });
-  const uniqueWrites = new UniqueWrites({
-    clock,
-    random,
-    maps,
-    uniqueChecks,
-    coordinator,
-    checkHistory,
-    checkOpen,
-  });
-  return { submit, coordinator, uniqueWrites };
+  const uniquePlanner = new UniquePlanner({ clock, maps, uniqueChecks, checkHistory });
+  const loopDeps = { clock, random, submit, coordinator, uniquePlanner };
+  return { ...loopDeps, uniqueWrites: new UniqueWrites({ ...loopDeps, uniqueChecks, checkHistory, checkOpen }) };
 }

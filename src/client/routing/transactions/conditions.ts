@@ -43,6 +43,9 @@ export async function failedConditions(
   return (await Promise.all(results)).flat();
 }
 
+export const areSameConditions = (left: readonly FailedCondition[], right: readonly FailedCondition[]): boolean =>
+  left.length === right.length && left.every(({ place }, index) => place === right[index]?.place);
+
 /**
  * The comparison that holds while the condition fails. It does not test for the revision that was found, so that
  * frequent writes of the key do not invalidate it. For a missing key it tests for revision 0, because value comparisons

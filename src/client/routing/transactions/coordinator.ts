@@ -1,5 +1,5 @@
 /**
- * The transaction coordinator. It runs a single-shard transaction in one step, and a multi-shard transaction by
+ * The transaction coordinator. It makes one attempt at a time: in one step within a shard, and otherwise by
  * two-phase commit (docs/internals/protocol.md, "Transactions"). The primary key (`home` on the wire) is a key of the
  * primary shard, which makes and records the decision.
  *
@@ -12,12 +12,11 @@
  */
 import {
   areBytesEqual,
-  concatLists,
+  type Clock,
   emptyBytes,
   flatMapLists,
   isRingraftError,
   RingraftError,
-  type Runtime,
   type ShardId,
   type Timer,
 } from '../../../base/index.js';
@@ -27,21 +26,28 @@ import {
   type KeyName,
   StepKind,
   TransactionStatus,
-  type TransactionStep,
   type TransactionStepResponse,
 } from '../../../protocol/wire/index.js';
-import { CallDeadline, contentionBackoff, InFlightList, type InFlightListItem } from '../../core/index.js';
+import { CallDeadline, InFlightList, type InFlightListItem } from '../../core/index.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import { ContentionQueues, lockedKeyNames } from './contention.js';
-import { notStartedError } from './execution.js';
+import { notStartedError, type TransactionExecution } from './execution.js';
 import { GateReleases } from './gate-releases.js';
-import { asNotHappened, hasValues, onlyFailedOutcomes, prepareAll, withParticipantOutcomes } from './prepare-phase.js';
-import { type RefusableTransaction, recordedRefusal, throwIfRefused } from './recorded-refusals.js';
-import { checkRecordedScope, withScope } from './recorded-scope.js';
+import {
+  addParticipantOutcomes,
+  asNotHappened,
+  decideStepOf,
+  hasValues,
+  onlyFailedOutcomes,
+  prepareAll,
+} from './prepare-phase.js';
+import { type RefusableTransaction, recordedRefusal } from './recorded-refusals.js';
+import type { LookUpRecord } from './request-record.js';
 import { StepWindow } from './step-window.js';
 import {
-  alwaysFalseComparison,
+  addIdentity,
   anyKeyOf,
+  type DecideStep,
   decodeStepResponse,
   distinctKeysOf,
   finishTimeoutMs,
@@ -55,6 +61,7 @@ import {
   stepOperation,
 } from './steps.js';
 import { TransactionTurns } from './turns.js';
+import { lostVerdict, outOfOrderVerdict, type Verdict } from './verdict.js';
 
 /**
  * Forget steps, which let the primary shard discard its decisions, are batched because each takes an entry in that
@@ -63,7 +70,8 @@ import { TransactionTurns } from './turns.js';
 const forgetAfterMs = 1000;
 const forgetBatchSize = 32;
 
-export type CoordinatorDeps = Pick<Runtime, 'clock' | 'random'> & {
+export type CoordinatorDeps = {
+  readonly clock: Clock;
   readonly routes: RoutingTable;
   readonly submit: SubmitOperation;
   /** Returns a new unique id: 8 bytes as a latin1 string. */
@@ -77,11 +85,13 @@ type FinishedAttempts = {
   readonly timer: Timer;
 };
 
-/**
- * Without a response nothing was changed, and another round may follow: at once if the transaction was ahead of an
- * earlier one of its batch, and after a pause if it lost to another (undefined).
- */
-type RoundResult = TransactionStepResponse | 'outOfOrder' | undefined;
+/** What the attempts of one plan have learned about their competitors. */
+export type Contention = {
+  readonly turns: TransactionTurns;
+  hasLost: boolean;
+  /** Set while the transaction is at the head of a queue (contention.ts). It must be called after the last attempt. */
+  leaveQueue: (() => void) | undefined;
+};
 
 const keysLockedError = (): RingraftError =>
   new RingraftError(
@@ -112,191 +122,141 @@ export class Coordinator {
     return this.lockHolders.all.map(({ work }) => work.catch(() => {}));
   }
 
-  /** `identity` is the identity from the caller's request id, under which any client may repeat the transaction. */
-  async run(
+  newContention(): Contention {
+    return { turns: new TransactionTurns(this.deps), hasLost: false, leaveQueue: undefined };
+  }
+
+  /** Makes one attempt as soon as it may start. Under `identity`, any client may repeat the transaction. */
+  async attempt(
     transaction: RefusableTransaction,
     identity: RequestIdentity | undefined,
-    timeoutMs: number,
-  ): Promise<TransactionStepResponse> {
-    const { clock } = this.deps;
-    const deadlineMs = clock.nowMs() + timeoutMs;
-    let response: TransactionStepResponse;
+    contention: Contention,
+    deadlineMs: number,
+  ): Promise<Verdict> {
+    const { clock, routes } = this.deps;
+    const { primaryKey, execution, batchMember } = transaction;
+    const { turns } = contention;
+    let parts = partsByShard(transaction, routes);
+    const isContended =
+      contention.leaveQueue !== undefined || turns.isNeeded || this.contentionQueues.isContended(parts);
+    if (batchMember !== undefined) {
+      const primary = shardOf(routes, primaryKey);
+      await batchMember.beginAttempt({ primary, lockedKeys: lockedKeyNames(parts), isContended });
+    }
+    if (contention.leaveQueue === undefined && isContended) {
+      contention.leaveQueue = await this.contentionQueues.enter(parts, execution, deadlineMs - clock.nowMs());
+      if (contention.leaveQueue === undefined) throw keysLockedError();
+      parts = partsByShard(transaction, routes);
+    }
+    const timeoutMs = deadlineMs - clock.nowMs();
+    const shards = parts.map(({ shard }) => shard);
+    const start = (remainingMs: number) => this.startAttempt(transaction, parts, identity, turns, remainingMs);
+    let verdict: Verdict | 'late';
     try {
-      response = await this.runUntilDecided(transaction, identity, timeoutMs);
+      verdict = timeoutMs > 0 ? await this.stepWindow.runWhenCapacity(shards, execution, timeoutMs, start) : 'late';
     } catch (error) {
       if (identity === undefined || !isRingraftError(error, 'TOO_LARGE')) throw error;
-      response = await this.recordRefusal(transaction, identity, error, Math.max(1, deadlineMs - clock.nowMs()));
+      // Limits change and values grow, so the same request may have succeeded before. If not, this is its outcome.
+      const lookUp = this.recordLookUp(execution, true, deadlineMs);
+      const response = await lookUp(primaryKey, identity, recordedRefusal(0, error));
+      verdict = response === undefined ? lostVerdict : execution.recordResponse(response);
     }
-    transaction.execution.recordResponse(response);
-    checkRecordedScope(response, transaction);
-    return throwIfRefused(response);
+    batchMember?.endAttempt();
+    if (verdict === 'late') throw contention.hasLost || isContended ? keysLockedError() : notStartedError();
+    contention.hasLost ||= verdict.type === 'lost';
+    return verdict;
   }
 
-  /**
-   * Handles a TOO_LARGE error of a transaction with a request id. Limits change and values grow, so the same request
-   * may have succeeded before. The primary shard returns the request's first outcome if it has one, and otherwise
-   * records this refusal as the outcome.
-   */
-  private async recordRefusal(
-    { primaryKey, execution }: RefusableTransaction,
-    identity: RequestIdentity,
-    refusal: RingraftError,
-    timeoutMs: number,
-  ): Promise<TransactionStepResponse> {
-    const step = {
-      ...this.decideStepFor(identity),
-      notAfterMs: Number.MAX_SAFE_INTEGER,
-      othersHold: true,
-      othersThen: [recordedRefusal(0, refusal)],
-    };
-    return decodeStepResponse(
-      await this.deps.submit(
-        stepOperation(primaryKey, step, this.newRequestIdentity()),
-        timeoutMs,
-        execution.preparationScope,
-      ),
-    );
-  }
-
-  private async runUntilDecided(
-    transaction: RefusableTransaction,
-    identity: RequestIdentity | undefined,
-    timeoutMs: number,
-  ): Promise<TransactionStepResponse> {
-    const { clock, random, routes } = this.deps;
-    const deadlineMs = clock.nowMs() + timeoutMs;
-    const remainingMs = (): number => deadlineMs - clock.nowMs();
-    const { primaryKey, execution, batchMember } = transaction;
-    const turns = new TransactionTurns(this.deps);
-    let leaveQueue: (() => void) | undefined;
-    try {
-      for (let retries = 0; ; retries++) {
-        let parts = partsByShard(transaction, routes);
-        const isContended = leaveQueue !== undefined || turns.isNeeded || this.contentionQueues.isContended(parts);
-        if (batchMember !== undefined)
-          await batchMember.beginAttempt({
-            primary: shardOf(routes, primaryKey),
-            lockedKeys: lockedKeyNames(parts),
-            isContended,
-          });
-        if (leaveQueue === undefined && isContended) {
-          leaveQueue = await this.contentionQueues.enter(parts, execution, remainingMs());
-          if (leaveQueue === undefined) throw keysLockedError();
-          parts = partsByShard(transaction, routes);
-        }
-        const roundMs = remainingMs();
-        const shards = parts.map(({ shard }) => shard);
-        const runRound = (remainingMs: number) => this.runOneRound(transaction, parts, identity, turns, remainingMs);
-        const response =
-          roundMs > 0 ? await this.stepWindow.runWhenCapacity(shards, execution, roundMs, runRound) : 'late';
-        batchMember?.endAttempt();
-        if (response === 'late') throw retries === 0 && !isContended ? notStartedError() : keysLockedError();
-        if (response === 'outOfOrder') retries--;
-        else if (response !== undefined) return response;
-        else await execution.wait(Math.min(remainingMs(), contentionBackoff.fullJitterMs(random, retries)));
-      }
-    } finally {
-      leaveQueue?.();
-    }
-  }
-
-  private runOneRound(
+  private startAttempt(
     transaction: RefusableTransaction,
     parts: readonly ShardPart[],
     identity: RequestIdentity | undefined,
     turns: TransactionTurns,
     timeoutMs: number,
-  ): Promise<RoundResult> {
+  ): Promise<Verdict> {
     const primaryPart = parts[0] as ShardPart;
     if (parts.length === 1 && !needsDecideStep(transaction, identity))
-      return this.runInOneStep(transaction, primaryPart, identity, timeoutMs);
-    const attempt = (remainingMs: number) =>
-      this.trackForClose(this.attempt(transaction, primaryPart, parts.slice(1), identity, turns, remainingMs));
-    if (turns.isNeeded) return this.trackForClose(this.attemptInTurn(transaction, identity, turns, timeoutMs, attempt));
+      return this.commitInOneStep(transaction, primaryPart, identity, timeoutMs);
+    const commit = (remainingMs: number) =>
+      this.trackForClose(
+        this.commitInTwoPhases(transaction, primaryPart, parts.slice(1), identity, turns, remainingMs),
+      );
+    if (turns.isNeeded) return this.trackForClose(this.commitInTurn(transaction, identity, turns, timeoutMs, commit));
     if (identity === undefined || !transaction.execution.mayBeRepeatedRequest || parts.length === 1)
-      return attempt(timeoutMs);
+      return commit(timeoutMs);
     const deadline = new CallDeadline(this.deps.clock, timeoutMs);
-    return this.fetchRecordedOutcome(transaction, identity, timeoutMs).then(
-      (outcome) => outcome ?? attempt(deadline.remainingMs()),
+    return this.recordedVerdictOf(transaction, identity, deadline.deadlineMs).then(
+      (verdict) => verdict ?? commit(deadline.remainingMs()),
     );
   }
 
-  private async runInOneStep(
+  private async commitInOneStep(
     transaction: RefusableTransaction,
     primaryPart: ShardPart,
     identity: RequestIdentity | undefined,
     timeoutMs: number,
-  ): Promise<RoundResult> {
+  ): Promise<Verdict> {
     const { primaryKey, maxJsonBytes = 0, commit = this.deps.submit, execution, batchMember } = transaction;
     const deadline = new CallDeadline(this.deps.clock, timeoutMs);
     const step = { kind: StepKind.Transact, ...primaryPart, ...transaction.digests, maxJsonBytes };
     const operation = stepOperation(primaryKey, step, identity ?? this.identityFor(primaryPart));
-    if (batchMember !== undefined && !(await batchMember.waitForCommitTurn())) return 'outOfOrder';
-    const response = await execution.sendCommitStep(
-      commit,
-      operation,
-      deadline.remainingMs(),
-      batchMember?.predecessor,
-    );
-    if (response === undefined) return 'outOfOrder';
-    // Aborted means that a split has put the keys into different shards.
-    return response.status === TransactionStatus.Aborted ? undefined : response;
+    if (batchMember !== undefined && !(await batchMember.waitForCommitTurn())) return outOfOrderVerdict;
+    return execution.sendCommitStep(commit, operation, deadline.remainingMs(), batchMember?.predecessor);
   }
 
   /**
-   * Makes the attempt if the transaction gets its turn. A client resends a slow request, so a copy may have committed
-   * meanwhile. Its outcome is returned without an attempt, which would only delay the others.
+   * Commits if the transaction gets its turn. A client resends a slow request, so a copy may have committed meanwhile.
+   * Its outcome is returned without an attempt, which would only delay the others.
    */
-  private async attemptInTurn(
+  private async commitInTurn(
     transaction: RefusableTransaction,
     identity: RequestIdentity | undefined,
     turns: TransactionTurns,
     timeoutMs: number,
-    attempt: (timeoutMs: number) => Promise<RoundResult>,
-  ): Promise<RoundResult> {
+    commit: (timeoutMs: number) => Promise<Verdict>,
+  ): Promise<Verdict> {
     const { clock } = this.deps;
     const deadlineMs = clock.nowMs() + timeoutMs;
     try {
-      const [turn, recordedOutcome] = await Promise.allSettled([
+      const [turn, recorded] = await Promise.allSettled([
         turns.acquire(timeoutMs, transaction.execution.preparationScope),
-        identity && this.fetchRecordedOutcome(transaction, identity, timeoutMs),
+        identity && this.recordedVerdictOf(transaction, identity, deadlineMs),
       ]);
-      if (recordedOutcome.status === 'fulfilled' && recordedOutcome.value !== undefined) return recordedOutcome.value;
+      if (recorded.status === 'fulfilled' && recorded.value !== undefined) return recorded.value;
       const remainingMs = deadlineMs - clock.nowMs();
       if (turn.status === 'rejected' && !isRingraftError(turn.reason, 'TIMEOUT')) throw asNotHappened(turn.reason);
-      return turn.status === 'fulfilled' && turn.value && remainingMs > 0 ? await attempt(remainingMs) : undefined;
+      return turn.status === 'fulfilled' && turn.value && remainingMs > 0 ? await commit(remainingMs) : lostVerdict;
     } finally {
       void this.trackForClose(turns.release());
     }
   }
 
-  /** Returns the recorded outcome of a request, if it has one. The step itself never decides anything. */
-  private async fetchRecordedOutcome(
+  /** The verdict of an earlier attempt of the request, if the primary shard has recorded one. */
+  private async recordedVerdictOf(
     transaction: RefusableTransaction,
     identity: RequestIdentity,
-    timeoutMs: number,
-  ): Promise<TransactionStepResponse | undefined> {
+    deadlineMs: number,
+  ): Promise<Verdict | undefined> {
     const { primaryKey, execution } = transaction;
-    const step = {
-      ...this.decideStepFor(identity),
-      comparisons: [{ ...alwaysFalseComparison(primaryKey), isNeeded: true }],
-    };
-    const response = decodeStepResponse(
-      await this.deps.submit(
-        stepOperation(primaryKey, step, this.identityFor(transaction)),
-        timeoutMs,
-        execution.preparationScope,
-      ),
-    );
-    execution.recordResponse(response);
-    return response.status === TransactionStatus.Aborted || response.status === TransactionStatus.Outdated
-      ? undefined
-      : response;
+    const response = await this.recordLookUp(execution, returnsValues(transaction), deadlineMs)(primaryKey, identity);
+    return response && execution.recordResponse(response);
   }
 
-  private decideStepFor({ clientId, sequence }: RequestIdentity): Partial<TransactionStep> {
-    const attempt = Buffer.from(this.deps.newIdentity(), 'latin1');
-    return { kind: StepKind.Decide, attempt, requestClient: clientId, requestSequence: sequence };
+  /** A look-up is a Decide step without keys. Unless it has an outcome to record, its deadline has passed. */
+  recordLookUp(execution: TransactionExecution, mayReturnValues: boolean, deadlineMs: number): LookUpRecord {
+    const { clock, submit, newIdentity } = this.deps;
+    return async (key, identity, outcome) => {
+      const step: DecideStep = {
+        kind: StepKind.Decide,
+        attempt: Buffer.from(newIdentity(), 'latin1'),
+        ...(outcome && { notAfterMs: Number.MAX_SAFE_INTEGER, othersHold: true, othersThen: [outcome] }),
+      };
+      addIdentity(step, identity);
+      const operation = stepOperation(key, step, mayReturnValues ? this.newRequestIdentity() : undefined);
+      const timeoutMs = Math.max(1, deadlineMs - clock.nowMs());
+      const response = decodeStepResponse(await submit(operation, timeoutMs, execution.preparationScope));
+      return response.status === TransactionStatus.Aborted ? undefined : response;
+    };
   }
 
   /** Makes the client's `close` wait for work that holds or releases locks. */
@@ -316,23 +276,23 @@ export class Coordinator {
     return { clientId: Buffer.from(this.deps.newIdentity(), 'latin1'), sequence: 1 };
   }
 
-  /** Runs one two-phase commit. */
-  private async attempt(
+  private async commitInTwoPhases(
     transaction: RefusableTransaction,
     primaryPart: ShardPart,
     otherParts: readonly ShardPart[],
     identity: RequestIdentity | undefined,
     turns: TransactionTurns,
     timeoutMs: number,
-  ): Promise<RoundResult> {
-    const { primaryKey, maxJsonBytes = 0, thenRefusals = [], elseRefusals = [], receipt } = transaction;
+  ): Promise<Verdict> {
+    const { primaryKey, receipt } = transaction;
     const { clock, submit } = this.deps;
     const { commit = submit, execution, batchMember } = transaction;
     execution.scope.throwIfCancelled();
     const attempt = Buffer.from(this.deps.newIdentity(), 'latin1');
     const keys = flatMapLists(otherParts, distinctKeysOf);
     const deadline = new CallDeadline(clock, timeoutMs);
-    let branch: Branch = Branch.None;
+    /** Undefined while a Decide step has been sent and its result is not known. */
+    let branch: Branch | undefined = Branch.None;
     this.gateReleases.onPrepare(keys);
     try {
       const prepared = await prepareAll(otherParts, (part) => {
@@ -346,55 +306,41 @@ export class Coordinator {
       });
       if (prepared === 'outdated') {
         // With a receipt this ends the call, although the key may have been changed by a copy of the same request.
-        return (
-          (receipt && identity && (await this.fetchRecordedOutcome(transaction, identity, deadline.remainingMs()))) ??
-          outdatedResponse
-        );
+        const recorded =
+          receipt && identity && (await this.recordedVerdictOf(transaction, identity, deadline.deadlineMs));
+        return recorded ?? outdatedVerdict;
       }
-      if ('blocked' in prepared) return turns.recordLostConflict(prepared.blocked);
-      if (clock.nowMs() >= deadline.deadlineMs) return undefined;
+      if ('blocked' in prepared) {
+        turns.recordLostConflict(prepared.blocked);
+        return lostVerdict;
+      }
+      if (clock.nowMs() >= deadline.deadlineMs) return lostVerdict;
       const forwardedOutcomes =
         identity === undefined && !hasValues(prepared) ? onlyFailedOutcomes(prepared) : prepared;
-      const step = {
-        kind: StepKind.Decide,
-        attempt,
-        comparisons: primaryPart.comparisons,
-        thenDo: primaryPart.thenDo,
-        elseDo: primaryPart.elseDo,
-        thenDigest: transaction.digests?.thenDigest ?? emptyBytes,
-        elseDigest: transaction.digests?.elseDigest ?? emptyBytes,
-        requestClient: identity?.clientId ?? emptyBytes,
-        requestSequence: identity?.sequence ?? 0,
-        notAfterMs: prepared.notAfterMs,
-        othersHold: prepared.comparisonsHold,
-        othersThen: withScope(
-          concatLists(forwardedOutcomes.thenOutcomes, receipt ? [...thenRefusals, receipt] : thenRefusals),
-          transaction,
-        ),
-        othersElse: withScope(concatLists(forwardedOutcomes.elseOutcomes, elseRefusals), transaction),
-        keys,
-        maxJsonBytes,
-      };
+      const step = decideStepOf(transaction, primaryPart, { attempt, keys }, prepared, forwardedOutcomes);
+      addIdentity(step, identity);
       const operation = stepOperation(primaryKey, step, this.identityFor(primaryPart));
-      if (batchMember !== undefined && !(await batchMember.waitForCommitTurn())) return 'outOfOrder';
-      branch = unknownBranch;
-      const response = await execution.sendCommitStep(
+      if (batchMember !== undefined && !(await batchMember.waitForCommitTurn())) return outOfOrderVerdict;
+      branch = undefined;
+      const verdict = await execution.sendCommitStep(
         commit,
         operation,
         deadline.remainingMs(),
         batchMember?.predecessor,
       );
-      if (response === undefined) {
+      if (verdict.type === 'outOfOrder') {
         // A copy of the step may still commit. The next attempt must wait for the abort, or it would meet these locks.
         branch = await this.abortUnlessDecided(primaryKey, attempt, deadline.remainingMs());
-        return 'outOfOrder';
+        return verdict;
       }
-      branch =
-        response.status === TransactionStatus.Done && areBytesEqual(response.attempt, attempt)
-          ? response.branch
-          : Branch.None;
-      if (response.status === TransactionStatus.Aborted) return turns.recordLostConflict([primaryKey]);
-      return forwardedOutcomes === prepared ? response : withParticipantOutcomes(response, prepared);
+      branch = Branch.None;
+      if (verdict.type === 'lost') turns.recordLostConflict([primaryKey]);
+      if (verdict.type !== 'decided') return verdict;
+      const { response } = verdict;
+      if (response.status === TransactionStatus.Done && areBytesEqual(response.attempt, attempt))
+        branch = response.branch;
+      if (forwardedOutcomes !== prepared) addParticipantOutcomes(response, prepared);
+      return verdict;
     } finally {
       void this.trackForClose(this.endAttempt(primaryKey, attempt, keys, branch));
     }
@@ -404,11 +350,10 @@ export class Coordinator {
     primaryKey: KeyName,
     attempt: Buffer,
     keys: readonly KeyName[],
-    branch: Branch,
+    branch: Branch | undefined,
   ): Promise<void> {
     try {
-      const decidedBranch =
-        branch === unknownBranch ? await this.abortUnlessDecided(primaryKey, attempt, finishTimeoutMs) : branch;
+      const decidedBranch = branch ?? (await this.abortUnlessDecided(primaryKey, attempt, finishTimeoutMs));
       const releaseDelay = branch === Branch.Then ? this.gateReleases.releaseDelayFor(keys) : undefined;
       if (releaseDelay !== undefined) await releaseDelay;
       await this.sendDecisionToShards(primaryKey, attempt, keys, decidedBranch);
@@ -487,6 +432,4 @@ const outdatedResponse: TransactionStepResponse = {
   timeMs: 0,
   expiresAtMs: 0,
 };
-
-/** The Decide step was sent, and its result is not known. */
-const unknownBranch = -1 as Branch;
+const outdatedVerdict: Verdict = { type: 'outdated', response: outdatedResponse };

@@ -6,21 +6,11 @@
  * 2. The scope's `happened` counts only the steps that may have committed it.
  */
 import { type Clock, RingraftError } from '../../../base/index.js';
-import {
-  codeNumber,
-  type Operation,
-  TransactionStatus,
-  type TransactionStepResponse,
-} from '../../../protocol/wire/index.js';
+import { type Operation, TransactionStatus, type TransactionStepResponse } from '../../../protocol/wire/index.js';
 import { CallScope, cancelledError } from '../call-scope.js';
 import { isOutOfOrder } from '../pipeline/operation-errors.js';
 import { decodeStepResponse, type SubmitOperation } from './steps.js';
-
-const notUniqueCode = codeNumber('NOT_UNIQUE');
-
-/** Whether a shard refused an operation of the transaction because it has not had a uniqueness check. */
-export const isUniqueCheckMissingIn = ({ status, outcomes: [firstOutcome] }: TransactionStepResponse): boolean =>
-  status === TransactionStatus.Impossible && firstOutcome?.code === notUniqueCode && firstOutcome.value.length === 0;
+import { outOfOrderVerdict, type Verdict, verdictOf } from './verdict.js';
 
 export const notStartedError = (): RingraftError =>
   new RingraftError(
@@ -81,13 +71,8 @@ export class TransactionExecution {
     return decodeStepResponse(await submit(step, timeoutMs, this.preparationScope));
   }
 
-  /** Sends a step that may commit. Returns undefined if it was refused because its predecessor was not decided. */
-  async sendCommitStep(
-    submit: SubmitOperation,
-    step: Operation,
-    timeoutMs: number,
-    predecessor = 0,
-  ): Promise<TransactionStepResponse | undefined> {
+  /** Sends a step that may commit. */
+  async sendCommitStep(submit: SubmitOperation, step: Operation, timeoutMs: number, predecessor = 0): Promise<Verdict> {
     const { scope } = this;
     const { happened } = scope;
     scope.throwIfCancelled();
@@ -96,17 +81,17 @@ export class TransactionExecution {
     try {
       const response = decodeStepResponse(await submit(step, timeoutMs, scope));
       scope.happened = happened;
-      this.recordResponse(response);
-      return response;
+      return this.recordResponse(response);
     } catch (error) {
-      if (isOutOfOrder(error)) return undefined;
+      if (isOutOfOrder(error)) return outOfOrderVerdict;
       throw error;
     }
   }
 
-  recordResponse(response: TransactionStepResponse): void {
-    const isDone = response.status === TransactionStatus.Done;
-    this.isDecided = isDone || (response.status === TransactionStatus.Impossible && !isUniqueCheckMissingIn(response));
-    if (isDone) this.scope.happened = 'unknown';
+  recordResponse(response: TransactionStepResponse): Verdict {
+    const verdict = verdictOf(response);
+    this.isDecided = verdict.type === 'decided';
+    if (response.status === TransactionStatus.Done) this.scope.happened = 'unknown';
+    return verdict;
   }
 }

@@ -1,14 +1,18 @@
 /** The first phase of a two-phase commit, and what the primary shard needs to know of its outcomes. */
-import { concatLists, flatMapLists, isRingraftError, RingraftError } from '../../../base/index.js';
+import { concatLists, emptyBytes, flatMapLists, isRingraftError, RingraftError } from '../../../base/index.js';
 import {
   Branch,
   type KeyName,
   type OperationOutcome,
   okCode,
+  StepKind,
   TransactionStatus,
+  type TransactionStep,
   type TransactionStepResponse,
 } from '../../../protocol/wire/index.js';
-import { anyKeyOf, type ShardPart } from './steps.js';
+import type { RefusableTransaction } from './recorded-refusals.js';
+import { withScope } from './recorded-scope.js';
+import { anyKeyOf, type DecideStep, type ShardPart } from './steps.js';
 
 /** The maximum duration of an attempt. The primary shard remembers an aborted attempt for at least an hour. */
 const maxAttemptMs = 1_800_000;
@@ -81,14 +85,42 @@ export const onlyFailedOutcomes = ({ thenOutcomes, elseOutcomes }: ParticipantOu
   elseOutcomes: elseOutcomes.filter(({ code }) => code !== okCode),
 });
 
-/** Adds the outcomes that `onlyFailedOutcomes` withheld to the primary shard's response, which it changes. */
-export function withParticipantOutcomes(
+/** `keys` are those that the attempt has locked. The step has no identity yet. */
+export function decideStepOf(
+  transaction: RefusableTransaction,
+  primaryPart: ShardPart,
+  { attempt, keys }: Pick<TransactionStep, 'attempt' | 'keys'>,
+  { notAfterMs, comparisonsHold }: PrepareOutcome,
+  { thenOutcomes, elseOutcomes }: ParticipantOutcomes,
+): DecideStep {
+  const { maxJsonBytes = 0, thenRefusals = [], elseRefusals = [], receipt, digests } = transaction;
+  return {
+    kind: StepKind.Decide,
+    attempt,
+    comparisons: primaryPart.comparisons,
+    thenDo: primaryPart.thenDo,
+    elseDo: primaryPart.elseDo,
+    thenDigest: digests?.thenDigest ?? emptyBytes,
+    elseDigest: digests?.elseDigest ?? emptyBytes,
+    requestClient: emptyBytes,
+    requestSequence: 0,
+    notAfterMs,
+    othersHold: comparisonsHold,
+    othersThen: withScope(concatLists(thenOutcomes, receipt ? [...thenRefusals, receipt] : thenRefusals), transaction),
+    othersElse: withScope(concatLists(elseOutcomes, elseRefusals), transaction),
+    keys,
+    maxJsonBytes,
+  };
+}
+
+/** Adds the outcomes that `onlyFailedOutcomes` withheld to the primary shard's response. */
+export function addParticipantOutcomes(
   response: TransactionStepResponse,
   { thenOutcomes, elseOutcomes }: ParticipantOutcomes,
-): TransactionStepResponse {
-  if (response.status !== TransactionStatus.Done) return response;
+): void {
+  if (response.status !== TransactionStatus.Done) return;
   const otherOutcomes = response.branch === Branch.Then ? thenOutcomes : elseOutcomes;
-  return Object.assign(response, { outcomes: concatLists(response.outcomes, otherOutcomes) });
+  Object.assign(response, { outcomes: concatLists(response.outcomes, otherOutcomes) });
 }
 
 /** Sets `happened: 'no'` on the error of a step before the decision. */

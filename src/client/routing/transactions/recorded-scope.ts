@@ -18,8 +18,6 @@ import { receiptPosition } from '../../core/index.js';
 export type ScopedTransaction = {
   /** The `formatScope` to store with the outcome. */
   readonly scope?: string | undefined;
-  /** The scope of the request's subject. Absent if the caller may use every key. */
-  readonly allowed?: TransactionScope | undefined;
 };
 
 const scopePosition = receiptPosition + 1;
@@ -49,10 +47,13 @@ function recordedScopeOf({ status, outcomes }: TransactionStepResponse): string 
   return (JSON.parse(refusal) as ScopedTransaction).scope;
 }
 
-/** Throws DENIED if the response is that of an earlier transaction with keys that this request may not use. */
+/**
+ * Throws DENIED if the response is that of an earlier transaction with keys that the request's subject does not allow.
+ * `allowedScope` is undefined if the caller may use every key.
+ */
 export function checkRecordedScope(
   response: TransactionStepResponse,
-  { allowed: allowedScope }: ScopedTransaction,
+  allowedScope: TransactionScope | undefined,
 ): void {
   if (allowedScope === undefined) return;
   const scope = recordedScopeOf(response);

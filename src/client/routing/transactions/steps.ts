@@ -32,7 +32,25 @@ import type { CallScope } from '../call-scope.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 
 /** The id under which a shard records an outcome. A repeated request with the same identity gets the same outcome. */
-export type RequestIdentity = { readonly clientId: Buffer; readonly sequence: number };
+export type RequestIdentity = {
+  readonly clientId: Buffer;
+  readonly sequence: number;
+  /** Set if the client id is that of an application's session. */
+  readonly ackedBelow?: number;
+} & Pick<TransactionStep, 'homeClient' | 'recordsAtHome'>;
+
+export type DecideStep = { -readonly [Name in keyof TransactionStep]?: TransactionStep[Name] };
+
+/** Says under which identity the step's outcome is looked up and recorded. */
+export function addIdentity(step: DecideStep, identity: RequestIdentity | undefined): void {
+  if (identity === undefined) return;
+  step.requestClient = identity.clientId;
+  step.requestSequence = identity.sequence;
+  if (identity.ackedBelow !== undefined) step.requestAckedBelow = identity.ackedBelow;
+  if (identity.homeClient === undefined) return;
+  step.homeClient = identity.homeClient;
+  if (identity.recordsAtHome) step.recordsAtHome = true;
+}
 
 /** Timeout of the steps after the decision. If they fail, the shards resolve the locks themselves. */
 export const finishTimeoutMs = 5000;

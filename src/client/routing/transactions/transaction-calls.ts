@@ -2,16 +2,16 @@
  * Runs the transactions that the client's core dispatches, and settles their calls.
  *
  * Invariants:
- * 1. Calls with one request id run one after the other, so that a resent request does not compete with its first copy.
+ * 1. Calls with one request id, or one sequence of a session, run one after the other, so that a resent request does not compete with its first copy.
  * 2. An error has `happened: 'no'` only if neither this call nor such an earlier one may commit.
  */
 import { bytesToMapKey, type Clock, type Happened, isRingraftError, RingraftError } from '../../../base/index.js';
 import {
+  firstKeyOf,
   forwardedOption,
   InFlightList,
   type InFlightListItem,
   type TransactionCall,
-  toBytes,
 } from '../../core/index.js';
 import type { CallOrdering } from '../call-order.js';
 import { CallScope, cancelledError } from '../call-scope.js';
@@ -36,19 +36,16 @@ type RequestExecution = {
 const maxMergedCopies = 8;
 
 /** A request id is stored with one key, so the same id with another key is another request. */
-function idempotencyKeyOf({ bucket, request, options }: TransactionCall): string | undefined {
-  if (options.requestId === undefined) return undefined;
-  const allOperations = [...(request.do ?? []), ...(request.else ?? [])];
-  const primaryKey =
-    request.receipt ?? allOperations.find(({ op }) => op !== 'get') ?? allOperations[0] ?? request.if?.[0];
-  return (
-    primaryKey &&
-    JSON.stringify([options.requestId, primaryKey.bucket ?? bucket, bytesToMapKey(toBytes(primaryKey.key, 'key'))])
-  );
+function idempotencyKeyOf({ bucket, request, options, session }: TransactionCall): string | undefined {
+  if (options.requestId === undefined) return session && `${bytesToMapKey(session.clientId)}${session.sequence}`;
+  const firstKey = firstKeyOf(request, bucket);
+  return firstKey && JSON.stringify([options.requestId, firstKey.bucket, bytesToMapKey(firstKey.key)]);
 }
 
 function withActualHappened(error: unknown, { scope, isDecided }: TransactionExecution): Error {
-  if (isDecided || scope.happened === 'no' || !isRingraftError(error) || error.happened !== 'no') return error as Error;
+  if (isDecided || !isRingraftError(error) || error.happened !== 'no') return error as Error;
+  // A session that has forgotten the outcome may have got it through another node.
+  if (scope.happened === 'no' && error.code !== 'SESSION_EXPIRED') return error;
   return new RingraftError(error.code, error.message, { happened: 'unknown', fields: error.fields, cause: error });
 }
 

@@ -1,9 +1,10 @@
-/** Implements `transact`: resolves the request's buckets, runs the coordinator and builds the result. */
+/** Implements `transact`: resolves the request's buckets, runs its loop and builds the result. */
 
 import {
   concatLists,
   distinctItems,
   type Feature,
+  isRingraftError,
   RingraftError,
   type Runtime,
   supports,
@@ -16,7 +17,6 @@ import {
   type MapBucket,
   OperationKind,
   scopeOfKeys,
-  TransactionStatus,
   type TransactionStepResponse,
 } from '../../../protocol/wire/index.js';
 import type { TransactionCall, TransactionResult } from '../../core/index.js';
@@ -24,15 +24,12 @@ import {
   type BucketResolver,
   CallDeadline,
   conditionsOf,
-  contentionBackoff,
   digestsOf,
-  isBucketGone,
-  readOperation,
+  firstKeyOf,
   referencedKeys,
   resolveTransaction,
   sessionOfRequestId,
   transactionResultOf,
-  type WriteCondition,
 } from '../../core/index.js';
 import type { CallOrdering } from '../call-order.js';
 import { type BucketNames, minMapRefetchAgeMs } from '../cluster-map/bucket-names.js';
@@ -40,11 +37,13 @@ import { featureLevelError, type LevelWait } from '../cluster-map/feature-gates.
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import { newClientId } from '../pipeline/sequence-window.js';
 import type { TransactionComponents } from './components.js';
-import { type FailedCondition, failedConditions, withAssumedConditions } from './conditions.js';
-import { isUniqueCheckMissingIn, type TransactionExecution } from './execution.js';
-import type { RefusableTransaction } from './recorded-refusals.js';
+import type { TransactionExecution } from './execution.js';
+import { type RefusableTransaction, throwIfRefused } from './recorded-refusals.js';
+import { checkRecordedScope } from './recorded-scope.js';
+import { type RequestHome, RequestRecord } from './request-record.js';
 import type { RequestIdentity } from './steps.js';
 import type { TransactionBatchMember } from './transaction-batch.js';
+import { type ResolvedRequest, TransactionLoop } from './transaction-loop.js';
 
 export type TransactionRunnerDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly featureLevelWait: LevelWait;
@@ -59,12 +58,21 @@ export type TransactionRunnerDeps = Pick<Runtime, 'clock' | 'random'> & {
 };
 
 type BucketsByName = ReadonlyMap<string, MapBucket>;
-type TransactionRunContext = Pick<RefusableTransaction, 'scope' | 'digests' | 'execution' | 'batchMember'>;
+type TransactionRun = Pick<RefusableTransaction, 'digests' | 'execution' | 'batchMember'> & {
+  readonly call: TransactionCall;
+  readonly deadline: CallDeadline;
+  readonly bucketNames: readonly string[];
+  /** The identity under which the caller may repeat the request. */
+  readonly identity: RequestIdentity | undefined;
+};
 
 const scopeFeatureWaitMs = 500;
 
 const usesFlag = (request: TransactionCall['request'], name: RequestOptionName): boolean =>
   [...(request.do ?? []), ...(request.else ?? [])].some((operation: OptionValues) => operation[name] === true);
+
+const hasWrites = (request: TransactionCall['request']): boolean =>
+  concatLists(request.do ?? [], request.else ?? []).some(({ op }) => op !== 'get');
 
 const writesOf = ({ thenDo, elseDo }: RefusableTransaction): readonly KeyName[] =>
   concatLists(thenDo, elseDo).filter(({ kind }) => kind !== OperationKind.Get);
@@ -77,7 +85,7 @@ export class TransactionRunner {
     execution: TransactionExecution,
     batchMember: TransactionBatchMember | undefined,
   ): Promise<TransactionResult> {
-    const { bucket, request, allowedScope } = call;
+    const { request, allowedScope } = call;
     const { requestId } = call.options;
     const deadline = new CallDeadline(this.deps.clock, call.timeoutMs, call.deadlineMs - call.timeoutMs);
     const timeoutMs = deadline.remainingMs();
@@ -91,53 +99,42 @@ export class TransactionRunner {
       const purpose = "for an application's transaction over several buckets";
       await this.requireFeature(purpose, 'scopedTransactions', Math.min(timeoutMs, scopeFeatureWaitMs));
     }
-    const bucketsByName = await this.resolveBucketsInTime(call, execution, deadline);
-    const hasScope = bucketsByName.size > 1 && requestId !== undefined && this.supports('scopedTransactions');
     // The attempts that share a receipt may name different keys, and have no results.
     const digests = requestId === undefined || request.receipt ? undefined : digestsOf(call);
-    const context = {
+    const run = {
+      call,
+      deadline,
       execution,
       batchMember,
-      digests: this.supports('branchDigests') ? digests : undefined,
-      scope: hasScope ? formatScope(scopeOfKeys(referencedKeys(request, bucket))) : undefined,
+      bucketNames: bucketNamesOf(call),
+      identity: requestId === undefined ? call.session : sessionOfRequestId(requestId),
+      digests,
     };
+    let response: TransactionStepResponse;
     try {
-      return transactionResultOf(await this.runInBuckets(bucketsByName, call, context), call, digests);
+      response = await new TransactionLoop(await this.resolve(run), call.deadlineMs).run();
     } catch (error) {
-      if (!isBucketGone(error) || !(await this.isAnyBucketRecreated(bucketsByName, deadline)))
-        return deadline.rethrowWithCallTimeout(error);
-      const refreshedBuckets = await this.resolveBucketsInTime(call, execution, deadline);
-      return transactionResultOf(
-        await this.runInBuckets(refreshedBuckets, call, context).catch(deadline.rethrowWithCallTimeout),
-        call,
-        digests,
-      );
+      const earlierResponse = isRingraftError(error, 'NOT_FOUND') ? await this.outcomeAtHome(run) : undefined;
+      response = earlierResponse ?? deadline.rethrowWithCallTimeout(error);
     }
+    checkRecordedScope(response, allowedScope);
+    return transactionResultOf(throwIfRefused(response), call, digests);
   }
 
-  private async isAnyBucketRecreated(bucketsByName: BucketsByName, deadline: CallDeadline): Promise<boolean> {
-    const { buckets } = this.deps;
-    await buckets.confirm(deadline.remainingMs);
-    return [...bucketsByName.values()].some((bucket) => !buckets.isSame(bucket, buckets.known(bucket.name) ?? bucket));
-  }
-
-  private async runInBuckets(
-    bucketsByName: BucketsByName,
-    call: TransactionCall,
-    context: TransactionRunContext,
-  ): Promise<TransactionStepResponse> {
-    const { request, allowedScope } = call;
-    const { execution, batchMember, digests, scope } = context;
+  /** Resolves the request in the buckets that have its names now. */
+  private async resolve(run: TransactionRun): Promise<ResolvedRequest> {
+    const { call, deadline, execution, batchMember, identity } = run;
+    const { bucket, request } = call;
+    const bucketsByName = await this.resolveBucketsInTime(run);
     for (const mapBucket of bucketsByName.values()) this.deps.buckets.checkHistory(mapBucket);
-    const resolveBucket: BucketResolver = (name = call.bucket) => bucketsByName.get(name) as MapBucket;
-    const remainingMs = (): number => call.deadlineMs - this.deps.clock.nowMs();
-    const components = this.deps.components();
+    const resolveBucket: BucketResolver = (name = bucket) => bucketsByName.get(name) as MapBucket;
+    const deps = this.deps.components();
     const conditions = conditionsOf(request, resolveBucket);
     // Required comparisons have the same feature level as unique indexes.
     if ((conditions.length > 0 || request.receipt !== undefined) && !this.supports('uniqueIndexes')) {
-      await this.requireFeature('for conditions and receipts in transactions', 'uniqueIndexes', remainingMs());
+      await this.requireFeature('for conditions and receipts in transactions', 'uniqueIndexes', deadline.remainingMs());
     }
-    const maxJsonBytes = this.supports('jsonLimits') ? call.maxJsonBytes : 0;
+    const hasScope = bucketsByName.size > 1 && identity !== undefined && this.supports('scopedTransactions');
     const { comparisons, thenDo, elseDo, primaryKey, receipt } = resolveTransaction(request, resolveBucket);
     // Hot path: spreads are measurably slower here.
     const transaction = {
@@ -146,10 +143,9 @@ export class TransactionRunner {
       elseDo,
       primaryKey,
       receipt,
-      maxJsonBytes,
-      digests,
-      scope,
-      allowed: allowedScope,
+      maxJsonBytes: this.supports('jsonLimits') ? call.maxJsonBytes : 0,
+      digests: this.supports('branchDigests') ? run.digests : undefined,
+      scope: hasScope ? formatScope(scopeOfKeys(referencedKeys(request, bucket))) : undefined,
       execution,
       batchMember,
     };
@@ -158,82 +154,52 @@ export class TransactionRunner {
       await this.deps.callOrdering.fence(
         writesOf(transaction),
         call,
-        Math.max(1, remainingMs()),
+        deadline.remainingMs(),
         execution.preparationScope,
       );
-    const { requestId } = call.options;
-    const identity = requestId === undefined ? batchMember && this.newIdentity() : sessionOfRequestId(requestId);
-    return conditions.length === 0
-      ? this.runWithUniqueChecks(components, transaction, identity, remainingMs())
-      : this.runWithConditions(components, conditions, transaction, identity, remainingMs());
+    const record =
+      identity === undefined
+        ? batchMember && new RequestRecord(this.newIdentity())
+        : new RequestRecord(identity, this.homeOf(run), primaryKey);
+    const inNewBuckets = async () =>
+      (await this.isAnyBucketRecreated(bucketsByName, deadline)) ? this.resolve(run) : undefined;
+    const uniqueness = batchMember === undefined ? 'unchecked' : 'speculative';
+    return { deps, transaction, conditions, uniqueness, record, inNewBuckets };
+  }
+
+  private async isAnyBucketRecreated(bucketsByName: BucketsByName, deadline: CallDeadline): Promise<boolean> {
+    const { buckets } = this.deps;
+    await buckets.confirm(deadline.remainingMs);
+    return [...bucketsByName.values()].some((bucket) => !buckets.isSame(bucket, buckets.known(bucket.name) ?? bucket));
+  }
+
+  /**
+   * An attempt with a receipt may have fewer buckets than the one that committed. It looks at its home where that costs no
+   * step of its own.
+   */
+  private homeOf({ call, bucketNames }: TransactionRun): RequestHome | undefined {
+    const hasReceipt = call.request.receipt !== undefined;
+    const isWritten = bucketNames.length > 1 && (hasReceipt || hasWrites(call.request));
+    if (!(isWritten || hasReceipt) || !this.supports('requestHomes')) return undefined;
+    const firstKey = firstKeyOf(call.request, call.bucket);
+    if (firstKey === undefined || (!isWritten && this.deps.buckets.known(firstKey.bucket)?.ordered)) return undefined;
+    return { bucket: firstKey.bucket, key: firstKey.key, isWritten };
+  }
+
+  /** The outcome of an earlier attempt of a request, one of whose buckets no longer exists. */
+  private async outcomeAtHome(run: TransactionRun): Promise<TransactionStepResponse | undefined> {
+    const { call, execution, identity } = run;
+    if (identity === undefined) return undefined;
+    const lookUp = this.deps.components().coordinator.recordLookUp(execution, true, call.deadlineMs);
+    for (const record = new RequestRecord(identity, this.homeOf(run)); ; record.advance()) {
+      const response = await record.askHome(lookUp);
+      const verdict = response && execution.recordResponse(response);
+      if (verdict?.type !== 'unchecked') return verdict?.type === 'decided' ? response : undefined;
+    }
   }
 
   private newIdentity(): RequestIdentity {
     return { clientId: Buffer.from(newClientId(this.deps.random), 'latin1'), sequence: 1 };
-  }
-
-  private async runWithUniqueChecks(
-    { coordinator, uniqueWrites }: TransactionComponents,
-    transaction: RefusableTransaction,
-    identity: RequestIdentity | undefined,
-    timeoutMs: number,
-  ): Promise<TransactionStepResponse> {
-    const { clock } = this.deps;
-    const deadlineMs = clock.nowMs() + timeoutMs;
-    const speculativeResponse =
-      transaction.batchMember && (await uniqueWrites.runSpeculatively(transaction, identity, deadlineMs));
-    const firstResponse =
-      speculativeResponse ?? (await coordinator.run(transaction, identity, deadlineMs - clock.nowMs()));
-    return isUniqueCheckMissingIn(firstResponse)
-      ? uniqueWrites.runWithUniqueChecks(transaction, identity, deadlineMs - clock.nowMs())
-      : firstResponse;
-  }
-
-  /**
-   * The first round assumes that all conditions hold, so a transaction that succeeds needs no prior reads. In a batch
-   * the keys are read first, because a wrong assumption would delay all later members.
-   */
-  private async runWithConditions(
-    components: TransactionComponents,
-    conditions: readonly WriteCondition[],
-    transaction: RefusableTransaction,
-    identity: RequestIdentity | undefined,
-    timeoutMs: number,
-  ): Promise<TransactionStepResponse> {
-    const { clock, random } = this.deps;
-    const deadlineMs = clock.nowMs() + timeoutMs;
-    const remainingMs = (): number => {
-      const timeLeftMs = deadlineMs - clock.nowMs();
-      if (timeLeftMs > 0) return timeLeftMs;
-      throw new RingraftError(
-        'BUSY',
-        'the keys in the conditions kept changing until the timeout; nothing was changed. Retry, or raise the timeout',
-      );
-    };
-    const { execution, batchMember } = transaction;
-    const read = async ({ bucketId, key }: KeyName) =>
-      components.submit(
-        readOperation(bucketId, key, { consistency: 'linearizable' }),
-        remainingMs(),
-        execution.preparationScope,
-      );
-    let failures = batchMember === undefined ? [] : await failedConditions(conditions, read);
-    for (let retries = 0; ; retries++) {
-      const response = await this.runWithUniqueChecks(
-        components,
-        withAssumedConditions(transaction, conditions, failures),
-        identity,
-        remainingMs(),
-      );
-      if (response.status !== TransactionStatus.Outdated) return response;
-      const assumedFailures = failures;
-      if (batchMember === undefined || retries > 0)
-        await execution.wait(contentionBackoff.fullJitterMs(random, retries));
-      failures = await failedConditions(conditions, read);
-      // With a receipt, the caller's own comparisons are required too. If the assumptions about the conditions still
-      // hold, one of the caller's comparisons has failed.
-      if (transaction.receipt !== undefined && areSameConditions(assumedFailures, failures)) return response;
-    }
   }
 
   private supports(feature: Feature): boolean {
@@ -247,13 +213,9 @@ export class TransactionRunner {
   }
 
   /** A call with little time still waits for one fresh map, so that it learns whether a bucket exists. */
-  private resolveBucketsInTime(
-    call: TransactionCall,
-    execution: TransactionExecution,
-    deadline: CallDeadline,
-  ): BucketsByName | Promise<BucketsByName> {
+  private resolveBucketsInTime(run: TransactionRun): BucketsByName | Promise<BucketsByName> {
     const { buckets, clock } = this.deps;
-    const names = bucketNamesOf(call);
+    const { call, execution, deadline, bucketNames: names } = run;
     const onlyBucket = names.length === 1 ? buckets.known(names[0] as string) : undefined;
     if (onlyBucket !== undefined && onlyBucket.merging === undefined)
       return new Map<string, MapBucket>().set(names[0] as string, onlyBucket);
@@ -296,10 +258,3 @@ function bucketNamesOf({ bucket, request }: TransactionCall): readonly string[] 
     String,
   );
 }
-
-const areSameConditions = (
-  leftConditions: readonly FailedCondition[],
-  rightConditions: readonly FailedCondition[],
-): boolean =>
-  leftConditions.length === rightConditions.length &&
-  leftConditions.every(({ place }, index) => place === rightConditions[index]?.place);

@@ -49,7 +49,7 @@ export class TransactionTurns {
   constructor(private readonly deps: TransactionTurnsDeps) {}
 
   /** Records that an attempt was aborted, and keys of the shards that refused it. */
-  recordLostConflict(keys: readonly KeyName[]): undefined {
+  recordLostConflict(keys: readonly KeyName[]): void {
     this.lostConflictCount++;
     for (const key of keys) {
       const shard = shardOf(this.deps.routes, key);

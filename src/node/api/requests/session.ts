@@ -1,11 +1,11 @@
 /**
  * Gives the operations of a request their places in the session that it names.
  *
- * Invariant: the shard's client id is a hash of the session's id and the subject's bucket. So a request cannot name the
- * session of a node, of a direct client or of another bucket.
+ * Invariant: the shard's client id is a hash of the session's id and a bucket that the subject allows. So a request
+ * cannot name the session of a node, of a direct client or of another bucket.
  */
 import { createHash } from 'node:crypto';
-import { levelFor, RingraftError, supports } from '../../../base/index.js';
+import { type Feature, levelFor, RingraftError, supports } from '../../../base/index.js';
 import type { SessionPlace } from '../../../client/core/index.js';
 import {
   applicationSequenceBase,
@@ -65,15 +65,18 @@ export class BucketSession {
   }
 }
 
+export function levelRefusal(feature: Feature): RingraftError {
+  const message = `a session requires feature level ${levelFor(feature)}, which is not active yet; upgrade all nodes, or omit the session`;
+  return new RingraftError('CONFIG', message, { fields: { option: 'session' } });
+}
+
 /** Why the bucket has no sessions. A session is never ignored, because its client resends writes. */
 export function sessionRefusal(
   map: ClusterMap | undefined,
   bucket: string,
   isLeaderless: boolean,
 ): RingraftError | undefined {
-  if (map === undefined || !supports(featureLevelOf(map), 'applicationSessions')) {
-    const message = `a session requires feature level ${levelFor('applicationSessions')}, which is not active yet; upgrade all nodes, or omit the session`;
-    return new RingraftError('CONFIG', message, { fields: { option: 'session' } });
-  }
+  if (map === undefined || !supports(featureLevelOf(map), 'applicationSessions'))
+    return levelRefusal('applicationSessions');
   return isLeaderless ? leaderlessSessionError(bucket) : undefined;
 }

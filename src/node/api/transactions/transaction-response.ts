@@ -54,11 +54,6 @@ const toResponseFields = ({
 const asJson = (succeeded: boolean, results: readonly object[]): Buffer =>
   Buffer.from(JSON.stringify({ succeeded, results }));
 
-const encode = (form: WireForm, succeeded: boolean, results: readonly ResponseFields[]): Buffer =>
-  form === 'protobuf'
-    ? encodePublicResponse('KvTransactionAnswer', { succeeded, results })
-    : asJson(succeeded, results.map(jsonFields));
-
 /**
  * Includes the values that fit in their usual form, in order, and then those that fit as base64. Each of the rest is
  * replaced by its length and `valueOmitted`.
@@ -80,20 +75,28 @@ function withValuesThatFit(results: readonly ResponseFields[], maxPayloadBytes: 
   });
 }
 
-/** Throws TOO_LARGE only for a transaction that wrote nothing. */
+/** Throws TOO_LARGE only for a transaction that wrote nothing. `takesMemorySession` is told only in protobuf. */
 export function transactionResponse(
   form: WireForm,
   outcome: TransactionResult,
   maxPayloadBytes: number,
+  takesMemorySession: true | null = null,
 ): EncodedResponse {
   const { succeeded, results, receipt, receiptRevision } = outcome;
   const headers = headersOf(form);
+  const encode = (fields: readonly ResponseFields[]): Buffer =>
+    form === 'protobuf'
+      ? encodePublicResponse('KvTransactionAnswer', { succeeded, results: fields, takesMemorySession })
+      : asJson(succeeded, fields.map(jsonFields));
   // This always fits, because the receipt came in a request that was larger than this response.
   if (receipt !== undefined)
-    return { payload: encodePublicResponse('KvTransactionAnswer', { succeeded, receipt, receiptRevision }), headers };
+    return {
+      payload: encodePublicResponse('KvTransactionAnswer', { succeeded, receipt, receiptRevision, takesMemorySession }),
+      headers,
+    };
   const maxBytes = maxPayloadBytes - headerBytes(headers);
   const fields = results.map(toResponseFields);
-  const fullPayload = encode(form, succeeded, fields);
+  const fullPayload = encode(fields);
   if (fullPayload.length <= maxBytes) return { payload: fullPayload, headers };
   if (!results.some(isWrite)) {
     const payload =
@@ -104,13 +107,16 @@ export function transactionResponse(
   }
   // The keys can be dropped, because the order of the results identifies them.
   const fieldsWithoutKeys = fields.map(({ key: _key, ...rest }) => rest);
-  const shortPayload = encode(form, succeeded, fieldsWithoutKeys);
+  const shortPayload = encode(fieldsWithoutKeys);
   if (shortPayload.length <= maxBytes || form === 'protobuf') return { payload: shortPayload, headers };
   return { payload: asJson(succeeded, withValuesThatFit(fieldsWithoutKeys, maxPayloadBytes)), headers };
 }
 
 /** The maximum size of the tag and length before an item of a repeated protobuf field. */
-const itemOverheadBytes = 6;
+export const itemOverheadBytes = 6;
+
+export const transactionErrorPayload = (error: RingraftError): Buffer =>
+  encodePublicResponse('KvTransactionAnswer', { error: errorFields(error) });
 
 /** Includes the responses that fit. The client gets the others by repeating their request ids. */
 export function transactionBatchResponse(
@@ -122,10 +128,7 @@ export function transactionBatchResponse(
   let freeBytes = maxPayloadBytes - headerBytes(headers);
   for (const outcome of outcomes) {
     if (outcome.status === 'rejected' && !isRingraftError(outcome.reason)) throw outcome.reason;
-    const payload =
-      outcome.status === 'fulfilled'
-        ? outcome.value.payload
-        : encodePublicResponse('KvTransactionAnswer', { error: errorFields(outcome.reason) });
+    const payload = outcome.status === 'fulfilled' ? outcome.value.payload : transactionErrorPayload(outcome.reason);
     freeBytes -= payload.length + itemOverheadBytes;
     if (freeBytes < 0) break;
     batch.push(payload);

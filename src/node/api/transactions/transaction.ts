@@ -6,8 +6,9 @@
  * names no bucket.
  */
 
-import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { concatLists, isRingraftError, RingraftError, supports } from '../../../base/index.js';
 import {
+  firstKeyOf,
   maxPipelinedTransactions,
   operationFields,
   type TransactionComparison,
@@ -26,17 +27,21 @@ import {
   type OrderedCall,
   parseCallOrder,
   parseScope,
+  parseSession,
   prefixOfTokens,
   resentHeader,
   scopeSeparator,
+  streamedHeader,
   type TransactionScope,
 } from '../../../protocol/wire/index.js';
+import { checkStreamedHeader } from '../batches/response-stream.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
 import { badRequest, quoted, type RequestFieldReader, requiredBytes } from '../requests/fields.js';
 import { omitUndefined, parseOptions, timeoutOf } from '../requests/options.js';
-import { BucketSession } from '../requests/session.js';
+import { BucketSession, levelRefusal } from '../requests/session.js';
 import type { EncodedResponse, WireForm } from '../responses/response.js';
-import { maxJsonBytesOf, transactionBatchResponse, transactionResponse } from './transaction-response.js';
+import { type BatchItem, prepareIndependentBatch, prepareOrderedBatch } from './transaction-batches.js';
+import { maxJsonBytesOf, transactionResponse } from './transaction-response.js';
 
 /** The key prefix that the subject allows in each bucket. It is empty if the subject allows all buckets. */
 type AllowedPrefixes = ReadonlyMap<string, Buffer>;
@@ -148,9 +153,10 @@ type TransactionParseContext = ReturnType<typeof subjectLimitsOf> & {
   /** The timeout of the batch, for a transaction without its own. */
   readonly timeoutMs?: number | undefined;
 };
-type ParsedTransaction = Pick<ForwardedTransaction, 'request' | 'options' | 'order'> & {
+type ParsedTransaction = Pick<ForwardedTransaction, 'request' | 'options' | 'order' | 'session'> & {
   readonly weight: number;
   readonly hasSession: boolean;
+  readonly hasMemorySession: boolean;
 };
 
 export function prepareTransaction(
@@ -162,58 +168,53 @@ export function prepareTransaction(
 ): PreparedRequest {
   const context = { bucket, form, isResent: headers?.[resentHeader] !== undefined, ...subjectLimitsOf(bucket, prefix) };
   const batch = (form === 'protobuf' && fields.list('batch')) || [];
+  const isStreamed =
+    form === 'protobuf' && headers?.[streamedHeader] !== undefined && (batch.length > 0 || !fields.hasUnreadFields());
   const orderText = headers?.[callOrderHeader];
   const orders = orderText === undefined ? undefined : parseCallOrder(orderText, Math.max(1, batch.length));
-  if (batch.length === 0) {
+  const run = (requestContext: RequestContext, parsed: readonly ParsedTransaction[]) =>
+    runInOrder(requestContext, context, parsed);
+  if (batch.length === 0 && !isStreamed) {
     const parsed = parseTransaction(fields, context, orders?.[0]);
+    const { weight, hasSession } = parsed;
     return {
-      weight: parsed.weight,
-      hasSession: parsed.hasSession,
-      run: (requestContext) => runInOrder(requestContext, context, [parsed])[0] as Promise<EncodedResponse>,
+      weight,
+      hasSession,
+      run: (requestContext) => run(requestContext, [parsed])[0] as Promise<EncodedResponse>,
     };
   }
-  const timeoutMs = timeoutOf(fields);
+  const batchContext = { ...context, timeoutMs: timeoutOf(fields) };
   fields.finish();
-  if (orders === undefined) throw badRequest(`a batch of transactions requires the header ${callOrderHeader}`);
+  if (isStreamed) checkStreamedHeader(headers, form);
+  else if (orders === undefined) throw badRequest(`a batch of transactions requires the header ${callOrderHeader}`);
   if (batch.length > maxPipelinedTransactions) {
     throw new RingraftError(
       'TOO_LARGE',
       `a batch can have at most ${maxPipelinedTransactions} transactions, not ${batch.length}`,
     );
   }
-  return parseBatch(batch, { ...context, timeoutMs }, orders);
+  const items = batch.map((openFields, index): BatchItem<ParsedTransaction> => {
+    try {
+      return parseTransaction(openFields(), batchContext, orders?.[index]);
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      return error;
+    }
+  });
+  const hasSession = items.some((item) => !isRingraftError(item) && item.hasSession);
+  return { hasSession, ...(isStreamed ? prepareIndependentBatch(items, run) : prepareOrderedBatch(items, run)) };
 }
 
-/** The batch stops at a transaction that is refused here, as at any other whose outcome is not stored. */
-function parseBatch(
-  batch: readonly (() => RequestFieldReader)[],
-  context: TransactionParseContext,
-  orders: readonly OrderedCall[],
-): PreparedRequest {
-  const parsed: ParsedTransaction[] = [];
-  let refusals: PromiseRejectedResult[] = [];
-  try {
-    for (const [index, openFields] of batch.entries())
-      parsed.push(parseTransaction(openFields(), context, orders[index]));
-  } catch (error) {
-    if (!isRingraftError(error)) throw error;
-    const skippedError = new RingraftError(
-      'BUSY',
-      'an earlier transaction of the batch was refused; send this one again',
-    );
-    refusals = batch
-      .slice(parsed.length)
-      .map((_, index) => ({ status: 'rejected', reason: index === 0 ? error : skippedError }));
-  }
-  return {
-    weight: parsed.reduce((sum, { weight }) => sum + weight, 1),
-    hasSession: parsed.some(({ hasSession }) => hasSession),
-    run: async (requestContext) => {
-      const outcomes = await Promise.allSettled(runInOrder(requestContext, context, parsed));
-      return transactionBatchResponse([...outcomes, ...refusals], requestContext.maxPayloadBytes);
-    },
-  };
+/** The attempts of a transaction may have different subjects, so its session belongs to the bucket of its first key. */
+function readMemorySession(fields: RequestFieldReader, request: TransactionRequest): BucketSession | undefined {
+  const text = fields.string('memorySession');
+  if (text === undefined) return undefined;
+  return new BucketSession(parseSession(text, 1), firstKeyOf(request, '')?.bucket ?? '');
 }
+
+/** Shards keep values on disk, and not in a session. */
+const mayReturnValues = (request: TransactionRequest): boolean =>
+  request.receipt !== undefined || concatLists(request.do ?? [], request.else ?? []).some(({ op }) => op === 'get');
 
 function parseTransaction(
   fields: RequestFieldReader,
@@ -228,8 +229,12 @@ function parseTransaction(
     ...omitUndefined({ receipt: parseReceipt(fields, allowedPrefixes) }),
   };
   const session = BucketSession.read(fields, bucket);
+  const memorySession = context.form === 'protobuf' ? readMemorySession(fields, request) : undefined;
+  if (session !== undefined && memorySession !== undefined)
+    throw badRequest('a transaction cannot have both a session and a memory_session');
+  const sessionOnDisk = memorySession !== undefined && mayReturnValues(request) ? memorySession : session;
   const options = omitUndefined<TransactionOptions>({
-    requestId: fields.string('requestId') ?? session?.requestIdOf(0),
+    requestId: fields.string('requestId') ?? sessionOnDisk?.requestIdOf(0),
     timeoutMs: timeoutOf(fields) ?? context.timeoutMs,
   });
   fields.finish();
@@ -238,7 +243,9 @@ function parseTransaction(
     request,
     options,
     order,
+    session: memorySession?.placeOf(0),
     hasSession: session !== undefined,
+    hasMemorySession: memorySession !== undefined,
     weight: 1 + Math.ceil(steps / stepsPerWeightUnit),
   };
 }
@@ -248,13 +255,23 @@ function runInOrder(
   { bucket, form, isResent, scope: allowedScope }: TransactionParseContext,
   parsed: readonly ParsedTransaction[],
 ): Promise<EncodedResponse>[] {
-  const transactions = parsed.map(({ request, options, order, weight }) => {
+  const takesMemorySession = supports(client.featureLevel, 'transactionSessions');
+  if (!takesMemorySession && parsed.some(({ hasMemorySession }) => hasMemorySession))
+    return parsed.map(() => Promise.reject(levelRefusal('transactionSessions')));
+  const transactions = parsed.map(({ request, options, order, session, weight }) => {
     const maxJsonBytes = maxJsonBytesOf(request, form, maxPayloadBytes);
     // A resend that waits for its earlier copy does no work, and must not keep other transactions out.
     const onMergeChange = (isMerged: boolean): void => addWeight(isMerged ? -weight : weight);
-    return { request, options, order, isResent, maxJsonBytes, allowedScope, onMergeChange };
+    return { request, options, order, session, isResent, maxJsonBytes, allowedScope, onMergeChange };
   });
   return client
     .executeTransactions(bucket, transactions)
-    .map(async (result) => transactionResponse(form, await result, maxPayloadBytes));
+    .map(async (result, index) =>
+      transactionResponse(
+        form,
+        await result,
+        maxPayloadBytes,
+        (takesMemorySession && !parsed[index]?.hasMemorySession) || null,
+      ),
+    );
 }

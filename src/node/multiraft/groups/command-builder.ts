@@ -101,6 +101,11 @@ function findOrAddSession(draft: EntryDraft, clientId: string, ackedBelow: numbe
   return draft.lastSessionPosition;
 }
 
+/** A Decide step may have a second session: the application's, which remembers the outcome of all its attempts. */
+function addSessionOfStep(draft: EntryDraft, { transactionStep: step }: PendingNodeOperation): void {
+  if (step?.requestAckedBelow) findOrAddSession(draft, bytesToMapKey(step.requestClient), step.requestAckedBelow);
+}
+
 function addCallOrder(command: LogCommand, pendingOp: PendingNodeOperation, callSequence: number): void {
   const { writer, predecessor, clientId, sequence } = pendingOp.operation;
   command.callSequence = callSequence;
@@ -178,6 +183,7 @@ export class CommandBuilder {
     if (callSequence) addCallOrder(command, pendingOp, callSequence);
     const draft = this.reserveEntrySpace(command, pendingOp.transactionStep, bytes, nowMs);
     if (draft === undefined) return false;
+    addSessionOfStep(draft, pendingOp);
     if (operation.sequence > 0) command.session = findOrAddSession(draft, clientId, ackedBelow);
     if (operation.ttlMs > 0) command.expiresAtMs = draft.batch.timeStampMs + operation.ttlMs;
     draft.batch.commands = pushOrCreate(draft.batch.commands, command);
@@ -242,6 +248,7 @@ export class CommandBuilder {
     batch.timeStampMs = fullDraft.batch.timeStampMs;
     batch.commands = fullDraft.batch.commands.splice(-count);
     nextDraft.operations = fullDraft.operations.splice(-count);
+    for (const pendingOp of nextDraft.operations) addSessionOfStep(nextDraft, pendingOp);
     for (const command of batch.commands) {
       const session = fullDraft.batch.sessions[command.session - 1];
       if (session !== undefined) command.session = findOrAddSession(nextDraft, session.clientId, session.ackedBelow);

@@ -9,7 +9,7 @@
 import { createHash } from 'node:crypto';
 import { assert, bytesToMapKey, supports } from '../../../base/index.js';
 import { isApplicationSession, type LogCommand, StepKind, type TransactionStep } from '../../../protocol/wire/index.js';
-import { requestRecordKey } from '../records/deduplication-keys.js';
+import { homeRecordOf, requestRecordKey } from '../records/deduplication-keys.js';
 import { type Outcome, reusedIdOutcome } from '../sessions/outcome.js';
 import type { SessionTouch } from '../sessions/outcome-record.js';
 import { ParkedSessions } from '../sessions/parked-sessions.js';
@@ -37,6 +37,15 @@ const maxOriginKeyBytes = 127;
 const originOf = ({ kind, key }: LogCommand): string =>
   String.fromCharCode(kind) +
   (key.length > maxOriginKeyBytes ? createHash('sha512').update(key).digest('hex') : bytesToMapKey(key));
+
+const withOrigin = ({ code, revision, found, number, oldValue }: Outcome, command: LogCommand): Outcome => ({
+  code,
+  revision,
+  found,
+  number,
+  oldValue,
+  origin: originOf(command),
+});
 
 export class EntryDeduplicator {
   private readonly hasDurableOutcomes: boolean;
@@ -129,8 +138,10 @@ export class EntryDeduplicator {
     if (caller !== this.lastCaller) this.selectCaller(caller);
     if (caller === undefined) return undefined;
     if (this.hasDurableOutcomes && isRequestIdCaller(caller)) return this.recallRequest(command, caller.clientId);
-    const { session } = this;
-    const { sequence } = command;
+    return this.recallInSession(this.session, command, command.sequence);
+  }
+
+  private recallInSession(session: Session | undefined, command: LogCommand, sequence: number): Outcome | undefined {
     const outcome = session?.isPaged(sequence) ? this.parked.recall(session, sequence) : session?.recall(sequence);
     return outcome?.origin === undefined || outcome.origin === originOf(command) ? outcome : reusedIdOutcome;
   }
@@ -154,7 +165,7 @@ export class EntryDeduplicator {
    * Returns the remembered outcome of a request id on the command's key, which an earlier attempt of the same request
    * may have left.
    */
-  recallByRequestId(command: LogCommand, clientId: string, sequence: number): Outcome | undefined {
+  private recallByRequestId(command: LogCommand, clientId: string, sequence: number): Outcome | undefined {
     const { sessionSlot } = this.shard;
     for (const writtenSlot of liveSessionSlots(sessionSlot)) {
       const bytes = this.readRecord(requestRecordKey(command, clientId, writtenSlot));
@@ -174,13 +185,34 @@ export class EntryDeduplicator {
     return undefined;
   }
 
-  /** Returns the outcome with which an earlier attempt has decided the step's request id. */
+  /** Returns the outcome with which an earlier attempt has decided the step's request. */
   recallDecision(command: LogCommand, step: TransactionStep | undefined): Outcome | undefined {
     if (step?.kind !== StepKind.Decide || step.requestClient.length === 0) return undefined;
-    return this.recallByRequestId(command, bytesToMapKey(step.requestClient), step.requestSequence);
+    const { requestSequence: sequence, homeClient } = step;
+    const clientId = bytesToMapKey(step.requestClient);
+    if (step.requestAckedBelow) return this.recallInSession(this.shard.sessions.find(clientId), command, sequence);
+    const outcome = this.recallByRequestId(command, clientId, sequence);
+    if (outcome !== undefined || !homeClient?.length) return outcome;
+    return this.recallByRequestId(homeRecordOf(command), bytesToMapKey(homeClient), sequence);
   }
 
-  rememberByRequestId(command: LogCommand, clientId: string, sequence: number, outcome: Outcome): void {
+  /** Records the outcome of a Decide step for which `recallDecision` returned undefined. */
+  rememberDecision(command: LogCommand, step: TransactionStep, outcome: Outcome): void {
+    if (step.requestClient.length === 0) return;
+    const { requestSequence: sequence, homeClient } = step;
+    const clientId = bytesToMapKey(step.requestClient);
+    if (step.requestAckedBelow) {
+      const clientIndex = this.sessionClients.findIndex((client) => client.clientId === clientId);
+      assert(clientIndex >= 0, 'an entry must list the sessions of its transactions');
+      this.rememberInSession(this.shard.sessions.find(clientId), clientIndex, sequence, withOrigin(outcome, command));
+      return;
+    }
+    this.rememberByRequestId(command, clientId, sequence, outcome);
+    if (homeClient?.length && step.recordsAtHome)
+      this.rememberByRequestId(homeRecordOf(command), bytesToMapKey(homeClient), sequence, outcome);
+  }
+
+  private rememberByRequestId(command: LogCommand, clientId: string, sequence: number, outcome: Outcome): void {
     const { sessionSlot, featureLevel } = this.shard;
     const kind = supports(featureLevel, 'requestKinds') ? requestKindOf(command) : unknownRequestKind;
     this.writeRecord(requestRecordKey(command, clientId, sessionSlot), encodeOutcome(sequence, outcome, kind));
@@ -188,7 +220,7 @@ export class EntryDeduplicator {
 
   /** Records the outcome of the command for which `recall` just returned undefined. */
   rememberOutcome(command: LogCommand, outcome: Outcome): void {
-    const { lastCaller, session, shard } = this;
+    const { lastCaller, session } = this;
     if (lastCaller === undefined) return;
     if (this.hasDurableOutcomes && isRequestIdCaller(lastCaller)) {
       this.rememberByRequestId(command, lastCaller.clientId, command.sequence, outcome);
@@ -197,16 +229,22 @@ export class EntryDeduplicator {
     this.assertFirstExecution(command);
     // The node sends the same sequence to the bucket that has the name now.
     if (outcome === droppedBucketOutcome && isApplicationSession(lastCaller)) return;
-    const { code, revision, found, number, oldValue } = outcome;
-    const stored = isApplicationSession(lastCaller)
-      ? { code, revision, found, number, oldValue, origin: originOf(command) }
-      : outcome;
-    if (session?.isPaged(command.sequence)) {
-      this.parked.remember(session, command.sequence, stored);
+    const stored = isApplicationSession(lastCaller) ? withOrigin(outcome, command) : outcome;
+    this.rememberInSession(session, this.clientIndexInRecord, command.sequence, stored);
+  }
+
+  private rememberInSession(
+    session: Session | undefined,
+    clientIndex: number,
+    sequence: number,
+    outcome: Outcome,
+  ): void {
+    if (session?.isPaged(sequence)) {
+      this.parked.remember(session, sequence, outcome);
       return;
     }
-    if (session !== undefined) shard.sessions.remember(session, command.sequence, stored);
-    shard.outcomeRecord.add(this.clientIndexInRecord, command.sequence, stored);
+    if (session !== undefined) this.shard.sessions.remember(session, sequence, outcome);
+    this.shard.outcomeRecord.add(clientIndex, sequence, outcome);
   }
 
   private assertFirstExecution({ sequence }: LogCommand): void {

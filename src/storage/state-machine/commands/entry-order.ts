@@ -11,6 +11,7 @@ import {
   CommandKind,
   codeNumber,
   decodeTransactionResponse,
+  isClaim,
   isOrderRefusal,
   type KeyName,
   type LogCommand,
@@ -42,8 +43,9 @@ function isDecided({ kind }: LogCommand, outcome: Outcome): boolean {
   if (code === notUniqueCode || isOrderRefusal(code)) return false;
   if (kind !== CommandKind.Transaction || oldValue === undefined) return true;
   try {
-    const { status, outcomes } = decodeTransactionResponse(oldValue);
-    if (status === TransactionStatus.Impossible) return outcomes[0]?.code !== notUniqueCode;
+    const response = decodeTransactionResponse(oldValue);
+    const { status, outcomes } = response;
+    if (status === TransactionStatus.Impossible) return outcomes[0]?.code !== notUniqueCode && !isClaim(response);
     return status === TransactionStatus.Done;
   } catch {
     // A reused sequence has recalled the value of another kind of command. That must not stop every replica.

@@ -25,7 +25,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import { layoutOf } from '../records/bucket-layouts.js';
-import { outcomePageKey, parkedSessionKey, requestRecordKey } from '../records/deduplication-keys.js';
+import { homeRecordOf, outcomePageKey, parkedSessionKey, requestRecordKey } from '../records/deduplication-keys.js';
 import { minLargeValueBytes } from '../records/index-entries.js';
 import { KeyMap } from '../records/key-map.js';
 import { dataKey } from '../records/keys.js';
@@ -382,9 +382,19 @@ export class Prefetch implements Prefetched {
     }
     steps?.forEach((step, i) => {
       if (step?.kind !== StepKind.Decide || step.requestClient.length === 0) return;
+      const command = commands[i] as LogCommand;
+      const { requestSequence, homeClient } = step;
       const clientId = bytesToMapKey(step.requestClient);
-      for (const slot of slots)
-        this.planDedupRecordRead(shard, requestRecordKey(commands[i] as LogCommand, clientId, slot));
+      if (step.requestAckedBelow) {
+        if (shard.sessions.find(clientId)?.isPaged(requestSequence) !== false)
+          this.planPageRead(shard, clientId, pageStartOf(shard, requestSequence));
+        return;
+      }
+      for (const slot of slots) {
+        this.planDedupRecordRead(shard, requestRecordKey(command, clientId, slot));
+        if (homeClient?.length)
+          this.planDedupRecordRead(shard, requestRecordKey(homeRecordOf(command), bytesToMapKey(homeClient), slot));
+      }
     });
     if (!hasRequests) return;
     for (const [i, command] of commands.entries()) {
@@ -405,9 +415,13 @@ export class Prefetch implements Prefetched {
       if (clientId === lastClientId && pageStart === lastPageStart) continue;
       lastClientId = clientId;
       lastPageStart = pageStart;
-      for (const epoch of liveEpochsOf(shard))
-        this.planDedupRecordRead(shard, outcomePageKey(shard.shardId, clientId, pageStart, epoch));
+      this.planPageRead(shard, clientId, pageStart);
     }
+  }
+
+  private planPageRead(shard: ShardState, clientId: string, pageStart: number): void {
+    for (const epoch of liveEpochsOf(shard))
+      this.planDedupRecordRead(shard, outcomePageKey(shard.shardId, clientId, pageStart, epoch));
   }
 
   private planDedupRecordRead(shard: ShardState, key: Buffer): void {

@@ -10,11 +10,12 @@
  *    that id.
  * 4. A locked key is changed only by the `Finish` step of the attempt that locked it.
  */
-import { areBytesEqual, assert, assertNever, bytesToMapKey, emptyBytes, supports } from '../../../base/index.js';
+import { areBytesEqual, assert, assertNever, emptyBytes, supports } from '../../../base/index.js';
 import {
   Branch,
   codeNumber,
   encodeTransactionResponse,
+  gatesBucketId,
   isCopyOperation,
   type KeyName,
   type KeyPlan,
@@ -60,8 +61,8 @@ const doneOutcome: Outcome = { code: okCode, revision: 0, found: true };
 
 /** The remembered outcomes of requests, which are shared by all attempts of a request. */
 type RequestOutcomeStore = {
-  recallByRequestId(command: LogCommand, clientId: string, sequence: number): Outcome | undefined;
-  rememberByRequestId(command: LogCommand, clientId: string, sequence: number, outcome: Outcome): void;
+  recallDecision(command: LogCommand, step: TransactionStep): Outcome | undefined;
+  rememberDecision(command: LogCommand, step: TransactionStep, outcome: Outcome): void;
 };
 
 /** A step, with everything needed to apply it. */
@@ -171,14 +172,12 @@ export class TransactionParticipant {
 
   private decide(context: StepContext): Outcome {
     const { shard, command, step, deduplicator } = context;
-    const { attempt, requestSequence, notAfterMs } = step;
+    const { attempt, notAfterMs } = step;
     assert(deduplicator !== undefined, 'the decision of a transaction must be recorded');
-    const clientId = step.requestClient.length === 0 ? undefined : bytesToMapKey(step.requestClient);
-    const rememberedOutcome =
-      clientId === undefined ? undefined : deduplicator.recallByRequestId(command, clientId, requestSequence);
+    const rememberedOutcome = deduplicator.recallDecision(command, step);
     if (rememberedOutcome !== undefined) return rememberedOutcome;
     if (spansSplitShards(shard, step)) return spansShardsOutcome;
-    if (touchesDroppedBucket(context)) return droppedBucketOutcome;
+    if (touchesDroppedBucket(context) || hasDroppedPrimaryKey(context)) return droppedBucketOutcome;
     if (leaderClockMs(shard) > notAfterMs || shard.transactions.isAborted(attempt) || isAnyKeyLocked(context)) {
       return responseOutcome(TransactionStatus.Aborted, attempt);
     }
@@ -187,8 +186,7 @@ export class TransactionParticipant {
     const isThenBranch = branch === Branch.Then;
     const plan = planBranch(shard, isThenBranch ? step.thenDo : step.elseDo, context.previousValueOf, command);
     const outcome = this.commitBranch(context, branch, plan, isThenBranch ? step.othersThen : step.othersElse);
-    if (outcome.code === okCode && clientId !== undefined)
-      deduplicator.rememberByRequestId(command, clientId, requestSequence, outcome);
+    if (outcome.code === okCode) deduplicator.rememberDecision(command, step, outcome);
     return outcome;
   }
 
@@ -321,6 +319,10 @@ const isAnyKeyLocked = ({ shard: { transactions }, step }: StepContext): boolean
 
 const touchesDroppedBucket = ({ shard, step }: StepContext): boolean =>
   shard.droppedBuckets.size > 0 && someKeyMatches(step, ({ bucketId }) => shard.hasDropped(bucketId));
+
+/** Once a shard has answered so, no attempt with this primary key can commit, even if the step has no key of that bucket. */
+const hasDroppedPrimaryKey = ({ shard, command: { bucketId } }: StepContext): boolean =>
+  shard.hasDropped(bucketId) && bucketId !== gatesBucketId && supports(shard.featureLevel, 'requestHomes');
 
 const holdsInContext = ({ shard, previousValueOf }: StepContext, comparison: StepComparison): boolean =>
   comparisonHolds(comparison, previousValueOf(comparison), shard.timeMs);

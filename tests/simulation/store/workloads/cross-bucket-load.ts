@@ -121,8 +121,11 @@ export class CrossBucketLoad {
     return areCurrent(calls) && this.writes.isRemembered(calls[0], laterMs);
   }
 
+  /** The final check shows whether a repeat ran again after one of its buckets was replaced. */
   private pickRemembered(program: ClientProgram): AcknowledgedTransaction | undefined {
-    const remembered = this.acknowledged.filter((transaction) => this.isRemembered(transaction, 5000));
+    const remembered = this.acknowledged.filter(
+      ({ calls }) => calls.some(({ era }) => era !== undefined) && this.writes.isRemembered(calls[0], 5000),
+    );
     return remembered.length > 0 ? program.pick(remembered) : undefined;
   }
 

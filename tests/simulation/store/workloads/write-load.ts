@@ -8,18 +8,12 @@
  * 5. A key has the TTL of its write, or else that of its bucket. With `keepTtl`, an existing key keeps its expiry time.
  * 6. In an ordered bucket, a write gets a higher revision than every write that was committed before its request.
  */
-import { isRingraftError, messageOf, type RingraftError } from '../../../../src/base/index.js';
+import { isRingraftError, messageOf, type RingraftError, supports } from '../../../../src/base/index.js';
 import type { WriteOptions } from '../../../../src/client/core/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
 import { type CallWindow, CheckedCall, mayHaveExpired } from '../checkers/reads.js';
-import {
-  type BucketOracle,
-  describeVersion,
-  formatValue,
-  type OracleVersion,
-  type Timeline,
-} from '../oracle/oracle.js';
+import { type BucketOracle, describeVersion, formatValue, type OracleVersion } from '../oracle/oracle.js';
 import type { ClientProgram } from '../program.js';
 import type { StoreRun } from '../run.js';
 import { coldKey, hotKey, isDeletable, memberKeys, orderKey, pairKeys } from './keys.js';
@@ -46,10 +40,9 @@ type IssuedWrite = {
   readonly timelineCount?: number;
   /** In a transaction over several buckets: its write in the bucket that stores the request id, if that is another. */
   primaryWrite?: IssuedWrite;
-  /** Whether that bucket was replaced before the last attempt ended. A retry is then a new transaction. */
-  hasLostId?: boolean;
-  /** With `primaryWrite`: the index of the timeline in which the transaction was first sent. */
+  /** With `primaryWrite`: the indexes of the timelines in which the transaction was first sent, and in which it last ended. */
   firstTimeline?: number;
+  lastTimeline?: number;
 };
 
 type PutClient = {
@@ -66,29 +59,9 @@ type RepeatableRequest = {
 const timesApplied = (oracle: BucketOracle, key: string, value: string): number =>
   oracle.versionsOf(key).filter((version) => version.value === value && !version.isRestored).length;
 
-/** `restoreKeys` copies old values into a bucket of its own as new writes, which are no runs of their transactions. */
-const timesAppliedIn = ({ buckets }: Timeline, { values }: IssuedWrite): number =>
-  [...buckets.values()]
-    .filter(({ settingsHistory }) => !settingsHistory.at(-1)?.name.endsWith('-keys'))
-    .flatMap((oracle) => [...values].map(([key, value]) => timesApplied(oracle, key, value)))
-    .reduce((sum, count) => sum + count, 0);
-
-/**
- * The allowance for the open fault `open-faults/transaction-runs-twice.test.ts`, to be removed with its repair. If the
- * bucket that stored a transaction's request id was replaced, this returns the number of runs, and each must be whole.
- * The primary write's own check allows one run in each bucket.
- */
-function excusedRunsOf({ call, primaryWrite, hasLostId }: IssuedWrite): number | undefined {
-  if (primaryWrite === undefined) return undefined;
-  const runs = Math.max(...call.site.timelines.map((timeline) => timesAppliedIn(timeline, primaryWrite)));
-  // A node can hold a copy of the request even after the client has its response.
-  const ranInSuccessor = runs > 1;
-  return hasLostId === true || ranInSuccessor ? runs : undefined;
-}
-
 /** A rollback or a forced recovery may lose a run's primary write with its request id, and keep the other writes. */
-const maxLostRunsOf = ({ call, hasLostId, firstTimeline }: IssuedWrite): number =>
-  hasLostId === true ? call.site.timelines.length - 1 - (firstTimeline ?? 0) : 0;
+const maxLostRunsOf = ({ firstTimeline = 0, lastTimeline = firstTimeline }: IssuedWrite): number =>
+  lastTimeline - firstTimeline;
 
 /** Whether the error is a definite refusal of the write. */
 const isRefusal = (error: unknown): boolean =>
@@ -228,7 +201,7 @@ export class WriteLoad {
   /** Call whenever the request for these writes has ended. */
   recordAttempt(writes: readonly IssuedWrite[]): void {
     for (const write of writes)
-      if (write.primaryWrite !== undefined) write.hasLostId = write.primaryWrite.call.era === undefined;
+      if (write.primaryWrite !== undefined) write.lastTimeline = write.call.site.timelines.length - 1;
   }
 
   put(
@@ -386,8 +359,9 @@ export class WriteLoad {
         successor,
         timelineCount = Number.POSITIVE_INFINITY,
       } = write;
-      const excusedRuns = excusedRunsOf(write);
-      const maxRuns = (excusedRuns ?? 0) + maxLostRunsOf(write);
+      // A cluster of release 0.5 or older keeps the request id only in the first bucket.
+      if (primaryWrite && primaryWrite.call.era === undefined && !supports(this.run.firstLevel, 'requestHomes'))
+        continue;
       const appliedIn = (oracle: BucketOracle): readonly number[] =>
         [...values].map(([key, value]) => timesApplied(oracle, key, value));
       const describeOutcome = (appliedCounts: readonly number[]): string => {
@@ -404,7 +378,7 @@ export class WriteLoad {
         const maxApplications = (oracle: BucketOracle): number =>
           index >= timelineCount && hadUnique(oracle) ? 2 : isLost(oracle) ? 1 : (expectedApplications ?? 1);
         const overappliedBucket = [...buckets.values()].find((oracle) =>
-          appliedIn(oracle).some((count) => count > Math.max(maxApplications(oracle), maxRuns)),
+          appliedIn(oracle).some((count) => count > maxApplications(oracle) + maxLostRunsOf(write)),
         );
         if (overappliedBucket !== undefined)
           throw new Violation(
@@ -414,10 +388,7 @@ export class WriteLoad {
       }
       call.check(check, (callWindow) => {
         const appliedCounts = appliedIn(callWindow.oracle);
-        const expectedCount =
-          excusedRuns === undefined
-            ? (expectedApplications ?? appliedCounts[0])
-            : Math.max(excusedRuns, expectedApplications ?? 0);
+        const expectedCount = expectedApplications ?? appliedCounts[0];
         return appliedCounts.every((count) => count === expectedCount)
           ? (validateCondition(callWindow, write) ??
               validateKeptTtl(callWindow, write) ??

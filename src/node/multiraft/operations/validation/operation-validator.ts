@@ -82,7 +82,7 @@ export const isTransactionOperation = ({ kind }: Operation): boolean =>
 
 const clientIdBytes = 8;
 /** The state machine stores numbers in 48 bits. */
-const fitsIn48Bits = (value: number): boolean => Number.isSafeInteger(value) && value >= 0 && value < 2 ** 48;
+export const fitsIn48Bits = (value: number): boolean => Number.isSafeInteger(value) && value >= 0 && value < 2 ** 48;
 
 const conditionKinds: ReadonlySet<number> = new Set(Object.values(ConditionKind));
 
@@ -168,7 +168,7 @@ export const readOnlyMirrorMessage = ({ name, mirror }: MapBucket): string =>
   `bucket ${name} is a read-only mirror of bucket ${mirror?.bucket} of ${mirror?.from}; write to the source, or make the mirror writable with kvctl mirror promote`;
 
 /** The error message for an operation above this node's feature level. The cluster may have reached it a moment ago. */
-const featureLevelMessage = (featureName: string, level: number): string =>
+export const featureLevelMessage = (featureName: string, level: number): string =>
   `${featureName} requires feature level ${level}, which is not active on this node yet; upgrade all nodes, then retry`;
 
 /** The error message for a write on a full disk. */

@@ -9,8 +9,10 @@ import {
   bytesToMapKey,
   concatLists,
   emptyBytes,
+  levelFor,
   messageOf,
   type ShardId,
+  supports,
   systemBucketId,
 } from '../../../../base/index.js';
 import { ringHash } from '../../../../protocol/ring/index.js';
@@ -48,7 +50,14 @@ import {
 import type { HostContext } from '../../context.js';
 import type { PendingNodeOperation } from '../../groups/pending.js';
 import { errorResult } from '../results.js';
-import { appliesDefaultTtl, readOnlyMirrorMessage, validateSize, validateWriteFlags } from './operation-validator.js';
+import {
+  appliesDefaultTtl,
+  featureLevelMessage,
+  fitsIn48Bits,
+  readOnlyMirrorMessage,
+  validateSize,
+  validateWriteFlags,
+} from './operation-validator.js';
 import { validateBucketKey, validateCopyStep } from './ordered-checks.js';
 import { appendLimitOf, validateRestoredSize } from './value-limit.js';
 
@@ -75,8 +84,11 @@ function validateStepOperation(operation: TransactionOperation): string | undefi
   return ttlMs <= maxTtlMs ? undefined : 'a TTL must be at most ten years';
 }
 
+const isAbsentOrId = (id: Buffer | undefined): boolean => !id?.length || id.length === attemptIdBytes;
+
 function validateStep(step: TransactionStep, { sequence, maxOldValueBytes }: Operation): string | undefined {
-  const { kind, attempt, home, comparisons, thenDo, elseDo, requestClient, branch } = step;
+  const { kind, attempt, home, comparisons, thenDo, elseDo, requestClient, requestAckedBelow, homeClient, branch } =
+    step;
   if (!stepKinds.has(kind) || !branches.has(branch)) return `invalid transaction step: unknown kind ${kind}`;
   if (needsResponse(kind) && (sequence === 0 || maxOldValueBytes === 0)) {
     return 'invalid transaction step: it requires a sequence number and a maximum response size';
@@ -87,8 +99,10 @@ function validateStep(step: TransactionStep, { sequence, maxOldValueBytes }: Ope
   }
   if (kind === StepKind.Prepare && home === null)
     return 'invalid transaction step: a transaction over several shards requires a primary shard';
-  if (requestClient.length !== 0 && requestClient.length !== attemptIdBytes)
+  if (!isAbsentOrId(requestClient) || !isAbsentOrId(homeClient) || (requestAckedBelow && requestClient.length === 0))
     return 'invalid transaction step: the hash of the request id must have 8 bytes';
+  if (!fitsIn48Bits(step.requestSequence) || !fitsIn48Bits(requestAckedBelow ?? 0))
+    return 'invalid transaction step: a sequence number must be below 2^48';
   if (!comparisons.every(({ part, operator }) => parts.has(part) && operators.has(operator)))
     return 'invalid transaction step: unknown comparison';
   for (const operation of concatLists(thenDo, elseDo)) {
@@ -136,6 +150,9 @@ export class TransactionStepValidator {
     }
     const validationError = validateStep(step, operation);
     if (validationError !== undefined) return errorResult(requestId, 'BAD_REQUEST', validationError);
+    const feature = step.requestAckedBelow ? 'transactionSessions' : step.homeClient?.length && 'requestHomes';
+    if (feature && !supports(this.deps.localMap.featureLevel, feature))
+      return errorResult(requestId, 'BUSY', featureLevelMessage('this transaction', levelFor(feature)));
     pendingOp.transactionStep = step;
     // A step without comparisons and operations finishes a started transaction, and must pass even if a bucket was
     // removed meanwhile.

@@ -305,7 +305,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
     }
   }
 
-  private resultOf({ operation, steps }: PendingNodeOperation, outcome: Outcome): OperationResult {
+  private resultOf({ operation, steps, transactionStep }: PendingNodeOperation, outcome: Outcome): OperationResult {
     const { kind } = operation;
     const result = okResult(operation.requestId, outcome.revision, outcome.found, outcome.oldValue);
     if (isLoggedRead(kind)) {
@@ -322,7 +322,8 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
       );
     if (outcome.code === okCode) return result;
     result.code = outcome.code;
-    if (outcome === reusedIdOutcome) result.message = operation.ackedBelow ? reusedSequenceMessage : reusedIdMessage;
+    const hasSession = operation.ackedBelow || transactionStep?.requestAckedBelow;
+    if (outcome === reusedIdOutcome) result.message = hasSession ? reusedSequenceMessage : reusedIdMessage;
     else result.message = messageOfOutcome(outcome.code, operation);
     if (kind === OperationKind.Append && errorCodeOf(outcome.code) === 'TOO_LARGE')
       result.message += appendAdviceOf(this.deps, this.deps.localMap.bucket(operation.bucketId), operation.key);

@@ -1,6 +1,6 @@
 /** Goal: a transaction that waits for its turn finds the outcome of a copy. Method: a coordinator whose shard is a script. */
 import test from '#ava';
-import { bucketId, emptyBytes, newestFeatureLevel, systemClock, systemRandom } from '../../../../../src/base/index.js';
+import { bucketId, emptyBytes, newestFeatureLevel, systemClock } from '../../../../../src/base/index.js';
 import { Coordinator } from '../../../../../src/client/routing/transactions/coordinator.js';
 import { TransactionExecution } from '../../../../../src/client/routing/transactions/execution.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
@@ -37,7 +37,7 @@ async function recallOf(kind: OperationKind): Promise<Operation | undefined> {
     return { value };
   };
   const routes = { routeAt: () => ({ id: 1 }), map: { level: newestFeatureLevel } };
-  const deps = { clock: systemClock, random: systemRandom, routes, submit, newIdentity: () => 'identity' };
+  const deps = { clock: systemClock, routes, submit, newIdentity: () => 'identity' };
   const primaryKey = { bucketId: bucketId(1), key: Buffer.from('a') };
   const transaction = {
     primaryKey,
@@ -48,7 +48,11 @@ async function recallOf(kind: OperationKind): Promise<Operation | undefined> {
     receipt: { place: 1, code: okCode, revision: 0, found: true, value: emptyBytes },
   };
   const request = { clientId: Buffer.from('request1'), sequence: 1 };
-  await new Coordinator(deps as never).run(transaction as never, request, hangGuardMs);
+  const coordinator = new Coordinator(deps as never);
+  const contention = coordinator.newContention();
+  const deadlineMs = systemClock.nowMs() + hangGuardMs;
+  for (let attempts = 0; attempts < 3; attempts++)
+    await coordinator.attempt(transaction as never, request, contention, deadlineMs);
   return decisions[2];
 }
 

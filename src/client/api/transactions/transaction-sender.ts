@@ -1,0 +1,70 @@
+/**
+ * Turns the transactions that the client's core dispatches into requests. Those that wait for each other go as an ordered
+ * batch, and the others may share a streamed one.
+ */
+import { isRingraftError, type Random } from '../../../base/index.js';
+import type { TransactionCall } from '../../core/index.js';
+import { BucketSessions } from '../exchange/bucket-sessions.js';
+import type { AutoBatcherDeps } from '../keys/auto-batcher.js';
+import type { ApiBucketTarget } from '../keys/key-call.js';
+import { SharedTransactions } from './shared-transactions.js';
+import { TransactionBatcher } from './transaction-batcher.js';
+import { type PendingTransaction, TransactionApiCall } from './transaction-call.js';
+
+export class TransactionSender {
+  readonly sharedTransactions: SharedTransactions;
+  /** They serve all buckets, and are used once a response has said that the cluster takes them. */
+  private readonly sessions: BucketSessions;
+
+  constructor(
+    private readonly deps: AutoBatcherDeps,
+    random: Random,
+    private readonly targetOf: (bucket: string) => ApiBucketTarget,
+  ) {
+    this.sharedTransactions = new SharedTransactions(deps);
+    this.sessions = new BucketSessions(random);
+  }
+
+  /** The transactions take effect in order. */
+  send(calls: readonly TransactionCall[]): void {
+    const { deps } = this;
+    const requests: PendingTransaction[] = [];
+    for (const call of calls) {
+      try {
+        if (!call.isSettled) requests.push(this.open(call));
+      } catch (error) {
+        call.fail(error as Error);
+      }
+    }
+    const batcher = requests.length > 1 ? new TransactionBatcher(deps, requests) : this.sharedTransactions;
+    for (const pending of requests) {
+      pending.sendThrough(batcher);
+      deps.exchange.send(pending);
+    }
+  }
+
+  private open(call: TransactionCall): PendingTransaction {
+    const sessions = this.sessions;
+    const apiCall = new TransactionApiCall(this.targetOf(call.bucket), sessions, call.request, call.options);
+    const succeed = call.succeed.bind(call);
+    const fail = (error: Error): void =>
+      void this.outcomeAfter(error, apiCall, call).then(succeed, (finalError: Error) => call.fail(finalError));
+    const pending = this.deps.exchange.open(apiCall, call, { succeed, fail });
+    apiCall.isResent = () => pending.happened === 'unknown';
+    if (sessions.isConfirmed && call.options.requestId === undefined && !call.request.receipt)
+      pending.joinSession(sessions.withCapacityFor(1));
+    return pending as PendingTransaction;
+  }
+
+  /** Rejects with the transaction's final error, unless another attempt under its request id has committed. */
+  private async outcomeAfter(error: Error, apiCall: TransactionApiCall, call: TransactionCall) {
+    const outcomeQuery = apiCall.outcomeQueryAfter(error);
+    if (outcomeQuery === undefined) throw apiCall.withAdvice(error);
+    return this.deps.exchange.requestForCall(outcomeQuery, call).catch((queryError: unknown) => {
+      // A stored refusal is the outcome. After any other failure the first attempt may still have been committed.
+      throw isRingraftError(queryError) && (queryError.mayRetry || ['DENIED', 'CLOSED'].includes(queryError.code))
+        ? error
+        : queryError;
+    });
+  }
+}

@@ -1,0 +1,44 @@
+/** Mutants of the records by which a transaction takes effect once; see `mutants.ts`. */
+
+import { RingraftError } from '../../../src/base/index.js';
+import { RequestRecord } from '../../../src/client/routing/transactions/request-record.js';
+import { gatesBucketId } from '../../../src/protocol/wire/index.js';
+import { EntryDeduplicator } from '../../../src/storage/state-machine/commands/entry-deduplicator.js';
+import { undoable } from '../../support/patching.js';
+
+/** The outcome of a transaction over several buckets is recorded only in its first bucket. */
+function homeNotWritten(): void {
+  const { rememberDecision } = EntryDeduplicator.prototype;
+  EntryDeduplicator.prototype.rememberDecision = function (command, step, outcome) {
+    rememberDecision.call(this, command, { ...step, recordsAtHome: false }, outcome);
+  };
+}
+
+/** A retry takes the bucket of a claim for dropped: without asking its shard, or when that has no outcome yet. */
+function claimPassedOver(asksShard: boolean): void {
+  const { askHome } = RequestRecord.prototype;
+  RequestRecord.prototype.askHome = function (lookUp) {
+    return askHome.call(this, async (key, ...otherArgs) => {
+      if (key.bucketId === gatesBucketId) return lookUp(key, ...otherArgs);
+      const response = asksShard ? await lookUp(key, ...otherArgs) : undefined;
+      if (response === undefined) throw new RingraftError('NOT_FOUND', 'the bucket was dropped');
+      return response;
+    });
+  };
+}
+
+/** A session does not remember the outcome of a two-phase commit. */
+function sessionForgetsDecision(): void {
+  const { rememberDecision } = EntryDeduplicator.prototype;
+  EntryDeduplicator.prototype.rememberDecision = function (command, step, outcome) {
+    if (!step.requestAckedBelow) rememberDecision.call(this, command, step, outcome);
+  };
+}
+
+/** Each returns a function that undoes it. */
+export const requestMutants = {
+  'home-not-written': () => undoable([EntryDeduplicator], homeNotWritten),
+  'claim-not-followed': () => undoable([RequestRecord], () => claimPassedOver(false)),
+  'claim-passed-too-soon': () => undoable([RequestRecord], () => claimPassedOver(true)),
+  'session-forgets-decision': () => undoable([EntryDeduplicator], sessionForgetsDecision),
+} as const;

@@ -1,0 +1,244 @@
+/**
+ * Goal: a transaction over several buckets takes effect once, even if its first bucket is replaced before a retry.
+ * Method: transfers from `orders` to `payouts` on a simulated node. `orders` is replaced by a bucket of either kind, while
+ * responses or steps are held back. The scenarios are also run with the mutants that they must find.
+ */
+import test from '#ava';
+import { isRingraftError } from '../../../../src/base/index.js';
+import type { KeyClient, TransactionResult } from '../../../../src/client/core/index.js';
+import { decodeOperationBatch, gatesBucketId } from '../../../../src/protocol/wire/index.js';
+import { requestMutants } from '../../mutants/request-mutants.js';
+import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
+import { connectApplication, createUniqueIndex, transactionFixtureOf } from './transaction-fixture.js';
+
+const oneNode = { founders: 1, replication: 1, shards: 8, seeds: [1] };
+const timeoutMs = 30_000;
+
+const kinds = ['sharded', 'ordered'] as const;
+type Kind = (typeof kinds)[number];
+const kindPairs = kinds.flatMap((before) => kinds.map((after) => [before, after] as const));
+
+const createBucket = (s: ClusterScenario, name: string, kind: Kind) =>
+  s.manage({ op: 'createBucket', name, ...(kind === 'ordered' && { ordered: true }) });
+
+const replacements = {
+  async recreated(s: ClusterScenario, name: string, kind: Kind) {
+    await s.manage({ op: 'removeBucket', name });
+    await createBucket(s, name, kind);
+  },
+  /** A restore fills a new bucket, and then gives it the name. */
+  async restored(s: ClusterScenario, name: string, kind: Kind) {
+    await createBucket(s, `${name}-restored`, kind);
+    await s.manage({ op: 'renameBucket', name: `${name}-restored`, to: name, replace: true });
+  },
+  async removed(s: ClusterScenario, name: string) {
+    await s.manage({ op: 'removeBucket', name });
+  },
+};
+
+async function begin(s: ClusterScenario) {
+  await s.start();
+  await createBucket(s, 'payouts', 'sharded');
+  const application = await connectApplication(s);
+  // The response tells the client that its transactions may use a session.
+  await s.wait(application.transact('default', { do: [{ op: 'put', key: 'first', value: '' }] }));
+  let count = 0;
+  return async (kind: Kind) => {
+    const orders = `orders-${++count}`;
+    await createBucket(s, orders, kind);
+    const steps = [
+      { op: 'incr', bucket: orders, key: `due-${count}`, by: -100 },
+      { op: 'incr', bucket: 'payouts', key: orders, by: 100 },
+    ] as const;
+    return {
+      application,
+      orders,
+      transfer: (client: KeyClient, requestId?: string, limitMs = timeoutMs) =>
+        client.transact(orders, { do: steps }, { requestId, timeoutMs: limitMs }),
+      paid: async () => (await s.wait(application.get('payouts', orders)))?.value.toString(),
+    };
+  };
+}
+
+const numbersOf = ({ results }: TransactionResult) => results.map(({ number }) => number);
+
+/** Returns what was paid in each case in which that is not 100. */
+async function wrongPaymentsOfResends(s: ClusterScenario): Promise<string[]> {
+  const newCase = await begin(s);
+  const wrongPayments = [];
+  for (const [before, after] of kindPairs) {
+    for (const [replaced, replace] of Object.entries(replacements)) {
+      for (const requestId of [undefined, 'payment-17']) {
+        const { application, orders, transfer, paid } = await newCase(before);
+        s.network.intercept = ({ to }) => to !== 'application';
+        const result = transfer(application, requestId);
+        await s.runFor(100);
+        await replace(s, orders, after);
+        s.network.intercept = () => true;
+        const outcome = `${await s.wait(result.then(numbersOf, String))} ${await paid()}`;
+        if (outcome !== '-100,100 100')
+          wrongPayments.push(`${before}, ${replaced}, ${after}, ${requestId}: ${outcome}`);
+      }
+    }
+  }
+  return wrongPayments;
+}
+
+test.serial(
+  "an application's resend gets the first outcome, whatever has become of its first bucket",
+  clusterScenario(oneNode, async (t, s) => void t.deepEqual(await wrongPaymentsOfResends(s), [])),
+);
+
+const findsDoublePayment = (kind: Kind) =>
+  clusterScenario(oneNode, async (t, s) => {
+    t.regex((await wrongPaymentsOfResends(s)).join('\n'), new RegExp(`^${kind}, restored, .* 200$`, 'm'));
+  });
+
+test.serial('with the mutant home-not-written, a sharded first bucket pays twice', async (t) => {
+  t.teardown(requestMutants['home-not-written']());
+  await findsDoublePayment('sharded')(t);
+});
+
+test.serial('with the mutant claim-not-followed, an ordered first bucket pays twice', async (t) => {
+  t.teardown(requestMutants['claim-not-followed']());
+  await findsDoublePayment('ordered')(t);
+});
+
+test.serial(
+  'any client that repeats the request id gets the first outcome, also after a second replacement',
+  clusterScenario(oneNode, async (t, s) => {
+    const newCase = await begin(s);
+    for (const [before, after] of kindPairs) {
+      const { application, orders, transfer, paid } = await newCase(before);
+      const first = await s.wait(transfer(s.client.raw, 'payment-17'));
+      t.assert(first.results[0]?.revision, 'the first bucket decides, and reports its revision');
+      for (const kind of [after, before]) {
+        await replacements.restored(s, orders, kind);
+        for (const client of [s.client.raw, application])
+          t.deepEqual(await s.wait(transfer(client, 'payment-17')), first);
+      }
+      t.is(await paid(), '100');
+      t.deepEqual(numbersOf(await s.wait(transfer(application, 'payment-18'))), [-100, 200]);
+    }
+  }),
+);
+
+test.serial(
+  'one request id with one key in two first buckets is two requests',
+  clusterScenario(oneNode, async (t, s) => {
+    await begin(s);
+    for (const [bucket, kind] of [
+      ['a', 'sharded'],
+      ['b', 'sharded'],
+      ['c', 'ordered'],
+    ] as const) {
+      await createBucket(s, bucket, kind);
+      const steps = [
+        { op: 'put', bucket, key: '17', value: '' },
+        { op: 'incr', bucket: 'payouts', key: 'count' },
+      ] as const;
+      await s.wait(s.client.raw.transact(bucket, { do: steps }, { requestId: 'payment-17' }));
+    }
+    t.is((await s.wait(s.client.raw.get('payouts', 'count')))?.value.toString(), '3');
+  }),
+);
+
+test.serial(
+  'a retry finds the outcome of a transaction that needed a uniqueness check',
+  clusterScenario(oneNode, async (t, s) => {
+    const newCase = await begin(s);
+    await s.wait(createUniqueIndex(transactionFixtureOf(s, s.client.raw)));
+    for (const [before, after] of kindPairs) {
+      for (const replace of [replacements.restored, replacements.removed]) {
+        const { application, orders, paid } = await newCase(before);
+        const steps = [
+          { op: 'put', bucket: orders, key: 'due', value: '' },
+          { op: 'incr', bucket: 'payouts', key: orders, by: 100 },
+          { op: 'put', bucket: 'default', key: orders, value: JSON.stringify({ email: orders }) },
+        ] as const;
+        const send = () => s.wait(application.transact(orders, { do: steps }, { requestId: 'payment-17' }));
+        const first = await send();
+        await replace(s, orders, after);
+        t.deepEqual(await send(), first);
+        t.is(await paid(), '100');
+      }
+    }
+  }),
+);
+
+test.serial(
+  'a run with a receipt and one bucket finds the receipt of a run that had several',
+  clusterScenario(oneNode, async (t, s) => {
+    const { application, orders } = await (await begin(s))('sharded');
+    const send = (value: string, buckets: readonly string[]) => {
+      const steps = buckets.map((bucket) => ({ op: 'incr', bucket, key: 'due' }) as const);
+      return s.wait(application.transact(orders, { do: steps, receipt: { key: 'due', value } }, { requestId: '17' }));
+    };
+    await send('first', [orders, 'payouts']);
+    await replacements.recreated(s, orders, 'sharded');
+    t.is((await send('second', [orders])).receipt?.toString(), 'first');
+    t.is(await s.wait(application.get(orders, 'due')), undefined);
+  }),
+);
+
+/** Holds back the steps of the direct client that follow its claim. */
+function holdAfterClaim(s: ClusterScenario): void {
+  s.network.intercept = ({ from, message: { subject, payload } }) =>
+    from !== s.client.process.name ||
+    !subject.includes('.node.') ||
+    decodeOperationBatch(payload).operations.every(({ bucketId }) => bucketId === gatesBucketId);
+}
+
+test.serial(
+  'a claim whose bucket was dropped before the commit does not use up the request id',
+  clusterScenario(oneNode, async (t, s) => {
+    const newCase = await begin(s);
+    for (const after of kinds) {
+      const { application, orders, transfer, paid } = await newCase('ordered');
+      holdAfterClaim(s);
+      const first = transfer(s.client.raw, 'payment-17');
+      await s.runFor(300);
+      t.is(await paid(), undefined);
+      await replacements.restored(s, orders, after);
+      const second = await s.wait(transfer(application, 'payment-17'));
+      s.network.intercept = () => true;
+      t.deepEqual(await s.wait(first), second);
+      t.is(await paid(), '100');
+    }
+  }),
+);
+
+/** The first attempt goes on in a bucket that has lost its name, and still exists. */
+async function paymentBesideOpenClaim(s: ClusterScenario) {
+  const { application, orders, transfer, paid } = await (await begin(s))('ordered');
+  holdAfterClaim(s);
+  const first = transfer(s.client.raw, 'payment-17');
+  await s.runFor(300);
+  await s.manage({ op: 'renameBucket', name: orders, to: 'former' });
+  await createBucket(s, orders, 'sharded');
+  const retry = await s.wait(
+    transfer(application, 'payment-17', 2000).then(
+      () => 'ok',
+      (error: unknown) => (isRingraftError(error) ? error.code : error),
+    ),
+  );
+  s.network.intercept = () => true;
+  await s.wait(first);
+  return { retry, paid: await paid() };
+}
+
+test.serial(
+  'a retry waits while an earlier attempt may still commit in another bucket',
+  clusterScenario(
+    oneNode,
+    async (t, s) => void t.deepEqual(await paymentBesideOpenClaim(s), { retry: 'BUSY', paid: '100' }),
+  ),
+);
+
+test.serial('with the mutant claim-passed-too-soon, both commit', async (t) => {
+  t.teardown(requestMutants['claim-passed-too-soon']());
+  await clusterScenario(
+    oneNode,
+    async (_, s) => void t.deepEqual(await paymentBesideOpenClaim(s), { retry: 'ok', paid: '200' }),
+  )(t);
+});

@@ -19,7 +19,7 @@ export class BatchLoad {
   private turnCount = 0;
 
   constructor(
-    run: StoreRun,
+    private readonly run: StoreRun,
     private readonly program: ClientProgram,
     private readonly writes: WriteLoad,
   ) {
@@ -30,6 +30,7 @@ export class BatchLoad {
     bus.publish = (lane, subject, payload, options) => {
       const ops =
         options?.headers?.[streamedHeader] &&
+        subject.includes('.batch.') &&
         (decodePublicRequest('KvBatchRequest', payload) as { ops?: unknown[] }).ops;
       if (ops && ops.length > 1) run.effects.record('batching', subject.split('.').at(-1) as string);
       publish(lane, subject, payload, options);
@@ -43,6 +44,12 @@ export class BatchLoad {
       this.program.pick([true, false])
         ? this.reads.get(new CheckedCall(site, bucket, name))
         : this.writes.step(this.program, bucket);
-    await Promise.all(Array.from({ length: callsPerTurn }, () => startCall().catch(ignoreClientError)));
+    const startTransaction = () => this.writes.transactOnColdKeys(this.program, new CheckedCall(site, bucket, name));
+    const hasTransactions = this.run.has('transaction') && this.turnCount % 2 === 0;
+    const starts = [
+      ...Array(callsPerTurn).fill(startCall),
+      ...Array(hasTransactions ? callsPerTurn : 0).fill(startTransaction),
+    ];
+    await Promise.all(starts.map((start) => start().catch(ignoreClientError)));
   }
 }

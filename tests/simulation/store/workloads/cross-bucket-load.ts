@@ -88,13 +88,16 @@ export class CrossBucketLoad {
       keepTtl,
       ifRevision: index === 0 ? ifRevision : undefined,
     }));
-    const send = ({ keyClient }: ClientProgram) => keyClient.transact(bucket, request, { requestId: pair });
+    // Without a request id, the transaction has a place in the application's session.
+    const requestId = program.pick([undefined, pair, pair]);
+    const send = ({ keyClient }: ClientProgram) => keyClient.transact(bucket, request, { requestId });
     await this.writes.track(program, writes, async () => {
       const result = await send(program);
       if (!result.succeeded) return false;
       const repeat = async (otherProgram: ClientProgram): Promise<string> =>
         JSON.stringify(await send(otherProgram).finally(() => this.writes.recordAttempt(writes)));
-      this.acknowledged.push({ calls, key, requestId: pair, repeat, response: JSON.stringify(result) });
+      if (requestId !== undefined)
+        this.acknowledged.push({ calls, key, requestId, repeat, response: JSON.stringify(result) });
       for (const call of calls) this.run.effects.record('cross-bucket', call.bucket);
       return true;
     });

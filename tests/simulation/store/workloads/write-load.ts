@@ -290,11 +290,22 @@ export class WriteLoad {
       do: [...[...values].map(([key, value]) => ({ op: 'put', key, value, keepTtl }) as const), ...otherBucketReads],
     };
     await this.track(program, [{ call, values, ifRevision: revision, keepTtl }], async () => {
-      const requestId = `transaction ${formatValue(values.get(leftKey))}`;
+      const requestId = program.pick([undefined, `transaction ${formatValue(values.get(leftKey))}`]);
       const { succeeded } = await program.keyClient.transact(call.bucket, request, { requestId });
       if (succeeded) this.run.effects.record('transaction', call.bucket);
       return succeeded;
     });
+  }
+
+  /** Such transactions seldom wait for each other, so an application's client lets them share messages. */
+  transactOnColdKeys(program: ClientProgram, call: CheckedCall): Promise<void> {
+    const values = new Map([coldKey(program), coldKey(program)].map((key) => [key, this.run.newValue()]));
+    const request = { do: [...values].map(([key, value]) => ({ op: 'put', key, value }) as const) };
+    return this.track(
+      program,
+      [{ call, values }],
+      async () => (await program.keyClient.transact(call.bucket, request)).succeeded,
+    );
   }
 
   private sendWithRequestId(program: ClientProgram, call: CheckedCall): Promise<void> {

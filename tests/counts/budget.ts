@@ -3,11 +3,18 @@
  * improves it, so that the gain is kept. A figure is not raised to make a feature fit.
  * `node dist/tests/counts/print-rows.js` prints the current costs as rows for these tables.
  *
- * Every figure is the same in every process. A workload's heap is the minimum of ten runs. It depends on what V8 has
- * optimized by then, so it is recorded 1 % higher (for a message: 0.5 %).
+ * Every figure is the same in every process, but for a few bytes of random ids. A workload's optimized heap is the minimum
+ * of ten runs. It depends on what V8 has optimized by then, so a heap is recorded 1 % higher (for a message: 0.5 %).
  */
 import type { ChildResult, CostMetrics } from './run-child.js';
-import { directWorkloads, newestLevelWorkloads, plainWorkloads, type Workload } from './workload.js';
+import {
+  applicationWorkloads,
+  directWorkloads,
+  newestLevelWorkloads,
+  plainWorkloads,
+  transactionWorkloads,
+  type Workload,
+} from './workload.js';
 
 type Row<Length extends readonly unknown[]> = { readonly [At in keyof Length]: number };
 
@@ -98,6 +105,64 @@ const plainBudgets: Readonly<Record<string, Row<[put: 0, get: 0, putAlone: 0, ge
   'bytes of heap': [8943, 5009, 36_500, 12_750],
 };
 
+/** The direct client's costs per transaction, in one shard and over two: with 256 in flight, and with one. */
+const transactionBudgets: Readonly<Record<string, Row<[txn: 0, apart: 0, txnAlone: 0, apartAlone: 0]>>> = {
+  'messages, client to node': [0.01172, 0.02344, 1, 2.648],
+  'messages, node to node': [0.04688, 0.09375, 4, 10.22],
+  'messages, node to client': [0.01172, 0.02344, 1, 2.648],
+  'Raft messages in them': [0.25, 0.5, 4, 11.84],
+  'bytes, client to node': [624.3, 786.9, 649, 873.8],
+  'bytes, node to node': [1253, 1579, 1450, 2146],
+  'bytes, node to client': [30.8, 74.72, 33, 84.23],
+  'syncs of the log': [0.02344, 0.04688, 3, 7.297],
+  'pieces written to the log': [0.02344, 0.04688, 3, 7.297],
+  'bytes written to the log': [1880, 2370, 2148, 3154],
+  'batches to the engine': [0.02344, 0.03223, 0.04688, 0.07422],
+  'keys written to the engine': [6.188, 10.12, 6.75, 13.83],
+  'bytes written to the engine': [1864, 2180, 1966, 2536],
+  'keys asked of the engine': [0, 0, 0, 0],
+  'keys walked in the engine': [0, 0, 0, 0],
+  'turns of the nodes': [0.05859, 0.1172, 7, 17.27],
+  'timers, client': [0.001953, 0.01953, 0.09375, 0.1875],
+  'timers, nodes': [0.005859, 0.005859, 0.3281, 0.6562],
+  'virtual microseconds from first to last': [5.078, 10.16, 900, 1841],
+  'copies of bytes': [33.39, 68.99, 44.85, 104.6],
+  'bytes copied per byte of value': [23.18, 30.87, 36.6, 51.49],
+  'buffers made': [10.27, 21.97, 19.04, 45.68],
+  'bytes of buffers made': [3232, 5293, 5062, 8507],
+  'bytes to and from strings': [2.188, 21.38, 60, 177.1],
+  'bytes of heap, unoptimized': [43_420, 96_370, 123_400, 314_700],
+};
+
+/** The costs of an application's client: a put with 256 in flight, and then the same transactions. */
+const applicationBudgets: Readonly<Record<string, Row<[put: 0, txn: 0, apart: 0, txnAlone: 0, apartAlone: 0]>>> = {
+  'messages, client to node': [0.02734, 1, 1, 1, 1],
+  'messages, node to node': [0.1406, 0.2109, 0.5332, 5.516, 15.28],
+  'messages, node to client': [0.02734, 1, 1, 1, 1],
+  'Raft messages in them': [0.5, 0.748, 1.719, 4, 12.03],
+  'bytes, client to node': [289.7, 625, 647, 625, 647],
+  'bytes, node to node': [843.8, 1795, 2412, 2045, 2963],
+  'bytes, node to client': [5.455, 44, 41, 44, 41],
+  'syncs of the log': [0.03516, 0.0625, 0.1289, 3, 8.883],
+  'pieces written to the log': [0.03516, 0.0625, 0.1289, 3, 8.883],
+  'bytes written to the log': [935, 2010, 2650, 2214, 3358],
+  'batches to the engine': [0.01758, 0.03418, 0.03809, 0.04688, 0.09375],
+  'keys written to the engine': [3.188, 9.133, 15.94, 9.418, 17.38],
+  'bytes written to the engine': [983.8, 1927, 2676, 1950, 2850],
+  'keys asked of the engine': [0, 2.66, 2.852, 2.75, 2.906],
+  'keys walked in the engine': [0, 0, 0, 0, 0],
+  'turns of the nodes': [0.09375, 0.2207, 0.4297, 9.75, 22.47],
+  'timers, client': [0.001953, 0.001953, 0.003906, 0.1172, 0.2266],
+  'timers, nodes': [0.02539, 0.04688, 0.08594, 0.7266, 1.359],
+  'virtual microseconds from first to last': [7.422, 12.28, 24.12, 1102, 2256],
+  'copies of bytes': [13.84, 61.34, 116.6, 68.15, 148],
+  'bytes copied per byte of value': [13.99, 42.28, 54.69, 41.73, 61.68],
+  'buffers made': [2.447, 26.6, 45.21, 33.03, 69.91],
+  'bytes of buffers made': [1839, 5158, 8478, 5663, 9839],
+  'bytes to and from strings': [53.43, 477.2, 646, 311.8, 509.5],
+  'bytes of heap, unoptimized': [18_010, 113_500, 209_500, 168_500, 395_800],
+};
+
 /** By message: the bytes copied per byte of the message, and the bytes allocated per item in it. */
 const codecs: Readonly<Record<string, Row<[encodeCopies: 0, decodeCopies: 0, encodeHeap: 0, decodeHeap: 0]>>> = {
   'operations, 85 puts': [0.9299, 0, 95.8, 384],
@@ -152,7 +217,10 @@ const costsInColumn = (rows: Readonly<Record<string, readonly number[]>>, at: nu
   Object.fromEntries(Object.entries(rows).map(([metric, row]) => [metric, row[at] as number]));
 
 /** The columns of each table are in the order of its workloads. */
-const budgetsOf = (workloads: Readonly<Record<string, Workload>>, rows: Readonly<Record<string, readonly number[]>>) =>
+const budgetsOf = (
+  workloads: Readonly<Record<string, Pick<Workload, 'operations'>>>,
+  rows: Readonly<Record<string, readonly number[]>>,
+) =>
   Object.entries(workloads).map(([name, { operations }], at) => ({
     name,
     operations,
@@ -163,6 +231,8 @@ const budgets = [
   ...budgetsOf(directWorkloads, directBudgets),
   ...budgetsOf(newestLevelWorkloads, newestLevelBudgets),
   ...budgetsOf(plainWorkloads, plainBudgets),
+  ...budgetsOf(transactionWorkloads, transactionBudgets),
+  ...budgetsOf(applicationWorkloads, applicationBudgets),
 ];
 
 const codecBaselineOf = (row: readonly number[]): CostMetrics =>

@@ -1,7 +1,7 @@
 /**
  * One run in its own process, which prints one JSON object. The mode `copies` counts messages, writes and copied bytes;
- * `heap` what the workloads allocate; `codecs` the cost of only encoding and decoding the messages; `large` the copies
- * of large values.
+ * `heap` what the workloads allocate; `unoptimized` what the transactions and the codecs of the messages allocate;
+ * `large` the copies of large values.
  */
 import { countCopies, installCopyCounts } from './copies.js';
 import type { ChildResult, CostMetrics, CountMode } from './run-child.js';
@@ -14,6 +14,9 @@ import type { Workload, WorkloadRunner } from './workload.js';
 const warmUpRuns = { copies: 1, heap: 2 };
 /** Outstanding responses, and the engine's batch of earlier writes, finish in this time before counting begins. */
 const settleMs = 300;
+/** In this time idle nodes write everything that they have applied to the engine. */
+const flushMs = 3000;
+const minUnoptimizedOperations = 32;
 const codecRuns = 100;
 /** Some runs include periodic work, or code that was deoptimized. The minimum of many runs excludes that. */
 const heapRuns = 10;
@@ -25,8 +28,11 @@ const result: ChildResult =
   mode === 'large'
     ? { workloads: await (await import('./large-values.js')).largeValueCosts(), codecs: {} }
     : {
-        workloads: mode === 'codecs' ? {} : await measureWorkloads(mode),
         codecs: mode === 'heap' ? {} : await measureCodecs(mode),
+        workloads: {
+          ...(mode !== 'unoptimized' && (await measureWorkloads(mode))),
+          ...(mode !== 'heap' && (await measureTransactions(mode))),
+        },
       };
 process.stdout.write(JSON.stringify(result));
 process.exit(0);
@@ -76,7 +82,47 @@ async function costsOf(
   return costsByName;
 }
 
-async function measureCodecs(countMode: 'copies' | 'codecs'): Promise<Record<string, CostMetrics>> {
+/** The heap is that of one short run without optimization, because warming up and repeating these workloads takes a minute. */
+async function measureTransactions(countMode: 'copies' | 'unoptimized'): Promise<Record<string, CostMetrics>> {
+  const { copyCostsOf, costsPerOperation, engineWriteCostsOf } = await import('./costs.js');
+  const { allocatedDuring } = await import('./heap.js');
+  const { TransactionRunner } = await import('./transactions.js');
+  const { applicationWorkloads, countsOf, transactionWorkloads } = await import('./workload.js');
+  const costsByName: Record<string, CostMetrics> = {};
+  for (const clientKind of ['direct', 'application'] as const) {
+    const runner = await TransactionRunner.start(clientKind);
+    const { cluster } = runner;
+    await runner.prepare();
+    await cluster.loop.runFor(flushMs);
+    for (const [name, workload] of Object.entries(
+      clientKind === 'direct' ? transactionWorkloads : applicationWorkloads,
+    )) {
+      const { operations } = workload;
+      const work = (): Promise<void> => runner.run(workload);
+      if (countMode === 'unoptimized') {
+        await runner.run({ ...workload, operations: minUnoptimizedOperations });
+        await cluster.loop.runFor(settleMs);
+        const shortRun = { ...workload, operations: Math.max(workload.inFlight, minUnoptimizedOperations) };
+        const bytes = await allocatedDuring(() => runner.run(shortRun));
+        costsByName[name] = { 'bytes of heap, unoptimized': bytes / shortRun.operations };
+        continue;
+      }
+      const flushedCounts = countsOf(cluster);
+      await work();
+      await cluster.loop.runFor(settleMs);
+      const countsBefore = countsOf(cluster);
+      const copyCosts = copyCostsOf(await countCopies(work), operations);
+      const costs = costsPerOperation(countsBefore, countsOf(cluster), operations);
+      // Most records of so short a run reach the engine after it, so these counts span both runs and the flush.
+      await cluster.loop.runFor(flushMs);
+      const engineCosts = engineWriteCostsOf(flushedCounts, countsOf(cluster), 2 * operations);
+      costsByName[name] = { ...costs, ...engineCosts, ...copyCosts };
+    }
+  }
+  return costsByName;
+}
+
+async function measureCodecs(countMode: 'copies' | 'unoptimized'): Promise<Record<string, CostMetrics>> {
   const { codecCases } = await import('./codecs.js');
   const costsByName: Record<string, CostMetrics> = {};
   for (const { name, items, encode, decode } of codecCases()) {

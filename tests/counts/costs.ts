@@ -18,9 +18,7 @@ export function costsPerOperation(before: ClusterCounts, after: ClusterCounts, o
     'syncs of the log': perOperation(({ storage }) => storage.syncs),
     'pieces written to the log': perOperation(({ storage }) => storage.logChunks),
     'bytes written to the log': perOperation(({ storage }) => storage.logBytes),
-    'batches to the engine': perOperation(({ storage }) => storage.batches),
-    'keys written to the engine': perOperation(({ storage }) => storage.mutations),
-    'bytes written to the engine': perOperation(({ storage }) => storage.mutationBytes),
+    ...engineWriteCostsOf(before, after, operations),
     'keys asked of the engine': perOperation(({ storage }) => storage.lookedUp),
     'keys walked in the engine': perOperation(({ storage }) => storage.iterated),
     'turns of the nodes': perOperation(({ nodeTurns }) => nodeTurns),
@@ -29,6 +27,16 @@ export function costsPerOperation(before: ClusterCounts, after: ClusterCounts, o
     'virtual microseconds from first to last': 1000 * perOperation(({ virtualMs }) => virtualMs),
   };
 }
+
+export const engineWriteCostsOf = (
+  { storage: before }: ClusterCounts,
+  { storage: after }: ClusterCounts,
+  operations: number,
+): CostMetrics => ({
+  'batches to the engine': (after.batches - before.batches) / operations,
+  'keys written to the engine': (after.mutations - before.mutations) / operations,
+  'bytes written to the engine': (after.mutationBytes - before.mutationBytes) / operations,
+});
 
 export const copyCostsOf = (counts: CopyCounts, operations: number): CostMetrics => ({
   'copies of bytes': counts.copies / operations,

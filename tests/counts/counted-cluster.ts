@@ -12,7 +12,8 @@ import {
   nodeId,
   seededRandom,
 } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/core/index.js';
+import { connectRequests, findCluster } from '../../src/client/api/index.js';
+import type { KeyClient, RingraftClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import { foundingMap } from '../../src/node/cluster/index.js';
 import { Host, LocalMap } from '../../src/node/multiraft/index.js';
@@ -111,6 +112,14 @@ export class CountedCluster {
     const client = await runUntilSettled(loop, connectClient(network.connect('client'), options));
     await loop.runFor(3000);
     return new CountedCluster(loop, network, nodes, client, clientClock);
+  }
+
+  /** The client that `connect` gives an application. Its timers count as the client's. Requires `startWithApi`. */
+  async connectApplication(): Promise<KeyClient> {
+    const bus = this.network.connect('client');
+    const clock = this.loop.clock(this.clientClock);
+    const binding = await runUntilSettled(this.loop, findCluster(bus, clock, maxStartMs, cluster));
+    return connectRequests(bus, { prefix, clock, random: seededRandom(2) }, binding);
   }
 }
 

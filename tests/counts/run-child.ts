@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 
-export type CountMode = 'copies' | 'heap' | 'codecs' | 'large';
+export type CountMode = 'copies' | 'heap' | 'unoptimized' | 'large';
 export type CostMetrics = Record<string, number>;
 export type ChildResult = {
   readonly workloads: Record<string, CostMetrics>;
@@ -35,7 +35,7 @@ const modeArguments: Readonly<Record<CountMode, readonly string[]>> = {
   large: [],
   heap: heapArguments,
   // How a loop over one message gets optimized varies by chance. Without optimization it is deterministic.
-  codecs: [...heapArguments, '--no-opt'],
+  unoptimized: [...heapArguments, '--no-opt'],
 };
 
 /** Rejects with what the child wrote to standard error when it failed. */
@@ -60,9 +60,9 @@ export const countLargeValueCopies = async (): Promise<Record<string, CostMetric
 export async function countAll(): Promise<ChildResult> {
   const copyResult = await runChild('copies');
   const heapResult = await runChild('heap');
-  const codecResult = await runChild('codecs');
+  const unoptimizedResult = await runChild('unoptimized');
   return {
-    workloads: mergeCosts(copyResult.workloads, heapResult.workloads),
-    codecs: mergeCosts(copyResult.codecs, codecResult.codecs),
+    workloads: mergeCosts(copyResult.workloads, { ...heapResult.workloads, ...unoptimizedResult.workloads }),
+    codecs: mergeCosts(copyResult.codecs, unoptimizedResult.codecs),
   };
 }

@@ -43,6 +43,25 @@ export const plainWorkloads = {
   'plain get alone': { op: 'get', operations: 128, inFlight: 1 },
 } as const satisfies Readonly<Record<string, Workload>>;
 
+export type TransactionWorkload = Omit<Workload, 'op'> & { readonly op: 'put' | 'txn' | 'txn-apart' };
+
+/** The direct client's transactions at the newest feature level: `txn` in one shard, and `txn-apart` over two. */
+export const transactionWorkloads = {
+  txn: { op: 'txn', operations: 512, inFlight: 256 },
+  'txn-apart': { op: 'txn-apart', operations: 512, inFlight: 256 },
+  'txn alone': { op: 'txn', operations: 128, inFlight: 1 },
+  'txn-apart alone': { op: 'txn-apart', operations: 128, inFlight: 1 },
+} as const satisfies Readonly<Record<string, TransactionWorkload>>;
+
+/** The same through an application's client, and its puts for comparison. */
+export const applicationWorkloads = {
+  'application put': { op: 'put', operations: 512, inFlight: 256 },
+  'application txn': transactionWorkloads.txn,
+  'application txn-apart': transactionWorkloads['txn-apart'],
+  'application txn alone': transactionWorkloads['txn alone'],
+  'application txn-apart alone': transactionWorkloads['txn-apart alone'],
+} as const satisfies Readonly<Record<string, TransactionWorkload>>;
+
 export type WorkloadRunner = {
   readonly cluster: CountedCluster;
   /** Rejects when an operation fails, or does not find what it should. */

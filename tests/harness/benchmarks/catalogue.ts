@@ -19,6 +19,8 @@ const valueSizes = [16, 256, 4096, 65_536] as const;
 const defaultValueBytes = 256;
 const defaultInFlight = 256;
 const batchesInFlight = 16;
+/** The work of a compare-and-swap loop grows with the square of this number, also after the end of each slice. */
+const hotKeyCallers = 64;
 const shardCounts = [1, 16, 64, 256, 512] as const;
 const maxInFlight = 4096;
 const maxWatchers = 10_000;
@@ -173,6 +175,7 @@ function ycsbWorkload(letter: string, inFlight: number, { records }: CatalogueOp
 const transactionSpecs = {
   txn: { kind: 'transact', summary: 'single-shard transaction: compares one key, writes two' },
   'txn-apart': { kind: 'transact-apart', summary: 'cross-shard transaction: compares and writes two random keys' },
+  'txn-hot': { kind: 'transact-hot', summary: 'all callers read and increment one key, and retry after a conflict' },
   'txn-floor': {
     kind: 'puts-apart',
     summary: 'lower bound of two-phase commit: two sequential puts, then one in the background',
@@ -266,6 +269,7 @@ export function catalogue(options: CatalogueOptions = defaultCatalogueOptions): 
     ...(['txn', 'txn-apart'] as const).flatMap((name) =>
       [1, defaultInFlight].map((count) => transactionWorkload(name, count, options)),
     ),
+    transactionWorkload('txn-hot', hotKeyCallers, options),
     ...shardCounts.flatMap((shards) =>
       ['put', 'get'].map((name) =>
         shardedWorkload(shards, singleKeyWorkload(name, defaultInFlight, defaultValueBytes, options)),

@@ -7,7 +7,7 @@ import { formatCount } from '../../../src/base/text/index.js';
 import type { ChartMetric } from './charts.js';
 import { filterSystems, groupByGuarantee, hasWeakerGuarantees, isStaleRead } from './guarantees.js';
 import { busyMachineWarning } from './machine.js';
-import type { PeerName } from './peer.js';
+import { basePeerOf, etcdPeerFor, type PeerName } from './peer.js';
 import { formatRatio, ratioExplanation } from './ratio-table.js';
 import { describeRepeats, formatMs, notesOf } from './report.js';
 import {
@@ -100,16 +100,17 @@ function formatRatiosToEtcd(
 ): readonly string[] {
   const sharedWorkloads = workloads.filter(({ results }) => results.etcd !== undefined);
   if (slices === undefined || sharedWorkloads.length === 0) return [];
-  const otherSystems = systems.filter(({ name }) => name !== 'etcd');
+  const otherSystems = systems.filter(({ name }) => basePeerOf(name) !== 'etcd');
+  const tlsNote = systems.some(({ name }) => name === 'etcd-tls') ? ', which has TLS for an application' : '';
   return [
-    `Ratios to etcd. ${ratioExplanation}`,
-    tableOf(otherSystems, sharedWorkloads, ({ results }, result) =>
-      formatRatio(throughputRatioOf(result, results.etcd)),
+    `Ratios to etcd${tlsNote}. ${ratioExplanation}`,
+    tableOf(otherSystems, sharedWorkloads, ({ results }, result, name) =>
+      formatRatio(throughputRatioOf(result, results[etcdPeerFor(name)])),
     ),
   ];
 }
 
-type CellFormatter = (workload: WorkloadResult, result: SystemResult) => string;
+type CellFormatter = (workload: WorkloadResult, result: SystemResult, name: PeerName) => string;
 
 /** A table with one row per workload and one column per system that has a result. */
 function tableOf(
@@ -122,7 +123,7 @@ function tableOf(
   const rows = workloads.map((workloadResult) => {
     const cells = shownSystems.map(({ name }) => {
       const result = workloadResult.results[name];
-      return result === undefined ? '-' : formatCell(workloadResult, result);
+      return result === undefined ? '-' : formatCell(workloadResult, result, name);
     });
     return [`${workloadResult.workload}${isStaleRead(workloadResult) ? ' (weaker)' : ''}`, ...cells];
   });
@@ -185,6 +186,7 @@ const headlineLabels: Readonly<Record<string, string>> = {
   'ycsb-a@256': 'half gets, half puts',
   'ycsb-b@256': '95 % gets, 5 % puts',
   'txn-apart@256': 'transactions over shards, 256 in flight',
+  'txn-hot@64': 'transactions on one key, 64 in flight',
   'put@64/64KiB': 'put of 64 KiB',
 };
 
@@ -197,10 +199,25 @@ const narrowToMainWorkloads = ({ meta, workloads }: BenchmarkComparison): Benchm
 });
 
 /** The README's columns. Plain requests lead, because they are what a service in any language gets. */
-const headlineSystems: readonly PeerName[] = ['plain', 'application', 'etcd', 'jetstream-sync', 'jetstream'];
+const headlineSystems: readonly PeerName[] = [
+  'plain',
+  'application',
+  'etcd',
+  'etcd-tls',
+  'jetstream-sync',
+  'jetstream',
+];
 
 /** The columns of docs/performance.md. */
-const summarySystems: readonly PeerName[] = ['plain', 'application', 'ringraft', 'etcd', 'jetstream-sync', 'jetstream'];
+const summarySystems: readonly PeerName[] = [
+  'plain',
+  'application',
+  'ringraft',
+  'etcd',
+  'etcd-tls',
+  'jetstream-sync',
+  'jetstream',
+];
 
 /** Keeps only the given systems, in that order, so that a system without a column cannot count as the fastest. */
 function narrowToSystems(names: readonly PeerName[], { meta, workloads }: BenchmarkComparison): BenchmarkComparison {
@@ -224,7 +241,7 @@ function headlineTable(
     if (workloadResult === undefined) return [];
     const cells = systems.map((system) => {
       const result = workloadResult.results[system.name];
-      return result === undefined ? '-' : formatCell(workloadResult, result);
+      return result === undefined ? '-' : formatCell(workloadResult, result, system.name);
     });
     return [[label, ...cells]];
   });

@@ -66,8 +66,8 @@ export async function runWorkload(
     onMeasurementEdge,
   });
   await run.run();
-  const { missed, inserted } = operations;
-  return { ...countsOf(run.measurements), ...run.cpuUsage, missed, inserted };
+  const { missed, inserted, increments } = operations;
+  return { ...countsOf(run.measurements), ...run.cpuUsage, missed, inserted, increments };
 }
 
 /** Latency counts from the call. At a fixed rate it would count from the due time, and include the timer's lateness. */

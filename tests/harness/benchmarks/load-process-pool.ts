@@ -4,10 +4,10 @@ import { fileURLToPath } from 'node:url';
 import { highest, RingraftError } from '../../../src/base/index.js';
 import { type HistogramCounts, LatencyHistogram } from '../../../src/tools/load-generator/index.js';
 import type { LoadCommand, LoadCounts, LoadProcessReport, RunJob } from './load-protocol.js';
-import type { PeerTarget } from './peer.js';
+import { PeerError, type PeerTarget } from './peer.js';
 import { type ServerProcess, totalCpuSeconds } from './server-processes.js';
 import { sumOf } from './statistics.js';
-import type { BenchmarkWorkload, Dataset } from './workload.js';
+import { type BenchmarkWorkload, type Dataset, kindsOf } from './workload.js';
 
 const programPath = fileURLToPath(new URL('./load-process.js', import.meta.url));
 
@@ -81,6 +81,8 @@ class LoadProcess {
 export class LoadProcessPool {
   private readonly processes: LoadProcess[] = [];
   private inserted = 0;
+  /** The bounds of the hot key's value, once it is in use. */
+  private hotKeyRange: { min: number; max: number } | undefined;
   routes: readonly string[] = [];
 
   private constructor(
@@ -128,6 +130,10 @@ export class LoadProcessPool {
     seed: number,
   ): Promise<Slice> {
     const processes = await this.ensureProcesses(setting.processes);
+    if (kindsOf(workload).includes('transact-hot') && this.hotKeyRange === undefined) {
+      const value = await this.readHotKey();
+      this.hotKeyRange = { min: value, max: value };
+    }
     const cpuAtEdge = new Map<string, number>();
     const reports = processes.map((loadProcess, index) => {
       // The first process's window is used for all, because they start within milliseconds of each other.
@@ -141,7 +147,25 @@ export class LoadProcessPool {
     });
     const allCounts = (await Promise.all(reports)).map(countsOf);
     this.inserted += highest(allCounts.map(({ inserted }) => inserted)) * allCounts.length;
+    await this.checkHotKey(allCounts);
     return combineCounts(allCounts, (cpuAtEdge.get('ends') ?? 0) - (cpuAtEdge.get('begins') ?? 0), setting);
+  }
+
+  private async readHotKey(): Promise<number> {
+    const report = await (this.processes[0] as LoadProcess).execute({ type: 'read-hot-key' });
+    return report.type === 'hot-key' ? report.value : Number.NaN;
+  }
+
+  /** Throws if an increment was lost, or applied twice. */
+  private async checkHotKey(allCounts: readonly LoadCounts[]): Promise<void> {
+    const range = this.hotKeyRange;
+    const increments = allCounts.flatMap((counts) => counts.increments ?? []).filter(({ possible }) => possible > 0);
+    if (range === undefined || increments.length === 0) return;
+    range.min += sumOf(increments.map(({ acknowledged }) => acknowledged));
+    range.max += sumOf(increments.map(({ possible }) => possible));
+    const value = await this.readHotKey();
+    if (value >= range.min && value <= range.max) return;
+    throw new PeerError('WRONG', `the hot key is ${value}, but its increments make ${range.min} to ${range.max}`);
   }
 
   private jobOf(

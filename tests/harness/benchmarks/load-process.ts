@@ -2,8 +2,11 @@
  * A load process executes its parent's commands one at a time. It is a separate process so that the client's CPU time
  * can be measured apart from the servers'. It exits when its parent does.
  */
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { messageOf, RingraftError } from '../../../src/base/index.js';
-import { connect, connectForChanges } from '../../../src/client/connection/index.js';
+import * as ownConnection from '../../../src/client/connection/index.js';
+import * as ownSdk from '../../../src/client/sdk/index.js';
 import { connectWire } from '../../../src/protocol/transport/index.js';
 import { connectBare } from './bare/client.js';
 import { connectEtcd } from './etcd/client.js';
@@ -14,6 +17,7 @@ import { basePeerOf, type PeerClient, type PeerTarget } from './peer.js';
 import { connectApplication } from './ringraft/application-client.js';
 import { connectRingraft } from './ringraft/client.js';
 import { connectPlain } from './ringraft/plain-client.js';
+import { hotKey } from './workload.js';
 
 const progressIntervalKeys = 10_000;
 
@@ -23,19 +27,26 @@ const connectBus = (url: string) => connectWire({ servers: [url], name: 'compare
 const connectBucket = async (url: string, usesNatsJs: boolean): Promise<BucketCalls> =>
   usesNatsJs ? (await import('./jetstream/nats-js.js')).connectNatsJs(url) : rawBucketCalls(await connectBus(url));
 
-async function connectTo({ peer: name, servers, configFile, usesNatsJs = false }: PeerTarget): Promise<PeerClient> {
+async function connectTo(target: PeerTarget): Promise<PeerClient> {
+  const { peer: name, servers, configFile, authorityPem, clientDirectory, usesNatsJs = false } = target;
+  const clientModule = async <Module>(folder: string, own: Module): Promise<Module> =>
+    clientDirectory === undefined ? own : import(pathToFileURL(join(clientDirectory, folder, 'index.js')).href);
   const peer = basePeerOf(name);
   switch (peer) {
     case 'plain':
       return connectPlain(servers, connectBus);
     case 'application':
-      return connectApplication(servers, configFile as string);
+      return connectApplication(servers, configFile as string, await clientModule('sdk', ownSdk));
     case 'bare':
       return connectBare(servers, connectBus);
     case 'ringraft':
-      return connectRingraft(servers, connect, connectForChanges);
+      return connectRingraft(
+        servers,
+        await clientModule('connection', ownConnection),
+        await clientModule('sdk', ownSdk),
+      );
     case 'etcd':
-      return connectEtcd(servers);
+      return connectEtcd(servers, authorityPem);
     case 'ordered':
     case 'jetstream':
     case 'jetstream-sync':
@@ -62,6 +73,11 @@ async function execute(command: LoadCommand): Promise<void> {
   if (command.type === 'run') {
     const counts = await runWorkload(client, command.job, (edge) => sendReport({ type: 'window', edge }));
     sendReport({ type: 'counted', counts });
+    return;
+  }
+  if (command.type === 'read-hot-key') {
+    const value = await client.get(hotKey, 'linearizable');
+    sendReport({ type: 'hot-key', value: Number(Buffer.from(value ?? []).toString()) });
     return;
   }
   await client.useRoute(command.route);

@@ -19,6 +19,7 @@ export type RunJob = {
 export type LoadCommand =
   | { readonly type: 'connect'; readonly target: PeerTarget }
   | { readonly type: 'load'; readonly dataset: Dataset; readonly route: string }
+  | { readonly type: 'read-hot-key' }
   | { readonly type: 'run'; readonly job: RunJob };
 
 /** The counts of one load process for its measurement window. */
@@ -32,6 +33,8 @@ export type LoadCounts = {
   /** The number of reads that did not find a key that had been written. */
   readonly missed: number;
   readonly inserted: number;
+  /** The increments of the hot key, also outside the window: those that have happened, and those that may have. */
+  readonly increments?: { readonly acknowledged: number; readonly possible: number };
   readonly cpuSeconds: number;
   /** Event loop utilization, from 0 to 1. */
   readonly utilization: number;
@@ -42,4 +45,5 @@ export type LoadProcessReport =
   | { readonly type: 'window'; readonly edge: 'begins' | 'ends' }
   | { readonly type: 'progress'; readonly keys: number }
   | { readonly type: 'counted'; readonly counts: LoadCounts }
+  | { readonly type: 'hot-key'; readonly value: number }
   | { readonly type: 'failed'; readonly message: string };

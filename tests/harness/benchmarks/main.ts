@@ -68,6 +68,7 @@ function newPeer(
     case 'ringraft':
     case 'no-leaf-plain':
     case 'before-plain':
+    case 'before-application':
     case 'before':
       return new RingraftPeer(name, setup);
     case 'ordered':
@@ -77,7 +78,8 @@ function newPeer(
     case 'bare':
       return new BarePeer(connectBus, brokers, programs['nats-server']);
     case 'etcd':
-      return new EtcdPeer(programs.etcd);
+    case 'etcd-tls':
+      return new EtcdPeer(programs.etcd, name);
     case 'jetstream':
       return new JetStreamPeer(connectBus, false, programs['nats-server'], usesNatsJs);
     case 'jetstream-sync':

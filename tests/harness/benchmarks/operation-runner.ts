@@ -1,10 +1,10 @@
 /** Draws operations from a workload's mix, runs them and checks their results. */
-import { type Random, randomBetween } from '../../../src/base/index.js';
+import { isRingraftError, type Random, randomBetween } from '../../../src/base/index.js';
 import { type KeyChooser, randomFraction } from '../../../src/tools/load-generator/index.js';
 import type { RunJob } from './load-protocol.js';
 import { type PeerClient, PeerError } from './peer.js';
 import type { WatchTracker } from './watch-tracker.js';
-import { type BenchmarkOperationKind, keyOf, keysPerBatch, maxScanKeys, sameShardKey } from './workload.js';
+import { type BenchmarkOperationKind, hotKey, keyOf, keysPerBatch, maxScanKeys, sameShardKey } from './workload.js';
 
 export type OperationDeps = {
   readonly client: PeerClient;
@@ -20,6 +20,7 @@ export class OperationRunner {
   /** The number of reads that did not find an existing key. */
   missed = 0;
   inserted = 0;
+  readonly increments = { acknowledged: 0, possible: 0 };
   private changeCount = 0;
 
   constructor(private readonly deps: OperationDeps) {}
@@ -80,6 +81,8 @@ export class OperationRunner {
         await client.transact(keys, keys, value);
         return 1;
       }
+      case 'transact-hot':
+        return this.increment();
       case 'puts-apart':
         return this.simulateTwoPhaseCommit();
       case 'change':
@@ -103,6 +106,18 @@ export class OperationRunner {
     client.put(participantKey, value).catch(() => {
       this.missed++;
     });
+    return 1;
+  }
+
+  private async increment(): Promise<number> {
+    this.increments.possible++;
+    try {
+      await this.deps.client.increment(hotKey);
+    } catch (error) {
+      if (isRingraftError(error) && error.happened === 'no') this.increments.possible--;
+      throw error;
+    }
+    this.increments.acknowledged++;
     return 1;
   }
 

@@ -4,7 +4,15 @@ import { parseArgs } from 'node:util';
 import { messageOf, RingraftError } from '../../../src/base/index.js';
 import { parseCount, parseDuration } from '../../../src/base/text/index.js';
 import { defaultCatalogueOptions, selectWorkloads } from './catalogue.js';
-import { basePeerOf, noLeafPeers, otherBuildPeers, type PeerName, peerNames, usesJetStreamClient } from './peer.js';
+import {
+  basePeerOf,
+  noLeafPeers,
+  otherBuildPeers,
+  type PeerName,
+  peerNames,
+  tlsPeers,
+  usesJetStreamClient,
+} from './peer.js';
 import type { BenchmarkSessionOptions } from './session.js';
 
 /** The options that are passed to the session unchanged. */
@@ -46,10 +54,12 @@ export const compareUsage = `npm run bench:compare -- [options]: compares Ringra
   --peers a,b            what to compare Ringraft's direct client with: plain (Ringraft by plain NATS requests), application
                          (its TypeScript client on a secured cluster), etcd, jetstream, jetstream-sync, ordered (an ordered
                          bucket of Ringraft, through the same client as JetStream) [default: all but ordered];
+                         with application, etcd also runs with TLS;
                          ordered:put@1+get@1 limits a peer to some of the workloads
   --nats-js              that client is the unchanged one of the package nats, instead of a lighter one with the same messages
-  --before KVD           also compare another build: the path of its dist/bin/kvd.js; with the peers plain and
-                         ordered also in those ways; a workload of --only that the other build cannot run is refused
+  --before KVD           also compare another build: the path of its dist/bin/kvd.js; with the peers plain, application
+                         and ordered also in those ways; from release 0.5 on, with its own TypeScript clients;
+                         a workload of --only that the other build cannot run is refused
   --without-leaf         also measure the peers plain and ordered in clusters without leaf links
   --bare                 also compare minimal programs that only sync puts and answer gets
   --repeats N            each with new clusters; medians are shown           [default: 3; quick: 1]
@@ -112,6 +122,7 @@ export function parseCompareFlags(args: readonly string[]): CompareFlags | undef
     hasExplicitSelection: only !== undefined && !only.includes('all'),
     peers: [
       ...peers,
+      ...(peers.includes('application') ? counterpartsOf(peers, tlsPeers) : []),
       ...(noLeafCounterparts ?? []),
       ...(values.before === undefined ? [] : counterpartsOf(peers, otherBuildPeers)),
       ...(values.bare === true ? (['bare'] as const) : []),

@@ -22,19 +22,28 @@ export const peerNames = [
 ] as const;
 type BasePeerName = (typeof peerNames)[number];
 
-/** The counterparts of Ringraft's peers in another build, and in a cluster without leaf links. They have the same client. */
-export const otherBuildPeers = { 'before-plain': 'plain', before: 'ringraft', 'before-ordered': 'ordered' } as const;
+/** The counterparts of Ringraft's peers in another build, and in a cluster without leaf links. They are driven alike. */
+export const otherBuildPeers = {
+  'before-plain': 'plain',
+  'before-application': 'application',
+  before: 'ringraft',
+  'before-ordered': 'ordered',
+} as const;
 export const noLeafPeers = { 'no-leaf-plain': 'plain', 'no-leaf-ordered': 'ordered' } as const;
-const counterparts = { ...otherBuildPeers, ...noLeafPeers };
+/** An application has TLS, so it is compared with an etcd that has TLS too. */
+export const tlsPeers = { 'etcd-tls': 'etcd' } as const;
+const counterparts = { ...otherBuildPeers, ...noLeafPeers, ...tlsPeers };
 type CounterpartName = keyof typeof counterparts;
 
-/** The counterparts and the bare baseline are measured only on request. */
 export type PeerName = BasePeerName | CounterpartName | 'bare';
 
 const isCounterpart = (name: PeerName): name is CounterpartName => name in counterparts;
 
 /** The peer of which this one is a counterpart, or else the peer itself. */
 export const basePeerOf = (name: PeerName): BasePeerName | 'bare' => (isCounterpart(name) ? counterparts[name] : name);
+
+/** The etcd with which a peer is compared. */
+export const etcdPeerFor = (name: PeerName): PeerName => (basePeerOf(name) === 'application' ? 'etcd-tls' : 'etcd');
 
 export const usesJetStreamClient = (name: PeerName): boolean =>
   ['ordered', 'jetstream', 'jetstream-sync'].includes(basePeerOf(name));
@@ -48,6 +57,10 @@ export type PeerTarget = {
   readonly servers: readonly string[];
   /** The configuration file with the client's login, if the cluster is secured. */
   readonly configFile?: string;
+  /** The certificate of the authority that has signed those of etcd's members, if they have TLS. */
+  readonly authorityPem?: string;
+  /** The directory with the compiled clients of another build, if those are to be used. */
+  readonly clientDirectory?: string;
   /** Whether a JetStream client is nats.js itself. */
   readonly usesNatsJs?: boolean;
 };
@@ -95,6 +108,8 @@ export type PeerClient = {
   getMany(keys: readonly string[]): Promise<number>;
   /** Atomically puts all of `keys` if all of `requiredKeys` exist, and rejects otherwise. */
   transact(requiredKeys: readonly string[], keys: readonly string[], value: Buffer): Promise<void>;
+  /** Reads a decimal number, or 0 for a missing key, and writes the next one. It retries until no other write came between. */
+  increment(key: string): Promise<void>;
   /** Scans up to `limit` items of the dataset in key order, starting at `from`. Returns how many it found. */
   scan(dataset: Dataset, from: string, limit: number): Promise<number>;
   /**

@@ -1,6 +1,6 @@
 /** The throughput of each way to use Ringraft, as a multiple of the same way in another build, and of the other systems. */
 import { type Colors, table } from '../../../src/tools/terminal/index.js';
-import type { PeerName } from './peer.js';
+import { etcdPeerFor, type PeerName } from './peer.js';
 import { type BenchmarkComparison, otherBuildPeerOf, throughputRatioOf } from './results.js';
 import type { RatioEstimate } from './statistics.js';
 
@@ -24,14 +24,15 @@ export function ratioTableOf({ meta: { systems }, workloads }: BenchmarkComparis
     return workloads.flatMap(({ workload, results }) => {
       if (results[name] === undefined) return [];
       const ratios = [counterpart, ...competitors].map((system) =>
-        throughputRatioOf(results[name], results[system.name]),
+        throughputRatioOf(results[name], results[system.name === 'etcd' ? etcdPeerFor(name) : system.name]),
       );
       return [[title, workload, ...ratios.map((ratio) => formatRatio(ratio))]];
     });
   });
   const columns = ['SYSTEM', 'WORKLOAD', 'OTHER BUILD', ...competitors.map(({ name }) => name.toUpperCase())];
   const headers = columns.map((name, index) => ({ name, right: index > 1 }));
+  const tlsNote = systems.some(({ name }) => name === 'etcd-tls') ? ' For an application, etcd has TLS.' : '';
   return rows.length === 0
     ? []
-    : ['RATIOS: the throughput, divided by that of each column.', table(headers, rows, colors)];
+    : [`RATIOS: the throughput, divided by that of each column.${tlsNote}`, table(headers, rows, colors)];
 }

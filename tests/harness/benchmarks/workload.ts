@@ -12,6 +12,7 @@ const operationKinds = [
   'change',
   'transact',
   'transact-apart',
+  'transact-hot',
   'puts-apart',
 ] as const;
 export type BenchmarkOperationKind = (typeof operationKinds)[number];
@@ -49,6 +50,9 @@ export const maxScanKeys = 100;
 
 /** A key on the same shard as `key`, in systems that place keys by the hash tag in braces. */
 export const sameShardKey = (key: string): string => `{${key}}/2`;
+
+/** The key that `transact-hot` increments. */
+export const hotKey = 'hot-counter';
 
 export const keyOf = ({ prefix }: Dataset, recordNumber: number): string => numberedKey(prefix, recordNumber);
 

@@ -37,6 +37,7 @@ export async function connectBare(urls: readonly string[], connectBus: ConnectBu
     },
     getMany: throwUnsupported,
     transact: throwUnsupported,
+    increment: throwUnsupported,
     scan: throwUnsupported,
     watch: throwUnsupported,
     close: async () => void (await Promise.all(servers.map((server) => server.close()))),

@@ -4,6 +4,9 @@ import { type PeerClient, PeerError } from '../peer.js';
 import type { Dataset, ReadLevel } from '../workload.js';
 import { GrpcConnection, type GrpcStream } from './grpc-connection.js';
 import {
+  type Counter,
+  decodeCounter,
+  decodeFailedSwap,
   decodeFoundRanges,
   decodeIsLeader,
   decodeRange,
@@ -13,6 +16,7 @@ import {
   encodePuts,
   encodeRange,
   encodeRanges,
+  encodeSwap,
   encodeWatch,
   grpcMethods,
 } from './messages.js';
@@ -23,8 +27,8 @@ import {
  */
 const routes = ['spread', 'leader'] as const;
 
-export async function connectEtcd(servers: readonly string[]): Promise<PeerClient> {
-  return new EtcdClient(await Promise.all(servers.map((server) => GrpcConnection.connect(server))));
+export async function connectEtcd(servers: readonly string[], authorityPem?: string): Promise<PeerClient> {
+  return new EtcdClient(await Promise.all(servers.map((server) => GrpcConnection.connect(server, authorityPem))));
 }
 
 class EtcdClient implements PeerClient {
@@ -74,6 +78,15 @@ class EtcdClient implements PeerClient {
   async transact(requiredKeys: readonly string[], keys: readonly string[], value: Buffer): Promise<void> {
     const response = await this.call(grpcMethods.txn, encodePuts(keys, value, requiredKeys));
     if (!decodeSucceeded(response)) throw new PeerError('LOST', 'a key of a transaction is not there');
+  }
+
+  /** A compare-and-swap loop. As in etcd's recipes, a failed swap returns the read for the next one. */
+  async increment(key: string): Promise<void> {
+    let counter: Counter | undefined = decodeCounter(await this.call(grpcMethods.range, encodeRange({ key })));
+    while (counter !== undefined) {
+      const swap = encodeSwap(key, counter.modRevision, Buffer.from(String(counter.value + 1)));
+      counter = decodeFailedSwap(await this.call(grpcMethods.txn, swap));
+    }
   }
 
   async scan({ prefix }: Dataset, from: string, limit: number): Promise<number> {

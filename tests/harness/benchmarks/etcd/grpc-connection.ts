@@ -9,6 +9,7 @@
  *    is not decoded, and can be found in the server's log.
  */
 import { connect as connectSocket, type Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
 import { RingraftError } from '../../../../src/base/index.js';
 import { PeerError } from '../peer.js';
 import {
@@ -77,8 +78,9 @@ export class GrpcConnection {
   private constructor(
     private readonly socket: Socket,
     authority: string,
+    hasTls: boolean,
   ) {
-    this.headers = new RequestHeaders(authority);
+    this.headers = new RequestHeaders(authority, hasTls);
     socket.setNoDelay(true);
     socket.on('data', (chunk: Buffer) => this.reader.read(chunk, (frame) => this.onFrame(frame)));
     socket.on('error', (cause) => this.failAll(`the connection to etcd failed: ${cause.message}`));
@@ -93,19 +95,23 @@ export class GrpcConnection {
     this.send(windowUpdateFrame(0, maxWindowBytes - defaultWindowBytes));
   }
 
-  /** `server` is `host:port`. */
-  static connect(server: string): Promise<GrpcConnection> {
+  /** `server` is `host:port`. With `authorityPem`, the connection has TLS. */
+  static connect(server: string, authorityPem?: string): Promise<GrpcConnection> {
     const [host = '', port = ''] = server.split(':');
     return new Promise((resolve, reject) => {
-      const socket = connectSocket({ host, port: Number(port), timeout: connectTimeoutMs });
+      const address = { host, port: Number(port), timeout: connectTimeoutMs };
+      const hasTls = authorityPem !== undefined;
+      const socket: Socket = hasTls
+        ? connectTls({ ...address, ca: authorityPem, ALPNProtocols: ['h2'] })
+        : connectSocket(address);
       const fail = (): void => {
         socket.destroy();
         reject(new RingraftError('UNREACHABLE', `no etcd answers at ${server}`));
       };
       socket.once('error', fail).once('timeout', fail);
-      socket.once('connect', () => {
+      socket.once(hasTls ? 'secureConnect' : 'connect', () => {
         socket.setTimeout(0).off('error', fail).off('timeout', fail);
-        resolve(new GrpcConnection(socket, server));
+        resolve(new GrpcConnection(socket, server, hasTls));
       });
     });
   }

@@ -74,6 +74,23 @@ export function encodeRanges(keys: readonly string[]): Uint8Array {
   return writer.finish();
 }
 
+/**
+ * Encodes a TxnRequest that puts the value if the key's `mod_revision` (target 2, field 6) is the given one. Otherwise its
+ * `failure` (3) reads the key.
+ */
+export function encodeSwap(key: string, modRevision: number, value: Uint8Array): Uint8Array {
+  const writer = Writer.create();
+  writer.uint32(bytesTag(1)).fork().uint32(varintTag(2)).int32(2).uint32(bytesTag(3)).string(key);
+  writer.uint32(varintTag(6)).int64(modRevision).ldelim();
+  writePut(writer.uint32(bytesTag(2)).fork().uint32(bytesTag(2)).fork(), key, value)
+    .ldelim()
+    .ldelim();
+  writeRange(writer.uint32(bytesTag(3)).fork().uint32(bytesTag(1)).fork(), { key })
+    .ldelim()
+    .ldelim();
+  return writer.finish();
+}
+
 /** Calls `onField` with the number of each field. If it returns false, the field is skipped. */
 function forEachField(
   bytes: Uint8Array,
@@ -91,21 +108,10 @@ export function decodeRange(bytes: Uint8Array): readonly Uint8Array[] {
   const values: Uint8Array[] = [];
   forEachField(bytes, (fieldNumber, reader) => {
     if (fieldNumber !== 2) return false;
-    values.push(decodeValue(reader.bytes()));
+    values.push(fieldOf(reader.bytes(), 5));
     return true;
   });
   return values;
-}
-
-function decodeValue(keyValue: Uint8Array): Uint8Array {
-  // Protobuf omits an empty value.
-  let value: Uint8Array = new Uint8Array(0);
-  forEachField(keyValue, (fieldNumber, reader) => {
-    if (fieldNumber !== 5) return false;
-    value = reader.bytes();
-    return true;
-  });
-  return value;
 }
 
 /** Reads `succeeded` (2) of a TxnResponse. */
@@ -117,6 +123,34 @@ export function decodeSucceeded(bytes: Uint8Array): boolean {
   });
   return succeeded;
 }
+
+/** The last length-delimited field with this number. Empty if there is none. */
+function fieldOf(bytes: Uint8Array, wantedNumber: number): Uint8Array {
+  let field: Uint8Array = new Uint8Array(0);
+  forEachField(bytes, (fieldNumber, reader) => {
+    if (fieldNumber === wantedNumber) field = reader.bytes();
+    return fieldNumber === wantedNumber;
+  });
+  return field;
+}
+
+/** Both are 0 for a missing key. */
+export type Counter = { readonly value: number; readonly modRevision: number };
+
+/** The key of a RangeResponse: `kvs` (2) with `mod_revision` (3) and a decimal `value` (5). */
+export function decodeCounter(bytes: Uint8Array): Counter {
+  const keyValue = fieldOf(bytes, 2);
+  let modRevision = 0;
+  forEachField(keyValue, (fieldNumber, reader) => {
+    if (fieldNumber === 3) modRevision = Number(reader.uint64());
+    return fieldNumber === 3;
+  });
+  return { value: Number(Buffer.from(fieldOf(keyValue, 5)).toString()), modRevision };
+}
+
+/** What a swap has read instead of writing: `responses` (3) with a range (1). Undefined if it has succeeded. */
+export const decodeFailedSwap = (bytes: Uint8Array): Counter | undefined =>
+  decodeSucceeded(bytes) ? undefined : decodeCounter(fieldOf(fieldOf(bytes, 3), 1));
 
 /** Counts the ranges of a TxnResponse that found their key: `responses` (3), each with a range (1). */
 export function decodeFoundRanges(bytes: Uint8Array): number {

@@ -1,8 +1,11 @@
 /** Runs etcd on this machine: three members on loopback, as shipped. */
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pause, systemClock } from '../../../../src/base/index.js';
 import { freePorts } from '../../../../src/tools/local-cluster/index.js';
+import { createAuthority, issueServerCertificate } from '../../../../src/tools/security/certificates.js';
 import type { BenchmarkPeer, PeerStartOptions, PeerTarget } from '../peer.js';
+import { applicationUnsupportedReason } from '../ringraft/single-keys.js';
 import { type ServerProcess, ServerProcesses } from '../server-processes.js';
 import type { ServerProgram } from '../server-programs.js';
 import { type BenchmarkWorkload, kindsOf } from '../workload.js';
@@ -14,15 +17,42 @@ const pollMs = 100;
 /** etcd would reach its default quota of 2 GB within minutes, because it keeps every version until it is compacted. */
 const quotaBytes = 16 * 2 ** 30;
 
+/**
+ * Writes a certificate of the kind that a secured Ringraft has, and returns the settings that use it. Members have TLS
+ * among each other too, because so have Ringraft's nodes.
+ */
+async function writeCertificates(directory: string) {
+  const authority = await createAuthority('compare', Date.now());
+  const { certificatePem, keyPem } = await issueServerCertificate(authority, [host], Date.now());
+  const write = (name: string, pem: string): string => {
+    writeFileSync(join(directory, name), pem, { mode: 0o600 });
+    return join(directory, name);
+  };
+  const [certificate, key] = [write('server.pem', certificatePem), write('server-key.pem', keyPem)];
+  const settings = {
+    'cert-file': certificate,
+    'key-file': key,
+    'peer-cert-file': certificate,
+    'peer-key-file': key,
+    'peer-trusted-ca-file': write('ca.pem', authority.certificatePem),
+  };
+  return { authorityPem: authority.certificatePem, settings };
+}
+
 export class EtcdPeer implements BenchmarkPeer {
-  readonly name = 'etcd';
-  readonly title = 'etcd';
-  readonly deployment =
-    'three members with default settings but a larger quota; a write is acknowledged when a majority has synced it to disk';
+  readonly title: string;
+  readonly deployment: string;
   readonly client = 'its gRPC protocol over a connection to each member, HTTP/2 frames written by hand';
   private processes: ServerProcesses | undefined;
 
-  constructor(private readonly program: ServerProgram | undefined) {}
+  constructor(
+    private readonly program: ServerProgram | undefined,
+    readonly name: 'etcd' | 'etcd-tls' = 'etcd',
+  ) {
+    this.title = name === 'etcd' ? 'etcd' : 'etcd, TLS';
+    const tlsText = name === 'etcd' ? '' : ', and TLS to clients and to each other';
+    this.deployment = `three members with default settings but a larger quota${tlsText}; a write is acknowledged when a majority has synced it to disk`;
+  }
 
   unavailableReason(): string | undefined {
     return this.program === undefined ? 'etcd is not installed (--install installs it)' : undefined;
@@ -32,7 +62,9 @@ export class EtcdPeer implements BenchmarkPeer {
     return this.program?.version ?? 'unknown';
   }
 
-  unsupportedReason(): undefined {}
+  unsupportedReason(workload: BenchmarkWorkload): string | undefined {
+    return this.name === 'etcd' ? undefined : applicationUnsupportedReason(workload);
+  }
 
   caveatFor(workload: BenchmarkWorkload): string | undefined {
     const isBatch = kindsOf(workload).some((kind) => kind.startsWith('batch'));
@@ -43,7 +75,8 @@ export class EtcdPeer implements BenchmarkPeer {
     const processes = new ServerProcesses(join(directory, 'logs'));
     this.processes = processes;
     const ports = await freePorts(2 * memberCount);
-    const urlOf = (index: number): string => `http://${host}:${ports[index]}`;
+    const tls = this.name === 'etcd' ? undefined : await writeCertificates(directory);
+    const urlOf = (index: number): string => `${tls === undefined ? 'http' : 'https'}://${host}:${ports[index]}`;
     const nameOf = (index: number): string => `etcd-${index + 1}`;
     const memberIndexes = Array.from({ length: memberCount }, (_, index) => index);
     const initialCluster = memberIndexes.map((index) => `${nameOf(index)}=${urlOf(memberCount + index)}`).join(',');
@@ -58,22 +91,24 @@ export class EtcdPeer implements BenchmarkPeer {
         'initial-cluster': initialCluster,
         'initial-cluster-state': 'new',
         'quota-backend-bytes': String(quotaBytes),
+        ...tls?.settings,
       };
       const args = Object.entries(settings).map(([name, value]) => `--${name}=${value}`);
       processes.start(nameOf(index), this.program?.path ?? 'etcd', args);
     }
     const servers = memberIndexes.map((index) => `${host}:${ports[index]}`);
-    await this.waitUntilServing(processes, servers);
-    return { peer: this.name, servers };
+    const target = { peer: this.name, servers, ...(tls && { authorityPem: tls.authorityPem }) };
+    await this.waitUntilServing(processes, target);
+    return target;
   }
 
   /** Waits until every member accepts a connection and a linearizable read succeeds. */
-  private async waitUntilServing(processes: ServerProcesses, servers: readonly string[]): Promise<void> {
+  private async waitUntilServing(processes: ServerProcesses, { servers, authorityPem }: PeerTarget): Promise<void> {
     const deadlineMs = performance.now() + 30_000;
     for (;;) {
       processes.assertRunning();
       try {
-        const client = await connectEtcd(servers);
+        const client = await connectEtcd(servers, authorityPem);
         try {
           await client.useRoute('leader');
           await client.get('ready', 'linearizable');

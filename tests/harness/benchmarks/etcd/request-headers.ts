@@ -4,6 +4,7 @@
  */
 const staticPost = 0x83;
 const staticHttp = 0x86;
+const staticHttps = 0x87;
 const firstDynamicIndex = 62;
 /** Indexes of header names in the static table. */
 const authorityIndex = 1;
@@ -32,7 +33,10 @@ export class RequestHeaders {
   private readonly dynamicTable: string[] = [];
   private readonly cachedBlocks = new Map<string, Buffer>();
 
-  constructor(private readonly authority: string) {}
+  constructor(
+    private readonly authority: string,
+    private readonly hasTls = false,
+  ) {}
 
   blockOf(path: string): Buffer {
     const cachedBlock = this.cachedBlocks.get(path);
@@ -44,7 +48,11 @@ export class RequestHeaders {
       { name: 'te', value: 'trailers' },
     ];
     const previousTableSize = this.dynamicTable.length;
-    const block = Buffer.from([staticPost, staticHttp, ...headers.flatMap((header) => this.encodeHeader(header))]);
+    const block = Buffer.from([
+      staticPost,
+      this.hasTls ? staticHttps : staticHttp,
+      ...headers.flatMap((header) => this.encodeHeader(header)),
+    ]);
     // A new table entry shifts the indexes of the older ones, which invalidates the cached blocks.
     if (this.dynamicTable.length > previousTableSize) this.cachedBlocks.clear();
     else this.cachedBlocks.set(path, block);

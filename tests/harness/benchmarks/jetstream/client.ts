@@ -129,6 +129,10 @@ export class JetStreamPeerClient implements PeerClient {
     return values.filter((value) => value !== undefined).length;
   }
 
+  increment(): Promise<never> {
+    return this.transact();
+  }
+
   transact(): Promise<never> {
     throw new RangeError('JetStream has no transactions');
   }

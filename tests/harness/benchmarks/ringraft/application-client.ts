@@ -1,10 +1,14 @@
 /** Ringraft as an application uses it: the TypeScript client with the application's login, over TLS. */
-import { connect } from '../../../../src/client/sdk/index.js';
+import type * as sdkModule from '../../../../src/client/sdk/index.js';
 import { type PeerClient, PeerError } from '../peer.js';
-import { bucketName } from './client.js';
+import { bucketName, incrementIn } from './client.js';
 import { singleKeyClient } from './single-keys.js';
 
-export async function connectApplication(servers: readonly string[], config: string): Promise<PeerClient> {
+export async function connectApplication(
+  servers: readonly string[],
+  config: string,
+  { connect }: typeof sdkModule,
+): Promise<PeerClient> {
   const store = await connect({ config, servers: [...servers], timeout: '30s' });
   const bucket = store.bucket(bucketName);
   const client = singleKeyClient('any node', {
@@ -18,5 +22,5 @@ export async function connectApplication(servers: readonly string[], config: str
     for (const key of keys) transaction.put(key, value);
     if (!(await transaction.run()).succeeded) throw new PeerError('LOST', 'a key of a transaction is not there');
   };
-  return { ...client, transact };
+  return { ...client, transact, increment: (key) => incrementIn(store, key) };
 }

@@ -1,7 +1,8 @@
 /** The benchmark client of Ringraft. It uses the TypeScript client as an application would. */
 import { prefixEnd } from '../../../../src/base/index.js';
-import type { ChangesConnection, connect, connectForChanges } from '../../../../src/client/connection/index.js';
+import type * as connectionModule from '../../../../src/client/connection/index.js';
 import type { RingraftClient, Settled } from '../../../../src/client/core/index.js';
+import type * as sdkModule from '../../../../src/client/sdk/index.js';
 import { type PeerClient, PeerError } from '../peer.js';
 import type { Dataset, ReadLevel } from '../workload.js';
 
@@ -15,19 +16,31 @@ const routes = ['leaders'] as const;
 
 export async function connectRingraft(
   servers: readonly string[],
-  connectClient: typeof connect,
-  connectWatchers: typeof connectForChanges,
+  { connect, connectForChanges }: typeof connectionModule,
+  sdk: typeof sdkModule,
 ): Promise<PeerClient> {
   const request = { config: undefined, servers, cluster: clusterName, timeoutMs };
-  return new RingraftPeerClient(await connectClient(request), () => connectWatchers(request));
+  const connectStore = () => sdk.connect({ servers: [...servers], cluster: clusterName, timeout: timeoutMs });
+  return new RingraftPeerClient(await connect(request), () => connectForChanges(request), connectStore);
+}
+
+export function incrementIn(store: sdkModule.Store, key: string): Promise<void> {
+  const bucket = store.bucket(bucketName);
+  return store.transact(async (transaction) => {
+    const value = Number(Buffer.from((await transaction.get(bucket, key)) ?? []).toString());
+    transaction.put(bucket, key, Buffer.from(String(value + 1)));
+  });
 }
 
 class RingraftPeerClient implements PeerClient {
   readonly routes = routes;
+  /** Only a store has `transact` with a function. It is connected when that is first needed. */
+  private store: Promise<sdkModule.Store> | undefined;
 
   constructor(
     private readonly client: RingraftClient,
-    private readonly connectWatchers: () => Promise<ChangesConnection>,
+    private readonly connectWatchers: () => Promise<connectionModule.ChangesConnection>,
+    private readonly connectStore: () => Promise<sdkModule.Store>,
   ) {}
 
   async useRoute(): Promise<void> {}
@@ -62,6 +75,11 @@ class RingraftPeerClient implements PeerClient {
     if (!succeeded) throw new PeerError('LOST', 'a key of a transaction is not there');
   }
 
+  async increment(key: string): Promise<void> {
+    this.store ??= this.connectStore();
+    await incrementIn(await this.store, key);
+  }
+
   async scan({ prefix }: Dataset, from: string, limit: number): Promise<number> {
     const lt = prefixEnd(Buffer.from(`${prefix}/`));
     const bounds = { gte: Buffer.from(from), ...(lt === undefined ? {} : { lt }) };
@@ -92,8 +110,9 @@ class RingraftPeerClient implements PeerClient {
     };
   }
 
-  close(): Promise<void> {
-    return this.client.close();
+  async close(): Promise<void> {
+    await (await this.store)?.close();
+    await this.client.close();
   }
 }
 

@@ -1,6 +1,7 @@
 /** The build that `--before` names: its version, and how it differs from this build in its command line and its workloads. */
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { RingraftError } from '../../../../src/base/index.js';
 import { rocksdbDirectory } from '../../../../src/storage/engine/index.js';
 import { type BenchmarkOperationKind, type BenchmarkWorkload, kindsOf } from '../workload.js';
@@ -49,6 +50,12 @@ const isFirstRelease = ({ version }: OtherBuild): boolean => version.startsWith(
 /** They came with release 0.3, as did `jetstreamDefault` and leaf links. Undefined stands for this build. */
 export const hasOrderedBuckets = (build: OtherBuild | undefined): boolean => !/^0\.[12]\./.test(build?.version ?? '');
 
+/** The build's compiled clients. Undefined before release 0.5, and for a package, which has only the bundles. */
+export function clientDirectoryOf({ kvd, version }: OtherBuild): string | undefined {
+  const directory = join(dirname(kvd), '..', 'src', 'client');
+  return !/^0\.[1-4]\./.test(version) && existsSync(join(directory, 'sdk', 'index.js')) ? directory : undefined;
+}
+
 /**
  * The arguments of this build's kvd, for the other build. Release 0.1 always runs one process and has no flag for that. Every other
  * argument stays, so a kvd that cannot honour one refuses it by name.
@@ -62,6 +69,7 @@ export function argumentsFor(build: OtherBuild, args: readonly string[]): readon
 const missingInFirstRelease: Partial<Record<BenchmarkOperationKind, string>> = {
   transact: 'transactions',
   'transact-apart': 'transactions',
+  'transact-hot': 'transactions',
   change: 'watches',
 };
 

@@ -36,6 +36,7 @@ import { bucketName, clusterName } from './client.js';
 import { findDistantServer } from './distant-server.js';
 import {
   argumentsFor,
+  clientDirectoryOf,
   hasOrderedBuckets,
   type OtherBuild,
   rocksdbEnvironment,
@@ -51,7 +52,7 @@ export type RingraftSetup = {
   readonly brokers: number;
   readonly tunesBrokers: boolean;
   readonly natsServer: ServerProgram | undefined;
-  /** Another build to run. The client still comes from this build. */
+  /** Another build to run. The client comes from this build, unless `clientDirectoryOf` finds its own. */
   readonly otherBuild: OtherBuild | undefined;
 };
 
@@ -112,7 +113,11 @@ const peerDescriptions = {
   ringraft: { title: 'Ringraft, direct client', client: 'its direct client' },
   ordered: { title: 'Ringraft, ordered bucket', client: 'that of JetStream' },
   'before-plain': { title: 'Other build, plain requests', client: plainClientDescription },
-  before: { title: 'Other build, direct client', client: 'the direct client of this build' },
+  'before-application': {
+    title: 'Other build, application',
+    client: "its TypeScript client with an application's login, over TLS",
+  },
+  before: { title: 'Other build, direct client', client: 'its direct client' },
   'before-ordered': { title: 'Other build, ordered bucket', client: 'that of JetStream' },
   'no-leaf-plain': { title: 'Without leaf links, plain requests', client: plainClientDescription },
   'no-leaf-ordered': { title: 'Without leaf links, ordered bucket', client: 'that of JetStream' },
@@ -133,6 +138,8 @@ export class RingraftPeer implements BenchmarkPeer {
   readonly deployment: string;
   readonly client: string;
   private readonly brokers: number;
+  private readonly isSecured: boolean;
+  private readonly clientDirectory: string | undefined;
   private state: LocalState | undefined;
   private readonly caveats = new Set<string>();
   private directory: string | undefined;
@@ -142,10 +149,13 @@ export class RingraftPeer implements BenchmarkPeer {
     readonly name: keyof typeof peerDescriptions,
     protected readonly setup: RingraftSetup,
   ) {
-    const { brokers, natsServer, tunesBrokers } = setup;
+    const { brokers, natsServer, tunesBrokers, otherBuild } = setup;
     ({ title: this.title, client: this.client } = peerDescriptions[name]);
+    this.isSecured = basePeerOf(name) === 'application';
+    this.clientDirectory = otherBuild && clientDirectoryOf(otherBuild);
+    if (name === 'before' && this.clientDirectory === undefined) this.client = 'the direct client of this build';
     // A secured local cluster has one nats-server.
-    this.brokers = name === 'application' ? 1 : brokers;
+    this.brokers = this.isSecured ? 1 : brokers;
     const version = natsServer?.version ?? '';
     const brokersText =
       this.brokers === 1 ? `one nats-server ${version}` : `a cluster of ${brokers} nats-servers ${version}`;
@@ -154,6 +164,8 @@ export class RingraftPeer implements BenchmarkPeer {
   }
 
   unavailableReason(): string | undefined {
+    if (this.name === 'before-application' && this.clientDirectory === undefined)
+      return 'needs a built checkout of release 0.5 or newer';
     return this.setup.natsServer === undefined ? 'nats-server is not installed' : undefined;
   }
 
@@ -165,7 +177,7 @@ export class RingraftPeer implements BenchmarkPeer {
   }
 
   unsupportedReason(workload: BenchmarkWorkload): string | undefined {
-    if (this.name === 'application') return applicationUnsupportedReason(workload);
+    if (this.isSecured) return applicationUnsupportedReason(workload);
     if (this.name !== 'ringraft' && this.name !== 'before') return singleKeyUnsupportedReason(workload);
     return this.setup.otherBuild === undefined ? undefined : unsupportedReasonOf(this.setup.otherBuild, workload);
   }
@@ -181,7 +193,7 @@ export class RingraftPeer implements BenchmarkPeer {
 
   async start({ directory, shards }: PeerStartOptions): Promise<PeerTarget> {
     const { otherBuild } = this.setup;
-    const isSecured = this.name === 'application';
+    const { isSecured, clientDirectory } = this;
     const hasLeafLinks = hasOrderedBuckets(otherBuild) && !(this.name in noLeafPeers);
     const config = {
       cluster: clusterName,
@@ -223,7 +235,7 @@ export class RingraftPeer implements BenchmarkPeer {
     const configFile = secureDirectory && join(secureDirectory, configFileOf(applicationUser(applicationName)));
     const isDirect = basePeerOf(this.name) === 'ringraft';
     const servers = isDirect && this.brokers > 1 ? [await findDistantServer(state, connectTo)] : serverUrlsOf(state);
-    return { peer: this.name, servers, ...(configFile && { configFile }) };
+    return { peer: this.name, servers, ...(configFile && { configFile }), ...(clientDirectory && { clientDirectory }) };
   }
 
   servers(): readonly ServerProcess[] {

@@ -7,6 +7,7 @@ const applicationKinds: readonly BenchmarkOperationKind[] = [
   ...singleKeyKinds,
   'transact',
   'transact-apart',
+  'transact-hot',
   'puts-apart',
 ];
 
@@ -35,6 +36,7 @@ export const singleKeyClient = (route: string, calls: Pick<PeerClient, 'put' | '
   putMany: async (keys, value) => void (await Promise.all(keys.map((key) => calls.put(key, value)))),
   getMany: throwUnsupported,
   transact: throwUnsupported,
+  increment: throwUnsupported,
   scan: throwUnsupported,
   watch: throwUnsupported,
 });

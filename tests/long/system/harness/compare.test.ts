@@ -41,7 +41,7 @@ t.test('every installed system responds, and nothing is left behind', async (t) 
   );
   const systems = meta.systems.map(({ name }) => name);
   t.ok(systems.includes('ringraft'));
-  t.equal(systems.length + meta.skipped.length, 6, `left out: ${meta.skipped.join('; ') || 'none'}`);
+  t.equal(systems.length + meta.skipped.length, 7, `left out: ${meta.skipped.join('; ') || 'none'}`);
   for (const { workload, results, ratios } of workloads) {
     for (const name of systems) {
       const result = results[name];

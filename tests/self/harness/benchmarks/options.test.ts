@@ -13,7 +13,7 @@ const names = (only?: string): string[] =>
 
 test('by default every workload is measured three times, and systems with equal guarantees come first', (t) => {
   const all = flags();
-  t.deepEqual(all.peers, ['plain', 'application', 'ringraft', 'etcd', 'jetstream-sync', 'jetstream']);
+  t.deepEqual(all.peers, ['plain', 'application', 'ringraft', 'etcd', 'jetstream-sync', 'jetstream', 'etcd-tls']);
   t.like(all, {
     repeats: 3,
     seconds: 5,
@@ -91,6 +91,11 @@ test('Ringraft is always measured, and the other systems as selected', (t) => {
   t.deepEqual(flags('--peers', 'ringraft').peers, ['ringraft']);
   t.deepEqual(flags('--peers', 'plain', '--before', 'kvd.js').peers, ['plain', 'ringraft', 'before-plain', 'before']);
   t.deepEqual(flags('--peers', 'ringraft', '--before', 'kvd.js').peers, ['ringraft', 'before']);
+  t.deepEqual(flags('--peers', 'application,etcd', '--before', 'kvd.js').peers.slice(3), [
+    'etcd-tls',
+    'before-application',
+    'before',
+  ]);
 });
 
 test('the ordered bucket and nats.js are measured only on request', (t) => {

@@ -137,6 +137,21 @@ test('ratios come from slices of the same repeat, and every output gives their i
   t.regex(formatPerformanceSummary(sliced), /2 repeats of 4 alternating slices of 0\.25 s/);
 });
 
+test('an application is compared with the etcd that has TLS, and the direct client with the other', (t) => {
+  const book = new ResultCollector();
+  const rates = { application: 300, ringraft: 800, etcd: 200, 'etcd-tls': 100, 'before-application': 150, before: 800 };
+  const systems = (Object.keys(rates) as (keyof typeof rates)[]).map((name) => {
+    book.add('put@1', name, repeat(rates[name]), undefined);
+    return { name, title: name, version: '1', deployment: '', client: '' };
+  });
+  const compared = book.comparison({ ...comparison().meta, systems, slices: 4 }, workloads);
+  t.regex(
+    formatTables(compared, colorsFor({}, {})),
+    /\napplication +put@1 +2\.00 +3\.00\nringraft +put@1 +1\.00 +4\.00\n/,
+  );
+  t.regex(formatBenchmarksPage(compared, []), /\| put@1 \| 3\.00 \| 4\.00 \| 1\.50 \| 4\.00 \|/);
+});
+
 test('the results of an earlier version are not described as slices', (t) => {
   const earlier = comparison();
   for (const text of [

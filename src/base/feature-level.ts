@@ -183,7 +183,7 @@ export const featureLevels = {
   /** An application's session can remember the outcome of a transaction. */
   transactionSessions: 18,
   /** The request id of a transaction over several buckets has a record that outlasts its first bucket. */
-  requestHomes: 18,
+  requestAnchors: 18,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

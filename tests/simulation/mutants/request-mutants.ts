@@ -7,18 +7,18 @@ import { EntryDeduplicator } from '../../../src/storage/state-machine/commands/e
 import { undoable } from '../../support/patching.js';
 
 /** The outcome of a transaction over several buckets is recorded only in its first bucket. */
-function homeNotWritten(): void {
+function anchorNotWritten(): void {
   const { rememberDecision } = EntryDeduplicator.prototype;
   EntryDeduplicator.prototype.rememberDecision = function (command, step, outcome) {
-    rememberDecision.call(this, command, { ...step, recordsAtHome: false }, outcome);
+    rememberDecision.call(this, command, { ...step, recordsAtAnchor: false }, outcome);
   };
 }
 
 /** A retry takes the bucket of a claim for dropped: without asking its shard, or when that has no outcome yet. */
 function claimPassedOver(asksShard: boolean): void {
-  const { askHome } = RequestRecord.prototype;
-  RequestRecord.prototype.askHome = function (lookUp) {
-    return askHome.call(this, async (key, ...otherArgs) => {
+  const { askAnchor } = RequestRecord.prototype;
+  RequestRecord.prototype.askAnchor = function (lookUp) {
+    return askAnchor.call(this, async (key, ...otherArgs) => {
       if (key.bucketId === gatesBucketId) return lookUp(key, ...otherArgs);
       const response = asksShard ? await lookUp(key, ...otherArgs) : undefined;
       if (response === undefined) throw new RingraftError('NOT_FOUND', 'the bucket was dropped');
@@ -37,7 +37,7 @@ function sessionForgetsDecision(): void {
 
 /** Each returns a function that undoes it. */
 export const requestMutants = {
-  'home-not-written': () => undoable([EntryDeduplicator], homeNotWritten),
+  'anchor-not-written': () => undoable([EntryDeduplicator], anchorNotWritten),
   'claim-not-followed': () => undoable([RequestRecord], () => claimPassedOver(false)),
   'claim-passed-too-soon': () => undoable([RequestRecord], () => claimPassedOver(true)),
   'session-forgets-decision': () => undoable([EntryDeduplicator], sessionForgetsDecision),

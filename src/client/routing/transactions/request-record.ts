@@ -1,13 +1,13 @@
 /**
- * Where the outcome of a request is recorded, so that all its attempts find it (docs/internals/protocol.md, "The home of
+ * Where the outcome of a request is recorded, so that all its attempts find it (docs/internals/protocol.md, "The anchor of
  * a request").
  *
  * A record lies with the request's first key, and is lost to a retry once that key's bucket is replaced. A transaction
- * over several buckets would then run again in the others. So it also has a *home*, which depends only on names: its first
+ * over several buckets would then run again in the others. So it also has an *anchor*, which depends only on names: its first
  * key in the internal bucket.
  *
  * Invariants:
- * 1. Such a transaction commits only in a step that records it at its home, or after the home has recorded a *claim*
+ * 1. Such a transaction commits only in a step that records it at its anchor, or after the anchor has recorded a *claim*
  *    for its primary key. An ordered bucket needs the claim, because it lies in another shard.
  * 2. A claim is passed over only once its shard has dropped its bucket without an outcome of the request.
  */
@@ -25,7 +25,7 @@ import {
 import { isBucketGone } from '../../core/index.js';
 import type { RequestIdentity } from './steps.js';
 
-export type RequestHome = {
+export type RequestAnchor = {
   /** The name of the first key's bucket, and that key as the caller gave it. */
   readonly bucket: string;
   readonly key: Buffer;
@@ -63,72 +63,72 @@ function claimedKeyOf({ outcomes }: TransactionStepResponse): KeyName {
 }
 
 /** A user's key in an ordered bucket may itself begin with the prefix that other buckets refuse. */
-const homeKeyOf = ({ key }: RequestHome): KeyName => ({
+const anchorKeyOf = ({ key }: RequestAnchor): KeyName => ({
   bucketId: gatesBucketId,
   key: isOrderedKey(key) ? key.subarray(1) : key,
 });
 
 export class RequestRecord {
-  /** Whether `askHome` must come before the next attempt. */
-  mustAskHome = false;
-  /** The identity at the home. It changes whenever a claim is passed over. */
-  private homeIdentity: RequestIdentity;
+  /** Whether `askAnchor` must come before the next attempt. */
+  mustAskAnchor = false;
+  /** The identity at the anchor. It changes whenever a claim is passed over. */
+  private anchorIdentity: RequestIdentity;
 
   /** `primaryKey` is undefined if a bucket of the request does not exist. */
   constructor(
     private identity: RequestIdentity,
-    private readonly home?: RequestHome,
+    private readonly anchor?: RequestAnchor,
     private readonly primaryKey?: KeyName,
   ) {
-    this.homeIdentity = this.beginAtHome();
+    this.anchorIdentity = this.beginAtAnchor();
   }
 
-  private beginAtHome(): RequestIdentity {
-    const { identity, home } = this;
-    this.mustAskHome = home !== undefined && !this.isHomeInPrimaryShard;
+  private beginAtAnchor(): RequestIdentity {
+    const { identity, anchor } = this;
+    this.mustAskAnchor = anchor !== undefined && !this.isAnchorInPrimaryShard;
     // A session belongs to the bucket's name already.
-    return home === undefined || isSession(identity) ? identity : derivedIdentity(identity, ` home ${home.bucket}`);
+    return anchor === undefined || isSession(identity) ? identity : derivedIdentity(identity, ` anchor ${anchor.bucket}`);
   }
 
-  private get isHomeInPrimaryShard(): boolean {
+  private get isAnchorInPrimaryShard(): boolean {
     return this.primaryKey !== undefined && !isOrderedKey(this.primaryKey.key);
   }
 
-  /** The identity of the record in the first key's own bucket. A session has one outcome in a shard, which is the home's. */
+  /** The identity of the record in the first key's own bucket. A session has one outcome in a shard, which is the anchor's. */
   private get identityInBucket(): RequestIdentity {
     return isSession(this.identity) ? derivedIdentity(this.identity, ' bucket') : this.identity;
   }
 
   /** The identity for the steps that the primary shard gets. */
   get identityAtPrimary(): RequestIdentity {
-    const { home, homeIdentity } = this;
-    if (home === undefined) return this.identity;
-    if (!this.isHomeInPrimaryShard) return this.identityInBucket;
-    if (isSession(homeIdentity)) return homeIdentity;
+    const { anchor, anchorIdentity } = this;
+    if (anchor === undefined) return this.identity;
+    if (!this.isAnchorInPrimaryShard) return this.identityInBucket;
+    if (isSession(anchorIdentity)) return anchorIdentity;
     const { clientId, sequence } = this.identityInBucket;
-    return { clientId, sequence, homeClient: homeIdentity.clientId, recordsAtHome: home.isWritten };
+    return { clientId, sequence, anchorClient: anchorIdentity.clientId, recordsAtAnchor: anchor.isWritten };
   }
 
   /** Continues under another identity, because a shard has recorded under this one that a uniqueness check is missing. */
   advance(): void {
     this.identity = derivedIdentity(this.identity);
-    this.homeIdentity = this.beginAtHome();
+    this.anchorIdentity = this.beginAtAnchor();
   }
 
   onClaimFound(): void {
-    this.mustAskHome = this.home !== undefined;
+    this.mustAskAnchor = this.anchor !== undefined;
   }
 
   /**
    * Returns the outcome of an earlier attempt, or the claim of one that may still commit. Returns undefined if the request
    * may run at its primary key.
    */
-  async askHome(lookUp: LookUpRecord): Promise<TransactionStepResponse | undefined> {
-    const { home, primaryKey } = this;
-    if (home === undefined) return undefined;
-    const ownClaim = primaryKey === undefined || this.isHomeInPrimaryShard ? undefined : claimFor(primaryKey);
-    for (; ; this.homeIdentity = derivedIdentity(this.homeIdentity, ' claim')) {
-      const response = await lookUp(homeKeyOf(home), this.homeIdentity, ownClaim);
+  async askAnchor(lookUp: LookUpRecord): Promise<TransactionStepResponse | undefined> {
+    const { anchor, primaryKey } = this;
+    if (anchor === undefined) return undefined;
+    const ownClaim = primaryKey === undefined || this.isAnchorInPrimaryShard ? undefined : claimFor(primaryKey);
+    for (; ; this.anchorIdentity = derivedIdentity(this.anchorIdentity, ' claim')) {
+      const response = await lookUp(anchorKeyOf(anchor), this.anchorIdentity, ownClaim);
       if (response === undefined) break;
       if (!isClaim(response)) return response;
       const claimedKey = claimedKeyOf(response);
@@ -139,7 +139,7 @@ export class RequestRecord {
         if (!isBucketGone(error)) throw error;
       }
     }
-    this.mustAskHome = false;
+    this.mustAskAnchor = false;
     return undefined;
   }
 }

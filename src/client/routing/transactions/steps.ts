@@ -37,7 +37,7 @@ export type RequestIdentity = {
   readonly sequence: number;
   /** Set if the client id is that of an application's session. */
   readonly ackedBelow?: number;
-} & Pick<TransactionStep, 'homeClient' | 'recordsAtHome'>;
+} & Pick<TransactionStep, 'anchorClient' | 'recordsAtAnchor'>;
 
 export type DecideStep = { -readonly [Name in keyof TransactionStep]?: TransactionStep[Name] };
 
@@ -47,9 +47,9 @@ export function addIdentity(step: DecideStep, identity: RequestIdentity | undefi
   step.requestClient = identity.clientId;
   step.requestSequence = identity.sequence;
   if (identity.ackedBelow !== undefined) step.requestAckedBelow = identity.ackedBelow;
-  if (identity.homeClient === undefined) return;
-  step.homeClient = identity.homeClient;
-  if (identity.recordsAtHome) step.recordsAtHome = true;
+  if (identity.anchorClient === undefined) return;
+  step.anchorClient = identity.anchorClient;
+  if (identity.recordsAtAnchor) step.recordsAtAnchor = true;
 }
 
 /** Timeout of the steps after the decision. If they fail, the shards resolve the locks themselves. */

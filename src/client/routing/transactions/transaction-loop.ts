@@ -97,14 +97,14 @@ export class TransactionLoop {
   private planAndAttempt(): Promise<Verdict> {
     const { plan, request } = this;
     // Hot path: most transactions need no asynchronous step before their attempt.
-    return plan === undefined || request.record?.mustAskHome ? this.planThenAttempt() : this.attempt(plan);
+    return plan === undefined || request.record?.mustAskAnchor ? this.planThenAttempt() : this.attempt(plan);
   }
 
   private async planThenAttempt(): Promise<Verdict> {
     const { deps, transaction, record } = this.request;
-    if (record?.mustAskHome) {
+    if (record?.mustAskAnchor) {
       const lookUp = deps.coordinator.recordLookUp(transaction.execution, returnsValues(transaction), this.deadlineMs);
-      const response = await record.askHome(lookUp).catch((error: unknown) => Promise.reject(asNotHappened(error)));
+      const response = await record.askAnchor(lookUp).catch((error: unknown) => Promise.reject(asNotHappened(error)));
       if (response !== undefined) return transaction.execution.recordResponse(response);
     }
     this.plan ??= await this.makePlan();

@@ -40,7 +40,7 @@ import type { TransactionComponents } from './components.js';
 import type { TransactionExecution } from './execution.js';
 import { type RefusableTransaction, throwIfRefused } from './recorded-refusals.js';
 import { checkRecordedScope } from './recorded-scope.js';
-import { type RequestHome, RequestRecord } from './request-record.js';
+import { type RequestAnchor, RequestRecord } from './request-record.js';
 import type { RequestIdentity } from './steps.js';
 import type { TransactionBatchMember } from './transaction-batch.js';
 import { type ResolvedRequest, TransactionLoop } from './transaction-loop.js';
@@ -114,7 +114,7 @@ export class TransactionRunner {
     try {
       response = await new TransactionLoop(await this.resolve(run), call.deadlineMs).run();
     } catch (error) {
-      const earlierResponse = isRingraftError(error, 'NOT_FOUND') ? await this.outcomeAtHome(run) : undefined;
+      const earlierResponse = isRingraftError(error, 'NOT_FOUND') ? await this.outcomeAtAnchor(run) : undefined;
       response = earlierResponse ?? deadline.rethrowWithCallTimeout(error);
     }
     checkRecordedScope(response, allowedScope);
@@ -160,7 +160,7 @@ export class TransactionRunner {
     const record =
       identity === undefined
         ? batchMember && new RequestRecord(this.newIdentity())
-        : new RequestRecord(identity, this.homeOf(run), primaryKey);
+        : new RequestRecord(identity, this.anchorOf(run), primaryKey);
     const inNewBuckets = async () =>
       (await this.isAnyBucketRecreated(bucketsByName, deadline)) ? this.resolve(run) : undefined;
     const uniqueness = batchMember === undefined ? 'unchecked' : 'speculative';
@@ -174,25 +174,25 @@ export class TransactionRunner {
   }
 
   /**
-   * An attempt with a receipt may have fewer buckets than the one that committed. It looks at its home where that costs no
+   * An attempt with a receipt may have fewer buckets than the one that committed. It looks at its anchor where that costs no
    * step of its own.
    */
-  private homeOf({ call, bucketNames }: TransactionRun): RequestHome | undefined {
+  private anchorOf({ call, bucketNames }: TransactionRun): RequestAnchor | undefined {
     const hasReceipt = call.request.receipt !== undefined;
     const isWritten = bucketNames.length > 1 && (hasReceipt || hasWrites(call.request));
-    if (!(isWritten || hasReceipt) || !this.supports('requestHomes')) return undefined;
+    if (!(isWritten || hasReceipt) || !this.supports('requestAnchors')) return undefined;
     const firstKey = firstKeyOf(call.request, call.bucket);
     if (firstKey === undefined || (!isWritten && this.deps.buckets.known(firstKey.bucket)?.ordered)) return undefined;
     return { bucket: firstKey.bucket, key: firstKey.key, isWritten };
   }
 
   /** The outcome of an earlier attempt of a request, one of whose buckets no longer exists. */
-  private async outcomeAtHome(run: TransactionRun): Promise<TransactionStepResponse | undefined> {
+  private async outcomeAtAnchor(run: TransactionRun): Promise<TransactionStepResponse | undefined> {
     const { call, execution, identity } = run;
     if (identity === undefined) return undefined;
     const lookUp = this.deps.components().coordinator.recordLookUp(execution, true, call.deadlineMs);
-    for (const record = new RequestRecord(identity, this.homeOf(run)); ; record.advance()) {
-      const response = await record.askHome(lookUp);
+    for (const record = new RequestRecord(identity, this.anchorOf(run)); ; record.advance()) {
+      const response = await record.askAnchor(lookUp);
       const verdict = response && execution.recordResponse(response);
       if (verdict?.type !== 'unchecked') return verdict?.type === 'decided' ? response : undefined;
     }

@@ -9,7 +9,7 @@
 import { createHash } from 'node:crypto';
 import { assert, bytesToMapKey, supports } from '../../../base/index.js';
 import { isApplicationSession, type LogCommand, StepKind, type TransactionStep } from '../../../protocol/wire/index.js';
-import { homeRecordOf, requestRecordKey } from '../records/deduplication-keys.js';
+import { anchorRecordOf, requestRecordKey } from '../records/deduplication-keys.js';
 import { type Outcome, reusedIdOutcome } from '../sessions/outcome.js';
 import type { SessionTouch } from '../sessions/outcome-record.js';
 import { ParkedSessions } from '../sessions/parked-sessions.js';
@@ -188,18 +188,18 @@ export class EntryDeduplicator {
   /** Returns the outcome with which an earlier attempt has decided the step's request. */
   recallDecision(command: LogCommand, step: TransactionStep | undefined): Outcome | undefined {
     if (step?.kind !== StepKind.Decide || step.requestClient.length === 0) return undefined;
-    const { requestSequence: sequence, homeClient } = step;
+    const { requestSequence: sequence, anchorClient } = step;
     const clientId = bytesToMapKey(step.requestClient);
     if (step.requestAckedBelow) return this.recallInSession(this.shard.sessions.find(clientId), command, sequence);
     const outcome = this.recallByRequestId(command, clientId, sequence);
-    if (outcome !== undefined || !homeClient?.length) return outcome;
-    return this.recallByRequestId(homeRecordOf(command), bytesToMapKey(homeClient), sequence);
+    if (outcome !== undefined || !anchorClient?.length) return outcome;
+    return this.recallByRequestId(anchorRecordOf(command), bytesToMapKey(anchorClient), sequence);
   }
 
   /** Records the outcome of a Decide step for which `recallDecision` returned undefined. */
   rememberDecision(command: LogCommand, step: TransactionStep, outcome: Outcome): void {
     if (step.requestClient.length === 0) return;
-    const { requestSequence: sequence, homeClient } = step;
+    const { requestSequence: sequence, anchorClient } = step;
     const clientId = bytesToMapKey(step.requestClient);
     if (step.requestAckedBelow) {
       const clientIndex = this.sessionClients.findIndex((client) => client.clientId === clientId);
@@ -208,8 +208,8 @@ export class EntryDeduplicator {
       return;
     }
     this.rememberByRequestId(command, clientId, sequence, outcome);
-    if (homeClient?.length && step.recordsAtHome)
-      this.rememberByRequestId(homeRecordOf(command), bytesToMapKey(homeClient), sequence, outcome);
+    if (anchorClient?.length && step.recordsAtAnchor)
+      this.rememberByRequestId(anchorRecordOf(command), bytesToMapKey(anchorClient), sequence, outcome);
   }
 
   private rememberByRequestId(command: LogCommand, clientId: string, sequence: number, outcome: Outcome): void {

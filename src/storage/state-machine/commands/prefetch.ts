@@ -25,7 +25,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import { layoutOf } from '../records/bucket-layouts.js';
-import { homeRecordOf, outcomePageKey, parkedSessionKey, requestRecordKey } from '../records/deduplication-keys.js';
+import { anchorRecordOf, outcomePageKey, parkedSessionKey, requestRecordKey } from '../records/deduplication-keys.js';
 import { minLargeValueBytes } from '../records/index-entries.js';
 import { KeyMap } from '../records/key-map.js';
 import { dataKey } from '../records/keys.js';
@@ -383,7 +383,7 @@ export class Prefetch implements Prefetched {
     steps?.forEach((step, i) => {
       if (step?.kind !== StepKind.Decide || step.requestClient.length === 0) return;
       const command = commands[i] as LogCommand;
-      const { requestSequence, homeClient } = step;
+      const { requestSequence, anchorClient } = step;
       const clientId = bytesToMapKey(step.requestClient);
       if (step.requestAckedBelow) {
         if (shard.sessions.find(clientId)?.isPaged(requestSequence) !== false)
@@ -392,8 +392,8 @@ export class Prefetch implements Prefetched {
       }
       for (const slot of slots) {
         this.planDedupRecordRead(shard, requestRecordKey(command, clientId, slot));
-        if (homeClient?.length)
-          this.planDedupRecordRead(shard, requestRecordKey(homeRecordOf(command), bytesToMapKey(homeClient), slot));
+        if (anchorClient?.length)
+          this.planDedupRecordRead(shard, requestRecordKey(anchorRecordOf(command), bytesToMapKey(anchorClient), slot));
       }
     });
     if (!hasRequests) return;

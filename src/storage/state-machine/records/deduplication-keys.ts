@@ -49,7 +49,7 @@ export function requestRecordKey(
 }
 
 /** What `requestRecordKey` takes for the record of a transaction that outlasts its first bucket. */
-export const homeRecordOf = <T extends KeyName>(command: T): T => ({ ...command, bucketId: gatesBucketId });
+export const anchorRecordOf = <T extends KeyName>(command: T): T => ({ ...command, bucketId: gatesBucketId });
 
 const epochsPerSlot = 0x1_0000;
 const parkedPrefixBytes = 4 + clientIdBytes;

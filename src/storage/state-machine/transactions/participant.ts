@@ -322,7 +322,7 @@ const touchesDroppedBucket = ({ shard, step }: StepContext): boolean =>
 
 /** Once a shard has answered so, no attempt with this primary key can commit, even if the step has no key of that bucket. */
 const hasDroppedPrimaryKey = ({ shard, command: { bucketId } }: StepContext): boolean =>
-  shard.hasDropped(bucketId) && bucketId !== gatesBucketId && supports(shard.featureLevel, 'requestHomes');
+  shard.hasDropped(bucketId) && bucketId !== gatesBucketId && supports(shard.featureLevel, 'requestAnchors');
 
 const holdsInContext = ({ shard, previousValueOf }: StepContext, comparison: StepComparison): boolean =>
   comparisonHolds(comparison, previousValueOf(comparison), shard.timeMs);

@@ -94,8 +94,8 @@ const findsDoublePayment = (kind: Kind) =>
     t.regex((await wrongPaymentsOfResends(s)).join('\n'), new RegExp(`^${kind}, restored, .* 200$`, 'm'));
   });
 
-test.serial('with the mutant home-not-written, a sharded first bucket pays twice', async (t) => {
-  t.teardown(requestMutants['home-not-written']());
+test.serial('with the mutant anchor-not-written, a sharded first bucket pays twice', async (t) => {
+  t.teardown(requestMutants['anchor-not-written']());
   await findsDoublePayment('sharded')(t);
 });
 

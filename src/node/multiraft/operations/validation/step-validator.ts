@@ -87,7 +87,7 @@ function validateStepOperation(operation: TransactionOperation): string | undefi
 const isAbsentOrId = (id: Buffer | undefined): boolean => !id?.length || id.length === attemptIdBytes;
 
 function validateStep(step: TransactionStep, { sequence, maxOldValueBytes }: Operation): string | undefined {
-  const { kind, attempt, home, comparisons, thenDo, elseDo, requestClient, requestAckedBelow, homeClient, branch } =
+  const { kind, attempt, home, comparisons, thenDo, elseDo, requestClient, requestAckedBelow, anchorClient, branch } =
     step;
   if (!stepKinds.has(kind) || !branches.has(branch)) return `invalid transaction step: unknown kind ${kind}`;
   if (needsResponse(kind) && (sequence === 0 || maxOldValueBytes === 0)) {
@@ -99,7 +99,7 @@ function validateStep(step: TransactionStep, { sequence, maxOldValueBytes }: Ope
   }
   if (kind === StepKind.Prepare && home === null)
     return 'invalid transaction step: a transaction over several shards requires a primary shard';
-  if (!isAbsentOrId(requestClient) || !isAbsentOrId(homeClient) || (requestAckedBelow && requestClient.length === 0))
+  if (!isAbsentOrId(requestClient) || !isAbsentOrId(anchorClient) || (requestAckedBelow && requestClient.length === 0))
     return 'invalid transaction step: the hash of the request id must have 8 bytes';
   if (!fitsIn48Bits(step.requestSequence) || !fitsIn48Bits(requestAckedBelow ?? 0))
     return 'invalid transaction step: a sequence number must be below 2^48';
@@ -150,7 +150,7 @@ export class TransactionStepValidator {
     }
     const validationError = validateStep(step, operation);
     if (validationError !== undefined) return errorResult(requestId, 'BAD_REQUEST', validationError);
-    const feature = step.requestAckedBelow ? 'transactionSessions' : step.homeClient?.length && 'requestHomes';
+    const feature = step.requestAckedBelow ? 'transactionSessions' : step.anchorClient?.length && 'requestAnchors';
     if (feature && !supports(this.deps.localMap.featureLevel, feature))
       return errorResult(requestId, 'BUSY', featureLevelMessage('this transaction', levelFor(feature)));
     pendingOp.transactionStep = step;

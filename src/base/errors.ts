@@ -49,9 +49,10 @@ export type ErrorDetails = {
 export type KnownFields = {
   /**
    * `revision` is the key's current revision, or 0 if the key does not exist. Leaderless buckets have no revisions and
-   * report the current causal `context` instead, for use in the next write.
+   * report the current causal `context` instead, for use in the next write. `isContention` is set if no condition of the
+   * caller has failed, but an `update` or `transact` ran out of time while other writes changed its keys.
    */
-  readonly CONFLICT: { readonly revision?: number; readonly context?: string };
+  readonly CONFLICT: { readonly revision?: number; readonly context?: string; readonly isContention?: true };
   readonly TOO_LARGE: { readonly bytes?: number; readonly limitBytes?: number; readonly index?: string };
   readonly NOT_UNIQUE: { readonly index?: string };
   readonly NOT_LEADER: { readonly leader?: string | null };
@@ -105,7 +106,8 @@ export class RingraftError extends Error {
    * `unknown`, that holds only for a write with a request id.
    */
   get mayRetry(): boolean {
-    return (this.happened === 'no' || idempotentWriteErrors.has(this)) && isTransientCode(this.code);
+    const isTransient = isTransientCode(this.code) || this.fields.isContention === true;
+    return (this.happened === 'no' || idempotentWriteErrors.has(this)) && isTransient;
   }
 }
 

@@ -21,15 +21,20 @@ export function checkTimeout(timeoutMs: number): void {
 type DeadlineClock = Clock & { readonly isClosed?: boolean };
 
 export class CallDeadline {
-  readonly deadlineMs: number;
-
   constructor(
     private readonly clock: DeadlineClock,
     readonly timeoutMs: number,
-    private readonly startedMs = clock.nowMs(),
+    private startedMs = clock.nowMs(),
     readonly signal?: AbortSignal,
-  ) {
-    this.deadlineMs = this.startedMs + timeoutMs;
+  ) {}
+
+  get deadlineMs(): number {
+    return this.startedMs + this.timeoutMs;
+  }
+
+  /** Lets the timeout count from a later time. A wait that has begun keeps its earlier deadline. */
+  restartAt(timeMs: number): void {
+    this.startedMs = Math.max(this.startedMs, timeMs);
   }
 
   static withSignal(clock: DeadlineClock, timeoutMs: number, signal: AbortSignal | undefined): CallDeadline {

@@ -1,6 +1,5 @@
 /** The SDK's `Bucket`: all key operations, with keys and values in the program's own types. */
 import {
-  bytesToMapKey,
   checkedOptions,
   type KnownOptions,
   RingraftError,
@@ -81,7 +80,6 @@ import {
 import { Replica, type ReplicaOptions } from './replica.js';
 import { type Coding, Transaction } from './transaction.js';
 import { type UpdateDeps, update } from './update.js';
-import { UpdateTurn } from './update-turns.js';
 import { Watch, watchTargetOf } from './watch.js';
 
 export type SdkBucketDeps<Read, Write, Key> = {
@@ -89,6 +87,8 @@ export type SdkBucketDeps<Read, Write, Key> = {
   readonly keyClient: KeyClient;
   readonly watcher: WatchClient;
   readonly timeoutMs: number;
+  /** Whether the program has set no timeout for its store. */
+  readonly hasDefaultTimeout?: boolean | undefined;
   readonly lifetime?: StoreLifetime | undefined;
   readonly valueCodec: Codec<Read, Write>;
   readonly keyCodec: Codec<Key>;
@@ -273,7 +273,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   /**
    * Read-modify-write with optimistic concurrency: reads the value, calls `change`, and writes the result if the key is
    * unchanged. On a conflict it retries until the timeout, so `change` may run several times. As with `put`, the
-   * earlier TTL is kept only with `keepTtl`. A store's updates of one key take turns.
+   * earlier TTL is kept only with `keepTtl`. A store's updates and transactions of one key take turns.
    *
    * In a leaderless bucket, the write replaces the values that were read, and concurrent writes become siblings instead
    * of conflicts. `siblings` is all values that were read; in any other bucket there is exactly one.
@@ -286,7 +286,10 @@ export class Bucket<Read, Write = Read, Key = string> {
     const { keyClient, valueCodec } = this.deps;
     const keyBytes = this.codecs.keyBytes(key);
     const deps: UpdateDeps<Read, Write, Key> = {
+      client: keyClient,
+      target: { bucket: this.name, key: keyBytes },
       timeoutMs: this.deps.timeoutMs,
+      hasDefaultTimeout: this.deps.hasDefaultTimeout === true,
       clock: this.deps.lifetime ?? systemClock,
       lookUp: async (readOptions) => keyClient.lookUp(this.name, keyBytes, readOptionsOf(readOptions)),
       decode: (item) => this.entryOf(key, item),
@@ -296,11 +299,6 @@ export class Bucket<Read, Write = Read, Key = string> {
         ),
       createIdempotentUpdate: (requestId, deadline) =>
         new IdempotentUpdate(keyClient, { ...this.coding, keyBytes: () => keyBytes }, key, requestId, deadline),
-      takeTurn: (field) =>
-        new UpdateTurn(
-          keyClient,
-          `${this.name} ${Buffer.from(field ?? '').toString('hex')} ${bytesToMapKey(keyBytes)}`,
-        ),
     };
     return update(deps, key, change, options);
   }

@@ -99,6 +99,8 @@ type ConnectTarget = {
   /** The first token of the public subjects, if it is known. */
   readonly prefix: string | undefined;
   readonly timeoutMs: number;
+  /** Whether the program has set no timeout. */
+  readonly hasDefaultTimeout?: boolean;
   readonly clientOptions: Pick<RequestsOptions, 'maxInFlight' | 'traceparent'>;
 };
 
@@ -134,6 +136,7 @@ async function connectOverExisting(connection: NatsClient, options: StoreOptions
     throw new RingraftError('BAD_REQUEST', message, { fields: { option } });
   }
   const timeoutMs = millisecondsOf(timeout);
+  const hasDefaultTimeout = options.timeout === undefined;
   const clientOptions = { traceparent, ...(maxInFlight !== undefined && { maxInFlight }) };
   const startedMs = systemClock.nowMs();
   const bus = await borrowConnection(connection, timeoutMs, inboxPrefix);
@@ -141,7 +144,7 @@ async function connectOverExisting(connection: NatsClient, options: StoreOptions
   const lifetime = new StoreLifetime(systemClock);
   try {
     const store = await Promise.race([
-      connectStoreAt(bus, { cluster, timeoutMs, clientOptions, startedMs }, lifetime),
+      connectStoreAt(bus, { cluster, timeoutMs, hasDefaultTimeout, clientOptions, startedMs }, lifetime),
       closedRejection,
     ]);
     void closedRejection.catch(() => store.close());
@@ -211,6 +214,7 @@ async function resolveTarget(options: StoreOptions): Promise<ConnectTarget> {
     cluster: cluster ?? config?.cluster,
     prefix: config?.subjectPrefix,
     timeoutMs,
+    hasDefaultTimeout: options.timeout === undefined,
     clientOptions: { traceparent, ...(maxInFlight !== undefined && { maxInFlight }) },
   };
 }
@@ -250,7 +254,7 @@ export async function connectStoreAt(
   target: Omit<ConnectTarget, 'nats' | 'prefix'> & { readonly startedMs?: number },
   lifetime = new StoreLifetime(systemClock),
 ): Promise<Store> {
-  const { timeoutMs } = target;
+  const { timeoutMs, hasDefaultTimeout = false } = target;
   const traceSource = target.clientOptions.traceparent;
   const traceparent = traceSource && guardCallback('traceparent', traceSource, lifetime.events.report);
   const clientOptions = { ...target.clientOptions, traceparent, clock: lifetime };
@@ -259,20 +263,17 @@ export async function connectStoreAt(
     findCluster(bus, lifetime, attemptMs, target.cluster, () => lifetime.isClosed);
   const discovered = target.cluster === undefined ? await runStep(discover) : undefined;
   const cluster = target.cluster ?? (discovered?.cluster as string);
+  const common = { cluster, timeoutMs, hasDefaultTimeout, lifetime };
   const client = await directClientIfPermitted(bus, { cluster, timeoutMs, ...clientOptions }, runStep);
   if (client !== undefined) {
     const clusterId = () => client.clusterId;
     const bind = async () => discovered ?? discover();
-    return createStore(bus, { cluster, clusterId, keyClient: client, client, timeoutMs, lifetime }, bind);
+    return createStore(bus, { ...common, clusterId, keyClient: client, client }, bind);
   }
   const binding = discovered ?? (await runStep(async (attemptMs) => checkServes(await discover(attemptMs))));
   const keyClient = await connectRequests(bus, { prefix: binding.prefix, timeoutMs, ...clientOptions }, binding);
   const clusterId = () => binding.clusterId;
-  return createStore(
-    bus,
-    { cluster, clusterId, keyClient, client: undefined, timeoutMs, lifetime },
-    async () => binding,
-  );
+  return createStore(bus, { ...common, clusterId, keyClient, client: undefined }, async () => binding);
 }
 
 /** Throws UNREACHABLE if the cluster leaves its prefix to another. */
@@ -300,6 +301,7 @@ type StoreConnection = {
   readonly keyClient: KeyClient & CoreClient;
   readonly client: RingraftClient | undefined;
   readonly timeoutMs: number;
+  readonly hasDefaultTimeout: boolean;
 };
 
 /** `bind` finds the public subjects, which both clients use for watches. */

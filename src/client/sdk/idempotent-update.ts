@@ -15,7 +15,6 @@ import {
 } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import type { Changed } from './entries.js';
-import { commitOptimistically } from './optimistic-commits.js';
 import { millisecondsOf, type PutOptions, timeoutAndSignalOf } from './options.js';
 import type { Coding } from './transaction.js';
 import { writeFlagFieldsOf } from './transaction-options.js';
@@ -79,9 +78,9 @@ export class IdempotentUpdate<Read, Write, Key> {
     return receipt === undefined ? undefined : this.resultFromReceipt(receipt, receiptRevision);
   }
 
-  private send(request: TransactionRequest): Promise<TransactionResult> {
-    const currentOptions = () => ({ requestId: this.requestId, ...timeoutAndSignalOf(this.deadline.nextStep()) });
-    return commitOptimistically(this.client, this.coding.name, request, currentOptions);
+  private async send(request: TransactionRequest): Promise<TransactionResult> {
+    const options = { requestId: this.requestId, ...timeoutAndSignalOf(this.deadline.nextStep()) };
+    return this.client.transact(this.coding.name, request, options);
   }
 
   /** A failed comparison does not report the key's revision, which a `ConflictError` must have. */

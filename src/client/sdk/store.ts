@@ -37,6 +37,8 @@ export type StoreDeps = {
   readonly client: RingraftClient | undefined;
   readonly watcher: WatchClient;
   readonly timeoutMs: number;
+  /** Whether the program has set no timeout. */
+  readonly hasDefaultTimeout?: boolean | undefined;
   readonly lifetime?: StoreLifetime | undefined;
   readonly close: () => Promise<void>;
 };
@@ -141,25 +143,34 @@ export class Store {
       options,
       bucketOptions,
     );
-    const { keyClient, watcher, timeoutMs, lifetime } = this.deps;
+    const { keyClient, watcher, timeoutMs, hasDefaultTimeout, lifetime } = this.deps;
     const valueCodec = bindCodec(codecs.codec ?? (bytes as Codec<unknown>));
     const keyCodec = bindCodec(codecs.keys ?? (text as Codec<unknown>));
     const { clusterIdentity } = this;
-    return new Bucket(name, { clusterIdentity, keyClient, watcher, timeoutMs, lifetime, valueCodec, keyCodec });
+    return new Bucket(name, {
+      clusterIdentity,
+      keyClient,
+      watcher,
+      timeoutMs,
+      hasDefaultTimeout,
+      lifetime,
+      valueCodec,
+      keyCodec,
+    });
   }
 
   /**
    * Runs a function as one optimistic transaction over any buckets of this cluster. Its writes commit atomically if
    * nothing that it read has changed. On a conflict the function runs again until the timeout, so it must have no side
-   * effects outside the transaction.
+   * effects outside the transaction. A store's transactions and updates that read and write one key take turns.
    *
    * With a `requestId` it commits once, and a repeated call returns the first result, provided that the function begins
    * with the same key.
    */
   transact<T>(work: (transaction: Transacting) => Promise<T>, options: TransactionCallOptions = {}): Promise<T> {
-    const { keyClient, timeoutMs, lifetime } = this.deps;
+    const { keyClient, timeoutMs, hasDefaultTimeout, lifetime } = this.deps;
     const events = lifetime?.events;
-    const deps = { clock: this.clock, random: systemRandom, keyClient, timeoutMs, events };
+    const deps = { clock: this.clock, random: systemRandom, keyClient, timeoutMs, hasDefaultTimeout, events };
     return transact({ ...deps, clusterIdentity: this.clusterIdentity() }, work, options);
   }
 

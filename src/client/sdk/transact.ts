@@ -6,6 +6,8 @@
  * 2. Every commit under a request id has a receipt at the function's first key, so at most one of them succeeds, whatever other keys they name.
  *    The receipt holds the function's result, which every later call returns instead of its own.
  * 3. A run that is not committed leaves the request id unused.
+ * 4. A first run waits for nothing. A commit that writes a key which it has read needs the turn of its keys, and so does a
+ *    rerun. So among the calls of one store, the second run succeeds.
  */
 import { deserialize, serialize } from 'node:v8';
 import {
@@ -14,7 +16,6 @@ import {
   isRingraftError,
   messageOf,
   optionKinds,
-  pause,
   RingraftError,
   type Runtime,
   retryableWithRequestId,
@@ -23,23 +24,25 @@ import {
   CallDeadline,
   type ClusterIdentity,
   CoreClient,
-  contentionBackoff,
   type ErrorContext,
   type KeyClient,
   receiptProbe,
   type TransactionRequest,
   type TransactionResult,
+  withErrorContext,
 } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
-import { commitOptimistically } from './optimistic-commits.js';
+import { type BucketAndKey, type KeyClaim, KeyTurn } from './key-turns.js';
 import { millisecondsOf, timeoutAndSignalOf } from './options.js';
-import { type BucketAndKey, ReadWriteSet, Transacting } from './transacting.js';
+import { ReadWriteSet, Transacting } from './transacting.js';
 import { acceptedTransactionOptions, type TransactionCallOptions } from './transaction-options.js';
 
 export type TransactDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly keyClient: Pick<KeyClient, 'get' | 'transact'>;
   readonly clusterIdentity?: ClusterIdentity;
   readonly timeoutMs: number;
+  /** Whether the program has set no timeout for its store. */
+  readonly hasDefaultTimeout?: boolean | undefined;
   readonly events?: ErrorContext['events'];
 };
 
@@ -48,6 +51,9 @@ type RunOutcome<T> = { readonly result: T } | { readonly error: unknown };
 
 /** A read of the function fails at about the deadline, and its error says more than that the function has not returned. */
 const readErrorGraceMs = 200;
+
+/** How long a rerun may keep the turn, from the duration of the run before it. */
+const maxRerunMs = (previousRunMs: number): number => Math.min(1000, 250 + 2 * previousRunMs);
 
 export async function transact<T>(
   deps: TransactDeps,
@@ -66,6 +72,8 @@ export async function transact<T>(
 
 class TransactCall<T> {
   private readonly deadline: CallDeadline;
+  private readonly turn: KeyTurn;
+  private previousRunMs = 0;
   /** The first key that the function used in any of its runs. A request id is recorded in that key's shard. */
   private firstKey: BucketAndKey | undefined;
 
@@ -76,29 +84,70 @@ class TransactCall<T> {
   ) {
     const { timeout = deps.timeoutMs, signal } = options;
     this.deadline = CallDeadline.withSignal(deps.clock, millisecondsOf(timeout), signal);
+    const hasDefaultTimeout = options.timeout === undefined && deps.hasDefaultTimeout === true;
+    this.turn = new KeyTurn({ ...deps, client: deps.keyClient, deadline: this.deadline, hasDefaultTimeout });
   }
 
   async runUntilSettled(): Promise<RunOutcome<T>> {
-    const { clock, random, keyClient } = this.deps;
-    for (let retries = 0; ; retries++) {
-      const readWriteSet = new ReadWriteSet(keyClient, this.deadline, this.deps.events);
-      const outcome = await this.runUserFunction(readWriteSet);
-      this.firstKey ??= readWriteSet.firstKey;
-      if (this.firstKey === undefined) return outcome;
-      const finalOutcome = await this.commitOrValidate(outcome, readWriteSet, this.firstKey);
-      if (finalOutcome !== undefined) return finalOutcome;
-      if (!this.deadline.hasTimeFor(contentionBackoff.delayMs(retries))) throw contentionError();
-      await unlessAborted(this.options.signal, 'no', () =>
-        pause(clock, contentionBackoff.fullJitterMs(random, retries)),
-      );
+    try {
+      const outcome = await this.retryConflicts();
+      this.turn.end('error' in outcome ? 'read' : 'written');
+      return outcome;
+    } catch (error) {
+      this.turn.endWithError(error);
+      throw error;
     }
   }
 
+  private async retryConflicts(): Promise<RunOutcome<T>> {
+    const { keyClient, events } = this.deps;
+    let lostRun: ReadWriteSet | undefined;
+    for (;;) {
+      const run = new ReadWriteSet(keyClient, this.deadline, events);
+      const outcome = await this.runUserFunction(run);
+      this.firstKey ??= run.firstKey;
+      if (this.firstKey === undefined) return outcome;
+      const { claims } = run;
+      const needsTurn = 'result' in outcome && claims.some(({ mode }) => mode === 'write');
+      if (needsTurn) {
+        await this.takeTurn(claims);
+        if (this.turn.hasMissedWrite) continue;
+      }
+      const pendingOutcome = this.commitOrValidate(outcome, run, this.firstKey);
+      // A request that was sent at once precedes the next holder's commit, and invalidates none of its reads.
+      const isSent = 'result' in outcome || this.options.requestId === undefined;
+      if (!needsTurn && isSent) this.turn.end('read');
+      const finalOutcome = await pendingOutcome;
+      if (finalOutcome !== undefined) return finalOutcome;
+      const pause = this.turn.backOff();
+      if (pause === undefined)
+        throw contentionError(
+          'other writes kept changing what the transaction reads',
+          lostRun && run.keyChangedSince(lostRun),
+        );
+      lostRun = run;
+      await pause;
+      await this.takeTurn(claims);
+    }
+  }
+
+  private takeTurn(claims: readonly KeyClaim[]): Promise<void> | undefined {
+    return this.turn.take(claims)?.catch((error: unknown) => {
+      const { claim, isMoving } = this.turn.latestWait ?? {};
+      if (!isRingraftError(error, 'TIMEOUT')) throw error;
+      // A queue that stands still is waiting for the cluster, which is not contention.
+      if (isMoving !== true) throw withErrorContext(error, { ...claim });
+      throw contentionError('the transaction waited behind other calls of this store on the same key', claim);
+    });
+  }
+
   private async runUserFunction(readWriteSet: ReadWriteSet): Promise<RunOutcome<T>> {
+    const startedMs = this.deps.clock.nowMs();
     try {
       this.deadline.check();
       const run = this.userFunction(new Transacting(readWriteSet, this.deps.clusterIdentity));
-      const result = await this.deadline.waitFor(run, 'before its function returned', readErrorGraceMs);
+      const timelyRun = this.deadline.waitFor(run, 'before its function returned', readErrorGraceMs);
+      const result = await this.turn.endIfSlow(timelyRun, maxRerunMs(this.previousRunMs));
       return readWriteSet.conflict === undefined ? { result } : { error: readWriteSet.conflict };
     } catch (error) {
       // The signal was aborted, or the cluster did not serve a read. Throw at once: the requests that settle a failed
@@ -107,6 +156,7 @@ class TransactCall<T> {
       return { error };
     } finally {
       readWriteSet.hasEnded = true;
+      this.previousRunMs = this.deps.clock.nowMs() - startedMs;
     }
   }
 
@@ -138,7 +188,12 @@ class TransactCall<T> {
       if (receipt !== undefined) return receipt.equals(value) ? outcome : decodeReceipt(receipt);
     } catch (error) {
       if (!mayBeRefusedBeforeShard(error)) throw error;
-      return (await this.earlierOutcome(firstKey)) ?? { error };
+      const earlierOutcome = await this.earlierOutcome(firstKey).catch((recordedError: unknown) => {
+        // The shard may have recorded this very refusal, and repeats it without the name of its key.
+        if (!mayBeRefusedBeforeShard(recordedError) || !isRingraftError(recordedError, error.code)) throw recordedError;
+        return undefined;
+      });
+      return earlierOutcome ?? { error };
     }
     return this.earlierOutcome(firstKey);
   }
@@ -156,13 +211,13 @@ class TransactCall<T> {
     const { keyClient } = this.deps;
     const { signal, requestId } = this.options;
     const isWrite = (request.do?.length ?? 0) > 0;
-    const currentOptions = () => {
+    const commit = async () => {
       const limits = timeoutAndSignalOf(this.deadline.nextStep());
-      return { ...limits, ...(request.receipt !== undefined && { requestId }) };
+      return keyClient.transact(bucket, request, { ...limits, ...(request.receipt !== undefined && { requestId }) });
     };
     // Only the client knows whether an aborted write had been sent.
     return unlessAborted(isWrite ? undefined : signal, 'no', () =>
-      commitOptimistically(keyClient, bucket, request, currentOptions).catch(this.deadline.rethrowWithCallTimeout),
+      commit().catch(this.deadline.rethrowWithCallTimeout),
     ).catch((error: unknown) => Promise.reject(retryableWithRequestId(error, requestId)));
   }
 }
@@ -170,14 +225,13 @@ class TransactCall<T> {
 const earlyRefusalCodes: readonly string[] = ['BAD_REQUEST', 'TOO_LARGE', 'NOT_FOUND', 'DENIED'];
 
 /** Whether a commit may have been refused before it reached the shard that remembers its request id. */
-export const mayBeRefusedBeforeShard = (error: unknown): boolean =>
+export const mayBeRefusedBeforeShard = (error: unknown): error is RingraftError =>
   isRingraftError(error) && error.happened === 'no' && earlyRefusalCodes.includes(error.code);
 
-const contentionError = (): RingraftError =>
-  new RingraftError(
-    'CONFLICT',
-    'other clients kept changing the keys that the transaction reads; nothing was changed. Retry later, or read fewer keys',
-  );
+function contentionError(cause: string, target: BucketAndKey | undefined): RingraftError {
+  const message = `${cause} until its timeout; nothing was changed. Retry, raise the timeout, or change counters with incr`;
+  return withErrorContext(new RingraftError('CONFLICT', message, { fields: { isContention: true } }), { ...target });
+}
 
 function encodeReceipt(result: unknown): Buffer {
   try {

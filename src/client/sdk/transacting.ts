@@ -8,11 +8,12 @@ import type {
   ClusterIdentity,
   ErrorContext,
   KeyClient,
-  TransactionComparison,
   TransactionRequest,
   TransactionWork,
 } from '../core/index.js';
 import { originOf, refuseOtherCluster, withErrorContext } from '../core/index.js';
+import { type BufferedWrite, combineWrites, conditionHoldsAfter, incremented } from './buffered-writes.js';
+import type { BucketAndKey, KeyClaim } from './key-turns.js';
 import { timeoutAndSignalOf } from './options.js';
 import type { Coding } from './transaction.js';
 import {
@@ -20,23 +21,18 @@ import {
   optionsIgnoredByGet,
   type TransactionConditions,
   type TransactionWriteOptions,
-  type WriteFields,
   writeFieldsOf,
 } from './transaction-options.js';
 
 /** What a transaction needs of a bucket. Every bucket from `store.bucket` has it. */
 export type TransactedBucket<Read, Write, Key> = { readonly coding: Coding<Read, Write, Key> };
 
-export type BucketAndKey = { readonly bucket: string; readonly key: Buffer };
-
-type Write = BucketAndKey & WriteFields & ({ readonly op: 'put'; readonly value: Buffer } | { readonly op: 'delete' });
-
 const nameOf = ({ bucket, key }: BucketAndKey): string => `${bucket} ${bytesToMapKey(key)}`;
 
 /** The read set and write set of one run of the function. */
 export class ReadWriteSet {
   /** The revision of each key that was read. */
-  readonly comparisons: TransactionComparison[] = [];
+  readonly comparisons: (BucketAndKey & { readonly revision: number })[] = [];
   /**
    * The first key that the function used. It cannot depend on anything that the function read, so every run begins with
    * it.
@@ -46,7 +42,7 @@ export class ReadWriteSet {
   conflict: ConflictError | undefined;
   hasEnded = false;
   private readonly reads = new Map<string, Promise<Buffer | undefined>>();
-  private readonly writesByKey = new Map<string, Write>();
+  private readonly writesByKey = new Map<string, BufferedWrite>();
 
   constructor(
     private readonly client: Pick<KeyClient, 'get'>,
@@ -58,15 +54,31 @@ export class ReadWriteSet {
     return [...this.writesByKey.values()];
   }
 
+  /** The keys that were read. A key that is only written needs no turn, because no other write can make that fail. */
+  get claims(): readonly KeyClaim[] {
+    return this.comparisons.map(({ bucket, key }) => ({
+      bucket,
+      key,
+      mode: this.writesByKey.has(nameOf({ bucket, key })) ? 'write' : 'read',
+    }));
+  }
+
+  /** A key that an earlier run has read with another revision. */
+  keyChangedSince(earlierRun: ReadWriteSet): BucketAndKey | undefined {
+    const revisions = new Map(earlierRun.comparisons.map((read) => [nameOf(read), read.revision]));
+    return this.comparisons.find((read) => (revisions.get(nameOf(read)) ?? read.revision) !== read.revision);
+  }
+
   /** Each key is read once, also by calls that overlap: the commit can check only one revision of it. */
   async read(target: BucketAndKey): Promise<Buffer | undefined> {
     this.firstKey ??= target;
     const name = nameOf(target);
     const bufferedWrite = this.writesByKey.get(name);
-    if (bufferedWrite !== undefined) return bufferedWrite.op === 'put' ? Buffer.from(bufferedWrite.value) : undefined;
+    if (bufferedWrite?.op === 'put') return Buffer.from(bufferedWrite.value);
+    if (bufferedWrite?.op === 'delete') return undefined;
     const read = this.reads.get(name) ?? this.fetch(target, name);
     this.reads.set(name, read);
-    return read;
+    return bufferedWrite === undefined ? read : incremented(target.key, await read, bufferedWrite.by);
   }
 
   private async fetch({ bucket, key }: BucketAndKey, name: string): Promise<Buffer | undefined> {
@@ -80,11 +92,7 @@ export class ReadWriteSet {
     return entry?.value;
   }
 
-  /**
-   * The last write of a key wins, under the condition of the first, since only that condition refers to the stored
-   * value.
-   */
-  write(write: Write): void {
+  write(write: BufferedWrite): void {
     this.firstKey ??= { bucket: write.bucket, key: write.key };
     const name = nameOf(write);
     const earlierWrite = this.writesByKey.get(name);
@@ -96,25 +104,8 @@ export class ReadWriteSet {
       const message = `${write.op} of ${write.key}: the condition does not hold after the earlier write of this key in the same transaction`;
       this.conflict ??= new ConflictError(`${message}; nothing was changed`, 0);
     }
-    const { ifAbsent, ifRevision, ifValue } = earlierWrite;
-    this.writesByKey.set(name, { ...write, ...ttlAfter(earlierWrite, write), ifAbsent, ifRevision, ifValue });
+    this.writesByKey.set(name, combineWrites(earlierWrite, write));
   }
-}
-
-/** With `keepTtl`, a write keeps the TTL of the function's earlier put. After a delete, the key is new. */
-function ttlAfter(earlierWrite: Write, { keepTtl }: Write): Pick<WriteFields, 'ttlMs' | 'keepTtl'> {
-  if (keepTtl !== true) return {};
-  return earlierWrite.op === 'put'
-    ? { ttlMs: earlierWrite.ttlMs, keepTtl: earlierWrite.keepTtl }
-    : { keepTtl: undefined };
-}
-
-function conditionHoldsAfter(earlierWrite: Write, { ifAbsent, ifRevision, ifValue }: Write): boolean {
-  if (ifAbsent === true || ifRevision === 0) return earlierWrite.op === 'delete';
-  if (ifValue !== undefined) return earlierWrite.op === 'put' && earlierWrite.value.equals(ifValue);
-  if (ifRevision === undefined) return true;
-  const message = `ifRevision cannot follow a write of ${earlierWrite.key} in the same transaction, because that write has no revision yet`;
-  throw new RingraftError('BAD_REQUEST', message, { fields: { option: 'ifRevision' } });
 }
 
 /** The reads and writes of one run of `store.transact`. Its methods throw BAD_REQUEST once the function has ended. */
@@ -159,6 +150,25 @@ export class Transacting {
     const { name, keyBytes, valueBytes } = this.codingOf(bucket, 'delete');
     const fields = writeFieldsOf(options, acceptedTransactionOptions.conditions, valueBytes);
     this.readWriteSet.write({ op: 'delete', bucket: name, key: keyBytes(key), ...fields });
+  }
+
+  /**
+   * Adds to an integer stored as decimal text, whatever the bucket's codec. A missing key counts as 0. The key is not
+   * read, so other writes of it do not make the function run again, unless the function also calls `get` for it.
+   */
+  incr<Read, Write, Key>(
+    bucket: TransactedBucket<Read, Write, Key>,
+    key: Key,
+    by = 1,
+    options: TransactionWriteOptions<Write> = {},
+  ): void {
+    const { name, keyBytes, valueBytes } = this.codingOf(bucket, 'incr');
+    if (!Number.isSafeInteger(by)) {
+      const message = `the amount of incr must be an integer between -2^53 and 2^53, not ${describeValue(by)}`;
+      throw new RingraftError('BAD_REQUEST', message, { fields: { option: 'by' } });
+    }
+    const fields = writeFieldsOf(options, acceptedTransactionOptions.write, valueBytes);
+    this.readWriteSet.write({ op: 'incr', bucket: name, key: keyBytes(key), by, ...fields });
   }
 
   /** Whether the function has neither read nor written so far. */

@@ -1,38 +1,39 @@
 /** `Bucket.update`: read-modify-write of one key, retried after a conflict. */
 import {
-  Backoff,
   type Clock,
   checkArgument,
   checkedOptions,
+  copyOfError,
   isRingraftError,
   isThenable,
   optionKinds,
-  pause,
   RingraftError,
   systemRandom,
 } from '../../base/index.js';
 import { CallDeadline, type GetResult, type LookUpResult, type PutResult } from '../core/index.js';
-import { unlessAborted } from './aborting.js';
 import type { Changed, Entry } from './entries.js';
 import type { IdempotentUpdate } from './idempotent-update.js';
+import { type BucketAndKey, KeyTurn } from './key-turns.js';
 import { acceptedOptions, type GetOptions, millisecondsOf, type PutOptions, type UpdateOptions } from './options.js';
 import { mayBeRefusedBeforeShard } from './transact.js';
-import type { UpdateTurn } from './update-turns.js';
 
 /** The bucket's operations on the key that is updated. */
 export type UpdateDeps<Read, Write, Key> = {
+  readonly client: object;
+  readonly target: BucketAndKey;
   readonly timeoutMs: number;
+  readonly hasDefaultTimeout: boolean;
   readonly clock: Clock;
   readonly lookUp: (options: GetOptions) => Promise<LookUpResult>;
   readonly decode: (item: GetResult) => Entry<Read, Key>;
   readonly put: (value: Write, options: PutOptions<Write>) => Promise<PutResult>;
   readonly createIdempotentUpdate: (requestId: string, deadline: CallDeadline) => IdempotentUpdate<Read, Write, Key>;
-  readonly takeTurn: (field: GetOptions['field']) => UpdateTurn;
 };
 
 type ChangeFunction<Read, Write> = (value: Read, siblings: readonly Read[]) => Write | Promise<Write>;
 
-const conflictBackoff = new Backoff(5, 200);
+/** How long the program's function may keep the turn. */
+const maxFunctionMs = 100;
 
 export async function update<Read, Write, Key>(
   deps: UpdateDeps<Read, Write, Key>,
@@ -47,7 +48,7 @@ export async function update<Read, Write, Key>(
 class UpdateCall<Read, Write, Key> {
   private readonly deadline: CallDeadline;
   private readonly idempotentUpdate: IdempotentUpdate<Read, Write, Key> | undefined;
-  private readonly turn: UpdateTurn;
+  private readonly turn: KeyTurn;
 
   constructor(
     private readonly deps: UpdateDeps<Read, Write, Key>,
@@ -55,29 +56,36 @@ class UpdateCall<Read, Write, Key> {
     private readonly change: ChangeFunction<Read, Write>,
     private readonly options: UpdateOptions<Read>,
   ) {
-    const { timeout, signal, requestId, field } = options;
+    const { timeout, signal, requestId } = options;
     this.deadline = CallDeadline.withSignal(deps.clock, millisecondsOf(timeout ?? deps.timeoutMs), signal);
     this.idempotentUpdate = requestId === undefined ? undefined : deps.createIdempotentUpdate(requestId, this.deadline);
-    this.turn = deps.takeTurn(field);
+    const hasDefaultTimeout = timeout === undefined && deps.hasDefaultTimeout;
+    this.turn = new KeyTurn({
+      client: deps.client,
+      clock: deps.clock,
+      random: systemRandom,
+      deadline: this.deadline,
+      hasDefaultTimeout,
+    });
   }
 
   async run(): Promise<Changed<Write, Key>> {
-    const { deadline, turn } = this;
+    const { turn } = this;
     try {
-      if (turn.ready !== undefined)
-        await this.withUpdateErrors(deadline.waitFor(turn.ready, 'behind earlier updates of its key'));
+      const admitted = turn.take([{ ...this.deps.target, field: this.options.field, mode: 'write' }]);
+      if (admitted !== undefined) await this.withUpdateErrors(admitted);
       const result = await this.retryConflicts();
-      turn.end(true);
+      turn.end('written');
       return result;
     } catch (error) {
-      turn.end(false);
+      turn.endWithError(error);
       throw error;
     }
   }
 
   private async retryConflicts(): Promise<Changed<Write, Key>> {
-    const { deadline, idempotentUpdate } = this;
-    for (let retries = 0; ; retries++) {
+    const { idempotentUpdate } = this;
+    for (;;) {
       const lookup = await this.withUpdateErrors(this.lookUpLatest());
       if (idempotentUpdate !== undefined && lookup.context !== undefined) throw leaderlessRequestIdError();
       // The writes of a leaderless bucket never conflict, so turns would save no attempt.
@@ -96,11 +104,11 @@ class UpdateCall<Read, Write, Key> {
             ? await this.withUpdateErrors(idempotentUpdate.earlierResult())
             : undefined;
         if (earlierResult !== undefined) return earlierResult;
-        const isRefused = isWriting && isRingraftError(error, 'CONFLICT') && error.happened === 'no';
-        if (!isRefused || !deadline.hasTimeFor(conflictBackoff.delayMs(retries))) throw error;
+        if (!isWriting || !isRingraftError(error, 'CONFLICT') || error.happened !== 'no') throw error;
+        // In a leaderless bucket, a conflict means too many siblings.
+        const giveUp = () => Promise.reject(lookup.context === undefined ? contentionError(error) : error);
+        await this.withUpdateErrors(this.turn.backOff() ?? giveUp());
       }
-      const backOff = () => pause(this.deps.clock, conflictBackoff.fullJitterMs(systemRandom, retries));
-      await this.withUpdateErrors(unlessAborted(deadline.signal, 'no', backOff));
     }
   }
 
@@ -124,7 +132,7 @@ class UpdateCall<Read, Write, Key> {
     const value = entry === undefined ? requireInitial(this.key, this.options.initial) : entry.value;
     const result = change(value, entry?.siblings ?? [value]);
     if (!isThenable(result)) return result;
-    return this.turn.endIfSlow(deps.clock, this.deadline.waitFor(result, 'before its function returned'));
+    return this.turn.endIfSlow(this.deadline.waitFor(result, 'before its function returned'), maxFunctionMs);
   }
 
   private async write(value: Write, { item, context }: LookUpResult): Promise<Changed<Write, Key>> {
@@ -142,6 +150,12 @@ class UpdateCall<Read, Write, Key> {
       .catch((error: unknown) => Promise.reject(this.idempotentUpdate?.errorOf(error) ?? error));
   }
 }
+
+const contentionError = (lastConflict: RingraftError): RingraftError =>
+  copyOfError(lastConflict, {
+    message: 'other writes kept changing the key until the timeout; nothing was changed. Retry, or raise the timeout',
+    fields: { ...lastConflict.fields, isContention: true },
+  });
 
 const leaderlessRequestIdError = (): RingraftError =>
   new RingraftError('BAD_REQUEST', 'requestId is not supported in a leaderless bucket', {

@@ -6,6 +6,7 @@ import { ClientProgram } from '../store/program.js';
 import { maxStragglerDelayMs } from './client-process.js';
 import type { CallsContext } from './context.js';
 import { runEpisodes } from './episodes.js';
+import { countHotCounters } from './hot-counters.js';
 import { putIntent } from './intents.js';
 import { hasSmallWindows, type ScenarioKind, smallWindowRequests } from './plan.js';
 import { type CallsStage, isKeyInShard, silenceShard, untilNoLeader } from './stage.js';
@@ -96,7 +97,7 @@ async function expectNotCurrent({ context, sdk }: CallsStage, buckets: readonly 
 }
 
 async function healthy(stage: CallsStage): Promise<void> {
-  await Promise.all([runLoad(stage, 1000, 40), contend(stage, 1000)]);
+  await Promise.all([runLoad(stage, 1000, 40), contend(stage, 1000), countHotCounters(stage, 1000)]);
 }
 
 async function injectClientFault({ context, bus }: CallsStage): Promise<void> {
@@ -119,6 +120,7 @@ async function faults(stage: CallsStage): Promise<void> {
   stage.bus.stragglerShare = context.world.pick([0, 0.1, 0.25, 0.25]);
   context.site.beginFaults(stage.faults);
   if (context.world.chance(0.5)) context.spawn('the rival', contend(stage, faultPhaseMs));
+  context.spawn('the hot counters', countHotCounters(stage, faultPhaseMs));
   await Promise.all([runLoad(stage, faultPhaseMs, 50), injectClientFault(stage), injectClientFault(stage)]);
   context.site.endFaults();
   stage.bus.stragglerShare = 0;

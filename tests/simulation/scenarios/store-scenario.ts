@@ -39,10 +39,10 @@ class ObservedBus extends ClientBus {
   }
 }
 
-async function openStore(s: ClusterScenario, process: SimProcess, grants: readonly string[] | undefined) {
+export async function openStore(s: ClusterScenario, process: SimProcess, grants: readonly string[] | undefined) {
   const bus = new ObservedBus(s.cluster.network, process);
   if (grants !== undefined) logIn(bus, process.clock, grants);
-  const target = { cluster: 'sim', timeoutMs: 5000, clientOptions: {} };
+  const target = { cluster: 'sim', timeoutMs: 5000, hasDefaultTimeout: true, clientOptions: {} };
   return { bus, store: await s.wait(connectStoreAt(bus, target)) };
 }
 

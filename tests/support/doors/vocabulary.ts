@@ -188,6 +188,7 @@ const operationOptions = {
   'transact.get': ['inBucket'],
   'transact.put': [...transactionPartOptions, 'ttlMs', 'keepTtl'],
   'transact.del': transactionPartOptions,
+  'transact.incr': [...transactionPartOptions, 'ttlMs', 'keepTtl', 'by'],
   buckets: [],
   createBucket: [...bucketSettings, 'ifMissing'],
   changeBucket: bucketSettings,

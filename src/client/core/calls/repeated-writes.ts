@@ -2,13 +2,7 @@
  * The request ids under which a call of this client may take effect without the program knowing. A repeat of such a call
  * must not fail with `happened: 'no'`. No node can ensure that, because the first copy may still be on its way to another.
  */
-import {
-  isRingraftError,
-  isTransientCode,
-  markIdempotent,
-  type RingraftError,
-  withUnknownOutcome,
-} from '../../../base/index.js';
+import { isRingraftError, markIdempotent, type RingraftError, withUnknownOutcome } from '../../../base/index.js';
 
 const maxUncertainRequests = 100_000;
 
@@ -16,8 +10,8 @@ const maxUncertainRequests = 100_000;
 export const transactionIdempotencyKey = (requestId: string): string => ` ${requestId}`;
 
 /** Any other error is the recorded outcome of the request, or would meet every copy of it. */
-const isAttemptSpecific = ({ code }: RingraftError): boolean =>
-  isTransientCode(code) || code === 'CLOSED' || code === 'DENIED';
+const isAttemptSpecific = ({ code, mayRetry }: RingraftError): boolean =>
+  mayRetry || code === 'CLOSED' || code === 'DENIED';
 
 export class UncertainRequestTracker {
   /** The number of unsettled calls of each request. */

@@ -83,7 +83,7 @@ const storeOptionKinds = {
   name: text,
   /** Called for each operation: the `traceparent` of the caller's trace, if there is one. Nodes report their spans to a collector. */
   traceparent: callbackOption<() => string | undefined>(),
-  /** The default timeout of each call, including all retries. Default: 5 s. */
+  /** The default timeout of each call, including all retries. Default: 5 s, which starts anew while an `update` or `transact` waits in a queue that moves. */
   timeout: duration,
   ...natsLoginOptions,
 };

@@ -131,14 +131,14 @@ testShop(
 
 testShop('a store that always has a call waiting does not starve another', async (t, s, shop) => {
   const rival = await openStore(s, new SimProcess('rival', s.world, { rate: 1, wallOffsetMs: 0 }), shop.grants);
-  shop.delayResponses(3);
-  shop.delayResponses(2, rival.bus);
+  shop.bus.responseGate = (_, forward) => s.world.schedule(8 * s.world.fraction(), forward);
+  rival.bus.responseGate = (_, forward) => s.world.schedule(2 * s.world.fraction(), forward);
   let isDone = false;
   const rush = times(2, async () => {
     while (!isDone) await stockOf(rival.store).update('hot', (count) => count + 1, { initial: 0 });
   });
-  for (let index = 0; index < 10; index++)
-    t.is(await s.wait(failureOf(shop.count(['hot'], { timeout: 1000 }))), undefined);
+  for (let index = 0; index < 20; index++)
+    t.is(await s.wait(failureOf(shop.count(['hot'], { timeout: 1500 }))), undefined);
   isDone = true;
   await s.wait(rush.then(() => rival.store.close()));
 });

@@ -7,7 +7,7 @@
  * 2. A call gets all its keys at once, and waits only for holders and for older calls. So there is no deadlock.
  * 3. A call that waits behind another reserves no other key, so a hot key does not delay the keys that are used with it.
  * 4. The program's function holds a turn only briefly, since it may hang or wait for another call on the key.
- * 5. Calls that write nothing do not conflict. While turns are refused or abandoned, each admits two waiters, so that a
+ * 5. Calls that write nothing do not conflict. While turns are refused or overrun, each admits two waiters, so that a
  *    long queue does not cost a round trip or a hanging function for each.
  */
 import {
@@ -26,6 +26,8 @@ import { unlessAborted } from './aborting.js';
 const maxExtendedCallMs = 30_000;
 /** The step of the backoff in the second half of a call's time. */
 const urgentBackoffStep = 2;
+/** Beyond this step the pauses no longer grow. */
+const maxBackoffStep = 6;
 /** A few slow attempts, as during a failover, say nothing about the next one. */
 const minAttemptSamples = 3;
 
@@ -35,8 +37,11 @@ type TurnMode = 'read' | 'write';
 export type BucketAndKey = { readonly bucket: string; readonly key: Buffer };
 export type KeyClaim = BucketAndKey & { readonly field?: string | Uint8Array | undefined; readonly mode: TurnMode };
 
-/** How a turn has ended. Only `abandoned` leaves open whether the cluster serves the key. */
-type TurnOutcome = 'written' | 'read' | 'refused' | 'abandoned';
+/**
+ * How a turn has ended. `overrun`: the function took too long. `abandoned`: the cluster did not respond, or the call was
+ * aborted. More holders would then only add to the load.
+ */
+type TurnOutcome = 'written' | 'read' | 'refused' | 'overrun' | 'abandoned';
 
 export type KeyTurnDeps = {
   /** The calls of one client share its queues. */
@@ -57,6 +62,8 @@ class TurnQueue {
   maxWriters = 1;
   hasLastTurnFailed = false;
   writeCount = 0;
+  /** Rises with each conflict and falls with each write, so that a holder begins with the backoff that the last one needed. */
+  backoffStep = 0;
   /** When a holder's attempt last succeeded or lost to another write. */
   movedAtMs = Number.NEGATIVE_INFINITY;
   /** The shortest attempt that has written. */
@@ -125,7 +132,7 @@ export class KeyTurn {
   /** Waits for the result of the program's function, and ends the turn if that takes longer than `maxMs`. */
   endIfSlow<T>(result: Promise<T>, maxMs: number): Promise<T> {
     if (this.heldQueues.length === 0) return result;
-    const timer = this.deps.clock.after(maxMs, () => this.end('abandoned'));
+    const timer = this.deps.clock.after(maxMs, () => this.end('overrun'));
     return result.finally(() => timer.cancel());
   }
 
@@ -136,11 +143,15 @@ export class KeyTurn {
   backOff(): Promise<void> | undefined {
     const { clock, random, deadline } = this.deps;
     const retries = this.conflictCount++;
-    for (const queue of this.heldQueues) queue.movedAtMs = clock.nowMs();
+    const step = Math.max(retries, ...this.heldQueues.map(({ backoffStep }) => backoffStep));
+    for (const queue of this.heldQueues) {
+      queue.movedAtMs = clock.nowMs();
+      queue.backoffStep = Math.min(step + 1, maxBackoffStep);
+    }
     if (!deadline.hasTimeFor(contentionBackoff.delayMs(retries))) return undefined;
     // The store that has won makes no pause, so long pauses would let it starve this one.
-    const step = deadline.hasTimeFor(deadline.timeoutMs / 2) ? retries : Math.min(retries, urgentBackoffStep);
-    const pauseMs = contentionBackoff.fullJitterMs(random, step);
+    const isUrgent = !deadline.hasTimeFor(deadline.timeoutMs / 2 + contentionBackoff.delayMs(step));
+    const pauseMs = contentionBackoff.fullJitterMs(random, isUrgent ? Math.min(step, urgentBackoffStep) : step);
     this.attemptStartedMs = clock.nowMs() + pauseMs;
     return unlessAborted(deadline.signal, 'no', () => pause(clock, pauseMs));
   }
@@ -149,12 +160,13 @@ export class KeyTurn {
   end(outcome: TurnOutcome): void {
     const nowMs = this.deps.clock.nowMs();
     for (const queue of this.heldQueues) {
-      const hasFailed = outcome === 'refused' || outcome === 'abandoned';
+      const hasFailed = outcome === 'refused' || outcome === 'overrun';
       queue.maxWriters = hasFailed && queue.hasLastTurnFailed ? queue.holders.size + 1 : 1;
       queue.hasLastTurnFailed = hasFailed;
-      if (outcome !== 'abandoned') queue.movedAtMs = nowMs;
+      if (outcome !== 'abandoned' && outcome !== 'overrun') queue.movedAtMs = nowMs;
       if (outcome !== 'written' || queue.mode === 'read') continue;
       queue.writeCount++;
+      queue.backoffStep = Math.max(0, queue.backoffStep - 1);
       queue.minAttemptMs = Math.min(queue.minAttemptMs, nowMs - this.attemptStartedMs);
     }
     const changedQueues = this.release();

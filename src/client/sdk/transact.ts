@@ -74,6 +74,7 @@ class TransactCall<T> {
   private readonly deadline: CallDeadline;
   private readonly turn: KeyTurn;
   private previousRunMs = 0;
+  private hasLostCommit = false;
   /** The first key that the function used in any of its runs. A request id is recorded in that key's shard. */
   private firstKey: BucketAndKey | undefined;
 
@@ -195,6 +196,9 @@ class TransactCall<T> {
       });
       return earlierOutcome ?? { error };
     }
+    // A call that committed before this one began is found the first time. Asking again would only add to the contention.
+    if (this.hasLostCommit) return undefined;
+    this.hasLostCommit = true;
     return this.earlierOutcome(firstKey);
   }
 

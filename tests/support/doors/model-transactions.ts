@@ -48,6 +48,12 @@ export function checkTransaction(state: ModelState, { op, parts = [] }: ModelCal
     refuseIf(part.op === 'txn.when' && operands.length !== 1);
     skipIf(isTooLong(bucketOf(state, part), part.value));
   }
+  // A function's `get` of a counter that cannot be incremented throws before anything is sent or remembered.
+  for (const part of parts.filter(({ op }) => op === 'transact.incr')) {
+    const sum = numberIn(currentVersionOf(bucketOf(state, part), part.key)?.value ?? '0') + (part.options.by ?? 1);
+    const isRead = parts.some((other) => other.op === 'transact.get' && nameOf(other) === nameOf(part));
+    skipIf(isRead && !Number.isSafeInteger(sum));
+  }
   const writtenKeys = parts.filter(isWrite).map((part) => `${part.isElse === true} ${nameOf(part)}`);
   skipIf(op === 'transact' && new Set(writtenKeys).size < writtenKeys.length);
   refuseIf(new Set(writtenKeys).size < writtenKeys.length);

@@ -223,11 +223,11 @@ testShop(
     const control = new AbortController();
     const hang = (run: number) => run > 1 && never();
     const aborted = times(3, () => failureOf(shop.count(['aborted'], { signal: control.signal }, hang)));
-    const behind = shop.count(['aborted']);
+    const behind = times(3, () => shop.count(['aborted'], {}, (run) => t.true(run <= 2, 'an abort costs no run')));
     await s.runFor(100);
     control.abort();
     t.like(await s.wait(aborted, 1), [undefined, ...Array(2).fill({ code: 'CLOSED', happened: 'no' })]);
-    await s.wait(behind, 50);
+    await s.wait(behind, 100);
 
     const hanging = times(30, () => failureOf(shop.count(['hanging'], {}, hang)));
     await s.wait(shop.count(['hanging']), 2500);

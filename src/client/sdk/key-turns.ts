@@ -14,6 +14,7 @@ import {
   bytesToMapKey,
   type Clock,
   hasCode,
+  highest,
   isRingraftError,
   pause,
   type Random,
@@ -143,7 +144,10 @@ export class KeyTurn {
   backOff(): Promise<void> | undefined {
     const { clock, random, deadline } = this.deps;
     const retries = this.conflictCount++;
-    const step = Math.max(retries, ...this.heldQueues.map(({ backoffStep }) => backoffStep));
+    const step = highest(
+      this.heldQueues.map(({ backoffStep }) => backoffStep),
+      retries,
+    );
     for (const queue of this.heldQueues) {
       queue.movedAtMs = clock.nowMs();
       queue.backoffStep = Math.min(step + 1, maxBackoffStep);

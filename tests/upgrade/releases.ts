@@ -44,6 +44,7 @@ export type Build = {
 
 /** Releases 0.1 and 0.2 have these modules directly in `src`. */
 const presentFolders = {
+  api: 'client/api',
   base: 'base',
   cli: 'tools/cli',
   client: 'client/direct',

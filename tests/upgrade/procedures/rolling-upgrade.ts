@@ -5,6 +5,7 @@
  * directories one after another, while programs of the release and of this build work on it. Clients and kvctl must get
  * no error. From release 0.3 on, neither must plain requests, which are never sent again, and the load goes on while the
  * leaders are packed and the leading node restarts. With older releases, a plain request that fails is sent again.
+ * The upgrade from the last release also runs under the transactions of `transfers.ts`.
  */
 import type { Test } from 'tap';
 import { supports } from '../../../src/base/index.js';
@@ -13,9 +14,10 @@ import { untilLevel } from '../feature-level.js';
 import { startReleasedCluster, storeFeatures } from '../features/index.js';
 import { UpgradeLoad } from '../load.js';
 import { contendForLock } from '../lock-contention.js';
-import { type Build, presentBuild, type Release, releasedBuild, spreadLeaders } from '../releases.js';
+import { type Build, lastRelease, presentBuild, type Release, releasedBuild, spreadLeaders } from '../releases.js';
 import { copyReplica, passLeadership, replaceNode, untilOneReceiver, untilTrimmed } from '../replacement.js';
 import { storeData, storedDataDifferences } from '../stored-data.js';
+import { startTransfers } from '../transfers.js';
 
 export async function upgradeUnderLoad(t: Test, release: Release): Promise<void> {
   const [released, present] = [await releasedBuild(release), await presentBuild()];
@@ -25,6 +27,7 @@ export async function upgradeUnderLoad(t: Test, release: Release): Promise<void>
   const client = await connectTo(url, released);
   t.teardown(() => client.close());
   const checkFeatures = await storeFeatures(t, cluster, released);
+  const checkTransfers = release === lastRelease ? await startTransfers(t, cluster, released, present) : undefined;
   const stored = await storeData(client);
   await untilTrimmed(cluster, client);
 
@@ -70,6 +73,7 @@ export async function upgradeUnderLoad(t: Test, release: Release): Promise<void>
     });
   }
   await load.stop();
+  await checkTransfers?.();
   // The stored settings are compared below.
   if (supports(release.level, 'packedLeaders')) await cluster.output('cluster', 'set', 'leaders=spread');
   t.comment(`${load.operations} operations; the slowest, in ms: ${JSON.stringify(Object.fromEntries(load.slowestMs))}`);

@@ -30,6 +30,7 @@ import {
   parseGrant,
   type UserName,
 } from '../../../src/tools/security/index.js';
+import { transferBuckets } from '../../support/transfer-bursts.js';
 import { orderedHistoryDepth } from './checkers/index.js';
 import { connectJetStream, type JetStreamConnection } from './jetstream/index.js';
 import { type LeaderlessBucketName, mergeKindByBucket } from './leaderless/index.js';
@@ -150,6 +151,7 @@ export class ChaosCluster {
         { name: watchedBucket, id: leaderlessBuckets.length + 2, ...limits?.watched },
         { name: lockBucket, id: leaderlessBuckets.length + 3, ...limits?.locks },
         ...(hasJetStream ? [orderedConfig] : []),
+        ...transferBuckets.map((bucket, index) => ({ ...bucket, id: orderedConfig.id + 1 + index })),
       ],
       ...(hasJetStream && { jetstreamDefault: true }),
       wal: { segmentBytes },

@@ -135,6 +135,7 @@ class ChaosSession {
         connect: (host) => cluster.connectForJetStream(host, this.limits.clientMs),
         connectForChanges: (host) => cluster.connectForChanges(host, this.limits.clientMs),
       },
+      hasTransferBuckets: true,
       startContender: cluster.contenderStarter(this.limits.lockClientMs),
       speed,
       workloads,

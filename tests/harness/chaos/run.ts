@@ -47,6 +47,7 @@ import {
   RetryPlan,
   SessionPlan,
   type StartContender,
+  TransferBurstWorkload,
 } from './workloads/index.js';
 
 /**
@@ -93,6 +94,8 @@ export type ChaosOptions = {
   readonly startContender?: StartContender;
   /** Required only by the `jetstream` workload. */
   readonly jetStream?: JetStreamBucket;
+  /** Whether the cluster has the `transferBuckets`. The `transfer` workload then sends bursts too. */
+  readonly hasTransferBuckets?: boolean;
   /** The default is all of them, but `jetstream` only if `jetStream` is given. */
   readonly workloads?: readonly WorkloadName[];
   readonly rates?: Partial<WorkloadRates>;
@@ -200,7 +203,9 @@ export class ChaosRun {
     const watches = await this.createWatchWorkload(context, startedMs);
     const locks = this.createLockWorkload(context, startedMs, record);
     const jetStream = await this.createJetStreamWorkload(context, map, startedMs, record);
-    const workloads = this.createWorkloads(context, { watches, locks, jetStream });
+    const hasBursts = this.options.hasTransferBuckets === true && this.workloadNames.includes('transfer');
+    const bursts = hasBursts ? [await TransferBurstWorkload.open(context)] : [];
+    const workloads = [...this.createWorkloads(context, { watches, locks, jetStream }), ...bursts];
     this.runState = { startedMs, admin, callers, workloads, watches, locks, jetStream, availability, shards };
     this.recorder.writeLine({ run: runName, seed, hosts, wallMs: clock.wallMs(), shards: shards.ids });
     for (const workload of workloads) workload.start();

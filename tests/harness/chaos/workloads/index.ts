@@ -5,3 +5,4 @@ export * from './locks.js';
 export * from './probes.js';
 export * from './retries.js';
 export * from './sessions.js';
+export * from './transfer-bursts.js';

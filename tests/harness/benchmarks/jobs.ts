@@ -1,7 +1,6 @@
 /** The jobs of a load process: running a workload and loading a dataset. They are the same for every system. */
-import { Backoff, isRingraftError, pause, seededRandom, systemClock } from '../../../src/base/index.js';
+import { Backoff, pause, seededRandom, systemClock } from '../../../src/base/index.js';
 import {
-  classifyOperatingError,
   type ErrorClassifier,
   forEachChunk,
   GeneratorCpuMeter,
@@ -12,7 +11,7 @@ import {
 } from '../../../src/tools/load-generator/index.js';
 import type { LoadCounts, RunJob } from './load-protocol.js';
 import { OperationRunner } from './operation-runner.js';
-import { type PeerClient, PeerError } from './peer.js';
+import { isErrorOfAnyBuild, type PeerClient, PeerError } from './peer.js';
 import { WatchTracker } from './watch-tracker.js';
 import { type Dataset, keyOf } from './workload.js';
 
@@ -23,7 +22,8 @@ const maxLoadBatchKeys = 100;
 const maxLoadAttempts = 10;
 const loadBackoff = new Backoff(10, 2560);
 
-const classifyError: ErrorClassifier = (error) => (error instanceof PeerError ? error : classifyOperatingError(error));
+const classifyError: ErrorClassifier = (error) =>
+  error instanceof PeerError || (isErrorOfAnyBuild(error) && error.code !== 'CLOSED') ? error : undefined;
 
 /** Watches stay open between the slices of a workload, because opening them costs more than a slice. */
 let openWatches: { readonly purpose: string; readonly tracker: WatchTracker } | undefined;
@@ -133,7 +133,7 @@ async function putWithRetries(client: PeerClient, keys: readonly string[], value
     try {
       return await client.putMany(keys, value);
     } catch (error) {
-      const isOperatingError = isRingraftError(error) || error instanceof PeerError;
+      const isOperatingError = isErrorOfAnyBuild(error) || error instanceof PeerError;
       if (!isOperatingError || attempt === maxLoadAttempts) throw error;
       await pause(systemClock, loadBackoff.delayMs(attempt - 1));
     }

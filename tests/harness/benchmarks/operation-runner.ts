@@ -1,8 +1,8 @@
 /** Draws operations from a workload's mix, runs them and checks their results. */
-import { isRingraftError, type Random, randomBetween } from '../../../src/base/index.js';
+import { type Random, randomBetween } from '../../../src/base/index.js';
 import { type KeyChooser, randomFraction } from '../../../src/tools/load-generator/index.js';
 import type { RunJob } from './load-protocol.js';
-import { type PeerClient, PeerError } from './peer.js';
+import { isErrorOfAnyBuild, type PeerClient, PeerError } from './peer.js';
 import type { WatchTracker } from './watch-tracker.js';
 import { type BenchmarkOperationKind, hotKey, keyOf, keysPerBatch, maxScanKeys, sameShardKey } from './workload.js';
 
@@ -114,7 +114,7 @@ export class OperationRunner {
     try {
       await this.deps.client.increment(hotKey);
     } catch (error) {
-      if (isRingraftError(error) && error.happened === 'no') this.increments.possible--;
+      if (isErrorOfAnyBuild(error) && error.happened === 'no') this.increments.possible--;
       throw error;
     }
     this.increments.acknowledged++;

@@ -3,6 +3,7 @@
  * processes. A `PeerClient` runs in a load process and sends it requests. Each adapter is a folder with a peer.ts and a
  * client.ts.
  */
+import type { RingraftError } from '../../../src/base/index.js';
 import type { ServerProcess } from './server-processes.js';
 import type { BenchmarkWorkload, Dataset, ReadLevel } from './workload.js';
 
@@ -132,3 +133,7 @@ export class PeerError extends Error {
     super(message);
   }
 }
+
+/** Like `isRingraftError`, but it also recognizes the errors of another build's client, which are of another class. */
+export const isErrorOfAnyBuild = (error: unknown): error is RingraftError =>
+  error instanceof Error && 'code' in error && 'happened' in error && 'mayRetry' in error;

@@ -153,7 +153,9 @@ export const allowed = {
   'node/cluster': [
     'base',
     'base/text',
+    'client/admin',
     'client/core',
+    'client/routing',
     'node/multiraft',
     'protocol/indexes',
     'protocol/ring',

@@ -180,6 +180,8 @@ export const featureLevels = {
   outcomePages: 18,
   /** A split begins a new epoch of parked sessions, and the child gets the older ones while it serves. */
   sessionEpochs: 18,
+  /** The manager checks the existing values of a unique index, and the map names the check that is due. */
+  uniqueChecks: 18,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -1,5 +1,5 @@
 /** Sends queries and admin commands to the manager, and waits for their effects. */
-export type { RequestedBucketSettings } from '../../protocol/wire/index.js';
+export type { DuplicateIndexValues, RequestedBucketSettings } from '../../protocol/wire/index.js';
 export { BackupReporter } from './backup-reporter.js';
 export { type BucketSize, measureBucket, measureCurrentValues } from './bucket-size.js';
 export {
@@ -10,6 +10,7 @@ export {
   type ShownBucket,
   toBucketDescription,
 } from './buckets.js';
+export { abridgeDuplicates, describeDuplicates, findDuplicateValues, isAllUnique } from './duplicate-values.js';
 export { fetchLeases } from './leases.js';
 export {
   fetchMap,
@@ -26,12 +27,5 @@ export { bucketNameById, fetchTraffic } from './node-traffic.js';
 export { type PollContext, waitUntil } from './polling.js';
 export { parseSetting } from './setting-text.js';
 export { mainStepsOf, probeKeyPrefix, slowestOf } from './slow-operations.js';
-export {
-  createUniqueIndex,
-  type DuplicateIndexValues,
-  describeDuplicates,
-  findDuplicateValues,
-  type IndexClient,
-  isAllUnique,
-  type UniqueIndexCommand,
-} from './unique-index.js';
+export { fetchIndexReadiness, type IndexClient, UniqueCheck } from './unique-check.js';
+export { createUniqueIndex, enforceUniqueIndex, notUniqueIndexError, type UniqueIndexCommand } from './unique-index.js';

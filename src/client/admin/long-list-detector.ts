@@ -39,6 +39,7 @@ export class LongListDetector {
     bucket: string,
     index: string,
     maxKeys: number,
+    onRead?: () => void,
   ): Promise<readonly string[]> {
     const longListKeys: string[] = [];
     if (this.suspectKeys.size === 0) return longListKeys;
@@ -47,6 +48,7 @@ export class LongListDetector {
     for (const suspectKey of this.suspectKeys) {
       const key = Buffer.from(suspectKey, 'latin1');
       const entry = await client.get(bucket, key, { consistency: 'linearizable' });
+      onRead?.();
       const isTruncated = entry != null && uniqueValuesOf(sources, key, entry.value).some((item) => item.isTruncated);
       if (isTruncated && longListKeys.push(key.toString()) === maxKeys) break;
     }

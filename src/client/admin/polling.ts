@@ -19,6 +19,8 @@ export type PollSpec = {
   readonly describeUnmet: () => string;
   /** undefined: no limit. */
   readonly timeoutMs: number | undefined;
+  /** The timeout starts again whenever this returns another value. */
+  readonly progressMark?: () => unknown;
   /** Returns true once the condition holds. It may throw transient errors. */
   readonly poll: () => Promise<boolean>;
   /** Called with the reason when a poll fails with a transient error. */
@@ -41,12 +43,14 @@ export async function waitUntil({ clock, signal }: PollContext, spec: PollSpec):
   const {
     describeUnmet,
     timeoutMs,
+    progressMark,
     poll,
     onTransientError,
     pollIntervalMs = defaultPollIntervalMs,
     happened = 'unknown',
   } = spec;
-  const startedMs = clock.nowMs();
+  let startedMs = clock.nowMs();
+  let lastMark = progressMark?.();
   while (!signal.aborted) {
     try {
       if ((await resultUnlessAborted(poll(), signal)) === true) return true;
@@ -61,6 +65,8 @@ export async function waitUntil({ clock, signal }: PollContext, spec: PollSpec):
         error.code === 'NO_LEADER' ? 'waiting for a manager to be elected' : `waiting for a response (${error.code})`,
       );
     }
+    const mark = progressMark?.();
+    if (mark !== lastMark) [startedMs, lastMark] = [clock.nowMs(), mark];
     if (timeoutMs !== undefined && clock.nowMs() - startedMs >= timeoutMs) {
       const message = `timed out after ${formatDuration(timeoutMs)}: ${describeUnmet()}`;
       throw new RingraftError('TIMEOUT', message, { happened });

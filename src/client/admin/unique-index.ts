@@ -1,116 +1,55 @@
-/** Creates a unique index: builds it, makes all shards enforce it, and then verifies that no two keys share a value. */
-import { isRingraftError, lowest, RingraftError, withUnknownOutcome } from '../../base/index.js';
-import { countsForUniqueness, maxIndexedElements, userKeyOfIndexKey } from '../../protocol/indexes/index.js';
+/** Declares a unique index, and waits for the verdict of its check (`unique-check.ts`). */
+import { isRingraftError, RingraftError, supports, withUnknownOutcome } from '../../base/index.js';
 import {
   type BucketIndex,
-  type ClusterMap,
-  findLiveBucket,
+  type DuplicateIndexValues,
+  featureLevelOf,
+  findIndexById,
   type MapBucket,
-  type NodeStatus,
   normalizeBucket,
+  type UniqueCheckProgress,
+  type UniqueCheckState,
 } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../core/index.js';
 import { runBucketCommand } from './buckets.js';
-import { LongListDetector } from './long-list-detector.js';
-import { fetchMap } from './manager-requests.js';
+import { abridgeDuplicates, describeDuplicates, isAllUnique } from './duplicate-values.js';
+import { fetchMap, unexpectedResponse } from './manager-requests.js';
 import { type PollContext, waitUntil } from './polling.js';
-
-export type IndexClient = Pick<RingraftClient, 'manage' | 'nodeStatus' | 'find' | 'get' | 'bucketNamed'>;
+import { type IndexClient, UniqueCheck } from './unique-check.js';
 
 export type UniqueIndexCommand = { readonly name: string; readonly index: string; readonly on: string };
 
-export type UniqueIndexOptions = PollContext & {
+type UniqueIndexOptions = PollContext & {
+  /** Limits each request, and the time without progress. The whole takes as long as the size of the bucket requires. */
   readonly timeoutMs: number;
-  /** The interval at which the nodes are polled. */
   readonly pollIntervalMs?: number;
   /** Called with the progress from 0 to 1, and the name of the phase. */
   readonly onProgress?: (progress: number, phase: string) => void;
 };
 
-/** The default number of duplicate values to list. */
-const defaultMaxListedDuplicates = 10;
-/** The timeout of a status request. A healthy node responds sooner. */
-const statusTimeoutMs = 2000;
-
+type Declaration = UniqueIndexCommand & { readonly onDuplicates: 'withdraw' | 'enforce' };
 type BucketAtEpoch = { readonly bucket: MapBucket; readonly epoch: number };
+type Verdict = BucketAtEpoch & { readonly duplicates?: DuplicateIndexValues };
 
-type IndexState = NonNullable<NodeStatus['indexes']>[number] | undefined;
-
-/** The index's state on each node that holds replicas; undefined if one of them does not respond. */
-async function fetchIndexStates(
-  client: IndexClient,
-  { shards }: ClusterMap,
-  id: number,
-  timeoutMs: number,
-): Promise<readonly IndexState[] | undefined> {
-  const replicaNodes = new Set(shards.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId)));
-  const statusRequests = Array.from(replicaNodes, (node) =>
-    client.nodeStatus(node, Math.min(statusTimeoutMs, timeoutMs)),
-  );
-  const statuses = await Promise.all(statusRequests.map((request) => request.catch(() => undefined)));
-  return statuses.includes(undefined)
-    ? undefined
-    : statuses.map((status) => status?.indexes?.find((index) => index.id === id));
-}
-
-/** The duplicates that prevent an index from being unique. */
-export type DuplicateIndexValues = {
-  /** The number of values that several keys share. `named` lists the keys of the first few such values. */
-  readonly count: number;
-  readonly named: readonly (readonly string[])[];
-  /**
-   * The first few keys whose lists have more elements than the index holds per key, so that some elements cannot be
-   * checked for duplicates. Absent if there are none.
-   */
-  readonly longLists?: readonly string[];
+/** The two requests of a declaration, which depend on who runs the check. */
+type CheckRequests = {
+  declare(): Promise<BucketAtEpoch>;
+  fetchState(indexId: number): Promise<UniqueCheckState>;
 };
 
-export const isAllUnique = ({ count, longLists }: DuplicateIndexValues): boolean =>
-  count === 0 && longLists === undefined;
+const defaultPollIntervalMs = 100;
+/** A check reports progress a few times a second, so a shorter timeout would end a healthy one. */
+const minTimeoutMs = 1000;
+/** The number of duplicate values in an error, and of keys for each. */
+const maxDuplicatesInError = 10;
 
-export function describeDuplicates({ count, named, longLists }: DuplicateIndexValues): string {
-  const groups = named.map((keys) => keys.join(', ')).join('; ');
-  const omittedSuffix = count > named.length ? `; and ${count - named.length} more` : '';
-  const sharedValuesText =
-    count === 1 ? '1 value is shared by several keys' : `${count} values are shared by several keys`;
-  const longListsText = `these keys have more than ${maxIndexedElements} distinct elements, too many to check for duplicates`;
-  return [
-    ...(count === 0 ? [] : [`${sharedValuesText}: ${groups}${omittedSuffix}`]),
-    ...(longLists === undefined ? [] : [`${longListsText}: ${longLists.join(', ')}`]),
-  ].join('; ');
-}
+const indexNamed = ({ indexes = [] }: MapBucket, name: string) =>
+  indexes.find((index) => index.name === name) as BucketIndex;
 
-export async function findDuplicateValues(
-  client: IndexClient,
-  { name, index }: Omit<UniqueIndexCommand, 'on'>,
-  {
-    maxListed = defaultMaxListedDuplicates,
-    onEntryScanned,
-  }: { readonly maxListed?: number; readonly onEntryScanned?: () => void },
-): Promise<DuplicateIndexValues> {
-  const named: string[][] = [];
-  const longListDetector = new LongListDetector();
-  let count = 0;
-  let previous: { readonly entry: Buffer; readonly key: Buffer } | undefined;
-  let duplicateKeys: string[] | undefined;
-  const options = { consistency: 'linearizable', keysOnly: true, everyPlace: true } as const;
-  for await (const { key, place = key } of client.find(name, { [index]: {} }, options)) {
-    onEntryScanned?.();
-    longListDetector.countEntry(key);
-    const entry = place.subarray(0, place.length - userKeyOfIndexKey(place).length);
-    const isDuplicate = previous?.entry.equals(entry) === true && countsForUniqueness(entry);
-    if (!isDuplicate) duplicateKeys = undefined;
-    else if (duplicateKeys !== undefined) {
-      if (duplicateKeys.length < maxListed) duplicateKeys.push(key.toString());
-    } else {
-      count++;
-      duplicateKeys = [(previous?.key ?? key).toString(), key.toString()];
-      if (named.length < maxListed) named.push(duplicateKeys);
-    }
-    previous = { entry, key };
-  }
-  const longLists = await longListDetector.findLongListKeys(client, name, index, maxListed);
-  return { count, named, ...(longLists.length > 0 && { longLists }) };
+export function notUniqueIndexError({ name, index }: UniqueIndexCommand, found: DuplicateIndexValues): RingraftError {
+  const duplicates = abridgeDuplicates(found, maxDuplicatesInError);
+  const message = `index ${index} of bucket ${name} exists, but cannot be made unique: ${describeDuplicates(duplicates)}. Change or delete these keys, then create the index again.`;
+  const { named, longLists } = duplicates;
+  return new RingraftError('NOT_UNIQUE', message, { fields: { index, keys: named, ...(longLists && { longLists }) } });
 }
 
 /**
@@ -122,60 +61,123 @@ export async function createUniqueIndex(
   command: UniqueIndexCommand,
   options: UniqueIndexOptions,
 ): Promise<BucketAtEpoch | undefined> {
-  const { name, index } = command;
-  const created = await runBucketCommand(client, { op: 'createIndex', ...command, unique: true }, options.timeoutMs);
-  const { id, unique } = (created.bucket.indexes ?? []).find((candidate) => candidate.name === index) as BucketIndex;
-  if (unique === 'kept') return created;
-  try {
-    return await makeUnique(client, command, id, options);
-  } catch (error) {
-    // A NOT_UNIQUE error already says that the index exists and is not unique.
-    if (isRingraftError(error, 'NOT_UNIQUE')) throw error;
-    throw withUnknownOutcome(error, `index ${index} of bucket ${name} was created, but is not unique yet`);
-  }
+  const verdict = await declareAndWait(client, { ...command, onDuplicates: 'withdraw' }, options);
+  if (verdict?.duplicates !== undefined) throw notUniqueIndexError(command, verdict.duplicates);
+  return verdict;
 }
 
-async function makeUnique(
+/**
+ * Like `createUniqueIndex`, for a restore or a promotion. It returns the duplicates, and an index that has some stays
+ * `checking`: it refuses new duplicates without claiming that there are none. A mirror's index is always checked anew.
+ */
+export const enforceUniqueIndex = (
   client: IndexClient,
   command: UniqueIndexCommand,
-  id: number,
-  { timeoutMs, pollIntervalMs, onProgress = () => {}, ...pollContext }: UniqueIndexOptions,
-): Promise<BucketAtEpoch | undefined> {
-  const { name, index } = command;
-  const waitForPhase = (phase: string, progressOf: (indexState: IndexState) => number): Promise<boolean> =>
-    waitUntil(pollContext, {
-      describeUnmet: () => `still ${phase}`,
-      timeoutMs: undefined,
-      ...(pollIntervalMs !== undefined && { pollIntervalMs }),
-      poll: async () => {
-        const indexState = await fetchIndexStates(client, await fetchMap(client, timeoutMs), id, timeoutMs);
-        const progress =
-          indexState === undefined || indexState.length === 0 ? 0 : lowest(indexState.map(progressOf), 1);
-        onProgress(progress, indexState === undefined ? 'waiting for a node that does not respond' : phase);
-        return progress === 1;
-      },
-      onTransientError: (reason) => onProgress(0, reason),
-    });
-  if (!(await waitForPhase('building', (indexState) => indexState?.part ?? 0))) return undefined;
-  await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'checking' }, timeoutMs);
-  if (!(await waitForPhase('updating all shards', (indexState) => (indexState?.isUnique === true ? 1 : 0))))
-    return undefined;
-  let scannedCount = 0;
-  const duplicates = await findDuplicateValues(client, command, {
-    onEntryScanned: () => {
-      if (++scannedCount % 10_000 === 0) onProgress(1, `${scannedCount} values compared`);
-    },
+  options: UniqueIndexOptions,
+): Promise<Verdict | undefined> => declareAndWait(client, { ...command, onDuplicates: 'enforce' }, options);
+
+async function declareAndWait(
+  client: IndexClient,
+  declaration: Declaration,
+  options: UniqueIndexOptions,
+): Promise<Verdict | undefined> {
+  const { name, index, on } = declaration;
+  const { timeoutMs, pollIntervalMs = defaultPollIntervalMs, onProgress } = options;
+  const startMap = await fetchMap(client, timeoutMs);
+  const requests = supports(featureLevelOf(startMap), 'uniqueChecks')
+    ? checkByManager(client, declaration, timeoutMs)
+    : checkByClient(client, declaration, options);
+  const declared = await requests.declare();
+  let declaredIndex = indexNamed(declared.bucket, index);
+  if (declaredIndex.unique === 'kept') return declared;
+  let declarationCount = 1;
+  let verdict: Verdict | undefined;
+  let last: UniqueCheckProgress = { phase: 'building', fraction: 0, steps: 0 };
+  const report = (progress: UniqueCheckProgress): void => {
+    last = progress;
+    onProgress?.(progress.fraction, progress.phase);
+  };
+  const poll = async (): Promise<boolean> => {
+    const { epoch, bucket, progress, failure } = await requests.fetchState(declaredIndex.id);
+    const current = bucket?.indexes?.find((candidate) => candidate.name === index && candidate.on === on);
+    if (bucket === undefined || current === undefined)
+      throw new RingraftError('NOT_FOUND', 'the index or its bucket has been removed');
+    // A check from before this call may have seen duplicates that the caller has removed since.
+    const minCheckEpoch = Math.max(startMap.epoch + 1, declaredIndex.check?.epoch ?? 0);
+    if (current.unique === 'kept') verdict = { bucket: normalizeBucket(bucket), epoch };
+    else if (failure !== undefined && failure.checkEpoch >= minCheckEpoch)
+      verdict = { bucket: normalizeBucket(bucket), epoch, duplicates: failure.duplicates };
+    else if (progress !== undefined) report(progress);
+    else {
+      declaredIndex = indexNamed((await requests.declare()).bucket, index);
+      declarationCount++;
+    }
+    return verdict !== undefined;
+  };
+  await waitUntil(options, {
+    describeUnmet: () => `no progress (${last.phase})`,
+    timeoutMs: Math.max(timeoutMs, minTimeoutMs),
+    progressMark: () => `${declarationCount} ${last.steps}`,
+    happened: 'no',
+    pollIntervalMs,
+    poll,
+    onTransientError: (phase) => report({ ...last, phase, fraction: 0 }),
+  }).catch((error: unknown) => {
+    throw withUnknownOutcome(error, `index ${index} of bucket ${name} was created, but is not unique yet`);
   });
-  if (isAllUnique(duplicates))
-    return runBucketCommand(client, { op: 'setUnique', name, index, unique: 'kept' }, timeoutMs);
-  // Several instances of a program may check at once. If another has found no duplicates, those seen here are gone, and
-  // that instance already relies on the constraint.
-  const { epoch, buckets } = await fetchMap(client, timeoutMs);
-  const bucket = findLiveBucket(buckets, name);
-  if (bucket?.indexes?.some((candidate) => candidate.id === id && candidate.unique === 'kept'))
-    return { bucket: normalizeBucket(bucket), epoch };
-  await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'none' }, timeoutMs);
-  const message = `index ${index} of bucket ${name} exists, but cannot be made unique: ${describeDuplicates(duplicates)}. Change or delete these keys, then create the index again.`;
-  const { named, longLists } = duplicates;
-  throw new RingraftError('NOT_UNIQUE', message, { fields: { index, keys: named, ...(longLists && { longLists }) } });
+  return verdict;
+}
+
+const checkByManager = (client: IndexClient, declaration: Declaration, timeoutMs: number): CheckRequests => ({
+  declare: () => runBucketCommand(client, { op: 'createIndex', ...declaration, unique: true }, timeoutMs),
+  async fetchState(id) {
+    const response = await client.manage({ op: 'uniqueCheck', id }, timeoutMs);
+    if ('uniqueCheck' in response) return response.uniqueCheck;
+    throw unexpectedResponse();
+  },
+});
+
+/** Below feature level 18 the manager may be of a release that runs no checks. */
+function checkByClient(
+  client: IndexClient,
+  { name, index, on, onDuplicates }: Declaration,
+  { clock, timeoutMs, onProgress }: UniqueIndexOptions,
+): CheckRequests {
+  const readMap = () => fetchMap(client, timeoutMs);
+  const create = () => runBucketCommand(client, { op: 'createIndex', name, index, on, unique: true }, timeoutMs);
+  /** A refusal means that another client's verdict came first, which the next map shows. */
+  const setState = (unique: 'checking' | 'kept' | 'none') =>
+    runBucketCommand(client, { op: 'setUnique', name, index, unique }, timeoutMs).catch((error: unknown) => {
+      if (!isRingraftError(error, 'BAD_REQUEST') && !isRingraftError(error, 'CONFLICT')) throw error;
+    });
+  const showProgress = ({ fraction, phase }: UniqueCheckProgress) => onProgress?.(fraction, phase);
+  let check: UniqueCheck | undefined;
+  return {
+    async declare() {
+      check = undefined;
+      const created = await create();
+      const isPromotion = onDuplicates === 'enforce' && created.bucket.mirror !== undefined;
+      if (!isPromotion || indexNamed(created.bucket, index).unique !== 'kept') return created;
+      const changed = await setState('checking');
+      // A manager of release 0.2 cannot change `kept` directly back to `checking`.
+      if (changed?.bucket.mirror !== undefined && indexNamed(changed.bucket, index).unique === 'kept')
+        await setState('none');
+      return create();
+    },
+    async fetchState(id) {
+      check ??= new UniqueCheck({ clock, readMap, enforce: () => setState('checking'), onProgress: showProgress }, id);
+      const duplicates = await check.advance(client);
+      const hasFailed = duplicates !== undefined && !isAllUnique(duplicates);
+      if (duplicates !== undefined && (!hasFailed || onDuplicates === 'withdraw'))
+        await setState(hasFailed ? 'none' : 'kept');
+      const { epoch, buckets } = await readMap();
+      const found = findIndexById(buckets, id);
+      return {
+        epoch,
+        ...(found && { bucket: found.bucket }),
+        ...(found?.index.unique !== undefined && { progress: check.progress }),
+        ...(hasFailed && { failure: { checkEpoch: Number.POSITIVE_INFINITY, duplicates } }),
+      };
+    },
+  };
 }

@@ -1,68 +1,35 @@
-/**
- * Enforces the unique indexes of a mirror that is being promoted. While it follows, the source is responsible for
- * uniqueness. Unlike `kvctl bucket index --unique`, these steps do not wait for nodes that are down, because a
- * promotion is needed during failures.
- */
-import { type NodeId, RingraftError } from '../../base/index.js';
-import type { BucketIndex, MapBucket, NodeStatus } from '../../protocol/wire/index.js';
+/** Enforces the unique indexes of a mirror that is being promoted. While it follows, the source is responsible for uniqueness. */
+import { isRingraftError, RingraftError } from '../../base/index.js';
+import { type BucketIndex, findIndexById, type MapBucket } from '../../protocol/wire/index.js';
 import {
   type DuplicateIndexValues,
+  enforceUniqueIndex,
   fetchBucket,
+  fetchIndexReadiness,
   fetchMap,
   findDuplicateValues,
   isAllUnique,
-  runBucketCommand,
   waitUntil,
 } from '../admin/index.js';
 import type { MirrorCommandDeps } from './creation.js';
 
 export type IndexDuplicates = DuplicateIndexValues & { readonly index: string };
 
-type IndexState = NonNullable<NodeStatus['indexes']>[number];
+const droppedError = ({ name }: BucketIndex): RingraftError =>
+  new RingraftError('CONFLICT', `index ${name} was dropped during the promotion; run kvctl mirror promote again`);
 
-/** The maximum number of duplicate values to list, and of keys for each. */
-const maxListedDuplicates = 100;
-const statusTimeoutMs = 2000;
+const interruptedError = ({ name }: BucketIndex): RingraftError =>
+  new RingraftError('CLOSED', `interrupted while waiting for index ${name}`);
 
-/**
- * Waits until a majority of each shard's replicas respond, and the index is in the wanted state on every node that
- * responds.
- */
-async function waitForIndexState(
-  deps: MirrorCommandDeps,
-  { id, name }: BucketIndex,
-  isDesiredState: (state: IndexState) => boolean,
-): Promise<void> {
+async function waitUntilBuilt(deps: MirrorCommandDeps, index: BucketIndex): Promise<void> {
   const { client, timeoutMs } = deps;
-  const isStateReached = async (): Promise<boolean> => {
-    const { shards, buckets } = await fetchMap(client, timeoutMs);
-    if (!buckets.some(({ indexes }) => indexes?.some((index) => index.id === id))) {
-      throw new RingraftError(
-        'CONFLICT',
-        `index ${name} was dropped during the promotion; run kvctl mirror promote again`,
-      );
-    }
-    const nodes = [...new Set(shards.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId)))];
-    const fetchStatus = (node: NodeId) =>
-      client.nodeStatus(node, Math.min(statusTimeoutMs, timeoutMs)).catch(() => undefined);
-    const statuses = (await Promise.all(nodes.map(fetchStatus))).flatMap((status) => status ?? []);
-    const respondingNodes = new Set(statuses.map(({ nodeId }) => nodeId));
-    return (
-      statuses.every(({ indexes }) => indexes?.some((state) => state.id === id && isDesiredState(state))) &&
-      shards.every(
-        ({ replicas }) => 2 * replicas.filter(({ nodeId }) => respondingNodes.has(nodeId)).length > replicas.length,
-      )
-    );
+  const poll = async (): Promise<boolean> => {
+    const readiness = await fetchIndexReadiness(client, () => fetchMap(client, timeoutMs), index.id);
+    if (findIndexById(readiness.map.buckets, index.id) === undefined) throw droppedError(index);
+    return readiness.shardWithoutLeader === undefined && readiness.builtFraction === 1;
   };
-  const waitOptions = {
-    describeUnmet: () => '',
-    timeoutMs: undefined,
-    happened: 'no',
-    onTransientError: () => {},
-    poll: isStateReached,
-  } as const;
-  if (!(await waitUntil(deps, waitOptions)))
-    throw new RingraftError('CLOSED', `interrupted while waiting for index ${name}`);
+  const spec = { describeUnmet: () => '', timeoutMs: undefined, happened: 'no', onTransientError() {}, poll } as const;
+  if (!(await waitUntil(deps, spec))) throw interruptedError(index);
 }
 
 /** Waits until the indexes that are unique, or requested to be, are built, and returns them. */
@@ -73,7 +40,7 @@ export async function waitForUniqueIndexes(
   const { client, timeoutMs } = deps;
   const { bucket } = await fetchBucket(client, (await fetchMap(client, timeoutMs)).cluster, name, timeoutMs);
   const indexes = (bucket.indexes ?? []).filter(({ unique }) => unique !== undefined);
-  for (const index of indexes) await waitForIndexState(deps, index, ({ part }) => part === 1);
+  for (const index of indexes) await waitUntilBuilt(deps, index);
   return indexes;
 }
 
@@ -82,33 +49,22 @@ export async function findDuplicates(
   { name }: MapBucket,
   { name: index }: BucketIndex,
 ): Promise<IndexDuplicates | undefined> {
-  const equalValues = await findDuplicateValues(client, { name, index }, { maxListed: maxListedDuplicates });
+  const equalValues = await findDuplicateValues(client, { name, index });
   return isAllUnique(equalValues) ? undefined : { index, ...equalValues };
 }
 
-/**
- * Requires that the mirror has ended and accepts no writes yet. Afterwards no write can create a duplicate. An index
- * with existing duplicates stays in the state `checking`, which refuses new duplicates without claiming that there are
- * none.
- */
+/** Requires that the mirror has ended and accepts no writes yet. Afterwards no write can create a duplicate. */
 export async function enforceUnique(
-  deps: MirrorCommandDeps,
-  bucket: MapBucket,
+  { client, clock, signal, timeoutMs }: MirrorCommandDeps,
+  { name }: MapBucket,
   index: BucketIndex,
 ): Promise<IndexDuplicates | undefined> {
-  const { client, timeoutMs } = deps;
-  const indexRef = { name: bucket.name, index: index.name };
-  const setUniqueness = (unique: 'checking' | 'kept' | 'none') =>
-    runBucketCommand(client, { op: 'setUnique', ...indexRef, unique }, timeoutMs);
-  const duplicates = await findDuplicates(deps, bucket, index);
-  const { indexes = [] } = (await setUniqueness('checking')).bucket;
-  if (duplicates !== undefined && indexes.some(({ id, unique }) => id === index.id && unique === 'kept')) {
-    // A manager of release 0.2 cannot change an index's uniqueness from `kept` (verified) directly back to `checking`.
-    await setUniqueness('none');
-    await runBucketCommand(client, { op: 'createIndex', ...indexRef, on: index.on, unique: true }, timeoutMs);
-    await setUniqueness('checking');
-  }
-  await waitForIndexState(deps, index, ({ isUnique }) => isUnique === true);
-  if (duplicates === undefined) await setUniqueness('kept');
-  return duplicates;
+  // The declaration would create a dropped index again.
+  if (findIndexById((await fetchMap(client, timeoutMs)).buckets, index.id) === undefined) throw droppedError(index);
+  const command = { name, index: index.name, on: index.on };
+  const verdict = await enforceUniqueIndex(client, command, { clock, signal, timeoutMs }).catch((error: unknown) => {
+    throw isRingraftError(error, 'NOT_FOUND') ? droppedError(index) : error;
+  });
+  if (verdict === undefined) throw interruptedError(index);
+  return verdict.duplicates && { index: index.name, ...verdict.duplicates };
 }

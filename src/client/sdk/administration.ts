@@ -99,11 +99,14 @@ export type IndexInfo = {
 };
 
 const indexOptions = {
-  /** No two keys may have the same value. Resolves once that holds; NOT_UNIQUE names keys that share a value. */
+  /**
+   * No two keys may have the same value. Resolves once that holds; NOT_UNIQUE names keys that share a value. The store's
+   * timeout limits only the time in which the creation makes no progress.
+   */
   unique: orNull(flag),
   /**
-   * Aborts the wait, and the call rejects with the signal's reason. The index is not dropped, and a second call resumes
-   * its creation.
+   * Aborts the wait, and the call rejects with the signal's reason. The index is not dropped, and a second call waits
+   * for it again.
    */
   signal,
 };

@@ -10,6 +10,7 @@ import {
   randomBetween,
   type Timer,
 } from '../../base/index.js';
+import { connectNodeClient } from '../../client/routing/index.js';
 import {
   type ClusterMap,
   type ManagerRequest,
@@ -220,6 +221,7 @@ export class ClusterNode {
       cluster,
       nodeId,
       ...levels,
+      connectClient: () => connectTemporaryClient(deps, cluster, host),
       onFatal,
     });
     this.loadReporter = new LoadReporter({
@@ -411,6 +413,12 @@ export class ClusterNode {
     this.bus.stop();
     await reporterStopped;
   }
+}
+
+/** It does not follow the node's map, because the node would keep that listener after the client is closed. */
+function connectTemporaryClient({ bus, clock, random }: ClusterNodeDeps, cluster: string, { localChannel }: Host) {
+  const door = Object.assign(Object.create(localChannel) as typeof localChannel, { followBuckets() {} });
+  return connectNodeClient(bus, { cluster, clock, random, door });
 }
 
 async function bytesOf(

@@ -63,6 +63,7 @@ import { isReachable } from './placement/move-targets.js';
 import { placementView } from './placement/placement-view.js';
 import { holdsNoReplicas, isFormerReplica } from './placement/planning.js';
 import { checkNoMirror, splitShard } from './placement/splits.js';
+import { UniqueReconciler, type UniqueReconcilerDeps } from './unique-reconciler.js';
 import { clusterView } from './views.js';
 
 const pollIntervalMs = 100;
@@ -83,13 +84,18 @@ export type ManagerServerDeps = BusRuntime & {
   /** The highest feature level that this node supports. */
   readonly highestLevel: number;
   readonly directoryLevel: DirectoryLevel;
+  readonly connectClient: UniqueReconcilerDeps['connectClient'];
   readonly onFatal: (error: unknown) => void;
 };
 
 type RequestOf<Op> = Extract<ManagerRequest, { readonly op: Op }>;
 
 /** `orderId` identifies a bucket command across its retries. */
-type RequestContext = { readonly manager: Manager; readonly orderId: string | undefined };
+type RequestContext = {
+  readonly manager: Manager;
+  readonly uniqueReconciler: UniqueReconciler;
+  readonly orderId: string | undefined;
+};
 
 /** Returns undefined if the command changes nothing in this map. */
 type MapChangeDrafter = (map: ClusterMap) => ChangeDraft | undefined;
@@ -110,6 +116,7 @@ export class ManagerServer {
   private statusCalls: NodeCalls | undefined;
   private manager: Manager | undefined;
   private featureLevels: FeatureLevelUpgrader | undefined;
+  private uniqueReconciler: UniqueReconciler | undefined;
   /** The term in which the manager is running or starting, or 0 if it is neither. */
   private term = 0;
   private subscription: BusSubscription | undefined;
@@ -157,6 +164,8 @@ export class ManagerServer {
     this.statusCalls?.close();
     this.featureLevels?.stop();
     this.featureLevels = undefined;
+    this.uniqueReconciler?.stop();
+    this.uniqueReconciler = undefined;
     this.subscription?.unsubscribe();
     this.subscription = undefined;
   }
@@ -189,6 +198,8 @@ export class ManagerServer {
       this.subscription = bus.subscribe('client', managerSubject(cluster), (message) => this.receive(message));
       logger.info({ term, epoch: manager.map.epoch }, 'became cluster manager');
       this.adoptMap(manager.map);
+      this.uniqueReconciler = new UniqueReconciler(this.deps, manager.mapKeeper);
+      this.uniqueReconciler.reconcile();
       this.featureLevels = new FeatureLevelUpgrader({
         bus,
         clock,
@@ -261,6 +272,7 @@ export class ManagerServer {
     const { bus, plainBus, host, cluster, logger } = this.deps;
     logger.info({ epoch: change.epoch, kind: change.kind }, change.summary);
     this.adoptMap(map);
+    this.uniqueReconciler?.reconcile();
     // Nodes of the first release would ignore the level and pass on a map without it. Announcing the change as
     // `founded` makes them fetch the whole map.
     const announcedChange: MapChange = change.level === undefined ? change : { ...change, kind: 'founded' };
@@ -291,10 +303,10 @@ export class ManagerServer {
     try {
       const { request, orderId } = parseManagerRequest(payload);
       if (isFromOutside && managerEntryOf(request.op)?.isNodeOnly) throw membersOnlyError(request.op);
-      const { manager } = this;
-      if (manager === undefined)
+      const { manager, uniqueReconciler } = this;
+      if (manager === undefined || uniqueReconciler === undefined)
         throw new RingraftError('NOT_LEADER', 'this node is no longer the manager. Retry the command');
-      return await handlerOf(this.handlers, request)(request, { manager, orderId });
+      return await handlerOf(this.handlers, request)(request, { manager, uniqueReconciler, orderId });
     } catch (error) {
       if (isRingraftError(error)) return errorResponse(error);
       this.deps.logger.warn(
@@ -446,14 +458,26 @@ export class ManagerServer {
       await this.waitForFeature(context.manager, request.unique === true ? 'uniqueIndexes' : 'indexes');
       return this.changeBucket(context, request.name, (map) => indexCommands.createIndex(map, request));
     },
-    setUnique: (request, context) =>
-      this.changeBucket(context, request.name, (map) => indexCommands.setUnique(map, request)),
+    uniqueCheck: async ({ id }, { uniqueReconciler }) => {
+      await this.deps.host.systemShard.confirmLeadership(this.term);
+      return { uniqueCheck: uniqueReconciler.stateOf(id) };
+    },
+    setUnique: (request, context) => this.setUnique(context, request),
     dropIndex: (request, context) =>
       this.changeBucket(context, request.name, (map) => indexCommands.dropIndex(map, request)),
   };
 
   private wallMs(): number {
     return Math.floor(this.deps.clock.wallMs());
+  }
+
+  /** The response to `kept` waits for the manager's own check. */
+  private async setUnique(context: RequestContext, request: RequestOf<'setUnique'>): Promise<ManagerAnswer> {
+    const response = await this.changeBucket(context, request.name, (map) => indexCommands.setUnique(map, request));
+    const index =
+      'bucket' in response ? response.bucket.indexes?.find(({ name }) => name === request.index) : undefined;
+    if (request.unique !== 'kept' || index?.check === undefined) return response;
+    return { done: true, ...(await context.uniqueReconciler.untilKept(index)) };
   }
 
   private async decommission(manager: Manager, request: RequestOf<'decommission'>): Promise<ManagerAnswer> {

@@ -158,8 +158,13 @@ export type NodeStatus = {
   readonly indexes?: readonly {
     readonly id: number;
     readonly part: number;
-    /** Whether all shards on this node refuse writes that would duplicate the indexed value of another key. */
+    /**
+     * Whether all shards on this node refuse writes that would duplicate the indexed value of another key. It is absent
+     * until the manager's check has ended. A released client waits for it without a timeout, but not for its verdict.
+     */
     readonly isUnique?: boolean;
+    /** If all those shards refuse such writes: the oldest map epoch that one has its rule from. Older nodes omit it. */
+    readonly ruleEpoch?: number;
   }[];
   /** The snapshots that this node is sending. Absent if there are none, and from older nodes. */
   readonly sendingSnapshots?: readonly SentSnapshot[];

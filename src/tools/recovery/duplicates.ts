@@ -24,7 +24,7 @@ export async function findUniqueIndexViolations(
     for (const { name: index } of indexes.filter(({ unique }) => unique === 'kept')) {
       try {
         const duplicateValues = hasAllShards
-          ? await findDuplicateValues(client, { name: bucket, index }, { maxListed: 100 })
+          ? await findDuplicateValues(client, { name: bucket, index })
           : { problem: 'some ranges are unavailable' };
         if ('problem' in duplicateValues || duplicateValues.count > 0)
           duplicates.push({ bucket, index, ...duplicateValues });

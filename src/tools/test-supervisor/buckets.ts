@@ -3,8 +3,8 @@
  * a bucket, which is never reused, so none of them is left. A client that still knows the old id is refused and looks the name up again.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { isRingraftError, RingraftError } from '../../base/index.js';
-import { fetchBuckets, runAdminCommand, runBucketCommand } from '../../client/admin/index.js';
+import { isRingraftError, RingraftError, systemClock } from '../../base/index.js';
+import { createUniqueIndex, fetchBuckets, runAdminCommand, runBucketCommand } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { StoreAdministration } from '../../client/sdk/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
@@ -43,7 +43,7 @@ export class PlannedBuckets {
     return (await fetchBuckets(this.client, timeoutMs)).buckets;
   }
 
-  /** Resolves once the cluster map has the new buckets and indexes. The nodes build and enforce the indexes a moment later. */
+  /** Resolves once the cluster map has the new buckets and indexes. Some nodes have them only a moment later. */
   async replaceWithEmpty(buckets: readonly MapBucket[]): Promise<void> {
     const { client, plannedBuckets } = this;
     const isUnchanged = isDeepStrictEqual(buckets.map(settingsOf), this.settings);
@@ -65,15 +65,9 @@ export class PlannedBuckets {
     this.settings ??= (await this.fetchExisting()).map(settingsOf);
   }
 
-  /** An empty bucket has no duplicates, so a unique index needs no wait and no search between its states. */
-  private async createIndex(
-    name: string,
-    { name: index, on, unique }: PlannedBucket['indexes'][number],
-  ): Promise<void> {
-    await runBucketCommand(this.client, { op: 'createIndex', name, index, on, unique }, timeoutMs);
-    if (!unique) return;
-    for (const state of ['checking', 'kept'] as const) {
-      await runBucketCommand(this.client, { op: 'setUnique', name, index, unique: state }, timeoutMs);
-    }
+  private createIndex(name: string, { name: index, on, unique }: PlannedBucket['indexes'][number]): Promise<unknown> {
+    if (!unique) return runBucketCommand(this.client, { op: 'createIndex', name, index, on }, timeoutMs);
+    const options = { clock: systemClock, signal: new AbortController().signal, timeoutMs, pollIntervalMs: 10 };
+    return createUniqueIndex(this.client, { name, index, on }, options);
   }
 }

@@ -46,6 +46,7 @@ import { scriptedLeaderlessSplitMutants } from './leaderless-split-mutants.js';
 import { quorumMutants } from './quorum-mutants.js';
 import { splitMutants } from './split-mutants.js';
 import { transactionMutants } from './transaction-mutants.js';
+import { uniqueMutants } from './unique-mutants.js';
 import { watchMutants } from './watch-mutants.js';
 
 /** The hooks by which a mutant wraps the host's log and engine. */
@@ -362,6 +363,7 @@ const mutants = {
   ...scriptedLeaderlessSplitMutants,
   ...watchMutants,
   ...transactionMutants,
+  ...uniqueMutants,
   ...storeMutants,
   ...orderMutants,
   ...lifetimeMutants,
@@ -378,6 +380,8 @@ const scriptedMutants = [
   'follower-commits-other-entry',
   'follower-ignores-locks',
   'any-term-confirms',
+  'client-verdict-trusted',
+  'earlier-rule-trusted',
   'clock-counts-outside-its-arc',
   'former-holders-forgotten',
   'half-gets-dots-only',

@@ -43,5 +43,20 @@ export const indexes: FeatureScenario = async (t, { released }) => {
     await bucketOf(released.store).put('second', { email: 'p10@example.org', age: 1 });
     t.strictSame(await find(released.store, { age: { lt: 22 } }), ['second', 'p10', 'p29'], 'writes add entries');
     t.strictSame(await find(present.store, { age: 40 }), [], 'and remove the entries of the release');
+
+    const declareTogether = (name: string, on: string) =>
+      Promise.all(
+        [released, present].map(({ store }) =>
+          outcomeOf(store.admin.createIndex(indexedBucket, name, on, { unique: true })),
+        ),
+      );
+    await bucketOf(present.store).put('twin', { email: 'twin@example.org', age: 1 });
+    t.strictSame(
+      await declareTogether('years', '$.age'),
+      ['NOT_UNIQUE', 'NOT_UNIQUE'],
+      'both clients find a duplicate',
+    );
+    await bucketOf(present.store).delete('twin');
+    t.strictSame(await declareTogether('years', '$.age'), ['succeeded', 'succeeded'], 'and then none');
   };
 };

@@ -3,12 +3,14 @@
  * throws if its command is invalid.
  */
 
+import { isDeepStrictEqual } from 'node:util';
 import { type Feature, RingraftError, supports } from '../../../base/index.js';
 import { parseIndexSource } from '../../../protocol/indexes/index.js';
 import {
   type BucketIndex,
   type ClusterMap,
   featureLevelOf,
+  findIndexById,
   gatesBucketId,
   type ManagerRequest,
   type MapBucket,
@@ -46,25 +48,14 @@ export function createIndex(map: ClusterMap, command: IndexCommand<'createIndex'
   }
   parseIndexSource(command.on);
   const { indexes = [] } = bucket;
-  const unique = command.unique === true ? { unique: 'building' as const } : {};
-  if (command.unique === true) {
-    checkFeatureLevel(map, 'unique indexes', 'uniqueIndexes');
-    const isGatesIdTaken =
-      removedBucketsOf(map).has(gatesBucketId) || map.buckets.some(({ id }) => id === gatesBucketId);
-    if (isGatesIdTaken)
-      throw badRequest(
-        `this cluster cannot have unique indexes: they require bucket id ${gatesBucketId}, which one of its buckets has used`,
-      );
+  if (command.unique === true) checkUniqueSupported(map);
+  if (command.onDuplicates !== undefined) {
+    if (command.unique !== true) throw badRequest('createIndex: onDuplicates requires unique');
+    checkFeatureLevel(map, 'checks of unique indexes by the manager', 'uniqueChecks');
   }
   const existingIndex = indexes.find(({ name }) => name === command.index);
-  if (existingIndex?.on === command.on) {
-    if (command.unique !== true || existingIndex.unique !== undefined) return undefined;
-    return indexChangeDraft(
-      bucket,
-      withIndex(indexes, { ...existingIndex, ...unique }),
-      `index ${command.index} is being made unique`,
-    );
-  }
+  if (existingIndex?.on === command.on)
+    return draftIndexUpdate(bucket, existingIndex, asDeclared(map, bucket, existingIndex, command));
   if (existingIndex !== undefined) {
     const message = `bucket ${bucket.name} already has an index ${existingIndex.name} on ${existingIndex.on}. Drop it first, or choose another name`;
     throw new RingraftError('CONFLICT', message);
@@ -75,12 +66,42 @@ export function createIndex(map: ClusterMap, command: IndexCommand<'createIndex'
   const totalIndexes = map.buckets.reduce((sum, otherBucket) => sum + (otherBucket.indexes?.length ?? 0), 0);
   if (totalIndexes >= maxClusterIndexes)
     throw badRequest(`the cluster already has the maximum of ${maxClusterIndexes} indexes. Drop one first`);
-  const newIndexes = withIndex(indexes, { name: command.index, on: command.on, id: map.epoch + 1, ...unique });
+  const newIndexes = withIndex(
+    indexes,
+    asDeclared(map, bucket, { name: command.index, on: command.on, id: map.epoch + 1 }, command),
+  );
   return indexChangeDraft(
     bucket,
     newIndexes,
     `${command.unique === true ? 'unique ' : ''}index ${command.index} over ${command.on}`,
   );
+}
+
+function checkUniqueSupported(map: ClusterMap): void {
+  checkFeatureLevel(map, 'unique indexes', 'uniqueIndexes');
+  const isGatesIdTaken = removedBucketsOf(map).has(gatesBucketId) || map.buckets.some(({ id }) => id === gatesBucketId);
+  if (isGatesIdTaken)
+    throw badRequest(
+      `this cluster cannot have unique indexes: they require bucket id ${gatesBucketId}, which one of its buckets has used`,
+    );
+}
+
+/** A declaration joins the check that is due, if there is one. */
+function asDeclared(
+  map: ClusterMap,
+  bucket: MapBucket,
+  index: BucketIndex,
+  { unique: isUnique, onDuplicates }: IndexCommand<'createIndex'>,
+): BucketIndex {
+  if (isUnique !== true) return index;
+  const { unique = 'building', check = { epoch: map.epoch + 1 } } = index;
+  if (onDuplicates === 'enforce' && bucket.mirror !== undefined) {
+    // This is a promotion. A mirror does not enforce uniqueness, so no earlier check counts.
+    const state = unique === 'kept' ? 'checking' : unique;
+    return { ...index, unique: state, check: { epoch: map.epoch + 1, keepsEnforcing: true } };
+  }
+  if (onDuplicates === undefined || unique === 'kept') return { ...index, unique };
+  return { ...index, unique, check: onDuplicates === 'enforce' ? { ...check, keepsEnforcing: true } : check };
 }
 
 function checkFeatureLevel(map: ClusterMap, subject: string, feature: Feature): void {
@@ -93,32 +114,70 @@ const withIndex = (indexes: readonly BucketIndex[], newIndex: BucketIndex): read
   [...indexes.filter(({ name }) => name !== newIndex.name), newIndex].sort((a, b) => (a.name < b.name ? -1 : 1));
 
 const uniquenessSummaries = {
+  building: 'is being made unique',
   checking: 'now refuses duplicate values',
   kept: 'is unique',
   none: 'is not unique',
 } as const;
 
-/** Returns undefined if the index is already in that state. */
+/** Returns undefined if nothing differs. */
+function draftIndexUpdate(bucket: MapBucket, index: BucketIndex, updated: BucketIndex): ChangeDraft | undefined {
+  if (isDeepStrictEqual(index, updated)) return undefined;
+  const summary = `index ${index.name} ${uniquenessSummaries[updated.unique ?? 'none']}`;
+  return indexChangeDraft(bucket, withIndex(bucket.indexes ?? [], updated), summary);
+}
+
+const withoutConstraint = ({ name, on, id }: BucketIndex): BucketIndex => ({ name, on, id });
+
+/**
+ * A step of a client that checks the index itself. Its verdict does not say which check it belongs to, so it may be
+ * outdated. From feature level 18, `kept` therefore only makes sure that the manager's own check is due.
+ */
 export function setUnique(
   map: ClusterMap,
   { name, index: indexName, unique }: IndexCommand<'setUnique'>,
 ): ChangeDraft | undefined {
   const bucket = bucketOf(map, name);
-  const { unique: previousState, ...index } = findIndex(bucket, indexName);
-  const currentState = previousState ?? 'none';
+  const index = findIndex(bucket, indexName);
+  const changeTo = (fields: Partial<BucketIndex>) =>
+    draftIndexUpdate(bucket, index, { ...withoutConstraint(index), ...fields });
   // A mirror does not enforce uniqueness, so it may have received duplicates since the last check.
-  const isStillUnique = currentState === 'kept' && bucket.mirror === undefined;
-  if (currentState === unique || (isStillUnique && unique === 'checking')) return undefined;
-  if (unique !== 'none' && previousState === undefined)
+  const isMirror = bucket.mirror !== undefined;
+  if (index.unique === 'kept' && (!isMirror || unique === 'kept')) {
+    if (unique !== 'none') return undefined;
+    const message = `another check has found no duplicates in index ${indexName} of bucket ${name}, so it stays unique. Create it again to go on, or drop it to remove the constraint`;
+    throw new RingraftError('CONFLICT', message);
+  }
+  if (unique === 'none') return changeTo({});
+  const hasManagerChecks = supports(featureLevelOf(map), 'uniqueChecks');
+  // The manager's check for another client may have removed the constraint since this client declared it.
+  if (hasManagerChecks && unique === 'checking') checkUniqueSupported(map);
+  else if (index.unique === undefined)
     throw badRequest(`index ${indexName} of bucket ${name} is not a unique index. Create it again as unique`);
-  if (unique === 'kept' && previousState !== 'checking')
+  if (unique === 'kept' && index.unique !== 'checking')
     throw badRequest(`index ${indexName} has not been checked for duplicate values yet. Create it again as unique`);
-  const updatedIndex = unique === 'none' ? index : { ...index, unique };
-  return indexChangeDraft(
-    bucket,
-    withIndex(bucket.indexes ?? [], updatedIndex),
-    `index ${indexName} ${uniquenessSummaries[unique]}`,
-  );
+  if (!hasManagerChecks || (isMirror && unique === 'kept')) return changeTo({ unique });
+  const { check = { epoch: map.epoch + 1 } } = index;
+  return changeTo({ unique: 'checking', hasClientCheck: true, ...(!isMirror && { check }) });
+}
+
+/** Names one check of the manager. */
+export type CheckId = { readonly indexId: number; readonly epoch: number };
+
+/** A step of the manager's check. Returns undefined if that check is no longer due. */
+export function draftCheckStep(
+  map: ClusterMap,
+  { indexId, epoch }: CheckId,
+  step: 'built' | 'allUnique' | 'hasDuplicates',
+): ChangeDraft | undefined {
+  const found = findIndexById(map.buckets, indexId);
+  if (found?.index.check?.epoch !== epoch) return undefined;
+  const { bucket, index } = found;
+  if (step === 'built') return draftIndexUpdate(bucket, index, { ...index, unique: 'checking' });
+  if (step === 'allUnique') return draftIndexUpdate(bucket, index, { ...withoutConstraint(index), unique: 'kept' });
+  const { check, ...checkedIndex } = index;
+  const keepsEnforcing = check?.keepsEnforcing === true || index.hasClientCheck === true;
+  return draftIndexUpdate(bucket, index, keepsEnforcing ? checkedIndex : withoutConstraint(index));
 }
 
 function findIndex(bucket: MapBucket, indexName: string): BucketIndex {

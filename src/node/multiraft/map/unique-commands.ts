@@ -1,5 +1,5 @@
 /** The rules of the unique indexes in a cluster map, and the commands that put them into a shard's log. */
-import { type BucketId, emptyBytes } from '../../../base/index.js';
+import { type BucketId, emptyBytes, highest } from '../../../base/index.js';
 import {
   type ClusterMap,
   CommandKind,
@@ -7,6 +7,7 @@ import {
   enforcesUniqueness,
   internalCommand,
   type LogCommand,
+  type NodeStatus,
   type UniqueRule,
 } from '../../../protocol/wire/index.js';
 
@@ -28,3 +29,27 @@ export const uniqueRuleCommand = (id: BucketId, rule: UniqueRule): LogCommand =>
 /** All rules of the map, for a shard that may know none of them. */
 export const uniqueRuleCommands = (map: ClusterMap): readonly LogCommand[] =>
   Array.from(uniqueRulesOf(map), ([id, rule]) => uniqueRuleCommand(id, rule));
+
+/** The epoch of each bucket's newest check that needs the shards to enforce an index. */
+export const checkEpochsOf = ({ buckets }: ClusterMap): ReadonlyMap<BucketId, number> =>
+  new Map(
+    buckets.map(({ id, indexes = [] }) => [
+      id,
+      highest(
+        indexes.filter(enforcesUniqueness).map(({ check }) => check?.epoch ?? 0),
+        0,
+      ),
+    ]),
+  );
+
+type IndexStatuses = NonNullable<NodeStatus['indexes']>;
+
+/** Adds `isUnique` to the indexes that the shards enforce and that the manager is not checking. */
+export function withUniqueFlags(statuses: IndexStatuses, { buckets }: ClusterMap): IndexStatuses {
+  const checkedIds = new Set(
+    buckets.flatMap(({ indexes = [] }) => indexes.filter(({ check }) => check !== undefined).map(({ id }) => id)),
+  );
+  return statuses.map((status) =>
+    status.ruleEpoch === undefined || checkedIds.has(status.id) ? status : { ...status, isUnique: true },
+  );
+}

@@ -31,6 +31,18 @@ export type BucketIndex = {
    * value belongs to one key.
    */
   readonly unique?: 'building' | 'checking' | 'kept';
+  /** The manager's check for duplicates, until its verdict. From feature level 18, like the next field. */
+  readonly check?: {
+    /** The epoch of the first map that has this check. It tells the check from earlier ones. */
+    readonly epoch: number;
+    /** Duplicates leave the index `checking`. Otherwise they remove the constraint. */
+    readonly keepsEnforcing?: true;
+  };
+  /**
+   * A client has set `checking` with `setUnique`, and has not sent its verdict. The manager does not remove the
+   * constraint, because a released client would then wait for ever for the shards to enforce it.
+   */
+  readonly hasClientCheck?: true;
 };
 
 export type MapBucket = MapBucketSettings & {

@@ -10,6 +10,50 @@ import { type BucketIndex, type MapBucket, normalizeBucket } from './buckets.js'
 /** Whether the index already refuses new duplicates. */
 export const enforcesUniqueness = ({ unique }: BucketIndex): boolean => unique === 'checking' || unique === 'kept';
 
+/** The index with this id and its bucket, which may have been renamed. */
+export function findIndexById(
+  buckets: readonly MapBucket[],
+  id: number,
+): { readonly bucket: MapBucket; readonly index: BucketIndex } | undefined {
+  for (const bucket of buckets) {
+    const index = bucket.indexes?.find((candidate) => candidate.id === id);
+    if (index !== undefined && !bucket.isRemoved) return { bucket, index };
+  }
+  return undefined;
+}
+
+/** The duplicates that prevent an index from being unique. */
+export type DuplicateIndexValues = {
+  /** The number of values that several keys share. `named` lists the keys of the first few such values. */
+  readonly count: number;
+  readonly named: readonly (readonly string[])[];
+  /**
+   * The first few keys whose lists have more elements than the index holds per key, so that some elements cannot be
+   * checked for duplicates. Absent if there are none.
+   */
+  readonly longLists?: readonly string[];
+};
+
+export type UniqueCheckProgress = {
+  /** What the check is doing, or why it cannot go on. */
+  readonly phase: string;
+  /** The progress of the phase, from 0 to 1. */
+  readonly fraction: number;
+  /** A count that changes as long as the check advances. */
+  readonly steps: number;
+};
+
+/** How far the creation of a unique index has come, as of the map of `epoch`. */
+export type UniqueCheckState = {
+  readonly epoch: number;
+  /** Absent if the index or its bucket is gone. */
+  readonly bucket?: MapBucket;
+  /** Absent if no check is due. */
+  readonly progress?: UniqueCheckProgress;
+  /** What the last check has found, if it failed. Only the manager that ran it knows, and only for a while. */
+  readonly failure?: { readonly checkEpoch: number; readonly duplicates: DuplicateIndexValues };
+};
+
 /** The unique indexes of a bucket, as a shard receives them in its log, in JSON. */
 export type UniqueRule = {
   /** The epoch of the cluster map that the rule comes from. A shard keeps the newest rule. */

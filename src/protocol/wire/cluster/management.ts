@@ -5,6 +5,7 @@
 import type { NodeId, ShardId } from '../../../base/index.js';
 import type { ErrorBody } from '../admin.js';
 import type { MapBucket } from '../buckets/buckets.js';
+import type { UniqueCheckState } from '../buckets/unique.js';
 import type { ClusterMap, ClusterSettings, MapChange, NodeCondition } from './cluster-map.js';
 import type { LoadView } from './loads.js';
 
@@ -132,6 +133,7 @@ export type ManagerAnswer =
   | { readonly view: ClusterView }
   | { readonly map: ClusterMap }
   | { readonly changes: readonly MapChange[] }
+  | { readonly uniqueCheck: UniqueCheckState }
   /** `epoch` is that of the map in which the command has taken effect. */
   | { readonly done: true; readonly epoch: number; readonly warning?: string }
   /** The response to a bucket command has the bucket as it is now, or as it was before its removal. */

@@ -252,10 +252,20 @@ const managerOperations = {
     name: bucketName,
     index: indexName,
     on: required('the field to index, such as $.email', isText),
-    /** The index is to be unique. `setUnique` starts the enforcement. */
+    /** The index is to be unique. Without `onDuplicates`, nothing enforces that until `setUnique`. */
     unique: optionalFlag,
+    /**
+     * The manager makes the index unique. If it finds duplicates, it removes the constraint (`withdraw`), or leaves the
+     * index `checking` (`enforce`). From feature level 18.
+     */
+    onDuplicates: oneOf(['withdraw', 'enforce']),
   }),
-  /** Sets the state of `BucketIndex.unique`; `none` removes the constraint. */
+  /** How far the manager has come with the unique index of this id. From feature level 18. */
+  uniqueCheck: { isQuery: true, fields: { id: required('the id of an index', isNonNegativeInteger) } },
+  /**
+   * The steps of a client that checks a unique index itself: it sets `checking`, and then `kept` or `none`. From feature
+   * level 18, the manager repeats the check before it accepts `kept`.
+   */
   setUnique: bucketCommand({
     name: bucketName,
     index: indexName,

@@ -93,17 +93,21 @@ export class IndexReconciler {
   }
 
   /**
-   * For each index on this node: its average build progress over the shards, from 0 to 1, and whether all shards
-   * enforce its uniqueness.
+   * For each index on this node: its average build progress over the shards, from 0 to 1, and the epoch of the oldest
+   * rule if all shards enforce its uniqueness.
    */
   get progress(): readonly IndexBuildStatus[] {
     const shards = [...this.deps.shards.values()].filter(({ shardId }) => shardId !== systemShardId);
     const averageProgressOf = (index: FieldIndex): number =>
       shards.reduce((sum, { shardId }) => sum + (this.builtFractionOf(shardId, index) ?? 0), 0) / shards.length;
+    const ruleEpochOf = ({ bucketId }: FieldIndex): number =>
+      shards.reduce((min, { uniqueFields }) => Math.min(min, uniqueFields.find(bucketId)?.epoch ?? 0), Infinity);
     return Array.from(this.deps.knownIndexes.all(), (index) => ({
       id: index.id,
       part: shards.length === 0 ? 1 : averageProgressOf(index),
-      ...(shards.length > 0 && shards.every((shard) => enforcesUniqueness(shard, index)) ? { isUnique: true } : {}),
+      ...(shards.length > 0 && shards.every((shard) => enforcesUniqueness(shard, index))
+        ? { ruleEpoch: ruleEpochOf(index) }
+        : {}),
     }));
   }
 
@@ -281,7 +285,7 @@ export class IndexReconciler {
   }
 }
 
-type IndexBuildStatus = { readonly id: number; readonly part: number; readonly isUnique?: boolean };
+type IndexBuildStatus = { readonly id: number; readonly part: number; readonly ruleEpoch?: number };
 
 /**
  * Whether the shard enforces the index's uniqueness. A transaction that locked keys before the rule was logged was not

@@ -10,7 +10,13 @@
  * 3. The checksum of every file that the restore needs is verified before the cluster is changed.
  */
 import { isRingraftError, messageOf, type Random, RingraftError, randomId } from '../../../base/index.js';
-import { createUniqueIndex, fetchBuckets, runBucketCommand, type ShownBucket } from '../../../client/admin/index.js';
+import {
+  enforceUniqueIndex,
+  fetchBuckets,
+  notUniqueIndexError,
+  runBucketCommand,
+  type ShownBucket,
+} from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import {
   checkNewBucketName,
@@ -336,17 +342,15 @@ async function addIndexes(
   const overfilledIndexes: string[] = [];
   for (const { name: index, on, unique } of bucket.indexes ?? []) {
     const indexSpec = { name, index, on };
-    try {
-      if (unique === undefined) await runBucketCommand(client, { op: 'createIndex', ...indexSpec }, managerTimeoutMs);
-      else await createUniqueIndex(client, indexSpec, { clock, signal, timeoutMs: managerTimeoutMs });
-    } catch (error) {
-      if (!isRingraftError(error, 'NOT_UNIQUE')) throw error;
-      const hasDuplicates = (error.fields.keys as readonly unknown[]).length > 0;
-      if (hasDuplicates && unique === true && bucket.mirror === undefined) throw error;
-      await runBucketCommand(client, { op: 'createIndex', ...indexSpec, unique: true }, managerTimeoutMs);
-      await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'checking' }, managerTimeoutMs);
-      (hasDuplicates ? indexesHavingDuplicates : overfilledIndexes).push(index);
+    if (unique === undefined) {
+      await runBucketCommand(client, { op: 'createIndex', ...indexSpec }, managerTimeoutMs);
+      continue;
     }
+    const options = { clock, signal, timeoutMs: managerTimeoutMs };
+    const duplicates = (await enforceUniqueIndex(client, indexSpec, options))?.duplicates;
+    if (duplicates === undefined) continue;
+    if (duplicates.count > 0 && unique && bucket.mirror === undefined) throw notUniqueIndexError(indexSpec, duplicates);
+    (duplicates.count > 0 ? indexesHavingDuplicates : overfilledIndexes).push(index);
   }
   return {
     ...(indexesHavingDuplicates.length > 0 && { indexesWithDuplicates: indexesHavingDuplicates }),

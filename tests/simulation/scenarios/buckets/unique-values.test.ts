@@ -6,7 +6,7 @@
  */
 import test from '#ava';
 import { isRingraftError, levelFor } from '../../../../src/base/index.js';
-import { createUniqueIndex, type IndexClient } from '../../../../src/client/admin/index.js';
+import { createUniqueIndex } from '../../../../src/client/admin/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { UniqueChecks } from '../../../../src/client/routing/unique/checks.js';
 import type { ManagerRequest, TransactionOperation } from '../../../../src/protocol/wire/index.js';
@@ -238,31 +238,5 @@ test(
       Promise.all([client.put(name, 'b0', user('b0', 1)), client.put(name, 'b0', last, { requestId: 'r' })]),
     );
     t.is((await s.wait(client.get(name, 'b0')))?.value.toString(), last);
-  }),
-);
-
-test(
-  'a check that saw a duplicate leaves the constraint that a later check has confirmed',
-  clusterScenario(options, async (t, s) => {
-    await s.start();
-    const { raw: client, process } = s.client;
-    const waiter = { clock: process.clock, signal: new AbortController().signal, timeoutMs: 20_000 };
-    const command = { name, index: 'email', on: '$.email' };
-    for (const key of ['first', 'second']) await put(s, key, user('anna'));
-    const overtakenClient: IndexClient = {
-      manage: client.manage.bind(client),
-      nodeStatus: client.nodeStatus.bind(client),
-      get: client.get.bind(client),
-      bucketNamed: client.bucketNamed.bind(client),
-      async *find(...args) {
-        yield* client.find(...args);
-        await client.delete(name, 'second');
-        await createUniqueIndex(client, command, waiter);
-      },
-    };
-    const outcome = await s.wait(outcomeOf(createUniqueIndex(overtakenClient, command, waiter)));
-    await s.runFor(2000);
-    t.regex(await put(s, 'third', user('anna')), /^NOT_UNIQUE/);
-    t.is(outcome, 'ok');
   }),
 );

@@ -242,8 +242,14 @@ export class Operator {
 
   private createIndex({ client, ...waitOptions }: OperatorContext, name: string, index: string): Promise<unknown> {
     const request = { name, index, on: `$.${index}` };
-    if (index === 'email') return createUniqueIndex(client, request, { ...waitOptions, timeoutMs: commandTimeoutMs });
-    return runBucketCommand(client, { op: 'createIndex', ...request }, commandTimeoutMs);
+    if (index !== 'email') return runBucketCommand(client, { op: 'createIndex', ...request }, commandTimeoutMs);
+    // Several instances of a program declare the index at about the same time.
+    const { world } = this.run;
+    const declarations = Array.from({ length: world.pick([1, 2, 3]) }, async () => {
+      await pause(waitOptions.clock, world.pick([0, 20, 200]));
+      return createUniqueIndex(client, request, { ...waitOptions, timeoutMs: commandTimeoutMs });
+    });
+    return Promise.allSettled(declarations).then(() => Promise.all(declarations));
   }
 
   private async configure(name: string): Promise<boolean> {

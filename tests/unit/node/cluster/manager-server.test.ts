@@ -25,6 +25,8 @@ import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, aReport, busy, FakeSystem, FakeWatch, fakeHost, n1, n2, n3, n4, ownLevels } from './fake-system.js';
 
+const connectClient = () => Promise.reject(new Error('these tests have no unique index'));
+
 const random = seededRandom(1);
 test.before(() => initHash());
 
@@ -66,6 +68,7 @@ async function start(
     cluster: 'test',
     nodeId: n1,
     ...ownLevels,
+    connectClient,
     onFatal,
   };
   const server = new ManagerServer(deps);
@@ -298,6 +301,7 @@ test('the level rises when all nodes are ready, and is announced so that nodes o
     cluster: 'test',
     nodeId: n1,
     ...ownLevels,
+    connectClient,
     onFatal,
   };
   const server = new ManagerServer(deps);
@@ -336,6 +340,7 @@ test('a leaderless bucket waits for a rising level, and is refused if a node is 
       cluster: 'test',
       nodeId: n1,
       ...levels,
+      connectClient,
       onFatal,
     };
     const server = new ManagerServer(deps);
@@ -441,6 +446,7 @@ test('there is no bootstrap and no manager before every founding node has its fo
     cluster: 'test',
     nodeId: n1,
     ...ownLevels,
+    connectClient,
     onFatal: (reason) => t.fail(String(reason)),
   });
   server.start();
@@ -474,6 +480,7 @@ test('unreadable records stop the node: no later term can repair them', async (t
     cluster: 'test',
     nodeId: n1,
     ...ownLevels,
+    connectClient,
     onFatal,
   };
   new ManagerServer(deps).start();

@@ -3,7 +3,7 @@
  * Method: fake nodes, or a stub of the client, let the first step succeed and a later one fail.
  */
 import test from '#ava';
-import { nodeId, RingraftError, seededRandom, systemClock } from '../../../../../src/base/index.js';
+import { newestFeatureLevel, nodeId, RingraftError, seededRandom, systemClock } from '../../../../../src/base/index.js';
 import { createUniqueIndex } from '../../../../../src/client/admin/index.js';
 import { connectRequests, type WatchClient } from '../../../../../src/client/api/index.js';
 import type { KeyClient, RingraftClient, TransactionRequest } from '../../../../../src/client/core/index.js';
@@ -116,6 +116,7 @@ test('a unique index that fails after its first step says that the index is ther
     indexes: [{ name: 'email', on: '$.email', id: 3, unique: 'building' }],
   };
   const manage = async ({ op }: ManagerRequest) => {
+    if (op === 'map') return { map: { epoch: 2, level: newestFeatureLevel } };
     if (op === 'createIndex') return { done: true, epoch: 3, bucket };
     throw new RingraftError('CLOSED', 'the client is closed');
   };

@@ -78,7 +78,8 @@ test('an index becomes unique in steps that cannot be skipped, and a plain index
     setUnique(kept, set('checking')),
   ])
     t.is(same, undefined);
-  t.is(stateOf(after(kept, setUnique(kept, set('none')))), undefined);
+  t.is(stateOf(after(checking, setUnique(checking, set('none')))), undefined);
+  t.throws(() => setUnique(kept, set('none')), { code: 'CONFLICT' });
 });
 
 test('the unique index of a mirror goes back to checking in one change, so an interrupted promotion never leaves it plain', (t) => {

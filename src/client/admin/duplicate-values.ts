@@ -1,7 +1,7 @@
 /** Finds the keys that share a value in an index, by a scan in index order. */
 import { countsForUniqueness, maxIndexedElements, userKeyOfIndexKey } from '../../protocol/indexes/index.js';
 import type { DuplicateIndexValues } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../core/index.js';
+import { abortableScanOptions, type RingraftClient } from '../core/index.js';
 import { LongListDetector } from './long-list-detector.js';
 
 /** The maximum number of duplicate values to list, and of keys for each. */
@@ -36,14 +36,19 @@ export function describeDuplicates({ count, named, longLists }: DuplicateIndexVa
 export async function findDuplicateValues(
   client: Pick<RingraftClient, 'find' | 'get' | 'bucketNamed'>,
   { name, index }: { readonly name: string; readonly index: string },
-  { onRead }: { readonly onRead?: () => void } = {},
+  { onRead, signal }: { readonly onRead?: () => void; readonly signal?: AbortSignal } = {},
 ): Promise<DuplicateIndexValues> {
   const named: string[][] = [];
   const longListDetector = new LongListDetector();
   let count = 0;
   let previous: { readonly entry: Buffer; readonly key: Buffer } | undefined;
   let duplicateKeys: string[] | undefined;
-  const options = { consistency: 'linearizable', keysOnly: true, everyPlace: true } as const;
+  const options = {
+    consistency: 'linearizable',
+    keysOnly: true,
+    everyPlace: true,
+    ...abortableScanOptions(signal),
+  } as const;
   for await (const { key, place = key } of client.find(name, { [index]: {} }, options)) {
     onRead?.();
     longListDetector.countEntry(key);
@@ -59,6 +64,9 @@ export async function findDuplicateValues(
     }
     previous = { entry, key };
   }
-  const longLists = await longListDetector.findLongListKeys(client, name, index, maxListedDuplicates, onRead);
+  const longLists = await longListDetector.findLongListKeys(client, name, index, maxListedDuplicates, () => {
+    signal?.throwIfAborted();
+    onRead?.();
+  });
   return { count, named, ...(longLists.length > 0 && { longLists }) };
 }

@@ -85,6 +85,8 @@ export async function fetchIndexReadiness(
 
 type UniqueCheckDeps = {
   readonly clock: Clock;
+  /** Ends the comparison. */
+  readonly signal: AbortSignal;
   readonly readMap: () => ClusterMap | Promise<ClusterMap>;
   /** Sets the index to `checking`. */
   readonly enforce: () => Promise<unknown>;
@@ -142,7 +144,11 @@ export class UniqueCheck {
       this.maxReadCount = readCount;
       this.report(phase, 1, true);
     };
-    const duplicates = await findDuplicateValues(client, { name, index: index.name }, { onRead });
+    const duplicates = await findDuplicateValues(
+      client,
+      { name, index: index.name },
+      { onRead, signal: this.deps.signal },
+    );
     // The scan went by names, which may have passed to another bucket or index.
     const found = findIndexById((await this.deps.readMap()).buckets, this.indexId);
     return found?.bucket.name === name && found.index.unique === 'checking' ? duplicates : undefined;

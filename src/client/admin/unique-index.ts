@@ -141,7 +141,7 @@ const checkByManager = (client: IndexClient, declaration: Declaration, timeoutMs
 function checkByClient(
   client: IndexClient,
   { name, index, on, onDuplicates }: Declaration,
-  { clock, timeoutMs, onProgress }: UniqueIndexOptions,
+  { clock, signal, timeoutMs, onProgress }: UniqueIndexOptions,
 ): CheckRequests {
   const readMap = () => fetchMap(client, timeoutMs);
   const create = () => runBucketCommand(client, { op: 'createIndex', name, index, on, unique: true }, timeoutMs);
@@ -165,7 +165,10 @@ function checkByClient(
       return create();
     },
     async fetchState(id) {
-      check ??= new UniqueCheck({ clock, readMap, enforce: () => setState('checking'), onProgress: showProgress }, id);
+      check ??= new UniqueCheck(
+        { clock, signal, readMap, enforce: () => setState('checking'), onProgress: showProgress },
+        id,
+      );
       const duplicates = await check.advance(client);
       const hasFailed = duplicates !== undefined && !isAllUnique(duplicates);
       if (duplicates !== undefined && (!hasFailed || onDuplicates === 'withdraw'))

@@ -186,6 +186,7 @@ export class ClusterNode {
   private readonly manager: ManagerServer;
   private readonly loadReporter: LoadReporter;
   private readonly strayWatch: StrayWatch;
+  private managerClient: ReturnType<typeof connectNodeClient> | undefined;
   private metadataTimer: Timer | undefined;
   private lastDiskUsage: DiskUsage = unknownUsage;
   /** According to the maps received in this incarnation. */
@@ -221,7 +222,7 @@ export class ClusterNode {
       cluster,
       nodeId,
       ...levels,
-      connectClient: () => connectTemporaryClient(deps, cluster, host),
+      connectClient: () => this.connectManagerClient(),
       onFatal,
     });
     this.loadReporter = new LoadReporter({
@@ -283,6 +284,20 @@ export class ClusterNode {
     host.setFullDiskLookup((node) => failureDetector.member(node)?.metadata?.diskRoom === 'full');
     this.gossipFreeSpaceChanges();
     void this.refreshMetadata();
+  }
+
+  /**
+   * The client with which the manager checks unique indexes, connected when it is first needed. The client of the APIs
+   * will not do, because strays with the same node names would respond to its status requests.
+   */
+  private connectManagerClient(): ReturnType<typeof connectNodeClient> {
+    const { clock, random } = this.deps;
+    const options = { cluster: this.options.cluster, clock, random, door: this.host.localChannel };
+    this.managerClient ??= connectNodeClient(this.bus, options).catch((error: unknown) => {
+      this.managerClient = undefined;
+      throw error;
+    });
+    return this.managerClient;
   }
 
   private onMap(map: ClusterMap): void {
@@ -408,17 +423,12 @@ export class ClusterNode {
     const reporterStopped = this.loadReporter.stop();
     await this.host.stop();
     this.manager.stop();
+    this.managerClient?.then((client) => client.close()).catch(() => {});
     this.mapSubscriber.stop();
     this.failureDetector.stop();
     this.bus.stop();
     await reporterStopped;
   }
-}
-
-/** It does not follow the node's map, because the node would keep that listener after the client is closed. */
-function connectTemporaryClient({ bus, clock, random }: ClusterNodeDeps, cluster: string, { localChannel }: Host) {
-  const door = Object.assign(Object.create(localChannel) as typeof localChannel, { followBuckets() {} });
-  return connectNodeClient(bus, { cluster, clock, random, door });
 }
 
 async function bytesOf(

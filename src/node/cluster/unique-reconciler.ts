@@ -29,11 +29,8 @@ const maxFailureBytes = 1024 * 1024;
 const maxVerdictWaitMs = 10_000;
 const verdictPollIntervalMs = 50;
 
-type CheckClient = IndexClient & { close(): Promise<void> };
-
 export type UniqueReconcilerDeps = Pick<Runtime, 'clock'> & {
-  /** Each check has its own client, so that closing it ends the scan. */
-  readonly connectClient: () => Promise<CheckClient>;
+  readonly connectClient: () => Promise<IndexClient>;
   readonly onFatal: (error: unknown) => void;
 };
 
@@ -119,31 +116,28 @@ export class UniqueReconciler {
   private start(id: CheckId): void {
     const { mapKeeper } = this;
     const enforce = () => mapKeeper.change((map) => draftCheckStep(map, id, 'built'));
-    const check = new UniqueCheck({ clock: this.deps.clock, readMap: () => mapKeeper.current, enforce }, id.indexId);
-    const running = { ...id, check, controller: new AbortController() };
+    const controller = new AbortController();
+    const deps = { clock: this.deps.clock, signal: controller.signal, readMap: () => mapKeeper.current, enforce };
+    const running = { ...id, check: new UniqueCheck(deps, id.indexId), controller };
     this.runningChecks.set(id.indexId, running);
     this.run(running).catch(this.deps.onFatal);
   }
 
   /** Runs until `reconcile` ends the check, which the commit of its verdict causes too. */
   private async run(running: RunningCheck): Promise<void> {
-    const { clock, connectClient, onFatal } = this.deps;
+    const { clock, connectClient } = this.deps;
     const {
       check,
       controller: { signal },
     } = running;
-    let client: CheckClient | undefined;
-    const close = (): void => void client?.close().catch(onFatal);
-    signal.addEventListener('abort', close);
     for (let round = 0; ; round++) {
       await pauseUnlessAborted(clock, backoff.delayMs(round), signal);
       if (signal.aborted) return;
       try {
-        client ??= await connectClient();
-        if (signal.aborted) return close();
-        const duplicates = await check.advance(client);
+        const duplicates = await check.advance(await connectClient());
         if (duplicates !== undefined) await this.commitVerdict(running, duplicates);
       } catch (error) {
+        if (signal.aborted) return;
         if (!isRingraftError(error)) throw error;
         check.reportBlocked(error.message);
       }

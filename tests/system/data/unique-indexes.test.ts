@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import t from '#tap';
-import { levelFor } from '../../../src/base/index.js';
+import { levelFor, maxLevelVariable } from '../../../src/base/index.js';
 import { connectRequests } from '../../../src/client/api/index.js';
 import { json, text } from '../../../src/client/sdk/codecs.js';
 import { connect } from '../../../src/client/sdk/index.js';
@@ -170,8 +170,8 @@ t.test('many writers compete for a few values while nodes die', async (t) => {
 
 t.test('a restore keeps a list that is too long for its unique index, and says so', async (t) => {
   // From this level on, the manager would not confirm such an index.
-  const nodeArgs = { n1: ['--max-level', String(levelFor('uniqueChecks') - 1)] };
-  const cluster = await TestCluster.start({ inProcess: true, nodes: 1, shards: 1, nodeArgs });
+  const environment = { [maxLevelVariable]: String(levelFor('uniqueChecks') - 1) };
+  const cluster = await TestCluster.start({ inProcess: true, nodes: 1, shards: 1, environment });
   t.teardown(() => cluster.stop());
   const kvctl = (...args: string[]): Promise<string> => cluster.output(...args);
   const long = JSON.stringify(Array.from({ length: 257 }, (_, at) => at));

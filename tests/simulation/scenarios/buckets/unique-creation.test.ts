@@ -17,6 +17,13 @@ import { removePatch } from '../../../support/patching.js';
 import { findsMutant } from '../../mutants/finds-mutant.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
+import {
+  crashAll,
+  emulateOldRelease,
+  replaceLostCluster,
+  smallClusterOptions,
+  startAll,
+} from '../recovery/old-machines.js';
 import { loseNodes, recover, rejoinEmpty } from '../recovery/recovery-steps.js';
 import {
   command,
@@ -261,6 +268,27 @@ test.serial(
     t.is(await s.wait(declaration), 'ok');
     t.is(await putUser(s, 'ben'), 'NOT_UNIQUE');
     await rejoinEmpty(s, lost);
+  }),
+);
+
+test.serial(
+  'a check asks no stray that has the name of a node',
+  clusterScenario({ ...smallClusterOptions, seeds: [1] }, async (t, s) => {
+    emulateOldRelease(s);
+    const old = await replaceLostCluster(s, 15);
+    const stray = old.nodes.find(({ id }) => id !== s.cluster.manager.id) as SimNode;
+    startAll([stray]);
+    await s.until(() => stray.isServing, 5000, 'the stray serves');
+    await s.wait(s.client.raw.map());
+    const { intercept } = s.network;
+    const askers = new Set<string>();
+    s.network.intercept = (delivery) => {
+      if (delivery.to === stray.name && delivery.message.payload.includes('"op":"status"')) askers.add(delivery.from);
+      return intercept(delivery);
+    };
+    t.is(await s.wait(outcomeOf(declare(s))), 'ok');
+    t.deepEqual([...askers], []);
+    crashAll(old.nodes);
   }),
 );
 

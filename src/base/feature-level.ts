@@ -184,6 +184,8 @@ export const featureLevels = {
   transactionSessions: 18,
   /** The request id of a transaction over several buckets has a record that outlasts its first bucket. */
   requestAnchors: 18,
+  /** The manager checks the existing values of a unique index, and the map names the check that is due. */
+  uniqueChecks: 18,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -473,7 +473,9 @@ export class ManagerServer {
 
   /** The response to `kept` waits for the manager's own check. */
   private async setUnique(context: RequestContext, request: RequestOf<'setUnique'>): Promise<ManagerAnswer> {
-    const response = await this.changeBucket(context, request.name, (map) => indexCommands.setUnique(map, request));
+    const response = await this.changeBucket(context, request.name, (map) =>
+      indexCommands.setUnique(map, request, (id) => context.uniqueReconciler.mayGetLateVerdict(id)),
+    );
     const index =
       'bucket' in response ? response.bucket.indexes?.find(({ name }) => name === request.index) : undefined;
     if (request.unique !== 'kept' || index?.check === undefined) return response;

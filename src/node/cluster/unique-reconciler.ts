@@ -6,11 +6,20 @@
  * 1. A verdict changes the map only while its own check is due. Any withdrawal of the constraint ends that check.
  * 2. The keys of duplicates stay out of the map. A client that misses them declares the index again.
  */
-import { Backoff, isRingraftError, pause, pauseUnlessAborted, RingraftError, type Runtime } from '../../base/index.js';
+import {
+  Backoff,
+  isRingraftError,
+  pause,
+  pauseUnlessAborted,
+  RingraftError,
+  type Runtime,
+  supports,
+} from '../../base/index.js';
 import { abridgeDuplicates, type IndexClient, isAllUnique, UniqueCheck } from '../../client/admin/index.js';
 import {
   type BucketIndex,
   type DuplicateIndexValues,
+  featureLevelOf,
   findIndexById,
   type MapBucket,
   type UniqueCheckState,
@@ -28,6 +37,8 @@ const maxFailureBytes = 1024 * 1024;
 /** The longest wait of one `setUnique` request. Its client repeats the request meanwhile. */
 const maxVerdictWaitMs = 10_000;
 const verdictPollIntervalMs = 50;
+/** A client looks whether the index is confirmed before it reports duplicates, so its report is late by one request at most. */
+const maxVerdictDelayMs = 60_000;
 
 export type UniqueReconcilerDeps = Pick<Runtime, 'clock'> & {
   readonly connectClient: () => Promise<IndexClient>;
@@ -48,6 +59,8 @@ export class UniqueReconciler {
   /** By index id, like the failures. */
   private readonly runningChecks = new Map<number, RunningCheck>();
   private readonly failures = new Map<number, Failure & { readonly atMs: number }>();
+  /** Until when the verdict of a client that checked an index itself may arrive. Undefined before the first map. */
+  private clientVerdictsUntilMs: ReadonlyMap<number, number> | undefined;
   private isStopped = false;
 
   constructor(
@@ -57,6 +70,7 @@ export class UniqueReconciler {
 
   /** Ends the checks that are no longer due, and starts those that are. Called after each change of the map. */
   reconcile(): void {
+    this.noteClientChecks();
     const dueEpochs = new Map<number, number>();
     for (const { indexes = [], isRemoved } of this.isStopped ? [] : this.mapKeeper.current.buckets)
       for (const { id, check } of indexes) if (check !== undefined && !isRemoved) dueEpochs.set(id, check.epoch);
@@ -70,6 +84,24 @@ export class UniqueReconciler {
         this.start({ indexId, epoch });
     for (const [indexId, { atMs }] of this.failures)
       if (this.deps.clock.nowMs() - atMs > failureRetentionMs) this.failures.delete(indexId);
+  }
+
+  /** A new manager does not know which clients were checking. */
+  private noteClientChecks(): void {
+    const map = this.mapKeeper.current;
+    const latestMs = this.deps.clock.nowMs() + maxVerdictDelayMs;
+    const hasOwnChecks = supports(featureLevelOf(map), 'uniqueChecks');
+    const untilMs = new Map<number, number>();
+    for (const { id, unique, hasClientCheck = !hasOwnChecks } of map.buckets.flatMap(({ indexes = [] }) => indexes)) {
+      const mayBeChecked = this.clientVerdictsUntilMs === undefined || (unique === 'checking' && hasClientCheck);
+      const openUntilMs = mayBeChecked ? Number.POSITIVE_INFINITY : (this.clientVerdictsUntilMs?.get(id) ?? 0);
+      untilMs.set(id, unique === 'kept' ? Math.min(openUntilMs, latestMs) : openUntilMs);
+    }
+    this.clientVerdictsUntilMs = untilMs;
+  }
+
+  mayGetLateVerdict(indexId: number): boolean {
+    return this.deps.clock.nowMs() < (this.clientVerdictsUntilMs?.get(indexId) ?? 0);
   }
 
   stop(): void {

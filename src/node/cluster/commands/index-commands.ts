@@ -131,11 +131,13 @@ const withoutConstraint = ({ name, on, id }: BucketIndex): BucketIndex => ({ nam
 
 /**
  * A step of a client that checks the index itself. Its verdict does not say which check it belongs to, so it may be
- * outdated. From feature level 18, `kept` therefore only makes sure that the manager's own check is due.
+ * outdated. From feature level 18, `kept` therefore only makes sure that the manager's own check is due. Without
+ * `mayBeLateVerdict`, `none` is a request to remove the constraint.
  */
 export function setUnique(
   map: ClusterMap,
   { name, index: indexName, unique }: IndexCommand<'setUnique'>,
+  mayBeLateVerdict: (indexId: number) => boolean = () => true,
 ): ChangeDraft | undefined {
   const bucket = bucketOf(map, name);
   const index = findIndex(bucket, indexName);
@@ -145,7 +147,8 @@ export function setUnique(
   const isMirror = bucket.mirror !== undefined;
   if (index.unique === 'kept' && (!isMirror || unique === 'kept')) {
     if (unique !== 'none') return undefined;
-    const message = `another check has found no duplicates in index ${indexName} of bucket ${name}, so it stays unique. Create it again to go on, or drop it to remove the constraint`;
+    if (!mayBeLateVerdict(index.id)) return changeTo({});
+    const message = `another check has just found no duplicates in index ${indexName} of bucket ${name}, so it stays unique. Create it again to go on. To remove the constraint, drop the index, or repeat this request in a minute`;
     throw new RingraftError('CONFLICT', message);
   }
   if (unique === 'none') return changeTo({});

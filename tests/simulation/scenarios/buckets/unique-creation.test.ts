@@ -117,6 +117,21 @@ test.serial(
   }),
 );
 
+test.serial(
+  'a program can remove a confirmed constraint once no late verdict can be on its way',
+  clusterScenario({ ...oneNode, seeds: [1] }, async (t, s) => {
+    const remove = () => s.wait(outcomeOf(s.client.raw.manage({ op: 'setUnique', ...indexNames, unique: 'none' })));
+    await startWithUsers(s, ['anna']);
+    await s.wait(declare(s));
+    t.is(await remove(), 'ok');
+    t.is(await (await declareReleasedUntil(s, 'before kept')).finish(), 'ok');
+    t.is(await remove(), 'CONFLICT');
+    await s.runFor(60_000);
+    t.is(await remove(), 'ok');
+    t.is(indexOf(s.map)?.unique, undefined);
+  }),
+);
+
 const refusesLateConfirmation = clusterScenario(oneNode, async (t, s) => {
   await startWithUsers(s, twins);
   const withdrawer = await declareReleasedUntil(s, 'before none');

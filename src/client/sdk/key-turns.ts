@@ -6,7 +6,8 @@
  * 1. Turns only save attempts. The condition of the commit keeps a call correct, so a turn may end at any time.
  * 2. A call gets all its keys at once, and waits only for holders and for older calls. So there is no deadlock.
  * 3. A call that waits behind another reserves no other key, so a hot key does not delay the keys that are used with it.
- * 4. The program's function holds a turn only briefly, since it may hang or wait for another call on the key.
+ * 4. The program's function holds a turn only briefly, since it may hang or wait for another call on the key. So does a
+ *    transaction that keeps losing, since the calls behind it may not need the key on which it loses.
  * 5. Calls that write nothing do not conflict. While turns are refused or overrun, each admits two waiters, so that a
  *    long queue does not cost a round trip or a hanging function for each.
  */
@@ -40,7 +41,7 @@ export type KeyClaim = BucketAndKey & { readonly field?: string | Uint8Array | u
 
 /**
  * How a turn has ended. `overrun`: the function took too long. `abandoned`: the cluster did not respond, or the call was
- * aborted. More holders would then only add to the load.
+ * aborted or keeps losing. More holders would then only add to the load.
  */
 type TurnOutcome = 'written' | 'read' | 'refused' | 'overrun' | 'abandoned';
 

@@ -54,6 +54,8 @@ const readErrorGraceMs = 200;
 
 /** How long a rerun may keep the turn, from the duration of the run before it. */
 const maxRerunMs = (previousRunMs: number): number => Math.min(1000, 250 + 2 * previousRunMs);
+/** How long a call that loses to other writes keeps the turn during its pauses. */
+const maxLosingMs = 1000;
 
 export async function transact<T>(
   deps: TransactDeps,
@@ -101,8 +103,9 @@ class TransactCall<T> {
   }
 
   private async retryConflicts(): Promise<RunOutcome<T>> {
-    const { keyClient, events } = this.deps;
+    const { keyClient, events, clock } = this.deps;
     let lostRun: ReadWriteSet | undefined;
+    let firstLossMs: number | undefined;
     for (;;) {
       const run = new ReadWriteSet(keyClient, this.deadline, events);
       const outcome = await this.runUserFunction(run);
@@ -127,6 +130,8 @@ class TransactCall<T> {
           lostRun && run.keyChangedSince(lostRun),
         );
       lostRun = run;
+      firstLossMs ??= clock.nowMs();
+      if (clock.nowMs() - firstLossMs > maxLosingMs) this.turn.end('abandoned');
       await pause;
       await this.takeTurn(claims);
     }

@@ -242,6 +242,23 @@ testShop(
   },
 );
 
+testShop(
+  'a transaction that keeps losing on one key does not starve the calls on its other keys',
+  async (t, s, shop) => {
+    const stock = stockOf(shop.store);
+    shop.delayResponses(10);
+    const control = new AbortController();
+    const options = { timeout: 60_000, signal: control.signal };
+    const loser = failureOf(shop.count(['cold', 'hot'], options, () => stock.incr('hot')));
+    await s.runFor(200);
+    const others = [stock.update('cold', (n) => n + 1, { initial: 0, timeout: 2000 }), shop.count(['cold'])];
+    t.deepEqual(await s.wait(Promise.all(others.map(failureOf))), [undefined, undefined]);
+    control.abort();
+    t.like(await s.wait(loser), { code: 'CLOSED' });
+    t.is(await shop.valueOf('cold'), 2);
+  },
+);
+
 const contention = { code: 'CONFLICT', happened: 'no', mayRetry: true, fields: { key: 'hot', isContention: true } };
 
 testShop('an explicit timeout ends the wait, and the error names the queue', async (t, s, shop) => {

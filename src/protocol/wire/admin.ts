@@ -160,7 +160,7 @@ export type NodeStatus = {
     readonly part: number;
     /**
      * Whether all shards on this node refuse writes that would duplicate the indexed value of another key. It is absent
-     * until the manager's check has ended. A released client waits for it without a timeout, but not for its verdict.
+     * until the manager's first check has ended. A released client waits for it without a timeout, but not for its verdict.
      */
     readonly isUnique?: boolean;
     /** If all those shards refuse such writes: the oldest map epoch that one has its rule from. Older nodes omit it. */

@@ -87,6 +87,9 @@ function checkUniqueSupported(map: ClusterMap): void {
 }
 
 /** A declaration joins the check that is due, if there is one. */
+const checkFor = (map: ClusterMap, { check, hasClientCheck }: BucketIndex): NonNullable<BucketIndex['check']> =>
+  check ?? { epoch: map.epoch + 1, ...(hasClientCheck && { followsClientCheck: true }) };
+
 function asDeclared(
   map: ClusterMap,
   bucket: MapBucket,
@@ -94,7 +97,8 @@ function asDeclared(
   { unique: isUnique, onDuplicates }: IndexCommand<'createIndex'>,
 ): BucketIndex {
   if (isUnique !== true) return index;
-  const { unique = 'building', check = { epoch: map.epoch + 1 } } = index;
+  const { unique = 'building' } = index;
+  const check = checkFor(map, index);
   if (onDuplicates === 'enforce' && bucket.mirror !== undefined) {
     // This is a promotion. A mirror does not enforce uniqueness, so no earlier check counts.
     const state = unique === 'kept' ? 'checking' : unique;
@@ -160,8 +164,7 @@ export function setUnique(
   if (unique === 'kept' && index.unique !== 'checking')
     throw badRequest(`index ${indexName} has not been checked for duplicate values yet. Create it again as unique`);
   if (!hasManagerChecks || (isMirror && unique === 'kept')) return changeTo({ unique });
-  const { check = { epoch: map.epoch + 1 } } = index;
-  return changeTo({ unique: 'checking', hasClientCheck: true, ...(!isMirror && { check }) });
+  return changeTo({ unique: 'checking', hasClientCheck: true, ...(!isMirror && { check: checkFor(map, index) }) });
 }
 
 /** Names one check of the manager. */

@@ -28,6 +28,7 @@ import { loseNodes, recover, rejoinEmpty } from '../recovery/recovery-steps.js';
 import {
   command,
   declare,
+  declareAsReleased,
   declareReleasedUntil,
   deleteUser,
   indexNames,
@@ -100,6 +101,27 @@ test.serial(
     await deleteUser(s, 'ben');
     t.is(await (await declareReleasedUntil(s, 'before kept')).finish(), 'ok');
     t.is(await putUser(s, 'ben'), 'NOT_UNIQUE');
+  }),
+);
+
+test.serial(
+  'a released instance that starts while another compares the values gets NOT_UNIQUE too',
+  clusterScenario({ ...oneNode, seeds: [1] }, async (t, s) => {
+    await startWithUsers(s, twins);
+    const { advance } = UniqueCheck.prototype;
+    t.teardown(() => Object.assign(UniqueCheck.prototype, { advance }));
+    // As in a large bucket.
+    UniqueCheck.prototype.advance = async function (this: UniqueCheck, client) {
+      const duplicates = await advance.call(this, client);
+      if (duplicates !== undefined) await s.world.sleep(2 * propagationMs);
+      return duplicates;
+    };
+    const first = await declareReleasedUntil(s, 'before none');
+    const second = declareAsReleased(s);
+    await s.runFor(propagationMs);
+    t.is(await first.finish(), 'NOT_UNIQUE');
+    t.is(await s.wait(second), 'NOT_UNIQUE');
+    t.is(indexOf(s.map)?.unique, undefined);
   }),
 );
 

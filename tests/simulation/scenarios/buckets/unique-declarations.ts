@@ -51,7 +51,7 @@ export const declare = (s: ClusterScenario, options = {}) =>
 type Step = `${'before' | 'after'} ${'checking' | 'kept' | 'none'}`;
 
 /** The requests of a client of release 0.5. Its waits have no timeout. */
-async function declareAsReleased(s: ClusterScenario, pass: (step: Step) => Promise<void>): Promise<string> {
+export async function declareAsReleased(s: ClusterScenario, pass = async (_: Step) => {}): Promise<string> {
   const { raw, process } = s.client;
   const setUnique = async (unique: 'checking' | 'kept' | 'none'): Promise<void> => {
     await pass(`before ${unique}`);

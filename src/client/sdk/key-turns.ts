@@ -237,8 +237,8 @@ export class KeyTurn {
     const waitedQueues = [...this.joinedQueues.keys()];
     this.leaveQueues(changedQueues);
     // Under lasting overload the oldest call is always about to time out. If it got the turn, no call would ever finish.
-    const isTooLate = ({ writeCount, minAttemptMs }: TurnQueue): boolean =>
-      writeCount >= minAttemptSamples && !this.deps.deadline.hasTimeFor(2 * minAttemptMs);
+    const isTooLate = ({ writeCount, minAttemptMs, waiters }: TurnQueue): boolean =>
+      writeCount >= minAttemptSamples && !this.deps.deadline.hasTimeFor((waiters.length > 0 ? 2 : 1) * minAttemptMs);
     if (waitedQueues.some(isTooLate)) return;
     this.hold();
     this.wake?.();

@@ -276,6 +276,14 @@ testShop('an explicit timeout ends the wait, and the error names the queue', asy
   t.is(await shop.valueOf('hot'), 40 - failures.length);
 });
 
+testShop('the last call of a queue gets its turn if it has time for one attempt', async (t, s, shop) => {
+  const stock = stockOf(shop.store);
+  await s.wait(stock.put('hot', 0));
+  shop.delayResponses(300);
+  const call = () => failureOf(stock.update('hot', (count) => count + 1, { timeout: 5000 }));
+  t.deepEqual(await s.wait(times(8, call)), Array(8).fill(undefined));
+});
+
 testShop('under lasting overload, a hot key commits at its full rate', async (t, s, shop) => {
   shop.delayResponses(10);
   const startedMs = s.world.nowMs;

@@ -53,7 +53,7 @@ type RunOutcome<T> = { readonly result: T } | { readonly error: unknown };
 const readErrorGraceMs = 200;
 
 /** How long a rerun may keep the turn, from the duration of the run before it. */
-const maxRerunMs = (previousRunMs: number): number => Math.min(1000, 250 + 2 * previousRunMs);
+const maxRerunMs = (previousRunMs: number): number => Math.min(2000, 250 + 2 * previousRunMs);
 /** How long a call that loses to other writes keeps the turn during its pauses. */
 const maxLosingMs = 1000;
 

@@ -4,7 +4,7 @@
  * throw BAD_REQUEST for malformed input. Decoded bytes are views of the input.
  */
 
-import { areBytesEqual, bytesToMapKey, concatLists } from '../../base/index.js';
+import { areBytesEqual, type BucketId, bytesToMapKey, concatLists, emptyBytes } from '../../base/index.js';
 import {
   type Decision,
   type KeyLock,
@@ -54,6 +54,18 @@ export const claimCode = codeNumber('WRONG_SHARD');
 
 export const isClaim = ({ status, outcomes }: TransactionStepResponse): boolean =>
   status === TransactionStatus.Impossible && outcomes[0]?.code === claimCode;
+
+/** The limit on the buckets of an anchor. One attempt writes at most a quarter as many. */
+export const maxAnchorBuckets = 1024;
+
+export function encodeBucketIds(bucketIds: readonly BucketId[]): Buffer {
+  const bytes = Buffer.allocUnsafe(2 * bucketIds.length);
+  for (const [index, bucketId] of bucketIds.entries()) bytes.writeUInt16BE(bucketId, 2 * index);
+  return bytes;
+}
+
+export const bucketIdsIn = (bytes: Buffer = emptyBytes): BucketId[] =>
+  Array.from({ length: bytes.length >> 1 }, (_, index) => bytes.readUInt16BE(2 * index) as BucketId);
 
 /** The keys that a step touches in its own shard, possibly with duplicates. */
 export const keysOfStep = ({ kind, keys, comparisons, thenDo, elseDo }: TransactionStep): readonly KeyName[] =>

@@ -1,6 +1,6 @@
 /** Mutants of the records by which a transaction takes effect once; see `mutants.ts`. */
 
-import { RingraftError } from '../../../src/base/index.js';
+import { emptyBytes, RingraftError } from '../../../src/base/index.js';
 import { RequestRecord } from '../../../src/client/routing/transactions/request-record.js';
 import { gatesBucketId } from '../../../src/protocol/wire/index.js';
 import { EntryDeduplicator } from '../../../src/storage/state-machine/commands/entry-deduplicator.js';
@@ -10,7 +10,7 @@ import { undoable } from '../../support/patching.js';
 function anchorNotWritten(): void {
   const { rememberDecision } = EntryDeduplicator.prototype;
   EntryDeduplicator.prototype.rememberDecision = function (command, step, outcome) {
-    rememberDecision.call(this, command, { ...step, recordsAtAnchor: false }, outcome);
+    rememberDecision.call(this, command, { ...step, anchorBuckets: emptyBytes }, outcome);
   };
 }
 

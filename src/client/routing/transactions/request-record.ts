@@ -3,7 +3,7 @@
  * a request").
  *
  * A record lies with the request's first key, and is lost to a retry once that key's bucket is replaced. A transaction
- * over several buckets would then run again in the others. So it also has an *anchor*, which depends only on names: its first
+ * that writes other buckets would then run again there. So it also has an *anchor*, which depends only on names: its first
  * key in the internal bucket.
  *
  * Invariants:
@@ -12,7 +12,7 @@
  * 2. A claim is passed over only once its shard has dropped its bucket without an outcome of the request.
  */
 import { createHash } from 'node:crypto';
-import { type BucketId, isOrderedKey } from '../../../base/index.js';
+import { type BucketId, emptyBytes, isOrderedKey } from '../../../base/index.js';
 import {
   claimCode,
   gatesBucketId,
@@ -29,8 +29,8 @@ export type RequestAnchor = {
   /** The name of the first key's bucket, and that key as the caller gave it. */
   readonly bucket: string;
   readonly key: Buffer;
-  /** False if the request only looks for the outcome of an earlier attempt that had more buckets. */
-  readonly isWritten: boolean;
+  /** The `encodeBucketIds` of the buckets that it writes. Empty if it only looks for the outcome of an earlier attempt. */
+  readonly writtenBuckets: Buffer;
 };
 
 /** Returns what is recorded at a key under an identity. If nothing is, it records `outcome`, if that is given. */
@@ -87,7 +87,9 @@ export class RequestRecord {
     const { identity, anchor } = this;
     this.mustAskAnchor = anchor !== undefined && !this.isAnchorInPrimaryShard;
     // A session belongs to the bucket's name already.
-    return anchor === undefined || isSession(identity) ? identity : derivedIdentity(identity, ` anchor ${anchor.bucket}`);
+    return anchor === undefined || isSession(identity)
+      ? identity
+      : derivedIdentity(identity, ` anchor ${anchor.bucket}`);
   }
 
   private get isAnchorInPrimaryShard(): boolean {
@@ -101,12 +103,23 @@ export class RequestRecord {
 
   /** The identity for the steps that the primary shard gets. */
   get identityAtPrimary(): RequestIdentity {
-    const { anchor, anchorIdentity } = this;
+    const { anchor } = this;
     if (anchor === undefined) return this.identity;
     if (!this.isAnchorInPrimaryShard) return this.identityInBucket;
-    if (isSession(anchorIdentity)) return anchorIdentity;
-    const { clientId, sequence } = this.identityInBucket;
-    return { clientId, sequence, anchorClient: anchorIdentity.clientId, recordsAtAnchor: anchor.isWritten };
+    return isSession(this.anchorIdentity)
+      ? this.anchorIdentity
+      : this.withAnchor(anchor, this.identityInBucket.clientId);
+  }
+
+  /** The identity at the anchor, together with the client id in the first bucket if that is not empty. */
+  private withAnchor({ writtenBuckets }: RequestAnchor, clientId: Buffer): RequestIdentity {
+    const { anchorIdentity } = this;
+    return {
+      clientId,
+      sequence: anchorIdentity.sequence,
+      anchorClient: anchorIdentity.clientId,
+      anchorBuckets: writtenBuckets,
+    };
   }
 
   /** Continues under another identity, because a shard has recorded under this one that a uniqueness check is missing. */
@@ -126,9 +139,10 @@ export class RequestRecord {
   async askAnchor(lookUp: LookUpRecord): Promise<TransactionStepResponse | undefined> {
     const { anchor, primaryKey } = this;
     if (anchor === undefined) return undefined;
-    const ownClaim = primaryKey === undefined || this.isAnchorInPrimaryShard ? undefined : claimFor(primaryKey);
+    const needsClaim = primaryKey !== undefined && !this.isAnchorInPrimaryShard && anchor.writtenBuckets.length > 0;
     for (; ; this.anchorIdentity = derivedIdentity(this.anchorIdentity, ' claim')) {
-      const response = await lookUp(anchorKeyOf(anchor), this.anchorIdentity, ownClaim);
+      const identity = isSession(this.anchorIdentity) ? this.anchorIdentity : this.withAnchor(anchor, emptyBytes);
+      const response = await lookUp(anchorKeyOf(anchor), identity, needsClaim ? claimFor(primaryKey) : undefined);
       if (response === undefined) break;
       if (!isClaim(response)) return response;
       const claimedKey = claimedKeyOf(response);

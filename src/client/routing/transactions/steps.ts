@@ -37,7 +37,7 @@ export type RequestIdentity = {
   readonly sequence: number;
   /** Set if the client id is that of an application's session. */
   readonly ackedBelow?: number;
-} & Pick<TransactionStep, 'anchorClient' | 'recordsAtAnchor'>;
+} & Pick<TransactionStep, 'anchorClient' | 'anchorBuckets'>;
 
 export type DecideStep = { -readonly [Name in keyof TransactionStep]?: TransactionStep[Name] };
 
@@ -49,7 +49,7 @@ export function addIdentity(step: DecideStep, identity: RequestIdentity | undefi
   if (identity.ackedBelow !== undefined) step.requestAckedBelow = identity.ackedBelow;
   if (identity.anchorClient === undefined) return;
   step.anchorClient = identity.anchorClient;
-  if (identity.recordsAtAnchor) step.recordsAtAnchor = true;
+  if (identity.anchorBuckets?.length) step.anchorBuckets = identity.anchorBuckets;
 }
 
 /** Timeout of the steps after the decision. If they fail, the shards resolve the locks themselves. */

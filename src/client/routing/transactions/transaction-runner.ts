@@ -3,6 +3,7 @@
 import {
   concatLists,
   distinctItems,
+  emptyBytes,
   type Feature,
   isRingraftError,
   RingraftError,
@@ -11,6 +12,7 @@ import {
 } from '../../../base/index.js';
 import { type OptionValues, type RequestOptionName, writeFlagOptions } from '../../../protocol/operations/index.js';
 import {
+  encodeBucketIds,
   featureLevelOf,
   formatScope,
   type KeyName,
@@ -71,8 +73,11 @@ const scopeFeatureWaitMs = 500;
 const usesFlag = (request: TransactionCall['request'], name: RequestOptionName): boolean =>
   [...(request.do ?? []), ...(request.else ?? [])].some((operation: OptionValues) => operation[name] === true);
 
-const hasWrites = (request: TransactionCall['request']): boolean =>
-  concatLists(request.do ?? [], request.else ?? []).some(({ op }) => op !== 'get');
+/** A sequence that is used again must not show one key's counter as that of another. */
+function mayReturnOtherCounter({ do: thenBranch = [], else: elseBranch = [] }: TransactionCall['request']): boolean {
+  const operations = concatLists(thenBranch, elseBranch);
+  return operations.length > 1 && operations.some(({ op }) => op === 'incr' || op === 'append');
+}
 
 const writesOf = ({ thenDo, elseDo }: RefusableTransaction): readonly KeyName[] =>
   concatLists(thenDo, elseDo).filter(({ kind }) => kind !== OperationKind.Get);
@@ -100,7 +105,8 @@ export class TransactionRunner {
       await this.requireFeature(purpose, 'scopedTransactions', Math.min(timeoutMs, scopeFeatureWaitMs));
     }
     // The attempts that share a receipt may name different keys, and have no results.
-    const digests = requestId === undefined || request.receipt ? undefined : digestsOf(call);
+    const needsDigests = requestId === undefined ? call.session && mayReturnOtherCounter(request) : !request.receipt;
+    const digests = needsDigests ? digestsOf(call) : undefined;
     const run = {
       call,
       deadline,
@@ -160,7 +166,7 @@ export class TransactionRunner {
     const record =
       identity === undefined
         ? batchMember && new RequestRecord(this.newIdentity())
-        : new RequestRecord(identity, this.anchorOf(run), primaryKey);
+        : new RequestRecord(identity, this.anchorOf(run, transaction), primaryKey);
     const inNewBuckets = async () =>
       (await this.isAnyBucketRecreated(bucketsByName, deadline)) ? this.resolve(run) : undefined;
     const uniqueness = batchMember === undefined ? 'unchecked' : 'speculative';
@@ -174,16 +180,24 @@ export class TransactionRunner {
   }
 
   /**
-   * An attempt with a receipt may have fewer buckets than the one that committed. It looks at its anchor where that costs no
-   * step of its own.
+   * A request needs an anchor if it writes another bucket than its first. An attempt with a receipt may write less than the
+   * one that committed, so it looks there too. For the writes of one ordered bucket that would cost a step, which is saved.
    */
-  private anchorOf({ call, bucketNames }: TransactionRun): RequestAnchor | undefined {
-    const hasReceipt = call.request.receipt !== undefined;
-    const isWritten = bucketNames.length > 1 && (hasReceipt || hasWrites(call.request));
-    if (!(isWritten || hasReceipt) || !this.supports('requestAnchors')) return undefined;
-    const firstKey = firstKeyOf(call.request, call.bucket);
-    if (firstKey === undefined || (!isWritten && this.deps.buckets.known(firstKey.bucket)?.ordered)) return undefined;
-    return { bucket: firstKey.bucket, key: firstKey.key, isWritten };
+  private anchorOf(
+    { call, bucketNames }: TransactionRun,
+    transaction?: RefusableTransaction,
+  ): RequestAnchor | undefined {
+    const { request } = call;
+    const hasReceipt = request.receipt !== undefined;
+    if ((bucketNames.length === 1 && !hasReceipt) || !this.supports('requestAnchors')) return undefined;
+    const { bucket, key } = firstKeyOf(request, call.bucket) as Pick<RequestAnchor, 'bucket' | 'key'>;
+    const writes = concatLists(request.do ?? [], request.else ?? []).filter(({ op }) => op !== 'get');
+    if (writes.some((write) => (write.bucket ?? call.bucket) !== bucket)) {
+      const bucketIds = new Set((transaction ? writesOf(transaction) : []).map(({ bucketId }) => bucketId));
+      return { bucket, key, writtenBuckets: encodeBucketIds([...bucketIds]) };
+    }
+    const isSaved = bucketNames.length === 1 && writes.length > 0 && this.deps.buckets.known(bucket)?.ordered;
+    return hasReceipt && !isSaved ? { bucket, key, writtenBuckets: emptyBytes } : undefined;
   }
 
   /** The outcome of an earlier attempt of a request, one of whose buckets no longer exists. */

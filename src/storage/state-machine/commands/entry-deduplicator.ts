@@ -8,8 +8,16 @@
 
 import { createHash } from 'node:crypto';
 import { assert, bytesToMapKey, supports } from '../../../base/index.js';
-import { isApplicationSession, type LogCommand, StepKind, type TransactionStep } from '../../../protocol/wire/index.js';
-import { anchorRecordOf, requestRecordKey } from '../records/deduplication-keys.js';
+import {
+  bucketIdsIn,
+  isApplicationSession,
+  type LogCommand,
+  maxAnchorBuckets,
+  StepKind,
+  type TransactionStep,
+} from '../../../protocol/wire/index.js';
+import { requestRecordKey } from '../records/deduplication-keys.js';
+import { type AnchorRecord, atAnchor, decodeAnchorRecord, encodeAnchorRecord } from '../sessions/anchor-records.js';
 import { type Outcome, reusedIdOutcome } from '../sessions/outcome.js';
 import type { SessionTouch } from '../sessions/outcome-record.js';
 import { ParkedSessions } from '../sessions/parked-sessions.js';
@@ -187,29 +195,59 @@ export class EntryDeduplicator {
 
   /** Returns the outcome with which an earlier attempt has decided the step's request. */
   recallDecision(command: LogCommand, step: TransactionStep | undefined): Outcome | undefined {
-    if (step?.kind !== StepKind.Decide || step.requestClient.length === 0) return undefined;
-    const { requestSequence: sequence, anchorClient } = step;
+    if (step?.kind !== StepKind.Decide) return undefined;
+    // A retry renews both records.
+    const anchorOutcome = step.anchorClient?.length ? this.recallAtAnchor(command, step, step.anchorClient) : undefined;
+    if (step.requestClient.length === 0) return anchorOutcome;
+    const { requestSequence: sequence } = step;
     const clientId = bytesToMapKey(step.requestClient);
-    if (step.requestAckedBelow) return this.recallInSession(this.shard.sessions.find(clientId), command, sequence);
-    const outcome = this.recallByRequestId(command, clientId, sequence);
-    if (outcome !== undefined || !anchorClient?.length) return outcome;
-    return this.recallByRequestId(anchorRecordOf(command), bytesToMapKey(anchorClient), sequence);
+    if (!step.requestAckedBelow) return this.recallByRequestId(command, clientId, sequence) ?? anchorOutcome;
+    // The command's own outcome could be recorded under the same sequence.
+    if (clientId === this.lastCaller?.clientId) return reusedIdOutcome;
+    return this.recallInSession(this.shard.sessions.find(clientId), command, sequence);
+  }
+
+  private recallAtAnchor(command: LogCommand, step: TransactionStep, anchorClient: Buffer): Outcome | undefined {
+    const stored = this.recallByRequestId(atAnchor(command), bytesToMapKey(anchorClient), step.requestSequence);
+    if (stored === undefined) return undefined;
+    const { bucketIds, outcome } = decodeAnchorRecord(stored);
+    if (bucketIds.every((bucketId) => this.shard.hasDropped(bucketId))) return undefined;
+    // A claim also covers the later attempts of its request, which may write other buckets.
+    const allIds =
+      step.requestClient.length > 0 ? bucketIds : [...new Set([...bucketIds, ...bucketIdsIn(step.anchorBuckets)])];
+    if (allIds.length > bucketIds.length && allIds.length <= maxAnchorBuckets)
+      this.rememberAtAnchor(command, step, anchorClient, { bucketIds: allIds, outcome });
+    return outcome;
+  }
+
+  private rememberAtAnchor(
+    command: LogCommand,
+    step: TransactionStep,
+    anchorClient: Buffer,
+    record: AnchorRecord,
+  ): void {
+    this.rememberByRequestId(
+      atAnchor(command),
+      bytesToMapKey(anchorClient),
+      step.requestSequence,
+      encodeAnchorRecord(record),
+    );
   }
 
   /** Records the outcome of a Decide step for which `recallDecision` returned undefined. */
   rememberDecision(command: LogCommand, step: TransactionStep, outcome: Outcome): void {
+    const { requestSequence: sequence, anchorClient, anchorBuckets } = step;
+    if (anchorClient?.length && anchorBuckets?.length)
+      this.rememberAtAnchor(command, step, anchorClient, { bucketIds: bucketIdsIn(anchorBuckets), outcome });
     if (step.requestClient.length === 0) return;
-    const { requestSequence: sequence, anchorClient } = step;
     const clientId = bytesToMapKey(step.requestClient);
-    if (step.requestAckedBelow) {
-      const clientIndex = this.sessionClients.findIndex((client) => client.clientId === clientId);
-      assert(clientIndex >= 0, 'an entry must list the sessions of its transactions');
-      this.rememberInSession(this.shard.sessions.find(clientId), clientIndex, sequence, withOrigin(outcome, command));
+    if (!step.requestAckedBelow) {
+      this.rememberByRequestId(command, clientId, sequence, outcome);
       return;
     }
-    this.rememberByRequestId(command, clientId, sequence, outcome);
-    if (anchorClient?.length && step.recordsAtAnchor)
-      this.rememberByRequestId(anchorRecordOf(command), bytesToMapKey(anchorClient), sequence, outcome);
+    const clientIndex = this.sessionClients.findIndex((client) => client.clientId === clientId);
+    assert(clientIndex >= 0, 'an entry must list the sessions of its transactions');
+    this.rememberInSession(this.shard.sessions.find(clientId), clientIndex, sequence, withOrigin(outcome, command));
   }
 
   private rememberByRequestId(command: LogCommand, clientId: string, sequence: number, outcome: Outcome): void {

@@ -25,11 +25,12 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import { layoutOf } from '../records/bucket-layouts.js';
-import { anchorRecordOf, outcomePageKey, parkedSessionKey, requestRecordKey } from '../records/deduplication-keys.js';
+import { outcomePageKey, parkedSessionKey, requestRecordKey } from '../records/deduplication-keys.js';
 import { minLargeValueBytes } from '../records/index-entries.js';
 import { KeyMap } from '../records/key-map.js';
 import { dataKey } from '../records/keys.js';
 import { MetadataOnlyValue, type StoredValue } from '../records/stored-values.js';
+import { atAnchor } from '../sessions/anchor-records.js';
 import { liveEpochsOf, pageStartOf } from '../sessions/parked-sessions.js';
 import { isRequestIdCaller, liveSessionSlots } from '../sessions/request-records.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -381,20 +382,20 @@ export class Prefetch implements Prefetched {
           this.planDedupRecordRead(shard, parkedSessionKey(shard.shardId, caller.clientId, epoch));
     }
     steps?.forEach((step, i) => {
-      if (step?.kind !== StepKind.Decide || step.requestClient.length === 0) return;
+      if (step?.kind !== StepKind.Decide) return;
       const command = commands[i] as LogCommand;
-      const { requestSequence, anchorClient } = step;
-      const clientId = bytesToMapKey(step.requestClient);
-      if (step.requestAckedBelow) {
-        if (shard.sessions.find(clientId)?.isPaged(requestSequence) !== false)
-          this.planPageRead(shard, clientId, pageStartOf(shard, requestSequence));
-        return;
-      }
-      for (const slot of slots) {
-        this.planDedupRecordRead(shard, requestRecordKey(command, clientId, slot));
-        if (anchorClient?.length)
-          this.planDedupRecordRead(shard, requestRecordKey(anchorRecordOf(command), bytesToMapKey(anchorClient), slot));
-      }
+      const { requestClient, requestSequence, anchorClient } = step;
+      for (const slot of anchorClient?.length ? slots : [])
+        this.planDedupRecordRead(
+          shard,
+          requestRecordKey(atAnchor(command), bytesToMapKey(anchorClient as Buffer), slot),
+        );
+      if (requestClient.length === 0) return;
+      const clientId = bytesToMapKey(requestClient);
+      if (!step.requestAckedBelow)
+        for (const slot of slots) this.planDedupRecordRead(shard, requestRecordKey(command, clientId, slot));
+      else if (shard.sessions.find(clientId)?.isPaged(requestSequence) !== false)
+        this.planPageRead(shard, clientId, pageStartOf(shard, requestSequence));
     });
     if (!hasRequests) return;
     for (const [i, command] of commands.entries()) {

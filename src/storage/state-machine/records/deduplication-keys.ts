@@ -11,7 +11,6 @@
 import { crc32 } from 'node:zlib';
 import type { BucketId, ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import { gatesBucketId, type KeyName } from '../../../protocol/wire/index.js';
 import { type Arc, SystemKind, systemKey } from './keys.js';
 import { writeU48 } from './numbers.js';
 
@@ -47,9 +46,6 @@ export function requestRecordKey(
   bytes.writeUInt32BE(slot, requestKeyBytes - 4);
   return bytes;
 }
-
-/** What `requestRecordKey` takes for the record of a transaction that outlasts its first bucket. */
-export const anchorRecordOf = <T extends KeyName>(command: T): T => ({ ...command, bucketId: gatesBucketId });
 
 const epochsPerSlot = 0x1_0000;
 const parkedPrefixBytes = 4 + clientIdBytes;

@@ -209,8 +209,9 @@ testShop(
   async (t, s, shop) => {
     await s.wait(times(5, () => shop.count(['slow'], {}, () => s.world.sleep(400))));
     t.is(shop.maxRuns, 2, 'a slow function keeps its turn');
-    await s.wait(times(3, () => shop.count(['slow'], { timeout: 20_000 }, () => s.world.sleep(1500))));
-    t.is(await shop.valueOf('slow'), 8, 'those that lose it still commit');
+    await s.wait(times(3, () => shop.count(['slow'], { timeout: 5000 }, () => s.world.sleep(1500))));
+    await s.wait(times(3, () => shop.count(['slow'], { timeout: 20_000 }, () => s.world.sleep(2500))));
+    t.is(await shop.valueOf('slow'), 11, 'those that lose it still commit');
 
     const nest = (run: number) =>
       run === 2 && Promise.all([shop.count(['nested']), stockOf(shop.store).update('nested', (n) => n + 1)]);

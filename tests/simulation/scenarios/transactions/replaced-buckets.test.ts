@@ -6,6 +6,8 @@
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
 import type { KeyClient, TransactionResult } from '../../../../src/client/core/index.js';
+import { Bucket } from '../../../../src/client/sdk/bucket.js';
+import { json, type Transacting, text } from '../../../../src/client/sdk/index.js';
 import { decodeOperationBatch, gatesBucketId } from '../../../../src/protocol/wire/index.js';
 import { requestMutants } from '../../mutants/request-mutants.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
@@ -179,6 +181,66 @@ test.serial(
     t.is((await send('second', [orders])).receipt?.toString(), 'first');
     t.is(await s.wait(application.get(orders, 'due')), undefined);
   }),
+);
+
+test.serial(
+  "a function that fails in a replaced first bucket returns its committed run's result",
+  clusterScenario(oneNode, async (t, s) => {
+    const newCase = await begin(s);
+    for (const [before, after] of kindPairs) {
+      const { application, orders, paid } = await newCase(before);
+      const deps = {
+        keyClient: application,
+        watcher: {} as never,
+        timeoutMs,
+        keyCodec: text,
+        valueCodec: json<number>(),
+      };
+      const [orderBucket, payouts] = [new Bucket(orders, deps), new Bucket('payouts', deps)];
+      const payOut = async (tx: Transacting) => {
+        if ((await tx.get(orderBucket, 'due')) === undefined) throw new Error('no such order');
+        tx.incr(payouts, orders, 100);
+        return 'paid';
+      };
+      const run = () => s.wait(transactionFixtureOf(s, application).transact(payOut, { requestId: 'payment-17' }));
+      await s.wait(orderBucket.put('due', 100));
+      await run();
+      await replacements.recreated(s, orders, after);
+      t.deepEqual([await run(), await paid()], ['paid', '100']);
+    }
+  }),
+);
+
+test.serial(
+  'a replay runs once all the buckets that the first run wrote are replaced',
+  clusterScenario(oneNode, async (t, s) => {
+    const newCase = await begin(s);
+    for (const [before, after] of kindPairs) {
+      const { application, orders, transfer, paid } = await newCase(before);
+      await s.wait(transfer(application, 'payment-17'));
+      await replacements.restored(s, orders, after);
+      await replacements.recreated(s, 'payouts', 'sharded');
+      for (const client of [application, s.client.raw]) await s.wait(transfer(client, 'payment-17'));
+      t.is(await paid(), '100');
+    }
+  }),
+);
+
+test.serial(
+  'each retry renews the record that outlasts the first bucket',
+  clusterScenario(
+    { ...oneNode, storage: { sessions: { maxSessions: 100, maxOutcomes: 4096, idleMs: 10_000 } } },
+    async (t, s) => {
+      const { orders, transfer, paid } = await (await begin(s))('sharded');
+      for (let retries = 0; retries < 10; retries++) {
+        await s.runFor(4000);
+        await s.wait(transfer(s.client.raw, 'payment-17'));
+      }
+      await replacements.recreated(s, orders, 'sharded');
+      await s.wait(transfer(s.client.raw, 'payment-17'));
+      t.is(await paid(), '100');
+    },
+  ),
 );
 
 /** Holds back the steps of the direct client that follow its claim. */

@@ -3,8 +3,10 @@
  * Method: an application's client, or protobuf requests, on a simulated cluster whose messages are observed and dropped.
  */
 import test from '#ava';
-import { levelFor } from '../../../../src/base/index.js';
+import { bucketId, levelFor } from '../../../../src/base/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
+import { stampedCallsOf } from '../../../../src/client/routing/index.js';
+import { addIdentity, stepOperation } from '../../../../src/client/routing/transactions/steps.js';
 import {
   decodePublicRequest,
   decodePublicResponse,
@@ -12,9 +14,11 @@ import {
   encodePublicRequest,
   encodePublicResponse,
   type MapShard,
+  StepKind,
 } from '../../../../src/protocol/wire/index.js';
 import { requestMutants } from '../../mutants/request-mutants.js';
 import type { SimDelivery } from '../../world/network.js';
+import { clusterBucket } from '../../world/sim-cluster.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { startScenarioService } from '../scenario-service.js';
 import { connectApplication } from './transaction-fixture.js';
@@ -212,7 +216,7 @@ test.serial(
 );
 
 test.serial(
-  'a transaction that reads values is repeatable in a session too, and a sequence serves one first key',
+  'a transaction that reads values is repeatable in a session too, and a sequence serves one set of keys',
   clusterScenario(oneNode, async (t, s) => {
     await s.start();
     const request = await requester(s);
@@ -224,8 +228,22 @@ test.serial(
     t.deepEqual(await request(reading), first);
     const otherKey = { [success]: [{ op: 'incr', key: Buffer.from('{a}2') }], memorySession: sessionOf('a', 1, 1) };
     t.is((await request(otherKey)).error?.code, 'BAD_REQUEST');
+    const otherCounter = ['a', 'secret'].map((name) => ({ op: 'incr', key: Buffer.from(name) }));
+    t.is((await request({ [success]: otherCounter, memorySession: sessionOf('a', 1, 1) })).error?.code, 'BAD_REQUEST');
     const both = { session: sessionOf('a', 1, 3), memorySession: sessionOf('a', 1, 3) };
     t.is((await request(both)).error?.code, 'BAD_REQUEST');
+  }),
+);
+
+test.serial(
+  'a Decide step is refused if it travels in the session that it names',
+  clusterScenario(oneNode, async (t, s) => {
+    await s.start();
+    const session = { clientId: Buffer.from('session1'), sequence: 2 ** 47 + 1, ackedBelow: 2 ** 47 + 1 };
+    const step = { kind: StepKind.Decide, attempt: Buffer.from('attempt1'), notAfterMs: Number.MAX_SAFE_INTEGER };
+    addIdentity(step, session);
+    const operation = stepOperation({ bucketId: bucketId(clusterBucket.id), key: Buffer.from('a') }, step, session);
+    await t.throwsAsync(s.wait(stampedCallsOf(s.client.raw).submit(operation, 1000)), { code: 'BAD_REQUEST' });
   }),
 );
 

@@ -11,7 +11,14 @@
  * 4. While a backup pauses the shard's writes, they accumulate and nothing is proposed.
  * 5. Every refusal that the shard has not recorded goes through `WriteRefusals`, because the write may have a duplicate.
  */
-import { assert, compactTimestampOf, emptyBytes, msBetween } from '../../../../base/index.js';
+import {
+  assert,
+  type BucketId,
+  compactTimestampOf,
+  emptyBytes,
+  msBetween,
+  type ShardId,
+} from '../../../../base/index.js';
 import {
   type CommandBatch,
   ConsistencyLevel,
@@ -132,18 +139,35 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
     this.addToBatch(group, pendingOp, batch, bucket, wallMs);
   }
 
-  /** A forwarded write may have been meant for a replaced bucket, whose fences hold elsewhere only once it is dropped. */
+  /**
+   * A forwarded write may have been meant for a replaced bucket, whose fences hold elsewhere only once it is dropped. And
+   * the anchor of a transaction becomes void only then.
+   */
   private checkPendingBucketDrop(
     { shardId }: RaftGroup,
-    { operation }: PendingNodeOperation,
+    { operation, transactionStep }: PendingNodeOperation,
   ): OperationResult | undefined {
     const { store, localMap } = this.deps;
-    if (!operation.writer || !store.isFencedInUndroppedBucket(shardId, operation.writer, localMap.removedBuckets))
+    const isFenced =
+      operation.writer && store.isFencedInUndroppedBucket(shardId, operation.writer, localMap.removedBuckets);
+    if (
+      !isFenced &&
+      !(transactionStep?.anchorClient?.length && this.hasUndroppedBucketBelow(shardId, operation.bucketId))
+    )
       return undefined;
     return errorResult(
       operation.requestId,
       'BUSY',
       'the write must wait until the removal of a bucket has finished; retry shortly',
+    );
+  }
+
+  /** A bucket has a higher id than those that it replaces. */
+  private hasUndroppedBucketBelow(shardId: ShardId, bucketId: BucketId): boolean {
+    const { removedBuckets } = this.deps.localMap;
+    const droppedBuckets = this.deps.store.droppedBuckets(shardId);
+    return (
+      removedBuckets.size > droppedBuckets.size && removedBuckets.without(droppedBuckets).some((id) => id < bucketId)
     );
   }
 

@@ -24,7 +24,7 @@ export type ErrorClassifier = (error: unknown) => OperationFailure | undefined;
  * CLOSED is fatal because a closed client serves no more requests. An error that is not a `RingraftError` is a bug, and
  * is fatal too.
  */
-export const classifyOperatingError: ErrorClassifier = (error) =>
+const classifyOperatingError: ErrorClassifier = (error) =>
   isRingraftError(error) && error.code !== 'CLOSED' ? error : undefined;
 
 export type LoadDeps = {

@@ -1,7 +1,7 @@
 /** Issues operations at a fixed rate or concurrency, and records their latency. */
 export { forEachChunk } from './chunks.js';
 export { GeneratorCpuMeter } from './cpu-meter.js';
-export { classifyOperatingError, type ErrorClassifier, LoadGenerator, type LoadOperation } from './generator.js';
+export { type ErrorClassifier, LoadGenerator, type LoadOperation } from './generator.js';
 export { KeyChooser, type KeyDistribution, randomFraction, scatterPermutation, Zipfian } from './key-distribution.js';
 export { bucketOf, type HistogramCounts, LatencyHistogram, type LatencyMs, upperBoundOf } from './latency-histogram.js';
 export { type Interval, Measurements, type Minutes, type OperationFailure } from './measurements.js';

@@ -55,7 +55,17 @@ export const claimCode = codeNumber('WRONG_SHARD');
 export const isClaim = ({ status, outcomes }: TransactionStepResponse): boolean =>
   status === TransactionStatus.Impossible && outcomes[0]?.code === claimCode;
 
-/** The limit on the buckets of an anchor. One attempt writes at most a quarter as many. */
+const notUniqueCode = codeNumber('NOT_UNIQUE');
+
+/** A shard has refused a write that has had no uniqueness check. The coordinator's refusal of a duplicate has a message. */
+export const isCheckMissing = ({ status, outcomes }: TransactionStepResponse): boolean =>
+  status === TransactionStatus.Impossible && outcomes[0]?.code === notUniqueCode && outcomes[0].value.length === 0;
+
+/** Whether a recorded outcome only says where the request goes on. */
+export const isProvisional = (response: TransactionStepResponse): boolean =>
+  isClaim(response) || isCheckMissing(response);
+
+/** The limit on the buckets of an anchor, which no transaction reaches. */
 export const maxAnchorBuckets = 1024;
 
 export function encodeBucketIds(bucketIds: readonly BucketId[]): Buffer {

@@ -102,19 +102,21 @@ function isOfOtherOperation(position: number, stored: Buffer | undefined, sent: 
   return !stored.subarray(start, end).equals(sent.subarray(start, end));
 }
 
-/** Throws if an operation of the chosen branch was impossible. `digests` are those that the request was sent with. */
+/** Throws if an operation of the chosen branch was impossible. `digests` are the request's own, if it was sent with them. */
 export function transactionResultOf(
   response: TransactionStepResponse,
-  { bucket, request }: TransactionInBucket,
+  transaction: TransactionInBucket,
   digests: Digests | undefined,
 ): TransactionResult {
+  const { bucket, request } = transaction;
   const { status, branch, outcomes, digest } = response;
   if (status === TransactionStatus.Outdated) return { succeeded: false, results: [] };
   // The shard has recorded the outcome of a single write under this request id.
   if (branch === Branch.None)
     throw new RingraftError('BAD_REQUEST', 'the request id was already used for a single write; use a new id');
   const succeeded = branch === Branch.Then;
-  const sentDigest = succeeded ? digests?.thenDigest : digests?.elseDigest;
+  const sent = digests ?? (digest?.length ? digestsOf(transaction) : undefined);
+  const sentDigest = succeeded ? sent?.thenDigest : sent?.elseDigest;
   const branchOperations = (succeeded ? request.do : request.else) ?? [];
   if (status === TransactionStatus.Impossible) {
     const [failedOutcome] = outcomes as readonly [OperationOutcome];

@@ -9,7 +9,7 @@
  * Invariants:
  * 1. Such a transaction commits only in a step that records it at its anchor, or after the anchor has recorded a *claim*
  *    for its primary key. An ordered bucket needs the claim, because it lies in another shard.
- * 2. A claim is passed over only once its shard has dropped its bucket without an outcome of the request.
+ * 2. A claim is passed over only once its shard has dropped its bucket, and has no outcome of the request that still holds.
  */
 import { createHash } from 'node:crypto';
 import { type BucketId, emptyBytes, isOrderedKey } from '../../../base/index.js';
@@ -105,10 +105,8 @@ export class RequestRecord {
   get identityAtPrimary(): RequestIdentity {
     const { anchor } = this;
     if (anchor === undefined) return this.identity;
-    if (!this.isAnchorInPrimaryShard) return this.identityInBucket;
-    return isSession(this.anchorIdentity)
-      ? this.anchorIdentity
-      : this.withAnchor(anchor, this.identityInBucket.clientId);
+    if (!isSession(this.anchorIdentity)) return this.withAnchor(anchor, this.identityInBucket.clientId);
+    return this.isAnchorInPrimaryShard ? this.anchorIdentity : this.identityInBucket;
   }
 
   /** The identity at the anchor, together with the client id in the first bucket if that is not empty. */
@@ -141,14 +139,15 @@ export class RequestRecord {
     if (anchor === undefined) return undefined;
     const needsClaim = primaryKey !== undefined && !this.isAnchorInPrimaryShard && anchor.writtenBuckets.length > 0;
     for (; ; this.anchorIdentity = derivedIdentity(this.anchorIdentity, ' claim')) {
-      const identity = isSession(this.anchorIdentity) ? this.anchorIdentity : this.withAnchor(anchor, emptyBytes);
+      const isInSession = isSession(this.anchorIdentity);
+      const identity = isInSession ? this.anchorIdentity : this.withAnchor(anchor, emptyBytes);
       const response = await lookUp(anchorKeyOf(anchor), identity, needsClaim ? claimFor(primaryKey) : undefined);
       if (response === undefined) break;
       if (!isClaim(response)) return response;
       const claimedKey = claimedKeyOf(response);
       if (primaryKey !== undefined && isSameKey(claimedKey, primaryKey)) break;
       try {
-        return (await lookUp(claimedKey, this.identityInBucket)) ?? response;
+        return (await lookUp(claimedKey, isInSession ? this.identityInBucket : identity)) ?? response;
       } catch (error) {
         if (!isBucketGone(error)) throw error;
       }

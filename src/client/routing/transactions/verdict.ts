@@ -1,6 +1,11 @@
 /** How an attempt of a transaction has ended. Every verdict but `decided` means that the attempt changed nothing. */
 import type { RingraftError } from '../../../base/index.js';
-import { codeNumber, isClaim, TransactionStatus, type TransactionStepResponse } from '../../../protocol/wire/index.js';
+import {
+  isCheckMissing,
+  isClaim,
+  TransactionStatus,
+  type TransactionStepResponse,
+} from '../../../protocol/wire/index.js';
 
 export type Verdict =
   /** The primary shard has returned the outcome that it stores, which no copy of the request can change. */
@@ -22,15 +27,10 @@ export type Verdict =
 export const lostVerdict: Verdict = { type: 'lost' };
 export const outOfOrderVerdict: Verdict = { type: 'outOfOrder' };
 
-const notUniqueCode = codeNumber('NOT_UNIQUE');
-
 export function verdictOf(response: TransactionStepResponse): Verdict {
-  const { status, outcomes } = response;
+  const { status } = response;
   if (status === TransactionStatus.Aborted) return lostVerdict;
   if (status === TransactionStatus.Outdated) return { type: 'outdated', response };
-  if (status !== TransactionStatus.Impossible) return { type: 'decided', response };
   if (isClaim(response)) return { type: 'claimed' };
-  // The coordinator's own refusal of a duplicate has a message.
-  const isUnchecked = outcomes[0]?.code === notUniqueCode && outcomes[0].value.length === 0;
-  return { type: isUnchecked ? 'unchecked' : 'decided', response };
+  return { type: isCheckMissing(response) ? 'unchecked' : 'decided', response };
 }

@@ -8,16 +8,9 @@
 
 import { createHash } from 'node:crypto';
 import { assert, bytesToMapKey, supports } from '../../../base/index.js';
-import {
-  bucketIdsIn,
-  isApplicationSession,
-  type LogCommand,
-  maxAnchorBuckets,
-  StepKind,
-  type TransactionStep,
-} from '../../../protocol/wire/index.js';
+import { isApplicationSession, type LogCommand, StepKind, type TransactionStep } from '../../../protocol/wire/index.js';
 import { requestRecordKey } from '../records/deduplication-keys.js';
-import { type AnchorRecord, atAnchor, decodeAnchorRecord, encodeAnchorRecord } from '../sessions/anchor-records.js';
+import { atAnchor, decodeAnchorRecord, encodeAnchorRecord } from '../sessions/anchor-records.js';
 import { type Outcome, reusedIdOutcome } from '../sessions/outcome.js';
 import type { SessionTouch } from '../sessions/outcome-record.js';
 import { ParkedSessions } from '../sessions/parked-sessions.js';
@@ -211,34 +204,16 @@ export class EntryDeduplicator {
     const stored = this.recallByRequestId(atAnchor(command), bytesToMapKey(anchorClient), step.requestSequence);
     if (stored === undefined) return undefined;
     const { bucketIds, outcome } = decodeAnchorRecord(stored);
-    if (bucketIds.every((bucketId) => this.shard.hasDropped(bucketId))) return undefined;
-    // A claim also covers the later attempts of its request, which may write other buckets.
-    const allIds =
-      step.requestClient.length > 0 ? bucketIds : [...new Set([...bucketIds, ...bucketIdsIn(step.anchorBuckets)])];
-    if (allIds.length > bucketIds.length && allIds.length <= maxAnchorBuckets)
-      this.rememberAtAnchor(command, step, anchorClient, { bucketIds: allIds, outcome });
-    return outcome;
-  }
-
-  private rememberAtAnchor(
-    command: LogCommand,
-    step: TransactionStep,
-    anchorClient: Buffer,
-    record: AnchorRecord,
-  ): void {
-    this.rememberByRequestId(
-      atAnchor(command),
-      bytesToMapKey(anchorClient),
-      step.requestSequence,
-      encodeAnchorRecord(record),
-    );
+    return bucketIds.every((bucketId) => this.shard.hasDropped(bucketId)) ? undefined : outcome;
   }
 
   /** Records the outcome of a Decide step for which `recallDecision` returned undefined. */
   rememberDecision(command: LogCommand, step: TransactionStep, outcome: Outcome): void {
     const { requestSequence: sequence, anchorClient, anchorBuckets } = step;
-    if (anchorClient?.length && anchorBuckets?.length)
-      this.rememberAtAnchor(command, step, anchorClient, { bucketIds: bucketIdsIn(anchorBuckets), outcome });
+    if (anchorClient?.length && anchorBuckets?.length) {
+      const record = encodeAnchorRecord(anchorBuckets, outcome);
+      this.rememberByRequestId(atAnchor(command), bytesToMapKey(anchorClient), sequence, record);
+    }
     if (step.requestClient.length === 0) return;
     const clientId = bytesToMapKey(step.requestClient);
     if (!step.requestAckedBelow) {

@@ -4,23 +4,38 @@
  *
  *   value = count:u16 bucket:u16* response
  *
- * Invariant: it is void once all those buckets are dropped. Nothing is then left of the request, so a replay must run.
+ * Invariants:
+ * 1. A final outcome is void once all those buckets are dropped. Nothing is then left of the request, so a replay must run.
+ * 2. A provisional outcome is never void, because it leads to the records of later attempts, which may write other buckets.
  */
 import { type BucketId, emptyBytes } from '../../../base/index.js';
-import { bucketIdsIn, encodeBucketIds, gatesBucketId, type KeyName } from '../../../protocol/wire/index.js';
+import {
+  bucketIdsIn,
+  decodeTransactionResponse,
+  encodeBucketIds,
+  gatesBucketId,
+  isProvisional,
+  type KeyName,
+} from '../../../protocol/wire/index.js';
 import type { Outcome } from './outcome.js';
 
 const countBytes = 2;
 
-export type AnchorRecord = { readonly bucketIds: readonly BucketId[]; readonly outcome: Outcome };
+/** This bucket is never dropped. */
+const lastingBuckets = encodeBucketIds([gatesBucketId]);
+
+type AnchorRecord = { readonly bucketIds: readonly BucketId[]; readonly outcome: Outcome };
 
 /** What `requestRecordKey` takes for the anchor of a step's request. */
 export const atAnchor = <T extends KeyName>(command: T): T => ({ ...command, bucketId: gatesBucketId });
 
-export function encodeAnchorRecord({ bucketIds, outcome }: AnchorRecord): Outcome {
+/** `outcome` is that of a Decide step. */
+export function encodeAnchorRecord(writtenBuckets: Buffer, outcome: Outcome): Outcome {
+  const { oldValue: response = emptyBytes } = outcome;
+  const buckets = isProvisional(decodeTransactionResponse(response)) ? lastingBuckets : writtenBuckets;
   const count = Buffer.allocUnsafe(countBytes);
-  count.writeUInt16BE(bucketIds.length);
-  return { ...outcome, oldValue: Buffer.concat([count, encodeBucketIds(bucketIds), outcome.oldValue ?? emptyBytes]) };
+  count.writeUInt16BE(buckets.length >> 1);
+  return { ...outcome, oldValue: Buffer.concat([count, buckets, response]) };
 }
 
 /** A client may have stored another kind of outcome under the same key. That must not stop every replica. */

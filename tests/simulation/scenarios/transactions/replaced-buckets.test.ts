@@ -6,9 +6,12 @@
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
 import type { KeyClient, TransactionResult } from '../../../../src/client/core/index.js';
+import { RequestRecord } from '../../../../src/client/routing/transactions/request-record.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { json, type Transacting, text } from '../../../../src/client/sdk/index.js';
-import { decodeOperationBatch, gatesBucketId } from '../../../../src/protocol/wire/index.js';
+import { ringHash } from '../../../../src/protocol/ring/index.js';
+import { decodeOperationBatch, gatesBucketId, type MapShard } from '../../../../src/protocol/wire/index.js';
+import { undoable } from '../../../support/patching.js';
 import { requestMutants } from '../../mutants/request-mutants.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { connectApplication, createUniqueIndex, transactionFixtureOf } from './transaction-fixture.js';
@@ -60,6 +63,12 @@ async function begin(s: ClusterScenario) {
       paid: async () => (await s.wait(application.get('payouts', orders)))?.value.toString(),
     };
   };
+}
+
+function leaderOfKey({ map, cluster }: ClusterScenario, key: string) {
+  const position = ringHash(Buffer.from(key));
+  const shard = map.shards.find(({ arcStart, arcEnd }) => position >= arcStart && position < arcEnd) as MapShard;
+  return cluster.leaderOf(shard.id);
 }
 
 const numbersOf = ({ results }: TransactionResult) => results.map(({ number }) => number);
@@ -219,10 +228,66 @@ test.serial(
       const { application, orders, transfer, paid } = await newCase(before);
       await s.wait(transfer(application, 'payment-17'));
       await replacements.restored(s, orders, after);
+      // This retry writes nothing, so the id must not hold for its bucket.
+      await s.wait(transfer(application, 'payment-17'));
       await replacements.recreated(s, 'payouts', 'sharded');
       for (const client of [application, s.client.raw]) await s.wait(transfer(client, 'payment-17'));
       t.is(await paid(), '100');
     }
+  }),
+);
+
+test.serial(
+  "a replay waits for a leader whose map still has the first run's buckets",
+  clusterScenario({ ...oneNode, founders: 3, management: { downAfterMs: 600_000 } }, async (t, s) => {
+    await begin(s);
+    await createBucket(s, 'orders', 'sharded');
+    const { raw, process } = s.client;
+    const keyAt = (isManager: boolean) =>
+      [...'abcdefghijklmnop'].find((key) => (leaderOfKey(s, key) === s.cluster.manager) === isManager) as string;
+    const [due, paid] = [keyAt(false), keyAt(true)];
+    const steps = [
+      { op: 'incr', bucket: 'orders', key: due },
+      { op: 'incr', bucket: 'payouts', key: paid, by: 100 },
+    ] as const;
+    const transfer = () => raw.transact('orders', { do: steps }, { requestId: 'payment-17', timeoutMs });
+    await s.wait(transfer());
+    await replacements.recreated(s, 'orders', 'sharded');
+    await s.runFor(1000);
+    const lagging = leaderOfKey(s, due)?.id;
+    s.network.intercept = ({ from, to }) => to !== lagging || from === process.name;
+    await replacements.recreated(s, 'payouts', 'sharded');
+    const replay = transfer();
+    await s.runFor(2000);
+    s.network.intercept = () => true;
+    await s.wait(replay);
+    t.is((await s.wait(raw.get('payouts', paid)))?.value.toString(), '100');
+  }),
+);
+
+test.serial(
+  'a retry follows the refusal of a missing uniqueness check, although the buckets of that attempt are gone',
+  clusterScenario(oneNode, async (t, s) => {
+    const { application, orders } = await (await begin(s))('sharded');
+    await s.wait(createUniqueIndex(transactionFixtureOf(s, s.client.raw)));
+    await s.manage({ op: 'renameBucket', name: 'default', to: orders, replace: true });
+    await s.runFor(3000);
+    const steps = [
+      { op: 'incr', bucket: 'payouts', key: 'sum', by: 100 },
+      { op: 'put', bucket: orders, key: 'u', value: JSON.stringify({ email: 'a' }) },
+    ] as const;
+    const send = (client: KeyClient) => s.wait(client.transact('payouts', { do: steps }, { requestId: '17' }));
+    const undo = undoable([RequestRecord], () => {
+      RequestRecord.prototype.advance = () => {
+        throw new Error('the client has died');
+      };
+    });
+    await t.throwsAsync(send(s.client.raw).finally(undo), { message: 'the client has died' });
+    for (const bucket of ['payouts', orders]) {
+      await replacements.recreated(s, bucket, 'sharded');
+      await send(application);
+    }
+    t.is((await s.wait(application.get('payouts', 'sum')))?.value.toString(), '100');
   }),
 );
 

@@ -230,6 +230,9 @@ test.serial(
     t.is((await request(otherKey)).error?.code, 'BAD_REQUEST');
     const otherCounter = ['a', 'secret'].map((name) => ({ op: 'incr', key: Buffer.from(name) }));
     t.is((await request({ [success]: otherCounter, memorySession: sessionOf('a', 1, 1) })).error?.code, 'BAD_REQUEST');
+    const puts = ['a', 'other'].map((name) => ({ op: 'put', key: Buffer.from(name), value: Buffer.from('') }));
+    const { results } = await request({ [success]: puts, memorySession: sessionOf('a', 1, 1) });
+    t.false(Object.hasOwn(results?.[1] as object, 'number'), 'the counter of another key is not shown');
     const both = { session: sessionOf('a', 1, 3), memorySession: sessionOf('a', 1, 3) };
     t.is((await request(both)).error?.code, 'BAD_REQUEST');
   }),

@@ -102,8 +102,9 @@ function validateStep(step: TransactionStep, { sequence, maxOldValueBytes }: Ope
     return 'invalid transaction step: a transaction over several shards requires a primary shard';
   if (!isAbsentOrId(requestClient) || !isAbsentOrId(anchorClient) || (requestAckedBelow && requestClient.length === 0))
     return 'invalid transaction step: the hash of the request id must have 8 bytes';
-  if ((step.anchorBuckets?.length ?? 0) > 2 * maxAnchorBuckets)
-    return 'invalid transaction step: its anchor has too many buckets';
+  const anchorBytes = step.anchorBuckets?.length ?? 0;
+  if (anchorBytes > 2 * maxAnchorBuckets || anchorBytes % 2 !== 0)
+    return 'invalid transaction step: its anchor has an invalid list of buckets';
   if (!fitsIn48Bits(step.requestSequence) || !fitsIn48Bits(requestAckedBelow ?? 0))
     return 'invalid transaction step: a sequence number must be below 2^48';
   if (!comparisons.every(({ part, operator }) => parts.has(part) && operators.has(operator)))

@@ -11,14 +11,7 @@
  * 4. While a backup pauses the shard's writes, they accumulate and nothing is proposed.
  * 5. Every refusal that the shard has not recorded goes through `WriteRefusals`, because the write may have a duplicate.
  */
-import {
-  assert,
-  type BucketId,
-  compactTimestampOf,
-  emptyBytes,
-  msBetween,
-  type ShardId,
-} from '../../../../base/index.js';
+import { assert, compactTimestampOf, emptyBytes, msBetween, type ShardId } from '../../../../base/index.js';
 import {
   type CommandBatch,
   ConsistencyLevel,
@@ -129,7 +122,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
       return;
     }
     const retryLaterRefusal =
-      this.checkPendingBucketDrop(group, pendingOp) ??
+      this.checkPendingBucketDrop(group, pendingOp, batch.mapEpoch) ??
       (bucket && this.leaseRules.checkReplacedBucketLeases(group.shardId, operation, bucket));
     const isLockFrozen = this.leaseRules.isLockFrozenAfterRecovery(operation, this.deps.localMap.current, wallMs);
     if (retryLaterRefusal !== undefined || isLockFrozen) {
@@ -146,14 +139,12 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
   private checkPendingBucketDrop(
     { shardId }: RaftGroup,
     { operation, transactionStep }: PendingNodeOperation,
+    mapEpoch: number,
   ): OperationResult | undefined {
     const { store, localMap } = this.deps;
     const isFenced =
       operation.writer && store.isFencedInUndroppedBucket(shardId, operation.writer, localMap.removedBuckets);
-    if (
-      !isFenced &&
-      !(transactionStep?.anchorClient?.length && this.hasUndroppedBucketBelow(shardId, operation.bucketId))
-    )
+    if (!isFenced && !(transactionStep?.anchorClient?.length && this.mayHaveUndroppedBucket(shardId, mapEpoch)))
       return undefined;
     return errorResult(
       operation.requestId,
@@ -162,13 +153,10 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
     );
   }
 
-  /** A bucket has a higher id than those that it replaces. */
-  private hasUndroppedBucketBelow(shardId: ShardId, bucketId: BucketId): boolean {
-    const { removedBuckets } = this.deps.localMap;
-    const droppedBuckets = this.deps.store.droppedBuckets(shardId);
-    return (
-      removedBuckets.size > droppedBuckets.size && removedBuckets.without(droppedBuckets).some((id) => id < bucketId)
-    );
+  /** `mapEpoch` is that of the sender's map, which may lack a bucket that this node's still has. */
+  private mayHaveUndroppedBucket(shardId: ShardId, mapEpoch: number): boolean {
+    const { store, localMap } = this.deps;
+    return mapEpoch > localMap.current.epoch || localMap.removedBuckets.size > store.droppedBuckets(shardId).size;
   }
 
   private addToBatch(

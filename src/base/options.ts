@@ -291,5 +291,6 @@ export function describeValue(value: unknown): string {
   if (ArrayBuffer.isView(value)) return 'bytes';
   if (typeof value === 'object' && value !== null)
     return isRecord(value) ? 'an object' : `a ${builtInClassNameOf(value)}`;
+  if (typeof value === 'bigint') return `the bigint ${value}`;
   return typeof value === 'function' ? 'a function' : String(value);
 }

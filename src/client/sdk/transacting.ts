@@ -50,8 +50,13 @@ export class ReadWriteSet {
     readonly events: ErrorContext['events'],
   ) {}
 
+  /**
+   * Counters that were not read come first. The shard of the first write decides the commit, and needs no lock for it, so
+   * many transactions can change its counter at once.
+   */
   get writes(): readonly TransactionWork[] {
-    return [...this.writesByKey.values()];
+    const rankOf = (write: BufferedWrite): number => Number(write.op !== 'incr' || this.reads.has(nameOf(write)));
+    return [...this.writesByKey.values()].sort((left, right) => rankOf(left) - rankOf(right));
   }
 
   /** The keys that were read. A key that is only written needs no turn, because no other write can make that fail. */

@@ -12,6 +12,8 @@
 import { assert } from '../../base/index.js';
 
 const twoTo32 = 2 ** 32;
+/** The highest double that is a `uint64`. A reader rounds higher values of that type to 2^64, which does not fit. */
+const maxUint64 = 2 ** 64 - 2048;
 
 /** The length of a `uint64` as a varint. A negative number is written as its 64-bit two's complement. */
 export const varintBytes = (value: number): number =>
@@ -95,9 +97,10 @@ export class WireWriter {
     else this.longVarint(value);
   }
 
-  private longVarint(value: number): void {
+  private longVarint(number: number): void {
     const { bytes } = this;
     let { offset } = this;
+    const value = Math.min(number, maxUint64);
     let low = value >>> 0;
     let high = low === value ? 0 : Math.floor(value / twoTo32) >>> 0;
     while (high > 0) {

@@ -61,10 +61,6 @@ const notUniqueCode = codeNumber('NOT_UNIQUE');
 export const isCheckMissing = ({ status, outcomes }: TransactionStepResponse): boolean =>
   status === TransactionStatus.Impossible && outcomes[0]?.code === notUniqueCode && outcomes[0].value.length === 0;
 
-/** Whether a recorded outcome only says where the request goes on. */
-export const isProvisional = (response: TransactionStepResponse): boolean =>
-  isClaim(response) || isCheckMissing(response);
-
 /** The limit on the buckets of an anchor, which no transaction reaches. */
 export const maxAnchorBuckets = 1024;
 

@@ -123,7 +123,8 @@ export class RequestRecord {
   /** Continues under another identity, because a shard has recorded under this one that a uniqueness check is missing. */
   advance(): void {
     this.identity = derivedIdentity(this.identity);
-    this.anchorIdentity = this.beginAtAnchor();
+    // A session has recorded the refusal in place of the anchor. Any other anchor still waits for the outcome.
+    if (isSession(this.anchorIdentity)) this.anchorIdentity = this.beginAtAnchor();
   }
 
   onClaimFound(): void {

@@ -212,7 +212,8 @@ export class EntryDeduplicator {
     const { requestSequence: sequence, anchorClient, anchorBuckets } = step;
     if (anchorClient?.length && anchorBuckets?.length) {
       const record = encodeAnchorRecord(anchorBuckets, outcome);
-      this.rememberByRequestId(atAnchor(command), bytesToMapKey(anchorClient), sequence, record);
+      if (record !== undefined)
+        this.rememberByRequestId(atAnchor(command), bytesToMapKey(anchorClient), sequence, record);
     }
     if (step.requestClient.length === 0) return;
     const clientId = bytesToMapKey(step.requestClient);

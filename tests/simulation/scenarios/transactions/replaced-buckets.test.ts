@@ -7,6 +7,7 @@ import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
 import type { KeyClient, TransactionResult } from '../../../../src/client/core/index.js';
 import { RequestRecord } from '../../../../src/client/routing/transactions/request-record.js';
+import { UniquePlanner } from '../../../../src/client/routing/unique/planner.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { json, type Transacting, text } from '../../../../src/client/sdk/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
@@ -69,6 +70,11 @@ function leaderOfKey({ map, cluster }: ClusterScenario, key: string) {
   const position = ringHash(Buffer.from(key));
   const shard = map.shards.find(({ arcStart, arcEnd }) => position >= arcStart && position < arcEnd) as MapShard;
   return cluster.leaderOf(shard.id);
+}
+
+function bucketsOf<Value>(keyClient: KeyClient, orders: string) {
+  const deps = { keyClient, watcher: {} as never, timeoutMs, keyCodec: text, valueCodec: json<Value>() };
+  return [new Bucket(orders, deps), new Bucket('payouts', deps)] as const;
 }
 
 const numbersOf = ({ results }: TransactionResult) => results.map(({ number }) => number);
@@ -198,14 +204,7 @@ test.serial(
     const newCase = await begin(s);
     for (const [before, after] of kindPairs) {
       const { application, orders, paid } = await newCase(before);
-      const deps = {
-        keyClient: application,
-        watcher: {} as never,
-        timeoutMs,
-        keyCodec: text,
-        valueCodec: json<number>(),
-      };
-      const [orderBucket, payouts] = [new Bucket(orders, deps), new Bucket('payouts', deps)];
+      const [orderBucket, payouts] = bucketsOf<number>(application, orders);
       const payOut = async (tx: Transacting) => {
         if ((await tx.get(orderBucket, 'due')) === undefined) throw new Error('no such order');
         tx.incr(payouts, orders, 100);
@@ -290,6 +289,38 @@ test.serial(
     t.is((await s.wait(application.get('payouts', 'sum')))?.value.toString(), '100');
   }),
 );
+
+for (const kind of kinds) {
+  test.serial(
+    `a rerun that writes more buckets is found, although the first run lacked a uniqueness check: ${kind}`,
+    clusterScenario(oneNode, async (t, s) => {
+      const { application, orders, paid } = await (await begin(s))(kind);
+      await s.wait(createUniqueIndex(transactionFixtureOf(s, s.client.raw), orders));
+      const [orderBucket, payouts] = bucketsOf<unknown>(application, orders);
+      let runs = 0;
+      const payOut = async (tx: Transacting) => {
+        await tx.get(orderBucket, 'due');
+        tx.put(orderBucket, 'user', { email: 'a' });
+        if (++runs > 1) tx.incr(payouts, orders, 100);
+        return runs;
+      };
+      // Another client writes `due` between the first run's refusal and its checked attempt.
+      t.teardown(
+        undoable([UniquePlanner], () => {
+          const { onCheckDemanded } = UniquePlanner.prototype;
+          UniquePlanner.prototype.onCheckDemanded = async function (...args) {
+            if (runs === 1) await s.client.raw.put(orders, 'due', '100');
+            return onCheckDemanded.apply(this, args);
+          };
+        }),
+      );
+      const run = () => s.wait(transactionFixtureOf(s, application).transact(payOut, { requestId: '17' }));
+      t.is(await run(), 2);
+      await replacements.recreated(s, orders, kind);
+      t.deepEqual([await run(), await paid()], [2, '100']);
+    }),
+  );
+}
 
 test.serial(
   'each retry renews the record that outlasts the first bucket',

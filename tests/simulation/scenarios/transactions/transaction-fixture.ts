@@ -67,8 +67,8 @@ export const outcomeOf = (call: () => unknown): Promise<unknown> =>
     return { code, happened, message, fields };
   });
 
-export async function createUniqueIndex({ s, clock }: TransactionFixture): Promise<void> {
-  const index = { name: bucketName, index: 'email' };
+export async function createUniqueIndex({ s, clock }: TransactionFixture, name = bucketName): Promise<void> {
+  const index = { name, index: 'email' };
   await s.client.raw.manage({ op: 'createIndex', ...index, on: '$.email', unique: true }, timeoutMs);
   for (const unique of ['checking', 'kept'] as const) {
     await pause(clock, 2000);

@@ -38,6 +38,30 @@ for (const login of ['an administrator', 'an application'] as const) {
       t.is((await s.wait(stock.get('concert')))?.value, -400);
     }),
   );
+
+  test.serial(
+    `a burst of functions that increment one counter last does not lock it for each: ${login}`,
+    storeScenario({ grants: logins[login], shards: 4 }, async (t, s, { store }) => {
+      const bucket = store.bucket('sharded', { codec: json<number>() });
+      const { clock } = s.client.process;
+      const durationOf = async (name: string, isCounterLast: boolean) => {
+        const record = (_: unknown, index: number) =>
+          store.transact(async (tx) => {
+            if (!isCounterLast) tx.incr(bucket, name);
+            await tx.get(bucket, `${name}-${index}`);
+            tx.put(bucket, `${name}-${index}`, 1);
+            if (isCounterLast) tx.incr(bucket, name);
+          });
+        const startedMs = clock.nowMs();
+        await s.wait(Promise.all(Array.from({ length: 200 }, record)));
+        t.is((await s.wait(bucket.get(name)))?.value, 200);
+        return clock.nowMs() - startedMs;
+      };
+      const firstMs = await durationOf('first', false);
+      const lastMs = await durationOf('last', true);
+      t.true(lastMs < 2 * firstMs, `${lastMs} ms against ${firstMs} ms of simulated time`);
+    }),
+  );
 }
 
 const hourMs = 3_600_000;

@@ -367,3 +367,12 @@ test('a batch of commands, which stays in the log for long, shares its memory wi
   const bytes = wire.encodeCommandBatch({ timeStampMs: 1, featureLevel: 0, sessions: [], commands: [command] });
   t.is(bytes.buffer.byteLength, bytes.length);
 });
+
+test('the highest uint64, which is read as 2^64, can be written again', (t) => {
+  const outcome = { place: 0, code: 0, found: false, value: Buffer.alloc(0), revision: 2 ** 63, expiresAtMs: 0 };
+  const payload = wire.encodeTransactionStep({ kind: wire.StepKind.Decide, othersThen: [outcome] });
+  const start = payload.indexOf(Buffer.from('80808080808080808001', 'hex'));
+  const step = wire.decodeTransactionStep(payload.fill(0xff, start, start + 9));
+  t.is(step.othersThen[0]?.revision, 2 ** 64);
+  t.is(wire.decodeTransactionStep(wire.encodeTransactionStep(step)).othersThen[0]?.revision, 2 ** 64 - 2048);
+});

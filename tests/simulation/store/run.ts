@@ -27,6 +27,8 @@ export class StoreRun {
   readonly mistakeCounts = new Map<string, number>();
   /** World time at which each value was made, right before a client sent it. */
   readonly issuedAtMs = new Map<string, number>();
+  /** The values of transactions on unrelated keys. Those of pairs and of unique writes are known by their fields. */
+  readonly transactedValues = new Set<string | undefined>();
   /** Trims, and expiries after a replay, reset the watchers of an ordered bucket, which would hide what they miss. */
   readonly hasTrims: boolean;
   readonly hasReplays: boolean;

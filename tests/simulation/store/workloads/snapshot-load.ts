@@ -145,7 +145,10 @@ export class SnapshotLoad {
       const lastIndex = versions.findLastIndex(({ appliedMs }) => appliedMs <= atMs);
       if (versions.slice(firstIndex, lastIndex + 1).some((version) => matches(version, scannedValue))) return true;
       // A write of two phases is committed before the key's own shard applies it, as that key's next version.
-      const hasTwoPhases = fieldOf(scannedValue, 'pair') !== undefined || fieldOf(scannedValue, 'email') !== undefined;
+      const hasTwoPhases =
+        this.run.transactedValues.has(scannedValue) ||
+        fieldOf(scannedValue, 'pair') !== undefined ||
+        fieldOf(scannedValue, 'email') !== undefined;
       const isNext =
         (versions[lastIndex + 1]?.value ?? scannedValue) === scannedValue &&
         versions.slice(0, lastIndex + 1).every(({ value }) => value !== scannedValue);
@@ -158,11 +161,13 @@ export class SnapshotLoad {
       firstResultMs,
     ];
     if (candidateTimesMs.some((atMs) => histories.every((history) => matchesAt(atMs, history)))) return undefined;
-    const disputedKeys = histories.filter((history) => candidateTimesMs.some((atMs) => !matchesAt(atMs, history)));
+    const disputedKeysAt = (atMs: number) => histories.filter((history) => !matchesAt(atMs, history));
+    const [bestMs = fromMs] = candidateTimesMs.toSorted((a, b) => disputedKeysAt(a).length - disputedKeysAt(b).length);
+    const disputedKeys = disputedKeysAt(bestMs);
     const lines = disputedKeys.map(
       ({ key, scannedValue, versions }) =>
         `${key} shows ${formatValue(scannedValue)} of ${versions.map(describeVersion).join(', ')}`,
     );
-    return `no moment from ${fromMs.toFixed(1)} to ${firstResultMs.toFixed(1)} ms fits: ${lines.slice(0, 6).join('; ')}`;
+    return `no moment from ${fromMs.toFixed(1)} to ${firstResultMs.toFixed(1)} ms fits; at ${bestMs.toFixed(1)} ms, ${lines.slice(0, 6).join('; ')}`;
   }
 }

@@ -300,6 +300,7 @@ export class WriteLoad {
   /** Such transactions seldom wait for each other, so an application's client lets them share messages. */
   transactOnColdKeys(program: ClientProgram, call: CheckedCall): Promise<void> {
     const values = new Map([coldKey(program), coldKey(program)].map((key) => [key, this.run.newValue()]));
+    for (const value of values.values()) this.run.transactedValues.add(value);
     const request = { do: [...values].map(([key, value]) => ({ op: 'put', key, value }) as const) };
     return this.track(
       program,

@@ -172,10 +172,11 @@ class TransactCall<T> {
    */
   private async commitOrValidate(
     outcome: RunOutcome<T>,
-    { comparisons, writes }: ReadWriteSet,
+    run: ReadWriteSet,
     firstKey: BucketAndKey,
   ): Promise<RunOutcome<T> | undefined> {
     const { requestId } = this.options;
+    const { comparisons } = run;
     if ('error' in outcome) {
       const committedOutcome = await this.earlierOutcome(firstKey);
       if (committedOutcome !== undefined) return committedOutcome;
@@ -183,6 +184,8 @@ class TransactCall<T> {
       // The function may have thrown only because its reads were from different moments, so validate them.
       return (await this.send({ if: comparisons })).succeeded ? outcome : undefined;
     }
+    // With a request id, the receipt's key decides.
+    const writes = requestId === undefined ? run.writesWithCounterFirst : run.writes;
     const request = { if: comparisons, do: writes };
     if (requestId === undefined) {
       const isEmpty = comparisons.length + writes.length === 0;

@@ -50,13 +50,18 @@ export class ReadWriteSet {
     readonly events: ErrorContext['events'],
   ) {}
 
-  /**
-   * Counters that were not read come first. The shard of the first write decides the commit, and needs no lock for it, so
-   * many transactions can change its counter at once.
-   */
   get writes(): readonly TransactionWork[] {
-    const rankOf = (write: BufferedWrite): number => Number(write.op !== 'incr' || this.reads.has(nameOf(write)));
-    return [...this.writesByKey.values()].sort((left, right) => rankOf(left) - rankOf(right));
+    return [...this.writesByKey.values()];
+  }
+
+  /**
+   * The shard of the first write decides the commit and needs no lock, so many transactions can write that key at once.
+   * A key that was read gains nothing from this, and leaves the place to a counter.
+   */
+  get writesWithCounterFirst(): readonly TransactionWork[] {
+    const writes = [...this.writesByKey.values()];
+    const index = writes.findIndex((write) => !this.reads.has(nameOf(write)));
+    return writes[index]?.op === 'incr' ? [writes[index], ...writes.toSpliced(index, 1)] : writes;
   }
 
   /** The keys that were read. A key that is only written needs no turn, because no other write can make that fail. */

@@ -154,3 +154,24 @@ testBothTransports('an incr keeps to its request id, and works beside a unique i
   t.like(await signUp('alma'), { code: 'NOT_UNIQUE' });
   t.deepEqual(await values('users', 'alma'), [2, undefined]);
 });
+
+testBothTransports(
+  'only a counter behind a key that was read, and without a request id, is written first',
+  async (t, fixture) => {
+    const { bucket, transact } = fixture;
+    const firstWriteOf = async (readsEntry: boolean, requestId?: string) => {
+      const work = async (tx: Transacting) => {
+        if (readsEntry) await tx.get(bucket, '{a}entry');
+        tx.put(bucket, '{a}entry', 1);
+        tx.incr(bucket, '{a}count');
+      };
+      await transact(work, requestId === undefined ? {} : { requestId });
+      const [entry, count] = await bucket.getMany(['{a}entry', '{a}count']);
+      return (entry?.revision as number) < (count?.revision as number) ? 'entry' : 'count';
+    };
+    t.deepEqual(
+      [await firstWriteOf(true), await firstWriteOf(false), await firstWriteOf(true, '17')],
+      ['count', 'entry', 'entry'],
+    );
+  },
+);

@@ -9,10 +9,10 @@ import type { RingraftClient } from '../../src/client/core/index.js';
 import { connect } from '../../src/client/sdk/index.js';
 import { peakResidentBytes } from '../support/real-cluster/process-stats.js';
 import { buildRootOf, kvdIn } from './cluster/builds.js';
-import { canLimitCpu, limitCpu } from './cluster/cpu-quota.js';
+import { CpuQuota, requireCpuController } from './cluster/cpu-quota.js';
 import { connectLoad, leaderlessBucket, loadDoors, loadKinds, type OfferedLoad } from './load/offered-load.js';
 import { orderedBucket } from './load/request-probe.js';
-import { MeasureUsageError, type OptionValues } from './runner/options.js';
+import type { OptionValues } from './runner/options.js';
 import {
   bucket,
   type MeasurementContext,
@@ -87,7 +87,7 @@ async function runOverload(
 async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
   const { measuredCluster, options, log } = context;
   const { cluster, nodeIds } = measuredCluster;
-  if (!canLimitCpu()) throw new MeasureUsageError('a CPU quota requires root and cgroups v1');
+  const controller = requireCpuController();
   const root = await buildRootOf(options.build);
   if (options.build !== 'this') cluster.kvd = kvdIn(root);
   const admin = await measuredCluster.startAll(operationTimeoutMs);
@@ -98,9 +98,10 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
   const takeLock = () => store.bucket(bucket).lock(`lock-${randomUUID()}`, { ttl: '5s' });
   let lock = await takeLock();
   await load.runClosedLoop(options['warm-up']);
-  const liftLimits = nodeIds.map((id) => limitCpu(measuredCluster.pidOf(id), options.quota));
+  const quotas = nodeIds.map((id) => new CpuQuota(controller, measuredCluster.pidOf(id)));
+  for (const quota of quotas) quota.set(options.quota);
   const lift = (): void => {
-    for (const liftLimit of liftLimits.splice(0)) liftLimit();
+    for (const quota of quotas) quota.remove();
   };
   measuredCluster.abortSignal.addEventListener('abort', lift);
   const capacity = await measureCapacity(load, options['warm-up'] / 2);

@@ -1,31 +1,72 @@
-/** Limits the CPU time of processes, as a container runtime does. It needs root and the `cpu` controller of cgroups v1. */
-import { accessSync, constants, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
+/** Limits the CPU time of a process, as a container runtime does. It needs root, and the `cpu` controller of cgroups v1 or v2. */
+import { accessSync, constants, existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { MeasureUsageError } from '../runner/options.js';
 
-const root = '/sys/fs/cgroup/cpu';
 /** The default period of 100 ms would pause a node for longer than a heartbeat interval. */
-const periodMicros = 10_000;
+const minPeriodMicros = 10_000;
+/** The kernel accepts no less. */
+const minQuotaMicros = 1000;
 
-export function canLimitCpu(): boolean {
+export type CpuController = { readonly version: 1 | 2; readonly root: string };
+
+function isWritable(path: string): boolean {
   try {
-    accessSync(join(root, 'cpu.cfs_quota_us'), constants.W_OK);
+    accessSync(path, constants.W_OK);
     return true;
   } catch {
     return false;
   }
 }
 
-/** Gives the process that share of a core. Returns the function that lifts the limit. */
-export function limitCpu(pid: number, share: number): () => void {
-  const group = join(root, `ringraft-measure-${pid}`);
-  const set = (file: string, value: number): void => writeFileSync(join(group, file), String(value));
-  mkdirSync(group);
-  set('cpu.cfs_period_us', periodMicros);
-  set('cpu.cfs_quota_us', Math.round(share * periodMicros));
-  set('cgroup.procs', pid);
-  return () => {
-    if (readFileSync(join(group, 'cgroup.procs'), 'utf8') !== '')
-      writeFileSync(join(root, 'cgroup.procs'), String(pid));
-    rmdirSync(group);
-  };
+/** Undefined if this user cannot create groups that have a quota. */
+export function findCpuController(mountPoint = '/sys/fs/cgroup'): CpuController | undefined {
+  if (isWritable(join(mountPoint, 'cpu', 'cpu.cfs_quota_us'))) return { version: 1, root: join(mountPoint, 'cpu') };
+  const controlPath = join(mountPoint, 'cgroup.subtree_control');
+  const isEnabled = isWritable(controlPath) && readFileSync(controlPath, 'utf8').split(/\s/).includes('cpu');
+  return isEnabled ? { version: 2, root: mountPoint } : undefined;
+}
+
+export function requireCpuController(): CpuController {
+  const controller = findCpuController();
+  if (controller !== undefined) return controller;
+  throw new MeasureUsageError(
+    'a CPU quota requires root and the cpu controller of cgroups; with v2, /sys/fs/cgroup/cgroup.subtree_control must list it',
+  );
+}
+
+export class CpuQuota {
+  private readonly group: string;
+
+  constructor(
+    private readonly controller: CpuController,
+    pid: number,
+  ) {
+    this.group = join(controller.root, `ringraft-measure-${pid}`);
+    mkdirSync(this.group);
+    this.write('cgroup.procs', pid);
+  }
+
+  /** Gives all threads of the process together that share of a core. Undefined lifts the limit. */
+  set(share: number | undefined): void {
+    const periodMicros = Math.max(minPeriodMicros, Math.round(minQuotaMicros / (share ?? 1)));
+    const quotaMicros = share && Math.max(minQuotaMicros, Math.round(share * periodMicros));
+    if (this.controller.version === 2) this.write('cpu.max', `${quotaMicros ?? 'max'} ${periodMicros}`);
+    else {
+      this.write('cpu.cfs_period_us', periodMicros);
+      this.write('cpu.cfs_quota_us', quotaMicros ?? -1);
+    }
+  }
+
+  /** Idempotent. */
+  remove(): void {
+    if (!existsSync(this.group)) return;
+    for (const pid of readFileSync(join(this.group, 'cgroup.procs'), 'utf8').split('\n'))
+      if (pid !== '') writeFileSync(join(this.controller.root, 'cgroup.procs'), pid);
+    rmdirSync(this.group);
+  }
+
+  private write(file: string, value: number | string): void {
+    writeFileSync(join(this.group, file), String(value));
+  }
 }

@@ -1,16 +1,7 @@
 /** The `Transport` over the NATS API. Any node can serve a request, and knows the buckets and their defaults. */
-import { type BucketId, type Random, RingraftError } from '../../base/index.js';
+import type { Random } from '../../base/index.js';
 import { type OperationResult, orderedHeader } from '../../protocol/wire/index.js';
-import {
-  checkQuorumAndStaleness,
-  checkSize,
-  type KeyAccess,
-  type KeyCall,
-  readOperation,
-  type TransactionCall,
-  type Transport,
-  writeOperation,
-} from '../core/index.js';
+import type { KeyAccess, KeyCall, TransactionCall, Transport } from '../core/index.js';
 import { checkBucketName } from './bucket-name.js';
 import { BucketSessions } from './exchange/bucket-sessions.js';
 import { Exchange, type ExchangeDeps } from './exchange/exchange.js';
@@ -19,7 +10,6 @@ import { DownlinkMeasurements, ReadWindow } from './exchange/request-windows.js'
 import { AutoBatcher, type AutoBatcherDeps } from './keys/auto-batcher.js';
 import { bucketTraitsCall, keepsCallOrder } from './keys/bucket-traits.js';
 import { type ApiBucketTarget, KeyApiCall } from './keys/key-call.js';
-import type { SingleKeyRequest } from './keys/key-request.js';
 import { SameKeyBatch } from './keys/same-key-batch.js';
 import { RequestForms } from './request-forms.js';
 import { shardLabelOf } from './transactions/transaction-batcher.js';
@@ -29,31 +19,6 @@ export type ApiTransportDeps = Omit<ExchangeDeps, 'onConnected'>;
 
 /** Callers may pass any number of bucket names. */
 const maxCachedBatchers = 1000;
-/** A placeholder: the node resolves the bucket name. */
-const placeholderBucketId = 0 as BucketId;
-
-/** Refuses a fraction, which protobuf would silently turn into another number. The node checks the upper bound. */
-const isValidQuorum = (nodes = 1): boolean => Number.isInteger(nodes) && nodes >= 1 && nodes < 2 ** 32;
-
-/** Throws BAD_REQUEST or TOO_LARGE. */
-function keyRequestOf({ method, key, value, options }: KeyCall, maxPayloadBytes: number): SingleKeyRequest {
-  const { name, kind, isRead, tellsOldValue } = method;
-  if (isRead) checkQuorumAndStaleness(options);
-  else if (!isValidQuorum(options.writeQuorum)) {
-    throw new RingraftError('BAD_REQUEST', `writeQuorum must be a positive integer, not ${options.writeQuorum}`);
-  } else if (tellsOldValue && (options.maxOldValueBytes ?? maxPayloadBytes) < maxPayloadBytes) {
-    throw new RingraftError(
-      'BAD_REQUEST',
-      'maxOldValueBytes is not supported by the NATS API; it requires the direct client',
-    );
-  }
-  const operation = isRead
-    ? readOperation(placeholderBucketId, key, options, kind)
-    : writeOperation(kind, placeholderBucketId, key, value, options, tellsOldValue);
-  operation.value = value;
-  checkSize(operation, maxPayloadBytes);
-  return { name, operation, options };
-}
 
 const sizeRecordingCallbacks = (call: KeyCall, window: ReadWindow): OutcomeCallbacks<OperationResult> => ({
   succeed(result) {
@@ -143,15 +108,17 @@ export class ApiTransport implements Transport {
 
   async flush(): Promise<void> {
     await this.exchange.waitUntilNoWriteIsHeld();
-    // Batches leave at the end of the turn.
+    // The batches of keys leave at the end of the turn.
     await new Promise<void>((resolve) => this.deps.clock.defer(resolve));
+    await this.exchange.sharedSends.waitUntilSent();
     await this.deps.bus.flush('client');
   }
 
-  /** Whether a write may need the connection again: bulk calls and transactions leave at the end of the turn, and a session may be refused. */
+  /** Whether a write may need the connection again: it may wait for a shared message, and a session may be refused. */
   get hasUnsentWrites(): boolean {
     return (
       this.exchange.hasUnconfirmedSession ||
+      this.exchange.sharedSends.isDelaying ||
       this.transactionSender.sharedTransactions.isGathering ||
       [...this.batchers.values()].some((batcher) => batcher.isGatheringBulk)
     );
@@ -170,7 +137,7 @@ export class ApiTransport implements Transport {
   private openRequest(call: KeyCall, window: ReadWindow | undefined): PendingKeyRequest | undefined {
     try {
       const batcher = this.batcherOf(call.bucket);
-      const apiCall = new KeyApiCall(batcher.target, keyRequestOf(call, this.deps.bus.maxPayloadBytes));
+      const apiCall = new KeyApiCall(batcher.target, call, this.deps.bus.maxPayloadBytes);
       const pending = this.exchange.open(
         apiCall,
         call,

@@ -42,7 +42,9 @@ export {
   applyBucketPrefix,
   checkedRevision,
   checkQuorumAndStaleness,
+  checkReadOptions,
   checkSize,
+  checkWriteOptions,
   keyBytes,
   mergeFromSiteOperation,
   readOperation,
@@ -129,6 +131,7 @@ export {
   withLifetimes,
   withSizes,
 } from './scans/scan-hooks.js';
+export { minInFlightToBatch, SendPacing } from './send-pacing.js';
 export type { StoreEventMap, StoreEvents, StoreState } from './store-events.js';
 export { StoreLifetime } from './store-lifetime.js';
 export { attachTrace, type TraceSource } from './trace-source.js';

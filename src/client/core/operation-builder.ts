@@ -25,7 +25,7 @@ import {
   type RestoredKey,
   type TakenKey,
 } from '../../protocol/wire/index.js';
-import { bytesInMessage, fitsMessage, maxOperationBytes } from './operation-size.js';
+import { bytesInMessage, fitsMessage, maxOperationBytes, type SizedOperation } from './operation-size.js';
 import { noOptions } from './options/accepted-options.js';
 import { levelOf } from './results.js';
 import { checkOneCondition } from './transactions/fields.js';
@@ -57,14 +57,41 @@ export function keyBytes(key: Key): Buffer {
   return bytes;
 }
 
+type ReadOperationOptions = ReadOptions & Pick<WriteOptions, 'ifRevision'>;
+
+const revisionToRead = (options: ReadOperationOptions, kind: OperationKind): number | undefined =>
+  kind === OperationKind.ShowLease ? options.ifRevision : options.revision;
+
+/** Throws BAD_REQUEST for a value that `readOperation` refuses. */
+export function checkReadOptions(options: ReadOperationOptions, kind: OperationKind): void {
+  const revision = revisionToRead(options, kind);
+  if (revision !== undefined) checkedRevision(revision, 1);
+  levelOf(options.consistency);
+}
+
+/** Throws BAD_REQUEST. */
+export function checkWriteOptions(options: WriteOptions, returnsOldValue = false): void {
+  if (options === noOptions) return;
+  const { ttlMs, maxOldValueBytes, ifRevision, lease, leaseRevision, requestId } = options;
+  checkedTtlMs(ttlMs);
+  if (returnsOldValue) checkOldValueBytes(maxOldValueBytes);
+  checkOneCondition(options);
+  if (ifRevision !== undefined) checkedRevision(ifRevision, 0);
+  if (leaseRevision !== undefined && lease === undefined)
+    throw new RingraftError('BAD_REQUEST', 'the option leaseRevision requires the option lease');
+  if (leaseRevision !== undefined) checkedRevision(leaseRevision, 1);
+  if (lease !== undefined) toBytes(lease, 'lease');
+  if (requestId !== undefined) checkRequestId(requestId);
+}
+
 export function readOperation(
   bucketId: BucketId,
   key: Key,
-  options: ReadOptions & Pick<WriteOptions, 'ifRevision'>,
+  options: ReadOperationOptions,
   kind: OperationKind = OperationKind.Get,
 ): Operation {
   const isOfLease = kind === OperationKind.ShowLease;
-  const revision = isOfLease ? options.ifRevision : options.revision;
+  const revision = revisionToRead(options, kind);
   return {
     requestId: 0,
     kind: revision === undefined || isOfLease ? kind : OperationKind.History,
@@ -94,6 +121,7 @@ export function writeOperation(
   options: WriteOptions,
   returnsOldValue = false,
 ): Operation {
+  checkWriteOptions(options, returnsOldValue);
   const operation: Operation = {
     requestId: 0,
     kind: options.purge === true ? OperationKind.Purge : kind,
@@ -103,19 +131,21 @@ export function writeOperation(
     condition: ConditionKind.None,
     expectedRevision: 0,
     expectedValue: emptyBytes,
-    ttlMs: checkedTtlMs(options.ttlMs),
+    ttlMs: options.ttlMs ?? 0,
     level: 0,
     sequence: 0,
     clientId: emptyBytes,
     atLeastIndex: 0,
     maxStalenessMs: 0,
-    maxOldValueBytes: returnsOldValue ? checkedOldValueBytes(options.maxOldValueBytes) : 0,
+    // `OldValueWrites.prepare` later lowers the limit to what fits into a message.
+    maxOldValueBytes: returnsOldValue ? (options.maxOldValueBytes ?? Number.MAX_SAFE_INTEGER) : 0,
     merging: emptyBytes,
     callSequence: 0,
   };
   setCondition(operation, options);
   if (options !== noOptions) applyWriteFlags(options, operation);
-  if (options.lease !== undefined || options.leaseRevision !== undefined) operation.lease = encodeLeaseOption(options);
+  if (options.lease !== undefined)
+    operation.lease = encodeLease({ name: toBytes(options.lease, 'lease'), revision: options.leaseRevision ?? 0 });
   if (options.requestId !== undefined) Object.assign(operation, sessionOfRequestId(options.requestId));
   return operation;
 }
@@ -143,21 +173,18 @@ export function restoreOperation(bucketId: BucketId, restoredKey: RestoredKey): 
 export const mergeFromSiteOperation = (bucketId: BucketId, { key, value }: TakenKey): Operation =>
   writeOperation(OperationKind.TakeOver, bucketId, key, value, {});
 
-function encodeLeaseOption({ lease, leaseRevision }: WriteOptions): Buffer {
-  if (lease === undefined) throw new RingraftError('BAD_REQUEST', 'the option leaseRevision requires the option lease');
-  const revision = leaseRevision === undefined ? 0 : checkedRevision(leaseRevision, 1);
-  return encodeLease({ name: toBytes(lease, 'lease'), revision });
-}
-
 /** Makes a request id of any text that is not empty. */
 export const shortenRequestId = (text: string): string =>
   text.length > maxRequestIdLength ? createHash('sha256').update(text).digest('hex') : text;
 
+function checkRequestId({ length }: string): void {
+  if (length === 0 || length > maxRequestIdLength)
+    throw new RingraftError('BAD_REQUEST', `the request id must have 1 to ${maxRequestIdLength} characters`);
+}
+
 /** A request id acts as a session of its own: the client id and the sequence are derived from its hash. */
 export function sessionOfRequestId(requestId: string): Pick<Operation, 'clientId' | 'sequence'> {
-  if (requestId.length === 0 || requestId.length > maxRequestIdLength) {
-    throw new RingraftError('BAD_REQUEST', `the request id must have 1 to ${maxRequestIdLength} characters`);
-  }
+  checkRequestId(requestId);
   const digest = createHash('sha256').update(requestId).digest();
   return { clientId: digest.subarray(0, 8), sequence: 1 + (digest.readUIntBE(8, 6) % (2 ** 48 - 2)) };
 }
@@ -171,13 +198,11 @@ export function encodeAmount(by: number): string {
   );
 }
 
-function setCondition(operation: Operation, options: WriteOptions): void {
-  checkOneCondition(options);
-  const { ifAbsent, ifRevision, ifValue } = options;
+function setCondition(operation: Operation, { ifAbsent, ifRevision, ifValue }: WriteOptions): void {
   if (ifAbsent === true) {
     operation.condition = ConditionKind.Absent;
   } else if (ifRevision !== undefined) {
-    operation.expectedRevision = checkedRevision(ifRevision, 0);
+    operation.expectedRevision = ifRevision;
     // Revision 0 means that the key does not exist.
     operation.condition = ifRevision === 0 ? ConditionKind.Absent : ConditionKind.Revision;
   } else if (ifValue !== undefined) {
@@ -199,14 +224,13 @@ export function checkedTtlMs(ttlMs: number | undefined): number {
   return ttlMs;
 }
 
-/** `OldValueWrites.prepare` later lowers the limit to what fits into a message. */
-function checkedOldValueBytes(bytes = Number.MAX_SAFE_INTEGER): number {
-  if (Number.isSafeInteger(bytes) && bytes > 0) return bytes;
+function checkOldValueBytes(bytes: number | undefined): void {
+  if (bytes === undefined || (Number.isSafeInteger(bytes) && bytes > 0)) return;
   throw new RingraftError('BAD_REQUEST', `maxOldValueBytes must be a positive integer, not ${bytes}`);
 }
 
 /** Throws TOO_LARGE, naming the limit, when no message can carry the operation. */
-export function checkSize(operation: Operation, maxPayloadBytes: number, isLeaderless = false): void {
+export function checkSize(operation: SizedOperation, maxPayloadBytes: number, isLeaderless = false): void {
   if (fitsMessage(operation, maxPayloadBytes)) return;
   const maxBytes = maxOperationBytes(maxPayloadBytes);
   const { key, value, expectedValue } = operation;

@@ -5,13 +5,15 @@ import type { Operation } from '../../protocol/wire/index.js';
 const operationOverheadBytes = 64;
 export const batchOverheadBytes = 64;
 
-export const operationBytes = ({ key, value, expectedValue, merging }: Operation): number =>
+export type SizedOperation = Pick<Operation, 'kind' | 'key' | 'value' | 'expectedValue' | 'merging'>;
+
+export const operationBytes = ({ key, value, expectedValue, merging }: SizedOperation): number =>
   key.length + value.length + expectedValue.length + merging.length + operationOverheadBytes;
 
-export const bytesInMessage = (operation: Operation): number => operationBytes(operation) + batchOverheadBytes;
+export const bytesInMessage = (operation: SizedOperation): number => operationBytes(operation) + batchOverheadBytes;
 
 /** Whether the operation fits into a message of its own. */
-export const fitsMessage = (operation: Operation, maxPayloadBytes: number): boolean =>
+export const fitsMessage = (operation: SizedOperation, maxPayloadBytes: number): boolean =>
   bytesInMessage(operation) <= maxPayloadBytes;
 
 /** The maximum combined size of key and value that fits into a message. */

@@ -29,6 +29,7 @@ import { type AttemptHandler, RequestAttempt } from './attempt.js';
 import { AttemptTracker } from './attempt-tracker.js';
 import { isRecordedOutcome, type OutcomeCallbacks, PendingRequest } from './pending-request.js';
 import { WeightedWindow } from './request-windows.js';
+import { SharedSends } from './shared-sends.js';
 
 export type ExchangeDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
   /** The subject prefix of the NATS API: one or more tokens. */
@@ -46,6 +47,7 @@ const maxFailoverWaitMs = 2000;
 const maxOverloadReportDelayMs = 1000;
 
 export class Exchange {
+  readonly sharedSends: SharedSends;
   private readonly attempts: AttemptTracker;
   private readonly liveRequests: Resender<PendingRequest>;
   private readonly rangeReadWindow: WeightedWindow;
@@ -66,6 +68,7 @@ export class Exchange {
       afterSweep: () => this.wakeHeldWriteWaiters(),
       needsSweep: () => this.attempts.needsSweep,
     });
+    this.sharedSends = new SharedSends(clock, () => this.liveRequests.size);
     this.rangeReadWindow = new WeightedWindow(clock, (pending) => this.send(pending), maxInFlight);
     this.attempts = new AttemptTracker({
       bus,
@@ -80,11 +83,6 @@ export class Exchange {
       this.attempts.onDisconnected();
       if (isConnected) this.onConnected();
     });
-  }
-
-  /** The number of unsettled requests. */
-  get size(): number {
-    return this.liveRequests.size;
   }
 
   /** Whether a node may yet refuse the session of a write, which must then be sent again. */
@@ -271,8 +269,7 @@ export class Exchange {
     const { apiCall, call } = pending;
     if (pending.session !== undefined && apiCall.isWrite) apiCall.sessions?.onAccepted();
     // A revocation is not deduplicated, so another attempt could still end the next lease of that name.
-    if (pending.isUncertain && call && apiCall instanceof KeyApiCall)
-      call.mayApplyAgain = apiCall.request.name === 'revoke';
+    if (pending.isUncertain && call && apiCall instanceof KeyApiCall) call.mayApplyAgain = apiCall.name === 'revoke';
     pending.succeed(result);
     return true;
   }
@@ -373,6 +370,7 @@ export class Exchange {
     this.liveRequests.close();
     this.attempts.close();
     this.failAll(new RingraftError('CLOSED', 'the client was closed'));
+    this.sharedSends.close();
   }
 }
 

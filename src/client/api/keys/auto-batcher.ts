@@ -1,7 +1,7 @@
 /**
- * Lets calls on different keys of one bucket share a `batch` request, if they are due in one turn of the event loop: the
- * calls of a bulk call always, and single calls and the batches of hot keys while many are in flight. A message costs
- * NATS, TLS and the node several times more than an operation in it.
+ * Lets calls on different keys of one bucket share a `batch` request: the calls of a bulk call always, and single calls and
+ * the batches of hot keys while many are in flight. A message costs NATS, TLS and the node several times more than an
+ * operation in it. Single calls wait for `SharedSends`. The others leave at the end of the turn, and take those along.
  *
  * Invariants:
  * 1. Each call keeps its own deadline, retries and outcome.
@@ -16,13 +16,12 @@ import { protobufHeaders } from '../dual-form-call.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { Exchange } from '../exchange/exchange.js';
 import type { PendingKeyRequest, RequestBatcher } from '../exchange/pending-request.js';
+import type { GatheringBatcher } from '../exchange/shared-sends.js';
 import { probeIntervalMs, StreamingProbe } from '../exchange/streaming-probe.js';
 import { invalidResponseError } from '../responses.js';
 import { BatchContents, batchFieldsOf, deliverResult, parseBatchResponse } from './batch-message.js';
 import type { ApiBucketTarget } from './key-call.js';
 
-/** With fewer calls in flight, each is sent at once in a message of its own. */
-export const minInFlightToBatch = 8;
 /** After a value did not fit into a batch, the bucket's reads are not streamed for this long. */
 export const largeValueCooldownMs = 10_000;
 /** The limits for single calls. A larger request gains nothing from sharing a message. */
@@ -35,11 +34,11 @@ export const streamedHeaders = { ...protobufHeaders, [streamedHeader]: 'true' };
 
 export type AutoBatcherDeps = Pick<BusRuntime, 'bus' | 'clock'> & { readonly exchange: Exchange };
 
-export class AutoBatcher implements RequestBatcher, AttemptHandler {
+export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHandler {
   private readonly subject: string;
   private readonly streamingProbe = new StreamingProbe();
   private noStreamedReadsUntilMs = Number.NEGATIVE_INFINITY;
-  /** The batches to send at the end of this turn, by their bulk call. */
+  /** The batches that have not been sent, by their bulk call. */
   private pendingBatches = new Map<object | undefined, BatchContents[]>();
   private dueKeyBatches: (() => void)[] = [];
   private isFlushScheduled = false;
@@ -84,13 +83,19 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
     return [...this.pendingBatches.keys()].some((bulk) => bulk !== undefined);
   }
 
+  get gatheredCount(): number {
+    let count = 0;
+    for (const batches of this.pendingBatches.values()) for (const { requests } of batches) count += requests.length;
+    return count;
+  }
+
   private mayBatch(pending: PendingKeyRequest, nowMs: number): boolean {
     const { apiCall, call, wasSent, traceparent, resultOverflowCount } = pending;
     const { requestForms, bucket } = this.target;
     const isBulk = call.bulkGroup !== undefined;
     if (!isBulk) {
       const mustResendAlone = wasSent && (pending.refusal?.code !== 'BUSY' || resultOverflowCount > 0);
-      if (this.deps.exchange.size < minInFlightToBatch || mustResendAlone || traceparent !== undefined) return false;
+      if (!this.deps.exchange.sharedSends.isWorthWaiting || mustResendAlone || traceparent !== undefined) return false;
       // A read without an order could meet a write of its key, and the node would chain them against their sequences.
       if (Array.isArray(call.access)) return false;
       if (!apiCall.hasSmallResult || apiCall.bytes > maxBatchedCallBytes) return false;
@@ -120,13 +125,14 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
     if (batches !== undefined) return batches;
     batches = [];
     this.pendingBatches.set(bulkGroup, batches);
-    this.scheduleFlush();
     return batches;
   }
 
   private addToBatch(pending: PendingKeyRequest): void {
-    const { bus } = this.deps;
+    const { bus, exchange } = this.deps;
     const { bulkGroup, timeoutMs } = pending.call;
+    exchange.sharedSends.schedule(this);
+    if (bulkGroup !== undefined) this.scheduleFlush();
     const batches = this.batchesOf(bulkGroup);
     // In a batch with one response, a call must not wait for another with a longer timeout.
     const lastBatch = bulkGroup
@@ -141,12 +147,17 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
   }
 
   private readonly flush = (): void => {
-    const { clock, exchange } = this.deps;
-    const { pendingBatches, dueKeyBatches } = this;
+    const { dueKeyBatches } = this;
     this.dueKeyBatches = [];
     for (const sendKeyBatch of dueKeyBatches) sendKeyBatch();
     this.isFlushScheduled = false;
     if (this.dueKeyBatches.length > 0) this.scheduleFlush();
+    this.sendGathered();
+  };
+
+  sendGathered(): void {
+    const { clock, exchange } = this.deps;
+    const { pendingBatches } = this;
     this.pendingBatches = new Map();
     const nowMs = clock.nowMs();
     for (const [bulk, batches] of pendingBatches) {
@@ -161,7 +172,7 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
         }
       }
     }
-  };
+  }
 
   /** Returns false if the bus refused the message. */
   private publish(requests: readonly PendingKeyRequest[], isStreamed: boolean, nowMs: number): boolean {
@@ -195,6 +206,7 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
       if (requests[0]?.call?.bulkGroup === undefined) this.streamingProbe.stop(clock.nowMs() + probeIntervalMs);
     }
     if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
+    if (requests[0]?.call?.bulkGroup === undefined) exchange.sharedSends.onResponse(attempt.sentMs, results.length);
     results.forEach((result, index) => {
       if (result.error?.code === 'TOO_LARGE' && result.error.option !== 'session')
         this.noStreamedReadsUntilMs = clock.nowMs() + largeValueCooldownMs;

@@ -4,12 +4,12 @@ import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
   decodeMergeMetadata,
   encodePublicRequest,
-  isReadKind,
   leaderlessHeaders,
   type OperationResult,
   type PublicSingleKeyRequest,
   type PublicSingleKeyResponse,
 } from '../../../protocol/wire/index.js';
+import type { KeyCall } from '../../core/index.js';
 import { DualFormCall, isProtobuf, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
 import type { BucketSessions } from '../exchange/bucket-sessions.js';
@@ -17,6 +17,7 @@ import type { RequestForms } from '../request-forms.js';
 import { decodeResponse, invalidResponseError, parseKeyFormResponse, resultOf } from '../responses.js';
 import {
   bodyOf,
+  checkKeyCall,
   estimateBytes,
   headersOf,
   isIdempotent,
@@ -46,8 +47,12 @@ const smallResultOperations: ReadonlySet<OperationName> = new Set(['get', 'exist
 
 export class KeyApiCall
   extends DualFormCall<[timeoutMs: number, session?: string]>
-  implements ApiCall<OperationResult>
+  implements ApiCall<OperationResult>, SingleKeyRequest
 {
+  name: OperationName;
+  readonly key: Buffer;
+  readonly value: Buffer;
+  readonly options: KeyCall['options'];
   readonly isWrite: boolean;
   readonly isRepeatable: boolean;
   readonly hasSmallResult: boolean;
@@ -55,19 +60,26 @@ export class KeyApiCall
   readonly timeoutFactor = 1;
   private readsSiblings = false;
 
+  /** Throws BAD_REQUEST or TOO_LARGE. */
   constructor(
     readonly target: ApiBucketTarget,
-    public request: SingleKeyRequest,
+    call: KeyCall,
+    maxPayloadBytes: number,
   ) {
     super(target.requestForms, target.bucket);
-    this.isWrite = !isReadKind(request.operation.kind);
-    this.isRepeatable = isIdempotent(request);
-    this.hasSmallResult = smallResultOperations.has(request.name);
-    this.bytes = estimateBytes(request);
+    checkKeyCall(call, maxPayloadBytes);
+    this.name = call.method.name;
+    this.key = call.key;
+    this.value = call.value;
+    this.options = call.options;
+    this.isWrite = call.isWrite;
+    this.isRepeatable = isIdempotent(call);
+    this.hasSmallResult = smallResultOperations.has(this.name);
+    this.bytes = estimateBytes(call);
   }
 
   protected get subject(): string {
-    return `${this.target.prefix}.${this.request.name}.${this.bucket}`;
+    return `${this.target.prefix}.${this.name}.${this.bucket}`;
   }
 
   get sessions(): BucketSessions {
@@ -76,43 +88,43 @@ export class KeyApiCall
 
   /** Whether it is a read whose result a session can remember. */
   get isCurrentRead(): boolean {
-    const { name, options } = this.request;
+    const { name, options } = this;
     return (name === 'get' || name === 'exists') && options.revision === undefined;
   }
 
   get returnsValue(): boolean {
-    return !this.isWrite || this.request.name === 'getdel';
+    return !this.isWrite || this.name === 'getdel';
   }
 
   /** Like `message`, as an operation of a batch. */
   toBatchOperation(timeoutMs: number): PublicSingleKeyRequest {
-    const operation = toPublicRequest(this.request, !this.isWrite, timeoutMs);
-    operation.op = this.request.name;
+    const operation = toPublicRequest(this, timeoutMs);
+    operation.op = this.name;
     return operation;
   }
 
   protected buildBodyForm(timeoutMs: number, session?: string): OutgoingMessage {
-    const request = toPublicRequest(this.request, !this.isWrite, timeoutMs);
+    const request = toPublicRequest(this, timeoutMs);
     if (session !== undefined) request.session = session;
     const payload = encodePublicRequest('KvRequest', request);
     return { subject: this.subject, payload, headers: protobufHeaders };
   }
 
   protected buildKeyForm(timeoutMs: number, session?: string): OutgoingMessage | string {
-    const { subject, request } = this;
+    const { subject } = this;
     return (
-      validateKeyForm(request, subject) ?? {
-        subject: `${subject}.${request.operation.key.toString()}`,
-        payload: bodyOf(request),
-        headers: headersOf(request, !this.isWrite, timeoutMs, session),
+      validateKeyForm(this, subject) ?? {
+        subject: `${subject}.${this.key.toString()}`,
+        payload: bodyOf(this),
+        headers: headersOf(this, timeoutMs, session),
       }
     );
   }
 
   /** A `get` in the key form returns only one of a key's siblings. `members` returns them all. */
   needsFollowUp({ headers }: BusMessage): boolean {
-    if (this.request.name !== 'get' || headers?.[leaderlessHeaders.siblings] === undefined) return false;
-    this.request = { ...this.request, name: 'members' };
+    if (this.name !== 'get' || headers?.[leaderlessHeaders.siblings] === undefined) return false;
+    this.name = 'members';
     this.readsSiblings = true;
     return true;
   }
@@ -121,7 +133,7 @@ export class KeyApiCall
     return this.parseResult(
       isProtobuf(message)
         ? decodeResponse('KvAnswer', message, this.subject, this.isWrite)
-        : parseKeyFormResponse(message, operations[this.request.name]),
+        : parseKeyFormResponse(message, operations[this.name]),
     );
   }
 

@@ -1,6 +1,6 @@
-/** Encodes a single-key operation for both request forms: protobuf body, or subject and headers. */
+/** Checks a single-key call, and encodes it for both request forms: protobuf body, or subject and headers. */
 import { isUtf8 } from 'node:buffer';
-import { asBuffer, emptyBytes } from '../../../base/index.js';
+import { asBuffer, emptyBytes, RingraftError } from '../../../base/index.js';
 import {
   type ArgumentKind,
   type CatalogueEntry,
@@ -13,24 +13,49 @@ import {
 } from '../../../protocol/operations/index.js';
 import type { BusHeaders } from '../../../protocol/transport/index.js';
 import {
-  ConditionKind,
   fitsHeader,
   isExistingLeaseOperation,
-  isReadKind,
-  type Operation,
   OperationKind,
   type PublicSingleKeyRequest,
   requestHeaders,
   validateSubjectSuffix,
 } from '../../../protocol/wire/index.js';
-import type { Key, ReadOptions, WriteOptions } from '../../core/index.js';
+import {
+  checkQuorumAndStaleness,
+  checkReadOptions,
+  checkSize,
+  checkWriteOptions,
+  type Key,
+  type KeyCall,
+  keyBytes,
+} from '../../core/index.js';
 import { encodeChangesBody, toPublicChanges } from './edit-changes.js';
 
-export type SingleKeyRequest = {
+export type SingleKeyRequest = Pick<KeyCall, 'key' | 'value' | 'options' | 'isWrite'> & {
   readonly name: OperationName;
-  readonly operation: Operation;
-  readonly options: ReadOptions & WriteOptions;
 };
+
+/** Refuses a fraction, which protobuf would silently turn into another number. The node checks the upper bound. */
+const isValidQuorum = (nodes = 1): boolean => Number.isInteger(nodes) && nodes >= 1 && nodes < 2 ** 32;
+
+/** Throws BAD_REQUEST or TOO_LARGE. */
+export function checkKeyCall({ method, key, value, options }: KeyCall, maxPayloadBytes: number): void {
+  const { kind, isRead, tellsOldValue } = method;
+  if (isRead) checkQuorumAndStaleness(options);
+  else if (!isValidQuorum(options.writeQuorum)) {
+    throw new RingraftError('BAD_REQUEST', `writeQuorum must be a positive integer, not ${options.writeQuorum}`);
+  } else if (tellsOldValue && (options.maxOldValueBytes ?? maxPayloadBytes) < maxPayloadBytes) {
+    throw new RingraftError(
+      'BAD_REQUEST',
+      'maxOldValueBytes is not supported by the NATS API; it requires the direct client',
+    );
+  }
+  keyBytes(key);
+  if (isRead) checkReadOptions(options, kind);
+  else checkWriteOptions(options, tellsOldValue);
+  const expectedValue = options.ifValue === undefined ? emptyBytes : asBuffer(options.ifValue);
+  checkSize({ kind, key, value, expectedValue, merging: emptyBytes }, maxPayloadBytes);
+}
 
 const argumentKindOf = (name: OperationName): ArgumentKind | undefined => (operations[name] as CatalogueEntry).argument;
 
@@ -56,11 +81,9 @@ const isBinary = ({ type }: RequestOption): boolean => type === 'name' || type =
 
 /** Builds the protobuf message of the body form. */
 export function toPublicRequest(
-  { name, operation, options }: SingleKeyRequest,
-  isRead: boolean,
+  { name, key, value, options, isWrite }: SingleKeyRequest,
   timeoutMs: number,
 ): PublicSingleKeyRequest {
-  const { key, value } = operation;
   const argumentKind = argumentKindOf(name);
   const request: PublicSingleKeyRequest = { key, timeoutMs };
   for (const optionName in options) {
@@ -72,34 +95,26 @@ export function toPublicRequest(
       : optionValue;
   }
   if (argumentKind === 'member') request.member = value;
-  if (isRead) return request;
+  if (!isWrite) return request;
   if (argumentKind === 'value') request.value = value;
   else if (argumentKind === 'changes') request.changes = toPublicChanges(value);
   else if (argumentKind === 'amount') request.by = Number(value.toString('latin1'));
-  switch (operation.condition) {
-    case ConditionKind.Absent:
-      request.ifAbsent = true;
-      break;
-    case ConditionKind.Revision:
-      request.expectedRevision = operation.expectedRevision;
-      break;
-    case ConditionKind.Value:
-      request.expectedValue = operation.expectedValue;
-      break;
-  }
+  const { ifAbsent, ifRevision, ifValue } = options;
+  if (ifAbsent === true || ifRevision === 0) request.ifAbsent = true;
+  else if (ifRevision !== undefined) request.expectedRevision = ifRevision;
+  else if (ifValue !== undefined) request.expectedValue = asBuffer(ifValue);
   return request;
 }
 
 /** Whether the operation is idempotent, so that it is harmless if two attempts both arrive. */
-export const isIdempotent = ({ operation: { kind }, options }: SingleKeyRequest): boolean =>
-  isReadKind(kind) || isExistingLeaseOperation(kind) || options.requestId !== undefined;
+export const isIdempotent = ({ method: { isRead, kind }, options }: KeyCall): boolean =>
+  isRead || isExistingLeaseOperation(kind) || options.requestId !== undefined;
 
 /** Estimates the operation's size in a message. */
-export function estimateBytes({ operation, options }: SingleKeyRequest): number {
-  const { key, value, expectedValue } = operation;
+export function estimateBytes({ method, key, value, options }: KeyCall): number {
   // In the NATS API, each change of an edit spells out its operation's name.
-  const valueBytes = operation.kind === OperationKind.Edit ? 2 * value.length : value.length;
-  return key.length + valueBytes + expectedValue.length + 4 * (options.requestId?.length ?? 0) + 96;
+  const valueBytes = method.kind === OperationKind.Edit ? 2 * value.length : value.length;
+  return key.length + valueBytes + (options.ifValue?.byteLength ?? 0) + 4 * (options.requestId?.length ?? 0) + 96;
 }
 
 /**
@@ -117,18 +132,17 @@ export function validateKeyForSubject(key: Buffer, subject: string): string | un
 }
 
 /** Why the key form cannot express the operation; undefined if it can. */
-export function validateKeyForm({ operation, options }: SingleKeyRequest, subject: string): string | undefined {
-  if (operation.condition === ConditionKind.Value) return 'such a request cannot have ifValue';
+export function validateKeyForm({ key, options }: SingleKeyRequest, subject: string): string | undefined {
+  if (options.ifValue !== undefined) return 'such a request cannot have ifValue';
   const { requestId } = options;
   if (requestId !== undefined && !fitsHeader(requestId)) {
     return 'such a request cannot have a request id with control characters or surrounding spaces';
   }
-  return validateKeyForSubject(operation.key, subject);
+  return validateKeyForSubject(key, subject);
 }
 
 export function headersOf(
-  { name, operation, options }: SingleKeyRequest,
-  isRead: boolean,
+  { name, options, isWrite }: SingleKeyRequest,
   timeoutMs: number,
   session?: string,
 ): BusHeaders {
@@ -142,14 +156,14 @@ export function headersOf(
     else headers[optionSpec.header as string] = String(options[optionSpec.name]);
   }
   // Revision 0 means that the key must not exist.
-  if (!isRead && operation.condition !== ConditionKind.None)
-    headers[requestHeaders.expectedRevision] = String(operation.expectedRevision);
+  const revision = options.ifAbsent === true ? 0 : options.ifRevision;
+  if (isWrite && revision !== undefined) headers[requestHeaders.expectedRevision] = String(revision);
   return headers;
 }
 
 /** The body of the key form: the operation's argument, if it has one. */
-export function bodyOf({ name, operation }: SingleKeyRequest): Buffer {
+export function bodyOf({ name, value }: SingleKeyRequest): Buffer {
   const argumentKind = argumentKindOf(name);
-  if (argumentKind === 'changes') return encodeChangesBody(operation.value);
-  return argumentKind === undefined ? emptyBytes : operation.value;
+  if (argumentKind === 'changes') return encodeChangesBody(value);
+  return argumentKind === undefined ? emptyBytes : value;
 }

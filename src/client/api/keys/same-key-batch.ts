@@ -196,11 +196,11 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   /** Of the subjects that may be permitted, the one that carries the most requests. */
   private largestPermittedMessage(dueRequests: KeyRequests): OrderedBatchMessage | undefined {
     const { prefix, bucket, requestForms } = this.target;
-    const { name, operation } = (dueRequests[0] as PendingKeyRequest).apiCall.request;
+    const { name, key } = (dueRequests[0] as PendingKeyRequest).apiCall;
     const isKeyRestricted = requestForms.isKeyRestricted(bucket);
     const sameOperation = takeWhile(
       dueRequests,
-      (pending) => pending.apiCall.request.name === name && !isRememberedRead(pending),
+      (pending) => pending.apiCall.name === name && !isRememberedRead(pending),
     );
     const bodyFormStep = (operationName: string, requests: KeyRequests): OrderedBatchMessage => ({
       subject: `${prefix}.${operationName}.${bucket}`,
@@ -208,14 +208,11 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     });
     const keyFormStep = (operationName: string, requests: KeyRequests): OrderedBatchMessage => {
       const baseSubject = `${prefix}.${operationName}.${bucket}`;
-      const fittingRequests = takeWhile(
-        requests,
-        ({ apiCall }) => validateKeyForm(apiCall.request, baseSubject) === undefined,
-      );
-      return { subject: `${baseSubject}.${operation.key.toString()}`, requests: fittingRequests };
+      const fittingRequests = takeWhile(requests, ({ apiCall }) => validateKeyForm(apiCall, baseSubject) === undefined);
+      return { subject: `${baseSubject}.${key.toString()}`, requests: fittingRequests };
     };
     const transactionalRequests = (): KeyRequests =>
-      takeWhile(dueRequests, ({ apiCall: { request } }) => isAllowedInTransaction(request.name, request.options));
+      takeWhile(dueRequests, ({ apiCall }) => isAllowedInTransaction(apiCall.name, apiCall.options));
     const candidates = [
       () => (isKeyRestricted ? keyFormStep(name, sameOperation) : bodyFormStep(name, sameOperation)),
       () => (isKeyRestricted ? bodyFormStep(name, sameOperation) : keyFormStep(name, sameOperation)),
@@ -288,9 +285,9 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     const { exchange } = this.deps;
     const { prefix, bucket, requestForms } = this.target;
     const { subject, requests } = attempt;
-    const { name, operation } = (requests[0] as PendingKeyRequest).apiCall.request;
+    const { name, key } = (requests[0] as PendingKeyRequest).apiCall;
     const operationSubject = `${prefix}.${name}.${bucket}`;
-    const keySubject = `${operationSubject}.${operation.key.toString()}`;
+    const keySubject = `${operationSubject}.${key.toString()}`;
     const isOperationSubject = subject === operationSubject || subject === keySubject;
     if (error.code !== 'DENIED') {
       // Nodes of release 0.1 do not listen on `txn`, and another NATS account may import only some subjects.

@@ -18,7 +18,6 @@ import {
   maxBatchBytes,
   maxBatchedCallBytes,
   maxCallsPerBatch,
-  minInFlightToBatch,
   streamedHeaders,
 } from '../keys/auto-batcher.js';
 import { decodeResponse, toRingraftError } from '../responses.js';
@@ -51,7 +50,7 @@ export class SharedTransactions implements RequestBatcher, AttemptHandler {
   /** Undefined if the transaction must be sent alone. */
   private sharedSubjectOf(pending: PendingTransaction, nowMs: number): string | undefined {
     const { apiCall, call, hasOpenAttempt, traceparent } = pending;
-    if (this.deps.exchange.size < minInFlightToBatch || hasOpenAttempt || traceparent !== undefined) return undefined;
+    if (!this.deps.exchange.sharedSends.isWorthWaiting || hasOpenAttempt || traceparent !== undefined) return undefined;
     if (!apiCall.sessions.isConfirmed || !apiCall.hasSmallResult || call.bytes > maxBatchedCallBytes) return undefined;
     if (call.isUrgent) return undefined;
     const subject = apiCall.nextSubject;

@@ -14,10 +14,9 @@ import {
   type OperationBatch,
   type ResultBatch,
 } from '../../../protocol/wire/index.js';
-import { batchOverheadBytes, operationBytes } from '../../core/index.js';
+import { batchOverheadBytes, operationBytes, SendPacing } from '../../core/index.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import type { NodeLink } from '../links/node-link.js';
-import { SendPacing } from './send-pacing.js';
 
 const maxBatchOperations = 1024;
 /**

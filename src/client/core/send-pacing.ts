@@ -10,10 +10,11 @@
  * Operations whose leader is the node in this process need no message, so they do not wait: the node takes them at the
  * start of its next turn. Once an operation for another node is queued, all wait together, so that none overtakes.
  */
-import type { Clock, Timer } from '../../../base/index.js';
-import type { LocalChannel } from '../../../protocol/transport/index.js';
+import type { Clock, Timer } from '../../base/index.js';
+import type { LocalChannel } from '../../protocol/transport/index.js';
 
-const minInFlightToBatch = 8;
+/** With fewer operations in flight, none waits for others. */
+export const minInFlightToBatch = 8;
 /** With spread leaders a local operation is soon followed by a remote one, and the node's turn would be wasted. */
 const minLocalStreak = 8;
 /** Send once this share of the in-flight operations is queued, since there are few left to wait for. */
@@ -69,9 +70,14 @@ export class SendPacing {
     this.clock.defer(this.onEndOfTurn);
   }
 
-  /** Records the response time of an operation. */
-  recordResponseTime(tookMs: number): void {
-    this.meanResponseMs += (tookMs - this.meanResponseMs) * responseTimeWeight;
+  /** Records the response time of some operations. */
+  recordResponseTime(tookMs: number, count = 1): void {
+    this.meanResponseMs += (tookMs - this.meanResponseMs) * Math.min(1, count * responseTimeWeight);
+  }
+
+  /** Whether operations wait beyond the turn in which they were queued. */
+  get isDelaying(): boolean {
+    return this.timer !== undefined;
   }
 
   stop(): void {

@@ -4,8 +4,8 @@
  * Method: the pacing runs alone on a virtual clock, with scripted load and responses.
  */
 import test from '#ava';
-import { SendPacing } from '../../../../../src/client/routing/pipeline/send-pacing.js';
-import { VirtualClock } from '../../../../support/virtual-clock.js';
+import { SendPacing } from '../../../../src/client/core/send-pacing.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
 
 /**
  * `call` starts `count` operations. Sent operations stay in flight until `respond` completes them, each with a latency

@@ -1,0 +1,67 @@
+/**
+ * Goal: an application's calls go on sharing messages, although their results return from many leaders at different times.
+ * Method: callers in a closed loop on six simulated nodes at different distances. The client's messages are counted.
+ */
+import test from '#ava';
+import type { KeyClient } from '../../../../src/client/core/index.js';
+import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
+import { connectApplication } from '../transactions/transaction-fixture.js';
+
+const sixNodes = { founders: 6, shards: 12, seeds: [1] };
+
+async function start(s: ClusterScenario) {
+  await s.start();
+  const client = await connectApplication(s);
+  const distanceOf = (name: string): number => 1.5 * Number(name.slice(1));
+  s.network.distanceMs = (from, to) => (from === to || [from, to].includes('application') ? 0 : distanceOf(to) || 0);
+  const sentAtMs: number[] = [];
+  s.network.intercept = ({ from, message }) => {
+    if (from === 'application' && /^kv\.(put|batch)\./.test(message.subject)) sentAtMs.push(s.world.nowMs);
+    return true;
+  };
+  return { client, sentAtMs };
+}
+
+function putInLoops(client: KeyClient, callers: number, rounds: number): Promise<unknown> {
+  const loop = async (_: unknown, caller: number): Promise<void> => {
+    for (let round = 0; round < rounds; round++) await client.put('default', `${caller} ${round}`, '');
+  };
+  return Promise.all(Array.from({ length: callers }, loop));
+}
+
+for (const [callers, maxMessagesPerPut] of [
+  [128, 0.1],
+  [8, 0.6],
+] as const) {
+  test.serial(
+    `the puts of ${callers} callers share messages`,
+    clusterScenario(sixNodes, async (t, s) => {
+      const { client, sentAtMs } = await start(s);
+      await s.wait(putInLoops(client, 32, 2));
+      sentAtMs.length = 0;
+      await s.wait(putInLoops(client, callers, 20));
+      const messagesPerPut = sentAtMs.length / (20 * callers);
+      t.true(messagesPerPut < maxMessagesPerPut, `${messagesPerPut} messages for a put`);
+    }),
+  );
+}
+
+test.serial(
+  'a lone put after a burst is sent at once, and a put that waits for others is sent before the client closes',
+  clusterScenario(sixNodes, async (t, s) => {
+    const { client, sentAtMs } = await start(s);
+    await s.wait(putInLoops(client, 32, 4));
+    await s.runFor(1);
+    const calledMs = s.world.nowMs;
+    await s.wait(client.put('default', 'lone', ''));
+    t.true((sentAtMs.at(-1) as number) - calledMs < 0.5);
+
+    const burst = putInLoops(client, 32, 1);
+    await s.runFor(0.5);
+    const messageCount = sentAtMs.length;
+    const late = client.put('default', 'late', '');
+    await s.runFor(0.1);
+    t.is(sentAtMs.length, messageCount, 'it waits');
+    await t.notThrowsAsync(s.wait(Promise.all([burst, late, client.close()])));
+  }),
+);

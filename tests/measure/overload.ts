@@ -98,12 +98,8 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
   const takeLock = () => store.bucket(bucket).lock(`lock-${randomUUID()}`, { ttl: '5s' });
   let lock = await takeLock();
   await load.runClosedLoop(options['warm-up']);
-  const quotas = nodeIds.map((id) => new CpuQuota(controller, measuredCluster.pidOf(id)));
+  const quotas = nodeIds.map((id) => new CpuQuota(controller, measuredCluster.pidOf(id), measuredCluster.abortSignal));
   for (const quota of quotas) quota.set(options.quota);
-  const lift = (): void => {
-    for (const quota of quotas) quota.remove();
-  };
-  measuredCluster.abortSignal.addEventListener('abort', lift);
   const capacity = await measureCapacity(load, options['warm-up'] / 2);
   if (capacity === 0) throw new Error(`nothing was served: ${formatErrors(load.takeFailures())}`);
   const rows = [];
@@ -112,7 +108,7 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
     if (!lock.isHeld) lock = await takeLock();
     rows.push({ ...(await runOverload(context, admin, load, capacity, factor)), isLockHeld: lock.isHeld });
   }
-  lift();
+  for (const quota of quotas) quota.remove();
   await Promise.all([load.close(), store.close()]);
   const yesOrNo = (isTrue: boolean): string => (isTrue ? 'yes' : 'no');
   const section = {

@@ -110,7 +110,7 @@ export class ApiTransport implements Transport {
     await this.exchange.waitUntilNoWriteIsHeld();
     // The batches of keys leave at the end of the turn.
     await new Promise<void>((resolve) => this.deps.clock.defer(resolve));
-    await this.exchange.sharedSends.waitUntilSent();
+    this.exchange.sharedSends.sendNow();
     await this.deps.bus.flush('client');
   }
 
@@ -118,9 +118,8 @@ export class ApiTransport implements Transport {
   get hasUnsentWrites(): boolean {
     return (
       this.exchange.hasUnconfirmedSession ||
-      this.exchange.sharedSends.isDelaying ||
-      this.transactionSender.sharedTransactions.isGathering ||
-      [...this.batchers.values()].some((batcher) => batcher.isGatheringBulk)
+      this.exchange.sharedSends.gatheredCount > 0 ||
+      this.transactionSender.sharedTransactions.isGathering
     );
   }
 

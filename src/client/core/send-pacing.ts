@@ -70,14 +70,9 @@ export class SendPacing {
     this.clock.defer(this.onEndOfTurn);
   }
 
-  /** Records the response time of some operations. */
-  recordResponseTime(tookMs: number, count = 1): void {
-    this.meanResponseMs += (tookMs - this.meanResponseMs) * Math.min(1, count * responseTimeWeight);
-  }
-
-  /** Whether operations wait beyond the turn in which they were queued. */
-  get isDelaying(): boolean {
-    return this.timer !== undefined;
+  /** Records the response time of an operation. */
+  recordResponseTime(tookMs: number): void {
+    this.meanResponseMs += (tookMs - this.meanResponseMs) * responseTimeWeight;
   }
 
   stop(): void {

@@ -41,9 +41,11 @@ export class CpuQuota {
   constructor(
     private readonly controller: CpuController,
     pid: number,
+    removalSignal?: AbortSignal,
   ) {
     this.group = join(controller.root, `ringraft-measure-${pid}`);
     mkdirSync(this.group);
+    removalSignal?.addEventListener('abort', () => this.remove());
     this.write('cgroup.procs', pid);
   }
 
@@ -61,8 +63,16 @@ export class CpuQuota {
   /** Idempotent. */
   remove(): void {
     if (!existsSync(this.group)) return;
-    for (const pid of readFileSync(join(this.group, 'cgroup.procs'), 'utf8').split('\n'))
-      if (pid !== '') writeFileSync(join(this.controller.root, 'cgroup.procs'), pid);
+    const { version, root } = this.controller;
+    // In a container, the root group of version 2 may not hold processes.
+    const ownGroup = version === 1 ? '' : (/^0::(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1] ?? '');
+    for (const pid of readFileSync(join(this.group, 'cgroup.procs'), 'utf8').split('\n')) {
+      try {
+        if (pid !== '') writeFileSync(join(root, ownGroup, 'cgroup.procs'), pid);
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error;
+      }
+    }
     rmdirSync(this.group);
   }
 

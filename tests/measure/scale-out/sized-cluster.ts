@@ -49,8 +49,7 @@ export class SizedCluster {
     readonly servers: readonly MeshServer[],
   ) {
     const controller = requireCpuController();
-    this.quotas = this.pids.map((pid) => new CpuQuota(controller, pid));
-    measuredCluster.abortSignal.addEventListener('abort', () => this.removeQuotas());
+    this.quotas = this.pids.map((pid) => new CpuQuota(controller, pid, measuredCluster.abortSignal));
   }
 
   private get pids(): readonly number[] {

@@ -250,7 +250,9 @@ export class Exchange {
   /** Called when an attempt has brought results. */
   recordLatency({ sendCount, timeoutFactor, sentMs }: RequestAttempt): void {
     const nowMs = this.deps.clock.nowMs();
-    if (sendCount === 1) this.queueDelay.recordResponse(timeoutFactor, nowMs - sentMs, nowMs);
+    if (sendCount > 1) return;
+    this.queueDelay.recordResponse(timeoutFactor, nowMs - sentMs, nowMs);
+    if (timeoutFactor === 1) this.sharedSends.pacing.recordResponseTime(nowMs - sentMs);
   }
 
   /**
@@ -370,7 +372,7 @@ export class Exchange {
     this.liveRequests.close();
     this.attempts.close();
     this.failAll(new RingraftError('CLOSED', 'the client was closed'));
-    this.sharedSends.close();
+    this.sharedSends.pacing.stop();
   }
 }
 

@@ -1,10 +1,13 @@
 /**
- * Decides when the calls on single keys leave that wait to share a message. Their results come back from many leaders at different times.
- * If each turn sent what is due, batches would split with every round trip and never merge again. So all buckets
- * of a client follow one `SendPacing`, as the direct client does.
+ * Decides when the calls on single keys leave that wait to share a message. Their results come back from many leaders at
+ * different times. If each turn sent what is due, batches would split with every round trip and never merge again. So all
+ * buckets of a client follow one `SendPacing`, as the direct client does.
  */
 import type { Clock } from '../../../base/index.js';
 import { minInFlightToBatch, SendPacing } from '../../core/index.js';
+
+/** If a call has waited and no other has joined it, those in flight are slow ones. Then this many sends do not wait. */
+const sendsAfterUselessWait = 15;
 
 export type GatheringBatcher = {
   /** The number of calls that it holds. */
@@ -13,17 +16,22 @@ export type GatheringBatcher = {
 };
 
 export class SharedSends {
-  private readonly pacing: SendPacing;
+  /** The owner records response times here. */
+  readonly pacing: SendPacing;
   private batchers = new Set<GatheringBatcher>();
   private hasBatchReturned = false;
-  private readonly sentListeners: (() => void)[] = [];
+  private unpacedSendsLeft = 0;
 
   constructor(
     private readonly clock: Clock,
     private readonly inFlight: () => number,
   ) {
-    const load = () => ({ toSend: this.gatheredCount, inFlight: inFlight() });
-    this.pacing = new SendPacing(clock, load, () => this.send());
+    const load = () => ({ toSend: this.gatheredCount, inFlight: this.unpacedSendsLeft > 0 ? 0 : inFlight() });
+    this.pacing = new SendPacing(clock, load, () => {
+      if (this.unpacedSendsLeft > 0) this.unpacedSendsLeft--;
+      else if (this.gatheredCount === 1) this.unpacedSendsLeft = sendsAfterUselessWait;
+      this.sendNow();
+    });
   }
 
   /**
@@ -34,47 +42,31 @@ export class SharedSends {
     return this.hasBatchReturned || this.inFlight() >= minInFlightToBatch;
   }
 
-  get isDelaying(): boolean {
-    return this.pacing.isDelaying;
-  }
-
-  private get gatheredCount(): number {
+  get gatheredCount(): number {
     let count = 0;
     for (const batcher of this.batchers) count += batcher.gatheredCount;
     return count;
   }
 
-  /** Called whenever the batcher has taken a call. */
+  /** Called whenever the batcher takes a call. */
   schedule(batcher: GatheringBatcher): void {
     this.batchers.add(batcher);
     this.pacing.scheduleSend();
   }
 
-  /** Called for each response to a shared message, before its results are delivered. */
-  onResponse(sentMs: number, resultCount: number): void {
-    this.pacing.recordResponseTime(this.clock.nowMs() - sentMs, resultCount);
-    if (this.hasBatchReturned || resultCount < 2) return;
+  /** Called for a response with several results, before they are delivered. */
+  onBatchReturned(): void {
+    if (this.hasBatchReturned) return;
     this.hasBatchReturned = true;
     this.clock.defer(() => {
       this.hasBatchReturned = false;
     });
   }
 
-  /** Resolves when the calls that wait now have left. */
-  waitUntilSent(): Promise<void> {
-    return this.gatheredCount > 0 ? new Promise((resolve) => this.sentListeners.push(resolve)) : Promise.resolve();
-  }
-
-  private send(): void {
+  sendNow(): void {
     const { batchers } = this;
     this.batchers = new Set();
-    for (const batcher of batchers) batcher.sendGathered();
-    for (const resolve of this.sentListeners.splice(0)) resolve();
-  }
-
-  /** The gathered calls must have ended. */
-  close(): void {
     this.pacing.stop();
-    this.send();
+    for (const batcher of batchers) batcher.sendGathered();
   }
 }

@@ -79,10 +79,6 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
     return batch.addAll(requests) && batches.push(batch) > 0;
   }
 
-  get isGatheringBulk(): boolean {
-    return [...this.pendingBatches.keys()].some((bulk) => bulk !== undefined);
-  }
-
   get gatheredCount(): number {
     let count = 0;
     for (const batches of this.pendingBatches.values()) for (const { requests } of batches) count += requests.length;
@@ -206,7 +202,7 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
       if (requests[0]?.call?.bulkGroup === undefined) this.streamingProbe.stop(clock.nowMs() + probeIntervalMs);
     }
     if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
-    if (requests[0]?.call?.bulkGroup === undefined) exchange.sharedSends.onResponse(attempt.sentMs, results.length);
+    if (results.length > 1 && requests[0]?.call?.bulkGroup === undefined) exchange.sharedSends.onBatchReturned();
     results.forEach((result, index) => {
       if (result.error?.code === 'TOO_LARGE' && result.error.option !== 'session')
         this.noStreamedReadsUntilMs = clock.nowMs() + largeValueCooldownMs;

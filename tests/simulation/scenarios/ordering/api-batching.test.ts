@@ -47,7 +47,7 @@ for (const [callers, maxMessagesPerPut] of [
 }
 
 test.serial(
-  'a lone put after a burst is sent at once, and a put that waits for others is sent before the client closes',
+  'a lone put after a burst is sent at once',
   clusterScenario(sixNodes, async (t, s) => {
     const { client, sentAtMs } = await start(s);
     await s.wait(putInLoops(client, 32, 4));
@@ -55,13 +55,5 @@ test.serial(
     const calledMs = s.world.nowMs;
     await s.wait(client.put('default', 'lone', ''));
     t.true((sentAtMs.at(-1) as number) - calledMs < 0.5);
-
-    const burst = putInLoops(client, 32, 1);
-    await s.runFor(0.5);
-    const messageCount = sentAtMs.length;
-    const late = client.put('default', 'late', '');
-    await s.runFor(0.1);
-    t.is(sentAtMs.length, messageCount, 'it waits');
-    await t.notThrowsAsync(s.wait(Promise.all([burst, late, client.close()])));
   }),
 );

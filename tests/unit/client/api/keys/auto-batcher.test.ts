@@ -154,13 +154,50 @@ test('a call that waits is sent with the options that it was made with', async (
   t.deepEqual(await values(), new Set(['0']));
 });
 
-test('a write that is closed before its batch leaves is not sent', async (t) => {
-  const { client, clock, sentTo } = await warmedUp();
-  const outcomes = Promise.all(keys.map((key) => outcomeOf(client.incr('default', key))));
-  await client.close();
-  await clock.advance(100);
-  t.deepEqual(new Set((await outcomes).slice(sentAlone)), new Set(['CLOSED no']));
-  t.is(sentTo(batchSubject), 0);
+test('a write that waits for its message is sent before the client closes', async (t) => {
+  const { client, clock } = await warmedUp();
+  const readAndClose = async () => {
+    await Promise.all(keys.map((key) => client.get('default', key)));
+    const outcome = outcomeOf(client.put('default', 'last', ''));
+    await client.close();
+    return outcome;
+  };
+  t.is(await clock.until(readAndClose()), 'done');
+});
+
+/** A client with calls that get no result. */
+async function withSlowCalls(count: number) {
+  const fixture = await warmedUp();
+  const { client, clock, cluster } = fixture;
+  const durationOf = async (call: (key: string) => Promise<unknown>): Promise<number> => {
+    const startedMs = clock.nowMs();
+    for (const key of keys) await clock.until(call(key));
+    return clock.nowMs() - startedMs;
+  };
+  const aloneMs = await durationOf((key) => client.get('default', key));
+  cluster.script = ({ key }) => (key.toString().startsWith('slow') ? 'lost' : undefined);
+  for (let index = 0; index < count; index++) void outcomeOf(client.put('default', `slow${index}`, ''));
+  await clock.advance(50);
+  return { ...fixture, durationOf, aloneMs };
+}
+
+test('a sequential caller hardly waits for slow calls that never join it', async (t) => {
+  const { client, durationOf, aloneMs } = await withSlowCalls(8);
+  const besideMs = await durationOf((key) => client.get('default', key));
+  t.true(besideMs < 1.1 * aloneMs, `${besideMs} ms against ${aloneMs} ms`);
+});
+
+test("the link's window is confirmed after a key's batch has taken the waiting calls along", async (t) => {
+  const { client, clock, durationOf, aloneMs } = await withSlowCalls(40);
+  // As in Node.js, promises settle between two deferred actions.
+  clock.defer = (action) => void clock.after(0, action);
+  const put = (key: string, bytes = 1) => client.put('default', key, Buffer.alloc(bytes));
+  const firstPuts = [put('a'), put('b')];
+  const queuedPuts = [put('a'), put('b'), put('b')];
+  const burst = Promise.all(firstPuts).then(() => Promise.all(keys.slice(0, 7).map((key) => put(key, 5000))));
+  await clock.until(Promise.all([burst, ...queuedPuts]));
+  await clock.advance(50);
+  t.true((await durationOf((key) => put(key, 5000))) < 2 * aloneMs);
 });
 
 test('a read that goes ahead of a stuck write is sent alone, so that it never shares a batch with that write', async (t) => {

@@ -218,6 +218,17 @@ async function compactChunk(bundled, chunk) {
   writeFileSync(path, code);
 }
 
+/** Makes readable code smaller. A line of a template literal stays as it is: only there does a comment survive minifying. */
+async function indentWithTabs(path) {
+  const code = readFileSync(path, 'utf8');
+  const indentation = /^(?: {2})+/gm;
+  const marked = code.replaceAll(indentation, (_, offset) => `// at ${offset}\n`);
+  const { code: minified } = await transform(marked, { minifyWhitespace: true });
+  const textOffsets = new Set(Array.from(minified.matchAll(/^\/\/ at (\d+)$/gm), ([, offset]) => Number(offset)));
+  const indent = (spaces, offset) => (textOffsets.has(offset) ? spaces : '\t'.repeat(spaces.length / 2));
+  writeFileSync(path, code.replaceAll(indentation, indent));
+}
+
 /**
  * Adds the library as CommonJS without dynamic imports, for loaders that cannot require an ES module, such as Jest's.
  * The entry points share one file, so that they have the same error classes.
@@ -325,6 +336,8 @@ const library = await bundle('lib', {
   ...readable,
 });
 for (const bundled of [programs, library]) await compactChunk(bundled, 'nats-package');
+for (const name of readdirSync(library, { recursive: true }))
+  if (name.endsWith('.js')) await indentWithTabs(join(library, name));
 await addCommonJs(library, Object.keys(libraryEntries));
 // The SDK's ES modules, unlike its CommonJS files, allow unused operations to be tree-shaken. Only its browser code
 // imports bowser. The bundle has none of our names, so it is minified.

@@ -165,7 +165,7 @@ async function compareService({ doors: { raw, json }, logins }: DoorCluster): Pr
     compareMessage('KvFindRequest', ['find'], 'where count rank'),
     compareMessage('KvComparison', ['txn.when'], 'key'),
     // An application's `transact` sends the receipt, and its client batches transactions.
-    compareMessage('KvTransactionRequest', ['txn'], 'if then else receipt batch session'),
+    compareMessage('KvTransactionRequest', ['txn'], 'if then else receipt batch session memorySession'),
     compareMessage('KvWatchRequest', [], watchFields.join(' ')),
   ];
 }

@@ -5,6 +5,7 @@
  * healed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import t from '#tap';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import type { TestCluster } from '../../support/cluster.js';
@@ -51,15 +52,19 @@ t.test('two sites write the same buckets', async (t) => {
   const sites = [here, there];
   // What the last comparison found in Oslo. Another scan might read a replica that is still behind.
   const inOslo: Partial<Record<(typeof kinds)[number], Awaited<ReturnType<typeof contentOf>>>> = {};
-  const differingKinds = async () => {
+  const differingKeys = async () => {
     const all = await Promise.all(
       kinds.map(async (kind) => [await contentOf(here, kind), await contentOf(there, kind)] as const),
     );
     for (const [at, kind] of kinds.entries()) inOslo[kind] = all[at]?.[1] ?? {};
-    return kinds.filter((_, at) => JSON.stringify(sorted(all[at]?.[0])) !== JSON.stringify(sorted(all[at]?.[1])));
+    return all.flatMap(([inParis, other], at) =>
+      Object.keys({ ...inParis, ...other })
+        .filter((key) => !isDeepStrictEqual(inParis[key], other[key]))
+        .map((key) => `${kinds[at]} ${key}: ${JSON.stringify([inParis[key], other[key]])}`),
+    );
   };
   const areEqual = async (): Promise<true> => {
-    const differing = await differingKinds();
+    const differing = await differingKeys();
     if (differing.length > 0) throw new Error(`the sites differ in ${differing.join(', ')}`);
     return true;
   };
@@ -109,7 +114,7 @@ t.test('two sites write the same buckets', async (t) => {
   await there.put('map', 'anna', '7', { field: 'age' });
   await here.enable('flag', 'on');
   await sleep(500);
-  t.notSame(await differingKinds(), [], 'the sites are cut off');
+  t.notSame(await differingKeys(), [], 'the sites are cut off');
   toParis.heal();
   toOslo.heal();
   await until('they are equal again', areEqual);
@@ -174,6 +179,3 @@ t.test('two sites write the same buckets', async (t) => {
   await sleep(1000);
   t.equal(await here.get('siblings', 'late'), undefined);
 });
-
-const sorted = (found: object | undefined) =>
-  Object.entries(found ?? {}).sort(([one], [other]) => (one < other ? -1 : 1));

@@ -1,20 +1,19 @@
-/** The load of the scale-out measurement: at every nats-server of a cluster, clients of each kind. */
-import { emptyBytes, messageOf, systemRandom } from '../../../src/base/index.js';
-import { connectWire } from '../../../src/protocol/transport/index.js';
+/** The load of the scale-out measurement: at every nats-server of a cluster, one client of each kind. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Clock, emptyBytes, messageOf, randomBetween, systemRandom } from '../../../src/base/index.js';
+import { connectRequests } from '../../../src/client/api/index.js';
+import { connectClient } from '../../../src/client/direct/index.js';
+import { connectNats, connectWire } from '../../../src/protocol/transport/index.js';
 import { forEachChunk, KeyChooser, numberedKey } from '../../../src/tools/load-generator/index.js';
 import type { ViolationLog } from '../../crash/violations.js';
 import { BrokerRequester } from '../../harness/benchmarks/jetstream/broker-requester.js';
-import { importFrom } from '../cluster/builds.js';
 import { bucket, operationTimeoutMs } from '../runner/program.js';
 import type { ClientKind, Row } from './rows.js';
 import type { SizedCluster } from './sized-cluster.js';
 
 export const valueBytes = 256;
 const value = Buffer.alloc(valueBytes, 'v');
-
-type TransportModule = typeof import('../../../src/protocol/transport/index.js');
-type ApiModule = typeof import('../../../src/client/api/index.js');
-type DirectModule = typeof import('../../../src/client/direct/index.js');
+const tickMs = 1;
 
 type LoadClient = {
   get(key: string): Promise<Uint8Array | undefined>;
@@ -39,14 +38,7 @@ async function connectPlain(url: string): Promise<LoadClient> {
 }
 
 /** With an application's login the TypeScript client uses only the public subjects. The direct client sends to leaders. */
-async function connectTypeScript(
-  { buildRoot, clock }: SizedCluster,
-  url: string,
-  kind: 'application' | 'direct',
-): Promise<LoadClient> {
-  const { connectNats } = await importFrom<TransportModule>(buildRoot, 'protocol/transport');
-  const { connectRequests } = await importFrom<ApiModule>(buildRoot, 'client/api');
-  const { connectClient } = await importFrom<DirectModule>(buildRoot, 'client/direct');
+async function connectTypeScript(url: string, kind: 'application' | 'direct', clock: Clock): Promise<LoadClient> {
   const bus = await connectNats({ servers: [url], name: kind }, ['client']);
   const options = { timeoutMs: operationTimeoutMs, ownsBus: true, clock };
   const client =
@@ -60,7 +52,7 @@ async function connectTypeScript(
   };
 }
 
-export type LoadOptions = { readonly keys: number; readonly 'in-flight': number; readonly connections: number };
+export type LoadOptions = { readonly keys: number; readonly rate: number; readonly 'in-flight': number };
 
 export class ClusterLoad {
   /** The operations that have ended. */
@@ -70,6 +62,7 @@ export class ClusterLoad {
 
   private constructor(
     private readonly clients: Readonly<Record<ClientKind, readonly LoadClient[]>>,
+    private readonly clock: Clock,
     private readonly options: LoadOptions,
     private readonly violations: ViolationLog,
   ) {
@@ -79,43 +72,55 @@ export class ClusterLoad {
 
   /** Connects, and writes every key. */
   static async start(
-    cluster: SizedCluster,
+    { servers, clock }: SizedCluster,
     rows: readonly Row[],
     options: LoadOptions,
     violations: ViolationLog,
   ): Promise<ClusterLoad> {
-    const urls = cluster.servers.flatMap(({ url }) => new Array<string>(options.connections).fill(url));
+    const urls = servers.map(({ url }) => url);
     const plain = await Promise.all(urls.map(connectPlain));
     const connectIfUsed = (kind: 'application' | 'direct'): Promise<LoadClient[]> =>
       Promise.all(
-        rows.some(({ client }) => client === kind) ? urls.map((url) => connectTypeScript(cluster, url, kind)) : [],
+        rows.some(({ client }) => client === kind) ? urls.map((url) => connectTypeScript(url, kind, clock)) : [],
       );
     const clients = { plain, application: await connectIfUsed('application'), direct: await connectIfUsed('direct') };
-    const load = new ClusterLoad(clients, options, violations);
+    const load = new ClusterLoad(clients, clock, options, violations);
     await forEachChunk({ count: options.keys, chunkSize: 1, concurrency: 256 }, (record) =>
       load.request(plain[record % plain.length] as LoadClient, true, record),
     );
     return load;
   }
 
-  /** Keeps the calls in flight while `task` runs, and resolves when they have ended. */
-  async during<Result>(row: Row, task: () => Promise<Result>): Promise<Result> {
-    let isRunning = true;
-    const callRepeatedly = async (client: LoadClient): Promise<void> => {
-      while (isRunning) await this.next(row, client);
-    };
-    const length = Math.ceil(this.options['in-flight'] / this.options.connections);
-    const callers = this.clients[row.client].flatMap((client) => Array.from({ length }, () => callRepeatedly(client)));
-    try {
-      return await task();
-    } finally {
-      isRunning = false;
-      await Promise.all(callers);
-    }
+  /** Resolves once `isRunning` is false and all operations have ended. */
+  run(row: Row, isRunning: () => boolean): Promise<unknown> {
+    return row.load === 'rate' ? this.runAtRate(row, isRunning) : this.runInFlight(row, isRunning);
   }
 
   async close(): Promise<void> {
     await Promise.all(Object.values(this.clients).flatMap((clients) => clients.map((client) => client.close())));
+  }
+
+  /** Starts operations at random servers, whether or not earlier ones have ended. */
+  private async runAtRate(row: Row, isRunning: () => boolean): Promise<unknown> {
+    const clients = this.clients[row.client];
+    const started: Promise<void>[] = [];
+    const startedMs = this.clock.nowMs();
+    while (isRunning()) {
+      while (started.length < (this.options.rate * (this.clock.nowMs() - startedMs)) / 1000)
+        started.push(this.next(row, clients[randomBetween(systemRandom, 0, clients.length - 1)] as LoadClient));
+      await sleep(tickMs);
+    }
+    return Promise.all(started);
+  }
+
+  private runInFlight(row: Row, isRunning: () => boolean): Promise<unknown> {
+    const callRepeatedly = async (client: LoadClient): Promise<void> => {
+      while (isRunning()) await this.next(row, client);
+    };
+    const length = this.options['in-flight'];
+    return Promise.all(
+      this.clients[row.client].flatMap((client) => Array.from({ length }, () => callRepeatedly(client))),
+    );
   }
 
   private next({ workload }: Row, client: LoadClient): Promise<void> {

@@ -10,7 +10,6 @@ import { syncBuiltinESMExports } from 'node:module';
 import { dirname, join } from 'node:path';
 import perfHooks from 'node:perf_hooks';
 import timers from 'node:timers';
-import { setFlagsFromString } from 'node:v8';
 import type { Timer } from '../../../src/base/index.js';
 import { SlowClock } from './slow-clock.js';
 
@@ -39,7 +38,5 @@ if (existsSync(join(dirname(kvdPath), '..', 'src', 'base', 'real-timers.js'))) {
   Object.assign(globalThis, slowTimers);
   performance.now = nowMs;
 }
-// V8 judges by the real clock whether a process is idle. It then collects all garbage, which discards the optimized code.
-setFlagsFromString('--no-memory-reducer');
 Date.now = () => clock.wallMs();
 process.on('SIGUSR2', () => clock.setSlowdown(Number(readFileSync(slowdownPath, 'utf8'))));

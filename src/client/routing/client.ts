@@ -104,7 +104,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     this.administration = senders.administration;
     this.replicaReads = senders.replicaReads;
     const keyPath = buildKeyCallComponents(context, senders);
-    const { submitToLeader, callOrdering } = keyPath;
+    const { submitToLeader, router: callOrdering } = keyPath;
     ({
       paged: this.paged,
       ordered: this.ordered,

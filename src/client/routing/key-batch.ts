@@ -27,14 +27,12 @@ import {
   OrderRefusal,
 } from '../../protocol/wire/index.js';
 import { isBucketGone, type KeyCall } from '../core/index.js';
-import type { CallOrdering } from './call-order.js';
 import type { MapWaits } from './cluster-map/map-waits.js';
 import { type KeyRouter, turnIntoLoggedRead } from './key-router.js';
 import { OperationChain } from './pipeline/operation-chain.js';
 import type { OperationPipeline } from './pipeline/operation-pipeline.js';
 import type { PendingOperation } from './pipeline/pending-operation.js';
 import { RoutedCall } from './routed-call.js';
-import type { Submitter } from './submitter.js';
 import { isUniqueCheckMissing } from './unique/writes.js';
 
 /** More reads than this after the last write get a round of their own, because a shard keeps each logged result. */
@@ -57,8 +55,6 @@ export type KeyBatchDeps = {
   readonly router: KeyRouter;
   readonly mapWaits: MapWaits;
   readonly pipeline: OperationPipeline;
-  readonly submitter: Submitter;
-  readonly callOrdering: CallOrdering;
 };
 
 /** The value of a put, which the gets behind it in a chain expect to find, so that the shard need not remember it. */
@@ -182,7 +178,7 @@ export class DirectKeyBatch {
     if (firstMember !== undefined) {
       const bucket = this.deps.mapWaits.cachedBucketFor(firstMember.call);
       if (bucket === undefined || firstMember.refusal !== undefined) this.startAlone(firstMember);
-      else if (bucket.merging === undefined && this.deps.callOrdering.isEnforcedFor(firstMember.call))
+      else if (bucket.merging === undefined && this.deps.router.isOrderEnforcedFor(firstMember.call))
         this.startLinkedRound(firstMember, bucket);
       else this.startUnlinkedRound(firstMember, bucket);
     }
@@ -344,19 +340,19 @@ export class DirectKeyBatch {
     bucket: MapBucket,
     isLinked: boolean,
   ): PendingOperation | undefined {
-    const { router, submitter, callOrdering } = this.deps;
+    const { router } = this.deps;
     const { call, needsFence, refusal, expectedValue } = member;
     const goesThroughLog = call.isWrite
       ? !call.method.isOfLease
       : (this.sendsReadsThroughLog || expectedValue !== undefined) && canReadThroughLog(call);
-    if (!goesThroughLog || refusal !== undefined || (isLinked && (needsFence || !callOrdering.isEnforcedFor(call))))
+    if (!goesThroughLog || refusal !== undefined || (isLinked && (needsFence || !router.isOrderEnforcedFor(call))))
       return undefined;
     try {
       const operation = router.operationOf(call, bucket);
       if (!call.isWrite) turnIntoLoggedRead(operation, call, bucket);
       if (expectedValue !== undefined) operation.expectedValue = expectedValue.digest;
-      callOrdering.addCallOrder(operation, call);
-      return submitter.prepare(operation, call, member, false);
+      router.addCallOrder(operation, call);
+      return router.prepare(operation, call, member, false);
     } catch {
       // The call gets a round of its own, in which the router handles the error.
       return undefined;

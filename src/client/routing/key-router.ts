@@ -1,19 +1,36 @@
-/** Runs single-key calls: finds the bucket, builds the operation, and passes it to the pipeline or to the replicas. */
-import { type Happened, isRingraftError, maxTimerMs, RingraftError, validateOptions } from '../../base/index.js';
+/**
+ * Turns calls into the pipeline's operations. For a single-key call it finds the bucket, builds the operation, gives it
+ * the call's order, and passes it to the pipeline or to the replicas. The steps of longer calls come already built.
+ */
+import {
+  emptyBytes,
+  type Happened,
+  isRingraftError,
+  maxTimerMs,
+  RingraftError,
+  supports,
+  validateOptions,
+} from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { BusRuntime } from '../../protocol/transport/index.js';
 import {
   encodeTrace,
+  featureLevelOf,
+  hasWriteFlags,
+  type KeyName,
   leaderlessSessionError,
   type MapBucket,
   type Operation,
   OperationKind,
   type OperationResult,
+  type OrderedCall,
   parseTraceParent,
 } from '../../protocol/wire/index.js';
 import {
   applyBucketPrefix,
+  attachTrace,
   checkSize,
+  checkTimeout,
   isBucketGone,
   type KeyCall,
   leaderlessOperation,
@@ -22,20 +39,23 @@ import {
   readOperation,
   requiresLeaderlessError,
   TimedSemaphore,
+  type TraceSource,
   writeOperation,
 } from '../core/index.js';
-import type { CallOrdering } from './call-order.js';
+import type { CallScope } from './call-scope.js';
 import { effectiveReadOptions } from './cluster-map/bucket-names.js';
+import { prepareForLevel } from './cluster-map/feature-gates.js';
 import type { MapWaits } from './cluster-map/map-waits.js';
 import type { RoutingTable } from './cluster-map/routing-table.js';
 import { lostHistoryError } from './pipeline/operation-errors.js';
 import type { OperationPipeline } from './pipeline/operation-pipeline.js';
-import { OperationState, type PendingOperation } from './pipeline/pending-operation.js';
+import { OperationState, type OutcomeSink, PendingOperation } from './pipeline/pending-operation.js';
 import { checkReplicaOptions, isLeaderOnlyRead, type ReadRouter } from './reads/read-router.js';
 import { type CallRouter, RoutedCall } from './routed-call.js';
-import type { Submitter } from './submitter.js';
+import { StepSink } from './step-sink.js';
 import { isUniqueCheckMissing, type UniqueWrites } from './unique/writes.js';
 import { OperationCall } from './writes/bulk-operations.js';
+import type { OldValueWrites } from './writes/old-value-writes.js';
 
 /** The maximum number of concurrent writes with a uniqueness check in one multi-key call. */
 const maxUniqueChecksInBulk = 256;
@@ -44,12 +64,19 @@ export type KeyRouterDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly routes: RoutingTable;
   readonly mapWaits: MapWaits;
   readonly pipeline: OperationPipeline;
-  readonly submitter: Submitter;
-  readonly callOrdering: CallOrdering;
+  readonly oldValues: OldValueWrites;
+  /** The writer that nodes derive from this client's id, which operations therefore omit. */
+  readonly writer: number;
+  readonly traceparent: TraceSource | undefined;
   readonly reads: ReadRouter;
   readonly uniqueWrites: () => UniqueWrites;
   readonly checkOpen: () => void;
 };
+
+/** What a transaction needs to keep its place among the calls on its keys. */
+export type CallOrdering = Pick<KeyRouter, 'addCallOrder' | 'fenceKeys'>;
+
+type OperationTiming = Pick<PendingOperation, 'deadlineMs' | 'timeoutMs'>;
 
 /** The error for a method or an option that only the other kind of bucket has. */
 function validateBucketKind({ method, options }: KeyCall, bucket: MapBucket): RingraftError | undefined {
@@ -97,7 +124,6 @@ export class KeyRouter implements CallRouter {
   }
 
   private startInBucket(routedCall: RoutedCall, bucket: MapBucket): void {
-    const { callOrdering, submitter, mapWaits } = this.deps;
     const { call } = routedCall;
     const isLogged = call.isWrite || call.session !== undefined;
     const isOrdered = isLogged && bucket.merging === undefined && !(call instanceof OperationCall && routedCall.isBulk);
@@ -110,22 +136,74 @@ export class KeyRouter implements CallRouter {
         this.readReplicas(routedCall, operation, replicaOptions);
         return;
       }
-      if (isOrdered) callOrdering.addCallOrder(operation, call);
-      routedCall.pending = submitter.prepare(operation, call, routedCall, bucket.merging !== undefined);
+      if (isOrdered) this.addCallOrder(operation, call);
+      routedCall.pending = this.prepare(operation, call, routedCall, bucket.merging !== undefined);
     } catch (error) {
       if (!isRingraftError(error, 'BAD_REQUEST') || !mayFitOtherBucketKind(call, bucket))
         routedCall.reject(error as Error);
-      else mapWaits.resumeIfBucketReplaced(routedCall, bucket, error, this.resume(routedCall));
+      else this.deps.mapWaits.resumeIfBucketReplaced(routedCall, bucket, error, this.resume(routedCall));
       return;
     }
     if (routedCall.needsFence && isOrdered) this.submitFenced(routedCall, routedCall.pending);
     else this.submit(routedCall.pending);
   }
 
+  /** Runs one step of a longer call at its shard's leader. */
+  submitStep(operation: Operation, timeoutMs: number, scope?: CallScope): Promise<OperationResult> {
+    const { clock, checkOpen, traceparent } = this.deps;
+    checkOpen();
+    attachTrace(operation, traceparent);
+    return new Promise((resolve, reject) => {
+      scope?.throwIfCancelled();
+      checkTimeout(timeoutMs);
+      const sink = new StepSink(this.deps, scope, resolve, reject);
+      const pending = this.prepare(operation, { deadlineMs: clock.nowMs() + timeoutMs, timeoutMs }, sink, false);
+      sink.cancelWithScope(pending);
+      this.submit(pending);
+    });
+  }
+
+  /** Throws if the operation is too large, or needs a higher feature level. */
+  prepare(operation: Operation, timing: OperationTiming, sink: OutcomeSink, isLeaderless: boolean): PendingOperation {
+    const { bus, oldValues, routes } = this.deps;
+    checkSize(operation, bus.maxPayloadBytes, isLeaderless);
+    if (operation.maxOldValueBytes > 0) oldValues.prepare(operation);
+    if (operation.kind >= OperationKind.Purge || operation.lease !== undefined || hasWriteFlags(operation))
+      prepareForLevel(operation, routes.map);
+    const { deadlineMs, timeoutMs } = timing;
+    return new PendingOperation(operation, ringHash(operation.key), deadlineMs, timeoutMs, sink, isLeaderless);
+  }
+
   private submit(pending: PendingOperation): void {
     const { pipeline, uniqueWrites } = this.deps;
     if (pending.sink.isBulk) pipeline.submit(pending);
     else uniqueWrites().submit(pending, pipeline);
+  }
+
+  /** Whether the call has an order, and the cluster's logs enforce it. */
+  isOrderEnforcedFor({ sequence }: OrderedCall): boolean {
+    return sequence > 0 && supports(featureLevelOf(this.deps.routes.map), 'callOrder');
+  }
+
+  /** For an operation that goes through the log. Does nothing unless the call's order is enforced. */
+  addCallOrder(operation: Operation, call: OrderedCall): void {
+    if (!this.isOrderEnforcedFor(call)) return;
+    operation.callSequence = call.sequence;
+    if (call.writer !== this.deps.writer) operation.writer = call.writer;
+  }
+
+  /**
+   * Resolves once the logs refuse the writer's earlier calls on these stored keys, or at once if the call's order is not
+   * enforced. A fence changes no data, so its errors have `happened: 'no'`.
+   */
+  async fenceKeys(keys: readonly KeyName[], call: OrderedCall, timeoutMs: number, scope?: CallScope): Promise<void> {
+    if (!this.isOrderEnforcedFor(call)) return;
+    const fence = async ({ bucketId, key }: KeyName): Promise<void> => {
+      const operation = writeOperation(OperationKind.FenceKey, bucketId, key, emptyBytes, noOptions);
+      this.addCallOrder(operation, call);
+      await this.submitStep(operation, timeoutMs, scope);
+    };
+    await Promise.all(keys.map(fence));
   }
 
   private submitFenced(routedCall: RoutedCall, pending: PendingOperation): void {
@@ -140,7 +218,7 @@ export class KeyRouter implements CallRouter {
   fence(routedCall: RoutedCall, pending: PendingOperation, onFenced: () => void): void {
     const { call, scope } = routedCall;
     const hasEnded = (): boolean => pending.state === OperationState.Settled;
-    this.deps.callOrdering.fence([pending.operation], call, this.remainingMs(call), scope).then(
+    this.fenceKeys([pending.operation], call, this.remainingMs(call), scope).then(
       () => hasEnded() || onFenced(),
       ({ code, message, fields }: RingraftError) => {
         if (!hasEnded())

@@ -4,7 +4,6 @@ import type { BusRuntime, Inbox } from '../../protocol/transport/index.js';
 import { writerIdOfClient } from '../../protocol/wire/index.js';
 import type { ClosableClock, ConnectOptions, Transport } from '../core/index.js';
 import { Administration } from './administration/administration.js';
-import { CallOrdering } from './call-order.js';
 import { BucketNames } from './cluster-map/bucket-names.js';
 import { LevelWait } from './cluster-map/feature-gates.js';
 import type { ManagerMap } from './cluster-map/manager-map.js';
@@ -23,8 +22,7 @@ import { ReplicaReads, replicaTokenPrefix } from './reads/replica-reads.js';
 import { SeenIndexes } from './reads/seen-indexes.js';
 import { BucketScans, type BucketScansDeps } from './scans/bucket-scans.js';
 import { Snapshots } from './scans/snapshots.js';
-import { Submitter } from './submitter.js';
-import { chainShardOf } from './transactions/steps.js';
+import { chainShardOf, type SubmitOperation } from './transactions/steps.js';
 import type { TransactionCalls } from './transactions/transaction-calls.js';
 import type { UniqueWrites } from './unique/writes.js';
 import { BulkOperations, type BulkOperationsDeps } from './writes/bulk-operations.js';
@@ -107,23 +105,21 @@ export function buildKeyCallComponents(context: WiringContext, senders: Senders)
   const { deps, options, checkOpen, isClosed, uniqueWrites } = context;
   const { routes, clock } = deps;
   const { buckets, levels: featureLevelWait, oldValues, pipeline, replicaReads, writer } = senders;
-  const { traceparent } = options;
-  const submitter = new Submitter({ ...deps, pipeline, oldValues, traceparent, uniqueWrites, checkOpen });
-  const submitToLeader = submitter.submit;
-  const reads = new ReadRouter({ clock, routes, replicaReads, submitToLeader });
+  const submitToLeader: SubmitOperation = (operation, timeoutMs, scope) =>
+    router.submitStep(operation, timeoutMs, scope);
   const mapWaits = new MapWaits({ ...deps, buckets, featureLevelWait, isClosed });
-  const callOrdering = new CallOrdering(routes, submitToLeader, writer);
-  const router = new KeyRouter({
+  const router: KeyRouter = new KeyRouter({
     ...deps,
-    callOrdering,
     mapWaits,
     pipeline,
-    submitter,
-    reads,
+    oldValues,
+    writer,
+    traceparent: options.traceparent,
+    reads: new ReadRouter({ clock, routes, replicaReads, submitToLeader }),
     uniqueWrites,
     checkOpen,
   });
-  return { buckets, pipeline, submitter, submitToLeader, mapWaits, callOrdering, router };
+  return { buckets, pipeline, submitToLeader, mapWaits, router };
 }
 
 /** The writes of many keys at once, for imports, restores and mirrors. */
@@ -154,12 +150,11 @@ export function buildScans(
 /** The routing layer as the core of the client sees it. */
 export const createTransport = (
   { bus, clock, routes }: RoutingDeps,
-  { router, mapWaits, pipeline, submitter, callOrdering }: KeyCallComponents,
+  { router, mapWaits, pipeline }: KeyCallComponents,
   transactionCalls: TransactionCalls,
 ): Transport => ({
   send: (call) => router.send(call),
-  sendInOrder: (calls) =>
-    new DirectKeyBatch({ clock, router, mapWaits, pipeline, submitter, callOrdering }, calls).startRound(),
+  sendInOrder: (calls) => new DirectKeyBatch({ clock, router, mapWaits, pipeline }, calls).startRound(),
   transact: (calls) => transactionCalls.run(calls),
   shardLabelOf: (bucket, key) => chainShardOf(routes, bucket, key),
   // Otherwise no key has a shard label.

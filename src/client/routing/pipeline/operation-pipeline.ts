@@ -219,7 +219,7 @@ export class OperationPipeline {
 
   /** Begins the attempts of the operations. */
   private fill(batch: OperationBatch, outgoing: readonly PendingOperation[], link: NodeLink): void {
-    // A node in this process gets copies, because a retry changes the request id of the original.
+    // A node in this process gets copies: a leader completes its operation in place, and a retry changes the request id.
     const isLocal = this.dispatcher.isLocal(link);
     let ackedBelow = this.sequenceWindow.nextSequence;
     let giveUpAtMs = Number.POSITIVE_INFINITY;

@@ -12,7 +12,7 @@
 import { type Clock, isRingraftError, type ShardId } from '../../../base/index.js';
 import { type KeyName, keyIdOf } from '../../../protocol/wire/index.js';
 import { maxPipelinedTransactions, type TransactionCall } from '../../core/index.js';
-import type { CallOrdering } from '../call-order.js';
+import type { CallOrdering } from '../key-router.js';
 import { notStartedError, type TransactionExecution } from './execution.js';
 
 /** A member that locks keys starts only this near the front, because it holds its locks until it commits. */
@@ -120,7 +120,7 @@ export class TransactionBatch {
     const keys = this.unfencedKeys(member);
     if (keys.length === 0) return;
     const { call } = member;
-    await this.callOrdering.fence(
+    await this.callOrdering.fenceKeys(
       keys,
       call,
       Math.max(1, call.deadlineMs - this.clock.nowMs()),

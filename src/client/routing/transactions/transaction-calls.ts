@@ -13,8 +13,8 @@ import {
   type InFlightListItem,
   type TransactionCall,
 } from '../../core/index.js';
-import type { CallOrdering } from '../call-order.js';
 import { CallScope, cancelledError } from '../call-scope.js';
+import type { CallOrdering } from '../key-router.js';
 import { TransactionExecution } from './execution.js';
 import { ForwardedBatch } from './forwarded-batch.js';
 import { TransactionBatch, type TransactionBatchMember } from './transaction-batch.js';

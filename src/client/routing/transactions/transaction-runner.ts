@@ -33,10 +33,10 @@ import {
   sessionOfRequestId,
   transactionResultOf,
 } from '../../core/index.js';
-import type { CallOrdering } from '../call-order.js';
 import { type BucketNames, minMapRefetchAgeMs } from '../cluster-map/bucket-names.js';
 import { featureLevelError, type LevelWait } from '../cluster-map/feature-gates.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
+import type { CallOrdering } from '../key-router.js';
 import { newClientId } from '../pipeline/sequence-window.js';
 import type { TransactionComponents } from './components.js';
 import type { TransactionExecution } from './execution.js';
@@ -157,7 +157,7 @@ export class TransactionRunner {
     };
     if (batchMember !== undefined) batchMember.writtenKeys = writesOf(transaction);
     else if (call.needsFence)
-      await this.deps.callOrdering.fence(
+      await this.deps.callOrdering.fenceKeys(
         writesOf(transaction),
         call,
         deadline.remainingMs(),

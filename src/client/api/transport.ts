@@ -3,13 +3,13 @@ import type { Random } from '../../base/index.js';
 import { type OperationResult, orderedHeader } from '../../protocol/wire/index.js';
 import type { KeyAccess, KeyCall, TransactionCall, Transport } from '../core/index.js';
 import { checkBucketName } from './bucket-name.js';
-import { BucketSessions } from './exchange/bucket-sessions.js';
+import { ApiBucketTarget } from './bucket-target.js';
 import { Exchange, type ExchangeDeps } from './exchange/exchange.js';
 import type { OutcomeCallbacks, PendingKeyRequest } from './exchange/pending-request.js';
 import { DownlinkMeasurements, ReadWindow } from './exchange/request-windows.js';
 import { AutoBatcher, type AutoBatcherDeps } from './keys/auto-batcher.js';
 import { bucketTraitsCall, keepsCallOrder } from './keys/bucket-traits.js';
-import { type ApiBucketTarget, KeyApiCall } from './keys/key-call.js';
+import { KeyApiCall } from './keys/key-call.js';
 import { SameKeyBatch } from './keys/same-key-batch.js';
 import { RequestForms } from './request-forms.js';
 import { shardLabelOf } from './transactions/transaction-batcher.js';
@@ -151,23 +151,12 @@ export class ApiTransport implements Transport {
   }
 
   private batcherOf(bucket: string): AutoBatcher {
-    const { batchers, prefix, forms: requestForms } = this;
+    const { batchers } = this;
     let batcher = batchers.get(bucket);
     if (batcher !== undefined) return batcher;
     checkBucketName(bucket);
     if (batchers.size >= maxCachedBatchers) batchers.clear();
-    const target = {
-      prefix,
-      bucket,
-      requestForms,
-      sessions: new BucketSessions(this.random),
-      hasLargeValuesUntilMs: Number.NEGATIVE_INFINITY,
-      isLeaderless: false,
-      keepsCallOrder: false,
-      noMixedBatchesUntilMs: Number.NEGATIVE_INFINITY,
-      keyBatchesRefusedUntilMs: Number.NEGATIVE_INFINITY,
-    };
-    batcher = new AutoBatcher(this.deps, target);
+    batcher = new AutoBatcher(this.deps, new ApiBucketTarget(this.prefix, bucket, this.forms, this.random));
     batchers.set(bucket, batcher);
     return batcher;
   }

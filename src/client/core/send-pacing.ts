@@ -22,7 +22,7 @@ const sendThresholdFraction = 2 / 3;
 /** The maximum interval between sends, as a multiple of the response time, clamped to the bounds below. */
 const batchDelayFactor = 3 / 2;
 const minBatchDelayMs = 1;
-const maxBatchDelayMs = 10;
+const defaultMaxBatchDelayMs = 10;
 /** The maximum for a node's own client while the node paces its proposals, since a write would otherwise wait twice. */
 const maxPacedBatchDelayMs = 3;
 /** The weight of a new sample in the moving average of the response time. */
@@ -48,6 +48,7 @@ export class SendPacing {
     private readonly load: () => SendLoad,
     private readonly send: () => void,
     private readonly localChannel?: Pick<LocalChannel, 'isOpen' | 'pacesWrites' | 'beforeTurn'>,
+    private readonly maxBatchDelayMs = defaultMaxBatchDelayMs,
   ) {}
 
   /** Schedules a call of `send`. All requests until then share that call. */
@@ -90,7 +91,7 @@ export class SendPacing {
     const { toSend, inFlight } = this.load();
     if (toSend === 0) return;
     const sinceLastSendMs = this.clock.nowMs() - this.lastSentMs;
-    const maxMs = this.localChannel?.pacesWrites?.() === true ? maxPacedBatchDelayMs : maxBatchDelayMs;
+    const maxMs = this.localChannel?.pacesWrites?.() === true ? maxPacedBatchDelayMs : this.maxBatchDelayMs;
     const batchDelayMs = Math.min(Math.max(this.meanResponseMs * batchDelayFactor, minBatchDelayMs), maxMs);
     if (inFlight < minInFlightToBatch || toSend >= inFlight * sendThresholdFraction || sinceLastSendMs >= batchDelayMs)
       this.sendNow();

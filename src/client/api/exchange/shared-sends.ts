@@ -6,6 +6,15 @@
 import type { Clock } from '../../../base/index.js';
 import { minInFlightToBatch, SendPacing } from '../../core/index.js';
 
+/**
+ * With this many calls in flight, those of one turn share a message. It is below the number at which they wait for later
+ * turns, because results arrive several at a time, and the first of their successors would otherwise each leave alone.
+ */
+const minInFlightToShare = minInFlightToBatch / 2;
+/** Longer than in the direct client, whose pacing also delays the steps of transactions while they hold locks. */
+const maxBatchDelayMs = 30;
+/** A call with less time left does not wait for later turns. */
+export const minRemainingMsToWait = 200;
 /** If a call has waited and no other has joined it, those in flight are slow ones. Then this many sends do not wait. */
 const sendsAfterUselessWait = 15;
 
@@ -27,11 +36,13 @@ export class SharedSends {
     private readonly inFlight: () => number,
   ) {
     const load = () => ({ toSend: this.gatheredCount, inFlight: this.unpacedSendsLeft > 0 ? 0 : inFlight() });
-    this.pacing = new SendPacing(clock, load, () => {
+    const send = (): void => {
       if (this.unpacedSendsLeft > 0) this.unpacedSendsLeft--;
-      else if (this.gatheredCount === 1) this.unpacedSendsLeft = sendsAfterUselessWait;
+      else if (this.gatheredCount === 1 && inFlight() >= minInFlightToBatch)
+        this.unpacedSendsLeft = sendsAfterUselessWait;
       this.sendNow();
-    });
+    };
+    this.pacing = new SendPacing(clock, load, send, undefined, maxBatchDelayMs);
   }
 
   /**
@@ -39,7 +50,7 @@ export class SharedSends {
    * batch returns, few calls are in flight only because their successors have not been made yet.
    */
   get isWorthWaiting(): boolean {
-    return this.hasBatchReturned || this.inFlight() >= minInFlightToBatch;
+    return this.hasBatchReturned || this.inFlight() >= minInFlightToShare;
   }
 
   get gatheredCount(): number {

@@ -12,15 +12,15 @@ import { isRingraftError, RingraftError } from '../../../base/index.js';
 import type { BusMessage, BusRuntime } from '../../../protocol/transport/index.js';
 import { encodePublicRequest, isSessionRefusal, streamedHeader } from '../../../protocol/wire/index.js';
 import { OperationState } from '../../core/index.js';
+import type { ApiBucketTarget } from '../bucket-target.js';
 import { protobufHeaders } from '../dual-form-call.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { Exchange } from '../exchange/exchange.js';
 import type { PendingKeyRequest, RequestBatcher } from '../exchange/pending-request.js';
-import type { GatheringBatcher } from '../exchange/shared-sends.js';
-import { probeIntervalMs, StreamingProbe } from '../exchange/streaming-probe.js';
+import { type GatheringBatcher, minRemainingMsToWait } from '../exchange/shared-sends.js';
+import { probeIntervalMs } from '../exchange/streaming-probe.js';
 import { invalidResponseError } from '../responses.js';
 import { BatchContents, batchFieldsOf, deliverResult, parseBatchResponse } from './batch-message.js';
-import type { ApiBucketTarget } from './key-call.js';
 
 /** After a value did not fit into a batch, the bucket's reads are not streamed for this long. */
 export const largeValueCooldownMs = 10_000;
@@ -36,7 +36,6 @@ export type AutoBatcherDeps = Pick<BusRuntime, 'bus' | 'clock'> & { readonly exc
 
 export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHandler {
   private readonly subject: string;
-  private readonly streamingProbe = new StreamingProbe();
   private noStreamedReadsUntilMs = Number.NEGATIVE_INFINITY;
   /** The batches that have not been sent, by their bulk call. */
   private pendingBatches = new Map<object | undefined, BatchContents[]>();
@@ -51,7 +50,7 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
   }
 
   enqueue(pending: PendingKeyRequest, nowMs: number): void {
-    if (this.mayBatch(pending, nowMs)) this.addToBatch(pending);
+    if (this.mayBatch(pending, nowMs)) this.addToBatch(pending, nowMs);
     else this.deps.exchange.sendAlone(pending, nowMs);
   }
 
@@ -99,13 +98,13 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
     // The trial of a session would have its whole batch refused.
     if (pending.session !== undefined && apiCall.sessions.isRefused) return false;
     if (call.isUrgent || requestForms.isKeyRestricted(bucket) || requestForms.isDenied(this.subject)) return false;
-    if (this.streamingProbe.startsWithCall(nowMs)) this.publish([], true, nowMs);
+    if (this.target.streamingProbe.startsWithCall(nowMs)) this.publish([], true, nowMs);
     return isBulk ? resultOverflowCount < (apiCall.isWrite ? 1 : 2) : this.mayStream(pending, nowMs);
   }
 
   private mayStream({ apiCall }: PendingKeyRequest, nowMs: number): boolean {
     return (
-      this.streamingProbe.isVerified &&
+      this.target.streamingProbe.isVerified &&
       apiCall.hasSmallResult &&
       (apiCall.isWrite || nowMs >= this.noStreamedReadsUntilMs)
     );
@@ -124,11 +123,11 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
     return batches;
   }
 
-  private addToBatch(pending: PendingKeyRequest): void {
+  private addToBatch(pending: PendingKeyRequest, nowMs: number): void {
     const { bus, exchange } = this.deps;
     const { bulkGroup, timeoutMs } = pending.call;
     exchange.sharedSends.schedule(this);
-    if (bulkGroup !== undefined) this.scheduleFlush();
+    if (bulkGroup !== undefined || pending.deadlineMs - nowMs < minRemainingMsToWait) this.scheduleFlush();
     const batches = this.batchesOf(bulkGroup);
     // In a batch with one response, a call must not wait for another with a longer timeout.
     const lastBatch = bulkGroup
@@ -192,14 +191,14 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
     if (response instanceof RingraftError) return this.failBatch(attempt, response);
     const { positions, more } = response;
     const results = response.results ?? [];
-    if (requests.length === 0) this.streamingProbe.onResponse(attempt, more === true);
+    if (requests.length === 0) this.target.streamingProbe.onResponse(attempt, more === true);
     else if (!positions?.length) {
       if (results.length !== requests.length) {
         const reason = `${results.length} results for ${requests.length} operations`;
         return this.failBatch(attempt, invalidResponseError(this.subject, reason, true));
       }
       // A node of release 0.2 sends all results in one response, so a slow key delays them all.
-      if (requests[0]?.call?.bulkGroup === undefined) this.streamingProbe.stop(clock.nowMs() + probeIntervalMs);
+      if (requests[0]?.call?.bulkGroup === undefined) this.target.streamingProbe.stop(clock.nowMs() + probeIntervalMs);
     }
     if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
     if (results.length > 1 && requests[0]?.call?.bulkGroup === undefined) exchange.sharedSends.onBatchReturned();
@@ -212,7 +211,7 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
   }
 
   onUndelivered(attempt: RequestAttempt, error: RingraftError): void {
-    this.streamingProbe.stop();
+    this.target.streamingProbe.stop();
     if (error.code !== 'DENIED') {
       this.failBatch(attempt, error);
       return;
@@ -237,6 +236,6 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
 
   /** Called after a reconnect, which may be to another server and with other permissions. */
   stopStreaming(): void {
-    this.streamingProbe.stop(Number.NEGATIVE_INFINITY);
+    this.target.streamingProbe.stop(Number.NEGATIVE_INFINITY);
   }
 }

@@ -2,13 +2,12 @@
 import { emptyBytes, isRingraftError } from '../../../base/index.js';
 import type { BusHeaders } from '../../../protocol/transport/index.js';
 import { keepsOrderHeader } from '../../../protocol/wire/index.js';
+import type { ApiBucketTarget } from '../bucket-target.js';
 import { checkedResponse } from '../dual-form-call.js';
 import type { ApiCall } from '../exchange/api-call.js';
 import { subjectTokensOf } from '../ranges/scan-call.js';
 import type { AutoBatcherDeps } from './auto-batcher.js';
-import type { ApiBucketTarget } from './key-call.js';
 import { validateKeyForSubject } from './key-request.js';
-import { keyBatchRefusalCooldownMs } from './same-key-batch.js';
 
 export function bucketTraitsCall({ prefix, bucket }: ApiBucketTarget, key: Buffer): ApiCall<BusHeaders> {
   const stem = `${prefix}.exists.${bucket}`;
@@ -28,19 +27,19 @@ export function bucketTraitsCall({ prefix, bucket }: ApiBucketTarget, key: Buffe
   };
 }
 
-/** A feature level never falls, so only a negative answer expires. */
 export async function keepsCallOrder(
   { clock, exchange }: AutoBatcherDeps,
   target: ApiBucketTarget,
   key: Buffer,
   timeoutMs: number,
 ): Promise<boolean> {
-  if (target.keepsCallOrder || target.sessions.isConfirmed) return true;
+  if (target.keepsCallOrder) return true;
+  let isKept = false;
   try {
-    target.keepsCallOrder = keepsOrderHeader in (await exchange.request(bucketTraitsCall(target, key), timeoutMs));
+    isKept = keepsOrderHeader in (await exchange.request(bucketTraitsCall(target, key), timeoutMs));
   } catch (error) {
     if (!isRingraftError(error, 'DENIED')) throw error;
   }
-  if (!target.keepsCallOrder) target.noMixedBatchesUntilMs = clock.nowMs() + keyBatchRefusalCooldownMs;
+  target.onCallOrderReported(isKept, clock.nowMs());
   return target.keepsCallOrder;
 }

@@ -1,4 +1,5 @@
 /** The request for one single-key operation, with a protobuf body or with the key in the subject. */
+
 import { type OperationName, operations } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
@@ -10,10 +11,10 @@ import {
   type PublicSingleKeyResponse,
 } from '../../../protocol/wire/index.js';
 import type { KeyCall } from '../../core/index.js';
+import type { ApiBucketTarget } from '../bucket-target.js';
 import { DualFormCall, isProtobuf, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
 import type { BucketSessions } from '../exchange/bucket-sessions.js';
-import type { RequestForms } from '../request-forms.js';
 import { decodeResponse, invalidResponseError, parseKeyFormResponse, resultOf } from '../responses.js';
 import {
   bodyOf,
@@ -25,22 +26,6 @@ import {
   toPublicRequest,
   validateKeyForm,
 } from './key-request.js';
-
-/** The destination of a request, one bucket under one subject prefix, and what responses have shown about it. */
-export type ApiBucketTarget = {
-  readonly prefix: string;
-  readonly bucket: string;
-  readonly requestForms: RequestForms;
-  readonly sessions: BucketSessions;
-  /** Before this time, values are expected to be too large for a session to remember the results of reads. */
-  hasLargeValuesUntilMs: number;
-  isLeaderless: boolean;
-  /** Before this time, nodes are expected to refuse a key's batch. */
-  keyBatchesRefusedUntilMs: number;
-  /** A node has said that the cluster keeps the order of calls. */
-  keepsCallOrder: boolean;
-  noMixedBatchesUntilMs: number;
-};
 
 /** The frequent operations whose results are usually small. */
 const smallResultOperations: ReadonlySet<OperationName> = new Set(['get', 'exists', 'put', 'del', 'incr']);

@@ -10,53 +10,21 @@
  */
 import { isRingraftError, RingraftError, takeWhile } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
-import {
-  encodePublicRequest,
-  isAllowedInTransaction,
-  isSessionRefusal,
-  keyBatchHeader,
-} from '../../../protocol/wire/index.js';
+import { encodePublicRequest, isSessionRefusal, keyBatchHeader } from '../../../protocol/wire/index.js';
 import { OperationState } from '../../core/index.js';
+import { type ApiBucketTarget, maxBestEffortRoundTrips } from '../bucket-target.js';
 import { protobufHeaders } from '../dual-form-call.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { PendingKeyRequest, PendingRequest, RequestBatcher } from '../exchange/pending-request.js';
 import { invalidResponseError } from '../responses.js';
 import { type AutoBatcher, type AutoBatcherDeps, largeValueCooldownMs } from './auto-batcher.js';
 import { BatchContents, batchFieldsOf, deliverResult, parseBatchResponse } from './batch-message.js';
-import type { ApiBucketTarget } from './key-call.js';
-import { validateKeyForm } from './key-request.js';
+import { isPlainRead, isWrite, KeyBatchForms, type KeyRequests, type OrderedBatchMessage } from './key-batch-forms.js';
 
-/** After a node has refused a key's batch, as nodes up to release 0.3 do, none is sent to the bucket for this long. */
-export const keyBatchRefusalCooldownMs = 10_000;
-/** Where order is not promised, the rest of a burst is sent at once after this many round trips, or it would time out. */
-export const maxBestEffortRoundTrips = 16;
-/** The round trips that a batch may spend on keeping its reads repeatable. */
-const maxExtraRoundTrips = 4;
 const keyBatchHeaders = { ...protobufHeaders, [keyBatchHeader]: 'true' };
-
-type KeyRequests = readonly PendingKeyRequest[];
-type OrderedBatchMessage = { readonly subject: string; readonly requests: KeyRequests };
-
-const isWrite = ({ apiCall }: PendingKeyRequest): boolean => apiCall.isWrite;
-const isPlainRead = ({ apiCall, session }: PendingKeyRequest): boolean => !apiCall.isWrite && session === undefined;
-const isRememberedRead = (pending: PendingKeyRequest): boolean => !isWrite(pending) && !isPlainRead(pending);
 
 export const isAbandoned = ({ isExecutedByNode, happened, call }: PendingRequest): boolean =>
   isExecutedByNode ? call?.mayApplyAgain === true : happened === 'unknown';
-
-/**
- * A plain read cannot be repeated if it shares a message with a later write. If it costs few round trips, the message ends
- * before that write.
- */
-function limitToRepeatable(dueRequests: KeyRequests): KeyRequests {
-  const splitIndexes: number[] = [];
-  let followsPlainRead = false;
-  dueRequests.forEach((pending, index) => {
-    if (isWrite(pending) && followsPlainRead) splitIndexes.push(index);
-    if (!isRememberedRead(pending)) followsPlainRead = !isWrite(pending);
-  });
-  return splitIndexes.length > maxExtraRoundTrips ? dueRequests : dueRequests.slice(0, splitIndexes[0]);
-}
 
 export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   /** The position of the first request that is not settled. */
@@ -64,8 +32,7 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   private isSendScheduled = false;
   private needsFence = false;
   private bestEffortRoundTrips = 0;
-  /** The subjects that NATS has denied, or on which no node listens. */
-  private readonly unusableSubjects = new Set<string>();
+  private readonly forms: KeyBatchForms;
   private mayShareMessage = true;
   private readonly target: ApiBucketTarget;
 
@@ -75,6 +42,7 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     private readonly requests: KeyRequests,
   ) {
     this.target = sharedBatcher.target;
+    this.forms = new KeyBatchForms(this.target);
   }
 
   get isBlocked(): boolean {
@@ -115,42 +83,37 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   private readonly sendDueRequests = (): void => {
     this.failOvertaken();
     this.isSendScheduled = false;
-    const { clock, exchange } = this.deps;
     const dueRequests = this.dueRequests();
     if (dueRequests.length === 0) return;
-    const nowMs = clock.nowMs();
-    const areKeyBatchesSupported = nowMs >= this.target.keyBatchesRefusedUntilMs;
+    const nowMs = this.deps.clock.nowMs();
     for (const pending of dueRequests) pending.call.needsFence ||= this.needsFence && isWrite(pending);
     const isShared = this.mayShareMessage && this.sharedBatcher.tryShare(dueRequests, nowMs);
     this.mayShareMessage = false;
     if (isShared) return;
-    const step = areKeyBatchesSupported
-      ? this.largestPermittedMessage(limitToRepeatable(dueRequests))
-      : this.plainBatchMessage(dueRequests);
+    if (this.target.isBestEffort(nowMs) && ++this.bestEffortRoundTrips > maxBestEffortRoundTrips)
+      this.sendWithoutOrder(dueRequests, nowMs);
+    else this.sendInOrder(dueRequests, nowMs);
+  };
+
+  private sendInOrder(dueRequests: KeyRequests, nowMs: number): void {
     const head = dueRequests[0] as PendingKeyRequest;
-    let unbatchedRequests = isWrite(head) ? [head] : takeWhile(dueRequests, isPlainRead);
-    if (
-      (!areKeyBatchesSupported || this.target.isLeaderless) &&
-      ++this.bestEffortRoundTrips > maxBestEffortRoundTrips
-    ) {
-      unbatchedRequests = dueRequests;
-      for (const pending of dueRequests)
-        pending.sendThrough({
-          enqueue: (_, atMs) => exchange.sendAlone(pending, atMs),
-          onSettled: () => this.enqueue(),
-        });
-    } else if (
-      step !== undefined &&
-      step.requests.length > unbatchedRequests.length &&
-      this.publish(step, areKeyBatchesSupported, nowMs)
-    )
+    const unbatchedRequests = isWrite(head) ? [head] : takeWhile(dueRequests, isPlainRead);
+    const message = this.forms.messageFor(dueRequests, nowMs);
+    if (message !== undefined && message.requests.length > unbatchedRequests.length && this.publish(message, nowMs))
       return;
-    for (const pending of unbatchedRequests) exchange.sendAlone(pending, nowMs);
+    for (const pending of unbatchedRequests) this.deps.exchange.sendAlone(pending, nowMs);
     if (unbatchedRequests.length > 0) return;
     // The login or the node permits no form that keeps invariant 4.
     for (const pending of dueRequests) if (!isWrite(pending)) pending.leaveSession();
     this.enqueue();
-  };
+  }
+
+  private sendWithoutOrder(dueRequests: KeyRequests, nowMs: number): void {
+    const { exchange } = this.deps;
+    for (const pending of dueRequests)
+      pending.sendThrough({ enqueue: (_, atMs) => exchange.sendAlone(pending, atMs), onSettled: () => this.enqueue() });
+    for (const pending of dueRequests) exchange.sendAlone(pending, nowMs);
+  }
 
   /** Keeps invariant 2. A call with a session or a request id that may have been executed is deduplicated, so it cannot move. */
   private failOvertaken(): void {
@@ -193,53 +156,8 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     return contents.requests;
   }
 
-  /** Of the subjects that may be permitted, the one that carries the most requests. */
-  private largestPermittedMessage(dueRequests: KeyRequests): OrderedBatchMessage | undefined {
-    const { prefix, bucket, requestForms } = this.target;
-    const { name, key } = (dueRequests[0] as PendingKeyRequest).apiCall;
-    const isKeyRestricted = requestForms.isKeyRestricted(bucket);
-    const sameOperation = takeWhile(
-      dueRequests,
-      (pending) => pending.apiCall.name === name && !isRememberedRead(pending),
-    );
-    const bodyFormStep = (operationName: string, requests: KeyRequests): OrderedBatchMessage => ({
-      subject: `${prefix}.${operationName}.${bucket}`,
-      requests,
-    });
-    const keyFormStep = (operationName: string, requests: KeyRequests): OrderedBatchMessage => {
-      const baseSubject = `${prefix}.${operationName}.${bucket}`;
-      const fittingRequests = takeWhile(requests, ({ apiCall }) => validateKeyForm(apiCall, baseSubject) === undefined);
-      return { subject: `${baseSubject}.${key.toString()}`, requests: fittingRequests };
-    };
-    const transactionalRequests = (): KeyRequests =>
-      takeWhile(dueRequests, ({ apiCall }) => isAllowedInTransaction(apiCall.name, apiCall.options));
-    const candidates = [
-      () => (isKeyRestricted ? keyFormStep(name, sameOperation) : bodyFormStep(name, sameOperation)),
-      () => (isKeyRestricted ? bodyFormStep(name, sameOperation) : keyFormStep(name, sameOperation)),
-      () => bodyFormStep('batch', dueRequests),
-      () => keyFormStep('txn', this.target.isLeaderless ? [] : transactionalRequests()),
-    ];
-    let bestStep: OrderedBatchMessage | undefined;
-    for (const candidate of candidates) {
-      const step = candidate();
-      if (this.mayUseSubject(step.subject) && step.requests.length > (bestStep?.requests.length ?? 0)) bestStep = step;
-      if (bestStep?.requests.length === dueRequests.length) break;
-    }
-    return bestStep;
-  }
-
-  /** A node up to release 0.3 applies the writes of a plain batch in order, unless it has to retry one. */
-  private plainBatchMessage(dueRequests: KeyRequests): OrderedBatchMessage | undefined {
-    const subject = `${this.target.prefix}.batch.${this.target.bucket}`;
-    return this.mayUseSubject(subject) ? { subject, requests: takeWhile(dueRequests, isWrite) } : undefined;
-  }
-
-  private mayUseSubject(subject: string): boolean {
-    return !this.unusableSubjects.has(subject) && !this.target.requestForms.isDenied(subject);
-  }
-
   /** Returns false if the bus refused the message. */
-  private publish({ subject, requests }: OrderedBatchMessage, isKeyBatch: boolean, nowMs: number): boolean {
+  private publish({ subject, requests, isKeyBatch }: OrderedBatchMessage, nowMs: number): boolean {
     const payload = encodePublicRequest(
       isKeyBatch ? 'KvKeyBatchRequest' : 'KvBatchRequest',
       batchFieldsOf(requests, nowMs),
@@ -273,7 +191,7 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     const error = response instanceof RingraftError ? response : invalidResponseError(subject, reason, true);
     const isUnsupported =
       error.code === 'BAD_REQUEST' && error.happened === 'no' && !(attempt.hasSession && isSessionRefusal(error));
-    if (isUnsupported) this.target.keyBatchesRefusedUntilMs = clock.nowMs() + keyBatchRefusalCooldownMs;
+    if (isUnsupported) this.target.onOrderedBatchRefused(clock.nowMs());
     for (const pending of requests) {
       if (isUnsupported) exchange.resendNow(pending, attempt);
       else exchange.onRefusal(pending, attempt, error);
@@ -283,24 +201,10 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
 
   onUndelivered(attempt: RequestAttempt, error: RingraftError): void {
     const { exchange } = this.deps;
-    const { prefix, bucket, requestForms } = this.target;
-    const { subject, requests } = attempt;
-    const { name, key } = (requests[0] as PendingKeyRequest).apiCall;
-    const operationSubject = `${prefix}.${name}.${bucket}`;
-    const keySubject = `${operationSubject}.${key.toString()}`;
-    const isOperationSubject = subject === operationSubject || subject === keySubject;
-    if (error.code !== 'DENIED') {
-      // Nodes of release 0.1 do not listen on `txn`, and another NATS account may import only some subjects.
-      if (!isOperationSubject) this.unusableSubjects.add(subject);
-    } else if (subject === keySubject) this.unusableSubjects.add(subject);
-    else if (subject === operationSubject) requestForms.recordBucketDenial(bucket, subject);
-    else requestForms.recordDeniedSubject(subject);
-    const isFinal =
-      error.code !== 'DENIED' ||
-      (isOperationSubject && !this.mayUseSubject(operationSubject) && !this.mayUseSubject(keySubject));
-    for (const pending of requests) {
-      if (isFinal) exchange.onRefusal(pending, attempt, error);
-      else exchange.resendNow(pending, attempt, error);
+    const hasOtherForm = this.forms.onUndelivered(attempt, error);
+    for (const pending of attempt.requests) {
+      if (hasOtherForm) exchange.resendNow(pending, attempt, error);
+      else exchange.onRefusal(pending, attempt, error);
     }
   }
 }

@@ -21,11 +21,11 @@ import {
   startEagerly,
   toScanItem,
 } from '../../core/index.js';
+import type { ApiBucketTarget } from '../bucket-target.js';
 import { CancellableRead } from '../cancellation.js';
 import { checkedResponse, DualFormCall, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
 import type { Exchange } from '../exchange/exchange.js';
-import type { ApiBucketTarget } from '../keys/key-call.js';
 import { subjectSuffixOf } from '../watch/watch-call.js';
 import { parseScanPage, type ScanResponsePage, withPrefixAdvice } from './scan-call.js';
 

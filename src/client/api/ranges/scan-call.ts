@@ -11,9 +11,9 @@ import {
   validateSubjectSuffix,
 } from '../../../protocol/wire/index.js';
 import type { ScanBounds } from '../../core/index.js';
+import type { ApiBucketTarget } from '../bucket-target.js';
 import { checkedResponse, DualFormCall, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
-import type { ApiBucketTarget } from '../keys/key-call.js';
 import { type decodeResponse, invalidResponseError, parseObject } from '../responses.js';
 
 export type ScanPageParameters = {

@@ -27,9 +27,9 @@ import {
   toScanItem,
   withLifetimes,
 } from '../../core/index.js';
+import type { ApiBucketTarget } from '../bucket-target.js';
 import { CancellableRead } from '../cancellation.js';
 import type { Exchange } from '../exchange/exchange.js';
-import type { ApiBucketTarget } from '../keys/key-call.js';
 import {
   ScanCall,
   type ScanPageParameters,

@@ -10,23 +10,19 @@ import { asBuffer, isRingraftError, type RingraftError } from '../../../base/ind
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicRequest } from '../../../protocol/wire/index.js';
 import { hashTagLabelOf, maxPipelinedTransactions, OperationState } from '../../core/index.js';
+import { type ApiBucketTarget, maxBestEffortRoundTrips, maxTransactionsOfOlderNodes } from '../bucket-target.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { RequestBatcher } from '../exchange/pending-request.js';
 import type { AutoBatcherDeps } from '../keys/auto-batcher.js';
-import type { ApiBucketTarget } from '../keys/key-call.js';
-import { isAbandoned, keyBatchRefusalCooldownMs, maxBestEffortRoundTrips } from '../keys/same-key-batch.js';
+import { isAbandoned } from '../keys/same-key-batch.js';
 import { decodeResponse, toRingraftError } from '../responses.js';
 import { batchOf, commonSubjectOf, type PendingTransaction, type TransactionApiCall } from './transaction-call.js';
 
 const batchTimeoutFactor = 2;
 
-/** Nodes of release 0.4 refuse a request with more transactions. */
-const maxTransactionsOfOlderNodes = 128;
-
 /** An application has no cluster map. It knows only that keys with one hash tag share a shard. */
 export function shardLabelOf(target: ApiBucketTarget | undefined, key: Buffer, nowMs: number): string | undefined {
-  if (target === undefined || target.isLeaderless) return undefined;
-  if (nowMs < Math.max(target.keyBatchesRefusedUntilMs, target.noMixedBatchesUntilMs)) return undefined;
+  if (!target?.takesMixedBatches(nowMs)) return undefined;
   const { prefix, bucket, requestForms } = target;
   const mayTransact = requestForms.isKeyRestricted(bucket) || !requestForms.isDenied(`${prefix}.txn.${bucket}`);
   return mayTransact ? hashTagLabelOf(bucket, key) : undefined;
@@ -37,7 +33,6 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
   private firstUnsettled = 0;
   /** The limit for the next request: twice as many as the last one completed. */
   private maxBatchSize = maxPipelinedTransactions;
-  private maxAcceptedSize = maxPipelinedTransactions;
   /** False once a subject that was widened to cover several key prefixes has not reached a node. */
   private widensSubjects = true;
   private isSendScheduled = false;
@@ -66,7 +61,7 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
     for (; head?.isSettled; head = this.requests[++this.firstUnsettled]) this.needsFence ||= isAbandoned(head);
     if (head?.state !== OperationState.Outgoing) return;
     const nowMs = clock.nowMs();
-    const areBatchesSupported = nowMs >= head.apiCall.target.keyBatchesRefusedUntilMs;
+    const areBatchesSupported = head.apiCall.target.takesOrderedBatches(nowMs);
     if (!areBatchesSupported && !head.call.isInMixedBatch && ++this.unbatchedRoundTrips > maxBestEffortRoundTrips) {
       for (const pending of this.requests.slice(this.firstUnsettled)) {
         pending.sendThrough(undefined);
@@ -87,7 +82,7 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
     const subjectOf = ({ apiCall }: PendingTransaction): string =>
       widensSubjects ? apiCall.subjectStem : apiCall.nextSubject;
     const subject = subjectOf(head);
-    const size = Math.min(this.maxBatchSize, this.maxAcceptedSize);
+    const size = Math.min(this.maxBatchSize, head.apiCall.target.maxTransactionsPerBatch(this.deps.clock.nowMs()));
     const dueRequests: PendingTransaction[] = [];
     for (const pending of this.requests.slice(this.firstUnsettled, this.firstUnsettled + size)) {
       // A node fences each key once in a request, so an abandoned transaction must precede all that it carries.
@@ -127,9 +122,9 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
       if (!isRingraftError(error)) throw error;
       // Nodes up to release 0.3 refuse the unknown field. Later ones refuse only single transactions of a batch.
       const isUnsupported = error.code === 'BAD_REQUEST' && error.happened === 'no';
-      if (isUnsupported) target.keyBatchesRefusedUntilMs = clock.nowMs() + keyBatchRefusalCooldownMs;
+      if (isUnsupported) target.onOrderedBatchRefused(clock.nowMs());
       const isTooLong = error.code === 'TOO_LARGE' && attempt.requests.length > maxTransactionsOfOlderNodes;
-      if (isTooLong) this.maxAcceptedSize = maxTransactionsOfOlderNodes;
+      if (isTooLong) target.onLongBatchRefused(clock.nowMs());
       for (const pending of attempt.awaitingRequests) {
         if (isUnsupported || isTooLong) exchange.resendNow(pending, attempt);
         else exchange.onRefusal(pending, attempt, error);

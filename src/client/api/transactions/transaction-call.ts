@@ -30,11 +30,11 @@ import {
   ttlMsOf,
 } from '../../core/index.js';
 import { checkBucketName } from '../bucket-name.js';
+import type { ApiBucketTarget } from '../bucket-target.js';
 import { DualFormCall, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
 import type { BucketSessions } from '../exchange/bucket-sessions.js';
 import type { PendingRequest } from '../exchange/pending-request.js';
-import type { ApiBucketTarget } from '../keys/key-call.js';
 import { subjectTokensOf } from '../ranges/scan-call.js';
 import { decodeResponse, invalidResponseError, toRingraftError } from '../responses.js';
 import { nodeTimeoutMs } from '../timeouts.js';

@@ -4,9 +4,9 @@
  */
 import { isRingraftError, type Random } from '../../../base/index.js';
 import type { TransactionCall } from '../../core/index.js';
+import type { ApiBucketTarget } from '../bucket-target.js';
 import { BucketSessions } from '../exchange/bucket-sessions.js';
 import type { AutoBatcherDeps } from '../keys/auto-batcher.js';
-import type { ApiBucketTarget } from '../keys/key-call.js';
 import { SharedTransactions } from './shared-transactions.js';
 import { TransactionBatcher } from './transaction-batcher.js';
 import { type PendingTransaction, TransactionApiCall } from './transaction-call.js';

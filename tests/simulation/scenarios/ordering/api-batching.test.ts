@@ -9,10 +9,10 @@ import { connectApplication } from '../transactions/transaction-fixture.js';
 
 const sixNodes = { founders: 6, shards: 12, seeds: [1] };
 
-async function start(s: ClusterScenario) {
+async function start(s: ClusterScenario, msPerNode = 1.5) {
   await s.start();
   const client = await connectApplication(s);
-  const distanceOf = (name: string): number => 1.5 * Number(name.slice(1));
+  const distanceOf = (name: string): number => msPerNode * Number(name.slice(1));
   s.network.distanceMs = (from, to) => (from === to || [from, to].includes('application') ? 0 : distanceOf(to) || 0);
   const sentAtMs: number[] = [];
   s.network.intercept = ({ from, message }) => {
@@ -29,14 +29,15 @@ function putInLoops(client: KeyClient, callers: number, rounds: number): Promise
   return Promise.all(Array.from({ length: callers }, loop));
 }
 
-for (const [callers, maxMessagesPerPut] of [
-  [128, 0.1],
-  [8, 0.6],
+for (const [callers, msPerNode, maxMessagesPerPut] of [
+  [128, 1.5, 0.1],
+  [128, 6, 0.05],
+  [8, 1.5, 0.6],
 ] as const) {
   test.serial(
-    `the puts of ${callers} callers share messages`,
+    `the puts of ${callers} callers share messages, with up to ${6 * msPerNode} ms to a leader`,
     clusterScenario(sixNodes, async (t, s) => {
-      const { client, sentAtMs } = await start(s);
+      const { client, sentAtMs } = await start(s, msPerNode);
       await s.wait(putInLoops(client, 32, 2));
       sentAtMs.length = 0;
       await s.wait(putInLoops(client, callers, 20));
@@ -55,5 +56,26 @@ test.serial(
     const calledMs = s.world.nowMs;
     await s.wait(client.put('default', 'lone', ''));
     t.true((sentAtMs.at(-1) as number) - calledMs < 0.5);
+  }),
+);
+
+test.serial(
+  'a put with a short timeout does not wait for the next batch',
+  clusterScenario(sixNodes, async (t, s) => {
+    const { client } = await start(s, 6);
+    const load = putInLoops(client, 128, 20);
+    await s.runFor(200);
+    const waitsMs: number[] = [];
+    let calledMs = 0;
+    s.network.intercept = ({ from, message }) => {
+      if (from === 'application' && message.payload.includes('hurried')) waitsMs.push(s.world.nowMs - calledMs);
+      return true;
+    };
+    for (let round = 0; round < 5; round++) {
+      calledMs = s.world.nowMs;
+      await s.wait(client.put('default', 'key', 'hurried', { timeoutMs: 190 }));
+    }
+    await s.wait(load);
+    t.deepEqual(waitsMs.map(Math.floor), [0, 0, 0, 0, 0]);
   }),
 );

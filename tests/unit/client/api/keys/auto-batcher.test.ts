@@ -17,7 +17,7 @@ import { startServiceFixture } from '../../../../support/fakes/service-fixture.j
 const batchSubject = 'kv.batch.default';
 const keys = Array.from({ length: 100 }, (_, at) => `k${at}`);
 /** The first calls of a burst leave before many are in flight. */
-const sentAlone = 7;
+const sentAlone = 3;
 
 const outcomeOf = (call: Promise<unknown>): Promise<unknown> =>
   call.then(

@@ -11,7 +11,7 @@ const programs = {
   idle: 'the resource use of an idle cluster',
   restart: 'loads many keys; how long nodes take to restart with them',
   'big-data': 'millions of keys: import, reads, disk space, background work under load, restore; beside 0.3 and etcd',
-  'scale-out': 'capacity at 3, 6 and 12 nodes, from what an operation costs the busiest node and nats-server',
+  'scale-out': 'throughput at 3, 6 and 12 nodes that have the same CPU quota each',
   traffic: 'messages and bytes of the busiest node, the manager and nats-server at 12, 48 and 200 nodes, by simulation',
   overload: 'two and five times the capacity at one door: what is served, and how the rest fails',
   elections: 'sustained full load: no shard changes its leader',

@@ -1,41 +1,25 @@
 /**
- * Goal: show how capacity grows with the nodes, on a machine with too few cores to try it. Method: clusters of several
- * sizes run side by side, and the load alternates between them, so that the machine's drift affects all alike.
- *
- * Measured are the CPU time and the messages of every node and nats-server for each operation, including heartbeats and
- * all other traffic that does not depend on the load. Computed is the capacity: the rate at which the busiest of these
- * processes would use one core.
- *
- * With calls in flight, the machine is saturated, and each process gets a fraction of a core. On real clocks, a node would
- * spend most of that on heartbeats. So these rows slow the clocks by the number of processes for each core.
- * A fixed rate counts by the cluster's clock, which is equally slow at every size, so that the machine keeps up.
+ * Goal: show how throughput grows with the nodes, on a machine with too few cores to give each its own.
+ * Method: every node gets the same small share of a core, and a clock that is as slow. So each is really saturated, and
+ * does as much between two heartbeats as a node with a whole core. Rates count by that clock. The nats-servers have no
+ * quota. A shared machine's speed drifts by half within seconds, so all clusters are under load at the same time.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
-import { availableParallelism, tmpdir } from 'node:os';
+import { availableParallelism, constants, setPriority, tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { highest, packageRoot } from '../../src/base/index.js';
+import { messageOf, packageRoot } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/index.js';
 import { brokerEnv } from '../../src/tools/local-cluster/processes.js';
 import { describeMachine, replaceGeneratedText } from '../harness/benchmarks/docs-page.js';
 import { machineInfoOf } from '../harness/benchmarks/machine.js';
 import { findServerPrograms } from '../harness/benchmarks/server-programs.js';
-import { MeasureUsageError, type OptionValues, requireCpuTime } from './runner/options.js';
+import { requireCpuController } from './cluster/cpu-quota.js';
+import { MeasureUsageError, type OptionValues } from './runner/options.js';
 import { type MeasurementContext, type MeasurementResult, runProgram } from './runner/program.js';
 import { ClusterLoad, valueBytes } from './scale-out/load.js';
-import { drawCapacityChart, formatManualTables, formatSections, missedRateNotes } from './scale-out/report.js';
-import {
-  type Cost,
-  capacityOf,
-  clientKinds,
-  loadKinds,
-  mapProcesses,
-  meanOf,
-  type PerProcess,
-  type Row,
-  type RowResult,
-  workloads,
-} from './scale-out/rows.js';
+import { drawThroughputChart, formatManualTable, formatSection } from './scale-out/report.js';
+import { clientKinds, type Row, type RowResult, type Usage, usageBetween, workloads } from './scale-out/rows.js';
 import { type SizedCluster, withSizedClusters } from './scale-out/sized-cluster.js';
 
 const optionSpecs = {
@@ -45,40 +29,38 @@ const optionSpecs = {
     description: 'with commas: this, a release such as 0.5, or the directory of a built checkout',
   },
   clients: { text: 'plain,application', description: 'plain requests, or the TypeScript client: application, direct' },
-  workloads: { text: workloads.join(), description: 'mix: half gets and half puts, on zipfian keys' },
-  loads: { text: loadKinds.join(), description: 'a fixed rate, and a fixed number of calls in flight for each node' },
-  rate: { default: 400, min: 1, description: 'operations a second; the largest cluster must keep up' },
-  'in-flight': { default: 64, min: 1, description: 'calls in flight for each node' },
-  servers: { text: 'all', choices: ['all', 'pinned'], description: 'pinned: each node lists only its own server' },
+  workloads: { text: 'get,put', description: 'get, put, or mix: half of each, on zipfian keys' },
+  'in-flight': { default: 256, min: 1, description: 'calls in flight for each node' },
+  connections: { default: 1, min: 1, description: 'clients for each node, which share its calls' },
+  slowdown: {
+    default: 0,
+    min: 0,
+    description: 'a node gets one part in so many of a core; 0 fits all into the machine',
+  },
   shards: { default: 48, min: 1, description: 'number of shards, the same for every size' },
   keys: { default: 10_000, min: 1, description: 'number of keys' },
-  seconds: { default: 4, min: 0.1, allowsFraction: true, description: 'measured time of each row in each cluster' },
+  seconds: { default: 60, min: 0.1, allowsFraction: true, description: 'real time of each row' },
   rounds: { default: 4, min: 1, description: 'the slices into which that time is divided' },
   'warm-up': {
-    default: 15,
+    default: 8,
     min: 0,
     allowsFraction: true,
-    description: 'seconds of CPU time for each node, in which V8 compiles the hot code',
+    description: 'the most seconds of CPU time, for each node and workload, in which V8 may compile the hot code',
   },
-  clocks: {
-    text: 'slow',
-    choices: ['slow', 'real'],
-    description: 'slow: the clocks make up for the lack of cores',
-  },
-  docs: { default: 0, min: 0, description: "1: write the first build's tables and chart into docs/performance.md" },
+  docs: { default: 0, min: 0, description: "1: write the first build's table and chart into docs/performance.md" },
 };
 type Options = OptionValues<typeof optionSpecs>;
 
-/** Unmeasured load precedes each slice for this share of its length. It wakes the shards and fills the queues. */
-const leadInShare = 0.25;
-/** One core keeps up with this many nodes and their servers at the default rate. */
-const nodesPerCoreAtRate = 3;
-const warmUpPollMs = 250;
-/** The time in which nodes flush the writes of the warm-up to their engines. */
-const flushMs = 3500;
+/** Unmeasured load precedes each slice for this share of its length. The calls of the row before end in it. */
+const leadInShare = 0.2;
+/** The nats-servers and the load use about as much CPU time as the nodes. A third of the machine stays free. */
+const coresPerNodeCore = 3;
+const warmUpCoresPerNodeCore = 1.6;
+/** A node is warm once V8's threads use less than this share of so much CPU time. Most of that is then garbage collection. */
+const maxWarmV8Share = 0.08;
+const warmUpStepSeconds = 0.4;
 
 type LoadedCluster = { readonly cluster: SizedCluster; readonly load: ClusterLoad };
-type Slice = Pick<Cost, 'perSecond' | 'micros' | 'messages'>;
 
 function chosen<Name extends string>(option: string, text: string, names: readonly Name[]): readonly Name[] {
   const unknown = text.split(',').find((name) => !names.includes(name as Name));
@@ -88,126 +70,102 @@ function chosen<Name extends string>(option: string, text: string, names: readon
 
 const rowsOf = (options: Options): readonly Row[] =>
   chosen('workloads', options.workloads, workloads).flatMap((workload) =>
-    chosen('loads', options.loads, loadKinds).flatMap((load) =>
-      chosen('clients', options.clients, clientKinds).map((client) => ({ client, workload, load })),
-    ),
+    chosen('clients', options.clients, clientKinds).map((client) => ({ client, workload })),
   );
 
-const perOperation = (before: PerProcess, after: PerProcess, operations: number): PerProcess =>
-  mapProcesses(after, (figure, kind, index) => (figure - (before[kind][index] as number)) / operations);
+/** The slowdown at which the nodes use `1 / coresPerCore` of the machine. */
+const slowdownFor = (clusters: readonly SizedCluster[], coresPerCore: number): number =>
+  Math.ceil((coresPerCore * clusters.reduce((sum, { shape }) => sum + shape.nodes, 0)) / availableParallelism());
 
-const saturatedSlowdownOf = ({ shape }: SizedCluster): number =>
-  Math.max(1, (2 * shape.nodes) / availableParallelism());
+const readUsages = (clusters: readonly LoadedCluster[]): Promise<Usage[]> =>
+  Promise.all(clusters.map(({ cluster, load }) => cluster.readUsage(() => load.count)));
 
-function slowdownOf(cluster: SizedCluster, { load }: Row, options: Options): number {
-  if (options.clocks === 'real') return 1;
-  if (load === 'flight') return saturatedSlowdownOf(cluster);
-  return Math.max(1, highest(options.nodes) / (nodesPerCoreAtRate * availableParallelism()));
-}
-
-/** Messages are counted while the load rests, because a busy server is slow to report them. */
-async function measureSlice({ cluster, load }: LoadedCluster, row: Row, options: Options): Promise<Slice> {
-  const lengthMs = (1000 * options.seconds) / options.rounds;
-  const read = () => ({ atMs: cluster.clock.nowMs(), count: load.count, micros: cluster.readMicros() });
-  const [countBefore, messagesBefore] = [load.count, await cluster.readMessages()];
-  cluster.setSlowdown(slowdownOf(cluster, row, options));
-  let isRunning = true;
-  const running = load.run(row, () => isRunning);
-  await sleep(leadInShare * lengthMs);
-  const start = read();
+/** What each cluster does in the next so many milliseconds of real time. */
+async function usagesDuring(clusters: readonly LoadedCluster[], lengthMs: number): Promise<Usage[]> {
+  const starts = await readUsages(clusters);
   // On a busy machine a short slice may complete no operation, and then has no cost for one.
-  do await Promise.race([sleep(lengthMs), running]);
-  while (load.count === start.count);
-  const end = read();
-  isRunning = false;
-  await running;
-  cluster.rest();
-  return {
-    perSecond: (1000 * (end.count - start.count)) / (end.atMs - start.atMs),
-    micros: perOperation(start.micros, end.micros, end.count - start.count),
-    messages: perOperation(messagesBefore, await cluster.readMessages(), load.count - countBefore),
-  };
+  do await sleep(lengthMs);
+  while (clusters.some(({ load }, index) => load.count === starts[index]?.operations));
+  return (await readUsages(clusters)).map((end, index) => usageBetween(starts[index] as Usage, end));
 }
 
-/** Each process is averaged over the slices before the busiest is chosen, so that chance does not choose it. */
-function meanOfSlices(slices: readonly Slice[]): Slice {
-  const mean = (figureOf: (slice: Slice) => number): number => meanOf(slices.map(figureOf));
-  const meansOf = (name: 'micros' | 'messages'): PerProcess =>
-    mapProcesses((slices[0] as Slice)[name], (_, kind, index) => mean((slice) => slice[name][kind][index] as number));
-  return { perSecond: mean(({ perSecond }) => perSecond), micros: meansOf('micros'), messages: meansOf('messages') };
+/** The load never pauses: a full collection while no call is in flight would discard much of the optimized code. */
+function setLoad(clusters: readonly LoadedCluster[], rows: readonly Row[], slowdown: number): void {
+  for (const { cluster, load } of clusters) {
+    cluster.setSlowdown(slowdown, true);
+    load.run(rows);
+  }
 }
 
-/** Every other round has the reverse order, so that all clusters have the same mean time. */
-async function measureRow(
+/** The rows run together, because V8 compiles shared code again for each new kind of request. That fills the machine. */
+async function warmUp(clusters: readonly LoadedCluster[], rows: readonly Row[], options: Options): Promise<void> {
+  const slowdown = slowdownFor(
+    clusters.map(({ cluster }) => cluster),
+    warmUpCoresPerNodeCore,
+  );
+  setLoad(clusters, rows, slowdown);
+  for (let seconds = 0; seconds < options['warm-up']; seconds += warmUpStepSeconds) {
+    const usages = await usagesDuring(clusters, 1000 * warmUpStepSeconds * slowdown);
+    if (usages.every(({ v8Seconds, nodeSeconds }) => v8Seconds < maxWarmV8Share * nodeSeconds)) return;
+  }
+}
+
+/** The rows alternate, and every other round has the reverse order, so that all have the same mean time. */
+async function measureWorkload(
   { options, log }: MeasurementContext<Options>,
   clusters: readonly LoadedCluster[],
-  row: Row,
-): Promise<RowResult> {
-  const name = `${row.workload}, ${row.client}, ${row.load}`;
-  const measured = clusters.map((loaded) => ({
-    loaded,
-    slices: [] as Slice[],
-    elections: loaded.cluster.electionCount,
+  rows: readonly Row[],
+  slowdown: number,
+): Promise<readonly RowResult[]> {
+  await warmUp(clusters, rows, options);
+  log(`the clusters are warm for ${rows[0]?.workload}`);
+  const disturbanceCounts = clusters.map(({ cluster }) => cluster.disturbanceCount);
+  const lengthMs = (1000 * options.seconds) / options.rounds;
+  const results = rows.map((row) => ({
+    ...row,
+    cells: clusters.map(({ cluster: { shape } }) => ({
+      build: shape.build,
+      nodes: shape.nodes,
+      slices: [] as Usage[],
+    })),
   }));
   for (let round = 0; round < options.rounds; round++) {
-    for (const { loaded, slices } of round % 2 === 0 ? measured : measured.toReversed())
-      slices.push(await measureSlice(loaded, row, options));
-  }
-  const costs = measured.map(({ loaded: { cluster }, slices, elections }) => {
-    const { build, nodes } = cluster.shape;
-    if (cluster.electionCount > elections) log(`${nodes} nodes have had elections, which raises their costs`);
-    return { build, nodes, ...meanOfSlices(slices) };
-  });
-  log(`${name}: capacity ${costs.map((cost) => Math.round(capacityOf(cost))).join(', ')}`);
-  return { ...row, costs };
-}
-
-/**
- * The nodes of every cluster get the same CPU time, so that a large one is as warm as a small one. The clusters take turns,
- * because warming them one after another favours the last.
- */
-async function warmUp(clusters: readonly LoadedCluster[], rows: readonly Row[], options: Options): Promise<void> {
-  for (const row of rows) {
-    for (const { cluster, load } of clusters.toReversed()) {
-      const meanSeconds = (): number => meanOf(cluster.readMicros().nodes) / 1e6;
-      const endSeconds = meanSeconds() + options['warm-up'] / rows.length;
-      cluster.setSlowdown(saturatedSlowdownOf(cluster));
-      let isRunning = true;
-      const running = load.run({ ...row, load: 'flight' }, () => isRunning);
-      do await sleep(warmUpPollMs);
-      while (meanSeconds() < endSeconds);
-      isRunning = false;
-      await running;
-      cluster.rest();
+    for (const row of round % 2 === 0 ? results : results.toReversed()) {
+      setLoad(clusters, [row], slowdown);
+      await sleep(leadInShare * lengthMs);
+      const usages = await usagesDuring(clusters, lengthMs);
+      for (const [index, { slices }] of row.cells.entries()) slices.push(usages[index] as Usage);
     }
   }
-  for (const { cluster } of clusters) {
-    cluster.setSlowdown(1);
-    await sleep(flushMs);
-    cluster.rest();
+  for (const [index, { cluster }] of clusters.entries()) {
+    if (cluster.disturbanceCount !== disturbanceCounts[index])
+      log(`${cluster.shape.nodes} nodes have had elections or logged warnings, which may lower their rate`);
   }
+  return results;
 }
 
 async function measureRows(
   context: MeasurementContext<Options>,
   clusters: readonly SizedCluster[],
   rows: readonly Row[],
+  slowdown: number,
 ): Promise<readonly RowResult[]> {
-  const { options, violations, log } = context;
+  const { options, violations } = context;
   const loadedClusters: LoadedCluster[] = [];
   try {
     for (const cluster of clusters) {
-      cluster.setSlowdown(saturatedSlowdownOf(cluster));
+      cluster.setSlowdown(slowdownFor([cluster], 2));
       loadedClusters.push({ cluster, load: await ClusterLoad.start(cluster, rows, options, violations) });
       cluster.rest();
     }
-    await warmUp(loadedClusters, rows.toReversed(), options);
-    log(`the clusters are warm after ${loadedClusters.map(({ load }) => load.count).join(', ')} operations`);
     const results: RowResult[] = [];
-    for (const row of rows) results.push(await measureRow(context, loadedClusters, row));
+    for (const workload of new Set(rows.map((row) => row.workload))) {
+      const workloadRows = rows.filter((row) => row.workload === workload);
+      results.push(...(await measureWorkload(context, loadedClusters, workloadRows, slowdown)));
+    }
     return results;
   } finally {
-    for (const cluster of clusters) cluster.setSlowdown(1);
+    for (const cluster of clusters) cluster.setSlowdown(slowdownFor(clusters, 1));
     await Promise.all(loadedClusters.map(({ load }) => load.close()));
   }
 }
@@ -218,49 +176,55 @@ const pageWith = (text: string): string =>
   replaceGeneratedText(readFileSync(pagePath, 'utf8'), text, 'measure -- scale-out --docs 1');
 
 async function writeDocs(allResults: readonly RowResult[], options: Options, natsVersion: string): Promise<void> {
-  const results = allResults.map((row) => ({ ...row, costs: row.costs.slice(0, options.nodes.length) }));
-  const text = `![Computed capacity by the number of nodes](scale-out.svg)
+  const results = allResults.map((row) => ({ ...row, cells: row.cells.slice(0, options.nodes.length) }));
+  const text = `![Throughput by the number of nodes](scale-out.svg)
 
-Each cell has the computed capacity in operations a second.
-
-${formatManualTables(results, options)}
+${formatManualTable(results)}
 
 - Machine: ${describeMachine(machineInfoOf(tmpdir()))}, nats-server ${natsVersion}.
-- There are ${options.shards} shards, and ${formatCount(options.keys)} keys with values of ${valueBytes} bytes. Each figure is the mean of ${options.seconds} s.`;
+- Each node has 1/${options.slowdown} of a core, a nats-server, and ${options['in-flight']} calls in flight. Each figure is the mean of ${options.seconds} s of real time.
+- There are ${options.shards} shards, and ${formatCount(options.keys)} keys with values of ${valueBytes} bytes.`;
   writeFileSync(pagePath, pageWith(text));
-  writeFileSync(join(dirname(pagePath), 'scale-out.svg'), await drawCapacityChart(results, options));
+  writeFileSync(join(dirname(pagePath), 'scale-out.svg'), await drawThroughputChart(results));
+}
+
+/** This process makes the load of all clusters, and would otherwise get no more CPU time than one of their processes. */
+function raisePriority(log: (text: string) => void): void {
+  try {
+    setPriority(constants.priority.PRIORITY_HIGH);
+  } catch (error) {
+    log(`the load may be too slow, because its priority cannot be raised: ${messageOf(error)}`);
+  }
 }
 
 async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
   const { options, violations, log } = context;
-  requireCpuTime();
+  requireCpuController();
   const rows = rowsOf(options);
   // A page without the markers fails now, and not after the run.
   if (options.docs > 0) pageWith('');
   const natsServer = findServerPrograms(['nats-server'], true, log)['nats-server'];
   if (natsServer !== undefined) process.env.NATS_SERVER = natsServer.path;
   Object.assign(process.env, brokerEnv(availableParallelism()));
+  const sizes = options.nodes.toSorted((a, b) => a - b);
   const shapes = options.build
     .split(',')
-    .flatMap((build) =>
-      options.nodes
-        .toSorted((a, b) => a - b)
-        .map((nodes) => ({ build, nodes, shards: options.shards, isPinned: options.servers === 'pinned' })),
-    );
+    .flatMap((build) => sizes.map((nodes) => ({ build, nodes, shards: options.shards })));
   return withSizedClusters(context, shapes, async (clusters) => {
-    const results = await measureRows(context, clusters, rows);
-    for (const note of missedRateNotes(results, options)) log(`${note}: lower --rate`);
+    raisePriority(log);
+    const slowdown = options.slowdown || slowdownFor(clusters, coresPerNodeCore);
+    const results = await measureRows(context, clusters, rows, slowdown);
     if (options.docs > 0) {
       if (violations.count > 0) log('the pages are not written, because a check has failed');
-      else await writeDocs(results, options, natsServer?.version ?? 'unknown');
+      else await writeDocs(results, { ...options, slowdown }, natsServer?.version ?? 'unknown');
     }
-    return { sections: formatSections(results, options), stats: { natsServer: natsServer?.version, rows: results } };
+    return { sections: [formatSection(results)], stats: { natsServer: natsServer?.version, slowdown, rows: results } };
   });
 }
 
 runProgram({
   name: 'scale-out',
-  summary: 'capacity by the number of nodes, computed from the CPU time of the busiest node and nats-server',
+  summary: 'throughput by the number of nodes, each with the same CPU quota',
   optionSpecs,
   clusterOptionsOf: () => ({}),
   measure,

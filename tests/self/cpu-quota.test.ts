@@ -1,6 +1,6 @@
 /**
  * Goal: the measurements' CPU quota speaks both versions of cgroups. Method: a directory with the files of each. A machine
- * has the `cpu` controller in only one version, so a real run cannot try both.
+ * has the `cpu` controller in only one version, which `measure-scale-out.test.ts` uses.
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -77,6 +77,8 @@ export type TestClusterOptions = {
   readonly inProcess?: true | readonly string[];
   /** Environment variables for the kvd processes, in addition to those of this process. */
   readonly environment?: Readonly<Record<string, string>>;
+  /** Flags of Node.js for the kvd processes, for those that `NODE_OPTIONS` does not allow. */
+  readonly nodeFlags?: readonly string[];
   /** The kvd of another build. */
   readonly kvd?: string;
   /** Text of nats-server's configuration. */
@@ -184,7 +186,7 @@ export class TestCluster {
         ? new InProcessNode(args, env, this.processes.get(id)?.exited)
         : new TestProcess(
             process.execPath,
-            [...inheritedFlags, kvd ?? kvdPath, ...args, '--log-format', 'json'],
+            [...inheritedFlags, ...(this.options.nodeFlags ?? []), kvd ?? kvdPath, ...args, '--log-format', 'json'],
             env,
             output,
           );

@@ -1,19 +1,21 @@
-/** The load of the scale-out measurement: at every nats-server of a cluster, one client of each kind. */
-import { setTimeout as sleep } from 'node:timers/promises';
-import { type Clock, emptyBytes, messageOf, randomBetween, systemRandom } from '../../../src/base/index.js';
-import { connectRequests } from '../../../src/client/api/index.js';
-import { connectClient } from '../../../src/client/direct/index.js';
-import { connectNats, connectWire } from '../../../src/protocol/transport/index.js';
+/** The load of the scale-out measurement: at every nats-server of a cluster, clients of each kind. */
+import { setImmediate } from 'node:timers/promises';
+import { emptyBytes, messageOf, systemRandom } from '../../../src/base/index.js';
+import { connectWire } from '../../../src/protocol/transport/index.js';
 import { forEachChunk, KeyChooser, numberedKey } from '../../../src/tools/load-generator/index.js';
 import type { ViolationLog } from '../../crash/violations.js';
 import { BrokerRequester } from '../../harness/benchmarks/jetstream/broker-requester.js';
+import { importFrom } from '../cluster/builds.js';
 import { bucket, operationTimeoutMs } from '../runner/program.js';
 import type { ClientKind, Row } from './rows.js';
 import type { SizedCluster } from './sized-cluster.js';
 
 export const valueBytes = 256;
 const value = Buffer.alloc(valueBytes, 'v');
-const tickMs = 1;
+
+type TransportModule = typeof import('../../../src/protocol/transport/index.js');
+type ApiModule = typeof import('../../../src/client/api/index.js');
+type DirectModule = typeof import('../../../src/client/direct/index.js');
 
 type LoadClient = {
   get(key: string): Promise<Uint8Array | undefined>;
@@ -38,7 +40,14 @@ async function connectPlain(url: string): Promise<LoadClient> {
 }
 
 /** With an application's login the TypeScript client uses only the public subjects. The direct client sends to leaders. */
-async function connectTypeScript(url: string, kind: 'application' | 'direct', clock: Clock): Promise<LoadClient> {
+async function connectTypeScript(
+  { buildRoot, clock }: SizedCluster,
+  url: string,
+  kind: 'application' | 'direct',
+): Promise<LoadClient> {
+  const { connectNats } = await importFrom<TransportModule>(buildRoot, 'protocol/transport');
+  const { connectRequests } = await importFrom<ApiModule>(buildRoot, 'client/api');
+  const { connectClient } = await importFrom<DirectModule>(buildRoot, 'client/direct');
   const bus = await connectNats({ servers: [url], name: kind }, ['client']);
   const options = { timeoutMs: operationTimeoutMs, ownsBus: true, clock };
   const client =
@@ -52,17 +61,18 @@ async function connectTypeScript(url: string, kind: 'application' | 'direct', cl
   };
 }
 
-export type LoadOptions = { readonly keys: number; readonly rate: number; readonly 'in-flight': number };
+export type LoadOptions = { readonly keys: number; readonly 'in-flight': number; readonly connections: number };
 
 export class ClusterLoad {
   /** The operations that have ended. */
   count = 0;
+  private rows: readonly Row[] = [];
+  private callers: readonly Promise<void>[] = [];
   private readonly uniformKeys: KeyChooser;
   private readonly zipfianKeys: KeyChooser;
 
   private constructor(
     private readonly clients: Readonly<Record<ClientKind, readonly LoadClient[]>>,
-    private readonly clock: Clock,
     private readonly options: LoadOptions,
     private readonly violations: ViolationLog,
   ) {
@@ -72,55 +82,46 @@ export class ClusterLoad {
 
   /** Connects, and writes every key. */
   static async start(
-    { servers, clock }: SizedCluster,
+    cluster: SizedCluster,
     rows: readonly Row[],
     options: LoadOptions,
     violations: ViolationLog,
   ): Promise<ClusterLoad> {
-    const urls = servers.map(({ url }) => url);
+    const urls = cluster.servers.flatMap(({ url }) => new Array<string>(options.connections).fill(url));
     const plain = await Promise.all(urls.map(connectPlain));
     const connectIfUsed = (kind: 'application' | 'direct'): Promise<LoadClient[]> =>
       Promise.all(
-        rows.some(({ client }) => client === kind) ? urls.map((url) => connectTypeScript(url, kind, clock)) : [],
+        rows.some(({ client }) => client === kind) ? urls.map((url) => connectTypeScript(cluster, url, kind)) : [],
       );
     const clients = { plain, application: await connectIfUsed('application'), direct: await connectIfUsed('direct') };
-    const load = new ClusterLoad(clients, clock, options, violations);
+    const load = new ClusterLoad(clients, options, violations);
     await forEachChunk({ count: options.keys, chunkSize: 1, concurrency: 256 }, (record) =>
       load.request(plain[record % plain.length] as LoadClient, true, record),
     );
     return load;
   }
 
-  /** Resolves once `isRunning` is false and all operations have ended. */
-  run(row: Row, isRunning: () => boolean): Promise<unknown> {
-    return row.load === 'rate' ? this.runAtRate(row, isRunning) : this.runInFlight(row, isRunning);
+  /** From now on, the calls in flight are shared among these rows. No call waits for the change. */
+  run(rows: readonly Row[]): void {
+    this.rows = rows;
+    if (this.callers.length > 0) return;
+    const length = Math.ceil(this.options['in-flight'] / this.options.connections);
+    this.callers = this.clients.plain.flatMap((_, client) =>
+      Array.from({ length }, (_, caller) => this.callRepeatedly(client, caller)),
+    );
   }
 
   async close(): Promise<void> {
+    this.rows = [];
+    await Promise.all(this.callers);
     await Promise.all(Object.values(this.clients).flatMap((clients) => clients.map((client) => client.close())));
   }
 
-  /** Starts operations at random servers, whether or not earlier ones have ended. */
-  private async runAtRate(row: Row, isRunning: () => boolean): Promise<unknown> {
-    const clients = this.clients[row.client];
-    const started: Promise<void>[] = [];
-    const startedMs = this.clock.nowMs();
-    while (isRunning()) {
-      while (started.length < (this.options.rate * (this.clock.nowMs() - startedMs)) / 1000)
-        started.push(this.next(row, clients[randomBetween(systemRandom, 0, clients.length - 1)] as LoadClient));
-      await sleep(tickMs);
+  private async callRepeatedly(client: number, caller: number): Promise<void> {
+    while (this.rows.length > 0) {
+      const row = this.rows[caller % this.rows.length] as Row;
+      await this.next(row, this.clients[row.client][client] as LoadClient);
     }
-    return Promise.all(started);
-  }
-
-  private runInFlight(row: Row, isRunning: () => boolean): Promise<unknown> {
-    const callRepeatedly = async (client: LoadClient): Promise<void> => {
-      while (isRunning()) await this.next(row, client);
-    };
-    const length = this.options['in-flight'];
-    return Promise.all(
-      this.clients[row.client].flatMap((client) => Array.from({ length }, () => callRepeatedly(client))),
-    );
   }
 
   private next({ workload }: Row, client: LoadClient): Promise<void> {
@@ -136,6 +137,8 @@ export class ClusterLoad {
       else if (!value.equals((await client.get(key)) ?? emptyBytes)) this.violations.add(`${key} has another value`);
     } catch (error) {
       this.violations.add(`${isPut ? 'put' : 'get'} ${key}: ${messageOf(error)}`);
+      // A call that fails at once would otherwise leave the timers no turn.
+      await setImmediate();
     }
     this.count++;
   }

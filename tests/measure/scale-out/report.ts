@@ -1,94 +1,93 @@
 /** Presents the results of the scale-out measurement: for the terminal, and as the table and chart of the manual. */
-import { highest } from '../../../src/base/index.js';
+import { highest, lowest } from '../../../src/base/index.js';
 import { formatCount } from '../../../src/base/text/index.js';
 import { markdownTable } from '../../harness/benchmarks/docs-page.js';
 import type { ReportSection } from '../runner/program.js';
 import { roundTo } from '../runner/statistics.js';
-import type { LoadOptions } from './load.js';
-import { type Cost, capacityOf, growthOf, loadKinds, meanOf, type Row, type RowResult } from './rows.js';
+import { type Cell, growthOf, perOperation, type Row, type RowResult, rateOf, totalOf } from './rows.js';
 
 const clientLabels = { plain: 'plain requests', application: 'application', direct: 'direct client' };
 const clientLines = { plain: 'solid', application: 'dashed', direct: 'dotted' };
 const workloadLabels = { put: 'puts', get: 'gets', mix: 'zipfian mix' };
-const workloadColors = { put: '#123f73', get: '#2aa5c9', mix: '#d9822b' };
+const clientColors = { plain: '#123f73', application: '#d9822b', direct: '#2aa5c9' };
 const panelWidth = 480;
-const minRateShare = 0.9;
 
 const labelOf = ({ client, workload }: Row): string => `${workloadLabels[workload]}, ${clientLabels[client]}`;
 
-const describeLoad = (load: Row['load'], options: LoadOptions): string =>
-  load === 'rate' ? `${options.rate} operations a second` : `${options['in-flight']} calls in flight for each node`;
+/** The share of their quota that the nodes have used. */
+const busyShareOf = ({ nodes, slices }: Cell): number =>
+  totalOf(slices, 'nodeSeconds') / (nodes * totalOf(slices, 'seconds'));
 
-const groupByLoad = (results: readonly RowResult[], options: LoadOptions) =>
-  loadKinds
-    .map((load) => ({ title: describeLoad(load, options), results: results.filter((row) => row.load === load) }))
-    .filter((group) => group.results.length > 0);
+const percent = (share: number): string => `${Math.round(100 * share)} %`;
 
-/** One sentence for each cluster that did not keep up with the fixed rate. */
-export const missedRateNotes = (results: readonly RowResult[], { rate }: LoadOptions): readonly string[] =>
-  results.flatMap((row) =>
-    row.costs
-      .filter(({ perSecond }) => row.load === 'rate' && perSecond < minRateShare * rate)
-      .map(({ nodes, perSecond }) => `${nodes} nodes reached only ${Math.round(perSecond)} a second (${labelOf(row)})`),
-  );
+const microsOf = (cell: Cell, name: 'nodeSeconds' | 'serverSeconds'): number => roundTo(1e6 * perOperation(cell, name));
 
-const costCells = (micros: readonly number[], messages: readonly number[]): readonly number[] => [
-  roundTo(highest(micros)),
-  roundTo(meanOf(micros)),
-  roundTo(highest(messages), 2),
-];
-
-export function formatSections(results: readonly RowResult[], options: LoadOptions): readonly ReportSection[] {
-  const costColumns = ['NODE µs', 'MEAN', 'MESSAGES', 'SERVER µs', 'MEAN', 'MESSAGES'];
-  return groupByLoad(results, options).map((group) => ({
-    title: `With ${group.title}: the cost of an operation on the busiest node and nats-server, and the computed capacity`,
-    columns: ['ROW', 'BUILD', 'NODES', 'RATE', ...costColumns, 'CAPACITY', 'GROWTH'],
-    rows: group.results.flatMap((row) =>
-      row.costs.map((cost) => [
+export function formatSection(results: readonly RowResult[]): ReportSection {
+  const rows = results.flatMap((row) =>
+    row.cells.map((cell) => {
+      const rates = cell.slices.map((slice) => Math.round(rateOf([slice])));
+      return [
         labelOf(row),
-        cost.build,
-        cost.nodes,
-        Math.round(cost.perSecond),
-        ...costCells(cost.micros.nodes, cost.messages.nodes),
-        ...costCells(cost.micros.servers, cost.messages.servers),
-        Math.round(capacityOf(cost)),
-        growthOf(row, cost).toFixed(2),
-      ]),
-    ),
+        cell.build,
+        cell.nodes,
+        Math.round(rateOf(cell.slices)),
+        `${lowest(rates)} to ${highest(rates)}`,
+        growthOf(row, cell).toFixed(2),
+        percent(busyShareOf(cell)),
+        percent(perOperation(cell, 'v8Seconds') / perOperation(cell, 'nodeSeconds')),
+        microsOf(cell, 'nodeSeconds'),
+        microsOf(cell, 'serverSeconds'),
+        roundTo(perOperation(cell, 'nodeMessages'), 2),
+      ];
+    }),
+  );
+  return {
+    title: "Operations a second by the nodes' clocks, and what one costs all nodes and all nats-servers",
+    columns: ['ROW', 'BUILD', 'NODES', 'RATE', 'SLICES', 'GROWTH', 'BUSY', 'V8', 'NODES µs', 'SERVERS µs', 'MESSAGES'],
+    rows,
+  };
+}
+
+/** The cells are those of one build. */
+export function formatManualTable(results: readonly RowResult[]): string {
+  const formatCell = (cell: Cell): string =>
+    `${formatCount(Number(rateOf(cell.slices).toPrecision(2)))} (${(perOperation(cell, 'serverSeconds') * rateOf(cell.slices)).toFixed(1)})`;
+  return markdownTable(
+    [
+      'operations a second (cores of nats-servers)',
+      ...(results[0]?.cells ?? []).map(({ nodes }) => `${nodes} nodes`),
+      'growth',
+    ],
+    results.map((row) => [
+      labelOf(row),
+      ...row.cells.map(formatCell),
+      growthOf(row, row.cells.at(-1) as Cell).toFixed(1),
+    ]),
+  );
+}
+
+/** Returns an SVG document with a panel for each workload. The cells are those of one build. */
+export async function drawThroughputChart(results: readonly RowResult[]): Promise<string> {
+  const groups = [...new Set(results.map(({ workload }) => workload))].map((workload) => ({
+    title: workloadLabels[workload],
+    results: results.filter((row) => row.workload === workload),
   }));
-}
-
-/** The costs are those of one build. */
-export function formatManualTables(results: readonly RowResult[], options: LoadOptions): string {
-  const formatCell = (cost: Cost): string => formatCount(Number(capacityOf(cost).toPrecision(2)));
-  const tables = groupByLoad(results, options).map((group) =>
-    markdownTable(
-      [`measured with ${group.title}`, ...(results[0]?.costs ?? []).map(({ nodes }) => `${nodes} nodes`), 'growth'],
-      group.results.map((row) => [
-        labelOf(row),
-        ...row.costs.map(formatCell),
-        growthOf(row, row.costs.at(-1) as Cost).toFixed(1),
-      ]),
-    ),
-  );
-  const notes = missedRateNotes(results, options).map((note) => `**Not to be quoted:** ${note}.`);
-  return [...tables, ...notes].join('\n\n');
-}
-
-/** Returns an SVG document with a panel for each kind of load. The costs are those of one build. */
-export async function drawCapacityChart(results: readonly RowResult[], options: LoadOptions): Promise<string> {
-  const groups = groupByLoad(results, options);
-  const sizes = results[0]?.costs.map(({ nodes }) => nodes) ?? [];
+  const sizes = results[0]?.cells.map(({ nodes }) => nodes) ?? [];
   const echarts = await import('echarts');
-  const chart = echarts.init(null, null, { renderer: 'svg', ssr: true, width: 2 * panelWidth, height: 460 });
+  const chart = echarts.init(null, null, {
+    renderer: 'svg',
+    ssr: true,
+    width: groups.length * panelWidth,
+    height: 460,
+  });
   const leftOf = (panel: number): number => panel * panelWidth + 70;
   chart.setOption({
     animation: false,
     backgroundColor: '#ffffff',
     title: [
-      { text: 'Computed capacity in operations a second, with a core for each process', left: 20, top: 12 },
+      { text: 'Operations a second, measured with the equivalent of one core for each node', left: 20, top: 12 },
       ...groups.map(({ title }, panel) => ({
-        text: `Measured with ${title}`,
+        text: title,
         left: leftOf(panel) - 5,
         top: 104,
         textStyle: { fontSize: 13 },
@@ -108,13 +107,13 @@ export async function drawCapacityChart(results: readonly RowResult[], options: 
     yAxis: groups.map((_, gridIndex) => ({ type: 'value', gridIndex })),
     series: groups.flatMap((group, panel) =>
       group.results.map((row) => ({
-        name: labelOf(row),
+        name: clientLabels[row.client],
         type: 'line',
         xAxisIndex: panel,
         yAxisIndex: panel,
-        color: workloadColors[row.workload],
+        color: clientColors[row.client],
         lineStyle: { type: clientLines[row.client] },
-        data: row.costs.map((cost) => [cost.nodes, Math.round(capacityOf(cost))]),
+        data: row.cells.map(({ nodes, slices }) => [nodes, Math.round(rateOf(slices))]),
       })),
     ),
   } as Parameters<typeof chart.setOption>[0]);

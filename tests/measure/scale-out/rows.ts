@@ -1,49 +1,40 @@
-/** The rows of the scale-out measurement, and the arithmetic that turns the measured costs into capacities. */
-import { highest } from '../../../src/base/index.js';
-
+/** The rows of the scale-out measurement, and the figures that follow from their slices. */
 export const clientKinds = ['plain', 'application', 'direct'] as const;
 /** Gets come first, so that they do not pay for what earlier puts have left to do. */
 export const workloads = ['get', 'put', 'mix'] as const;
-/** `rate`: the same operations a second at every size. `flight`: the same number of calls in flight for each node. */
-export const loadKinds = ['rate', 'flight'] as const;
 
 export type ClientKind = (typeof clientKinds)[number];
-export type Row = {
-  readonly client: ClientKind;
-  readonly workload: (typeof workloads)[number];
-  readonly load: (typeof loadKinds)[number];
+export type Row = { readonly client: ClientKind; readonly workload: (typeof workloads)[number] };
+
+/** What a cluster has done and used in some time. CPU times and messages are sums over its processes. */
+export type Usage = {
+  /** By the cluster's own clock. */
+  readonly seconds: number;
+  readonly operations: number;
+  readonly nodeSeconds: number;
+  /** The part of `nodeSeconds` that V8's compiler and collector threads have used. */
+  readonly v8Seconds: number;
+  readonly serverSeconds: number;
+  readonly nodeMessages: number;
 };
 
-/** One figure for each node, and one for each nats-server. */
-export type PerProcess = { readonly nodes: readonly number[]; readonly servers: readonly number[] };
+/** The measured slices of one row in one cluster. */
+export type Cell = { readonly build: string; readonly nodes: number; readonly slices: readonly Usage[] };
 
-/** What each process of one cluster spends on an operation of the whole cluster. */
-export type Cost = {
-  readonly build: string;
-  readonly nodes: number;
-  /** The rate that the cluster reached, by its own clock. */
-  readonly perSecond: number;
-  readonly micros: PerProcess;
-  readonly messages: PerProcess;
-};
+/** The cells are ordered by build, and then by size. */
+export type RowResult = Row & { readonly cells: readonly Cell[] };
 
-/** The costs are ordered by build, and then by size. */
-export type RowResult = Row & { readonly costs: readonly Cost[] };
+export const usageBetween = (start: Usage, end: Usage): Usage =>
+  Object.fromEntries(Object.entries(end).map(([name, value]) => [name, value - start[name as keyof Usage]])) as Usage;
 
-export const mapProcesses = (
-  figures: PerProcess,
-  figureOf: (figure: number, kind: keyof PerProcess, index: number) => number,
-): PerProcess => ({
-  nodes: figures.nodes.map((figure, index) => figureOf(figure, 'nodes', index)),
-  servers: figures.servers.map((figure, index) => figureOf(figure, 'servers', index)),
-});
+export const totalOf = (slices: readonly Usage[], name: keyof Usage): number =>
+  slices.reduce((sum, slice) => sum + slice[name], 0);
 
-export const meanOf = (figures: readonly number[]): number =>
-  figures.reduce((sum, each) => sum + each, 0) / figures.length;
+export const rateOf = (slices: readonly Usage[]): number => totalOf(slices, 'operations') / totalOf(slices, 'seconds');
 
-/** The operations a second at which the busiest process, node or server, would use one core. */
-export const capacityOf = ({ micros }: Cost): number => 1e6 / highest([...micros.nodes, ...micros.servers]);
+export const perOperation = ({ slices }: Cell, name: keyof Usage): number =>
+  totalOf(slices, name) / totalOf(slices, 'operations');
 
-/** The capacity relative to that of the same build's smallest cluster. */
-export const growthOf = ({ costs }: RowResult, cost: Cost): number =>
-  capacityOf(cost) / capacityOf(costs.find(({ build }) => build === cost.build) ?? cost);
+/** The rate relative to that of the same build's smallest cluster. */
+export const growthOf = ({ cells }: RowResult, cell: Cell): number =>
+  rateOf(cell.slices) / rateOf((cells.find(({ build }) => build === cell.build) ?? cell).slices);

@@ -1,5 +1,5 @@
 /**
- * Preloaded into a kvd, it puts the node's `systemClock` on a `SlowClock`. On SIGUSR2, the node reads the slowdown from
+ * Preloaded into a kvd, it puts the node's `systemClock` on a `SlowClock`. At its start and on SIGUSR2, the node reads the slowdown from
  * the file `slowdown` beside its configuration.
  *
  * The log times the disk with the global `performance`, and would take other ways to write if the disk seemed faster. So
@@ -39,4 +39,6 @@ if (existsSync(join(dirname(kvdPath), '..', 'src', 'base', 'real-timers.js'))) {
   performance.now = nowMs;
 }
 Date.now = () => clock.wallMs();
-process.on('SIGUSR2', () => clock.setSlowdown(Number(readFileSync(slowdownPath, 'utf8'))));
+const readSlowdown = (): void => clock.setSlowdown(Number(readFileSync(slowdownPath, 'utf8')));
+process.on('SIGUSR2', readSlowdown);
+if (existsSync(slowdownPath)) readSlowdown();

@@ -23,7 +23,7 @@ export const cpuSeconds = (pid: number): number => readCpuSeconds(pid, 14);
 export const exitedChildrenCpuSeconds = (): number => readCpuSeconds(process.pid, 16);
 
 /** The processor time with nanosecond resolution, but without threads that have ended. */
-export function threadCpuSeconds(pid: number): number {
+export function threadCpuSeconds(pid: number, threads = readdirSync(`/proc/${pid}/task`)): number {
   const nanoseconds = (thread: string): number => {
     try {
       return Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, 'utf8'), 10);
@@ -32,7 +32,7 @@ export function threadCpuSeconds(pid: number): number {
       return 0;
     }
   };
-  return readdirSync(`/proc/${pid}/task`).reduce((sum, thread) => sum + nanoseconds(thread), 0) / 1e9;
+  return threads.reduce((sum, thread) => sum + nanoseconds(thread), 0) / 1e9;
 }
 
 const readProcField = (pid: number, file: string, name: string): number =>

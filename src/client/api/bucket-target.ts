@@ -5,7 +5,6 @@
 import type { Random } from '../../base/index.js';
 import { maxPipelinedTransactions } from '../core/index.js';
 import { BucketSessions } from './exchange/bucket-sessions.js';
-import { StreamingProbe } from './exchange/streaming-probe.js';
 import type { RequestForms } from './request-forms.js';
 
 /** A refusal is believed for this long, because the nodes may be upgraded. */
@@ -17,7 +16,6 @@ export const maxTransactionsOfOlderNodes = 128;
 
 export class ApiBucketTarget {
   readonly sessions: BucketSessions;
-  readonly streamingProbe = new StreamingProbe();
   isLeaderless = false;
   /** Before this time, values are expected to be too large for a session to remember the results of reads. */
   hasLargeValuesUntilMs = Number.NEGATIVE_INFINITY;

@@ -73,9 +73,6 @@ export type KeyRouterDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly checkOpen: () => void;
 };
 
-/** What a transaction needs to keep its place among the calls on its keys. */
-export type CallOrdering = Pick<KeyRouter, 'addCallOrder' | 'fenceKeys'>;
-
 type OperationTiming = Pick<PendingOperation, 'deadlineMs' | 'timeoutMs'>;
 
 /** The error for a method or an option that only the other kind of bucket has. */

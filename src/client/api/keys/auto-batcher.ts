@@ -18,7 +18,7 @@ import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { Exchange } from '../exchange/exchange.js';
 import type { PendingKeyRequest, RequestBatcher } from '../exchange/pending-request.js';
 import { type GatheringBatcher, minRemainingMsToWait } from '../exchange/shared-sends.js';
-import { probeIntervalMs } from '../exchange/streaming-probe.js';
+import { probeIntervalMs, StreamingProbe } from '../exchange/streaming-probe.js';
 import { invalidResponseError } from '../responses.js';
 import { BatchContents, batchFieldsOf, deliverResult, parseBatchResponse } from './batch-message.js';
 
@@ -36,6 +36,7 @@ export type AutoBatcherDeps = Pick<BusRuntime, 'bus' | 'clock'> & { readonly exc
 
 export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHandler {
   private readonly subject: string;
+  private readonly streamingProbe = new StreamingProbe();
   private noStreamedReadsUntilMs = Number.NEGATIVE_INFINITY;
   /** The batches that have not been sent, by their bulk call. */
   private pendingBatches = new Map<object | undefined, BatchContents[]>();
@@ -98,13 +99,13 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
     // The trial of a session would have its whole batch refused.
     if (pending.session !== undefined && apiCall.sessions.isRefused) return false;
     if (call.isUrgent || requestForms.isKeyRestricted(bucket) || requestForms.isDenied(this.subject)) return false;
-    if (this.target.streamingProbe.startsWithCall(nowMs)) this.publish([], true, nowMs);
+    if (this.streamingProbe.startsWithCall(nowMs)) this.publish([], true, nowMs);
     return isBulk ? resultOverflowCount < (apiCall.isWrite ? 1 : 2) : this.mayStream(pending, nowMs);
   }
 
   private mayStream({ apiCall }: PendingKeyRequest, nowMs: number): boolean {
     return (
-      this.target.streamingProbe.isVerified &&
+      this.streamingProbe.isVerified &&
       apiCall.hasSmallResult &&
       (apiCall.isWrite || nowMs >= this.noStreamedReadsUntilMs)
     );
@@ -191,14 +192,14 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
     if (response instanceof RingraftError) return this.failBatch(attempt, response);
     const { positions, more } = response;
     const results = response.results ?? [];
-    if (requests.length === 0) this.target.streamingProbe.onResponse(attempt, more === true);
+    if (requests.length === 0) this.streamingProbe.onResponse(attempt, more === true);
     else if (!positions?.length) {
       if (results.length !== requests.length) {
         const reason = `${results.length} results for ${requests.length} operations`;
         return this.failBatch(attempt, invalidResponseError(this.subject, reason, true));
       }
       // A node of release 0.2 sends all results in one response, so a slow key delays them all.
-      if (requests[0]?.call?.bulkGroup === undefined) this.target.streamingProbe.stop(clock.nowMs() + probeIntervalMs);
+      if (requests[0]?.call?.bulkGroup === undefined) this.streamingProbe.stop(clock.nowMs() + probeIntervalMs);
     }
     if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
     if (results.length > 1 && requests[0]?.call?.bulkGroup === undefined) exchange.sharedSends.onBatchReturned();
@@ -211,7 +212,7 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
   }
 
   onUndelivered(attempt: RequestAttempt, error: RingraftError): void {
-    this.target.streamingProbe.stop();
+    this.streamingProbe.stop();
     if (error.code !== 'DENIED') {
       this.failBatch(attempt, error);
       return;
@@ -236,6 +237,6 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
 
   /** Called after a reconnect, which may be to another server and with other permissions. */
   stopStreaming(): void {
-    this.target.streamingProbe.stop(Number.NEGATIVE_INFINITY);
+    this.streamingProbe.stop(Number.NEGATIVE_INFINITY);
   }
 }

@@ -21,6 +21,7 @@ import {
   type Operation,
   OperationKind,
   type OperationResult,
+  type OrderedCall,
   type StepComparison,
   StepKind,
   type TransactionStep,
@@ -57,6 +58,12 @@ export const finishTimeoutMs = 5000;
 
 /** Sends an operation with retries. It rejects as a caller's operation does. */
 export type SubmitOperation = (operation: Operation, timeoutMs: number, scope?: CallScope) => Promise<OperationResult>;
+
+/** What a transaction needs of the `KeyRouter` to keep its place among the calls on its keys. */
+export type CallOrdering = {
+  addCallOrder(operation: Operation, call: OrderedCall): void;
+  fenceKeys(keys: readonly KeyName[], call: OrderedCall, timeoutMs: number, scope?: CallScope): Promise<void>;
+};
 
 /**
  * Builds a step for the shard of the given key. Without an identity, it is deduplicated in the client's session like

@@ -12,8 +12,8 @@
 import { type Clock, isRingraftError, type ShardId } from '../../../base/index.js';
 import { type KeyName, keyIdOf } from '../../../protocol/wire/index.js';
 import { maxPipelinedTransactions, type TransactionCall } from '../../core/index.js';
-import type { CallOrdering } from '../key-router.js';
 import { notStartedError, type TransactionExecution } from './execution.js';
+import type { CallOrdering } from './steps.js';
 
 /** A member that locks keys starts only this near the front, because it holds its locks until it commits. */
 const maxLockingPosition = 128;

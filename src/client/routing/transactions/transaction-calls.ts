@@ -14,9 +14,9 @@ import {
   type TransactionCall,
 } from '../../core/index.js';
 import { CallScope, cancelledError } from '../call-scope.js';
-import type { CallOrdering } from '../key-router.js';
 import { TransactionExecution } from './execution.js';
 import { ForwardedBatch } from './forwarded-batch.js';
+import type { CallOrdering } from './steps.js';
 import { TransactionBatch, type TransactionBatchMember } from './transaction-batch.js';
 import type { TransactionRunner } from './transaction-runner.js';
 

@@ -36,14 +36,13 @@ import {
 import { type BucketNames, minMapRefetchAgeMs } from '../cluster-map/bucket-names.js';
 import { featureLevelError, type LevelWait } from '../cluster-map/feature-gates.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
-import type { CallOrdering } from '../key-router.js';
 import { newClientId } from '../pipeline/sequence-window.js';
 import type { TransactionComponents } from './components.js';
 import type { TransactionExecution } from './execution.js';
 import { type RefusableTransaction, throwIfRefused } from './recorded-refusals.js';
 import { checkRecordedScope } from './recorded-scope.js';
 import { type RequestAnchor, RequestRecord } from './request-record.js';
-import type { RequestIdentity } from './steps.js';
+import type { CallOrdering, RequestIdentity } from './steps.js';
 import type { TransactionBatchMember } from './transaction-batch.js';
 import { type ResolvedRequest, TransactionLoop } from './transaction-loop.js';
 

@@ -7,10 +7,10 @@ import type { Clock } from '../../../base/index.js';
 import { minInFlightToBatch, SendPacing } from '../../core/index.js';
 
 /**
- * With this many calls in flight, those of one turn share a message. It is below the number at which they wait for later
- * turns, because results arrive several at a time, and the first of their successors would otherwise each leave alone.
+ * With fewer calls in flight, none waits for a later turn. A call in a batch takes as long as the slowest leader does,
+ * and small batches save the nodes too little to make up for that.
  */
-const minInFlightToShare = minInFlightToBatch / 2;
+const minInFlightToWait = 2 * minInFlightToBatch;
 /** Longer than in the direct client, whose pacing also delays the steps of transactions while they hold locks. */
 const maxBatchDelayMs = 30;
 /** A call with less time left does not wait for later turns. */
@@ -28,29 +28,25 @@ export class SharedSends {
   /** The owner records response times here. */
   readonly pacing: SendPacing;
   private batchers = new Set<GatheringBatcher>();
-  private hasBatchReturned = false;
   private unpacedSendsLeft = 0;
 
   constructor(
-    private readonly clock: Clock,
+    clock: Clock,
     private readonly inFlight: () => number,
   ) {
-    const load = () => ({ toSend: this.gatheredCount, inFlight: this.unpacedSendsLeft > 0 ? 0 : inFlight() });
+    const mayWait = (): boolean => this.unpacedSendsLeft === 0 && inFlight() >= minInFlightToWait;
+    const load = () => ({ toSend: this.gatheredCount, inFlight: mayWait() ? inFlight() : 0 });
     const send = (): void => {
       if (this.unpacedSendsLeft > 0) this.unpacedSendsLeft--;
-      else if (this.gatheredCount === 1 && inFlight() >= minInFlightToBatch)
-        this.unpacedSendsLeft = sendsAfterUselessWait;
+      else if (this.gatheredCount === 1 && mayWait()) this.unpacedSendsLeft = sendsAfterUselessWait;
       this.sendNow();
     };
     this.pacing = new SendPacing(clock, load, send, undefined, maxBatchDelayMs);
   }
 
-  /**
-   * Whether a call should wait for others. Otherwise it is sent at once, in a message of its own. In the turn in which a
-   * batch returns, few calls are in flight only because their successors have not been made yet.
-   */
+  /** Whether a call should wait for the others of its turn. Otherwise it is sent at once, in a message of its own. */
   get isWorthWaiting(): boolean {
-    return this.hasBatchReturned || this.inFlight() >= minInFlightToShare;
+    return this.inFlight() >= minInFlightToBatch;
   }
 
   get gatheredCount(): number {
@@ -63,15 +59,6 @@ export class SharedSends {
   schedule(batcher: GatheringBatcher): void {
     this.batchers.add(batcher);
     this.pacing.scheduleSend();
-  }
-
-  /** Called for a response with several results, before they are delivered. */
-  onBatchReturned(): void {
-    if (this.hasBatchReturned) return;
-    this.hasBatchReturned = true;
-    this.clock.defer(() => {
-      this.hasBatchReturned = false;
-    });
   }
 
   sendNow(): void {

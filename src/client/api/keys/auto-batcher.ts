@@ -202,7 +202,6 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
       if (requests[0]?.call?.bulkGroup === undefined) this.streamingProbe.stop(clock.nowMs() + probeIntervalMs);
     }
     if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
-    if (results.length > 1 && requests[0]?.call?.bulkGroup === undefined) exchange.sharedSends.onBatchReturned();
     results.forEach((result, index) => {
       if (result.error?.code === 'TOO_LARGE' && result.error.option !== 'session')
         this.noStreamedReadsUntilMs = clock.nowMs() + largeValueCooldownMs;

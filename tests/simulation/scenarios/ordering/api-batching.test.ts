@@ -32,7 +32,7 @@ function putInLoops(client: KeyClient, callers: number, rounds: number): Promise
 for (const [callers, msPerNode, maxMessagesPerPut] of [
   [128, 1.5, 0.1],
   [128, 6, 0.05],
-  [8, 1.5, 0.6],
+  [32, 1.5, 0.3],
 ] as const) {
   test.serial(
     `the puts of ${callers} callers share messages, with up to ${6 * msPerNode} ms to a leader`,
@@ -77,5 +77,23 @@ test.serial(
     }
     await s.wait(load);
     t.deepEqual(waitsMs.map(Math.floor), [0, 0, 0, 0, 0]);
+  }),
+);
+
+test.serial(
+  'no put of eight callers waits for another',
+  clusterScenario(sixNodes, async (t, s) => {
+    const { client, sentAtMs } = await start(s, 6);
+    await s.wait(putInLoops(client, 128, 4));
+    const waitsMs: number[] = [];
+    const loop = async (_: unknown, caller: number): Promise<void> => {
+      for (let round = 0; round < 20; round++) {
+        const [calledMs, sentCount] = [s.world.nowMs, sentAtMs.length];
+        await client.put('default', `${caller} ${round}`, '');
+        waitsMs.push(Math.floor((sentAtMs[sentCount] as number) - calledMs));
+      }
+    };
+    await s.wait(Promise.all(Array.from({ length: 8 }, loop)));
+    t.deepEqual(new Set(waitsMs), new Set([0]));
   }),
 );

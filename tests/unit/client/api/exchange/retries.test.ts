@@ -139,8 +139,6 @@ test('at most maxInFlight requests are in flight, and the rest follow in order',
   let underWay = 0;
   let max = 0;
   respond(({ subject }, reply) => {
-    // The client asks with an empty batch whether calls could share a message. They cannot, if it gets no response.
-    if (subject === 'kv.batch.default') return;
     max = Math.max(max, ++underWay);
     seen.push(subject);
     clock.after(10, () => {

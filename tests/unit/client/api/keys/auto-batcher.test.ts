@@ -17,7 +17,7 @@ import { startServiceFixture } from '../../../../support/fakes/service-fixture.j
 const batchSubject = 'kv.batch.default';
 const keys = Array.from({ length: 100 }, (_, at) => `k${at}`);
 /** The first calls of a burst leave before many are in flight. */
-const sentAlone = 3;
+const sentAlone = 7;
 
 const outcomeOf = (call: Promise<unknown>): Promise<unknown> =>
   call.then(
@@ -154,17 +154,6 @@ test('a call that waits is sent with the options that it was made with', async (
   t.deepEqual(await values(), new Set(['0']));
 });
 
-test('a write that waits for its message is sent before the client closes', async (t) => {
-  const { client, clock } = await warmedUp();
-  const readAndClose = async () => {
-    await Promise.all(keys.map((key) => client.get('default', key)));
-    const outcome = outcomeOf(client.put('default', 'last', ''));
-    await client.close();
-    return outcome;
-  };
-  t.is(await clock.until(readAndClose()), 'done');
-});
-
 /** A client with calls that get no result. */
 async function withSlowCalls(count: number) {
   const fixture = await warmedUp();
@@ -181,8 +170,15 @@ async function withSlowCalls(count: number) {
   return { ...fixture, durationOf, aloneMs };
 }
 
+test('a write that waits for its message is sent before the client closes', async (t) => {
+  const { client, clock } = await withSlowCalls(16);
+  const outcome = outcomeOf(client.put('default', 'last', ''));
+  await clock.until(client.close());
+  t.is(await outcome, 'done');
+});
+
 test('a sequential caller hardly waits for slow calls that never join it', async (t) => {
-  const { client, durationOf, aloneMs } = await withSlowCalls(8);
+  const { client, durationOf, aloneMs } = await withSlowCalls(16);
   const besideMs = await durationOf((key) => client.get('default', key));
   t.true(besideMs < 1.1 * aloneMs, `${besideMs} ms against ${aloneMs} ms`);
 });

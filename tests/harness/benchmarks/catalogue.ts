@@ -292,8 +292,19 @@ const matrixWorkloads = (options: CatalogueOptions): readonly BenchmarkWorkload[
 
 const quickNames = ['put@1', 'put@256', 'get@256', 'batch-put@16', 'ycsb-a@256', 'ycsb-b@256'] as const;
 
-/** The workloads that the README shows. */
-const headlineNames = ['light', 'put@1', 'put@16', 'put@256', 'get@1', 'get@256', 'ycsb-a@256', 'ycsb-b@256'];
+/** The workloads that the manual shows. */
+const headlineNames = [
+  'light',
+  'put@1',
+  'put@16',
+  'put@256',
+  'get@1',
+  'get@256',
+  'ycsb-a@256',
+  'ycsb-b@256',
+  'txn-apart@256',
+  'txn-hot@64',
+];
 
 /** A broad selection, for the report in docs/internals/benchmark-report.md. */
 const pageNames = [

@@ -50,7 +50,7 @@ export const compareUsage = `npm run bench:compare -- [options]: compares Ringra
   --quick                six workloads, once each; takes a few minutes
   --only a,b             workloads or families of them: put, get@256, put@64/4KiB, sizes, ycsb, ycsb-a, batch, shards,
                          keys, matrix (every size with every number in flight), page (a broad selection),
-                         headlines (what the README shows), all
+                         headlines (what the manual shows), all
   --peers a,b            what to compare Ringraft's direct client with: plain (Ringraft by plain NATS requests), application
                          (its TypeScript client on a secured cluster), etcd, jetstream, jetstream-sync, ordered (an ordered
                          bucket of Ringraft, through the same client as JetStream) [default: all but ordered];

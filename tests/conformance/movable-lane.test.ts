@@ -2,12 +2,15 @@
  * Goal: a node finds every server, and a lane moves with its subscriptions, or fails over to a spare without a login.
  * Method: two real nats-servers that advertise each other.
  */
+import { once } from 'node:events';
+import { createServer, type Socket } from 'node:net';
 import test, { type ExecutionContext } from '#ava';
 import { emptyBytes, type NodeId } from '../../src/base/index.js';
 import { LanePlacer } from '../../src/node/cluster/index.js';
 import type { Connection } from '../../src/protocol/transport/connections/connection.js';
 import { type Bus, connectWire, lanes, type MovableLanes, movableLanesOf } from '../../src/protocol/transport/index.js';
 import { LaneSubscriptions } from '../../src/protocol/transport/lanes/lane-subscriptions.js';
+import type { NatsLane } from '../../src/protocol/transport/lanes/nats-lane.js';
 import { aClusterMap } from '../support/builders/maps.js';
 import { freePort } from '../support/free-port.js';
 import { startNatsServer } from '../support/nats/nats-server.js';
@@ -272,4 +275,36 @@ test('a lane joins the announced server, and leaves it when it freezes', async (
   } finally {
     process.kill(b.server.pid, 'SIGCONT');
   }
+});
+
+test('a lane dials the next server while the first has not greeted yet', async (t) => {
+  const server = await startNatsServer();
+  t.teardown(() => server.stop());
+  const sockets: Socket[] = [];
+  const frozenPort = await freePort();
+  const frozen = createServer((socket) => sockets.push(socket.resume())).listen(frozenPort, '127.0.0.1');
+  t.teardown(() => void frozen.close());
+  await once(frozen, 'listening');
+  const servers = [`nats://127.0.0.1:${frozenPort}`, server.url];
+  const bus = await connectWire({ servers, name: 'test', connectTimeoutMs: 60_000 }, ['client'], undefined, 0);
+  t.deepEqual(
+    sockets.map(({ readableEnded }) => readableEnded),
+    [false],
+  );
+  await bus.close();
+  await until('the first attempt has ended', () => sockets.every(({ closed }) => closed));
+});
+
+test('an advertised address that leads to a server of another NATS cluster gets no spare and no lane', async (t) => {
+  const stranger = await startNatsServer();
+  t.teardown(() => stranger.stop());
+  const route = `127.0.0.1:${await freePort()}`;
+  const own = await startNatsServer(`cluster { name: test, listen: "${route}" }`);
+  const peer = await startNatsServer(`client_advertise: "127.0.0.1:${stranger.port}"
+    cluster { name: test, listen: "127.0.0.1:-1", routes: ["nats://${route}"] }`);
+  t.teardown(async () => void (await Promise.all([own.stop(), peer.stop()])));
+  const { client } = await connect(t, own.url);
+  const lane = client as NatsLane;
+  const address = await until('it is advertised', () => lane.pool.all.find(({ port }) => port === stranger.port));
+  t.like(await lane.dial(address), { messageTemplate: 'a different NATS server than expected responds at PLACES' });
 });

@@ -1,6 +1,6 @@
 /** Finds the cluster by NATS service discovery. Each node reports its cluster name and its public subjects. */
 import { type Clock, pause, RingraftError } from '../../base/index.js';
-import { type Bus, gather } from '../../protocol/transport/index.js';
+import { type Bus, gather, hasMovedBy } from '../../protocol/transport/index.js';
 import {
   clusterQueryOf,
   type DiscoveredNode,
@@ -31,6 +31,7 @@ export async function findCluster(
 ): Promise<ClusterBinding> {
   const nodes = await findClusters(bus, clock, timeoutMs, clusterName, isClosed);
   const ownNode = requireSingleCluster(nodes.filter(({ cluster }) => cluster === (clusterName ?? cluster)));
+  if (bus.placer) bus.placer.cluster = ownNode.cluster;
   const binding = new ClusterBinding(clock, ownNode, async () =>
     (await queryNodes(bus, clock, attemptTimeoutMs, ownNode.cluster)).filter((node) => node !== null),
   );
@@ -53,6 +54,7 @@ export async function findClusters(
     if (isClosed()) throw new RingraftError('CLOSED', 'the client is closed');
   };
   const requiredName = clusterName === everyCluster ? undefined : clusterName;
+  if (bus.placer) bus.placer.cluster ??= requiredName;
   const deadlineMs = clock.nowMs() + timeoutMs;
   for (let noRespondersCount = 0; ; ) {
     checkOpen();
@@ -62,6 +64,9 @@ export async function findClusters(
     if (responses.includes(null)) noRespondersCount++;
     const nodes = responses.filter((response) => response !== null);
     if (nodes.some(({ cluster }) => cluster === (requiredName ?? cluster))) return nodes;
+    const review = bus.placer?.review();
+    if (noRespondersCount >= maxNoResponderAttempts && (await hasMovedBy(clock, review, deadlineMs)))
+      noRespondersCount = 0;
     if (noRespondersCount >= maxNoResponderAttempts || clock.nowMs() + retryDelayMs >= deadlineMs)
       throw noNodesError(requiredName);
     await pause(clock, retryDelayMs);

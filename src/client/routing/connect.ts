@@ -32,6 +32,7 @@ export async function connectRouting<Client>(
   const clock = new ClosableClock(options.clock ?? systemClock);
   const closedRejection = rejectWhenClosed(bus);
   await initHash();
+  if (bus.placer) bus.placer.cluster = options.cluster;
   const inbox = new Inbox(bus, clock);
   let onMapResponse: (response: ClusterMapAnswer) => void = () => {};
   const servingCluster = new ServingCluster(inbox, options.door?.map);

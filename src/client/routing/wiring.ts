@@ -141,7 +141,11 @@ export function buildScans(
   { administration, backlog, buckets, levels, reachability }: Senders,
   client: Pick<BucketScansDeps, 'capture' | 'checkOpen' | 'batch'>,
 ) {
-  const scanDeps = { ...deps, levels, buckets, onMapDoubted };
+  const onPageRefused = (): void => {
+    onMapDoubted();
+    void deps.bus.placer?.review();
+  };
+  const scanDeps = { ...deps, levels, buckets, onMapDoubted: onPageRefused };
   const snapshots = new Snapshots({ ...scanDeps, ask: (...args) => administration.scanSnapshot(...args) });
   const scans = new BucketScans({ ...scanDeps, ...client, backlog, cluster, timeoutMs, reachability, snapshots });
   return { snapshots, scans };

@@ -53,7 +53,12 @@ export function serveDiscovery(
         const wantsPass = verb === 'PING' && query.type === 'pass';
         const offer = wantsPass ? createPassOffer() : undefined;
         if (wantsPass && offer === undefined) return;
-        const clusterFields = query.type === 'cluster' && { checksCluster: true, withheldFor: withheldFor() };
+        const nodeCount = verb === 'PING' ? identity.map?.().nodes.length : undefined;
+        const clusterFields = query.type === 'cluster' && {
+          checksCluster: true,
+          withheldFor: withheldFor(),
+          nodeCount,
+        };
         bus.publish('client', replyTo, Buffer.from(JSON.stringify({ ...response, offer, ...clusterFields })));
       });
       subscriptions.push(subscription);

@@ -88,7 +88,22 @@ const noBacklogTraffic: LaneTraffic = { sentBytes: 0, movedBytes: 0, receivedMes
 /** The result stays current for the life of the bus. */
 export const trafficOf = (bus: Bus, lane: Lane): LaneTraffic => bus.traffic?.(lane) ?? noBacklogTraffic;
 
+/** @internal `server` is the name of the nats-server through which the response came, unless that is the client's own. */
+export type ServerResponse = { readonly message: BusMessage; readonly server?: string | undefined };
+
+/** @internal Chooses the nats-server of a client that was given several. */
+export type ServerPlacer = {
+  /** The cluster whose nodes count. Until it is known, those of every cluster do. */
+  cluster: string | undefined;
+  /** Call it, as often as is convenient, while a request is not served. Resolves with whether the client has moved. */
+  review(): Promise<boolean>;
+  /** Resolves with the first response through any server. Only for requests that change nothing. */
+  askEveryServer(subject: string, payload: Buffer, signal: AbortSignal): Promise<ServerResponse | undefined>;
+};
+
 export type Bus = {
+  /** @internal Absent if the client stays at its server. */
+  readonly placer?: ServerPlacer | undefined;
   /**
    * The server's maximum message size in bytes, including headers. It may be lower after a reconnect to another server.
    */
@@ -127,6 +142,8 @@ export type Bus = {
   traffic?(lane: Lane): LaneTraffic;
   /** @internal Set while NATS denies the subscription of an inbox, so that no response can arrive. */
   inboxRefusal?(lane: Lane): RingraftError | undefined;
+  /** @internal The subjects whose subscriptions NATS denies. */
+  deniedSubjects?(lane: Lane): readonly string[];
   isConnected(lane: Lane): boolean;
   /** An opaque name of the lane's nats-server, new at each start of it. Undefined while the lane is disconnected. */
   serverOf?(lane: Lane): string | undefined;

@@ -2,9 +2,18 @@
  * The client's single reply subscription. Batch results arrive on `<inbox>.<node number>-<epoch>` (see `NodeLink`), and
  * responses to single requests on `<inbox>.r<number>`.
  */
-import { assert, type Clock, type Happened, RingraftError, type Timer } from '../../base/index.js';
+import {
+  assert,
+  type Clock,
+  type Happened,
+  hasCode,
+  noResponseCodes,
+  RingraftError,
+  type Timer,
+  withDeadline,
+} from '../../base/index.js';
 import { isPart, PartJoiner, splitIntoParts } from '../wire/index.js';
-import type { Bus, BusHeaders, BusMessage, BusSubscription } from './bus.js';
+import type { Bus, BusHeaders, BusMessage, BusSubscription, ServerPlacer, ServerResponse } from './bus.js';
 
 type InboxRequest = {
   readonly subject: string;
@@ -24,6 +33,8 @@ type InboxRequest = {
 export const ackedStreamName = (payload: Buffer): string | undefined =>
   payload[0] === leftBrace ? /^\{"stream":\s*"([^"]+)"/.exec(payload.subarray(0, 300).toString())?.[1] : undefined;
 
+/** A request that has had no response for this long is sent through the other nats-servers too. */
+const ownServerHeadStartMs = 300;
 const leftBrace = 0x7b;
 const letterR = 0x72;
 
@@ -115,6 +126,40 @@ export class Inbox {
       const { code, message, fields } = error;
       pending.reject(happened === 'no' ? error : new RingraftError(code, message, { happened, fields, cause: error }));
     }
+  }
+
+  /** @internal */
+  get placer(): ServerPlacer | undefined {
+    return this.bus.placer;
+  }
+
+  /**
+   * @internal Like `request`, for a question whose lack of a response would be taken for a dead node. That node may be on
+   * the other side of a partition.
+   */
+  async askThroughAnyServer(subject: string, payload: Buffer, timeoutMs: number): Promise<ServerResponse> {
+    const { clock, placer } = this;
+    const ownResponse = this.request(subject, payload, timeoutMs).then((message) => ({ message }));
+    if (placer === undefined) return ownResponse;
+    const stop = new AbortController();
+    const timer = clock.after(timeoutMs, () => stop.abort());
+    const ownOutcome = ownResponse.then(
+      () => stop.abort(),
+      (error: unknown) => hasCode(error, noResponseCodes) || stop.abort(),
+    );
+    await withDeadline<unknown>(clock, Math.min(ownServerHeadStartMs, timeoutMs / 2), ownOutcome, undefined);
+    const response = await placer.askEveryServer(subject, payload, stop.signal);
+    timer.cancel();
+    if (response === undefined) return ownResponse;
+    // A node that was only slow responds to all copies at once.
+    const lateResponse = await withDeadline(
+      clock,
+      ownServerHeadStartMs,
+      ownResponse.catch(() => undefined),
+      undefined,
+    );
+    if (lateResponse === undefined && response.server !== undefined) void placer.review();
+    return lateResponse ?? response;
   }
 
   /** Like `request`, for a JSON request to a node's admin subject, which is sent in parts if it is larger than a message. */

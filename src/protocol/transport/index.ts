@@ -18,7 +18,9 @@ export {
   type StreamPage,
 } from './jetstream/jetstream-stream.js';
 export { borrowConnection } from './lanes/borrowed-lane.js';
+export { hasMovedBy } from './lanes/client-placer.js';
 export type * from './lanes/movable-lane.js';
+export * from './lanes/server-ranking.js';
 export { TrafficMeter } from './lanes/traffic-meter.js';
 export * from './large-responses.js';
 export { LeafLink, type LeafPort } from './leaf/leaf-link.js';

@@ -21,7 +21,9 @@ import type {
 } from './bus.js';
 import type { Connection } from './connections/connection.js';
 import type { Dial } from './connections/nats-dial.js';
+import { ClientPlacer } from './lanes/client-placer.js';
 import { type LaneEvents, NatsLane } from './lanes/nats-lane.js';
+import { NatsSpares } from './lanes/spares.js';
 import { serverKey } from './leaf/standby-rules.js';
 import { dialLibrary } from './nats-js/library-dial.js';
 import type { NatsOptions } from './nats-options.js';
@@ -48,6 +50,7 @@ export type BusLane = Pick<
 
 export class NatsBus implements Bus {
   maxPayloadBytes: number;
+  placer: ClientPlacer | undefined;
   private previousMaxPayload = { bytes: 0, untilMs: 0 };
   private didCutSubjectsAtSign = true;
   private readonly lanes: ReadonlyMap<Lane, BusLane>;
@@ -218,6 +221,10 @@ export class NatsBus implements Bus {
     return this.lane(lane).subscriptions.refusalBelow(this.inboxRoot);
   }
 
+  deniedSubjects(lane: Lane): readonly string[] {
+    return this.lane(lane).subscriptions.deniedSubjects;
+  }
+
   newInbox(): string {
     return `${this.inboxRoot}${randomBytes(inboxRandomBytes).toString('hex')}`;
   }
@@ -228,6 +235,7 @@ export class NatsBus implements Bus {
   }
 
   close(): Promise<void> {
+    this.placer?.close();
     this.closePromise ??= Promise.all([...this.lanes.values()].map((lane) => lane.close())).then(() => {});
     return this.closePromise;
   }
@@ -240,7 +248,7 @@ export async function connectWith(
   laneNames: readonly Lane[],
   onPayload?: (bytes: number) => void,
   firstServer?: number,
-): Promise<Bus> {
+): Promise<NatsBus> {
   const validationError = validateNatsOptions(options);
   if (validationError !== undefined) throw validationError;
   if (options.servers.length === 0)
@@ -265,10 +273,16 @@ export async function connectWith(
  * After a later interruption the bus reconnects indefinitely. It reports the interruption to `onConnectionChange`, and
  * the reasons why it lasts to `onError`. `onPayload` is called with the size of every message sent or received.
  */
-export function connectNats(
+export async function connectNats(
   options: NatsOptions,
   laneNames: readonly Lane[],
   onPayload?: (bytes: number) => void,
 ): Promise<Bus> {
-  return connectWith(dialLibrary, options, laneNames, onPayload);
+  const bus = await connectWith(dialLibrary, options, laneNames, onPayload);
+  if (options.servers.length > 1 && laneNames.includes('client')) {
+    const lane = bus.lane('client') as NatsLane;
+    const openSpares = () => new NatsSpares(lane, bus.newInbox(), 'configured');
+    bus.placer = new ClientPlacer({ bus, clock: systemClock, lane, openSpares });
+  }
+  return bus;
 }

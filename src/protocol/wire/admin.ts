@@ -17,6 +17,7 @@ import type { MemoryParts } from './status/memory-parts.js';
 import type { NatsPathsStatus } from './status/nats-paths.js';
 import type { ReceptionStatus } from './status/reception.js';
 import type { NodeTraffic } from './status/traffic.js';
+import type { UnservedApi } from './status/unserved.js';
 
 /** The leader's view of one follower's replication progress. */
 export type FollowerStatus = {
@@ -182,6 +183,10 @@ export type NodeStatus = {
   readonly subjectConflicts?: readonly SubjectConflict[];
   /** Why the node's leaf connection cannot serve JetStream consumers. Absent if it can, and from older nodes. */
   readonly leafProblem?: string;
+  /** What the node's configuration promises, and the node does not serve. Absent if nothing, and from older nodes. */
+  readonly unserved?: readonly UnservedApi[];
+  /** The client adds it if the node has responded only through another nats-server: the name of that server. */
+  readonly seenThrough?: string;
   /** Absent below feature level 16, and until the node serves. */
   readonly reception?: ReceptionStatus;
   /** Absent with a single nats-server, and from older nodes. */

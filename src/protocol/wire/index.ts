@@ -69,6 +69,7 @@ export * from './status/memory-parts.js';
 export type * from './status/nats-paths.js';
 export { maxAnyNodeBuckets, type ReceptionStatus, type StandbyObstacle } from './status/reception.js';
 export * from './status/traffic.js';
+export type { UnservedApi } from './status/unserved.js';
 export * from './subjects.js';
 export * from './transactions.js';
 export * from './wildcard-filter.js';

@@ -2,3 +2,4 @@
 export { findUniqueIndexViolations, type UniqueIndexViolation } from './duplicates.js';
 export { hasLog, type RecoveryPlan, type ShardPlan } from './plan.js';
 export { ForcedRecovery } from './recovery.js';
+export { checkLostNodesDown } from './survey.js';

@@ -35,7 +35,7 @@ export class ForcedRecovery {
   async plan(): Promise<RecoveryPlan> {
     const { options } = this;
     const { lost, mayEmptyLostShards } = options;
-    await checkLostNodesDown(options, lost);
+    await checkLostNodesDown(options.client, lost);
     const { map, nodeIds } = await this.findSurvivorsWithRetry();
     const knownNodes = [...map.nodes.map(({ id }) => id), ...(map.recovery?.lost ?? [])];
     const unknownNodes = lost.filter((node) => !knownNodes.includes(node));
@@ -96,7 +96,10 @@ export class ForcedRecovery {
     const { lost, mayEmptyLostShards } = options;
     const freezeRequest = { op: 'recovery', step: 'freeze', attempt, generation: generationOf(survey.map) } as const;
     await Promise.all(survey.survivors.map(({ nodeId }) => requestFromSurvivor(options, nodeId, freezeRequest)));
-    const [{ map, nodeIds }] = await Promise.all([findSurvivors(options, lost), checkLostNodesDown(options, lost)]);
+    const [{ map, nodeIds }] = await Promise.all([
+      findSurvivors(options, lost),
+      checkLostNodesDown(options.client, lost),
+    ]);
     const survivors = await Promise.all(nodeIds.map((node) => surveyNode(options, node, attempt)));
     return new RecoveryPlanner({ map, survivors }, mayEmptyLostShards).plan(lost);
   }

@@ -22,6 +22,8 @@ import {
 } from '../../protocol/wire/index.js';
 
 const attemptTimeoutMs = 1000;
+/** Leaves time to log in at a distant nats-server. */
+const lastAttemptTimeoutMs = 3000;
 const retryPauseMs = 100;
 
 export type SurveyDeps = {
@@ -67,12 +69,12 @@ export async function requestFromSurvivor(
   }
 }
 
-/** Throws CONFLICT if a node named as lost responds, even with an error. */
-export async function checkLostNodesDown({ client }: SurveyDeps, lost: readonly NodeId[]): Promise<void> {
+/** Throws CONFLICT if a node named as lost responds through any server that the client knows, even with an error. */
+export async function checkLostNodesDown(client: SurveyDeps['client'], lost: readonly NodeId[]): Promise<void> {
   const isResponding = async (nodeId: NodeId): Promise<boolean> => {
-    for (let tries = 0; tries < 2; tries++) {
+    for (const timeoutMs of [attemptTimeoutMs, lastAttemptTimeoutMs]) {
       try {
-        await client.askForRecovery(nodeId, { op: 'recovery', step: 'map' }, attemptTimeoutMs);
+        await client.askForRecovery(nodeId, { op: 'recovery', step: 'map' }, timeoutMs);
         return true;
       } catch (error) {
         if (isRingraftError(error, 'CLOSED')) throw error;
@@ -86,7 +88,7 @@ export async function checkLostNodesDown({ client }: SurveyDeps, lost: readonly 
   if (runningNodes.length > 0)
     throw new RingraftError(
       'CONFLICT',
-      `--lost names nodes that are still running: ${runningNodes.join(', ')}. Stop them, or remove them from --lost`,
+      `--lost names nodes that are still running: ${runningNodes.join(', ')}. Stop them, or remove them from --lost. If a partition divides the nats-servers, repair it, or see --ignore-other-side`,
     );
 }
 

@@ -1,6 +1,7 @@
 /**
  * While a majority of the nodes can reach each other, a client that can reach one of them is served, through every API.
  * Who reaches whom follows from the servers and routes alone, and not from where the nodes have put their lanes.
+ * A client that was given all servers is served too, within the timeout of its first call, at whichever it begins.
  */
 import { isRingraftError, RingraftError } from '../../../src/base/index.js';
 import { connectRequests } from '../../../src/client/api/index.js';
@@ -28,7 +29,7 @@ const maxFailures = 1;
 const doors = ['plain', 'jetstream', 'application', 'direct'] as const;
 export type ProbedDoor = (typeof doors)[number];
 
-/** A client that stays at one server. Its plain and JetStream requests are never repeated. */
+/** A client that stays at one server, or with `hasList` begins there. Its plain and JetStream requests are never repeated. */
 export class ServerProbe {
   readonly bus: SharedEndpoint;
   private readonly inbox: string;
@@ -39,9 +40,13 @@ export class ServerProbe {
   constructor(
     network: SharedNetwork,
     readonly server: SimServer,
+    readonly hasList = false,
   ) {
-    const process = new SimProcess(`probe-${server.name}`, network.world, { rate: 1, wallOffsetMs: 0 });
-    this.bus = network.connect(process.name, process, server);
+    const process = new SimProcess(`${hasList ? 'listed-' : ''}probe-${server.name}`, network.world, {
+      rate: 1,
+      wallOffsetMs: 0,
+    });
+    this.bus = network[hasList ? 'connectWithList' : 'connect'](process.name, process, server);
     this.inbox = this.bus.newInbox();
     this.bus.subscribe('client', `${this.inbox}.*`, (response) =>
       this.responseHandlers.get(response.subject)?.(response),
@@ -98,7 +103,9 @@ export class AvailabilityCheck {
     private readonly network: SharedNetwork,
     private readonly cluster: SimCluster,
   ) {
-    this.probes = network.servers.map((server) => new ServerProbe(network, server));
+    this.probes = [false, true].flatMap((hasList) =>
+      network.servers.map((server) => new ServerProbe(network, server, hasList)),
+    );
   }
 
   /** Call it before the fault. */
@@ -110,9 +117,11 @@ export class AvailabilityCheck {
   async check({ droppedAtMs }: BrokenPath): Promise<number> {
     const { world } = this.network;
     await world.sleep(droppedAtMs + servedAfterMs - world.nowMs);
-    const probes = this.probes.filter(({ server }) => this.reachesMajority(server));
+    const probes = this.probes.filter(({ server, hasList }) => !hasList && this.reachesMajority(server));
+    const listedProbes = probes.length === 0 ? [] : this.probes.filter(({ hasList }) => hasList);
     const results = probes.flatMap((probe) => this.doorsAt(probe.server).map((door) => this.findProblem(probe, door)));
-    const problems = (await Promise.all(results)).filter((problem) => problem !== undefined);
+    const listedResults = listedProbes.map((probe) => this.findListedProblem(probe));
+    const problems = (await Promise.all([...results, ...listedResults])).filter((problem) => problem !== undefined);
     if (problems.length > 0) throw new Violation('availability', problems.join('; '));
     return probes.length;
   }
@@ -142,6 +151,16 @@ export class AvailabilityCheck {
       this.cluster.nodes.length !== 3 &&
       servers.some((other) => !server.reaches(other) && this.reachesMajority(other));
     return doors.filter((door) => door !== 'direct' || !mayMissLeader);
+  }
+
+  /** Its two clients share a connection, so the seed chooses the one that has to find the way. */
+  private async findListedProblem(probe: ServerProbe): Promise<string | undefined> {
+    const door = this.network.world.pick(['application', 'direct'] as const);
+    const failure = await probe.put(door);
+    return (
+      failure &&
+      `the ${door} put of a client with all servers, which began at ${probe.server.name}, failed (${failure})`
+    );
   }
 
   private async findProblem(probe: ServerProbe, door: ProbedDoor): Promise<string | undefined> {

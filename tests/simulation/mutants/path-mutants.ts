@@ -1,6 +1,7 @@
 /** Mutants that only a broken nats-server or route shows; see `mutants.ts`. */
 import { LanePlacer } from '../../../src/node/cluster/index.js';
 import { NodeReception } from '../../../src/node/reception/index.js';
+import { ClientPlacer } from '../../../src/protocol/transport/lanes/client-placer.js';
 
 /** Only the Raft lane avoids a broken route, and a node counts as reached if its Raft messages arrive. */
 function forwardsOverUntestedPath(): void {
@@ -22,7 +23,13 @@ function attractsWhileCutOff(): void {
   Object.defineProperty(NodeReception.prototype, 'isOutreached', { get: () => false });
 }
 
+/** A client finds no server better than its own. */
+function staysAtCutOffServer(): void {
+  ClientPlacer.prototype['compareServers'] = async () => [];
+}
+
 export const pathMutants = {
+  'client-stays-at-cut-off-server': staysAtCutOffServer,
   'forwards-over-untested-path': forwardsOverUntestedPath,
   'attracts-while-cut-off': attractsWhileCutOff,
 } as const;

@@ -15,6 +15,8 @@ import {
   attemptsPerBackoffStep,
   type Call,
   checkTimeout,
+  isLeaderlessUnserved,
+  isUnserved,
   OperationState,
   Resender,
   removeAbortListener,
@@ -65,7 +67,10 @@ export class Exchange {
         if (nowMs >= pending.deadlineMs) pending.fail(pending.timeoutError(bus.isConnected('client')));
       },
       beforeSweep: (nowMs) => this.attempts.sweep(nowMs),
-      afterSweep: () => this.wakeHeldWriteWaiters(),
+      afterSweep: (nowMs) => {
+        this.wakeHeldWriteWaiters();
+        if (bus.placer && this.liveRequests.all.some((pending) => castsDoubt(pending, nowMs))) void bus.placer.review();
+      },
       needsSweep: () => this.attempts.needsSweep,
     });
     this.sharedSends = new SharedSends(clock, () => this.liveRequests.size);
@@ -335,7 +340,7 @@ export class Exchange {
 
   private isSilent(pending: PendingRequest, nowMs: number): boolean {
     const { attempts, queueDelay } = this;
-    const { apiCall, call, batcher, isRepeatable } = pending;
+    const { call, batcher, isRepeatable } = pending;
     // An attempt that has ended without this request's result has lost one of its responses.
     const attempt = attempts.get(pending.attemptId);
     if (
@@ -344,7 +349,7 @@ export class Exchange {
     )
       return false;
     const isFirstSilence = pending.markSilent(nowMs);
-    if (apiCall instanceof KeyApiCall && apiCall.target.isLeaderless) call?.release();
+    if (isLeaderless(pending)) call?.release();
     const isBlocking = !isRepeatable && (call?.hasSuccessor === true || batcher?.isBlocked === true);
     if (isBlocking && (attempt === undefined || this.isLost(attempt, pending.timeoutMs, nowMs)))
       pending.abandon('a node or connection was lost, and later calls on the key are waiting');
@@ -375,6 +380,12 @@ export class Exchange {
     this.sharedSends.pacing.stop();
   }
 }
+
+const isLeaderless = ({ apiCall }: PendingRequest): boolean =>
+  apiCall instanceof KeyApiCall && apiCall.target.isLeaderless;
+
+const castsDoubt = (pending: PendingRequest, nowMs: number): boolean =>
+  (isLeaderless(pending) ? isLeaderlessUnserved : isUnserved)(pending, nowMs);
 
 const isHeldWrite = ({ apiCall, state }: PendingRequest): boolean =>
   state === OperationState.Waiting && apiCall.isWrite;

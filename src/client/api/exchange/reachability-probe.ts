@@ -10,12 +10,11 @@
  */
 import { isRingraftError } from '../../../base/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
-import { type PassOffer, passRequestPayload } from '../../../protocol/wire/index.js';
+import { parseRollCallResponse, passRequestPayload, rollCallSubject } from '../../../protocol/wire/index.js';
 import { reachableForMs } from '../../core/index.js';
 import type { ClusterBinding } from '../cluster-binding.js';
 import type { PendingRequest } from './pending-request.js';
 
-const subject = '$SRV.PING.ringraft';
 /**
  * How long repeatable requests wait for the first response to a roll call, and the minimum time between two roll calls.
  */
@@ -29,12 +28,6 @@ export type ReachabilityProbeDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly replyRoot: string;
   /** Called when the requests that waited for the roll call can be sent. */
   readonly onResult: () => void;
-};
-
-type RollCallResponse = {
-  readonly id?: unknown;
-  readonly metadata?: { readonly cluster?: unknown } | undefined;
-  readonly offer?: PassOffer;
 };
 
 export class ReachabilityProbe {
@@ -124,7 +117,9 @@ export class ReachabilityProbe {
     this.pass = undefined;
     this.passByRespondingNode.clear();
     try {
-      bus.publish('client', subject, Buffer.from(passRequestPayload), { replyTo: `${replyRoot}${this.rollCallId}` });
+      bus.publish('client', rollCallSubject, Buffer.from(passRequestPayload), {
+        replyTo: `${replyRoot}${this.rollCallId}`,
+      });
     } catch (error) {
       // A closed bus is the same as a roll call without responses.
       if (!isRingraftError(error)) throw error;
@@ -183,7 +178,7 @@ export class ReachabilityProbe {
 
   /** Called when NATS denied a message to the subject `deniedSubject`. */
   onDenied(deniedSubject: unknown): void {
-    if (deniedSubject !== subject) return;
+    if (deniedSubject !== rollCallSubject) return;
     this.isRollCallDenied = true;
     this.releaseWaiters();
   }
@@ -208,12 +203,3 @@ export class ReachabilityProbe {
 
 /** A pass ends in a generation, which changes while its process runs. */
 const processIdOfPass = (pass: unknown): string => String(pass).replace(/\d+$/, '');
-
-function parseRollCallResponse(payload: Buffer): RollCallResponse {
-  try {
-    const { id, metadata, offer } = JSON.parse(payload.toString()) as RollCallResponse;
-    return { id, metadata, ...(typeof offer?.prefix === 'string' && { offer }) };
-  } catch {
-    return {};
-  }
-}

@@ -248,6 +248,11 @@ export class LongPolls {
     for (const { onLost } of request.callers) onLost?.();
   }
 
+  /** Called when a watch is not served, of which the nats-server may be the cause. */
+  reviewServer(): void {
+    void this.bus.placer?.review();
+  }
+
   get isConnected(): boolean {
     return !this.isClosed && this.bus.isConnected('client');
   }
@@ -426,7 +431,11 @@ export class LongPolls {
     }
     const attemptsToResend = lostAttempts.filter(isCurrentAttempt);
     for (const { request } of attemptsToResend) this.markLost(request);
-    if (attemptsToResend.length > 0) void this.nodes.onRequestLost().then(() => this.resend(attemptsToResend));
+    if (attemptsToResend.length === 0) return;
+    void this.nodes.onRequestLost().then(() => {
+      if (!this.nodes.hasLiveNode) this.reviewServer();
+      this.resend(attemptsToResend);
+    });
   }
 
   /** Whether an attempt with an earlier, longer timeout would become overdue although its node is healthy. */

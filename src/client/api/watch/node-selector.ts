@@ -69,6 +69,7 @@ export class WatchNodeSelector {
 
   private onNoLeaderContact(): void {
     this.pinnedNode = undefined;
+    this.deps.longPolls.reviewServer();
     if (++this.failedNodeSearches !== failuresBeforeReport) return;
     this.deps.onFailing?.(
       new RingraftError('NO_LEADER', 'no responding node can reach the leaders of all watched shards'),

@@ -32,6 +32,7 @@ export class Retry {
         return result;
       } catch (error) {
         if (signal.aborted || longPolls.isClosed || !isRingraftError(error) || !isTransient(error)) throw error;
+        if (retries > 0) longPolls.reviewServer();
         if (++this.consecutiveFailures === failuresBeforeReport) onFailing?.(error, this.bucket);
       }
       await pauseUnlessAborted(clock, backoff.equalJitterMs(random, retries), signal);

@@ -54,6 +54,12 @@ const asNodeId = (text: string): NodeId => {
   return text;
 };
 
+function withField<Field extends string>(response: AdminResponse, field: Field, nodeId: string) {
+  if (field in response) return response as Extract<AdminResponse, Record<Field, unknown>>;
+  const message = `unexpected response from node ${nodeId}; check that the client and the node run compatible releases`;
+  throw new RingraftError('BAD_REQUEST', message);
+}
+
 export class Administration {
   private commandCount = 0;
 
@@ -69,7 +75,9 @@ export class Administration {
 
   async nodeStatus(nodeId: string, timeoutMs: number, shardId?: number): Promise<NodeStatus> {
     const request: AdminRequest = { op: 'status', withVoters: true, ...(shardId !== undefined && { shardId }) };
-    return (await this.query(nodeId, request, 'status', timeoutMs)).status;
+    const { message, server } = await this.askThroughAnyServer(asNodeId(nodeId), request, timeoutMs);
+    const { status } = withField(parseResponse<AdminResponse>(message), 'status', nodeId);
+    return server === undefined ? status : { ...status, seenThrough: server };
   }
 
   async comparisons(
@@ -122,7 +130,9 @@ export class Administration {
   }
 
   async recovery(nodeId: string, request: RecoveryRequest, timeoutMs: number): Promise<RecoveryAnswer> {
-    return parseResponse<RecoveryAnswer>(await this.send(asNodeId(nodeId), request, timeoutMs));
+    const id = asNodeId(nodeId);
+    if (request.step !== 'map') return parseResponse<RecoveryAnswer>(await this.send(id, request, timeoutMs));
+    return parseResponse<RecoveryAnswer>((await this.askThroughAnyServer(id, request, timeoutMs)).message);
   }
 
   /** Sends a request whose response must have `field`. */
@@ -132,22 +142,30 @@ export class Administration {
     field: Field,
     timeoutMs: number,
   ): Promise<Extract<AdminResponse, Record<Field, unknown>>> {
-    const response = await this.requestAdmin(asNodeId(nodeId), request, timeoutMs);
-    if (field in response) return response as Extract<AdminResponse, Record<Field, unknown>>;
-    const message = `unexpected response from node ${nodeId}; check that the client and the node run compatible releases`;
-    throw new RingraftError('BAD_REQUEST', message);
+    return withField(await this.requestAdmin(asNodeId(nodeId), request, timeoutMs), field, nodeId);
   }
 
   private async requestAdmin(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<AdminResponse> {
     return parseResponse<AdminResponse>(await this.send(nodeId, request, timeoutMs));
   }
 
-  private async send(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<BusMessage> {
-    const payload = Buffer.from(JSON.stringify(request));
+  private send(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<BusMessage> {
     const isCommand = adminEntryOf(request.op)?.isCommand === true;
+    return this.sendBy(nodeId, request, (...args) => this.inbox.requestInParts(...args, timeoutMs, isCommand));
+  }
+
+  private askThroughAnyServer(nodeId: NodeId, request: AdminRequest, timeoutMs: number) {
+    return this.sendBy(nodeId, request, (...args) => this.inbox.askThroughAnyServer(...args, timeoutMs));
+  }
+
+  private async sendBy<Response>(
+    nodeId: NodeId,
+    request: AdminRequest,
+    send: (subject: string, payload: Buffer) => Promise<Response>,
+  ): Promise<Response> {
     const subject = this.inbox.route(adminSubject(this.cluster, nodeId));
     try {
-      return await this.inbox.requestInParts(subject, payload, timeoutMs, isCommand);
+      return await send(subject, Buffer.from(JSON.stringify(request)));
     } catch (error) {
       if (!isNoResponders(error)) throw error;
       const message = `node ${nodeId} of cluster ${this.cluster} is not running or not connected to NATS (no responders on ${subject})`;

@@ -15,7 +15,7 @@ import {
   managerEntryOf,
   managerSubject,
 } from '../../../protocol/wire/index.js';
-import { abortedError, abortSignalOf } from '../../core/index.js';
+import { abortedError, abortSignalOf, isUnserved } from '../../core/index.js';
 import { parseResponse } from '../cluster-map/map-source.js';
 
 /** Time without a response after which the request is repeated. */
@@ -69,7 +69,7 @@ export class ManagerCall {
   }
 
   async run(timeoutMs: number): Promise<ManagerAnswer> {
-    const { clock } = this.deps;
+    const { clock, inbox } = this.deps;
     const deadlineMs = clock.nowMs() + timeoutMs;
     for (;;) {
       const outcome = this.outcomes.shift();
@@ -85,6 +85,7 @@ export class ManagerCall {
       if (this.refusal !== undefined && (isDue || this.openAttemptCount === 0))
         throw this.withOutcomeUncertainty(this.refusal);
       if (nowMs >= deadlineMs) throw this.deadlineError(timeoutMs);
+      if (isUnserved({ deadlineMs, timeoutMs }, nowMs)) void inbox.placer?.review();
       if (isDue) this.send(deadlineMs - nowMs);
       await this.waitForNextOutcome(Math.min(this.nextAttemptDueMs, deadlineMs) - nowMs);
     }

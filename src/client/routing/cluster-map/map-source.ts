@@ -11,6 +11,7 @@ import {
 } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
+  hasMovedBy,
   type Inbox,
   isNoResponders,
   missingPartsMessage,
@@ -123,6 +124,9 @@ export class MapSource {
         if (isRingraftError(error)) capturingStream ??= error.fields.stream;
         isIncomplete ||= isRingraftError(error) && error.fields.isIncomplete === true;
         const isOutOfTime = this.clock.nowMs() + retryDelayMs >= deadlineMs;
+        const review = this.isAwaited && isRetryable(error) ? this.inbox.placer?.review() : undefined;
+        if (noResponders >= maxNoResponderAttempts && (await hasMovedBy(this.clock, review, deadlineMs)))
+          noResponders = 0;
         if (noResponders >= maxNoResponderAttempts || isOutOfTime || !isRetryable(error)) {
           throw toMapFetchError(error, this.cluster, timeoutMs, capturingStream, isIncomplete);
         }

@@ -25,6 +25,8 @@ import {
   attemptTimeoutBackoff,
   avoidDownNodeMs,
   defaultTimeoutMs,
+  isLeaderlessUnserved,
+  isUnserved,
   maxImmediateRetries,
   maxResendSpanMs,
   probeAfterSilenceMs,
@@ -373,6 +375,7 @@ export class OperationPipeline {
     const { bus, backlog } = this.deps;
     this.liveOperations.forEach((pending) => void this.strategyOf(pending).onSweep(pending, nowMs));
     if (bus.isConnected('client') && backlog.hasLeftUplink()) this.probeSilentNodes(nowMs);
+    if (bus.placer && this.liveOperations.all.some((pending) => castsDoubt(pending, nowMs))) void bus.placer.review();
     for (const pending of this.windowQueues.takeExpired(nowMs)) this.expire(pending);
     this.admitWaiting();
   }
@@ -489,6 +492,9 @@ export class OperationPipeline {
     for (const pending of this.windowQueues.takeAll()) this.fail(pending, closedError(pending));
   }
 }
+
+const castsDoubt = (pending: PendingOperation, nowMs: number): boolean =>
+  (pending.isMerging ? isLeaderlessUnserved : isUnserved)(pending, nowMs);
 
 /** A lease renewal does not go through the log, so no session keeps its response. */
 const needsSequenceWindowSlot = (pending: PendingOperation): boolean =>

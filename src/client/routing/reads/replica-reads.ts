@@ -20,7 +20,7 @@ import {
   type ResultBatch,
 } from '../../../protocol/wire/index.js';
 import type { InFlightListItem } from '../../core/index.js';
-import { InFlightRequestList, RequestIdTable, sweepIntervalMs } from '../../core/index.js';
+import { InFlightRequestList, isUnserved, RequestIdTable, sweepIntervalMs } from '../../core/index.js';
 import { type CallScope, cancelledError } from '../call-scope.js';
 import type { ShardRoute } from '../cluster-map/routing-table.js';
 import type { LinkBacklog } from '../links/link-backlog.js';
@@ -402,8 +402,11 @@ export class ReplicaReads {
 
   private sweep(nowMs: number): void {
     let isHedgeDue = false;
+    const { placer } = this.deps.bus;
     this.liveReads.forEach((liveRead) => {
-      if (nowMs >= liveRead.deadlineMs) this.settleAtDeadline(liveRead);
+      const { deadlineMs, read } = liveRead;
+      if (placer && isUnserved({ deadlineMs, timeoutMs: read.timeoutMs }, nowMs)) void placer.review();
+      if (nowMs >= deadlineMs) this.settleAtDeadline(liveRead);
       else if (nowMs >= liveRead.dueMs) this.onDue(liveRead);
       else if (nowMs >= liveRead.hedgeDueMs) this.sendHedgedRequest(liveRead, nowMs);
       else if (nowMs + sweepIntervalMs > liveRead.hedgeDueMs) isHedgeDue = true;

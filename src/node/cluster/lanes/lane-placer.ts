@@ -8,7 +8,7 @@
  * 2. The Raft lanes meet only at a configured address.
  * 3. An announcement travels through the server that it names, so a dead or frozen server attracts no lane.
  */
-import { Backoff, type NodeId, RetryPacer, type Runtime, type Timer } from '../../../base/index.js';
+import { type NodeId, RetryPacer, type Runtime, type Timer } from '../../../base/index.js';
 import {
   type Bus,
   type BusSubscription,
@@ -24,7 +24,18 @@ import {
   type NodeStatus,
   raftRendezvousSubject,
 } from '../../../protocol/wire/index.js';
-import { PathProbes } from './path-probes.js';
+import { PathProbes, probeTickMs } from './path-probes.js';
+import {
+  afterDeparture,
+  afterSilence,
+  chooseServers,
+  cleanRecord,
+  isAvoided,
+  type LaneView,
+  preferConfigured,
+  type ServerRecord,
+  type ServersView,
+} from './server-choice.js';
 import { ServerWatch } from './server-watch.js';
 
 /** With packed leaders, all Raft traffic passes one server anyway. Gossip and leaderless traffic set this limit. */
@@ -34,23 +45,14 @@ const maxNodesIfLeadersSpread = 3;
 const announceIntervalMs = 500;
 const ticksPerElectionTimeout = 20;
 /** A short election timeout hastens only the Raft lane. */
-const minSlowTickMs = 50;
+const minSlowTickMs = probeTickMs;
 const inactiveTickMs = 1000;
 /** Well within an election timeout. With the default timing, the keepalives of idle peers arrive every two ticks. */
 const maxSilentRaftTicks = 5;
 /** Nothing resends the requests that wait in a server that is only paused, so the client lane waits longer. */
 const maxSilentSlowTicks = 25;
-/** How long a server that was left for its silence is avoided, so that a struggling one does not make a lane flap. */
-const avoidServerMs = 5000;
-/** How long a lane's own server must be free of faults before the lane returns. The node's own load may be the fault. */
-const returnBackoff = new Backoff(60_000, 3_600_000);
-/**
- * How long the Raft lane does not meet at a server that it has left. A server that is too slow for that lane may be fast
- * enough for the anchor's client lane, and so stays announced.
- */
-const meetingBackoff = new Backoff(avoidServerMs, 300_000);
-/** A server that has caused no trouble for this long starts again with the shortest time. */
-const meetingBackoffResetMs = 60_000;
+/** Behind a load balancer, a server without a `server_name` has a new name after each restart. */
+const maxRecords = 64;
 
 const hasNearPeers = ({ nodes }: ClusterMap): boolean =>
   nodes.length > 1 && nodes.every(({ region }) => region === nodes[0]?.region);
@@ -66,9 +68,8 @@ type PlacedLane = {
   readonly name: Lane | 'leaf';
   readonly lane: MovableLane;
   readonly pacer: RetryPacer;
-  /** The server from which the lane was first moved, and when that was last unusable. Its name outlasts a restart. */
-  origin?: { readonly name: string | undefined; unusableAtMs: number } | undefined;
-  returnCount: number;
+  /** The server from which the lane was first moved. */
+  home?: LaneView['home'];
   /** Whether the log says that the lane cannot leave its server. */
   isStuck?: boolean;
 };
@@ -97,9 +98,8 @@ export class LanePlacer {
   private msSinceSlowTick = 0;
   private nextAnnounceMs = Number.NEGATIVE_INFINITY;
   private announced: { readonly server: string; readonly untilMs: number } | undefined;
-  private frozen: { readonly server: string; readonly untilMs: number; readonly hadRequests: boolean } | undefined;
-  /** The servers that the Raft lane has recently left for their silence. */
-  private readonly postponedMeetings = new Map<string, { readonly untilMs: number; readonly repeats: number }>();
+  /** By the server's name, which outlasts a restart. */
+  private readonly records = new Map<string, ServerRecord>();
 
   /** Start it as soon as the bus is connected, because a broken route may keep a node from finding its cluster. */
   constructor(private readonly deps: LanePlacerDeps) {
@@ -109,15 +109,17 @@ export class LanePlacer {
       raft: new ServerWatch(lanes.raft, lanes.spares),
       client: new ServerWatch(lanes.client, lanes.spares),
     };
-    lanes.spares.chooseReplacement = (lost) =>
-      preferConfigured(this.targets.filter(({ server }) => server !== lost))[0] ??
-      lanes.spares.all.find(({ server }) => server !== lost && server !== this.frozen?.server);
+    lanes.spares.chooseReplacement = (lost) => {
+      const others = lanes.spares.all.filter((spare) => spare.server !== lost && this.probes.isMember(spare));
+      const targets = preferConfigured(this.targets.filter((target) => others.includes(target)));
+      return targets[0] ?? others.find((spare) => !this.isAvoided(spare)) ?? others[0];
+    };
     for (const name of laneNames) this.addLane(name, lanes[name]);
     this.tick();
   }
 
   addLane(name: PlacedLane['name'], lane: MovableLane): void {
-    this.placedLanes.push({ name, lane, pacer: new RetryPacer(this.deps.clock), returnCount: 0 });
+    this.placedLanes.push({ name, lane, pacer: new RetryPacer(this.deps.clock) });
   }
 
   /** Call it once the node has its cluster map. */
@@ -143,7 +145,11 @@ export class LanePlacer {
 
   /** Whether servers may still hold subscriptions that have moved away, because the news cannot reach them. */
   get mayHaveStaleSubscriptions(): boolean {
-    return this.probes.hasAnyBrokenRoute || this.frozen?.hadRequests === true;
+    const nowMs = this.deps.clock.nowMs();
+    return (
+      this.probes.hasAnyBrokenRoute ||
+      [...this.records.values()].some((record) => record.hadRequests && isAvoided(record, nowMs))
+    );
   }
 
   /** `serverKey` is a result of `Bus.serverOf`. */
@@ -152,7 +158,21 @@ export class LanePlacer {
   }
 
   private get targets(): readonly Spare[] {
-    return this.probes.targets.filter(({ server }) => server !== this.frozen?.server);
+    return this.probes.targets.filter((spare) => !this.isAvoided(spare));
+  }
+
+  private isAvoided({ name }: Spare): boolean {
+    return isAvoided(this.recordOf(name), this.deps.clock.nowMs());
+  }
+
+  private readonly recordOf = (name: string): ServerRecord => this.records.get(name) ?? cleanRecord;
+
+  private updateRecord(server: string, change: (record: ServerRecord) => ServerRecord): void {
+    const name = this.probes.nameOf(server) ?? server;
+    const record = change(this.recordOf(name));
+    this.records.delete(name);
+    this.records.set(name, record);
+    if (this.records.size > maxRecords) this.records.delete(this.records.keys().next().value as string);
   }
 
   private tick(): void {
@@ -172,20 +192,26 @@ export class LanePlacer {
       if (this.watches[name].isFrozenFor(isQuick ? maxSilentRaftTicks : maxSilentSlowTicks))
         this.leaveFrozenServer(placed);
     }
-    if (isSlowTick) this.slowTick(map && anchorNodeOf(map));
+    if (isSlowTick) this.slowTick(map);
   }
 
-  private slowTick(anchor: NodeId | undefined): void {
+  private slowTick(map: ClusterMap | undefined): void {
     const { clock, lanes, nodeId } = this.deps;
+    const anchor = map && anchorNodeOf(map);
     const nowMs = clock.nowMs();
     this.msSinceSlowTick %= minSlowTickMs;
-    if (nowMs >= (this.frozen?.untilMs ?? 0)) this.frozen = undefined;
     if (nowMs >= (this.announced?.untilMs ?? 0)) this.announced = undefined;
     const knownServers = [...laneNames.map((name) => lanes[name].server), this.announced?.server];
     lanes.spares.refill(knownServers.filter((server) => server !== undefined));
-    if (this.probes.tick()) this.logChangedFaults();
+    if (this.probes.tick(map !== undefined && hasNearPeers(map))) this.logChangedFaults();
     const { targets } = this;
-    for (const placed of this.placedLanes) this.place(placed, targets, anchor !== undefined);
+    for (const [name, record] of this.records) {
+      if (!targets.some((target) => target.name === name && target.isConfigured))
+        this.records.set(name, { ...record, unusableAtMs: nowMs });
+    }
+    const { recordOf, announced } = this;
+    const servers = { targets, recordOf, doLanesMeet: anchor !== undefined, announced: announced?.server, nowMs };
+    for (const placed of this.placedLanes) this.place(placed, servers);
     if (anchor !== nodeId || lanes.client.server === undefined || nowMs < this.nextAnnounceMs) return;
     this.nextAnnounceMs = nowMs + announceIntervalMs;
     this.cluster?.bus.publish('client', this.cluster.subject, Buffer.from(lanes.client.server));
@@ -205,40 +231,35 @@ export class LanePlacer {
   private leaveFrozenServer(placed: PlacedLane): void {
     const { clock, logger } = this.deps;
     const server = placed.lane.server as string;
-    const hadRequests = placed.name === 'client' || this.frozen?.hadRequests === true;
-    this.frozen = { server, hadRequests, untilMs: clock.nowMs() + avoidServerMs };
-    if (placed.name === 'raft') this.postponeMeetingAt(server);
+    this.updateRecord(server, (record) => afterSilence(record, placed.name, clock.nowMs()));
     logger.warn(
       { server, name: this.probes.nameOf(server), lane: placed.name },
       'a nats-server does not respond: switching to another. Check that server and the network to it',
     );
-    this.noteOrigin(placed, server);
+    this.noteDeparture(placed, server);
     placed.lane.connection?.destroy();
   }
 
-  private postponeMeetingAt(server: string): void {
-    const nowMs = this.deps.clock.nowMs();
-    const { postponedMeetings } = this;
-    for (const [id, { untilMs }] of postponedMeetings)
-      if (nowMs >= untilMs + meetingBackoffResetMs) postponedMeetings.delete(id);
-    const repeats = (postponedMeetings.get(server)?.repeats ?? -1) + 1;
-    postponedMeetings.set(server, { repeats, untilMs: nowMs + meetingBackoff.delayMs(repeats) });
-  }
-
   /** The leaf lane does not return, because a move ends its JetStream consumers. */
-  private noteOrigin(placed: PlacedLane, server: string): void {
-    if (placed.name === 'leaf') return;
-    placed.origin ??= { name: this.probes.nameOf(server), unusableAtMs: this.deps.clock.nowMs() };
+  private noteDeparture(placed: PlacedLane, server: string): void {
+    if (placed.name === 'leaf' || placed.home !== undefined) return;
+    placed.home = { name: this.probes.nameOf(server), leftAtMs: this.deps.clock.nowMs() };
+    this.updateRecord(server, afterDeparture);
   }
 
-  private place(placed: PlacedLane, targets: readonly Spare[], doLanesMeet: boolean): void {
+  private place(placed: PlacedLane, servers: ServersView): void {
     const { name, lane, pacer } = placed;
     const { server } = lane;
     if (server === undefined) return;
+    if (servers.targets.some((it) => it.server === server && it.isConfigured && it.name === placed.home?.name)) {
+      placed.home = undefined;
+      if (!servers.doLanesMeet || name !== 'raft')
+        this.updateRecord(server, (record) => ({ ...record, hasLaneReturned: true }));
+    }
     const fault = this.probes.faultOf(server);
-    const preferred = this.preferredServerOf(placed, targets, doLanesMeet);
-    const choices = preferred ? [preferred] : fault === undefined ? [] : preferConfigured(targets);
-    if (choices.every((choice) => choice.server === server)) {
+    const home = name === 'client' && this.receivesOrderedWrites() ? undefined : placed.home;
+    const choices = chooseServers({ name, server, home, hasFault: fault !== undefined }, servers);
+    if (choices.length === 0) {
       placed.isStuck = false;
       pacer.reset();
       return;
@@ -267,7 +288,7 @@ export class LanePlacer {
     }
     // The other server may be full, or hidden by a load balancer. Its spare is logged in already.
     if (!hasMoved) connection?.destroy();
-    this.noteOrigin(placed, server);
+    this.noteDeparture(placed, server);
     if (isEscape) logger.warn(fields, `a connection leaves ${cause}. Check the network between the servers`);
     else
       logger.info(
@@ -275,30 +296,4 @@ export class LanePlacer {
         'moved a connection to its preferred nats-server',
       );
   }
-
-  /** Lanes return, so that one server does not keep the traffic of a large cluster. In a small one it has most of it anyway. */
-  private preferredServerOf(placed: PlacedLane, targets: readonly Spare[], doLanesMeet: boolean): Spare | undefined {
-    const { name, lane, origin } = placed;
-    const nowMs = this.deps.clock.nowMs();
-    const configured = targets.filter(({ isConfigured }) => isConfigured);
-    const home = configured.find((target) => target.name === origin?.name);
-    if (origin !== undefined && home === undefined) origin.unusableAtMs = nowMs;
-    if (home !== undefined && home.name === this.probes.nameOf(lane.server)) {
-      placed.origin = undefined;
-      if (!doLanesMeet || name !== 'raft') placed.returnCount++;
-    }
-    const announced = configured.find(
-      ({ server }) => server === this.announced?.server && nowMs >= (this.postponedMeetings.get(server)?.untilMs ?? 0),
-    );
-    if (doLanesMeet && name === 'raft' && announced !== undefined) return announced;
-    if (origin === undefined || (name === 'client' && this.receivesOrderedWrites())) return undefined;
-    if (doLanesMeet && !targets.some((target) => target.server === lane.server && !target.isConfigured))
-      return undefined;
-    return nowMs - (placed.origin?.unusableAtMs ?? nowMs) >= returnBackoff.delayMs(placed.returnCount)
-      ? home
-      : undefined;
-  }
 }
-
-const preferConfigured = (spares: readonly Spare[]): readonly Spare[] =>
-  spares.some(({ isConfigured }) => isConfigured) ? spares.filter(({ isConfigured }) => isConfigured) : spares;

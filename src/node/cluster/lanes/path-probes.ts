@@ -7,12 +7,16 @@
  * 1. A probe is late only in comparison with another that has arrived. A fault of this node's own network breaks no path.
  * 2. A route is judged only while both its servers respond.
  * 3. Time is counted in ticks, between which the sockets are read, so a pause of this process does not count.
+ * 4. An advertised server counts only once a probe has crossed its route to one that counts. Another NATS cluster may have the same name.
  */
-import type { Spare, Spares } from '../../../protocol/transport/index.js';
+import { leastCutOff, type Spare, type Spares, slowDelayMsOf } from '../../../protocol/transport/index.js';
 import type { NatsPathsStatus } from '../../../protocol/wire/index.js';
 
+/** The shortest time between two calls of `tick`. */
+export const probeTickMs = 50;
 /** A round in which a probe is missing ends after half this time, and the next one follows at once. */
 const ticksPerRound = 20;
+/** A round whose probe is only late is shorter, and counts for that much less. A busy server is not late in all of them. */
 const missesIfBroken = 3;
 /** A struggling server or route must not make the lanes flap. */
 const successesIfRepaired = 5;
@@ -36,6 +40,9 @@ type ProbedServer = {
   seenRound: number;
   /** It has appeared after the node's start, and has had no working route yet, so it hardly has clients. */
   isNewcomer: boolean;
+  hasRoute: boolean;
+  /** The round trip of its last probe to itself. */
+  delayMs: number;
   readonly pathsTo: WeakMap<ProbedServer, Path>;
 };
 
@@ -50,9 +57,11 @@ const isFailing = (from: ProbedServer, to: ProbedServer): boolean =>
   isBroken(from, to) && pathOf(from, to).streak === 0;
 const areCut = (a: ProbedServer, b: ProbedServer): boolean => isBroken(a, b) || isBroken(b, a);
 
-function recordResult(path: Path, hasArrived: boolean): void {
+const isMember = ({ spare, hasRoute }: ProbedServer): boolean => spare.isConfigured || hasRoute;
+
+function recordResult(path: Path, hasArrived: boolean, missWeight: number): void {
   const state = hasArrived ? 'works' : 'broken';
-  path.streak = state === path.state ? 0 : path.streak + 1;
+  path.streak = state === path.state ? 0 : path.streak + (hasArrived ? 1 : missWeight);
   const neededStreak = hasArrived ? (path.state === 'broken' ? successesIfRepaired : 1) : missesIfBroken;
   if (path.streak >= neededStreak) Object.assign(path, { state, streak: 0 });
 }
@@ -72,8 +81,10 @@ export class PathProbes {
     spares.onProbe = (receiver, text) => {
       const [round, sender = ''] = text.split(' ');
       const [from, to] = [this.servers.get(sender), this.servers.get(receiver.server)];
-      if (from !== undefined && to !== undefined && Number(round) === this.round)
-        pathOf(from, to).arrivedRound = this.round;
+      if (from === undefined || to === undefined || Number(round) !== this.round) return;
+      pathOf(from, to).arrivedRound = this.round;
+      if (from === to) from.delayMs = this.ticksInRound * probeTickMs;
+      else if (isMember(from) || isMember(to)) for (const end of [from, to]) end.hasRoute = true;
     };
   }
 
@@ -93,7 +104,7 @@ export class PathProbes {
   faultOf(id: string): 'slow' | 'cutOff' | undefined {
     const server = this.servers.get(id);
     if (server === undefined || this.best.includes(server)) return undefined;
-    if (!this.responsive.includes(server)) return 'slow';
+    if (isBroken(server, server)) return 'slow';
     return this.responsive.some((other) => isFailing(server, other) || isFailing(other, server)) ? 'cutOff' : undefined;
   }
 
@@ -106,6 +117,11 @@ export class PathProbes {
     return this.best.length < this.responsive.length;
   }
 
+  /** Whether the server belongs to the node's NATS cluster, as far as the node can tell. */
+  isMember({ server: id, isConfigured }: Spare): boolean {
+    return isConfigured || this.servers.get(id)?.hasRoute === true;
+  }
+
   nameOf(id: string | undefined): string | undefined {
     return id && this.servers.get(id)?.spare.name;
   }
@@ -113,7 +129,7 @@ export class PathProbes {
   get faults(): Omit<NatsPathsStatus, 'server'> {
     const { responsive, spares } = this;
     const { unreachable } = spares;
-    const slow = [...this.servers.values()].filter((server) => !responsive.includes(server));
+    const slow = [...this.servers.values()].filter((server) => isMember(server) && isBroken(server, server));
     return {
       brokenServers: [...new Set([...unreachable, ...slow.map(({ spare }) => spare.name)])].map((server) => ({
         server,
@@ -125,15 +141,15 @@ export class PathProbes {
     };
   }
 
-  /** Returns whether a round has ended. */
-  tick(): boolean {
+  /** Returns whether a round has ended. Between regions a server may be distant, and is slow only if its probe is missing. */
+  tick(isOneRegion: boolean): boolean {
     const { participants } = this;
     const isComplete = participants.every((from) => participants.every((to) => this.hasArrived(from, to)));
     if (participants.some((server) => this.hasArrived(server, server))) this.ticksSinceFirstArrival++;
     const isOverdue = !isComplete && this.ticksSinceFirstArrival >= ticksPerRound / 2;
-    if (participants.length > 0 && (isComplete || isOverdue)) this.judgeRound();
+    const isInDoubt = participants.length > 0 && (isComplete || isOverdue) && this.judgeRound(isOneRegion);
     const hasNewServer = isComplete && this.spares.all.some(({ server }) => !this.servers.has(server));
-    const hasRoundEnded = ++this.ticksInRound >= ticksPerRound || isOverdue || hasNewServer;
+    const hasRoundEnded = ++this.ticksInRound >= ticksPerRound || isOverdue || isInDoubt || hasNewServer;
     if (hasRoundEnded) this.beginRound();
     return hasRoundEnded;
   }
@@ -147,10 +163,17 @@ export class PathProbes {
     this.ticksInRound = 0;
     this.ticksSinceFirstArrival = 0;
     const servers = this.spares.all.map((spare) => {
-      const server = this.servers.get(spare.server) ?? { pathsTo: new WeakMap(), isNewcomer: round > startupRounds };
+      const isNewcomer = round > startupRounds;
+      const server = this.servers.get(spare.server) ?? {
+        pathsTo: new WeakMap(),
+        isNewcomer,
+        hasRoute: false,
+        delayMs: 0,
+      };
       return Object.assign(server, { spare, seenRound: round });
     });
     for (const server of servers) this.servers.set(server.spare.server, server);
+    for (const server of this.servers.values()) server.delayMs = Number.POSITIVE_INFINITY;
     for (const [id, server] of this.servers) {
       const isSlow = isBroken(server, server) && !servers.some(({ spare }) => spare.name === server.spare.name);
       if (round - server.seenRound > (isSlow ? roundsWithoutSpareIfSlow : roundsWithoutSpare)) this.servers.delete(id);
@@ -166,31 +189,33 @@ export class PathProbes {
     this.rankServers();
   }
 
-  private judgeRound(): void {
+  /** Returns whether a server has been late, and does not count as slow yet. */
+  private judgeRound(isOneRegion: boolean): boolean {
     const participants = this.participants.splice(0);
+    const slowDelayMs = isOneRegion
+      ? slowDelayMsOf(participants.filter(isMember).map(({ delayMs }) => delayMs))
+      : Number.POSITIVE_INFINITY;
+    const isOnTime = ({ delayMs }: ProbedServer): boolean => delayMs < slowDelayMs;
+    const missWeight = Math.min(1, (this.ticksInRound + 1) / (ticksPerRound / 2));
     for (const from of participants) {
-      for (const to of participants) {
-        if (from !== to && this.hasArrived(from, to)) to.isNewcomer = false;
-        if (from === to || (this.hasArrived(from, from) && this.hasArrived(to, to)))
-          recordResult(pathOf(from, to), this.hasArrived(from, to));
+      recordResult(pathOf(from, from), isOnTime(from), missWeight);
+      for (const to of participants.filter((other) => other !== from)) {
+        if (this.hasArrived(from, to)) to.isNewcomer = false;
+        if (isOnTime(from) && isOnTime(to)) recordResult(pathOf(from, to), this.hasArrived(from, to), 1);
       }
     }
     this.rankServers();
+    return participants.some((server) => !isOnTime(server) && !isBroken(server, server));
   }
 
   /** Of two equal servers that are cut off from each other, all nodes choose that with the lower id. */
   private rankServers(): void {
-    const responsive = [...this.servers.values()].filter((server) => !isBroken(server, server));
-    const cutCountOf = (server: ProbedServer): number => responsive.filter((other) => areCut(server, other)).length;
-    const [first] = responsive.toSorted(
-      (a, b) =>
-        cutCountOf(a) - cutCountOf(b) ||
-        Number(a.isNewcomer) - Number(b.isNewcomer) ||
-        (a.spare.server < b.spare.server ? -1 : 1),
+    const responsive = [...this.servers.values()].filter((server) => isMember(server) && !isBroken(server, server));
+    const candidates = leastCutOff(responsive, (server) => responsive.filter((other) => areCut(server, other)).length);
+    const [first] = candidates.toSorted(
+      (a, b) => Number(a.isNewcomer) - Number(b.isNewcomer) || (a.spare.server < b.spare.server ? -1 : 1),
     );
     this.responsive = responsive;
-    this.best = responsive.filter(
-      (server) => first && cutCountOf(server) === cutCountOf(first) && !areCut(server, first),
-    );
+    this.best = candidates.filter((server) => first && !areCut(server, first));
   }
 }

@@ -86,6 +86,10 @@ export class LaneSubscriptions {
       ?.refusal;
   }
 
+  get deniedSubjects(): readonly string[] {
+    return [...this.listeners].flatMap(({ subject, refusal }) => (refusal === undefined ? [] : subject));
+  }
+
   onViolation({ operation, subject }: PermissionViolation): void {
     const error = new RingraftError('DENIED', `NATS refuses this user the ${operation} to ${subject}`, {
       fields: { subject },

@@ -1,12 +1,12 @@
-/** The port through which a node tests the nats-servers, and chooses those of its lanes. Servers go by their ids. */
-import type { Lane } from '../bus.js';
+/** The port through which a node or a client tests the nats-servers, and chooses those of its lanes. Servers go by their ids. */
+import type { BusMessage, Lane } from '../bus.js';
 import type { PooledServer } from './server-pool.js';
 
 export type WatchedConnection = {
   /** Grows whenever the server sends anything. */
   readonly reads: number;
-  /** Sends a ping. */
-  flush(): Promise<unknown>;
+  /** Sends a ping, and resolves with whether it was answered. */
+  flush(): Promise<boolean>;
   /** Its owner reports the loss and reconnects. */
   destroy(): void;
 };
@@ -22,6 +22,8 @@ export type Spare = {
   readonly connection: WatchedConnection;
   /** Publishes to all spares of this node, including this one. */
   sendProbe(text: string): void;
+  /** Sends a request through this server. The handler gets its responses until the returned function is called. */
+  request(subject: string, payload: Buffer, handler: (message: BusMessage) => void): () => void;
 };
 
 /** One spare at each server that the node can connect to, unless that server is shutting down. */
@@ -29,6 +31,8 @@ export type Spares = {
   readonly all: readonly Spare[];
   /** The names of the servers that the node should be able to connect to, and cannot. */
   readonly unreachable: readonly string[];
+  /** Whether the first attempt at a configured address has yet to end. */
+  readonly hasUntriedServer: boolean;
   onProbe: (receiver: Spare, text: string) => void;
   /** Chooses the spare that takes over when the Raft or client lane has lost its connection to `server`. */
   chooseReplacement: (server: string | undefined) => Spare | undefined;

@@ -11,9 +11,17 @@
  *    subscription has moved.
  */
 import { setMaxListeners } from 'node:events';
-import { isError, isRingraftError, pauseUnlessAborted, RingraftError, systemClock } from '../../../base/index.js';
+import {
+  isError,
+  isRingraftError,
+  pauseUnlessAborted,
+  RingraftError,
+  resultUnlessAborted,
+  systemClock,
+  withDeadline,
+} from '../../../base/index.js';
 import type { Lane, TlsServer } from '../bus.js';
-import { type Connection, isLoginRefusal } from '../connections/connection.js';
+import { type Connection, isLoginRefusal, type ServerInfo } from '../connections/connection.js';
 import type { DialRefusal } from '../connections/dial-refusal.js';
 import {
   type Dial,
@@ -35,6 +43,8 @@ const retryMs = 100;
 const refusedRetryMs = 1000;
 /** Limits one attempt regardless of the caller's timeout, because another server may respond. */
 const maxAttemptMs = 10_000;
+/** A frozen server accepts the connection and never greets. After this time, the next server is dialled as well. */
+const headStartMs = 1500;
 /**
  * How long a moving Raft lane keeps both connections, so that the other servers learn its new place. Its users tolerate
  * duplicates, but take "no responders" for a dead node.
@@ -179,17 +189,32 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   /** Tries each server once. Returns undefined as soon as one accepts, otherwise the reason for each failure. */
   private async dialUntilOneAccepts(): Promise<ReadonlyMap<PooledServer, DialRefusal> | undefined> {
     const refusals = new Map<PooledServer, DialRefusal>();
-    for (let remainingServers = this.pool.size; remainingServers > 0 && !this.isClosed; remainingServers--) {
-      const server = this.pool.next();
+    /** Aborted once a server has accepted, or an attempt has thrown. */
+    const ended = new AbortController();
+    const tryServer = async (server: PooledServer): Promise<void> => {
       const attempt = await this.dial(server);
-      if (isConnection(attempt)) {
+      if (!isConnection(attempt)) {
+        if (ended.signal.aborted) return;
+        if (attempt.isReasonLost !== true) this.lastRefusals.set(server, attempt);
+        refusals.set(server, this.lastRefusals.get(server) ?? attempt);
+      } else if (ended.signal.aborted) attempt.destroy();
+      else {
+        ended.abort();
         this.useConnection(attempt, server);
-        return undefined;
       }
-      if (attempt.isReasonLost !== true) this.lastRefusals.set(server, attempt);
-      refusals.set(server, this.lastRefusals.get(server) ?? attempt);
+    };
+    const attempts: Promise<void>[] = [];
+    try {
+      while (attempts.length < this.pool.size && !ended.signal.aborted && !this.isClosed) {
+        const attempt = tryServer(this.pool.next());
+        attempts.push(attempt);
+        await withDeadline(systemClock, headStartMs, resultUnlessAborted(attempt, ended.signal), undefined);
+      }
+      await resultUnlessAborted(Promise.all(attempts), ended.signal);
+      return ended.signal.aborted ? undefined : refusals;
+    } finally {
+      ended.abort();
     }
-    return refusals;
   }
 
   /** Opens a connection that the lane does not use yet. */
@@ -204,7 +229,8 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
       timeoutMs: attemptTimeoutMsOf(this.options),
       signal,
       isLeaf: this.isLeaf,
-      acceptsServer,
+      acceptsServer: (info: ServerInfo) =>
+        !this.pool.isStranger(server, info.cluster) && acceptsServer?.(info) !== false,
     };
     const attempt = await this.dialServer(server, this.options, settings);
     if (!isConnection(attempt)) return attempt;
@@ -249,7 +275,7 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   private applyServerInfo({ info }: C, server: PooledServer): void {
     if (info === undefined) return;
     // These are the addresses for clients.
-    if (!this.isLeaf) this.pool.updateDiscovered(server, info.connect_urls ?? []);
+    if (!this.isLeaf) this.pool.updateDiscovered(server, info.connect_urls ?? [], info.cluster);
     if (info.max_payload === this.maxPayloadBytes) return;
     this.maxPayloadBytes = info.max_payload;
     this.events.onMaxPayloadChange();

@@ -16,6 +16,9 @@ export type PooledServer = NatsAddress & {
 
 const hostPortOf = ({ host, port }: NatsAddress): string => `${host}:${port}`;
 
+/** A NATS cluster without a configured name takes a random one, which can change whenever a server starts. */
+const stableNameOf = (cluster: string | undefined): string | undefined => cluster?.replace(/^[\dA-Za-z]{22}$/, '');
+
 export function shuffled<T>(items: readonly T[], random: () => number): T[] {
   return items
     .map((item) => ({ item, sortKey: random() }))
@@ -27,6 +30,8 @@ export class ServerPool {
   /** The configured servers, in the order of the configuration. */
   private readonly listed: readonly PooledServer[];
   private servers: PooledServer[];
+  /** The name of the NATS cluster that has advertised the discovered servers. */
+  private advertisingCluster: string | undefined;
 
   /** Shuffles the servers, so that not all clients connect to the first. */
   constructor(configuredAddresses: readonly string[], random: () => number = Math.random) {
@@ -49,6 +54,11 @@ export class ServerPool {
 
   get size(): number {
     return this.servers.length;
+  }
+
+  /** A server advertises addresses of its own network. From elsewhere, they may lead to a server of another NATS cluster. */
+  isStranger({ isConfigured }: PooledServer, cluster: string | undefined): boolean {
+    return !isConfigured && stableNameOf(cluster) !== stableNameOf(this.advertisingCluster);
   }
 
   /** Makes the configured server at this position the next one. Positions wrap around in both directions. */
@@ -74,7 +84,8 @@ export class ServerPool {
    * Updates the discovered servers from the addresses that `advertiser` advertises for its cluster. They get the same
    * credentials as `advertiser`.
    */
-  updateDiscovered(advertiser: PooledServer, advertisedAddresses: readonly string[]): void {
+  updateDiscovered(advertiser: PooledServer, advertisedAddresses: readonly string[], cluster?: string): void {
+    this.advertisingCluster = cluster;
     const { user, password, token, requiresTls } = advertiser;
     const credentials = {
       ...(user === undefined ? {} : { user, password }),

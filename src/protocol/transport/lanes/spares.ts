@@ -1,5 +1,5 @@
 /**
- * Keeps a node's spare connections. Several addresses may lead to one server, and one address to several.
+ * Keeps the spare connections of a node or a client. Several addresses may lead to one server, and one address to several.
  *
  * Invariants:
  * 1. A server has at most one spare. A further connection to it is left before the login.
@@ -27,6 +27,7 @@ type AddressState = {
   server?: string | undefined;
   name?: string;
   failures: number;
+  wasTried?: true;
   /** Whether NATS has refused the last spare its probes. */
   isRefused?: boolean;
 };
@@ -47,12 +48,14 @@ export class NatsSpares implements Spares {
   private readonly states = new WeakMap<PooledServer, AddressState>();
   private knownServers: readonly string[] = [];
   private mostSpares = 0;
+  private requestCount = 0;
   private isClosed = false;
 
-  /** `lane` supplies the addresses and the login. */
+  /** `lane` supplies the addresses and the login. Only nodes can test that an advertised server is no stranger. */
   constructor(
     private readonly lane: NatsLane,
     private readonly probeSubject: string,
+    private readonly addresses: 'all' | 'configured' = 'all',
   ) {}
 
   get unreachable(): readonly string[] {
@@ -63,9 +66,13 @@ export class NatsSpares implements Spares {
     return [...new Set(names)].filter((name) => !this.all.some((spare) => spare.name === name)).sort();
   }
 
+  get hasUntriedServer(): boolean {
+    return this.lane.pool.configured.some((address) => !this.stateOf(address).wasTried) && this.all.length < maxSpares;
+  }
+
   refill(knownServers: readonly string[]): void {
     this.knownServers = knownServers;
-    const { all: addresses, configured } = this.lane.pool;
+    const { [this.addresses]: addresses, configured } = this.lane.pool;
     const isHidden = (server: string): boolean =>
       !this.all.some((spare) => spare.server === server && spare.isConfigured) &&
       !configured.some((address) => this.stateOf(address).server === server);
@@ -133,6 +140,7 @@ export class NatsSpares implements Spares {
       // Certificate and key files may be missing briefly while they are renewed.
       if (!isRingraftError(error)) throw error;
     }
+    state.wasTried = true;
   }
 
   private add(connection: Connection, address: PooledServer, state: AddressState): void {
@@ -155,6 +163,12 @@ export class NatsSpares implements Spares {
         this.onProbe(spare, payload.toString());
       }),
       sendProbe: (text) => void connection.publish(this.probeSubject, Buffer.from(text), Buffer.byteLength(text)),
+      request: (subject, payload, handler) => {
+        const replyTo = `${this.probeSubject}.${++this.requestCount}`;
+        const subscription = connection.subscribe(replyTo, undefined, handler);
+        connection.publish(subject, payload, payload.length, { replyTo });
+        return () => connection.unsubscribe(subscription);
+      },
     };
     // A spare that NATS has refused something would report broken routes.
     const onRefusal = (): void => {

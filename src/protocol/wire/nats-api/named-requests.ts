@@ -4,6 +4,9 @@
  * permissions.
  */
 
+/** Every node responds to it. */
+export const rollCallSubject = '$SRV.PING.ringraft';
+
 /** The payload of a `$SRV.PING` that requests a `PassOffer` in the field `offer` of each response. */
 export const passRequestPayload = 'pass';
 
@@ -30,3 +33,20 @@ export type PassOffer = {
    */
   readonly pass?: string;
 };
+
+type RollCallResponse = {
+  readonly id?: unknown;
+  readonly metadata?: { readonly cluster?: unknown } | undefined;
+  readonly offer?: PassOffer;
+  /** The number of nodes in the cluster. Only the response to `clusterQueryOf` has it. */
+  readonly nodeCount?: number | undefined;
+};
+
+export function parseRollCallResponse(payload: Buffer): RollCallResponse {
+  try {
+    const { id, metadata, offer, nodeCount } = JSON.parse(payload.toString()) as RollCallResponse;
+    return { id, metadata, nodeCount, ...(typeof offer?.prefix === 'string' && { offer }) };
+  } catch {
+    return {};
+  }
+}

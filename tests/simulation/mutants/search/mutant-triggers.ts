@@ -189,6 +189,7 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
     ...storeTrigger('servers', ['availability'], 'route-dropped'),
     triesSeed: hasPinnedNodes,
   },
+  'client-stays-at-cut-off-server': storeTrigger('servers', ['availability'], 'server-cut-off'),
   'silent-batch-sent-again': storeTrigger('batching', ['write'], 'delay,slow-disk'),
 
   'calls-not-queued': callsTrigger('application', 'healthy', ['order']),

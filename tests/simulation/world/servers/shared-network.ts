@@ -10,6 +10,7 @@ import type {
   MovableLanes,
   PublishOptions,
 } from '../../../../src/protocol/transport/index.js';
+import { ClientPlacer } from '../../../../src/protocol/transport/lanes/client-placer.js';
 import { serverKey } from '../../../../src/protocol/transport/leaf/standby-rules.js';
 import { matches } from '../../../support/fakes/local-bus.js';
 import { Network, SimEndpoint, type SimListener } from '../network.js';
@@ -54,8 +55,16 @@ export class SharedNetwork extends Network {
     return endpoint;
   }
 
+  /** A client that was given all servers, whether or not the nodes are pinned. It begins at `home`. */
+  connectWithList(name: string, process: SimProcess, home: SimServer): SharedEndpoint {
+    const endpoint = new SharedEndpoint(this, name, process, home, this.servers);
+    this.endpoints.add(endpoint);
+    return endpoint;
+  }
+
   override disconnect(endpoint: SharedEndpoint): void {
     this.endpoints.delete(endpoint);
+    endpoint.closePlacer();
     for (const link of endpoint.links) link.close();
     for (const connection of endpoint.connections) connection.destroy();
   }
@@ -79,6 +88,7 @@ export class SharedEndpoint extends SimEndpoint {
   /** All open connections, including spares and those that are being drained. */
   readonly connections = new Set<SimConnection>();
   private readonly lanes = new Map<Lane, SimLane>();
+  private clientPlacer: ClientPlacer | undefined;
 
   constructor(
     private readonly shared: SharedNetwork,
@@ -96,6 +106,23 @@ export class SharedEndpoint extends SimEndpoint {
   /** The servers that the process may use. A change of server would reorder its messages. */
   get servers(): readonly SimServer[] {
     return this.shared.orderedSenders.has(this.name) ? [this.home] : this.configuredServers;
+  }
+
+  /** As in the product, only a client with several servers has one. A node has a Raft lane, and places its own lanes. */
+  get placer(): ClientPlacer | undefined {
+    if (this.servers.length === 1 || this.lanes.has('raft')) return undefined;
+    const openSpares = () => new SimSpares(this);
+    this.clientPlacer ??= new ClientPlacer({
+      bus: this,
+      clock: this.process.clock,
+      lane: this.lane('client'),
+      openSpares,
+    });
+    return this.clientPlacer;
+  }
+
+  closePlacer(): void {
+    this.clientPlacer?.close();
   }
 
   /** A lane connects when it is first used. */

@@ -1,4 +1,4 @@
-/** The simulated counterparts of `NatsLane` and `NatsSpares`, on which the product's `LanePlacer` runs. */
+/** The simulated counterparts of `NatsLane` and `NatsSpares`, on which the product's `LanePlacer` and `ClientPlacer` run. */
 import { pause, RetryPacer } from '../../../../src/base/index.js';
 import type { BusSubscription, Lane, MovableLane, Spare, Spares } from '../../../../src/protocol/transport/index.js';
 import type { SharedEndpoint } from './shared-network.js';
@@ -136,7 +136,7 @@ export class SimLane extends SimLink implements MovableLane {
 }
 
 type SimSpare = Spare & { readonly connection: SimConnection; readonly listener: UnboundListener };
-type SpareSlot = { readonly server: SimServer; readonly pacer: RetryPacer; failures: number };
+type SpareSlot = { readonly server: SimServer; readonly pacer: RetryPacer; failures: number; wasTried?: true };
 
 export class SimSpares implements Spares {
   all: readonly SimSpare[] = [];
@@ -144,6 +144,7 @@ export class SimSpares implements Spares {
   chooseReplacement: Spares['chooseReplacement'] = () => undefined;
   private readonly slots: readonly SpareSlot[];
   private readonly probeSubject: string;
+  private isClosed = false;
 
   constructor(private readonly owner: SharedEndpoint) {
     this.slots = owner.servers.map((server) => ({ server, pacer: new RetryPacer(owner.process.clock), failures: 0 }));
@@ -152,6 +153,10 @@ export class SimSpares implements Spares {
 
   get unreachable(): readonly string[] {
     return this.slots.filter(({ failures }) => failures > 1).map(({ server }) => server.name);
+  }
+
+  get hasUntriedServer(): boolean {
+    return this.slots.some(({ wasTried }) => !wasTried);
   }
 
   refill(): void {
@@ -170,13 +175,16 @@ export class SimSpares implements Spares {
   };
 
   close(): void {
+    this.isClosed = true;
     for (const { connection } of this.all) connection.destroy();
   }
 
   private async dial(slot: SpareSlot): Promise<void> {
     const connection = new SimConnection(this.owner, slot.server);
     slot.failures = (await connection.logIn()) ? 0 : slot.failures + 1;
-    if (slot.failures > 0) return;
+    slot.wasTried = true;
+    if (this.isClosed) connection.destroy();
+    if (connection.isClosed) return;
     const spare: SimSpare = {
       server: slot.server.id,
       name: slot.server.name,
@@ -186,6 +194,13 @@ export class SimSpares implements Spares {
         this.onProbe(spare, payload.toString()),
       ),
       sendProbe: (text) => connection.publish('raft', this.probeSubject, Buffer.from(text)),
+      request: (subject, payload, handler) => {
+        const replyTo = this.owner.newInbox();
+        const listener = this.owner.newListener('client', replyTo, handler);
+        connection.subscribe(listener);
+        connection.publish('client', subject, payload, { replyTo });
+        return () => connection.unsubscribe(listener);
+      },
     };
     connection.subscribe(spare.listener);
     connection.onLameDuck = () => connection.destroy();

@@ -16,6 +16,7 @@ import {
   noMajorityCodes,
   orderedPrefix,
   pause,
+  pauseUnlessAborted,
   RingraftError,
 } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
@@ -81,6 +82,12 @@ async function* mergeInKeyOrder(streams: readonly AsyncGenerator<ScanItem>[]): A
   }
 }
 
+const maxReviewMs = 3000;
+
+/** A node that responds only through another nats-server cannot be read from. */
+const withinReach = (node: SurveyedNode): SurveyedNode =>
+  node.status?.seenThrough === undefined ? node : { id: node.id, state: 'silent', status: undefined };
+
 export class Survivors {
   private readonly missingRanges = new Map<string, MissingRange>();
 
@@ -94,9 +101,15 @@ export class Survivors {
     const { client, clock, signal, timeoutMs, stallTimeoutMs } = deps;
     const deadlineMs = clock.nowMs() + stallTimeoutMs;
     const ids = map.nodes.map(({ id }) => id);
-    for (;;) {
+    for (let isFirst = true; ; isFirst = false) {
       if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
-      const nodes = await surveyNodes(client, ids, timeoutMs);
+      const survey = await surveyNodes(client, ids, timeoutMs);
+      // Such a response makes the client review its server, so the nodes within reach may change.
+      if (isFirst && survey.some(({ status }) => status?.seenThrough !== undefined)) {
+        await pauseUnlessAborted(clock, maxReviewMs, signal);
+        continue;
+      }
+      const nodes = survey.map(withinReach);
       const isReplayDone = !nodes.some(({ status }) => status?.shards.some(isReplaying));
       if (isReplayDone || clock.nowMs() >= deadlineMs) return new Survivors(deps, map, nodes);
       await pause(clock, pollMs);

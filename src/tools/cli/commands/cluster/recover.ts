@@ -1,10 +1,12 @@
 /** kvctl cluster recover: forced recovery from the surviving replicas after a majority is permanently lost. */
-import { isNodeId, type NodeId, RingraftError, systemRandom } from '../../../../base/index.js';
+import { isNodeId, isRingraftError, type NodeId, RingraftError, systemRandom } from '../../../../base/index.js';
 import { describeDuplicates, runAdminCommand } from '../../../../client/admin/index.js';
+import type { RingraftClient } from '../../../../client/core/index.js';
 import { type ClusterMap, generationOf } from '../../../../protocol/wire/index.js';
 import { checkPostRecoveryState } from '../../../health/index.js';
 import { recordNodeRemoved } from '../../../local-cluster/index.js';
 import {
+  checkLostNodesDown,
   ForcedRecovery,
   findUniqueIndexViolations,
   type RecoveryPlan,
@@ -67,11 +69,38 @@ function postRecoveryLines(
   return [...lines, ...checkPostRecoveryState(map, wallMs).map(findingText)];
 }
 
+/** Returns a client that stays at the first server through which a node responds, but none of the lost ones. */
+async function connectToSurvivors(context: Context, lost: readonly NodeId[]): Promise<RingraftClient> {
+  let failure: unknown;
+  for (const server of context.connectionSettings.servers) {
+    let client: RingraftClient | undefined;
+    try {
+      client = await context.connectThrough(server);
+      await checkLostNodesDown(client, lost);
+      return client;
+    } catch (error) {
+      await client?.close();
+      if (!isRingraftError(failure, 'CONFLICT')) failure = error;
+    }
+  }
+  throw failure;
+}
+
 async function run(context: Context, args: RecoverArgs): Promise<number> {
   if (args.releaseLocks) return releaseLocks(context, args);
   const lostNodes = parseLostNodes(args);
+  if (!args.ignoreOtherSide) return recoverThrough(await context.connect(), context, args, lostNodes);
+  const client = await connectToSurvivors(context, lostNodes);
+  return recoverThrough(client, context, args, lostNodes).finally(() => client.close());
+}
+
+async function recoverThrough(
+  client: RingraftClient,
+  context: Context,
+  args: RecoverArgs,
+  lostNodes: readonly NodeId[],
+): Promise<number> {
   const { io, clock, signal } = context;
-  const client = await context.connect();
   const timeoutMs = Math.max(minRequestTimeoutMs, context.timeoutMs);
   const recovery = new ForcedRecovery({
     client,
@@ -116,6 +145,10 @@ const recoverArgs = {
   lost: listOption('Comma-separated nodes that are permanently lost', { ignoresEnvironment: true }),
   yes: flag('Execute the plan; without this option nothing changes', { ignoresEnvironment: true }),
   empty: flag('Recreate ranges with no surviving replica as empty', { ignoresEnvironment: true }),
+  ignoreOtherSide: flag(
+    'Also give up nodes that still run on the other side of a partition. Both sides may then accept writes',
+    { ignoresEnvironment: true },
+  ),
   releaseLocks: flag('After a recovery: grant locks again without waiting 24 hours', { ignoresEnvironment: true }),
 };
 

@@ -21,14 +21,16 @@ class FakeConnection {
     readonly destroy: () => void,
   ) {}
 
-  async flush(): Promise<void> {
+  async flush(): Promise<boolean> {
     this.site.clock.after(10, () => (this.site.frozen.includes(this.server) ? void this.flush() : this.reads++));
+    return true;
   }
 }
 
 class FakeSpares implements Spares {
   all: Spare[] = [];
   unreachable = [];
+  hasUntriedServer = false;
   onProbe: Spares['onProbe'] = () => {};
   chooseReplacement: Spares['chooseReplacement'] = () => undefined;
   configured = 'ABC';
@@ -49,7 +51,14 @@ class FakeSpares implements Spares {
       };
       const connection = new FakeConnection(site, server, () => {});
       const isConfigured = this.configured.includes(server);
-      this.all.push({ server, name: server.toLowerCase(), isConfigured, connection, sendProbe });
+      this.all.push({
+        server,
+        name: server.toLowerCase(),
+        isConfigured,
+        connection,
+        sendProbe,
+        request: () => () => {},
+      });
     }
   }
 
@@ -319,6 +328,57 @@ test('a slow server is left, and its routes are not blamed', async (t) => {
   t.deepEqual(site.report?.brokenRoutes, []);
 });
 
+for (const roundTripMs of [200, 300, 400, 480]) {
+  test(`a server that is ${roundTripMs} ms later than the others is left within 3 s, and reported`, async (t) => {
+    const site = await new Site(spread(6)).start();
+    const delaysMs = Object.fromEntries(['AA', 'AB', 'BA', 'AC', 'CA'].map((path) => [path, roundTripMs]));
+    await site.delay(delaysMs, 3000);
+    t.false(site.allPlaces.includes('A'));
+    t.deepEqual([site.report?.brokenServers, site.report?.brokenRoutes], [[{ server: 'a', state: 'slow' }], []]);
+  });
+}
+
+test('a busy server, which is late in most rounds but not in all, keeps its lanes', async (t) => {
+  const site = await new Site(spread(6)).start();
+  for (let bursts = 0; bursts < 20; bursts++) {
+    await site.delay({ AA: 250 }, 1000);
+    await site.delay({}, 300);
+  }
+  t.is(site.allPlaces, 'ABC ABC BCA CAB');
+});
+
+test('distant servers keep their lanes although the nodes name no regions', async (t) => {
+  const site = await new Site(spread(6)).start();
+  await site.delay({ BB: 90, CC: 260, AB: 90, BA: 90, AC: 260, CA: 260, BC: 300, CB: 300 }, 20_000);
+  t.deepEqual([site.allPlaces, site.report?.brokenServers], ['ABC ABC BCA CAB', []]);
+});
+
+test('an advertised server without any route is not reported, and gets no lane when another server is lost', async (t) => {
+  const site = new Site(spread(6));
+  site.delaysMs = { AB: Infinity, BA: Infinity, AC: Infinity, CA: Infinity };
+  for (const lanes of site.nodes) {
+    Object.assign(lanes.spares, { configured: 'BC', advertised: 'A' });
+    for (const name of ['client', 'snapshot', 'raft', 'leaf'] as const) await lanes[name].moveTo([{ server: 'B' }]);
+  }
+  await site.start(5000);
+  t.deepEqual(site.report?.brokenRoutes, []);
+  for (const { spares } of site.nodes)
+    Object.assign(spares, { configured: 'B', all: spares.all.filter(({ server }) => server !== 'C') });
+  await site.clock.advance(20_000);
+  t.is(site.allPlaces, 'BBB BBB BBB BBB');
+});
+
+test('two advertised servers do not vouch for each other', async (t) => {
+  const site = new Site(spread(6));
+  site.delaysMs = { AB: Infinity, BA: Infinity, AC: Infinity, CA: Infinity };
+  for (const lanes of site.nodes) {
+    Object.assign(lanes.spares, { configured: 'A', advertised: 'BC' });
+    for (const name of ['client', 'snapshot', 'raft', 'leaf'] as const) await lanes[name].moveTo([{ server: 'A' }]);
+  }
+  await site.start(10_000);
+  t.is(site.allPlaces, 'AAA AAA AAA AAA');
+});
+
 test('a server that is too slow to keep its spare is left', async (t) => {
   const site = await new Site(spread(6)).start();
   await site.delay({ AA: Infinity }, 1300);
@@ -340,7 +400,7 @@ test('distance, a short loss and a slow network of the node itself move no lane'
 
 test('a lane whose ping waits behind a large message stays', async (t) => {
   const site = await new Site(packed(3)).start();
-  for (const { client } of site.nodes) client.connection.flush = async () => {};
+  for (const { client } of site.nodes) client.connection.flush = async () => true;
   await site.clock.advance(5000);
   t.is(site.places('client'), 'ABC');
 });

@@ -124,7 +124,7 @@ export const allowed = {
     'protocol/wire',
     'storage/state-machine',
   ],
-  'node/reception': ['base', 'protocol/transport', 'protocol/wire'],
+  'node/reception': ['base', 'base/text', 'protocol/transport', 'protocol/wire'],
   'node/api': [
     'base',
     'client/core',

@@ -2,6 +2,7 @@
  * Puts one incarnation of a node together from its open files: the stores, the NATS connection, the cluster node with
  * its Raft groups, and the services of `services.ts`. `run-node.ts` supplies the adapters.
  */
+import { existsSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join, resolve } from 'node:path';
 import {
@@ -62,6 +63,7 @@ import {
   packageVersion,
   readClusterId,
   SiblingMembership,
+  StateDirectory,
   spareCoreProbe,
   startTracing,
   type Tracing,
@@ -172,6 +174,7 @@ export async function serve(
   const { host } = node;
   const memoryStatusSource = manageMemory(processContext, resources, storage, host);
   host.statusSources.push(credentialWatch, leafPortWatch, memoryStatusSource);
+  host.counterSources.push(damagedStateGauge(directory));
 
   const ports = {
     ...servicePortsOf({ ...connectedContext, tracer }, node.bus),
@@ -190,6 +193,16 @@ export async function serve(
   logger.info({ directory, servers, shards: startState.map.shards.length, version }, 'serving');
   parent?.reportServing();
   reconcileMembership();
+}
+
+/** The old files outlast a restart, so the gauge stays until the operator has seen to the disk and deleted them. */
+function damagedStateGauge(directory: string) {
+  const { damagedPath } = new StateDirectory(directory);
+  return {
+    get counters() {
+      return { damagedStateKept: Number(existsSync(damagedPath)) };
+    },
+  };
 }
 
 /** Sizes the caches by the free memory from here on. Returns the source of the `memory` part of the node's status. */

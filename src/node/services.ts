@@ -113,6 +113,12 @@ export async function startServices(
   const reception = createReception(context, leaf);
   const { service, jetStream } = startApis(context, watches, reception, leaf);
   if (lanePlacer !== undefined) lanePlacer.receivesOrderedWrites = () => jetStream()?.receivesOrderedWrites === true;
+  host.statusSources.push({
+    get status() {
+      const unserved = [...reception.unserved, ...(jetStream()?.unserved() ?? [])];
+      return unserved.length === 0 ? {} : { unserved };
+    },
+  });
   reception.start();
   gate.start((subject) => service.responder.isReplyAllowed(subject));
   host.onBucketsChanged = () => {

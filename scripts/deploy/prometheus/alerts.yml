@@ -62,6 +62,33 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The disk of {{ $labels.node }} does not respond, or is much slower than those of the other nodes: the node gives up its leaderships'
+      - alert: RingraftDataDamaged
+        expr: >-
+          ringraft_damaged_state_kept == 1 or ringraft_replicas_damaged > 0
+          or increase(ringraft_damage_found_total[1h]) > 0
+          or (ringraft_damaged_replicas_rebuilt_total > 0 unless ringraft_damaged_replicas_rebuilt_total == ringraft_damaged_replicas_rebuilt_total offset 1h)
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.node }} has found damaged data: check its disk'
+      - alert: RingraftClockWrong
+        expr: ringraft_clock_error_seconds != 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.node }} differs from the cluster's time by {{ $value | humanizeDuration }}"
+      - alert: RingraftMemoryFull
+        expr: avg_over_time(ringraft_memory_full[5m]) > 0.2
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.node }} is at its memory limit, and refuses some writes'
+      - alert: RingraftNotServing
+        expr: ringraft_api_unserved == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.node }} does not serve applications as its configuration promises ({{ $labels.cause }})'
       - alert: RingraftOverloaded
         expr: ringraft_api_overloaded == 1
         for: 1m

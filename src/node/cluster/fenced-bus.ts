@@ -211,6 +211,10 @@ export class FencedBus implements Bus {
     return this.bus.isConnected(lane);
   }
 
+  deniedSubjects(lane: Lane): readonly string[] {
+    return this.bus.deniedSubjects?.(lane) ?? [];
+  }
+
   serverOf(lane: Lane): string | undefined {
     return this.bus.serverOf?.(lane);
   }

@@ -14,8 +14,14 @@ export type NodeHealthSource = {
 export const okPage: TextPage = { status: 200, text: 'ok' };
 export const notReadyPage = (reason: string): TextPage => ({ status: 503, text: reason });
 
-/** The reasons why the node is not ready. Empty if it votes and has caught up in all of its shards. */
-export const reasonsNotReady = (status: NodeStatus): readonly string[] => selfReportedReasons(status).map(notReadyText);
+/**
+ * The reasons why the node is not ready. Empty if it votes and has caught up in all of its shards. A fault of all nodes
+ * does not count, because it would keep a rolling restart from bringing the repair.
+ */
+export const reasonsNotReady = (status: NodeStatus): readonly string[] => [
+  ...selfReportedReasons(status).map(notReadyText),
+  ...(status.unserved ?? []).filter(({ isOwnFault }) => isOwnFault).map(({ text }) => `it does not serve ${text}`),
+];
 
 export const nodePages = (healthSource: NodeHealthSource) => ({
   '/metrics': async (): Promise<TextPage> =>

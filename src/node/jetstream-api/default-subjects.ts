@@ -30,6 +30,8 @@ const probeTimeoutMs = 1000;
 const serverHasJetStream = 'nats-server has JetStream';
 
 export class DefaultSubjects {
+  /** Set once a real JetStream has been found. Another cluster is reported through `onOtherCluster`. */
+  hasFoundJetStream = false;
   private subscriptions: BusSubscription[] = [];
   private readonly calls: NodeCalls;
   private timer: Timer | undefined;
@@ -43,7 +45,7 @@ export class DefaultSubjects {
   private probeForOtherResponders(): void {
     const { bus, clock } = this.deps;
     if (bus.keepsStreams === true) {
-      this.stopServing(serverHasJetStream);
+      this.leaveToJetStream(serverHasJetStream);
       return;
     }
     this.calls.callRaw(probeSubject, emptyBytes, (message) => this.onResponse(message), { [probeHeader]: '?' });
@@ -56,7 +58,7 @@ export class DefaultSubjects {
   private onResponse({ noResponders, headers }: BusMessage): void {
     const respondingCluster = headers?.[probeHeader];
     if (noResponders || respondingCluster === this.deps.cluster) this.startServing();
-    else if (respondingCluster === undefined) this.stopServing('another nats-server has JetStream');
+    else if (respondingCluster === undefined) this.leaveToJetStream('another nats-server has JetStream');
     else {
       const otherCluster = respondingCluster.slice(0, 64);
       this.stopServing(`cluster ${otherCluster} already serves these subjects`);
@@ -75,6 +77,11 @@ export class DefaultSubjects {
     );
     // This text must stay: released manuals tell operators to look for it.
     logger.info({}, 'JetStream clients are served without a domain');
+  }
+
+  private leaveToJetStream(problem: string): void {
+    this.hasFoundJetStream = true;
+    this.stopServing(problem);
   }
 
   private stopServing(problem: string): void {
@@ -96,7 +103,7 @@ export class DefaultSubjects {
     const { bus, cluster, handle, canReplyTo } = this.deps;
     const { subject, headers, replyTo } = message;
     // The server may have been restarted with JetStream since the last probe.
-    if (bus.keepsStreams === true) this.stopServing(serverHasJetStream);
+    if (bus.keepsStreams === true) this.leaveToJetStream(serverHasJetStream);
     else if (subject !== probeSubject || headers?.[probeHeader] === undefined) handle(message);
     else if (replyTo !== undefined && canReplyTo(replyTo)) {
       bus.publish('client', replyTo, emptyBytes, { headers: { [probeHeader]: cluster } });

@@ -15,7 +15,7 @@ import { isRingraftError, type Logger, type RingraftError } from '../../base/ind
 import type { RingraftClient } from '../../client/core/index.js';
 import { flowControlPrefix, flowControlVerb, jetStreamApiPrefix } from '../../protocol/config/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
-import { queueGroup } from '../../protocol/wire/index.js';
+import { queueGroup, type UnservedApi } from '../../protocol/wire/index.js';
 import {
   type AdmissionTicket,
   type AdmittedRequestHandler,
@@ -64,6 +64,8 @@ export type JetStreamOptions = {
 export type JetStreamApi = {
   readonly counters: Readonly<Record<string, number>>;
   readonly receivesOrderedWrites: boolean;
+  /** The configured subjects that a real JetStream has. */
+  unserved(): readonly UnservedApi[];
   onMap(): void;
   /** Stops accepting requests, and resolves when those in flight are answered. Idempotent. */
   stop(): Promise<void>;
@@ -106,7 +108,17 @@ function warnOfSameDomain(bus: Bus, domain: string, logger: Logger): void {
   logger.warn({ domain }, `${message}: set jetstreamDomain to a different name`);
 }
 
+const defaultSubjectsTaken: UnservedApi = {
+  cause: 'jetstreamDefault',
+  text: "JetStream's default subjects, because NATS has JetStream itself. Use jetstreamDomain, or turn JetStream off and restart the nodes",
+};
+const domainTaken: UnservedApi = {
+  cause: 'jetstreamDomain',
+  text: 'JetStream clients, because NATS has a JetStream domain of the same name. Set jetstreamDomain to another',
+};
+
 export class JetStreamService implements JetStreamApi {
+  readonly unserved: JetStreamApi['unserved'];
   private readonly election: ReceiverElection | undefined;
   private readonly consumers: ConsumerRegistry;
   private readonly responder: Responder;
@@ -165,6 +177,10 @@ export class JetStreamService implements JetStreamApi {
           onOtherCluster,
         })
       : undefined;
+    this.unserved = () => [
+      ...(defaultSubjects?.hasFoundJetStream ? [defaultSubjectsTaken] : []),
+      ...(domain !== undefined && bus.streamDomain === domain ? [domainTaken] : []),
+    ];
     if (defaultSubjects !== undefined) this.subscriptions.push(defaultSubjects);
     if (domain !== undefined) {
       warnOfSameDomain(bus, domain, logger);

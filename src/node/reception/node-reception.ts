@@ -19,6 +19,7 @@ import {
   maxAnyNodeBuckets,
   type NodeStatus,
   type StandbyObstacle,
+  type UnservedApi,
 } from '../../protocol/wire/index.js';
 import { ConnectionProbes } from './connection-probes.js';
 import { LastingNodes } from './lasting-nodes.js';
@@ -26,6 +27,7 @@ import { NodeNumbering } from './node-sets.js';
 import { type ConnectionPresence, canCoverForOthers, type ReceptionRole, reachesMore } from './presence.js';
 import { QueueSubscriptions } from './queue-subscriptions.js';
 import type { Reception } from './reception.js';
+import { refusedSubscriptionsOf } from './refusals.js';
 import { maxWeight, weightsFor } from './weights.js';
 
 /** What a node knows of its cluster. */
@@ -77,6 +79,8 @@ const leafOverlapTicks = 2;
 const weightHoldTicks = 8;
 const maxUntestedReachTicks = 4;
 const maxHandOverMs = 1000;
+/** A connection gets its lasting subscriptions within this time. A later refusal is likely that of a passing one. */
+const lastingSubscriptionsMs = 5000;
 
 export class NodeReception implements Reception {
   outvotingWeight = 1;
@@ -92,6 +96,10 @@ export class NodeReception implements Reception {
   /** These two fall when NATS refuses subscriptions for their number. */
   private maxAllowedWeight = maxWeight;
   private maxAllowedBuckets = maxAnyNodeBuckets;
+  /** NATS has refused the connection a subscription that the node cannot do without. It does not say which. */
+  private isOverSubscriptionLimit = false;
+  private subscribedAtMs = 0;
+  private refusals: readonly UnservedApi[] = [];
   /** The first version of `ownPresence` that names the current cover. */
   private reliesSinceVersion = 0;
   private tickCount = 0;
@@ -132,7 +140,8 @@ export class NodeReception implements Reception {
 
   /** Call it after the services have subscribed. */
   start(): void {
-    const { bus, leaf } = this.deps;
+    const { bus, leaf, clock } = this.deps;
+    this.subscribedAtMs = clock.nowMs();
     leaf?.onStandbyLost(() => this.reconcile());
     bus.onConnectionChange((lane, isConnected) => {
       if (lane !== 'client' || this.tickTimer === undefined) return;
@@ -195,6 +204,14 @@ export class NodeReception implements Reception {
     return !this.deps.hasRecentContact(id) && this.probes.silentPresences.some(({ node }) => node === id);
   }
 
+  /** The public subjects that NATS keeps from the node. */
+  get unserved(): readonly UnservedApi[] {
+    const hasSoundPeer = this.probes.livePresences.some(
+      ({ isRefused, role }) => isRefused === false && role !== 'withdrawn',
+    );
+    return this.refusals.map((refusal) => (hasSoundPeer ? { ...refusal, isOwnFault: true } : refusal));
+  }
+
   get status(): Pick<NodeStatus, 'reception'> {
     if (!this.supportsReceivers) return {};
     const { role, weight } = this.ownPresence;
@@ -224,6 +241,7 @@ export class NodeReception implements Reception {
 
   /** The former server may keep the node's subscriptions, so the weights do not wait for the next tick. */
   private onConnect(): void {
+    this.subscribedAtMs = this.deps.clock.nowMs();
     if (this.supportsReceivers) this.updateWeights();
     this.reconcile();
     if (this.tickTimer !== undefined) this.subscriptions.stepTowardsWeight(this.ownPresence.weight);
@@ -232,6 +250,7 @@ export class NodeReception implements Reception {
   private onDisconnect(): void {
     this.ownPresence = { ...this.ownPresence, connection: this.newConnectionId() };
     this.probes.listen();
+    this.isOverSubscriptionLimit = false;
     this.endOutvoting();
     this.subscriptions.resetWeights();
     this.reconcile();
@@ -241,7 +260,14 @@ export class NodeReception implements Reception {
     if (this.tickTimer === undefined) return;
     if (this.outvotingWeight > 1) this.maxAllowedWeight = Math.max(1, this.ownPresence.weight >> 1);
     else if (this.subscriptions.hasPerBucketSubscriptions) this.maxAllowedBuckets = this.anyNodeBuckets.length - 1;
-    else return;
+    else {
+      // After the node has made room, errors may still arrive for the subscriptions that it has given up.
+      this.isOverSubscriptionLimit ||=
+        this.deps.clock.nowMs() < this.subscribedAtMs + lastingSubscriptionsMs &&
+        this.maxAllowedWeight === maxWeight &&
+        this.maxAllowedBuckets === maxAnyNodeBuckets;
+      return;
+    }
     this.outvotingWeight = Math.min(this.outvotingWeight, this.maxAllowedWeight);
     this.reconcile();
     this.subscriptions.resubscribeAll();
@@ -250,6 +276,7 @@ export class NodeReception implements Reception {
   private tick(): void {
     const { bus, clock, timers: ticks = clock, nodeId } = this.deps;
     this.tickTimer = ticks.after(tickIntervalMs, () => this.tick());
+    this.refusals = refusedSubscriptionsOf(bus, this.isOverSubscriptionLimit);
     if (!this.supportsReceivers) return;
     this.tickCount++;
     const map = this.deps.map();
@@ -428,6 +455,7 @@ export class NodeReception implements Reception {
       weight,
       reliesOn,
       isOutreached: this.isOutreached || undefined,
+      isRefused: this.refusals.length > 0,
       server: this.deps.bus.serverOf?.('client'),
       subjects: subscriptions.subjectsChecksum,
     });

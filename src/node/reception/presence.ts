@@ -32,6 +32,8 @@ export type ConnectionPresence = {
   readonly unreached?: NodeSet | undefined;
   /** Whether another node has reached more nodes for a while. */
   readonly isOutreached?: true | undefined;
+  /** Whether NATS refuses the node subscriptions to public subjects. Absent before release 0.6. */
+  readonly isRefused?: boolean;
 };
 
 export type PresenceMessage = {

@@ -34,6 +34,13 @@ export function collectNodeMetrics(status: NodeStatus, sink: MetricSink): void {
   collectBackupMetrics(status, sink);
   collectStrayMetrics(status, sink);
   collectNatsMetrics(status, sink);
+  collectUnservedMetrics(status, sink);
+}
+
+function collectUnservedMetrics({ unserved = [], leafProblem }: NodeStatus, { gauge }: MetricSink): void {
+  const help = '1 while the node does not serve applications as its configuration promises';
+  for (const { cause } of unserved) gauge('api_unserved', help, 1, { cause: snakeCase(cause) });
+  if (leafProblem !== undefined) gauge('api_unserved', help, 1, { cause: 'leaf_link' });
 }
 
 function collectNatsMetrics({ nats, reception }: NodeStatus, { gauge }: MetricSink): void {

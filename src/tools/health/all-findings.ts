@@ -16,7 +16,7 @@ import { checkBackupAge, lastBackupOf } from './last-backup.js';
 import { checkNodeHealth } from './nodes.js';
 import { shardsInUnknownState } from './out-of-reach.js';
 import { checkRecovery } from './recovery.js';
-import { checkDamage, checkDiskRollbacks, checkDivergence, checkMirrors } from './replicas.js';
+import { checkDamage, checkDiskRollbacks, checkDivergence, checkMirrors, checkRepairedDamage } from './replicas.js';
 
 /** Omits what the manager has heard from a node that reports the same itself, more recently and in more detail. */
 function managerFindingsOf(health: ClusterHealth, view: ClusterView | undefined): readonly HealthFinding[] {
@@ -54,6 +54,7 @@ export function findingsOf(
     ...nodes.flatMap(checkDivergence),
     ...nodes.flatMap(checkMirrors),
     ...nodes.flatMap(checkDamage),
+    ...nodes.flatMap(checkRepairedDamage),
     ...failureDomainWarnings(map).map((text) => ({ type: 'failureDomain', severity: 'warning', text }) as const),
   ];
 }

@@ -98,6 +98,14 @@ export type NodeFinding =
   | FindingOf<'leafPortOpen', 'warning', UsersField & { url: string }>
   /** The leaf connection of these nodes does not work, so they serve no JetStream consumers. */
   | FindingOf<'leafUnusable', 'problem', UsersField & { problem: string }>
+  /** These nodes do not serve something that their configuration promises. See `UnservedApi.text`. */
+  | FindingOf<'apiUnserved', 'problem', UsersField & { text: string }>
+  /** The node is at its memory limit, and refuses writes. */
+  | FindingOf<'memoryFull', 'warning', NodeField>
+  /** The node has rebuilt damaged data. With `areFilesKept`, its old state is in `state.damaged`. */
+  | FindingOf<'damageRepaired', 'warning', NodeField & { areFilesKept: boolean }>
+  /** The node responds only through another nats-server than this client's. */
+  | FindingOf<'seenElsewhere', 'warning', NodeField & { server: string }>
   /** The node's wall clock is `errorMs` ahead of the cluster's time, or behind if that is negative. */
   | FindingOf<'clockWrong', 'warning', NodeField & { errorMs: number }>
   /** Requests arrive faster than the node completes them. */

@@ -10,13 +10,16 @@ import { checkLinks } from './links.js';
 import { checkNatsPaths } from './nats-paths.js';
 import { checkStrays, checkSubjectConflicts } from './strays.js';
 import type { SurveyedNode } from './survey.js';
+import { checkUnservedApis } from './unserved.js';
 
 /** Reports a node on whose liveness this client disagrees with the manager or the node's peers. */
 function livenessDisagreements(
-  { id, state, isHeardByPeers }: SurveyedNode,
+  { id, state, status, isHeardByPeers }: SurveyedNode,
   view: ClusterView | undefined,
 ): readonly NodeFinding[] {
   if (isHeardByPeers) return [{ type: 'nodeOutOfReach', severity: 'warning', node: id }];
+  if (status?.seenThrough !== undefined)
+    return [{ type: 'seenElsewhere', severity: 'warning', node: id, server: status.seenThrough }];
   const liveness = view?.nodes.find((node) => node.id === id)?.liveness;
   if (liveness === 'alive' && state !== 'up') return [{ type: 'aliveButSilent', severity: 'warning', node: id }];
   if (liveness === 'dead' && state === 'up') return [{ type: 'deadButAnswering', severity: 'warning', node: id }];
@@ -29,6 +32,9 @@ const checkClock = (node: NodeId, errorMs = 0): readonly NodeFinding[] =>
 const checkLoad = (node: NodeId, isOverloaded = 0): readonly NodeFinding[] =>
   isOverloaded === 0 ? [] : [{ type: 'overloaded', severity: 'warning', node }];
 
+const checkMemory = (node: NodeId, isFull = 0): readonly NodeFinding[] =>
+  isFull === 0 ? [] : [{ type: 'memoryFull', severity: 'warning', node }];
+
 /** `view` is undefined if no manager responds. */
 export const checkNodeHealth = (
   nodes: readonly SurveyedNode[],
@@ -37,6 +43,7 @@ export const checkNodeHealth = (
 ): readonly NodeFinding[] => [
   ...checkStrays(nodes),
   ...checkSubjectConflicts(nodes),
+  ...checkUnservedApis(nodes),
   ...checkNatsPaths(nodes),
   ...checkLinks(nodes),
   ...nodes.flatMap(({ id, status }) => checkFreeSpace(id, status?.disk, status?.wal.isFull === true)),
@@ -44,6 +51,7 @@ export const checkNodeHealth = (
   ...nodes.flatMap(({ id, status }) => checkLeaderlessReplicas(id, status && replicaBacklogOf(status))),
   ...nodes.flatMap(({ id, status }) => checkClock(id, status?.counters.clockErrorMs)),
   ...nodes.flatMap(({ id, status }) => checkLoad(id, status?.counters.apiOverloaded)),
+  ...nodes.flatMap(({ id, status }) => checkMemory(id, status?.counters.memoryFull)),
   ...checkLeafPorts(nodes.map(({ id, status }) => ({ id, ...status }))),
   ...checkCredentialExpiry([...nodes.map(({ id, status }) => ({ id, credentials: status?.credentials })), ...programs]),
   ...nodes.flatMap((node) => livenessDisagreements(node, view)),

@@ -44,6 +44,13 @@ export function checkDamage({ id, status }: SurveyedNode): readonly NodeFinding[
   }));
 }
 
+/** A start from an older disk has a finding of its own, and rebuilds replicas too. */
+export function checkRepairedDamage({ id, status }: SurveyedNode): readonly NodeFinding[] {
+  const { damagedStateKept, damagedReplicasRebuilt, rollbacksFound } = status?.counters ?? {};
+  if (!damagedStateKept && (!damagedReplicasRebuilt || rollbacksFound)) return [];
+  return [{ type: 'damageRepaired', severity: 'warning', node: id, areFilesKept: Boolean(damagedStateKept) }];
+}
+
 /** A diverged mirror is a problem, because it needs the operator. Other failures may be transient. */
 export const checkMirrors = ({ status }: SurveyedNode): readonly NodeFinding[] =>
   (status?.mirrors ?? []).flatMap(({ bucket, problem, isDiverged }) =>

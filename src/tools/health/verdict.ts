@@ -131,6 +131,11 @@ function causesOf({ map, nodes, upNodes, health }: VerdictContext): readonly str
     ...clauseFor([...rebuildingNodes], 'has replicas to rebuild', 'have replicas to rebuild'),
     ...clauseFor(nodesExcludedFor(isLagReason), 'is catching up', 'are catching up'),
     ...clauseFor(nodesWithoutLeader, 'has replicas that follow no leader', 'have replicas that follow no leader'),
+    ...clauseFor(
+      nodeIdsWhere(({ unserved }) => unserved !== undefined),
+      'does not serve all requests of applications',
+      'do not serve all requests of applications',
+    ),
     ...clauseFor(nodesWithoutLeafLink, 'serves no JetStream consumers', 'serve no JetStream consumers'),
     ...clauseFor(nodeIdsWhere(isDiskFull), 'has a full disk', 'have full disks'),
     ...clauseFor(
@@ -332,7 +337,8 @@ export function verdictOf(health: ClusterHealth, problems: readonly string[] = [
   const doesAnotherClusterServe =
     straysOf(nodes).some(({ state }) => state !== 'withdrawn') ||
     subjectConflictsOf(nodes).some(({ state }) => state !== 'otherWaits');
-  const workingSentence = `Reads and writes ${doesAnotherClusterServe ? 'that reach this cluster ' : ''}work; ${nextFailureImpactText(context)}.`;
+  const mayMissCluster = doesAnotherClusterServe || nodes.some(({ status }) => status?.unserved !== undefined);
+  const workingSentence = `Reads and writes ${mayMissCluster ? 'that reach this cluster ' : ''}work; ${nextFailureImpactText(context)}.`;
   return {
     state: 'degraded',
     sentence: ['Degraded:', ...cause, workingSentence, ...effects, ...outlook].join(' '),

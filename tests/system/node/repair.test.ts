@@ -65,6 +65,7 @@ t.test('a node with a bit flipped in the middle of its log is rebuilt while writ
   t.match(cluster.logOf('n3'), logLines.replicaUnusable);
   t.match(cluster.logOf('n3'), `${segment} is unreadable`, 'the log names the file');
   t.equal(status.counters.replicasRebuilt, shards + 1, 'that of the system shard as well');
+  t.match((await cluster.kvctl(['status'])).stdout.toString(), 'warning: n3 has rebuilt damaged data');
   const kept = readdirSync(logDirectoryOf(cluster, 'n3'));
   t.ok(kept.includes(segment) || kept.includes(`${segment}.damaged`), 'the damaged file is kept for people');
   t.same(await missingKeys(client, written), [], 'nothing acknowledged is lost');

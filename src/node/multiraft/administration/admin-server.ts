@@ -53,6 +53,7 @@ import type { NodeDiskSpeed } from '../disks/slow-disk.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { LeaseKeeper } from '../leases/lease-keeper.js';
 import { addLearner } from '../replicas/membership.js';
+import { administratorsReason } from '../replicas/replica-repair.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { withoutVoters } from './status.js';
 import type { SystemShard } from './system-shard.js';
@@ -154,7 +155,7 @@ export class AdminServer {
       return { done: true };
     },
     rebuildReplica: ({ shardId }) => {
-      this.deps.replicas.rebuild(shardId as ShardId, 'requested by an administrator');
+      this.deps.replicas.rebuild(shardId as ShardId, administratorsReason);
       return { done: true };
     },
     digest: ({ shardId, index, isWhole = false }) => ({

@@ -38,6 +38,8 @@ export const replacementRequest = (
   newReplicaId: ReplicaId,
 ): AdminRequest => ({ op: 'replaceReplica', shardId, nodeId, newReplicaId, level });
 
+export const administratorsReason = 'requested by an administrator';
+
 type PendingRepair = DamagedReplica & { readonly newId: ReplicaId; isCreating: boolean };
 
 export type ReplicaRepairDeps = HostContext & {
@@ -55,6 +57,8 @@ export class ReplicaRepair {
   private isStarted = false;
   private isStopped = false;
   repairedCount = 0;
+  /** Does not count the replicas that were only missing, or that an administrator had rebuilt. */
+  damagedCount = 0;
 
   constructor(private readonly deps: ReplicaRepairDeps) {
     this.calls = new NodeCalls(deps);
@@ -154,6 +158,7 @@ export class ReplicaRepair {
         this.repairs.delete(shardId);
         if (this.isStopped) return;
         this.repairedCount++;
+        if (repair.reason !== undefined && repair.reason !== administratorsReason) this.damagedCount++;
         onCreated(group);
       },
       (error: unknown) => groups.fail(error),

@@ -166,6 +166,7 @@ export class Replicas {
   get counters(): Readonly<Record<string, number>> {
     return {
       replicasRebuilt: this.repair.repairedCount,
+      damagedReplicasRebuilt: this.repair.damagedCount,
       replicasRemoved: this.removedCount,
       splitsApplied: this.splitReplicas.splitsApplied,
     };

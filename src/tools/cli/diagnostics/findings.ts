@@ -160,6 +160,14 @@ function nodeFindingText(finding: NodeFinding): string {
       return `${formatShortList(finding.users)}: ${openLeafPortWarning(finding.url)}`;
     case 'leafUnusable':
       return `${formatShortList(finding.users)} cannot serve JetStream consumers: ${finding.problem}`;
+    case 'apiUnserved':
+      return `${formatShortList(finding.users)} ${finding.users.length === 1 ? 'does' : 'do'} not serve ${finding.text}`;
+    case 'memoryFull':
+      return `${finding.node} has reached its memory limit, and refuses some writes. Raise the limit, or send less`;
+    case 'damageRepaired':
+      return `${finding.node} has rebuilt damaged data. Check its log and its disk${finding.areFilesKept ? ', and then delete state.damaged in its data directory' : ''}`;
+    case 'seenElsewhere':
+      return `${finding.node} responds only through another nats-server, ${finding.server}`;
     case 'replicasDamaged':
       return `${finding.node} does not serve ${finding.shards.length === 1 ? 'shard' : 'shards'} ${formatShortList(finding.shards)}: ${finding.damage ?? 'damaged'}`;
     case 'mirrorFailing':

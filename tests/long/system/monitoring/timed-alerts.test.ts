@@ -1,5 +1,5 @@
 /**
- * Goal: the shipped alerts on expiry, backups, NATS and overload fire when they should, and not before.
+ * Goal: the shipped alerts on expiry, backups, NATS, overload and the state of a node fire when they should, and not before.
  * Method: the metrics of a node, as the product prints them, go through `promtool test rules`, whose clock begins in 1970.
  */
 import { spawnSync } from 'node:child_process';
@@ -49,6 +49,12 @@ const cases: readonly (readonly [string, Partial<NodeStatus>, number, number])[]
   ['RingraftNatsRouteBroken', { nats: { ...nats, brokenRoutes: [{ from: 's1', to: 's2' }] } }, 0.15, 0.25],
   ['RingraftNatsRouteBroken', { nats, reception: cutOff }, 0.15, 0.25],
   ['RingraftOverloaded', { counters: { apiOverloaded: 1 } }, 0, 0.25],
+  ['RingraftNotServing', { unserved: [{ cause: 'denied', text: 'kv.>' }] }, 0, 0.25],
+  ['RingraftNotServing', { leafProblem: 'no port' }, 0, 0.25],
+  ['RingraftClockWrong', { counters: { clockErrorMs: -9000 } }, 0, 0.25],
+  ['RingraftMemoryFull', { counters: { memoryFull: 1 } }, 0, 0.25],
+  ['RingraftDataDamaged', { counters: { damagedStateKept: 1 } }, 0, 0.25],
+  ['RingraftDataDamaged', { counters: { damagedReplicasRebuilt: 2 } }, 2, 0.25],
   ['RingraftBackupOld', backedUp, 26, 28],
   ['RingraftNoBackup', { lastBackup: null }, 25, 28],
 ];
@@ -60,7 +66,9 @@ t.test('each time-based alert starts firing at its hour', { skip }, async (t) =>
   for (const [alert, fields, silentHour, firingHour] of cases) {
     const text = await metricsText([aNode('n1', [], fields), aNode('n2', [], fields)]);
     const series = [
-      ...text.matchAll(/^(ringraft_\w*(?:expiry|backup|stray|subject|credential|nats|overloaded)\w*\{.*\}) (\S+)$/gm),
+      ...text.matchAll(
+        /^(ringraft_\w*(?:expiry|backup|stray|subject|credential|nats|overloaded|unserved|clock|memory_full|damaged)\w*\{.*\}) (\S+)$/gm,
+      ),
     ];
     const expr = `${firing.replace('NAME', alert.includes('Backup') ? '.*Backup.*' : alert)} > bool 0`;
     const rulesTest = {

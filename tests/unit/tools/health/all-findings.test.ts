@@ -50,6 +50,13 @@ const cases: Record<string, Case> = {
     codes: [0, 1],
   },
   'a wrong clock': { text: /clock of n1/, status: { counters: { clockErrorMs: 9000 } }, codes: [0, 0] },
+  'full memory': { text: /^n1 has reached its memory limit/, status: { counters: { memoryFull: 1 } }, codes: [0, 0] },
+  'a rebuilt state': { text: /delete state.damaged/, status: { counters: { damagedStateKept: 1 } }, codes: [0, 0] },
+  'denied subjects': {
+    text: /^n1 does not serve kv.>/,
+    status: { unserved: [{ cause: 'denied', text: 'kv.>' }] },
+    codes: [0, 0],
+  },
   'a broken nats-server': {
     text: /^nats-server s2/,
     status: { nats: { brokenServers: [{ server: 's2', state: 'unreachable' }], brokenRoutes: [] } },

@@ -18,7 +18,7 @@ import { ProxiedMesh, type ServerName, serverNames } from '../support/nats/proxi
 import { checkSettled } from '../support/real-cluster/settled.js';
 import { buildRootOf, kvdIn } from './cluster/builds.js';
 import { NotYet } from './cluster/measured-cluster.js';
-import { type Door, DoorLoad, doors, writeTimeoutMs } from './load/door-load.js';
+import { type Door, DoorLoad, doors, listedDoors, writeTimeoutMs } from './load/door-load.js';
 import { shardTagsOf } from './load/keys.js';
 import { outcomeOf, sentIn, successShareOf, type TimeWindow } from './load/pauses.js';
 import { orderedBucket } from './load/request-probe.js';
@@ -28,6 +28,7 @@ import { formatErrors, formatSeconds, summaryOf } from './runner/statistics.js';
 import { describeTarget, type PathFault, pathFaults, withFault } from './scenarios/path-faults.js';
 
 const faultNames = Object.keys(pathFaults);
+const allDoors = [...doors, ...listedDoors];
 
 const optionSpecs = {
   build: { text: 'this', description: 'this, a release such as 0.5, or the directory of a built checkout' },
@@ -84,6 +85,7 @@ class FaultRunner {
     private readonly mesh: ProxiedMesh,
     private readonly client: RingraftClient,
     private readonly load: DoorLoad,
+    private readonly buildRoot: string,
   ) {}
 
   private async checkNodes(): Promise<void> {
@@ -168,11 +170,14 @@ class FaultRunner {
     appendFileSync(path, `${new Date().toISOString()} ${text}\n`);
   }
 
-  private async waitForFinalWindow(servers: readonly ServerName[], faultMs: number): Promise<TimeWindow> {
+  private async waitForFinalWindow(
+    serversOf: (door: Door) => readonly ServerName[],
+    faultMs: number,
+  ): Promise<TimeWindow> {
     const { options, measuredCluster } = this.context;
     const wait = (ms: number) => sleep(ms, undefined, { signal: measuredCluster.abortSignal });
     const isServed = (window: TimeWindow, minShare: number): boolean =>
-      doors.every((door) => servers.every((server) => this.shareAt(door, server, window) >= minShare));
+      allDoors.every((door) => serversOf(door).every((server) => this.shareAt(door, server, window) >= minShare));
     if (options.hold > 0) {
       await wait(1000 * options.hold + heldWindowMs);
       const window = recentWindow(heldWindowMs, 0);
@@ -206,6 +211,9 @@ class FaultRunner {
     const peer = otherServers[Math.ceil(index / 2) % 2] as ServerName;
     const target = { mesh, node, nodePid: measuredCluster.pidOf(node), server, peer, isOutbound: index % 2 === 0 };
     const servers = fault.part === 'server' ? otherServers : serverNames;
+    const serversAt = (door: Door) => (listedDoors.some((listed) => listed === door) ? [server] : servers);
+    const urls = serverNames.map((other) => mesh.server(other).url);
+    await load.placeListedClients(server, this.buildRoot, urls, mesh.server(server).url);
     const title = `${name} #${index + 1}: ${describeTarget(fault, target)} (${node} leads; ${layout.join(', ')})`;
     const { leaderships } = measuredCluster.logs;
     const earlierLeaderships = leaderships.length;
@@ -216,17 +224,23 @@ class FaultRunner {
     stalls.enable();
     const faultMs = performance.now();
     return withFault(fault, target, async () => {
-      const window = await this.waitForFinalWindow(servers, faultMs);
+      const window = await this.waitForFinalWindow(serversAt, faultMs);
       const endedMs = performance.now();
       const outcomesAt = (door: Door): readonly Outcome[] =>
-        servers.map((at) => ({ door, server: at, ...outcomeOf(load.writesAt(door, at), faultMs, window, endedMs) }));
-      const lines = doors.map((door) => `\n    ${door.padEnd(15)}${outcomesAt(door).map(formatOutcome).join(' | ')}`);
+        serversAt(door).map((at) => ({
+          door,
+          server: at,
+          ...outcomeOf(load.writesAt(door, at), faultMs, window, endedMs),
+        }));
+      const lines = allDoors.map(
+        (door) => `\n    ${door.padEnd(19)}${outcomesAt(door).map(formatOutcome).join(' | ')}`,
+      );
       const leaderChanges = leaderships.length - earlierLeaderships;
       stalls.disable();
       const times = `lasted ${formatSeconds(endedMs - faultMs)}, longest own stall ${formatSeconds(stalls.max / 1e6)}`;
       log(`${title}, ${leaderChanges} leader changes, ${times}${lines.join('')}`);
       this.note('healing');
-      return { fault: name, target: describeTarget(fault, target), outcomes: doors.flatMap(outcomesAt) };
+      return { fault: name, target: describeTarget(fault, target), outcomes: allDoors.flatMap(outcomesAt) };
     });
   }
 }
@@ -245,9 +259,9 @@ function resultOf({ build, leaders, servers }: Options, repetitions: readonly Re
   };
   const faults = [...new Set(repetitions.map(({ fault }) => fault))];
   const section = {
-    title: `At the worst server that is not broken (build: ${build}, leaders: ${leaders}, servers: ${servers})`,
+    title: `At the worst server that is not broken; listed clients begin at the broken one (build: ${build}, leaders: ${leaders}, servers: ${servers})`,
     columns: ['FAULT', 'DOOR', 'COUNT', 'PAUSE P50', 'MAX', 'SHARD PAUSE P50', 'MAX', 'FINAL SUCCESS P50', 'MIN'],
-    rows: faults.flatMap((fault) => doors.map((door) => rowOf(fault, door))),
+    rows: faults.flatMap((fault) => allDoors.map((door) => rowOf(fault, door))),
   };
   return { sections: [section], stats: { repetitions } };
 }
@@ -278,7 +292,7 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
   const client = await retry(() => connectClient(bus, { cluster: 'test', timeoutMs: writeTimeoutMs }));
   const load = new DoorLoad(await shardTagsOf((await retry(() => client.map())).map), 1000 / options.rate);
   for (const name of serverNames) await retry(() => load.addServer(name, mesh.server(name).url, root));
-  const runner = new FaultRunner(context, mesh, client, load);
+  const runner = new FaultRunner(context, mesh, client, load, root);
   const repetitions: Repetition[] = [];
   while (await runner.settle()) {
     saveLogs();

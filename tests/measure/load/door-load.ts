@@ -1,6 +1,6 @@
 /**
- * An open loop of writes at each door of each nats-server, and a JetStream watcher at each server. The clients stay at
- * their servers. Only the TypeScript clients retry, as they do for any program.
+ * An open loop of writes at each door of each nats-server, and a JetStream watcher at each server. These clients stay at
+ * their servers, and two more know all servers. Only the TypeScript clients retry, as they do for any program.
  */
 import { Kvm, KvWatchInclude } from '@nats-io/kv';
 import { connect, type NatsConnection } from '@nats-io/transport-node';
@@ -16,7 +16,9 @@ import { errorIn, failureOf, orderedBucket, type RequestKind } from './request-p
 
 const writeDoors = ['plain', 'JetStream', 'TS application', 'TS direct'] as const;
 export const doors = [...writeDoors, 'watcher'] as const;
-export type Door = (typeof doors)[number];
+/** The TypeScript clients that were given all servers. */
+export const listedDoors = ['listed application', 'listed direct'] as const;
+export type Door = (typeof doors | typeof listedDoors)[number];
 
 /** The default of the TypeScript client and of JetStream clients. */
 export const writeTimeoutMs = 5000;
@@ -80,7 +82,26 @@ async function connectDoors(root: string, url: string) {
 }
 type DoorClients = Awaited<ReturnType<typeof connectDoors>>;
 
+/** A client chooses its first server by chance, so it connects until it is at `homeUrl`. */
+async function connectListed(root: string, urls: readonly string[], homeUrl: string) {
+  const { connectNats } = await importFrom<typeof Transport>(root, 'protocol/transport');
+  const { connectRequests } = await importFrom<typeof Api>(root, 'client/api');
+  const { connectClient } = await importFrom<typeof Direct>(root, 'client/direct');
+  const homeBus = await connectNats({ servers: [homeUrl], name: 'load' }, ['client']);
+  const newBus = async (): Promise<Transport.Bus> => {
+    const bus = await connectNats({ servers: urls, name: 'load' }, ['client']);
+    return bus.serverOf?.('client') === homeBus.serverOf?.('client') ? bus : bus.close().then(newBus);
+  };
+  const options = { timeoutMs: writeTimeoutMs, ownsBus: true };
+  const application = connectRequests(await newBus(), { ...options, prefix: 'kv' });
+  const direct = await connectClient(await newBus(), { ...options, cluster: 'test' });
+  await Promise.all([homeBus.close(), application.put(bucket, 'first', value), direct.put(bucket, 'first', value)]);
+  return [application, direct];
+}
+
 export class DoorLoad {
+  /** In the order of `listedDoors`. */
+  private listed: { readonly home: string; readonly clients: Awaited<ReturnType<typeof connectListed>> } | undefined;
   private readonly clients = new Map<string, DoorClients>();
   private readonly watchers = new Map<string, Watcher>();
   private timer: NodeJS.Timeout | undefined;
@@ -105,6 +126,13 @@ export class DoorLoad {
     this.clients.set(server, await connectDoors(buildRoot, url));
   }
 
+  /** Replaces the clients that know all servers by new ones at `home`. */
+  async placeListedClients(home: string, ...args: Parameters<typeof connectListed>): Promise<void> {
+    const previousClients = this.listed?.clients ?? [];
+    this.listed = { home, clients: await connectListed(...args) };
+    await Promise.all(previousClients.map((client) => client.close()));
+  }
+
   /** Starts the server's watcher, or replaces it. */
   async startWatcher(server: string): Promise<void> {
     this.watchers.get(server)?.stop();
@@ -116,16 +144,29 @@ export class DoorLoad {
     for (const [server, clients] of this.clients) {
       for (const door of writeDoors) {
         const [shard, prefix] = door === 'JetStream' ? [0, 'k'] : [nextShard, this.tags[nextShard]];
-        const key = `${prefix}${this.writeCount++}`;
-        const write: DoorWrite = { door, server, key, shard, sentMs: performance.now(), acknowledgedMs: Infinity };
-        this.writes.push(write);
-        void clients.write[door](key)
-          .catch((error: { code?: string }) => error.code ?? messageOf(error))
-          .then((error) =>
-            Object.assign(write, error === undefined ? { acknowledgedMs: performance.now() } : { error }),
-          );
+        this.send(door, server, shard, prefix, clients.write[door]);
       }
     }
+    const { home = '', clients = [] } = this.listed ?? {};
+    for (const [index, client] of clients.entries()) {
+      const put = (key: string) => client.put(bucket, key, value).then(() => undefined);
+      this.send(listedDoors[index] as Door, home, nextShard, this.tags[nextShard], put);
+    }
+  }
+
+  private send(
+    door: Door,
+    server: string,
+    shard: number,
+    prefix: string | undefined,
+    put: (key: string) => Promise<string | undefined>,
+  ): void {
+    const key = `${prefix}${this.writeCount++}`;
+    const write: DoorWrite = { door, server, key, shard, sentMs: performance.now(), acknowledgedMs: Infinity };
+    this.writes.push(write);
+    void put(key)
+      .catch((error: { code?: string }) => error.code ?? messageOf(error))
+      .then((error) => Object.assign(write, error === undefined ? { acknowledgedMs: performance.now() } : { error }));
   }
 
   /** A watcher's writes are the acknowledged JetStream writes of all servers, and it acknowledges them by delivery. */
@@ -150,6 +191,6 @@ export class DoorLoad {
   async stop(): Promise<void> {
     clearInterval(this.timer);
     for (const watcher of this.watchers.values()) watcher.stop();
-    await Promise.all([...this.clients.values()].map((clients) => clients.close()));
+    await Promise.all([...this.clients.values(), ...(this.listed?.clients ?? [])].map((clients) => clients.close()));
   }
 }

@@ -23,7 +23,9 @@ export type PathFault = {
 };
 type Effect = Omit<PathFault, 'part'>;
 
+/** In each direction. */
 const slowDelayMs = 1000;
+const lateDelayMs = 150;
 
 const refused: Effect = { breakPath: (path) => path.refuse() };
 const silent: Effect = { breakPath: (path) => path.silence() };
@@ -60,6 +62,7 @@ export const pathFaults: Readonly<Record<string, PathFault>> = {
   'server-cut': { part: 'server', ...silent },
   'server-one-way': { part: 'server', ...oneWay },
   'server-slow': { part: 'server', ...slow },
+  'server-late': { part: 'server', breakPath: (path) => path.delay(lateDelayMs) },
   'server-lame-duck': {
     part: 'server',
     breakProcess: ({ mesh, server }) => mesh.server(server).enterLameDuckMode(),

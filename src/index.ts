@@ -158,4 +158,5 @@ export type {
   MapShard,
   NodeStatus,
   ShardStatus,
+  UnservedApi,
 } from './protocol/wire/index.js';

@@ -11,6 +11,11 @@ import { minInFlightToBatch, SendPacing } from '../../core/index.js';
  * and small batches save the nodes too little to make up for that.
  */
 const minInFlightToWait = 2 * minInFlightToBatch;
+/**
+ * So many calls of one turn do not wait either, since their batch has not been split. Waiting would merge all calls into
+ * one batch, and the client and the nodes would then take turns instead of working at the same time.
+ */
+const callsOfLargeTurn = 64;
 /** Longer than in the direct client, whose pacing also delays the steps of transactions while they hold locks. */
 const maxBatchDelayMs = 30;
 /** A call with less time left does not wait for later turns. */
@@ -29,19 +34,24 @@ export class SharedSends {
   readonly pacing: SendPacing;
   private batchers = new Set<GatheringBatcher>();
   private unpacedSendsLeft = 0;
+  private callsOfTurn = 0;
 
   constructor(
     clock: Clock,
     private readonly inFlight: () => number,
   ) {
     const mayWait = (): boolean => this.unpacedSendsLeft === 0 && inFlight() >= minInFlightToWait;
-    const load = () => ({ toSend: this.gatheredCount, inFlight: mayWait() ? inFlight() : 0 });
+    const loadAtEndOfTurn = () => {
+      const isLargeTurn = this.callsOfTurn >= callsOfLargeTurn;
+      this.callsOfTurn = 0;
+      return { toSend: this.gatheredCount, inFlight: mayWait() && !isLargeTurn ? inFlight() : 0 };
+    };
     const send = (): void => {
       if (this.unpacedSendsLeft > 0) this.unpacedSendsLeft--;
       else if (this.gatheredCount === 1 && mayWait()) this.unpacedSendsLeft = sendsAfterUselessWait;
       this.sendNow();
     };
-    this.pacing = new SendPacing(clock, load, send, undefined, maxBatchDelayMs);
+    this.pacing = new SendPacing(clock, loadAtEndOfTurn, send, undefined, maxBatchDelayMs);
   }
 
   /** Whether a call should wait for the others of its turn. Otherwise it is sent at once, in a message of its own. */
@@ -58,6 +68,7 @@ export class SharedSends {
   /** Called whenever the batcher takes a call. */
   schedule(batcher: GatheringBatcher): void {
     this.batchers.add(batcher);
+    this.callsOfTurn++;
     this.pacing.scheduleSend();
   }
 

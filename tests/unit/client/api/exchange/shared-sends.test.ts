@@ -31,3 +31,25 @@ test('a call waits from sixteen in flight, also after sends that did not wait', 
 test('after a wait in which no other call came, fifteen calls do not wait', async (t) => {
   t.deepEqual(await waitsMsWith([1, ...Array(17).fill(100)]), [0, 30, ...Array(15).fill(0), 30]);
 });
+
+test('64 calls of one turn do not wait, but as many of several turns do', async (t) => {
+  const clock = new VirtualClock();
+  const sends = new SharedSends(clock, () => 256);
+  for (let sample = 0; sample < 1000; sample++) sends.pacing.recordResponseTime(100);
+  const sentCounts: number[] = [];
+  const batcher = {
+    gatheredCount: 0,
+    sendGathered() {
+      sentCounts.push(batcher.gatheredCount);
+      batcher.gatheredCount = 0;
+    },
+  };
+  for (const callCount of [2, 64, 63, 63, 64]) {
+    for (let call = 0; call < callCount; call++) {
+      batcher.gatheredCount++;
+      sends.schedule(batcher);
+    }
+    await clock.advance(1);
+  }
+  t.deepEqual(sentCounts, [2, 64, 190]);
+});

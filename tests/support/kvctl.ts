@@ -11,6 +11,7 @@ import {
   connectForChanges,
   findClusterNames,
   findServingClusterIds,
+  checkPublicSubjects,
   openJetStream,
   readChanges,
   readJetStream,
@@ -64,6 +65,7 @@ const thisBuild =
       openJetStream,
       findClusterNames,
       findServingClusters: findServingClusterIds,
+checkPublicSubjects,
     });
 
 export async function kvctl(

@@ -3,6 +3,7 @@ export type { ResetReason } from '../../protocol/wire/index.js';
 export type { ClusterBinding } from './cluster-binding.js';
 export { connectRequests, type RequestsOptions } from './connect.js';
 export { findCluster, findClusters } from './discovery.js';
+export { findPublicObstacle, type PublicObstacle } from './public-check.js';
 export type { ChangeReader, ReadPage } from './watch/change-reader.js';
 export type { SiteReader } from './watch/site-reader.js';
 export type { ChangePage, WatchedChange, WatchedKeyRange } from './watch/watch-call.js';

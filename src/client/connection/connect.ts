@@ -29,6 +29,8 @@ import {
   connectRequests,
   findCluster,
   findClusters,
+  findPublicObstacle,
+  type PublicObstacle,
   type SiteReader,
   WatchClient,
   type WatchedKeyRange,
@@ -86,6 +88,11 @@ export async function connect(request: ConnectRequest): Promise<RingraftClient> 
 export async function findServingClusterIds(request: ConnectRequest, waitMs: number): Promise<readonly string[]> {
   const bus = await connectNats(natsOptions(request), ['client']);
   return discoverClusterIds(bus, systemClock, request.cluster, waitMs).finally(() => bus.close());
+}
+
+export async function checkPublicSubjects(request: ConnectRequest, bucket: string): Promise<PublicObstacle | undefined> {
+  const bus = await connectNats(natsOptions(request), ['client']);
+  return findPublicObstacle(bus, systemClock, { ...request, bucket }).finally(() => bus.close());
 }
 
 /** Returns the sorted names of the clusters on the servers. An application's permissions suffice. */

@@ -15,6 +15,7 @@ export {
   connect,
   connectForChanges,
   findClusterNames,
+  checkPublicSubjects,
   findServingClusterIds,
   openJetStream,
   type ReadChangesOptions,

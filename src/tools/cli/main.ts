@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { isatty } from 'node:tty';
 import { packageRoot } from '../../base/index.js';
 import {
+  checkPublicSubjects,
   connect,
   connectForChanges,
   findClusterNames,
@@ -84,6 +85,7 @@ export async function main(): Promise<void> {
     openJetStream,
     findClusterNames,
     findServingClusters: findServingClusterIds,
+checkPublicSubjects,
   };
   process.exitCode = await run(process.argv.slice(2), io, {
     version,

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import t from '#tap';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { TestCluster } from '../../support/cluster.js';
+import { untilStatusSays } from '../../support/real-cluster/two-clusters.js';
 
 t.test("a stream that captures the store's subjects is named", async (t) => {
   const cluster = await TestCluster.create({ nodes: 1, shards: 1, inProcess: true });
@@ -29,6 +30,7 @@ t.test("a stream that captures the store's subjects is named", async (t) => {
   }
   t.equal((await cluster.kvctl(['put', 'k', 'v'])).code, 0);
   t.equal((await cluster.kvctl(['get', 'k'])).stdout.toString(), 'v');
+  t.equal(await untilStatusSays(cluster, 'problem: the JetStream stream AUDIT answers requests to kv.batch.default'), 1);
 
   await cluster.signal('n1', 'SIGTERM');
   const { code, stderr } = await cluster.kvctl(['-t', '3s', 'get', 'k']);

@@ -57,3 +57,19 @@ t.test('a node that leaves the default subjects to a real JetStream', async (t) 
   const cluster = await readyCluster(t, { inProcess: true, nodes: 1, shards: 1, natsConfig, settings });
   t.equal(await untilStatusSays(cluster, "n1 does not serve JetStream's default subjects"), 1);
 });
+
+t.test('a mapping of NATS that takes the public subjects', async (t) => {
+  const natsConfig = 'mappings { "other.>": "elsewhere.>" }';
+  const cluster = await readyCluster(t, { inProcess: true, nodes: 1, shards: 1, natsConfig });
+  t.equal(await untilStatusSays(cluster, 'Healthy'), 0);
+  cluster.nats.reload(natsConfig.replace('other', 'kv'));
+  t.equal(await untilStatusSays(cluster, 'Degraded: no node responds on kv.batch.default'), 1);
+});
+
+t.test('an administrator who may not use the public subjects still gets Healthy', async (t) => {
+  for (const denied of ['kv.>', '$SRV.>']) {
+    const natsConfig = `authorization { users: [{ user: a, password: b, permissions: { publish: { deny: "${denied}" } } }] }\nno_auth_user: a`;
+    const cluster = await readyCluster(t, { inProcess: true, nodes: 1, shards: 1, natsConfig });
+    t.equal(await untilStatusSays(cluster, 'Healthy'), 0);
+  }
+});

@@ -13,6 +13,7 @@ import type {
   ChangePage,
   ChangesConnection,
   ConnectRequest,
+  checkPublicSubjects,
   JetStreamEntry,
   JetStreamStream,
   ReadChangesOptions,
@@ -67,6 +68,7 @@ export type CliDependencies = {
   /** For a user that NATS denies `connect`. Without it, every command needs an administrator. */
   connectApplication?(request: ConnectRequest): Promise<ApplicationConnection>;
   findServingClusters?(request: ConnectRequest, waitMs: number): Promise<readonly string[]>;
+  checkPublicSubjects?: typeof checkPublicSubjects;
   /** The names of the clusters on the servers, at least one. Without it, a command needs the cluster's name. */
   findClusterNames?(request: Omit<ConnectRequest, 'cluster'>): Promise<readonly string[]>;
   /** Reads every key of a JetStream key-value bucket. */
@@ -360,6 +362,11 @@ export class Context {
   /** The ids of the clusters with the target's name that show a majority within `waitMs`. */
   async findServingClusters(waitMs: number): Promise<readonly string[]> {
     return this.dependencies.findServingClusters?.(await this.connectRequest(), waitMs) ?? [];
+  }
+
+  /** What keeps an application with this login from being served, if anything. */
+  async checkPublicSubjects(bucket: string, timeoutMs: number): ReturnType<typeof checkPublicSubjects> {
+    return this.dependencies.checkPublicSubjects?.({ ...(await this.connectRequest()), timeoutMs }, bucket);
   }
 
   private isAdminDenied(error: unknown): error is RingraftError {

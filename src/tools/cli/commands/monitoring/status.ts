@@ -256,6 +256,29 @@ async function duplicateClusterFindings(context: Context, { map }: ClusterHealth
   return ids.length > 1 ? [{ severity: 'problem', message: duplicateClustersText(map.cluster, ids) }] : [];
 }
 
+const maxPublicCheckMs = 2000;
+
+/** Only for a cluster without another problem, in which nothing else explains a request that is not served. */
+async function publicSubjectFindings(context: Context, { map, nodes }: ClusterHealth): Promise<readonly StatusFinding[]> {
+  const bucket = map.buckets.find(({ isRemoved }) => !isRemoved);
+  const isOverloaded = nodes.some(({ status }) => status?.counters.apiOverloaded === 1);
+  if (bucket === undefined || isOverloaded || !usesScopedSubjects(map)) return [];
+  const obstacle = await context.checkPublicSubjects(bucket.name, Math.min(context.timeoutMs, maxPublicCheckMs));
+  if (obstacle === undefined) return [];
+  const { subject, stream } = obstacle;
+  const message =
+    stream === undefined
+      ? `no node responds on ${subject}, which applications use. Check the mappings, imports and permissions of NATS`
+      : `the JetStream stream ${stream} answers requests to ${subject} instead of the store. Remove the store's subjects from the stream`;
+  return [{ severity: 'problem', message }];
+}
+
+const verdictWith = (health: ClusterHealth, findings: readonly StatusFinding[]): ClusterVerdict =>
+  verdictOf(
+    health,
+    findings.filter(({ severity }) => severity === 'problem').map(({ message }) => message),
+  );
+
 async function fetchStatus(context: Context): Promise<StatusObservation> {
   const client = await context.connect();
   const { localCluster } = context;
@@ -279,8 +302,8 @@ async function fetchStatus(context: Context): Promise<StatusObservation> {
     ...(await duplicateClusterFindings(context, health)),
     ...healthFindings.map((finding) => ({ severity: finding.severity, message: findingText(finding) })),
   ];
-  const problems = findings.filter(({ severity }) => severity === 'problem').map(({ message }) => message);
-  const verdict = verdictOf(health, problems);
+  if (verdictWith(health, findings).state === 'healthy') findings.push(...(await publicSubjectFindings(context, health)));
+  const verdict = verdictWith(health, findings);
   const report: StatusReport = {
     cluster: map.cluster,
     clusterId: clusterIdOf(map) ?? null,

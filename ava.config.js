@@ -6,11 +6,11 @@ import { bootstrap } from './scripts/bootstrap.mjs';
 
 const isStartedByRunner = process.env.TEST_SUITE !== undefined;
 if (!isStartedByRunner) {
-  await bootstrap({ natsServer: true });
-  const { replaceEnvironment, testEnvironment } = await import('./dist/tests/runner/environment.js');
+  await bootstrap({ natsServer: true, withTests: true });
+  const { replaceEnvironment, testEnvironment } = await import('./dist/tests/harness/runner/environment.js');
   replaceEnvironment(testEnvironment(process.env));
 }
-const { nodeFlags } = await import('./dist/tests/runner/node-flags.js');
+const { nodeFlags } = await import('./dist/tests/harness/runner/node-flags.js');
 
 /** ava does not tell its configuration whether the command line names files. */
 function namesFiles() {
@@ -21,12 +21,12 @@ function namesFiles() {
 
 /** ava starts a process for each file, so each suite gets a file that loads its tests. */
 async function writeUnitSuites() {
-  const { suitesOf, testFilesOf } = await import('./dist/tests/runner/jobs.js');
+  const { suitesOf, testFilesOf } = await import('./dist/tests/harness/runner/jobs.js');
   const directory = new URL('.build/suites/', import.meta.url);
   mkdirSync(directory, { recursive: true });
   return suitesOf(testFilesOf('unit')).map(({ name, files }) => {
     const fileName = `${name.replace('/', '-')}.js`;
-    const text = `import { declareSuite } from '../../dist/tests/runner/suite.js';
+    const text = `import { declareSuite } from '../../dist/tests/harness/runner/suite.js';
 await declareSuite(${JSON.stringify(files)});
 `;
     writeFileSync(new URL(fileName, directory), text);
@@ -37,10 +37,10 @@ await declareSuite(${JSON.stringify(files)});
 const inSuites = (files) => ({ files, nodeArguments: [...nodeFlags, '--conditions=suite'] });
 
 async function selection() {
-  if (isStartedByRunner) return inSuites(['dist/tests/runner/ava-suite.js']);
+  if (isStartedByRunner) return inSuites(['dist/tests/harness/runner/ava-suite.js']);
   if (!namesFiles()) return inSuites(await writeUnitSuites());
   return {
-    files: ['tests/**/*.test.ts', 'tests/runner/samples/*.ts'],
+    files: ['tests/**/*.test.ts', 'tests/harness/runner/samples/*.ts'],
     nodeArguments: [...nodeFlags, '--conditions=ava'],
     typescript: { rewritePaths: { 'tests/': 'dist/tests/' }, compile: false },
   };

@@ -170,28 +170,13 @@ function versionsOf(paths) {
   return Object.fromEntries([...paths].sort().map((path) => [path, versionOf(path)]));
 }
 
-const buildScripts = [
-  'bootstrap',
-  'build-proto',
-  'bundle',
-  'bundled-packages',
-  'declarations',
-  'generate-codecs',
-  'generate-types',
-  'hide-regex-symbols',
-  'native-builds',
-  'restore-constants',
-  'proto-schema',
-].map((name) => `scripts/${name}.mjs`);
-
-const compilerConfigs = ['tsconfig.json', 'tsconfig.build.json', 'tsconfig.pages.json', 'tsconfig.types.json'];
-
-/** The build does not check types: `npm run typecheck` does. */
+/** The build does not check types: `npm run lint` does. */
 function product() {
   const dist = join(root, 'dist');
   const stamp = join(dist, '.stamp');
   const sources = filesIn('src', /\.(tsx?|proto|css|html|svg)$/);
-  const hash = hashOf(versionsOf([...sources, ...buildScripts, ...compilerConfigs, 'package-lock.json']));
+  const toolchain = ['scripts/bootstrap.mjs', ...filesIn('scripts/build', /\.(mjs|json)$/), 'tsconfig.json'];
+  const hash = hashOf(versionsOf([...sources, ...toolchain, 'package-lock.json']));
   if (readStamp(stamp) === hash) return undefined;
   return async () => {
     // The output of a deleted source could otherwise still be run.
@@ -200,12 +185,12 @@ function product() {
     }
     const node = (what, ...args) => runQuietly(what, process.execPath, args);
     const compile = (what, config) => node(what, 'node_modules/typescript/bin/tsc', '-p', config, '--noCheck');
-    await node('Compiling messages', 'scripts/build-proto.mjs');
-    await compile('Compiling', 'tsconfig.build.json');
-    await compile('Compiling pages', 'tsconfig.pages.json');
-    await node('Bundling', 'scripts/bundle.mjs');
-    await compile('Writing types', 'tsconfig.types.json');
-    await node('Gathering types', 'scripts/declarations.mjs');
+    await node('Compiling messages', 'scripts/build/build-proto.mjs');
+    await compile('Compiling', 'scripts/build/tsconfig.build.json');
+    await compile('Compiling pages', 'scripts/build/tsconfig.pages.json');
+    await node('Bundling', 'scripts/build/bundle.mjs');
+    await compile('Writing types', 'scripts/build/tsconfig.types.json');
+    await node('Gathering types', 'scripts/build/declarations.mjs');
     writeFileSync(stamp, hash);
   };
 }
@@ -288,13 +273,13 @@ export async function prepare() {
     say('Not built, because the development dependencies are missing. `npm run build` installs them and builds.');
     return;
   }
-  await runSteps([product, tests]);
+  await runSteps([product]);
   // npm has just installed them, and the build has shown that they are complete.
   writeFileSync(dependenciesStamp, dependenciesHash());
 }
 
-/** Sets up what this checkout needs to run; with `natsServer`, the server too. `showsProgress` repeats a slow step's line. */
-export async function bootstrap({ natsServer = false, showsProgress = false, withTests = true } = {}) {
+/** Sets up the product, and where asked nats-server and the tests. `showsProgress` repeats a slow step's line. */
+export async function bootstrap({ natsServer = false, showsProgress = false, withTests = false } = {}) {
   checkNode();
   if (showsProgress) heartbeat = setInterval(repeatCurrent, maxSilenceMs);
   try {
@@ -306,5 +291,5 @@ export async function bootstrap({ natsServer = false, showsProgress = false, wit
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
-  await bootstrap({ natsServer: process.argv.includes('--nats-server') });
+  await bootstrap({ natsServer: process.argv.includes('--nats-server'), withTests: process.argv.includes('--tests') });
 }

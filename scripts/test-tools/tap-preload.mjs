@@ -12,9 +12,9 @@ if (isMainThread) {
   process.execArgv = process.execArgv.filter((flag) => !flag.startsWith('--import='));
   process.env.NODE_OPTIONS = process.env.NODE_OPTIONS?.replace(/"--import=[^"]*@tapjs[^"]*"/g, '') ?? '';
 
-  await bootstrap({ natsServer: true });
+  await bootstrap({ natsServer: true, withTests: true });
 
-  const { replaceEnvironment, testEnvironment } = await import('../../dist/tests/runner/environment.js');
+  const { replaceEnvironment, testEnvironment } = await import('../../dist/tests/harness/runner/environment.js');
   const environment = testEnvironment(process.env);
   // tap's plug-ins change the environment once, as tap loads. Those changes are undone too.
   await import('tap');

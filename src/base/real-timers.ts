@@ -2,7 +2,7 @@
  * Node's timers, unaffected by a test's fake timers. A client talks to real servers, and a fake clock drops what is
  * scheduled when the test ends, after which a flush or a timeout would never run.
  *
- * scripts/bundle.mjs substitutes these exports for the globals of the same names in the bundled `nats` package.
+ * scripts/build/bundle.mjs substitutes these exports for the globals of the same names in the bundled `nats` package.
  */
 import { performance } from 'node:perf_hooks';
 import * as timers from 'node:timers';

@@ -6,7 +6,7 @@ import { execFile, spawnSync } from 'node:child_process';
 import { chmodSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { killLocalCluster } from '../../src/tools/local-cluster/index.js';
-import { kvdNodeOption } from '../runner/node-flags.js';
+import { kvdNodeOption } from '../harness/runner/node-flags.js';
 import { kvctlPath, kvdPath } from '../support/cluster.js';
 import type { NamedFile, PageProgram } from './blocks.js';
 import { InProcessKvctl } from './in-process-kvctl.js';

@@ -27,10 +27,10 @@ function run(command: string, args: readonly string[], variables: object = {}) {
   return { status, stderr };
 }
 
-const setUp = (variables: object = {}) => run(process.execPath, ['scripts/bootstrap.mjs'], variables);
+const setUp = (variables: object = {}) => run(process.execPath, ['scripts/bootstrap.mjs', '--tests'], variables);
 
-for (const name of await readdir(join(packageRoot(), 'scripts'))) write(`scripts/${name}`, '');
-for (const name of await readdir(packageRoot())) if (name.startsWith('tsconfig')) write(name, '{}');
+for (const name of await readdir(join(packageRoot(), 'scripts', 'build'))) write(`scripts/build/${name}`, '');
+write('tsconfig.json', '{}');
 write('scripts/bootstrap.mjs', readFileSync(join(packageRoot(), 'scripts', 'bootstrap.mjs'), 'utf8'));
 write('tools/typescript/package.json', '{"name":"typescript","version":"1.0.0"}');
 write('tools/typescript/bin/tsc', "require('node:fs').mkdirSync('dist', { recursive: true });");
@@ -58,9 +58,16 @@ t.test('a change of a test does not rebuild the product, and a removed test leav
   t.match(setUp(), { status: 0, stderr: /Bundling.*Gathering types \.\.\.\n$/s });
 });
 
+t.test('building the product does not build its tests', async (t) => {
+  rmSync(join(checkout, 'dist'), { recursive: true });
+  write('prepare.mjs', "await (await import('./scripts/bootstrap.mjs')).prepare();");
+  for (const script of ['prepare.mjs', 'scripts/bootstrap.mjs']) t.match(run(process.execPath, [script]), { status: 0 });
+  t.same([existsSync(join(checkout, 'dist')), existsSync(join(checkout, 'dist', 'tests'))], [true, false]);
+});
+
 t.test('for npm start, a slow step repeats its line', async (t) => {
   const untilSeen = "const timer = setInterval(() => existsSync('seen') && clearInterval(timer), 20);";
-  write('scripts/bundle.mjs', `import { existsSync } from 'node:fs'; ${untilSeen}`);
+  write('scripts/build/bundle.mjs', `import { existsSync } from 'node:fs'; ${untilSeen}`);
   write('start.mjs', "await (await import('./scripts/bootstrap.mjs')).bootstrap({ showsProgress: true });");
   const child = spawn(process.execPath, ['start.mjs'], { cwd: checkout });
   let printed = '';

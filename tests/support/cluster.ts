@@ -14,7 +14,7 @@ import { initHash } from '../../src/protocol/ring/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import type { ClusterMapAnswer } from '../../src/protocol/wire/index.js';
 import { smallNodeEnv } from '../../src/tools/local-cluster/processes.js';
-import { compilerFlags } from '../runner/node-flags.js';
+import { compilerFlags } from '../harness/runner/node-flags.js';
 import { type KvctlOptions, kvctl, type RunResult } from './kvctl.js';
 import { type NatsServer, startNatsServer } from './nats/nats-server.js';
 import { InProcessNode } from './real-cluster/in-process-node.js';

@@ -1,7 +1,7 @@
 /**
  * Goal: docs/internals/architecture.md names only files that exist and states the imports of each area, and every module
  * says what it is for.
- * Method: the page and its drawing are compared with the tree and with scripts/layer-rules.mjs.
+ * Method: the page and its drawing are compared with the tree and with scripts/lint/layer-rules.mjs.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
@@ -12,7 +12,7 @@ type Imports = Readonly<Record<string, readonly string[]>>;
 type Rules = { readonly areas: Imports; readonly allowed: Imports };
 
 const { areas, allowed } = (await import(
-  pathToFileURL(join(process.cwd(), 'scripts', 'layer-rules.mjs')).href
+  pathToFileURL(join(process.cwd(), 'scripts', 'lint', 'layer-rules.mjs')).href
 )) as Rules;
 const read = (path: string): string => readFileSync(join(process.cwd(), path), 'utf8');
 const page = read('docs/internals/architecture.md');

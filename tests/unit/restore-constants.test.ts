@@ -4,7 +4,7 @@ import { pathToFileURL } from 'node:url';
 import test from '#ava';
 import { packageRoot } from '../../src/base/index.js';
 
-const script = await import(pathToFileURL(join(packageRoot(), 'scripts', 'restore-constants.mjs')).href);
+const script = await import(pathToFileURL(join(packageRoot(), 'scripts', 'build', 'restore-constants.mjs')).href);
 const restore = (...lines: string[]): Promise<string> =>
   script.restoreConstants(lines.join('\n'), { minifyWhitespace: true });
 

@@ -10,7 +10,7 @@ type Checker = {
   readTree(): readonly File[];
 };
 
-const checker = (await import(pathToFileURL(join(process.cwd(), 'scripts', 'check-layers.mjs')).href)) as Checker;
+const checker = (await import(pathToFileURL(join(process.cwd(), 'scripts', 'lint', 'check-layers.mjs')).href)) as Checker;
 
 test('the source tree follows its rules', (t) => {
   t.true(checker.readTree().length > 100);
@@ -30,6 +30,8 @@ test('the check finds violations of the rules', (t) => {
   t.regex(breach('tests/harness/checker/a.ts', "import { x } from '../../../src/raft/index.js';\n"), /only src\/base/);
   t.regex(breach('src/tools/cli/a.ts', "import { x } from '../../node/api/index.js';\n"), /imports area node/);
   t.regex(breach('src/unknown/a.ts', ''), /no rule/);
+  t.regex(breach('src/node/legacy/api/a.ts', '/** Old. */'), /names no release/);
+  t.regex(breach('src/node/api/a.ts', "import { x } from '../legacy/watch/b.js';\n"), /past its index/);
   t.regex(
     breach('src/raft/a.ts', "const x = await import('../storage/wal/index.js');\n"),
     /imports src\/storage\/wal: not allowed/,
@@ -71,7 +73,7 @@ test('a test draws only from the seed of TEST_SEED', (t) => {
   }
   t.regex(breachOf('const first = Number(process.env.FUZZ_|SEED ?? 1);'), /reads a seed from the environment/);
   t.is(breachOf("import { fc } from '../support/fast-check.js';\nconst seed = testSeed;\nconst at = Date.now();"), '');
-  t.is(breachOf('const at = Math.|random();', 'tests/measure/a.ts'), '');
+  t.is(breachOf('const at = Math.|random();', 'tests/harness/measure/a.ts'), '');
 });
 
 test('a file may move within its module without a change of the rules', (t) => {

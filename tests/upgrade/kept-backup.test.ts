@@ -1,6 +1,6 @@
 /**
  * Goal: the format of backups stays readable, checked without building a release.
- * Method: `tests/backups/first` has a full and an incremental backup in the format of release 0.2. Release 0.4 restored them, added an
+ * Method: `tests/fixtures/backups/first` has a full and an incremental backup in the format of release 0.2. Release 0.4 restored them, added an
  * ordered bucket, and wrote those of `second`. `expected` has what the buckets held, as `export` and `history` printed it.
  */
 import { readFileSync } from 'node:fs';
@@ -9,7 +9,7 @@ import t, { type Test } from '#tap';
 import { packageRoot } from '../../src/base/index.js';
 import { TestCluster } from '../support/cluster.js';
 
-const backups = join(packageRoot(), 'tests', 'backups');
+const backups = join(packageRoot(), 'tests', 'fixtures', 'backups');
 const expected = (name: string): string => readFileSync(join(backups, 'expected', name), 'utf8');
 
 /** Restores the directory into a new cluster, and checks what all kept backups have in common. */

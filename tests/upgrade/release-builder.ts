@@ -57,7 +57,7 @@ async function extract({ version, commit }: Release, directory: string): Promise
 async function repairRocksdb({ version }: Release, directory: string): Promise<void> {
   const prebuilds = rocksdbPrebuilds[version];
   if (prebuilds === undefined) return;
-  const script = pathToFileURL(join(packageRoot(), 'scripts', 'hide-regex-symbols.mjs'));
+  const script = pathToFileURL(join(packageRoot(), 'scripts', 'build', 'hide-regex-symbols.mjs'));
   const { hideRegexSymbols }: { hideRegexSymbols(path: string): number } = await import(script.href);
   hideRegexSymbols(join(directory, prebuilds));
 }

@@ -31,7 +31,7 @@ import {
   responseHeaders,
 } from '../../protocol/wire/index.js';
 import { consistencies, levelOf } from '../core/index.js';
-import { errorReasonFieldsOf } from './released-errors.js';
+import { errorReasonFieldsOf } from '../legacy/api/released-errors.js';
 
 /** The error for a malformed response, which leaves the outcome of a write unknown. */
 export const invalidResponseError = (subject: string, reason: string, isWrite: boolean): RingraftError =>

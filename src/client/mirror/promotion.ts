@@ -20,7 +20,7 @@ import { type LocalMirrorTarget, ShardLayoutChangedError } from './cluster-targe
 import type { MirrorCommandDeps } from './creation.js';
 import { retryOnShardSplit } from './current-target.js';
 import { hasDiverged, type MirrorTarget } from './follower.js';
-import { findLockKeys } from './lock-keys.js';
+import { findLockKeys } from '../legacy/mirror/lock-keys.js';
 import { divergedMessage, fetchMirrorStatus, type MirroredBucket } from './metadata-keys.js';
 import { type MirrorProgress, noProgress } from './progress.js';
 import { adoptRules, fetchStoredMirrorRules } from './rules.js';

@@ -164,9 +164,8 @@ export class KeyRouter implements CallRouter {
   prepare(operation: Operation, timing: OperationTiming, sink: OutcomeSink, isLeaderless: boolean): PendingOperation {
     const { bus, oldValues, routes } = this.deps;
     checkSize(operation, bus.maxPayloadBytes, isLeaderless);
+    prepareForLevel(operation, routes.map);
     if (operation.maxOldValueBytes > 0) oldValues.prepare(operation);
-    if (operation.kind >= OperationKind.Purge || operation.lease !== undefined || hasWriteFlags(operation))
-      prepareForLevel(operation, routes.map);
     const { deadlineMs, timeoutMs } = timing;
     return new PendingOperation(operation, ringHash(operation.key), deadlineMs, timeoutMs, sink, isLeaderless);
   }

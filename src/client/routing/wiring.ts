@@ -70,7 +70,7 @@ export function buildSenders({
   const writer = writerIdOfClient(clientId);
   const newIdentity = (): string => newClientId(random);
   const levels = new LevelWait(deps);
-  const oldValues = new OldValueWrites({ routes, maxPayloadBytes: () => bus.maxPayloadBytes, newIdentity });
+  const oldValues = new OldValueWrites({ maxPayloadBytes: () => bus.maxPayloadBytes, newIdentity });
   const seenIndexes = new SeenIndexes();
   const reachability = new NodeReachability({ bus, clock, routes, localNodeId: localChannel?.nodeId });
   const backlog = new LinkBacklog(bus, clock);

@@ -35,7 +35,7 @@ import { type CoordinatedRequest, keyOf, refusalResult } from './coordinator/coo
 import { LargeObjectAdmission, type LargeObjectAdmissionDeps } from './coordinator/large-objects.js';
 import { ReadCoordinator } from './coordinator/reads.js';
 import type { ScanPageCallback, ScanPageLimits } from './coordinator/scans.js';
-import { SplitScans } from './coordinator/split-scans.js';
+import { SplitScans } from '../legacy/leaderless/split-scans.js';
 import { UpdateReceiver } from './coordinator/update-receiver.js';
 import { WriteCoordinator } from './coordinator/writes.js';
 import { decodeObject } from './crdt/crdt-object.js';

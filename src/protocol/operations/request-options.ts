@@ -48,7 +48,7 @@ type RequestOptionRow = {
   readonly flag?: { readonly name: string; readonly alias?: string; readonly help: string };
   /**
    * The feature that the option needs. A client waits briefly for it. Only a write flag is then refused without further
-   * code: any other option needs a refusal in `prepareForLevel` and in the node's `retryLaterReason`.
+   * code: any other option needs a row in level-requirements.ts.
    */
   readonly feature?: Feature;
   /** The direct client takes null as absent. */

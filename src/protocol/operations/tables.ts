@@ -1,5 +1,5 @@
 /**
- * Generates the table rows for single-key operations in docs/api.md. `scripts/build-operation-tables.mjs` writes them.
+ * Generates the table rows for single-key operations in docs/api.md. `npm run generate` writes them.
  */
 
 import {

@@ -1,7 +1,7 @@
 /**
  * The code that is generated from the .proto files, and the only module that imports protobufjs. Other modules get the
  * message types from src/protocol/wire. The messages on the hot path have their own codecs
- * (scripts/generate-codecs.mjs), which produce the same bytes with `WireWriter` and `WireReader`.
+ * (scripts/build/generate-codecs.mjs), which produce the same bytes with `WireWriter` and `WireReader`.
  */
 import protobuf from 'protobufjs/minimal.js';
 

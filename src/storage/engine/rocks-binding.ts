@@ -1,6 +1,6 @@
 /**
  * Loads RocksDB's native code from `dist/rocksdb`, in bundled and unbundled code alike. The files of the `rocksdb` package are not used
- * directly: they abort on Node 22 and newer (scripts/hide-regex-symbols.mjs repairs the copy), and as a dependency npm would compile
+ * directly: they abort on Node 22 and newer (scripts/build/hide-regex-symbols.mjs repairs the copy), and as a dependency npm would compile
  * that package for a quarter of an hour wherever it does not load.
  */
 import { execFile } from 'node:child_process';

@@ -1,5 +1,5 @@
 /**
- * Re-exports the parts of the AWS SDK that are used. No other file imports the SDK. scripts/bundle.mjs bundles this
+ * Re-exports the parts of the AWS SDK that are used. No other file imports the SDK. scripts/build/bundle.mjs bundles this
  * file separately into `dist/s3`, so it must import nothing from Ringraft.
  */
 export {

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** The executable `kvctl`. It runs the bundle of `main.ts`, which `scripts/bundle.mjs` writes to `dist/bin/parts`. */
+/** The executable `kvctl`. It runs the bundle of `main.ts`, which `scripts/build/bundle.mjs` writes to `dist/bin/parts`. */
 import { loadProgram } from './code-cache.js';
 
 const argv = process.argv.slice(2);

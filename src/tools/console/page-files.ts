@@ -1,5 +1,5 @@
 /**
- * The console's static files: those that scripts/bundle.mjs builds from src/tools/console/pages, and the licences of
+ * The console's static files: those that scripts/build/bundle.mjs builds from src/tools/console/pages, and the licences of
  * the bundled libraries.
  */
 import { readFileSync } from 'node:fs';

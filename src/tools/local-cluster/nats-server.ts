@@ -48,7 +48,7 @@ function installSteps(env: Environment): readonly InstallStep[] {
     const command = ['env', ...envSettings, 'apt-get', ...args];
     return isRoot
       ? { description, command: 'env', args: command.slice(1) }
-      : { description, command: 'sudo', args: ['-n', ...command] };
+      : { description: `${description} with sudo apt-get`, command: 'sudo', args: ['-n', ...command] };
   };
   return [
     asRoot('Refreshing the package lists', ['update', '-q']),

@@ -20,7 +20,7 @@ import type { RingraftClient } from '../../../src/client/core/index.js';
 import { ShardKeys, type WorkloadName } from '../../../src/tools/checker/index.js';
 import { type FaultKind, type FaultSpec, healAll, type Injection } from '../../../src/tools/faults/index.js';
 import { colorsFor, exitCodes } from '../../../src/tools/terminal/index.js';
-import { brokenBuildEnvironment } from '../../chaos/broken-builds.js';
+import { brokenBuildEnvironment } from './broken-builds.js';
 import { writeBallast } from './ballast.js';
 import { ChaosCluster, chaosBucket, orderedBucket, watchedBucket, watchedBucketTtlMs } from './cluster.js';
 import { type LeaderlessBucketName, LeaderlessRun } from './leaderless/index.js';

@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
 import { packageRoot } from '../../../src/base/index.js';
-import { brokenBuilds } from '../../chaos/broken-builds.js';
+import { brokenBuilds } from '../../harness/chaos/broken-builds.js';
 import { mutantNames, seededMutantNames } from './mutants.js';
 
 const directory = join(packageRoot(), 'tests');

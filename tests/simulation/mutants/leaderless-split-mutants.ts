@@ -1,6 +1,6 @@
 /** Mutants of the splits of leaderless replicas; see `mutants.ts`. */
 import { ClockExchange } from '../../../src/node/leaderless/anti-entropy/clock-exchange.js';
-import { SplitScans } from '../../../src/node/leaderless/coordinator/split-scans.js';
+import { SplitScans } from '../../../src/node/legacy/leaderless/split-scans.js';
 import { NodeClock } from '../../../src/node/leaderless/crdt/node-clock.js';
 import { LeaderlessPeers } from '../../../src/node/leaderless/nodes/peers.js';
 import { PreferenceList } from '../../../src/node/leaderless/nodes/preference-list.js';

@@ -1,4 +1,4 @@
-/** Mutants in which a leader skips its quorum; see `mutants.ts`. Real processes can run these too (`tests/chaos`). */
+/** Mutants in which a leader skips its quorum; see `mutants.ts`. Real processes can run these too (`tests/harness/chaos`). */
 
 import { noReplica } from '../../../src/base/index.js';
 import { Raft } from '../../../src/raft/index.js';

@@ -10,11 +10,11 @@ type Manifest = { readonly exports: Readonly<Record<string, { readonly types?: s
 
 const read = (path: string): string => readFileSync(path, 'utf8');
 const manifest: Manifest = JSON.parse(read('package.json'));
-const advice = 'the public API has changed: if that is intended, run `npm run build:api-report` and commit the result';
+const advice = 'the public API has changed: if that is intended, run `npm run generate` and commit the result';
 
 for (const types of new Set(Object.values(manifest.exports).flatMap(({ types }) => types ?? []))) {
   const name = `${basename(types, '.d.ts')}.api.md`;
-  test(`tests/api-report/${name} is up to date`, (t) => {
-    t.true(read(`dist/api/${name}`) === read(`tests/api-report/${name}`), advice);
+  test(`tests/fixtures/api-report/${name} is up to date`, (t) => {
+    t.true(read(`dist/api/${name}`) === read(`tests/fixtures/api-report/${name}`), advice);
   });
 }

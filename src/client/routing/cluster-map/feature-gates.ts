@@ -1,11 +1,6 @@
-/**
- * Feature gates of the direct client for a rolling upgrade. While the feature level is too low for history, no bucket
- * keeps versions, so a purge becomes a delete and a history read is refused. Leases, edits and write flags are
- * also refused below their levels.
- */
-
+/** The direct client's side of a rolling upgrade: it waits briefly for the feature level that a call needs, and else refuses it. */
 import { type Clock, type Feature, levelFor, pause, RingraftError, supports } from '../../../base/index.js';
-import { isOptionSet, requestOptions, writeFlagOptions } from '../../../protocol/operations/index.js';
+import { isOptionSet, requestOptions, unmetRequirementsAt } from '../../../protocol/operations/index.js';
 import {
   type ClusterMap,
   featureLevelOf,
@@ -113,22 +108,10 @@ export class LevelWait {
   }
 }
 
-/**
- * Downgrades a purge to a delete if necessary. Throws CONFIG for an operation that an older node would misinterpret.
- */
+/** Throws CONFIG for an operation that an older node would misinterpret. A purge becomes a delete while no bucket keeps versions. */
 export function prepareForLevel(operation: Operation, map: ClusterMap): void {
   const level = featureLevelOf(map);
-  if (operation.kind === OperationKind.Edit && !supports(level, 'edits')) {
-    throw featureLevelError('to change several members or fields in one write', 'edits', level);
-  }
-  for (const { name, wireField, feature } of writeFlagOptions)
-    if (operation[wireField] === true && !supports(level, feature))
-      throw featureLevelError(`for ${name}`, feature, level);
-  if (supports(level, 'leases')) return;
-  if (operation.kind >= OperationKind.GrantLease || operation.lease !== undefined)
-    throw featureLevelError('for leases', 'leases', level);
-  if (supports(level, 'history')) return;
-  if (operation.kind === OperationKind.Purge) operation.kind = OperationKind.Delete;
-  if (operation.kind === OperationKind.History)
-    throw featureLevelError('to read versions of a value', 'history', level);
+  if (operation.kind === OperationKind.Purge && !supports(level, 'history')) operation.kind = OperationKind.Delete;
+  for (const { feature, appliesTo, purpose } of unmetRequirementsAt(level))
+    if (purpose !== undefined && appliesTo(operation, false)) throw featureLevelError(purpose, feature, level);
 }

@@ -10,7 +10,6 @@ import {
   type Runtime,
   supports,
 } from '../../../base/index.js';
-import { type OptionValues, type RequestOptionName, writeFlagOptions } from '../../../protocol/operations/index.js';
 import {
   encodeBucketIds,
   featureLevelOf,
@@ -39,6 +38,7 @@ import type { RoutingTable } from '../cluster-map/routing-table.js';
 import { newClientId } from '../pipeline/sequence-window.js';
 import type { TransactionComponents } from './components.js';
 import type { TransactionExecution } from './execution.js';
+import { transactionRequirements } from './level-requirements.js';
 import { type RefusableTransaction, throwIfRefused } from './recorded-refusals.js';
 import { checkRecordedScope } from './recorded-scope.js';
 import { type RequestAnchor, RequestRecord } from './request-record.js';
@@ -67,11 +67,6 @@ type TransactionRun = Pick<RefusableTransaction, 'digests' | 'execution' | 'batc
   readonly identity: RequestIdentity | undefined;
 };
 
-const scopeFeatureWaitMs = 500;
-
-const usesFlag = (request: TransactionCall['request'], name: RequestOptionName): boolean =>
-  [...(request.do ?? []), ...(request.else ?? [])].some((operation: OptionValues) => operation[name] === true);
-
 /** A sequence that is used again must not show one key's counter as that of another. */
 function mayReturnOtherCounter({ do: thenBranch = [], else: elseBranch = [] }: TransactionCall['request']): boolean {
   const operations = concatLists(thenBranch, elseBranch);
@@ -92,16 +87,9 @@ export class TransactionRunner {
     const { request, allowedScope } = call;
     const { requestId } = call.options;
     const deadline = new CallDeadline(this.deps.clock, call.timeoutMs, call.deadlineMs - call.timeoutMs);
-    const timeoutMs = deadline.remainingMs();
-    if (!this.supports('transactions')) await this.requireFeature('for transactions', 'transactions', timeoutMs);
-    for (const { name, feature } of writeFlagOptions) {
-      if (!this.supports(feature) && usesFlag(request, name))
-        await this.requireFeature(`for ${name}`, feature, timeoutMs);
-    }
-    if (allowedScope !== undefined && allowedScope.length > 1 && !this.supports('scopedTransactions')) {
-      // After a long wait the application would have resent its request, and could not tell that nothing has happened.
-      const purpose = "for an application's transaction over several buckets";
-      await this.requireFeature(purpose, 'scopedTransactions', Math.min(timeoutMs, scopeFeatureWaitMs));
+    for (const { feature, appliesTo, purpose, maxWaitMs = call.timeoutMs } of transactionRequirements) {
+      if (!this.supports(feature) && appliesTo(call))
+        await this.requireFeature(purpose, feature, Math.min(deadline.remainingMs(), maxWaitMs));
     }
     // The attempts that share a receipt may name different keys, and have no results.
     const needsDigests = requestId === undefined ? call.session && mayReturnOtherCounter(request) : !request.receipt;
@@ -135,10 +123,6 @@ export class TransactionRunner {
     const resolveBucket: BucketResolver = (name = bucket) => bucketsByName.get(name) as MapBucket;
     const deps = this.deps.components();
     const conditions = conditionsOf(request, resolveBucket);
-    // Required comparisons have the same feature level as unique indexes.
-    if ((conditions.length > 0 || request.receipt !== undefined) && !this.supports('uniqueIndexes')) {
-      await this.requireFeature('for conditions and receipts in transactions', 'uniqueIndexes', deadline.remainingMs());
-    }
     const hasScope = bucketsByName.size > 1 && identity !== undefined && this.supports('scopedTransactions');
     const { comparisons, thenDo, elseDo, primaryKey, receipt } = resolveTransaction(request, resolveBucket);
     // Hot path: spreads are measurably slower here.

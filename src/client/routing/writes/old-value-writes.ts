@@ -13,7 +13,6 @@ import { featureLevelError } from '../cluster-map/feature-gates.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 
 export type OldValueWritesDeps = {
-  readonly routes: RoutingTable;
   readonly maxPayloadBytes: () => number;
   /** Returns a new unique id: 8 bytes as a latin1 string. */
   readonly newIdentity: () => string;
@@ -22,11 +21,7 @@ export type OldValueWritesDeps = {
 export class OldValueWrites {
   constructor(private readonly deps: OldValueWritesDeps) {}
 
-  /** Throws CONFIG if the cluster's feature level does not support such writes. */
   prepare(operation: Operation): void {
-    const level = featureLevelOf(this.deps.routes.map);
-    if (!supports(level, 'oldValues'))
-      throw featureLevelError('to return the previous value of a key', 'oldValues', level);
     operation.maxOldValueBytes = Math.min(
       operation.maxOldValueBytes,
       maxReturnedValueBytes(this.deps.maxPayloadBytes()),

@@ -43,7 +43,7 @@ import {
   orderRefusalResult,
 } from '../operations/results.js';
 import { leasePage } from './lease-list.js';
-import { migrationCommands } from './lease-migration.js';
+import { migrationCommands } from '../../legacy/multiraft/lease-migration.js';
 import { LeaseTtlTracker } from './led-leases.js';
 
 const checkIntervalMs = 50;

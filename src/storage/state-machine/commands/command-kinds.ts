@@ -22,7 +22,7 @@ import { evict } from './effects/evict.js';
 import { expireLeased } from './effects/expire-leased.js';
 import { grantLease } from './effects/grant-lease.js';
 import { increment } from './effects/increment.js';
-import { migrateLeased } from './effects/migrate-leased.js';
+import { migrateLeased } from '../../legacy/state-machine/migrate-leased.js';
 import { purge } from './effects/purge.js';
 import { put } from './effects/put.js';
 import { reclaim } from './effects/reclaim.js';

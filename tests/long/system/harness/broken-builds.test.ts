@@ -1,6 +1,6 @@
 /** Goal: a kvd with a deliberate bug still runs, and a kvd that is given an unknown bug does not. */
 import t from '#tap';
-import { breakableKvdPath, brokenBuildEnvironment, brokenBuildNames } from '../../../chaos/broken-builds.js';
+import { breakableKvdPath, brokenBuildEnvironment, brokenBuildNames } from '../../../harness/chaos/broken-builds.js';
 import { kvdPath, runProgram, TestCluster } from '../../../support/cluster.js';
 
 t.test('a kvd with an unknown bug name refuses to start', async (t) => {

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import t from '#tap';
 import { runProgram } from '../../../support/cluster.js';
 
-const programPath = join(import.meta.dirname, '..', '..', '..', 'measure', 'events.js');
+const programPath = join(import.meta.dirname, '..', '..', '..', 'harness', 'measure', 'events.js');
 const small = '--keys 200 --rate 2 --seconds 1 --shards 2 -o json';
 
 const figuresByEvent = {

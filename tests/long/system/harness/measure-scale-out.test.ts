@@ -4,12 +4,12 @@
  */
 import { join } from 'node:path';
 import t from '#tap';
-import { findCpuController } from '../../../measure/cluster/cpu-quota.js';
-import { type RowResult, totalOf } from '../../../measure/scale-out/rows.js';
+import { findCpuController } from '../../../harness/measure/cluster/cpu-quota.js';
+import { type RowResult, totalOf } from '../../../harness/measure/scale-out/rows.js';
 import { runProgram } from '../../../support/cluster.js';
 import { findNatsBinary } from '../../../support/nats/nats-server.js';
 
-const programPath = join(import.meta.dirname, '..', '..', '..', 'measure', 'scale-out.js');
+const programPath = join(import.meta.dirname, '..', '..', '..', 'harness', 'measure', 'scale-out.js');
 const small = '--nodes 3,4 --shards 4 --keys 50 --warm-up 0 --seconds 2 --rounds 1 --in-flight 16 --workloads mix';
 const skip = findCpuController() === undefined && 'a CPU quota requires root and cgroups';
 

@@ -9,7 +9,7 @@ import t from '#tap';
 import { leadingNodeOf, successorOf } from '../../../../src/protocol/wire/index.js';
 import { leafPortConfig } from '../../../../src/tools/local-cluster/broker-cluster.js';
 import { freePorts } from '../../../../src/tools/local-cluster/index.js';
-import { meshConfigs } from '../../../measure/cluster/nats-mesh.js';
+import { meshConfigs } from '../../../harness/measure/cluster/nats-mesh.js';
 import { TestCluster } from '../../../support/cluster.js';
 import { startNatsServer } from '../../../support/nats/nats-server.js';
 import { until } from '../../../support/until.js';

@@ -12,7 +12,7 @@ import {
   type MirroredPage,
   MirrorFollower,
 } from '../../../../src/client/mirror/follower.js';
-import { findLockKeys } from '../../../../src/client/mirror/lock-keys.js';
+import { findLockKeys } from '../../../../src/client/legacy/mirror/lock-keys.js';
 import {
   decodeProgress,
   encodeProgress,

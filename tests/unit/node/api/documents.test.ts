@@ -102,7 +102,7 @@ test('docs/api.md has every endpoint in every form, and the actual limits', (t) 
   t.true(api.includes(`1 to ${maxScanLimit}, default 100`));
 });
 
-test('the rows about operations in docs/api.md are what scripts/build-operation-tables.mjs writes', (t) => {
+test('the rows about operations in docs/api.md are what npm run generate writes', (t) => {
   t.is(withOperationTables(api), api);
   t.is(withOperationTables(api.replace('| Read a value |', '| Write a value |')), api);
   t.is(withOperationTables(api.replace('| get | `key`;', '| get | `lock`;')), api);

@@ -17,7 +17,7 @@ function settings(schema: Schema, prefix = ''): readonly (readonly [string, Sche
   ]);
 }
 
-test('docs/cluster.config.schema.json is what scripts/build-schema.mjs writes', (t) => {
+test('docs/cluster.config.schema.json is what npm run generate writes', (t) => {
   t.deepEqual(JSON.parse(read('cluster.config.schema.json')), JSON.parse(JSON.stringify(configJsonSchema())));
 });
 

@@ -13,7 +13,7 @@ import { inDirectory } from '../../../support/temporary-directory.js';
 
 const root = packageRoot();
 const { hideRegexSymbols }: { hideRegexSymbols(path: string): number } = await import(
-  pathToFileURL(join(root, 'scripts', 'hide-regex-symbols.mjs')).href
+  pathToFileURL(join(root, 'scripts', 'build', 'hide-regex-symbols.mjs')).href
 );
 
 const buildIn = (parent: 'dist' | 'node_modules', libc: string): string =>

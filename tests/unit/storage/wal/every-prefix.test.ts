@@ -16,8 +16,8 @@ import {
   hasSamePrefix,
   lastBatch,
   truncatedImage,
-} from '../../../crash/log-checker.js';
-import { batchesIn, type CommitState, segmentBytes, writeHistory } from '../../../crash/log-history.js';
+} from '../../../harness/crash/log-checker.js';
+import { batchesIn, type CommitState, segmentBytes, writeHistory } from '../../../harness/crash/log-history.js';
 import { assertSameBytes } from '../../../support/same-bytes.js';
 import { sampled } from '../../../support/sampled.js';
 import { testSeed as seed } from '../../../support/seed.js';

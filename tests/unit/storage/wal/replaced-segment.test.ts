@@ -10,8 +10,8 @@ import {
   lastBatch,
   recoverFrom,
   truncatedImage,
-} from '../../../crash/log-checker.js';
-import { type CommitState, type LogImage, recordHistory, segmentHeaderBytes } from '../../../crash/log-history.js';
+} from '../../../harness/crash/log-checker.js';
+import { type CommitState, type LogImage, recordHistory, segmentHeaderBytes } from '../../../harness/crash/log-history.js';
 import { entriesOf, shard, snapshotAt } from '../../../support/storage/wal-calls.js';
 
 const one = shard(1);

@@ -3,17 +3,12 @@ import { placementBytes } from '../../../../protocol/ring/index.js';
 import {
   ConditionKind,
   decodeLease,
-  isExistingLeaseOperation,
   isLeaseReference,
   maxLeaseTtlMs,
   minLeaseTtlMs,
   type Operation,
   OperationKind,
 } from '../../../../protocol/wire/index.js';
-
-/** Whether the operation requires the feature level of leases. */
-export const needsLeases = ({ kind, lease }: Operation): boolean =>
-  lease !== undefined || kind === OperationKind.GrantLease || isExistingLeaseOperation(kind);
 
 const hasHashTag = (key: Buffer): boolean => placementBytes(key).length < key.length;
 

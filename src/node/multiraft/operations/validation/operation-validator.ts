@@ -11,10 +11,9 @@ import {
   levelFor,
   type NodeId,
   orderedPrefixBytes,
-  supports,
   systemBucketId,
 } from '../../../../base/index.js';
-import { operations, writeFlagOptions } from '../../../../protocol/operations/index.js';
+import { operations, unmetRequirementsAt, usesLeases, writeFlagOptions } from '../../../../protocol/operations/index.js';
 import {
   ConditionKind,
   ConsistencyLevel,
@@ -41,7 +40,7 @@ import type { RaftGroup } from '../../groups/group.js';
 import type { HostLimits } from '../../groups/options.js';
 import { type OperationResponder, writtenBytesOf } from '../operation-responder.js';
 import { errorResult } from '../results.js';
-import { needsLeases, validateLeaseOperation } from './lease-checks.js';
+import { validateLeaseOperation } from './lease-checks.js';
 import { validateOrderedOperation } from './ordered-checks.js';
 import { bucketLimitMessage, exceedsBucketLimit, needsLoggedRefusal } from './oversized-writes.js';
 import { isPageKind, validatePage } from './page-checks.js';
@@ -68,14 +67,6 @@ export const validateWriteFlags = (write: WriteFlags, kind: OperationKind): stri
   writeFlagOptions.find(
     (row) => write[row.wireField] === true && !row.operations.some((name) => operations[name].kind === kind),
   )?.wrongKindMessage;
-
-/** Returns which of the write's flags needs a higher feature level, if one does. */
-const unsupportedFlagMessage = (write: WriteFlags, level: number): string | undefined => {
-  const flag = writeFlagOptions.find(
-    ({ wireField, feature }) => write[wireField] === true && !supports(level, feature),
-  );
-  return flag && featureLevelMessage(flag.action, levelFor(flag.feature));
-};
 
 export const isTransactionOperation = ({ kind }: Operation): boolean =>
   kind === OperationKind.Transaction || kind === OperationKind.Decision;
@@ -114,7 +105,7 @@ function validateStructure(operation: Operation): string | undefined {
   // `validatePage` refuses the flags of a bulk write with a message of its own.
   const flagError = hasWriteFlags(operation) && kind !== OperationKind.PutPage && validateWriteFlags(operation, kind);
   if (flagError) return flagError;
-  if (needsLeases(operation)) return validateLeaseOperation(operation);
+  if (usesLeases(operation)) return validateLeaseOperation(operation);
   return level > ConsistencyLevel.One ? `unknown consistency level: ${level}` : undefined;
 }
 
@@ -254,37 +245,9 @@ export class OperationValidator {
   private retryLaterReason(operation: Operation, bucket: MapBucket | undefined): string | undefined {
     const { options, localMap, store, responder, memory } = this.deps;
     const { maxInflightOperations, maxPendingWriteBytes } = options.limits;
-    if (operation.maxOldValueBytes > 0 && !supports(localMap.featureLevel, 'oldValues')) {
-      return featureLevelMessage('returning the old value', levelFor('oldValues'));
-    }
-    if (operation.kind === OperationKind.Purge && !supports(localMap.featureLevel, 'history')) {
-      return featureLevelMessage('a purge', levelFor('history'));
-    }
-    if (needsLeases(operation) && !supports(localMap.featureLevel, 'leases')) {
-      return featureLevelMessage('a lease', levelFor('leases'));
-    }
-    if (operation.kind === OperationKind.Restore && !supports(localMap.featureLevel, 'backups')) {
-      return featureLevelMessage('a restore', levelFor('backups'));
-    }
-    if (isPageKind(operation.kind) && !supports(localMap.featureLevel, 'keyPages')) {
-      return featureLevelMessage('a bulk write', levelFor('keyPages'));
-    }
-    if (operation.kind === OperationKind.Edit && !supports(localMap.featureLevel, 'edits')) {
-      return featureLevelMessage('an edit', levelFor('edits'));
-    }
-    const flagMessage = hasWriteFlags(operation) && unsupportedFlagMessage(operation, localMap.featureLevel);
-    if (flagMessage) return flagMessage;
-    if (isTransactionOperation(operation) && !supports(localMap.featureLevel, 'transactions')) {
-      return featureLevelMessage('a transaction', levelFor('transactions'));
-    }
-    if (operation.stamp !== undefined && !supports(localMap.featureLevel, 'writeStamps')) {
-      return featureLevelMessage('ordering JetStream writes', levelFor('writeStamps'));
-    }
-    if (operation.callSequence && bucket?.merging === undefined && !supports(localMap.featureLevel, 'callOrder')) {
-      return featureLevelMessage('keeping the order of calls', levelFor('callOrder'));
-    }
-    if (operation.ackedBelow && !supports(localMap.featureLevel, 'applicationSessions')) {
-      return featureLevelMessage('a session', levelFor('applicationSessions'));
+    for (const { feature, appliesTo, subject } of unmetRequirementsAt(localMap.featureLevel)) {
+      if (subject !== undefined && appliesTo(operation, bucket?.merging !== undefined))
+        return featureLevelMessage(subject, levelFor(feature));
     }
     if (responder.inflightCount >= maxInflightOperations)
       return `this node is overloaded: ${responder.inflightCount} operations are in flight; retry later`;

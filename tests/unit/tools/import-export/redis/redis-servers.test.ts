@@ -1,6 +1,6 @@
 /**
  * Goal: dumps of real servers are imported with every key accounted for, and their append-only files never in part.
- * Method: the files in `tests/redis-files`, against the commands that made them and the server's own list of keys.
+ * Method: the files in `tests/fixtures/redis-files`, against the commands that made them and the server's own list of keys.
  */
 import { copyFileSync, cpSync, readdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,7 +13,7 @@ import { Spool } from '../../../../../src/tools/import-export/files/read-twice.j
 import { FakeClient, kvctl } from '../../../../support/fakes/fake-client.js';
 import { inDirectory } from '../../../../support/temporary-directory.js';
 
-const root = join(packageRoot(), 'tests/redis-files');
+const root = join(packageRoot(), 'tests/fixtures/redis-files');
 const withAppendOnlyDirectory = ['redis-8.8', 'valkey-9.1'];
 const servers = [
   'redis-6.2',

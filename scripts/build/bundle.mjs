@@ -1,0 +1,355 @@
+#!/usr/bin/env node
+// Bundles the compiled code for installation: dist/bin has kvctl, kvd, the helper programs that they start,
+// and their shared chunks, dist/lib the library, dist/console the pages of the web console, and dist/s3 the AWS SDK.
+//
+// Each bundle is a few files instead of about 300, mostly from libraries. Resolving and linking that many takes half
+// the time of a kvctl command, and a third of a second at every node start. Our own functions keep their names,
+// so stack traces stay readable. There are no source maps, which would cost memory and time in every node.
+import { chmodSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { build, transform } from 'esbuild';
+import { licencesOf, packagesIn, sbomOf } from './bundled-packages.mjs';
+import { copyNativeBuilds, nativeLibraries } from './native-builds.mjs';
+import { writeOldImportPaths } from './old-import-paths.mjs';
+import { restoreConstants } from './restore-constants.mjs';
+
+const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
+
+/** Lines stay short, because Node prints the whole line of an uncaught error. */
+const compact = { minifyWhitespace: true, lineLimit: 160 };
+/** The library keeps its lines and names, because programs leave its errors uncaught. */
+const readable = { minifyWhitespace: false, minifySyntax: true, lineLimit: 0 };
+
+/**
+ * Marks our modules as free of side effects, so that a bundle includes only the names that it imports from an index.js.
+ */
+const declarations = {
+  name: 'declarations',
+  setup({ onResolve }) {
+    const own = join(root, 'dist', 'src');
+    onResolve({ filter: /^\.\.?\// }, ({ path, importer, resolveDir }) =>
+      importer.startsWith(own) ? { path: join(resolveDir, path), sideEffects: false } : undefined,
+    );
+  },
+};
+
+/** Loads the engines' native code from dist. rocks-binding.ts and classic-binding.ts in src/storage/engine explain why. */
+const bindings = {
+  name: 'bindings',
+  setup({ onLoad }) {
+    onLoad({ filter: /node_modules\/rocksdb\/binding\.js$/ }, () => ({
+      contents: "module.exports = require('node-gyp-build')(process.env.ROCKSDB_PREBUILD);",
+    }));
+    onLoad({ filter: /node_modules\/classic-level\/binding\.js$/ }, () => ({
+      contents: "module.exports = require('node-gyp-build')(process.env.CLASSIC_LEVEL_PREBUILD);",
+    }));
+  },
+};
+
+/**
+ * The AWS SDK is bundled into dist/s3, and only commands that use S3 load it. It is not a dependency of the package,
+ * because its own dependencies would then float to versions that need a newer Node than `engines` allows. The path is
+ * relative to `parts`.
+ */
+const s3Sdk = {
+  name: 's3-sdk',
+  setup({ onResolve }) {
+    onResolve({ filter: /^\.\/s3-sdk\.js$/ }, () => ({ path: '../../s3/sdk.cjs', external: true }));
+  },
+};
+
+/** OpenTelemetry's ES modules, unlike its CommonJS files, allow its metrics, logs and constants to be tree-shaken. */
+const openTelemetry = {
+  name: 'opentelemetry',
+  setup({ onResolve }) {
+    onResolve({ filter: /^@opentelemetry\// }, ({ path, importer, kind }) => {
+      if (kind !== 'import-statement') return undefined;
+      const resolved = createRequire(importer).resolve(path);
+      return { path: resolved.replace(/(.*[\\/]build[\\/])src/, '$1esm'), sideEffects: false };
+    });
+    // The unused host detector is tree-shaken, but each of its dynamic imports would still become a chunk.
+    onResolve({ filter: /^\.\/getMachineId-/ }, ({ path }) => ({ path, external: true }));
+  },
+};
+
+/** The parts of `nats` that would only slow down every start: JetStream, services, signing, DNS and polyfills. */
+const unusedInNats = /\/jetstream\/|^\.\/(service|serviceclient|bench|typedsub)$|^(nkeys\.js|dns|stream\/web|util)$/;
+
+/** `nats` is CommonJS, and a program that is bundled as an ES module has no `require`. So Node's modules are imported. */
+const natsPackage = {
+  name: 'nats-package',
+  setup({ onResolve, onLoad }) {
+    const replace = (path, importer) =>
+      /node_modules[\\/]nats[\\/]/.test(importer) ? { path, namespace: 'nats-import' } : undefined;
+    onResolve({ filter: unusedInNats }, ({ importer }) => replace('unused', importer));
+    onResolve({ filter: /^(crypto|fs|net|path|tls)$/ }, ({ path, importer }) => replace(path, importer));
+    onLoad({ filter: /./, namespace: 'nats-import' }, ({ path }) => ({
+      contents: path === 'unused' ? '' : `export * from 'node:${path}';`,
+    }));
+    // This test for a polyfill makes Node.js load its web streams.
+    onLoad({ filter: /nats[\\/]lib[\\/]src[\\/]mod\.js$/ }, ({ path }) => ({
+      contents: readFileSync(path, 'utf8').replace('typeof globalThis.ReadableStream', '"function"'),
+    }));
+  },
+};
+
+/** string-width builds large Unicode tables when it is evaluated, and most commands never measure a text. */
+const lazyStringWidth = {
+  name: 'lazy-string-width',
+  setup({ onResolve, onLoad }) {
+    const namespace = 'lazy-string-width';
+    const importers = [];
+    onResolve({ filter: /^string-width$/ }, ({ importer, kind }) =>
+      kind === 'import-statement' ? { path: String(importers.push(importer) - 1), namespace } : undefined,
+    );
+    onLoad({ filter: /./, namespace }, ({ path }) => ({
+      contents: "let width; export default (...args) => (width ??= require('string-width').default)(...args);",
+      resolveDir: dirname(importers[path]),
+    }));
+  },
+};
+
+/** npm installs a separate copy of the same tslib for a dozen packages. A bundle gets one copy per version. */
+const oneTslib = {
+  name: 'one-tslib',
+  setup({ onResolve }) {
+    const byVersion = new Map();
+    onResolve({ filter: /^tslib$/ }, ({ importer, kind }) => {
+      if (kind !== 'require-call') return undefined;
+      const path = createRequire(importer).resolve('tslib');
+      const { version } = JSON.parse(readFileSync(join(dirname(path), 'package.json'), 'utf8'));
+      if (!byVersion.has(version)) byVersion.set(version, path);
+      return { path: byVersion.get(version) };
+    });
+  },
+};
+
+/**
+ * The library and its lazily loaded configuration share the table of bucket settings. If `ringraft/kv` imports it too,
+ * it joins the chunk that all entry points share, instead of becoming a chunk of its own.
+ */
+const sharedSettings = {
+  name: 'shared-settings',
+  setup({ onLoad }) {
+    onLoad({ filter: /nats-kv\/index\.js$/ }, ({ path }) => ({
+      contents: `import '../../protocol/wire/buckets/bucket-settings.js';\n${readFileSync(path, 'utf8')}`,
+    }));
+  },
+};
+
+/**
+ * esbuild puts a file into the chunks of every entry point that can reach it, used or not. Through the core's index.js,
+ * `ringraft/kv` would load the whole core and a NATS client.
+ */
+const schedulerOnly = {
+  name: 'scheduler-only',
+  setup({ onResolve, onLoad }) {
+    const namespace = 'scheduler-only';
+    onResolve({ filter: /^\.\.\/core\/index\.js$/ }, ({ resolveDir }) =>
+      resolveDir.endsWith('nats-kv') ? { path: 'core', namespace } : undefined,
+    );
+    onLoad({ filter: /^core$/, namespace }, () => ({
+      contents: ['calls/call', 'calls/scheduler', 'resending/client-sessions', 'resending/resender', 'retry-policy']
+        .map((name) => `export * from './${name}.js';`)
+        .join('\n'),
+      resolveDir: join(root, 'dist/src/client/core'),
+    }));
+  },
+};
+
+const plugins = [s3Sdk, openTelemetry, oneTslib, natsPackage, schedulerOnly, declarations, bindings, sharedSettings];
+
+const defaults = {
+  absWorkingDir: root,
+  chunkNames: 'parts/[name]-[hash]',
+  bundle: true,
+  splitting: true,
+  platform: 'node',
+  format: 'esm',
+  target: 'node20',
+  plugins,
+  logLevel: 'error',
+  metafile: true,
+  ...compact,
+};
+
+const oneCommonJsFile = { format: 'cjs', splitting: false, outExtension: { '.js': '.cjs' } };
+
+/** Maps each shipped directory to the libraries in it. */
+const contents = { ...nativeLibraries };
+
+/** Records the packages in a directory of dist, and writes their licences next to the code. */
+function recordPackages(name, metafile) {
+  const packages = packagesIn(root, metafile);
+  contents[`dist/${name}`] = packages;
+  writeFileSync(join(root, 'dist', name, 'LICENSES.txt'), licencesOf(packages));
+}
+
+/** Writes the bills of materials of both packages. `ringraft-client` is dist/lib alone: see pack.mjs. */
+function writeSboms() {
+  const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  const client = sbomOf({ ...manifest, name: 'ringraft-client' }, { '.': contents['dist/lib'] });
+  writeFileSync(join(root, 'dist', 'sbom.cdx.json'), sbomOf(manifest, contents));
+  writeFileSync(join(root, 'dist', 'client-sbom.cdx.json'), client);
+}
+
+/** Runs esbuild once for each of `builds`, with the output in one directory of dist. */
+async function bundle(name, ...builds) {
+  const target = join(root, 'dist', name);
+  rmSync(target, { recursive: true, force: true });
+  const outputs = {};
+  for (const options of builds) {
+    const { metafile } = await build({ ...defaults, outdir: target, ...options });
+    Object.assign(outputs, metafile.outputs);
+  }
+  recordPackages(name, { outputs });
+  return target;
+}
+
+/** Minifies a chunk that is almost entirely library code. */
+async function compactChunk(bundled, chunk) {
+  const parts = join(bundled, 'parts');
+  const path = join(
+    parts,
+    readdirSync(parts).find((name) => name.startsWith(`${chunk}-`)),
+  );
+  const { code } = await transform(readFileSync(path, 'utf8'), { minify: true, ...compact });
+  writeFileSync(path, code);
+}
+
+/** Makes readable code smaller. A line of a template literal stays as it is: only there does a comment survive minifying. */
+async function indentWithTabs(path) {
+  const code = readFileSync(path, 'utf8');
+  const indentation = /^(?: {2})+/gm;
+  const marked = code.replaceAll(indentation, (_, offset) => `// at ${offset}\n`);
+  const { code: minified } = await transform(marked, { minifyWhitespace: true });
+  const textOffsets = new Set(Array.from(minified.matchAll(/^\/\/ at (\d+)$/gm), ([, offset]) => Number(offset)));
+  const indent = (spaces, offset) => (textOffsets.has(offset) ? spaces : '\t'.repeat(spaces.length / 2));
+  writeFileSync(path, code.replaceAll(indentation, indent));
+}
+
+/**
+ * Adds the library as CommonJS without dynamic imports, for loaders that cannot require an ES module, such as Jest's.
+ * The entry points share one file, so that they have the same error classes.
+ */
+async function addCommonJs(directory, entries) {
+  const contents = entries.map((name) => `exports.${name} = () => require('./${name}.js');`).join('\n');
+  await build({
+    ...defaults,
+    ...oneCommonJsFile,
+    // A readable second copy would double the package.
+    minify: true,
+    keepNames: true,
+    plugins: [],
+    stdin: { contents, resolveDir: directory },
+    outfile: join(directory, 'parts', 'library.cjs'),
+    // Only `createRequire` uses it, which also takes a path.
+    define: { 'import.meta.url': '__filename' },
+    supported: { 'dynamic-import': false },
+    banner: { js: "'use strict';" },
+  });
+  for (const name of entries)
+    writeFileSync(join(directory, `${name}.cjs`), `module.exports = require('./parts/library.cjs').${name}();\n`);
+}
+
+/** esbuild leaves other characters in regular expressions. V8 would then keep the whole source in two bytes a character. */
+function escapeToAscii(path) {
+  const escaped = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
+  writeFileSync(path, readFileSync(path, 'utf8').replaceAll(/[\u0080-\uffff]/g, escaped));
+}
+
+/** Bundles the web console for browsers. */
+async function bundlePages() {
+  const target = join(root, 'dist', 'console');
+  rmSync(target, { recursive: true, force: true });
+  const pages = 'src/tools/console/pages';
+  const { metafile } = await build({
+    absWorkingDir: root,
+    entryPoints: [
+      { in: `dist/${pages}/main.js`, out: 'console' },
+      { in: `${pages}/console.css`, out: 'console' },
+    ],
+    outdir: target,
+    bundle: true,
+    minify: true,
+    format: 'esm',
+    target: 'es2022',
+    legalComments: 'none',
+    logLevel: 'error',
+    metafile: true,
+  });
+  for (const name of ['index.html', 'icon.svg']) cpSync(join(root, pages, name), join(target, name));
+  recordPackages('console', metafile);
+}
+
+const programs = await bundle(
+  'bin',
+  {
+    entryPoints: {
+      kvd: 'dist/src/node/main.js',
+      'job-reaper': 'dist/src/tools/cli/job-reaper.js',
+      'fault-server': 'dist/src/tools/faults/main.js',
+      'test-supervisor': 'dist/src/tools/test-supervisor/main.js',
+    },
+    // `restoreConstants` needs a line for each declaration, and compacts the code afterwards.
+    minifyWhitespace: false,
+    lineLimit: 0,
+    // These packages load files next to their own: a native build or a worker thread's script.
+    external: ['pino', 'snappy'],
+    // Bundled CommonJS libraries need `require` for Node's built-in modules.
+    banner: {
+      js: "import { createRequire as requireIn } from 'node:module'; const require = requireIn(import.meta.url);",
+    },
+  },
+  { entryPoints: { kvctl: 'dist/src/tools/cli/launcher.js' }, splitting: false, minifyWhitespace: false },
+  // kvctl is one script, because only that can have a code cache: see src/tools/cli/code-cache.ts. Its dynamic imports
+  // still delay the evaluation of a module.
+  {
+    entryPoints: { 'parts/kvctl': 'dist/src/tools/cli/main.js' },
+    ...oneCommonJsFile,
+    plugins: [...plugins, lazyStringWidth],
+    define: { 'import.meta.url': 'moduleUrl' },
+    supported: { 'dynamic-import': false },
+    banner: { js: "'use strict';" },
+  },
+);
+await Promise.all(
+  readdirSync(programs, { recursive: true })
+    .filter((name) => name.endsWith('.js') && name !== 'kvctl.js')
+    .map((name) => join(programs, name))
+    .map(async (path) => writeFileSync(path, await restoreConstants(readFileSync(path, 'utf8'), compact))),
+);
+escapeToAscii(join(programs, 'parts', 'kvctl.cjs'));
+for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
+for (const chunk of ['opentelemetry', 'certificates', 'level-rocksdb', 'classic-level'])
+  await compactChunk(programs, chunk);
+// The library has no banner: a program may bundle it as CommonJS, where `import.meta` is empty.
+const libraryEntries = {
+  index: 'dist/src/index.js',
+  kv: 'dist/src/client/nats-kv/index.js',
+  testing: 'dist/src/tools/testing/index.js',
+};
+const library = await bundle('lib', {
+  entryPoints: libraryEntries,
+  inject: ['dist/src/base/real-timers.js'],
+  ...readable,
+});
+for (const bundled of [programs, library]) await compactChunk(bundled, 'nats-package');
+for (const name of readdirSync(library, { recursive: true }))
+  if (name.endsWith('.js')) await indentWithTabs(join(library, name));
+await addCommonJs(library, Object.keys(libraryEntries));
+// The SDK's ES modules, unlike its CommonJS files, allow unused operations to be tree-shaken. Only its browser code
+// imports bowser. The bundle has none of our names, so it is minified.
+await bundle('s3', {
+  entryPoints: { sdk: 'dist/src/tools/backup-targets/s3-sdk.js' },
+  ...oneCommonJsFile,
+  external: ['bowser'],
+  mainFields: ['module', 'main'],
+  minify: true,
+});
+await copyNativeBuilds(root);
+await bundlePages();
+writeSboms();
+writeOldImportPaths(root);

@@ -1,0 +1,158 @@
+#!/usr/bin/env node
+// Writes dist/lib/*.d.ts: all types that an entry point exports or needs, in one file that asks for no package but @types/node.
+// Also writes API Extractor's report of each entry point to dist/api. That tool brings a compiler of its own and takes seconds, so
+// its output is kept for as long as the types stay the same.
+import { createHash } from 'node:crypto';
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath, pathToFileURL } from 'node:url';
+
+const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
+/** What `tsc -p scripts/build/tsconfig.types.json` writes. */
+const emitted = join(root, '.build', 'types');
+const target = join(root, 'dist', 'lib');
+/** API Extractor's output. */
+const extracted = join(root, '.build', 'extracted');
+/** By the name of the file that is written: the modules of src that list its public and its deprecated exports. */
+const exportLists = {
+  index: { current: 'index', deprecated: 'client/legacy/deprecated-types' },
+  kv: { current: 'client/nats-kv/index', deprecated: 'client/legacy/deprecated-kv-types' },
+};
+/** API Extractor takes one module for each file that it writes. */
+const entries = {
+  index: join(emitted, 'index.d.ts'),
+  kv: join(emitted, 'kv.d.ts'),
+  testing: join(emitted, 'src', 'tools', 'testing', 'test-cluster.d.ts'),
+};
+
+function hashOf(directory) {
+  const hash = createHash('sha256').update(readFileSync(fileURLToPath(import.meta.url)));
+  for (const name of readdirSync(directory, { recursive: true }).sort()) {
+    if (name.endsWith('.d.ts')) hash.update(name).update(readFileSync(join(directory, name)));
+  }
+  return hash.digest('hex');
+}
+
+function configOf(name) {
+  // With the browser's globals in scope, a type that shares a name with one of them, such as `History`, would be renamed.
+  const scope = { lib: ['es2023'], types: ['node'] };
+  const compilerOptions = { module: 'nodenext', target: 'es2022', ...scope, strict: true, skipLibCheck: true };
+  const isSelfContained = name !== 'testing';
+  return {
+    projectFolder: root,
+    mainEntryPointFilePath: entries[name],
+    compiler: { overrideTsconfig: { compilerOptions, files: Object.values(entries) } },
+    newlineKind: 'lf',
+    apiReport: {
+      enabled: true,
+      reportFileName: name,
+      reportFolder: join(extracted, 'api'),
+      reportTempFolder: extracted,
+      // A program depends on the types that public ones mention, although it cannot import them.
+      includeForgottenExports: isSelfContained,
+    },
+    docModel: { enabled: false },
+    tsdocMetadata: { enabled: false },
+    dtsRollup: { enabled: isSelfContained, untrimmedFilePath: join(extracted, `${name}.d.ts`) },
+  };
+}
+
+async function extract() {
+  const { CompilerState, Extractor, ExtractorConfig } = await import('@microsoft/api-extractor');
+  rmSync(extracted, { recursive: true, force: true });
+  mkdirSync(join(extracted, 'api'), { recursive: true });
+  let compilerState;
+  for (const name of Object.keys(entries)) {
+    const config = ExtractorConfig.prepare({
+      configObject: configOf(name),
+      packageJsonFullPath: join(root, 'package.json'),
+    });
+    compilerState ??= CompilerState.create(config);
+    const { errorCount } = Extractor.invoke(config, {
+      compilerState,
+      localBuild: true,
+      messageCallback: (message) => {
+        // Warnings are about its own way of marking what is public.
+        if (message.logLevel !== 'error') message.logLevel = 'none';
+      },
+    });
+    if (errorCount > 0) throw new Error('the types of the library could not be gathered');
+  }
+}
+
+/**
+ * Private constants of different files, such as the descriptions of options, may have the same name. The tool numbers
+ * them; this names them after the first type that is derived from them.
+ */
+function withNamedConstants(text) {
+  let named = text;
+  for (const [, numbered, name] of text.matchAll(/^declare const ((\w+)_\d+)\b/gm)) {
+    const before = text.slice(0, text.search(new RegExp(`typeof ${numbered}\\b`)));
+    const [, user] = [...before.matchAll(/^(?:export )?declare (?:abstract )?\w+ (\w+)/gm)].at(-1);
+    named = named.replaceAll(new RegExp(`\\b${numbered}\\b`, 'g'), `${name}Of${user}`);
+  }
+  return named;
+}
+
+/** The names that a module of src exports. */
+function exportsOf(module) {
+  const text = readFileSync(join(emitted, 'src', `${module}.d.ts`), 'utf8').replaceAll(/\/\*[\s\S]*?\*\//g, '');
+  const listed = Array.from(
+    text.matchAll(/^export (?:type )?\{([^}]*)\}/gm),
+    ([, list]) => list.match(/\w+(?=\s*(?:,|$))/g) ?? [],
+  );
+  const declared = Array.from(text.matchAll(/^export (?:declare )?(?:abstract )?\w+ (\w+)/gm), ([, name]) => name);
+  return [...listed.flat(), ...declared];
+}
+
+/**
+ * API Extractor puts `export` on each declaration. That turns a class that is exported as a type into a value, and a
+ * tag there would also mark the public signatures that mention the type. So both kinds move to a list of their own.
+ */
+function withTypeOnlyExports(text, values, deprecated) {
+  const names = new Set();
+  const declarations = text.replaceAll(
+    /^export (declare (?:abstract )?(\w+) (\w+))/gm,
+    (exported, local, kind, name) => {
+      const staysExported =
+        kind === 'type' || kind === 'interface' ? !deprecated.includes(name) : values.includes(name);
+      if (staysExported) return exported;
+      names.add(name);
+      return local;
+    },
+  );
+  const tag = '/** @deprecated This type is internal. Derive it from the public type or method that uses it. */';
+  const list = [...names].map((name) => `    ${deprecated.includes(name) ? `${tag}\n    ` : ''}${name},\n`);
+  return `${declarations.trimEnd()}\n\nexport type {\n${list.join('')}};\n`;
+}
+
+// The compiler does not emit this file, since protobufjs wrote it as a declaration.
+const messageTypes = join('src', 'protocol', 'proto', 'generated', 'messages.d.ts');
+cpSync(join(root, messageTypes), join(emitted, messageTypes));
+for (const [name, { current, deprecated }] of Object.entries(exportLists)) {
+  writeFileSync(entries[name], `export * from './src/${current}.js';\nexport * from './src/${deprecated}.js';\n`);
+}
+const [stamp, hash] = [join(extracted, 'stamp'), hashOf(emitted)];
+if (!existsSync(stamp) || readFileSync(stamp, 'utf8') !== hash) {
+  await extract();
+  writeFileSync(stamp, hash);
+}
+cpSync(join(extracted, 'api'), join(root, 'dist', 'api'), { recursive: true });
+mkdirSync(target, { recursive: true });
+for (const [name, { deprecated }] of Object.entries(exportLists)) {
+  const text = readFileSync(join(extracted, `${name}.d.ts`), 'utf8');
+  const values = Object.keys(await import(pathToFileURL(join(target, `${name}.js`))));
+  // The compiler looks for Node's types only where it is told to.
+  writeFileSync(
+    join(target, `${name}.d.ts`),
+    `/// <reference types="node" />\n${withTypeOnlyExports(withNamedConstants(text), values, exportsOf(deprecated))}`,
+  );
+}
+
+// `ringraft/testing` must use the library's own `Store`: a copy of a class with private members would be another type.
+const testing = readFileSync(entries.testing, 'utf8');
+if (/from '(?!\.\.\/\.\.\/client\/sdk\/index\.js')/.test(testing)) {
+  throw new Error('the types of ringraft/testing may mention only public types of the SDK');
+}
+writeFileSync(join(target, 'testing.d.ts'), testing.replaceAll('../../client/sdk/index.js', './index.js'));
+rmSync(emitted, { recursive: true });

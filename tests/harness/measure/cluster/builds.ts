@@ -1,0 +1,22 @@
+/** The builds that the option `--build` can name. */
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { packageRoot } from '../../../../src/base/index.js';
+import { releasedBuild, releases } from '../../../upgrade/releases.js';
+import { MeasureUsageError } from '../runner/options.js';
+
+export const kvdIn = (root: string): string => join(root, 'dist', 'bin', 'kvd.js');
+
+/** Imports a folder of `src` from the build in `root`. */
+export const importFrom = <Module>(root: string, folder: string): Promise<Module> =>
+  import(pathToFileURL(join(root, 'dist', 'src', folder, 'index.js')).href);
+
+/** `build` is `this`, a release such as `0.5`, or the directory of a built checkout. */
+export async function buildRootOf(build: string): Promise<string> {
+  if (build === 'this') return packageRoot();
+  const release = releases.find(({ version }) => version === build);
+  if (release !== undefined) return (await releasedBuild(release)).root;
+  if (existsSync(kvdIn(build))) return resolve(build);
+  throw new MeasureUsageError(`--build ${build}: ${kvdIn(build)} not found`);
+}

@@ -309,7 +309,10 @@ export const roots = {
 };
 
 /** These files only list released types, wherever they are declared. No import rule applies to them. */
-export const deprecatedTypeLists = ['src/client/legacy/deprecated-types.ts', 'src/client/legacy/deprecated-kv-types.ts'];
+export const deprecatedTypeLists = [
+  'src/client/legacy/deprecated-types.ts',
+  'src/client/legacy/deprecated-kv-types.ts',
+];
 
 /** Package -> the only modules that may import it. */
 export const packageUsers = {

@@ -61,7 +61,8 @@ t.test('a change of a test does not rebuild the product, and a removed test leav
 t.test('building the product does not build its tests', async (t) => {
   rmSync(join(checkout, 'dist'), { recursive: true });
   write('prepare.mjs', "await (await import('./scripts/bootstrap.mjs')).prepare();");
-  for (const script of ['prepare.mjs', 'scripts/bootstrap.mjs']) t.match(run(process.execPath, [script]), { status: 0 });
+  for (const script of ['prepare.mjs', 'scripts/bootstrap.mjs'])
+    t.match(run(process.execPath, [script]), { status: 0 });
   t.same([existsSync(join(checkout, 'dist')), existsSync(join(checkout, 'dist', 'tests'))], [true, false]);
 });
 

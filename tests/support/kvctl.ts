@@ -7,11 +7,11 @@ import { join } from 'node:path';
 import { Readable, Writable } from 'node:stream';
 import { type Clock, packageRoot, systemClock } from '../../src/base/index.js';
 import {
+  checkPublicSubjects,
   connect,
   connectForChanges,
   findClusterNames,
   findServingClusterIds,
-  checkPublicSubjects,
   openJetStream,
   readChanges,
   readJetStream,
@@ -65,7 +65,7 @@ const thisBuild =
       openJetStream,
       findClusterNames,
       findServingClusters: findServingClusterIds,
-checkPublicSubjects,
+      checkPublicSubjects,
     });
 
 export async function kvctl(

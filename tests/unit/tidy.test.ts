@@ -10,7 +10,9 @@ type Checker = {
   readTree(): readonly File[];
 };
 
-const checker = (await import(pathToFileURL(join(process.cwd(), 'scripts', 'lint', 'check-layers.mjs')).href)) as Checker;
+const checker = (await import(
+  pathToFileURL(join(process.cwd(), 'scripts', 'lint', 'check-layers.mjs')).href
+)) as Checker;
 
 test('the source tree follows its rules', (t) => {
   t.true(checker.readTree().length > 100);

@@ -90,7 +90,10 @@ export async function findServingClusterIds(request: ConnectRequest, waitMs: num
   return discoverClusterIds(bus, systemClock, request.cluster, waitMs).finally(() => bus.close());
 }
 
-export async function checkPublicSubjects(request: ConnectRequest, bucket: string): Promise<PublicObstacle | undefined> {
+export async function checkPublicSubjects(
+  request: ConnectRequest,
+  bucket: string,
+): Promise<PublicObstacle | undefined> {
   const bus = await connectNats(natsOptions(request), ['client']);
   return findPublicObstacle(bus, systemClock, { ...request, bucket }).finally(() => bus.close());
 }

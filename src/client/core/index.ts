@@ -1,5 +1,7 @@
 /** What every client shares: types, methods, option checks, queues, the retry policy and results. */
 export { maxEditItems } from '../../protocol/wire/index.js';
+export { addExpiries } from '../legacy/core/page-expiries.js';
+export type { ResultOf } from '../legacy/core/released-types.js';
 export { addAbortListener, removeAbortListener } from './abort-listeners.js';
 export { toBatchResult, wireValueOf } from './batch.js';
 export { BulkOutcomes } from './bulk-outcomes.js';
@@ -72,7 +74,6 @@ export { type CaptureMode, captureBytes, copyIfBytes } from './options/capture.j
 export { filterOptionKinds } from './options/option-descriptions.js';
 export { type OptionKindsOf, sdkOptionKinds, sdkWriteFlagKinds } from './options/request-option-kinds.js';
 export { type ClusterIdentity, type Origin, originKey, originOf, refuseOtherCluster } from './origin.js';
-export type { ResultOf } from '../legacy/core/released-types.js';
 export { type ClientSession, ClientSessions } from './resending/client-sessions.js';
 export { maxSequenceWindowSize, OpenSequences } from './resending/open-sequences.js';
 export { OperationState, type Resendable, Resender } from './resending/resender.js';
@@ -104,7 +105,6 @@ export {
   waitingSweepIntervalMs,
 } from './retry-policy.js';
 export { checkSnapshotLevel, ignoreFailure, OpenSnapshots, renewOrReleaseTimeoutMs } from './scans/open-snapshots.js';
-export { addExpiries } from '../legacy/core/page-expiries.js';
 export {
   abortableScanOptions,
   abortSignalOf,

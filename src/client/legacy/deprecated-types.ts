@@ -23,48 +23,6 @@ export type {
   TypeOfKind,
 } from '../../base/options.js';
 export type { Random } from '../../base/random.js';
-export type { KeyMethods } from '../core/key-methods.js';
-export type { ManyKeys, ManyMethods } from '../core/many-methods.js';
-export type { Method } from '../core/methods.js';
-export type { TakenOptions } from '../core/options/accepted-options.js';
-export type { ScanLevel } from '../core/options/option-descriptions.js';
-export type {
-  AnswerBody,
-  Described,
-  DescriptionOf,
-  OperationDescription,
-  Taken,
-} from './core/released-types.js';
-export type { OpenSnapshots, Tell } from '../core/scans/open-snapshots.js';
-export type { ScanHooks } from '../core/scans/scan-hooks.js';
-export type { FieldsOfPart } from '../core/transactions/fields.js';
-export type { Operations, Unconditional } from '../core/transactions/types.js';
-export type {
-  OperationOptions,
-  RingRange,
-  ServedOf,
-  WithoutRevision,
-} from '../core/types.js';
-export type { RequiredKey } from '../locks/kept-lease.js';
-export type { AdministeredClient, Administration } from '../routing/administration/administration.js';
-export type { BucketNames, BucketNamesParts } from '../routing/cluster-map/bucket-names.js';
-export type { GivenOptions, LevelParts, LevelWait } from '../routing/cluster-map/feature-gates.js';
-export type { MapSource } from '../routing/cluster-map/map-source.js';
-export type { NodeShards, RoutingTable, ShardRoute } from '../routing/cluster-map/routing-table.js';
-export type { LatencyEstimate } from '../routing/links/latency-estimate.js';
-export type { NodeLink } from '../routing/links/node-link.js';
-export type {
-  LostAttempt,
-  OperationState,
-  OutcomeSink,
-  PendingOperation,
-  Refusal,
-} from '../routing/pipeline/pending-operation.js';
-export type { AskNode } from '../routing/scans/snapshot-attempt.js';
-export type { Snapshot, Snapshots, SnapshotsParts, SnapshotTimes } from '../routing/scans/snapshots.js';
-export type { PrimaryClient } from '../routing/transactions/primary-client.js';
-export type { Labels, OfCaches, OfLeaderless, OfOrdered, Passed } from '../sdk/administration.js';
-export type { ReplicatingOptions } from '../sdk/options.js';
 export type { OperationName, ResultKind } from '../../protocol/operations/catalogue.js';
 export type { Inbox } from '../../protocol/transport/inbox.js';
 export type { LocalChannel, ResultListener } from '../../protocol/transport/local-channel.js';
@@ -188,3 +146,45 @@ export type {
 } from '../../protocol/wire/status/traffic.js';
 export type { Branch, Decision, KeyLock, KeyName, KeyPlan } from '../../protocol/wire/transactions.js';
 export type { Configuration } from '../../raft/types.js';
+export type { KeyMethods } from '../core/key-methods.js';
+export type { ManyKeys, ManyMethods } from '../core/many-methods.js';
+export type { Method } from '../core/methods.js';
+export type { TakenOptions } from '../core/options/accepted-options.js';
+export type { ScanLevel } from '../core/options/option-descriptions.js';
+export type { OpenSnapshots, Tell } from '../core/scans/open-snapshots.js';
+export type { ScanHooks } from '../core/scans/scan-hooks.js';
+export type { FieldsOfPart } from '../core/transactions/fields.js';
+export type { Operations, Unconditional } from '../core/transactions/types.js';
+export type {
+  OperationOptions,
+  RingRange,
+  ServedOf,
+  WithoutRevision,
+} from '../core/types.js';
+export type { RequiredKey } from '../locks/kept-lease.js';
+export type { AdministeredClient, Administration } from '../routing/administration/administration.js';
+export type { BucketNames, BucketNamesParts } from '../routing/cluster-map/bucket-names.js';
+export type { GivenOptions, LevelParts, LevelWait } from '../routing/cluster-map/feature-gates.js';
+export type { MapSource } from '../routing/cluster-map/map-source.js';
+export type { NodeShards, RoutingTable, ShardRoute } from '../routing/cluster-map/routing-table.js';
+export type { LatencyEstimate } from '../routing/links/latency-estimate.js';
+export type { NodeLink } from '../routing/links/node-link.js';
+export type {
+  LostAttempt,
+  OperationState,
+  OutcomeSink,
+  PendingOperation,
+  Refusal,
+} from '../routing/pipeline/pending-operation.js';
+export type { AskNode } from '../routing/scans/snapshot-attempt.js';
+export type { Snapshot, Snapshots, SnapshotsParts, SnapshotTimes } from '../routing/scans/snapshots.js';
+export type { PrimaryClient } from '../routing/transactions/primary-client.js';
+export type { Labels, OfCaches, OfLeaderless, OfOrdered, Passed } from '../sdk/administration.js';
+export type { ReplicatingOptions } from '../sdk/options.js';
+export type {
+  AnswerBody,
+  Described,
+  DescriptionOf,
+  OperationDescription,
+  Taken,
+} from './core/released-types.js';

@@ -16,11 +16,11 @@ import {
   type RequestedBucketSettings,
 } from '../../protocol/wire/index.js';
 import { describeDuplicates, fetchMap, runBucketCommand, waitUntil } from '../admin/index.js';
+import { findLockKeys } from '../legacy/mirror/lock-keys.js';
 import { type LocalMirrorTarget, ShardLayoutChangedError } from './cluster-target.js';
 import type { MirrorCommandDeps } from './creation.js';
 import { retryOnShardSplit } from './current-target.js';
 import { hasDiverged, type MirrorTarget } from './follower.js';
-import { findLockKeys } from '../legacy/mirror/lock-keys.js';
 import { divergedMessage, fetchMirrorStatus, type MirroredBucket } from './metadata-keys.js';
 import { type MirrorProgress, noProgress } from './progress.js';
 import { adoptRules, fetchStoredMirrorRules } from './rules.js';

@@ -16,7 +16,6 @@ import type { BusRuntime } from '../../protocol/transport/index.js';
 import {
   encodeTrace,
   featureLevelOf,
-  hasWriteFlags,
   type KeyName,
   leaderlessSessionError,
   type MapBucket,

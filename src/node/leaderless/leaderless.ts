@@ -20,6 +20,7 @@ import {
 } from '../../protocol/wire/index.js';
 import { isUnreadable, type LeaderlessStore } from '../../storage/state-machine/index.js';
 import type { Wal } from '../../storage/wal/index.js';
+import { SplitScans } from '../legacy/leaderless/split-scans.js';
 import { CausalStability } from './anti-entropy/causal-stability.js';
 import { ClockExchange } from './anti-entropy/clock-exchange.js';
 import { HandoffBacklog } from './anti-entropy/handoff-backlog.js';
@@ -35,7 +36,6 @@ import { type CoordinatedRequest, keyOf, refusalResult } from './coordinator/coo
 import { LargeObjectAdmission, type LargeObjectAdmissionDeps } from './coordinator/large-objects.js';
 import { ReadCoordinator } from './coordinator/reads.js';
 import type { ScanPageCallback, ScanPageLimits } from './coordinator/scans.js';
-import { SplitScans } from '../legacy/leaderless/split-scans.js';
 import { UpdateReceiver } from './coordinator/update-receiver.js';
 import { WriteCoordinator } from './coordinator/writes.js';
 import { decodeObject } from './crdt/crdt-object.js';

@@ -34,7 +34,11 @@ const requirements: readonly LevelRequirement[] = [
   { feature: 'history', appliesTo: hasKind(OperationKind.History), purpose: 'to read versions of a value' },
   { feature: 'leases', appliesTo: usesLeases, subject: 'a lease', purpose: 'for leases' },
   { feature: 'backups', appliesTo: hasKind(OperationKind.Restore), subject: 'a restore' },
-  { feature: 'keyPages', appliesTo: hasKind(OperationKind.PutPage, OperationKind.RestorePage), subject: 'a bulk write' },
+  {
+    feature: 'keyPages',
+    appliesTo: hasKind(OperationKind.PutPage, OperationKind.RestorePage),
+    subject: 'a bulk write',
+  },
   {
     feature: 'edits',
     appliesTo: hasKind(OperationKind.Edit),

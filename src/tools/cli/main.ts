@@ -85,7 +85,7 @@ export async function main(): Promise<void> {
     openJetStream,
     findClusterNames,
     findServingClusters: findServingClusterIds,
-checkPublicSubjects,
+    checkPublicSubjects,
   };
   process.exitCode = await run(process.argv.slice(2), io, {
     version,

@@ -6,7 +6,9 @@ import test from '#ava';
 import { packageRoot } from '../../../src/base/index.js';
 import { inDirectory } from '../../support/temporary-directory.js';
 
-const { floatingPromises } = (await import(pathToFileURL(join(packageRoot(), 'scripts/lint/check-promises.mjs')).href)) as {
+const { floatingPromises } = (await import(
+  pathToFileURL(join(packageRoot(), 'scripts/lint/check-promises.mjs')).href
+)) as {
   floatingPromises(configPath: string): string[];
 };
 

@@ -30,7 +30,10 @@ t.test("a stream that captures the store's subjects is named", async (t) => {
   }
   t.equal((await cluster.kvctl(['put', 'k', 'v'])).code, 0);
   t.equal((await cluster.kvctl(['get', 'k'])).stdout.toString(), 'v');
-  t.equal(await untilStatusSays(cluster, 'problem: the JetStream stream AUDIT answers requests to kv.batch.default'), 1);
+  t.equal(
+    await untilStatusSays(cluster, 'problem: the JetStream stream AUDIT answers requests to kv.batch.default'),
+    1,
+  );
 
   await cluster.signal('n1', 'SIGTERM');
   const { code, stderr } = await cluster.kvctl(['-t', '3s', 'get', 'k']);

@@ -1,11 +1,11 @@
 /** Mutants of the splits of leaderless replicas; see `mutants.ts`. */
 import { ClockExchange } from '../../../src/node/leaderless/anti-entropy/clock-exchange.js';
-import { SplitScans } from '../../../src/node/legacy/leaderless/split-scans.js';
 import { NodeClock } from '../../../src/node/leaderless/crdt/node-clock.js';
 import { LeaderlessPeers } from '../../../src/node/leaderless/nodes/peers.js';
 import { PreferenceList } from '../../../src/node/leaderless/nodes/preference-list.js';
 import { LayoutArcs } from '../../../src/node/leaderless/replicas/shard-layout.js';
 import { StoredReplica } from '../../../src/node/leaderless/replicas/stored-replica.js';
+import { SplitScans } from '../../../src/node/legacy/leaderless/split-scans.js';
 
 /** Nodes exchange clocks and sync whatever their layouts, so a replica that has not split takes a half's word for all its keys. */
 function clockCountsOutsideItsArc(): void {

@@ -10,7 +10,9 @@ import { type Feature, featureLevels, levelFor, newestFeatureLevel, supports } f
 import { releases } from '../../upgrade/releases.js';
 
 type Checker = { check(files: readonly { readonly path: string; readonly text: string }[]): string[] };
-const checker = (await import(pathToFileURL(join(process.cwd(), 'scripts', 'lint', 'check-layers.mjs')).href)) as Checker;
+const checker = (await import(
+  pathToFileURL(join(process.cwd(), 'scripts', 'lint', 'check-layers.mjs')).href
+)) as Checker;
 
 const features = Object.keys(featureLevels) as Feature[];
 const levels = Array.from({ length: newestFeatureLevel }, (_, at) => at + 1);

@@ -1,7 +1,7 @@
 /** Fetches the expiry times for a scan page from a node of release 0.1, which does not include them. */
 import type { ScanPair } from '../../../protocol/wire/index.js';
-import type { BatchOperation, BatchResult, Settled } from '../../core/types.js';
 import { inheritAbortSignal } from '../../core/scans/range-arguments.js';
+import type { BatchOperation, BatchResult, Settled } from '../../core/types.js';
 
 /** An expiry time in 1970, which is always in the past. */
 const expiredTimestampMs = 1;

@@ -1,16 +1,4 @@
-/**
- * Writes that return the value they replaced or removed. A retry must get the same response, so each such write has its
- * own request identity, under which the shard stores the outcome and the old value on disk.
- *
- * Invariants:
- * 1. No such write is sent before the feature level supports it. An older node would apply the write and not return the
- *    value.
- * 2. No such write takes effect if its response would not fit into a message.
- */
-import { supports } from '../../../base/index.js';
-import { featureLevelOf, maxReturnedValueBytes, type Operation, OperationKind } from '../../../protocol/wire/index.js';
-import { featureLevelError } from '../cluster-map/feature-gates.js';
-import type { RoutingTable } from '../cluster-map/routing-table.js';
+import { maxReturnedValueBytes, type Operation, OperationKind } from '../../../protocol/wire/index.js';
 
 export type OldValueWritesDeps = {
   readonly maxPayloadBytes: () => number;

@@ -2,8 +2,8 @@
 import type { Timer } from '../../../base/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
 import type { ClusterMap, NodeStatus, StrayNode } from '../../../protocol/wire/index.js';
-import { Census, censusIntervalMs } from './census.js';
 import { OldReleaseProbe, probeIntervalMs } from '../../legacy/cluster/old-releases.js';
+import { Census, censusIntervalMs } from './census.js';
 import { ClusterPrecedence, type StrayOptions } from './precedence.js';
 import { electionAllowanceMs } from './withdrawal.js';
 

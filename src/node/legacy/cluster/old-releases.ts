@@ -16,9 +16,9 @@ import {
   type StrayNode,
   usesScopedSubjects,
 } from '../../../protocol/wire/index.js';
-import { decodeMessage } from '../../cluster/swim/message.js';
 import { clusterIdOrNone } from '../../cluster/strays/census.js';
 import { ExpiringTable } from '../../cluster/strays/expiring-table.js';
+import { decodeMessage } from '../../cluster/swim/message.js';
 
 export const probeIntervalMs = 5000;
 const retentionMs = 2.5 * probeIntervalMs;

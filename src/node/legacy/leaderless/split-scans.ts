@@ -20,8 +20,13 @@ import {
 } from '../../../protocol/wire/index.js';
 import { PageBudget } from '../../../storage/state-machine/index.js';
 import type { LeaderlessContext } from '../../leaderless/context.js';
+import {
+  pairsWithin,
+  type ScanPageCallback,
+  type ScanPageLimits,
+  scanReplicas,
+} from '../../leaderless/coordinator/scans.js';
 import { PeerRequest } from '../../leaderless/nodes/peers.js';
-import { pairsWithin, type ScanPageCallback, type ScanPageLimits, scanReplicas } from '../../leaderless/coordinator/scans.js';
 
 const timeoutMs = 1000;
 

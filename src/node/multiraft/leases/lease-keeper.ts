@@ -27,6 +27,7 @@ import {
   OrderRefusal,
 } from '../../../protocol/wire/index.js';
 import type { AppliedEntry, LeaseTable, ShardLease } from '../../../storage/state-machine/index.js';
+import { migrationCommands } from '../../legacy/multiraft/lease-migration.js';
 import type { HostContext } from '../context.js';
 import type { AppliedListener, RoleListener } from '../event-loop/subscribers.js';
 import type { RaftGroup } from '../groups/group.js';
@@ -43,7 +44,6 @@ import {
   orderRefusalResult,
 } from '../operations/results.js';
 import { leasePage } from './lease-list.js';
-import { migrationCommands } from '../../legacy/multiraft/lease-migration.js';
 import { LeaseTtlTracker } from './led-leases.js';
 
 const checkIntervalMs = 50;

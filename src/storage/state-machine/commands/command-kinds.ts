@@ -8,6 +8,7 @@ import {
   type LogCommand,
   replayedValueOf,
 } from '../../../protocol/wire/index.js';
+import { migrateLeased } from '../../legacy/state-machine/migrate-leased.js';
 import { layoutOf } from '../records/bucket-layouts.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -22,7 +23,6 @@ import { evict } from './effects/evict.js';
 import { expireLeased } from './effects/expire-leased.js';
 import { grantLease } from './effects/grant-lease.js';
 import { increment } from './effects/increment.js';
-import { migrateLeased } from '../../legacy/state-machine/migrate-leased.js';
 import { purge } from './effects/purge.js';
 import { put } from './effects/put.js';
 import { reclaim } from './effects/reclaim.js';

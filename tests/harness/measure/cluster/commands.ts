@@ -3,7 +3,11 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
-import { cpuSeconds, exitedChildrenCpuSeconds, peakResidentBytes } from '../../../support/real-cluster/process-stats.js';
+import {
+  cpuSeconds,
+  exitedChildrenCpuSeconds,
+  peakResidentBytes,
+} from '../../../support/real-cluster/process-stats.js';
 import type { Build } from '../../../upgrade/releases.js';
 import { operationTimeoutMs } from '../runner/program.js';
 import { type MeasuredCluster, NotYet } from './measured-cluster.js';

@@ -9,9 +9,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import type { ClusterMap, NodeStatus } from '../../../../src/protocol/wire/index.js';
-import type { ViolationLog } from '../../crash/violations.js';
 import type { TestCluster } from '../../../support/cluster.js';
 import { RunStoppedError } from '../../../support/program-runner.js';
+import type { ViolationLog } from '../../crash/violations.js';
 import { lastLines, NodeLogs } from './node-logs.js';
 
 /** Only guards against a hang; it is not a performance threshold. */

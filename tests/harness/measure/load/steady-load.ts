@@ -7,7 +7,12 @@ import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { isRingraftError, messageOf, systemClock, systemRandom } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import type { OperationFailure } from '../../../../src/tools/load-generator/index.js';
-import { KeyChooser, LatencyHistogram, type LoadOperation, LoadRun } from '../../../../src/tools/load-generator/index.js';
+import {
+  KeyChooser,
+  LatencyHistogram,
+  type LoadOperation,
+  LoadRun,
+} from '../../../../src/tools/load-generator/index.js';
 import type { ViolationLog } from '../../crash/violations.js';
 import { operationTimeoutMs } from '../runner/program.js';
 import { formatMs, roundTo } from '../runner/statistics.js';

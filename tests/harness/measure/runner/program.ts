@@ -8,9 +8,9 @@ import { colorsFor } from '../../../../src/tools/terminal/colors.js';
 import { json } from '../../../../src/tools/terminal/json.js';
 import { startProgress } from '../../../../src/tools/terminal/progress.js';
 import { table } from '../../../../src/tools/terminal/table.js';
-import { ViolationLog } from '../../crash/violations.js';
 import { TestCluster, type TestClusterOptions } from '../../../support/cluster.js';
 import { runAndExit, unlessStopped } from '../../../support/program-runner.js';
+import { ViolationLog } from '../../crash/violations.js';
 import { MeasuredCluster } from '../cluster/measured-cluster.js';
 import { MeasureUsageError, type OptionSpecs, type OptionValues, parseMeasureOptions } from './options.js';
 

@@ -3,11 +3,11 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { messageOf, seededRandom } from '../../../../src/base/index.js';
 import { numberedKey, randomValue } from '../../../../src/tools/load-generator/index.js';
+import { cpuSeconds, diskBytesWritten, peakResidentBytes } from '../../../support/real-cluster/process-stats.js';
 import { connectEtcd } from '../../benchmarks/etcd/client.js';
 import { EtcdPeer } from '../../benchmarks/etcd/peer.js';
 import { findServerPrograms } from '../../benchmarks/server-programs.js';
 import type { Dataset } from '../../benchmarks/workload.js';
-import { cpuSeconds, diskBytesWritten, peakResidentBytes } from '../../../support/real-cluster/process-stats.js';
 import type { MeasurementContext } from '../runner/program.js';
 import {
   type BigDataOptions,

@@ -2,6 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
+import { inDirectory } from '../../../support/temporary-directory.js';
 import { catalogue, parseCompareFlags } from '../../benchmarks/index.js';
 import {
   argumentsFor,
@@ -9,7 +10,6 @@ import {
   inspectOtherBuild,
   unsupportedReasonOf,
 } from '../../benchmarks/ringraft/other-build.js';
-import { inDirectory } from '../../../support/temporary-directory.js';
 
 const first = { kvd: 'kvd.js', version: '0.1.0' };
 const second = { kvd: 'kvd.js', version: '0.2.0' };

@@ -5,6 +5,14 @@
 import test from '#ava';
 import type { RecordedOperation } from '../../../../src/tools/checker/index.js';
 import {
+  failedOutcome,
+  okOutcome,
+  operationsOf,
+  readOutcome,
+  unknownOutcome,
+} from '../../../support/chaos/chaos-operations.js';
+import { fc } from '../../../support/fast-check.js';
+import {
   AvailabilityTracker,
   availabilityOf,
   percentilesOf,
@@ -13,14 +21,6 @@ import {
   vacuousWindows,
   type WindowStatistics,
 } from '../../chaos/index.js';
-import {
-  failedOutcome,
-  okOutcome,
-  operationsOf,
-  readOutcome,
-  unknownOutcome,
-} from '../../../support/chaos/chaos-operations.js';
-import { fc } from '../../../support/fast-check.js';
 
 const shards = [1, 2];
 const hosts = ['n1', 'n2'];

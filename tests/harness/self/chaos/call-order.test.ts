@@ -1,7 +1,6 @@
 /** Goal: the checker of call order accepts what the rule allows, and names each way to break it. Method: short histories. */
 import test from '#ava';
 import type { RecordedOperation, RecordedOutcome } from '../../../../src/tools/checker/index.js';
-import { checkChaosHistory } from '../../chaos/index.js';
 import { runChaos } from '../../../support/chaos/chaos-fixture.js';
 import {
   failedOutcome,
@@ -10,6 +9,7 @@ import {
   readOutcome,
   unknownOutcome,
 } from '../../../support/chaos/chaos-operations.js';
+import { checkChaosHistory } from '../../chaos/index.js';
 
 const { make, read } = operationsOf('order');
 

@@ -3,7 +3,6 @@
  * Method: short fixed histories, each wrong in one way.
  */
 import test from '#ava';
-import { checkBank, checkFreshness, checkList, checkRetries } from '../../chaos/index.js';
 import {
   failedOutcome,
   okOutcome,
@@ -13,6 +12,7 @@ import {
   unknownOutcome,
 } from '../../../support/chaos/chaos-operations.js';
 import { finds, passes } from '../../../support/chaos/expected-violations.js';
+import { checkBank, checkFreshness, checkList, checkRetries } from '../../chaos/index.js';
 
 // Lists
 

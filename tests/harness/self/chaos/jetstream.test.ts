@@ -4,15 +4,10 @@
  */
 import test from '#ava';
 import { pause } from '../../../../src/base/index.js';
-import {
-  formatSummary,
-  type JetStreamBucket,
-  type JetStreamKvBucket,
-  type KvEvent,
-} from '../../chaos/index.js';
 import { runChaos } from '../../../support/chaos/chaos-fixture.js';
 import type { ChaosStore } from '../../../support/chaos/chaos-store.js';
 import { testSeed as seed } from '../../../support/seed.js';
+import { formatSummary, type JetStreamBucket, type JetStreamKvBucket, type KvEvent } from '../../chaos/index.js';
 
 /** What happens to the first watch of the bucket when it reaches revision 20. */
 type Mishap = 'ends' | 'loses' | 'hangs';

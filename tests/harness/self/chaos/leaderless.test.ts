@@ -6,6 +6,9 @@ import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
 import { isReadKind, type Operation, OperationKind } from '../../../../src/protocol/wire/index.js';
 import { ShardKeys } from '../../../../src/tools/checker/index.js';
+import { startFixture } from '../../../support/fakes/client-fixture.js';
+import { refusal, type ScriptVerdict } from '../../../support/fakes/fake-cluster.js';
+import { FakeLeaderless } from '../../../support/fakes/fake-leaderless.js';
 import { hangGuardLimits, hangGuardMs } from '../../chaos/index.js';
 import {
   type LeaderlessBucketName,
@@ -13,9 +16,6 @@ import {
   leaderlessBucketNames,
   mergeKindByBucket,
 } from '../../chaos/leaderless/index.js';
-import { startFixture } from '../../../support/fakes/client-fixture.js';
-import { refusal, type ScriptVerdict } from '../../../support/fakes/fake-cluster.js';
-import { FakeLeaderless } from '../../../support/fakes/fake-leaderless.js';
 
 type Ways = {
   /** Applies the operation correctly. */

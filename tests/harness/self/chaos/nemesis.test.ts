@@ -7,9 +7,9 @@ import { setImmediate } from 'node:timers/promises';
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
 import { type FaultSpec, faultKinds, nodesOf } from '../../../../src/tools/faults/index.js';
-import { drawFault, FaultDeck, type FaultListener, Nemesis, sidesOf } from '../../chaos/index.js';
 import { FakeFaultTarget } from '../../../support/chaos/fake-fault-target.js';
 import { fc } from '../../../support/fast-check.js';
+import { drawFault, FaultDeck, type FaultListener, Nemesis, sidesOf } from '../../chaos/index.js';
 
 const nodes = ['n1', 'n2', 'n3', 'n4', 'n5'];
 

@@ -1,9 +1,9 @@
 /** Goal: the judge of an ordered bucket accepts what the bucket may do, and names each wrong. Method: small histories. */
 import test from '#ava';
 import type { RecordedOperation, RecordedOutcome, RecordedWatchEvent } from '../../../../src/tools/checker/index.js';
+import { failedOutcome, okOutcome, operationsOf, unknownOutcome } from '../../../support/chaos/chaos-operations.js';
 import { checkChaosHistory, checkOrderedBucket, type KeySelection } from '../../chaos/index.js';
 import type { ReceivedWatchEvent } from '../../chaos/operation-kinds.js';
-import { failedOutcome, okOutcome, operationsOf, unknownOutcome } from '../../../support/chaos/chaos-operations.js';
 
 /** A put, or a delete if `value` is null. A number as the outcome is the acknowledged revision. */
 const write = (

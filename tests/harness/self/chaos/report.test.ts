@@ -6,6 +6,10 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
 import type { WorkloadReport } from '../../../../src/tools/checker/index.js';
+import { runChaos } from '../../../support/chaos/chaos-fixture.js';
+import { operationsOf } from '../../../support/chaos/chaos-operations.js';
+import { testSeed as seed } from '../../../support/seed.js';
+import { inDirectory } from '../../../support/temporary-directory.js';
 import {
   availabilityOf,
   type ChaosResultInput,
@@ -16,10 +20,6 @@ import {
   summaryJsonLine,
   unavailabilityByKind,
 } from '../../chaos/index.js';
-import { runChaos } from '../../../support/chaos/chaos-fixture.js';
-import { operationsOf } from '../../../support/chaos/chaos-operations.js';
-import { testSeed as seed } from '../../../support/seed.js';
-import { inDirectory } from '../../../support/temporary-directory.js';
 
 const aReport = (fields: Partial<WorkloadReport> = {}): WorkloadReport => ({
   workload: 'set',

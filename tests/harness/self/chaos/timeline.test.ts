@@ -4,9 +4,6 @@
  */
 import test from '#ava';
 import type { HistoryViolation, RecordedOperation, SingleKeyCall } from '../../../../src/tools/checker/index.js';
-import { renderTimeline, renderViolationPage, type TimedFault } from '../../chaos/index.js';
-import { axisOf } from '../../chaos/timeline/axis.js';
-import { escapeMarkup, wrapText } from '../../chaos/timeline/markup.js';
 import {
   failedOutcome,
   okOutcome,
@@ -15,6 +12,9 @@ import {
   unknownOutcome,
 } from '../../../support/chaos/chaos-operations.js';
 import { fc } from '../../../support/fast-check.js';
+import { renderTimeline, renderViolationPage, type TimedFault } from '../../chaos/index.js';
+import { axisOf } from '../../chaos/timeline/axis.js';
+import { escapeMarkup, wrapText } from '../../chaos/timeline/markup.js';
 
 const { make, put, read } = operationsOf('register', 'register/1{tag}');
 const of = (operations: readonly RecordedOperation[], description = 'It is wrong.'): HistoryViolation => ({

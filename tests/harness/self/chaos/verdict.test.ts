@@ -10,6 +10,11 @@ import { fileURLToPath } from 'node:url';
 import test from '#ava';
 import { pause, RingraftError, seededRandom } from '../../../../src/base/index.js';
 import type { WorkloadReport } from '../../../../src/tools/checker/index.js';
+import { changesOf } from '../../../support/chaos/chaos-changes.js';
+import { type ChaosFixtureOptions, runChaos } from '../../../support/chaos/chaos-fixture.js';
+import type { ChaosStore } from '../../../support/chaos/chaos-store.js';
+import { testSeed as seed } from '../../../support/seed.js';
+import { inDirectory } from '../../../support/temporary-directory.js';
 import {
   availabilityOf,
   type ChaosOptions,
@@ -21,11 +26,6 @@ import {
   type SpeedMode,
 } from '../../chaos/index.js';
 import type { LeaderlessRunResult } from '../../chaos/leaderless/index.js';
-import { changesOf } from '../../../support/chaos/chaos-changes.js';
-import { type ChaosFixtureOptions, runChaos } from '../../../support/chaos/chaos-fixture.js';
-import type { ChaosStore } from '../../../support/chaos/chaos-store.js';
-import { testSeed as seed } from '../../../support/seed.js';
-import { inDirectory } from '../../../support/temporary-directory.js';
 
 const set = (fields: Partial<WorkloadReport>): WorkloadReport => ({
   workload: 'set',

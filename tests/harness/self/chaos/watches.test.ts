@@ -4,10 +4,10 @@
  */
 import test from '#ava';
 import type { RecordedOperation, RecordedWatchEvent } from '../../../../src/tools/checker/index.js';
+import { failedOutcome, okOutcome, operationsOf, unknownOutcome } from '../../../support/chaos/chaos-operations.js';
 import { checkWatches } from '../../chaos/index.js';
 import type { ReceivedWatchEvent } from '../../chaos/operation-kinds.js';
 import { delaysByKind, delaysOf } from '../../chaos/watching/index.js';
-import { failedOutcome, okOutcome, operationsOf, unknownOutcome } from '../../../support/chaos/chaos-operations.js';
 
 const writes = (key: string) => {
   const { make } = operationsOf('watch', key);

@@ -5,10 +5,10 @@
 import { join } from 'node:path';
 import test from '#ava';
 import { packageRoot } from '../../../../src/base/index.js';
-import { explore } from '../../runner/explore/explore.js';
-import { commandSearch, type SeedSearch, simulationSearch } from '../../runner/explore/searches.js';
 import { usage } from '../../../simulation/options.js';
 import { runProgram } from '../../../support/cluster.js';
+import { explore } from '../../runner/explore/explore.js';
+import { commandSearch, type SeedSearch, simulationSearch } from '../../runner/explore/searches.js';
 
 const run = (program: string, ...args: string[]) => runProgram(join(packageRoot(), 'dist/tests', program), args);
 

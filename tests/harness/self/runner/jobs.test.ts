@@ -7,10 +7,10 @@ import { getPriority } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
 import { packageRoot } from '../../../../src/base/index.js';
+import { runProgram } from '../../../support/cluster.js';
 import { jobsFor, stopIdleWorkers, suiteJob, testFilesOf } from '../../runner/jobs.js';
 import { AvaOutput, type JobOutcome } from '../../runner/outcome.js';
 import { defaultTargets } from '../../runner/tiers.js';
-import { runProgram } from '../../../support/cluster.js';
 
 const root = packageRoot();
 

@@ -1,7 +1,7 @@
 /** Goal: the runner fills the machine without overloading it. Method: jobs that the test ends, on a virtual machine. */
 import test from '#ava';
-import { idleCheckIntervalMs, runAll } from '../../runner/scheduler.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
+import { idleCheckIntervalMs, runAll } from '../../runner/scheduler.js';
 
 function start(idleCores: number) {
   const clock = new VirtualClock();

@@ -6,13 +6,13 @@
  */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
+import { findLockKeys } from '../../../../src/client/legacy/mirror/lock-keys.js';
 import {
   MirrorDivergedError,
   type MirroredChange,
   type MirroredPage,
   MirrorFollower,
 } from '../../../../src/client/mirror/follower.js';
-import { findLockKeys } from '../../../../src/client/legacy/mirror/lock-keys.js';
 import {
   decodeProgress,
   encodeProgress,

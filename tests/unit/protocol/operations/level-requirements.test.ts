@@ -24,7 +24,7 @@ test('an operation needs the level of its newest feature', (t) => {
     [{ kind: OperationKind.Restore, lease: Buffer.from('lease') }, 10],
     [{ kind: OperationKind.RestorePage }, 15],
     [{ kind: OperationKind.Edit }, 15],
-    [{ keepTtl: true }, 15],
+    [{ keepsTtl: true }, 15],
     [{ stamp: {} as never }, 16],
     [{ callSequence: 1 }, 16],
     [{ ackedBelow: 1 }, 17],

@@ -11,7 +11,12 @@ import {
   recoverFrom,
   truncatedImage,
 } from '../../../harness/crash/log-checker.js';
-import { type CommitState, type LogImage, recordHistory, segmentHeaderBytes } from '../../../harness/crash/log-history.js';
+import {
+  type CommitState,
+  type LogImage,
+  recordHistory,
+  segmentHeaderBytes,
+} from '../../../harness/crash/log-history.js';
 import { entriesOf, shard, snapshotAt } from '../../../support/storage/wal-calls.js';
 
 const one = shard(1);

@@ -6,14 +6,13 @@
  * crash every replica at every restart.
  */
 
+import { emptyBytes, levelFor, type NodeId, orderedPrefixBytes, systemBucketId } from '../../../../base/index.js';
 import {
-  emptyBytes,
-  levelFor,
-  type NodeId,
-  orderedPrefixBytes,
-  systemBucketId,
-} from '../../../../base/index.js';
-import { operations, unmetRequirementsAt, usesLeases, writeFlagOptions } from '../../../../protocol/operations/index.js';
+  operations,
+  unmetRequirementsAt,
+  usesLeases,
+  writeFlagOptions,
+} from '../../../../protocol/operations/index.js';
 import {
   ConditionKind,
   ConsistencyLevel,

@@ -1,6 +1,6 @@
 /** kvctl status: the health of the cluster: which nodes run, which lead shards, and how far followers lag. */
 
-import { highest, type NodeId } from '../../../../base/index.js';
+import { append, highest, type NodeId } from '../../../../base/index.js';
 import { formatBytes, formatShortList } from '../../../../base/text/index.js';
 import { checkCredentials } from '../../../../client/connection/index.js';
 import type { ClusterHealth } from '../../../../protocol/health/index.js';
@@ -259,7 +259,10 @@ async function duplicateClusterFindings(context: Context, { map }: ClusterHealth
 const maxPublicCheckMs = 2000;
 
 /** Only for a cluster without another problem, in which nothing else explains a request that is not served. */
-async function publicSubjectFindings(context: Context, { map, nodes }: ClusterHealth): Promise<readonly StatusFinding[]> {
+async function publicSubjectFindings(
+  context: Context,
+  { map, nodes }: ClusterHealth,
+): Promise<readonly StatusFinding[]> {
   const bucket = map.buckets.find(({ isRemoved }) => !isRemoved);
   const isOverloaded = nodes.some(({ status }) => status?.counters.apiOverloaded === 1);
   if (bucket === undefined || isOverloaded || !usesScopedSubjects(map)) return [];
@@ -302,7 +305,7 @@ async function fetchStatus(context: Context): Promise<StatusObservation> {
     ...(await duplicateClusterFindings(context, health)),
     ...healthFindings.map((finding) => ({ severity: finding.severity, message: findingText(finding) })),
   ];
-  if (verdictWith(health, findings).state === 'healthy') findings.push(...(await publicSubjectFindings(context, health)));
+  if (verdictWith(health, findings).state === 'healthy') append(findings, await publicSubjectFindings(context, health));
   const verdict = verdictWith(health, findings);
   const report: StatusReport = {
     cluster: map.cluster,

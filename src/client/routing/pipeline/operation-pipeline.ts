@@ -24,7 +24,6 @@ import {
 import {
   attemptTimeoutBackoff,
   avoidDownNodeMs,
-  defaultTimeoutMs,
   isLeaderlessUnserved,
   isUnserved,
   maxImmediateRetries,
@@ -45,6 +44,7 @@ import {
   retryReasonOf,
   tooOldToRetryError,
 } from './operation-errors.js';
+import { judgeOverdueAttempt } from './overdue-attempt.js';
 import { OperationState, type PendingOperation } from './pending-operation.js';
 import type { RoutingStrategy } from './routing-strategy.js';
 import { SequenceWindow } from './sequence-window.js';
@@ -410,32 +410,22 @@ export class OperationPipeline {
   }
 
   private isSilent(pending: PendingOperation, nowMs: number): boolean {
+    const { backlog, localChannel, onMapMaybeStale } = this.deps;
+    if (!backlog.isDownlinkDrained(pending.dueMs)) return false;
     const link = pending.link as NodeLink;
-    if (!this.deps.backlog.isDownlinkDrained(pending.dueMs)) return false;
-    if (!pending.isRepeatable) {
-      pending.dueMs = Number.POSITIVE_INFINITY;
-      if (link.lastHeardMs < pending.sentMs) link.silentUntilMs = nowMs + avoidSilentNodeMs;
-      return true;
-    }
-    // A node's own client gets only the time that a request has left, which is short under overload.
-    const fullTimeoutMs = Math.max(pending.timeoutMs, this.deps.localChannel === undefined ? 0 : defaultTimeoutMs);
-    // A node that has been silent for this long may have failed, and another one needs the rest of the timeout.
-    const mayPostpone = nowMs - Math.max(pending.sentMs, link.lastHeardMs) < fullTimeoutMs / 4;
-    if (mayPostpone && link.queueDelay.shouldPostponeResend(pending.delayKind, pending.dueMs, nowMs)) return false;
-    const ageMs = nowMs - pending.sentMs;
     const strategy = this.strategyOf(pending);
     const timeoutMs = strategy.attemptTimeoutMs(pending);
-    // A slow node may have frozen after its last response. It would otherwise get three of its long timeouts.
-    const hasFrozen =
-      timeoutMs > attemptTimeoutBackoff.delayMs(pending.silences) && nowMs - link.lastHeardMs >= timeoutMs;
-    const hasResponded = link.lastHeardMs >= pending.sentMs && !hasFrozen;
-    // A node that is back from a silence has probably left a broken path, on which this attempt was lost too.
-    const isLostWithPath = hasResponded && pending.isSentIntoSilence;
-    // Otherwise a node that answers other requests is busy rather than down, so it gets twice the time.
-    if (!isLostWithPath && ageMs < (hasResponded ? 2 : 1) * timeoutMs) return false;
-    strategy.onAttemptTimeout(pending, !hasResponded, nowMs);
-    if (!hasResponded) this.deps.onMapMaybeStale();
-    pending.refusal = 'none';
+    const verdict = judgeOverdueAttempt(pending, link, timeoutMs, localChannel !== undefined, nowMs);
+    if (verdict === 'wait') return false;
+    const isNodeSilent = verdict === 'nodeSilent';
+    if (pending.isRepeatable) {
+      strategy.onAttemptTimeout(pending, isNodeSilent, nowMs);
+      if (isNodeSilent) onMapMaybeStale();
+      pending.refusal = 'none';
+    } else {
+      pending.dueMs = Number.POSITIVE_INFINITY;
+      if (isNodeSilent) link.silentUntilMs = nowMs + avoidSilentNodeMs;
+    }
     return true;
   }
 

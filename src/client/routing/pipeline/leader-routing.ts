@@ -47,6 +47,10 @@ export class LeaderRouting implements RoutingStrategy {
     if (pending.isSentIntoSilence) pending.dueMs = pending.sentMs + firstTimeoutMs;
   }
 
+  mayBeQueued(): boolean {
+    return false;
+  }
+
   classifyRefusal(): 'retry' {
     return 'retry';
   }

@@ -2,7 +2,7 @@
  * Routes an operation on a leaderless bucket, which any node can coordinate. Such buckets do not deduplicate, so an
  * increment that may have been executed is not resent.
  */
-import type { NodeId, RingraftError } from '../../../base/index.js';
+import type { Clock, NodeId, RingraftError } from '../../../base/index.js';
 import type { LocalChannel } from '../../../protocol/transport/index.js';
 import type { OperationResult } from '../../../protocol/wire/index.js';
 import { attemptsPerBackoffStep, attemptTimeoutBackoff, maxImmediateRetries } from '../../core/index.js';
@@ -12,7 +12,7 @@ import { avoidSilentNodeMs, type NodeLink } from '../links/node-link.js';
 import type { NodeReachability } from '../links/node-reachability.js';
 import { CoordinatorChooser } from './coordinator-chooser.js';
 import { deadlineExceededError, leaderlessDeadlineCauses } from './operation-errors.js';
-import type { PendingOperation, Refusal } from './pending-operation.js';
+import { OperationState, type PendingOperation, type Refusal } from './pending-operation.js';
 import type { RoutingStrategy } from './routing-strategy.js';
 
 /** The share of its timeout, and at most one attempt's, for which an operation may hold up later calls on its key. */
@@ -23,6 +23,7 @@ const queueGrowthFactor = 3;
 const maxQueuedMs = 3200;
 
 export type LeaderlessRoutingDeps = {
+  readonly clock: Clock;
   readonly routes: RoutingTable;
   /** The channel to the node in this process, if there is one. */
   readonly localChannel: LocalChannel | undefined;
@@ -70,6 +71,27 @@ export class LeaderlessRouting implements RoutingStrategy {
       maxQueuedMs,
     );
     pending.dueMs = Math.max(pending.dueMs, sentMs + queuedMs) + 2 * this.deps.backlog.uplinkDelayMs(sentMs);
+  }
+
+  /**
+   * The time on the node's wall clock after which it must refuse the batch's leaderless operations, or 0 if there are
+   * none. The node cannot deduplicate them, and by then they may have been retried elsewhere.
+   */
+  notAfterMsOf(batch: readonly PendingOperation[], link: NodeLink): number {
+    let giveUpAtMs = Number.POSITIVE_INFINITY;
+    for (const pending of batch)
+      if (pending.isMerging && pending.state !== OperationState.Settled) giveUpAtMs = Math.min(giveUpAtMs, pending.dueMs);
+    const { clock } = this.deps;
+    return giveUpAtMs === Number.POSITIVE_INFINITY ? 0 : link.wallAt(giveUpAtMs, clock.wallMs() - clock.nowMs());
+  }
+
+  /**
+   * Whether `onAttempt` has given the node extra time for a write. A lost connection does not stop the node from
+   * executing the write, which would then replace the writes that followed a resend.
+   */
+  mayBeQueued({ state, isWrite, sentMs, dueMs, silences }: PendingOperation, nowMs: number): boolean {
+    const hasExtraTime = dueMs > sentMs + attemptTimeoutBackoff.delayMs(silences);
+    return state === OperationState.Sent && isWrite && hasExtraTime && nowMs < dueMs;
   }
 
   classifyRefusal(pending: PendingOperation, refusal: Refusal, result: OperationResult, nowMs: number) {

@@ -68,7 +68,7 @@ export class OperationPipeline {
   private sentListeners: (() => void)[] = [];
   private readonly dispatcher: BatchDispatcher<PendingOperation>;
   private readonly leaderRouting: RoutingStrategy;
-  private readonly leaderlessRouting: RoutingStrategy;
+  private readonly leaderlessRouting: LeaderlessRouting;
   /**
    * The operations that were live when the client learned of a rollback or a new bootstrap of the cluster; undefined if
    * it never has.
@@ -78,7 +78,7 @@ export class OperationPipeline {
   constructor(private readonly deps: PipelineDeps) {
     this.liveOperations = new Resender(deps, {
       send: (pending) => {
-        if (mayBeQueued(pending, deps.clock.nowMs())) return;
+        if (this.strategyOf(pending).mayBeQueued(pending, deps.clock.nowMs())) return;
         if (pending.state === OperationState.Sent) this.attempts.markLost(pending);
         this.sendSoon(pending);
       },
@@ -224,20 +224,15 @@ export class OperationPipeline {
     // A node in this process gets copies: a leader completes its operation in place, and a retry changes the request id.
     const isLocal = this.dispatcher.isLocal(link);
     let ackedBelow = this.sequenceWindow.nextSequence;
-    let giveUpAtMs = Number.POSITIVE_INFINITY;
     for (const pending of outgoing) {
       // The failure of another operation may have cancelled it.
       if (pending.state === OperationState.Settled) continue;
       this.attempts.begin(pending);
       batch.operations = pushOrCreate(batch.operations, isLocal ? { ...pending.operation } : pending.operation);
-      if (pending.isMerging) giveUpAtMs = Math.min(giveUpAtMs, pending.dueMs);
       if (pending.takesSequence) ackedBelow = Math.min(ackedBelow, this.sequenceWindow.ackedBelow(pending.shard));
     }
     batch.ackedBelow = ackedBelow;
-    if (giveUpAtMs === Number.POSITIVE_INFINITY) return;
-    // A node cannot deduplicate leaderless writes, so it must refuse those that may have been retried elsewhere.
-    const { clock } = this.deps;
-    batch.notAfterMs = link.wallAt(giveUpAtMs, clock.wallMs() - clock.nowMs());
+    batch.notAfterMs = this.leaderlessRouting.notAfterMsOf(outgoing, link);
   }
 
   private onTooLarge(requestId: number, { code, message }: RingraftError): void {
@@ -352,11 +347,12 @@ export class OperationPipeline {
     for (const pending of this.liveOperations.all) {
       if (allRefused) this.attempts.endLostAttempts(pending, link);
       if (pending.state !== OperationState.Sent || pending.link !== link) continue;
-      if (!allRefused && (!pending.isRepeatable || mayBeQueued(pending, nowMs))) continue;
+      const strategy = this.strategyOf(pending);
+      if (!allRefused && (!pending.isRepeatable || strategy.mayBeQueued(pending, nowMs))) continue;
       if (allRefused) this.attempts.end(pending, pending.operation.requestId);
       else this.attempts.markLost(pending);
       pending.refusal = 'unreachable';
-      const nextLink = this.strategyOf(pending).choose(pending, nowMs);
+      const nextLink = strategy.choose(pending, nowMs);
       this.retryOrBackOff(pending, nextLink !== undefined && !nextLink.isDown(nowMs));
     }
   }
@@ -489,20 +485,6 @@ const castsDoubt = (pending: PendingOperation, nowMs: number): boolean =>
 /** A lease renewal does not go through the log, so no session keeps its response. */
 const needsSequenceWindowSlot = (pending: PendingOperation): boolean =>
   pending.takesSequence && pending.operation.kind !== OperationKind.RenewLease;
-
-/**
- * Whether a node has been given extra time for a leaderless write. A lost connection does not stop it from executing the
- * write, which would then replace the writes that followed a resend.
- */
-const mayBeQueued = (
-  { state, isMerging, isWrite, sentMs, dueMs, silences }: PendingOperation,
-  nowMs: number,
-): boolean =>
-  state === OperationState.Sent &&
-  isMerging &&
-  isWrite &&
-  nowMs < dueMs &&
-  dueMs > sentMs + attemptTimeoutBackoff.delayMs(silences);
 
 /** The operation waits for its chain. */
 function waitForChain(pending: PendingOperation): void {

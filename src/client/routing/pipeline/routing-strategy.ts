@@ -11,6 +11,8 @@ export type RoutingStrategy = {
   choose(pending: PendingOperation, nowMs: number): NodeLink | undefined;
   /** Called when the node and the `dueMs` of an attempt are set. It may change `dueMs` and `isSentIntoSilence`. */
   onAttempt(pending: PendingOperation): void;
+  /** Whether the current attempt may still wait in its node's queue, so that a resend could reorder writes. */
+  mayBeQueued(pending: PendingOperation, nowMs: number): boolean;
   /** What a transient refusal means for the operation. With 'succeed', the refusal carries the result. */
   classifyRefusal(
     pending: PendingOperation,

@@ -76,7 +76,7 @@ export type { ResultOf } from '../legacy/core/released-types.js';
 export { type ClientSession, ClientSessions } from './resending/client-sessions.js';
 export { maxSequenceWindowSize, OpenSequences } from './resending/open-sequences.js';
 export { OperationState, type Resendable, Resender } from './resending/resender.js';
-export { isLeaderlessUnserved, isUnserved } from './resending/unserved.js';
+export { castsDoubt, isUnserved } from './resending/unserved.js';
 export {
   conflictError,
   consistencyOf,

@@ -14,9 +14,8 @@ import {
   addAbortListener,
   attemptsPerBackoffStep,
   type Call,
+  castsDoubt,
   checkTimeout,
-  isLeaderlessUnserved,
-  isUnserved,
   OperationState,
   Resender,
   removeAbortListener,
@@ -69,7 +68,8 @@ export class Exchange {
       beforeSweep: (nowMs) => this.attempts.sweep(nowMs),
       afterSweep: (nowMs) => {
         this.wakeHeldWriteWaiters();
-        if (bus.placer && this.liveRequests.all.some((pending) => castsDoubt(pending, nowMs))) void bus.placer.review();
+        if (bus.placer && this.liveRequests.all.some((pending) => castsDoubt(pending, isLeaderless(pending), nowMs)))
+          void bus.placer.review();
       },
       needsSweep: () => this.attempts.needsSweep,
     });
@@ -383,9 +383,6 @@ export class Exchange {
 
 const isLeaderless = ({ apiCall }: PendingRequest): boolean =>
   apiCall instanceof KeyApiCall && apiCall.target.isLeaderless;
-
-const castsDoubt = (pending: PendingRequest, nowMs: number): boolean =>
-  (isLeaderless(pending) ? isLeaderlessUnserved : isUnserved)(pending, nowMs);
 
 const isHeldWrite = ({ apiCall, state }: PendingRequest): boolean =>
   state === OperationState.Waiting && apiCall.isWrite;

@@ -14,6 +14,9 @@ export const isUnserved = (request: TimeLimits, nowMs: number): boolean =>
   waitedMs(request, nowMs) >= Math.min(unservedAfterMs, request.timeoutMs / 2);
 
 /** A write that was lost as the partition began, and cannot be resent, says nothing about the calls after it. */
-export const isLeaderlessUnserved = (request: TimeLimits & Resendable, nowMs: number): boolean =>
+const isLeaderlessUnserved = (request: TimeLimits & Resendable, nowMs: number): boolean =>
   (request.isRepeatable || request.state !== OperationState.Sent) &&
   waitedMs(request, nowMs) >= Math.min(leaderlessUnservedAfterMs, 0.75 * request.timeoutMs);
+
+export const castsDoubt = (request: TimeLimits & Resendable, isLeaderless: boolean, nowMs: number): boolean =>
+  (isLeaderless ? isLeaderlessUnserved : isUnserved)(request, nowMs);

@@ -24,8 +24,7 @@ import {
 import {
   attemptTimeoutBackoff,
   avoidDownNodeMs,
-  isLeaderlessUnserved,
-  isUnserved,
+  castsDoubt,
   maxImmediateRetries,
   maxResendSpanMs,
   probeAfterSilenceMs,
@@ -371,7 +370,8 @@ export class OperationPipeline {
     const { bus, backlog } = this.deps;
     this.liveOperations.forEach((pending) => void this.strategyOf(pending).onSweep(pending, nowMs));
     if (bus.isConnected('client') && backlog.hasLeftUplink()) this.probeSilentNodes(nowMs);
-    if (bus.placer && this.liveOperations.all.some((pending) => castsDoubt(pending, nowMs))) void bus.placer.review();
+    if (bus.placer && this.liveOperations.all.some((pending) => castsDoubt(pending, pending.isMerging, nowMs)))
+      void bus.placer.review();
     for (const pending of this.windowQueues.takeExpired(nowMs)) this.expire(pending);
     this.admitWaiting();
   }
@@ -478,9 +478,6 @@ export class OperationPipeline {
     for (const pending of this.windowQueues.takeAll()) this.fail(pending, closedError(pending));
   }
 }
-
-const castsDoubt = (pending: PendingOperation, nowMs: number): boolean =>
-  (pending.isMerging ? isLeaderlessUnserved : isUnserved)(pending, nowMs);
 
 /** A lease renewal does not go through the log, so no session keeps its response. */
 const needsSequenceWindowSlot = (pending: PendingOperation): boolean =>

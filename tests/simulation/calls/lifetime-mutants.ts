@@ -55,7 +55,7 @@ export const lifetimeMutants = {
   },
 
   'lost-write-blocks-key'() {
-    Exchange.prototype['isLost'] = () => false;
+    AttemptTracker.prototype.isLost = () => false;
   },
 
   'lost-kv-write-blocks-key'() {

@@ -1,5 +1,6 @@
 /**
- * The messages that the NATS API client has sent, with one subscription for all responses.
+ * The messages that the NATS API client has sent, with one subscription for all responses. It owns the roll call
+ * (`ReachabilityProbe`), and the `Kv-Once` header that addresses an attempt to one node.
  *
  * Invariants:
  * 1. An attempt that is addressed to one node may be sent several times. That node executes only the first copy.
@@ -18,11 +19,12 @@ import {
   trafficOf,
 } from '../../../protocol/transport/index.js';
 import { atMostOnceHeader } from '../../../protocol/wire/index.js';
-import { InFlightList, RequestIdTable } from '../../core/index.js';
+import { attemptsPerBackoffStep, InFlightList, RequestIdTable } from '../../core/index.js';
 import type { ClusterBinding } from '../cluster-binding.js';
 import type { OutgoingMessage } from './api-call.js';
 import type { RequestAttempt } from './attempt.js';
 import { DenialTracker } from './denial-tracker.js';
+import type { PendingRequest } from './pending-request.js';
 import { ReachabilityProbe } from './reachability-probe.js';
 
 /**
@@ -39,6 +41,8 @@ const roundTripIntervalMs = 100;
 const emptyAttemptLifetimeMs = 60_000;
 /** NATS chooses a node at random, so this many refusals in a row suggest that no node of the cluster listens. */
 const maxRefusalsByOtherClusters = 32;
+/** When a node is gone, a write on another node may be waiting for an election. It gets this long before it is given up. */
+const maxFailoverWaitMs = 2000;
 
 export type AttemptTrackerDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly prefix: string;
@@ -49,9 +53,9 @@ export type AttemptTrackerDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
 };
 
 export class AttemptTracker {
-  readonly reachability: ReachabilityProbe;
-  readonly denials: DenialTracker;
   readonly subscription: BusSubscription;
+  private readonly reachability: ReachabilityProbe;
+  private readonly denials: DenialTracker;
   private readonly inbox: string;
   private readonly laneTraffic: LaneTraffic;
   private readonly attemptsById = new RequestIdTable<RequestAttempt>();
@@ -90,12 +94,27 @@ export class AttemptTracker {
     return this.attemptsById.get(id);
   }
 
-  /** Throws if the bus refuses the message. */
+  mustWait(pending: PendingRequest, nowMs: number): boolean {
+    return this.reachability.mustWait(pending, nowMs);
+  }
+
+  /** Nodes without passes have no sessions either, and behind a silent route the refused attempt would add to the losses. */
+  shouldSkipSession(pending: PendingRequest, nowMs: number): boolean {
+    return this.reachability.hasJustFoundNoPass(nowMs) && !pending.wasSent && !pending.apiCall.sessions?.isConfirmed;
+  }
+
+  mayPublish(subject: string, requests: readonly PendingRequest[], nowMs: number): boolean {
+    // A roll call may have begun while a batcher held the requests.
+    const awaitsRollCall = requests.some((pending) => this.mustWait(pending, nowMs));
+    return !awaitsRollCall && this.deps.bus.isConnected('client') && !this.denials.isBlocked(subject);
+  }
+
+  /** Marks the attempt's requests as sent. Throws if the bus refuses the message. */
   publish(attempt: RequestAttempt, message: OutgoingMessage): void {
     const { pass, needsPass, resendIntervalMs } = this.reachability;
     attempt.id = this.attemptsById.add(attempt);
     this.openAttempts.add(attempt);
-    const { bus, binding } = this.deps;
+    const { bus, clock, binding } = this.deps;
     binding?.refreshIfDue();
     const canBeRelayed = message.payload.length + maxHeaderBytes <= bus.maxPayloadBytes;
     if (pass !== undefined && (canBeRelayed || needsPass)) {
@@ -110,12 +129,32 @@ export class AttemptTracker {
       this.remove(attempt);
       throw error;
     }
+    const timeoutsPerStep = this.reachability.isPassUnavailable ? attemptsPerBackoffStep : 1;
+    const wallMs = attempt.hasSession ? clock.wallMs() : 0;
+    for (const pending of attempt.requests) pending.markSent(attempt, wallMs, timeoutsPerStep);
   }
 
   /** See invariant 3. */
   isSilent({ serverConfirmedAtMs, isDisconnected, sendCount, sentBytesOffset }: RequestAttempt): boolean {
     if (sendCount > 1) return this.laneTraffic.hasLeft(sentBytesOffset);
     return isDisconnected || this.lastRoundTripMs >= serverConfirmedAtMs + roundTripIntervalMs;
+  }
+
+  /** Whether the connection or the node of a silent attempt is gone, so that no response is to be expected. */
+  isLost(attempt: RequestAttempt, timeoutMs: number, nowMs: number): boolean {
+    const { isDisconnected, isReceivedByNode, nodePass, sentMs } = attempt;
+    if (!this.deps.bus.isConnected('client')) return false;
+    if (isDisconnected) return true;
+    if (nowMs - sentMs < Math.min(maxFailoverWaitMs, timeoutMs / 3)) return false;
+    return this.reachability.hasMissedRollCall(isReceivedByNode ? nodePass : undefined, sentMs, nowMs);
+  }
+
+  checkReachability(nowMs: number): void {
+    this.reachability.startRollCall(nowMs);
+  }
+
+  onConnected(): void {
+    this.reachability.reset();
   }
 
   onDisconnected(): void {

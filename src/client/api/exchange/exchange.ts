@@ -12,7 +12,6 @@ import { callOrderHeader, formatCallOrder, isSessionRefusal, overloadedHeader } 
 import {
   abortedError,
   addAbortListener,
-  attemptsPerBackoffStep,
   type Call,
   castsDoubt,
   checkTimeout,
@@ -43,8 +42,6 @@ export type ExchangeDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
   readonly traceparent: TraceSource | undefined;
 };
 
-/** When a node is gone, a write on another node may be waiting for an election. It gets this long before it is given up. */
-const maxFailoverWaitMs = 2000;
 const maxOverloadReportDelayMs = 1000;
 
 export class Exchange {
@@ -162,18 +159,12 @@ export class Exchange {
     if (
       !bus.isConnected('client') ||
       pending.window?.admits(pending, nowMs) === false ||
-      this.attempts.reachability.mustWait(pending, nowMs)
+      this.attempts.mustWait(pending, nowMs)
     ) {
       pending.holdUntil(nowMs + waitingSweepIntervalMs);
       return;
     }
-    // Nodes without passes have no sessions either, and behind a silent route the refused attempt would add to the losses.
-    if (
-      this.attempts.reachability.hasJustFoundNoPass(nowMs) &&
-      !pending.wasSent &&
-      !pending.apiCall.sessions?.isConfirmed
-    )
-      pending.leaveSession();
+    if (this.attempts.shouldSkipSession(pending, nowMs)) pending.leaveSession();
     pending.markOutgoing();
     if (pending.batcher === undefined) this.sendAlone(pending, nowMs);
     else pending.batcher.enqueue(pending, nowMs);
@@ -216,19 +207,13 @@ export class Exchange {
     timeoutFactor: number,
     nowMs: number,
   ): void {
-    const { attempts } = this;
     const { subject } = message;
-    // A roll call may have begun while a batcher held the requests.
-    const awaitsRollCall = requests.some((pending) => attempts.reachability.mustWait(pending, nowMs));
-    if (awaitsRollCall || !this.deps.bus.isConnected('client') || attempts.denials.isBlocked(subject)) {
+    if (!this.attempts.mayPublish(subject, requests, nowMs)) {
       for (const pending of requests) pending.holdUntil(nowMs);
       return;
     }
     const attempt = new RequestAttempt(subject, requests, handler, timeoutFactor, nowMs);
-    attempts.publish(attempt, this.withOverloadHeader(withOrderAndTraceHeaders(message, requests), nowMs));
-    const timeoutsPerStep = attempts.reachability.isPassUnavailable ? attemptsPerBackoffStep : 1;
-    const wallMs = attempt.hasSession ? this.deps.clock.wallMs() : 0;
-    for (const pending of requests) pending.markSent(attempt, wallMs, timeoutsPerStep);
+    this.attempts.publish(attempt, this.withOverloadHeader(withOrderAndTraceHeaders(message, requests), nowMs));
   }
 
   private readonly singleRequestHandler: AttemptHandler = {
@@ -325,7 +310,7 @@ export class Exchange {
 
   private onConnected(): void {
     this.deps.onConnected();
-    this.attempts.reachability.reset();
+    this.attempts.onConnected();
     this.liveRequests.onConnected();
   }
 
@@ -351,21 +336,10 @@ export class Exchange {
     const isFirstSilence = pending.markSilent(nowMs);
     if (isLeaderless(pending)) call?.release();
     const isBlocking = !isRepeatable && (call?.hasSuccessor === true || batcher?.isBlocked === true);
-    if (isBlocking && (attempt === undefined || this.isLost(attempt, pending.timeoutMs, nowMs)))
+    if (isBlocking && (attempt === undefined || attempts.isLost(attempt, pending.timeoutMs, nowMs)))
       pending.abandon('a node or connection was lost, and later calls on the key are waiting');
-    else if (isFirstSilence || isRepeatable || isBlocking) attempts.reachability.startRollCall(nowMs);
+    else if (isFirstSilence || isRepeatable || isBlocking) attempts.checkReachability(nowMs);
     return true;
-  }
-
-  private isLost(
-    { isDisconnected, isReceivedByNode, nodePass, sentMs }: RequestAttempt,
-    timeoutMs: number,
-    nowMs: number,
-  ): boolean {
-    if (!this.deps.bus.isConnected('client')) return false;
-    if (isDisconnected) return true;
-    if (nowMs - sentMs < Math.min(maxFailoverWaitMs, timeoutMs / 3)) return false;
-    return this.attempts.reachability.hasMissedRollCall(isReceivedByNode ? nodePass : undefined, sentMs, nowMs);
   }
 
   private failAll(error: RingraftError): void {

@@ -1,6 +1,7 @@
 /**
  * Runs the calls of one key's batch in order. It works in rounds: a round is a chain of operations in one message,
- * consecutive reads, or a single call that needs more than one operation.
+ * consecutive reads, or a single call that needs more than one operation. Where no log enforces the order,
+ * `BestEffortOrder` chooses the rounds.
  *
  * Invariants:
  * 1. A round begins when the one before has ended. Only a delayed leaderless call lets the rest go ahead.
@@ -27,6 +28,7 @@ import {
   OrderRefusal,
 } from '../../protocol/wire/index.js';
 import { isBucketGone, type KeyCall } from '../core/index.js';
+import { BestEffortOrder, isWrite } from './best-effort-order.js';
 import type { MapWaits } from './cluster-map/map-waits.js';
 import { type KeyRouter, turnIntoLoggedRead } from './key-router.js';
 import { OperationChain } from './pipeline/operation-chain.js';
@@ -39,11 +41,6 @@ import { isUniqueCheckMissing } from './unique/writes.js';
 const maxLoggedTrailingReads = 16;
 /** Limits what a shard has to hash for the gets of one chain (see `ExpectedValue`). */
 const maxExpectedValueBytes = 1024 * 1024;
-/**
- * Without linked chains, each change between reading and writing costs a round trip. Once this share of a call's
- * timeout has passed, the remaining writes go first and the reads after them, so that a burst does not time out.
- */
-const exactOrderTimeoutFraction = 1 / 20;
 
 const stoppedError = new RingraftError(
   'BUSY',
@@ -128,21 +125,9 @@ class KeyBatchCall extends RoutedCall {
 }
 
 const isRunning = ({ state }: KeyBatchCall): boolean => state === 'chained' || state === 'alone';
-const isWrite = ({ call }: KeyBatchCall): boolean => call.isWrite;
 
 const canReadThroughLog = ({ method: { kind }, options }: KeyCall): boolean =>
   (kind === OperationKind.Get || kind === OperationKind.Exists) && options.revision === undefined;
-
-const additiveKinds: ReadonlySet<OperationKind> = new Set([
-  OperationKind.Put,
-  OperationKind.Increment,
-  OperationKind.Add,
-  OperationKind.Enable,
-]);
-
-/** Whether a leaderless write's coordinator may read other replicas before it writes, while later writes do not wait. */
-const mayReadFirst = ({ method, options }: KeyCall, { merging }: MapBucket): boolean =>
-  options.context != null || ((options.strict ?? merging?.isStrict) === true && !additiveKinds.has(method.kind));
 
 export class DirectKeyBatch {
   /** The calls that had not ended when the round began. */
@@ -154,13 +139,13 @@ export class DirectKeyBatch {
   /** Shrinks when a chain breaks, so that a batch of writes that all break it is not sent again and again. */
   private maxChainLength = Number.POSITIVE_INFINITY;
   private timer: Timer | undefined;
-  private readonly startMs: number;
+  private readonly bestEffortOrder: BestEffortOrder<KeyBatchCall>;
 
   constructor(
     private readonly deps: KeyBatchDeps,
     calls: readonly KeyCall[],
   ) {
-    this.startMs = deps.clock.nowMs();
+    this.bestEffortOrder = new BestEffortOrder(deps.clock, this);
     this.batchCalls = calls.map((call) => new KeyBatchCall(this, deps.router, call));
     // One fence serves consecutive writes that need one.
     let isFenced = false;
@@ -180,7 +165,7 @@ export class DirectKeyBatch {
       if (bucket === undefined || firstMember.refusal !== undefined) this.startAlone(firstMember);
       else if (bucket.merging === undefined && this.deps.router.isOrderEnforcedFor(firstMember.call))
         this.startLinkedRound(firstMember, bucket);
-      else this.startUnlinkedRound(firstMember, bucket);
+      else this.bestEffortOrder.startRound(batchCalls, bucket);
     }
     this.scheduleDeadlineCheck();
   }
@@ -253,7 +238,7 @@ export class DirectKeyBatch {
     this.batchCalls = this.batchCalls.filter(({ state }) => state !== 'ended');
   }
 
-  private startAlone(member: KeyBatchCall): void {
+  startAlone(member: KeyBatchCall): void {
     const { refusal } = member;
     member.refusal = undefined;
     this.setState(member, 'alone');
@@ -278,35 +263,8 @@ export class DirectKeyBatch {
       this.startAlone(member);
   }
 
-  private startUnlinkedRound(firstMember: KeyBatchCall, bucket: MapBucket): void {
-    const { batchCalls } = this;
-    const isLate = this.deps.clock.nowMs() - this.startMs > exactOrderTimeoutFraction * firstMember.call.timeoutMs;
-    const writes = isLate ? batchCalls.filter(isWrite) : takeWhile(batchCalls, isWrite);
-    const [write] = writes;
-    if (write === undefined)
-      for (const read of takeWhile(batchCalls, (member) => !isWrite(member))) this.startAlone(read);
-    else if (bucket.merging !== undefined)
-      for (const member of this.leaderlessRound(writes, bucket, isLate)) this.startAlone(member);
-    else {
-      // A write that turns into a transaction would be overtaken by the rest of its message.
-      const mayBeOvertaken = !isLate && bucket.indexes?.some(({ unique }) => unique !== undefined) === true;
-      if (mayBeOvertaken || !this.startChain(writes, bucket, false)) this.startAlone(write);
-    }
-  }
-
-  /** The round ends with a write that later ones could overtake: the first such write, or the last if time is short. */
-  private leaderlessRound(
-    writes: readonly KeyBatchCall[],
-    bucket: MapBucket,
-    isLate: boolean,
-  ): readonly KeyBatchCall[] {
-    const isSlow = ({ call }: KeyBatchCall): boolean => mayReadFirst(call, bucket);
-    const index = isLate ? writes.slice(0, -1).findLastIndex(isSlow) : writes.findIndex(isSlow);
-    return index < 0 ? writes : writes.slice(0, index + 1);
-  }
-
   /** Sends the candidates up to the first one that cannot be part of a chain. Returns whether there were any. */
-  private startChain(candidates: readonly KeyBatchCall[], bucket: MapBucket, isLinked: boolean): boolean {
+  startChain(candidates: readonly KeyBatchCall[], bucket: MapBucket, isLinked: boolean): boolean {
     const { pipeline, router } = this.deps;
     const chain = new OperationChain(isLinked, (head, onFenced) =>
       router.fence(head.sink as KeyBatchCall, head, onFenced),

@@ -14,6 +14,7 @@ import { GetTogetherCall } from '../../../src/client/core/transactions/get-toget
 import { TransactionCall } from '../../../src/client/core/transactions/transaction-call.js';
 import { KeyCallRunner } from '../../../src/client/nats-kv/key-call-runner.js';
 import { KvCall } from '../../../src/client/nats-kv/kv-call.js';
+import { BestEffortOrder } from '../../../src/client/routing/best-effort-order.js';
 import { DirectKeyBatch } from '../../../src/client/routing/key-batch.js';
 import { OperationChain } from '../../../src/client/routing/pipeline/operation-chain.js';
 import { RoutedCall } from '../../../src/client/routing/routed-call.js';
@@ -134,7 +135,7 @@ export const orderMutants = {
 
   /** A strict removal in a leaderless bucket is sent together with the writes after it. */
   'strict-removal-overtaken'() {
-    DirectKeyBatch.prototype['leaderlessRound'] = (writes) => writes;
+    BestEffortOrder.prototype['leaderlessRound'] = (writes) => writes;
   },
 
   /** The client resends its writes, but tells the nodes no sequences. */

@@ -3,8 +3,9 @@ import type { MapBucket } from '../../protocol/wire/index.js';
 import type { RingraftClient } from './client-interface.js';
 
 /**
- * Calls `action` with the bucket of this name. The cached map may be stale, so if that bucket turns out to be removed, `action`
- * is called again with its successor. Rejects with NOT_FOUND if there is none.
+ * Calls `action` with the bucket of this name, and rejects with NOT_FOUND if there is none. The cached map may be stale.
+ * If an ordered bucket turns out to be removed, `action` is called once more with its successor. With any other kind of
+ * bucket, the error of `action` reaches the caller.
  */
 export async function withBucket<T>(
   client: RingraftClient,

@@ -45,18 +45,18 @@ export class BestEffortOrder<Member extends BatchMember> {
 
   /** `members` are the calls that have not ended, of which there must be at least one. */
   startRound(members: readonly Member[], bucket: MapBucket): void {
-    const { clock, sender } = this;
     const { timeoutMs } = (members[0] as Member).call;
-    const isLate = clock.nowMs() - this.startMs > exactOrderTimeoutFraction * timeoutMs;
+    const isLate = this.clock.nowMs() - this.startMs > exactOrderTimeoutFraction * timeoutMs;
     const writes = isLate ? members.filter(isWrite) : takeWhile(members, isWrite);
     const [write] = writes;
-    if (write === undefined) for (const read of takeWhile(members, (member) => !isWrite(member))) sender.startAlone(read);
+    if (write === undefined)
+      for (const read of takeWhile(members, (member) => !isWrite(member))) this.sender.startAlone(read);
     else if (bucket.merging !== undefined)
-      for (const member of this.leaderlessRound(writes, bucket, isLate)) sender.startAlone(member);
+      for (const member of this.leaderlessRound(writes, bucket, isLate)) this.sender.startAlone(member);
     else {
       // A write that turns into a transaction would be overtaken by the rest of its message.
       const mayBeOvertaken = !isLate && bucket.indexes?.some(({ unique }) => unique !== undefined) === true;
-      if (mayBeOvertaken || !sender.startChain(writes, bucket, false)) sender.startAlone(write);
+      if (mayBeOvertaken || !this.sender.startChain(writes, bucket, false)) this.sender.startAlone(write);
     }
   }
 

@@ -80,7 +80,8 @@ export class LeaderlessRouting implements RoutingStrategy {
   notAfterMsOf(batch: readonly PendingOperation[], link: NodeLink): number {
     let giveUpAtMs = Number.POSITIVE_INFINITY;
     for (const pending of batch)
-      if (pending.isMerging && pending.state !== OperationState.Settled) giveUpAtMs = Math.min(giveUpAtMs, pending.dueMs);
+      if (pending.isMerging && pending.state !== OperationState.Settled)
+        giveUpAtMs = Math.min(giveUpAtMs, pending.dueMs);
     const { clock } = this.deps;
     return giveUpAtMs === Number.POSITIVE_INFINITY ? 0 : link.wallAt(giveUpAtMs, clock.wallMs() - clock.nowMs());
   }

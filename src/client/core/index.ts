@@ -77,7 +77,7 @@ export { type ClusterIdentity, type Origin, originKey, originOf, refuseOtherClus
 export { type ClientSession, ClientSessions } from './resending/client-sessions.js';
 export { maxSequenceWindowSize, OpenSequences } from './resending/open-sequences.js';
 export { OperationState, type Resendable, Resender } from './resending/resender.js';
-export { isLeaderlessUnserved, isUnserved } from './resending/unserved.js';
+export { castsDoubt, isUnserved } from './resending/unserved.js';
 export {
   conflictError,
   consistencyOf,

@@ -24,9 +24,7 @@ import {
 import {
   attemptTimeoutBackoff,
   avoidDownNodeMs,
-  defaultTimeoutMs,
-  isLeaderlessUnserved,
-  isUnserved,
+  castsDoubt,
   maxImmediateRetries,
   maxResendSpanMs,
   probeAfterSilenceMs,
@@ -45,6 +43,7 @@ import {
   retryReasonOf,
   tooOldToRetryError,
 } from './operation-errors.js';
+import { judgeOverdueAttempt } from './overdue-attempt.js';
 import { OperationState, type PendingOperation } from './pending-operation.js';
 import type { RoutingStrategy } from './routing-strategy.js';
 import { SequenceWindow } from './sequence-window.js';
@@ -68,7 +67,7 @@ export class OperationPipeline {
   private sentListeners: (() => void)[] = [];
   private readonly dispatcher: BatchDispatcher<PendingOperation>;
   private readonly leaderRouting: RoutingStrategy;
-  private readonly leaderlessRouting: RoutingStrategy;
+  private readonly leaderlessRouting: LeaderlessRouting;
   /**
    * The operations that were live when the client learned of a rollback or a new bootstrap of the cluster; undefined if
    * it never has.
@@ -78,7 +77,7 @@ export class OperationPipeline {
   constructor(private readonly deps: PipelineDeps) {
     this.liveOperations = new Resender(deps, {
       send: (pending) => {
-        if (mayBeQueued(pending, deps.clock.nowMs())) return;
+        if (this.strategyOf(pending).mayBeQueued(pending, deps.clock.nowMs())) return;
         if (pending.state === OperationState.Sent) this.attempts.markLost(pending);
         this.sendSoon(pending);
       },
@@ -224,20 +223,15 @@ export class OperationPipeline {
     // A node in this process gets copies: a leader completes its operation in place, and a retry changes the request id.
     const isLocal = this.dispatcher.isLocal(link);
     let ackedBelow = this.sequenceWindow.nextSequence;
-    let giveUpAtMs = Number.POSITIVE_INFINITY;
     for (const pending of outgoing) {
       // The failure of another operation may have cancelled it.
       if (pending.state === OperationState.Settled) continue;
       this.attempts.begin(pending);
       batch.operations = pushOrCreate(batch.operations, isLocal ? { ...pending.operation } : pending.operation);
-      if (pending.isMerging) giveUpAtMs = Math.min(giveUpAtMs, pending.dueMs);
       if (pending.takesSequence) ackedBelow = Math.min(ackedBelow, this.sequenceWindow.ackedBelow(pending.shard));
     }
     batch.ackedBelow = ackedBelow;
-    if (giveUpAtMs === Number.POSITIVE_INFINITY) return;
-    // A node cannot deduplicate leaderless writes, so it must refuse those that may have been retried elsewhere.
-    const { clock } = this.deps;
-    batch.notAfterMs = link.wallAt(giveUpAtMs, clock.wallMs() - clock.nowMs());
+    batch.notAfterMs = this.leaderlessRouting.notAfterMsOf(outgoing, link);
   }
 
   private onTooLarge(requestId: number, { code, message }: RingraftError): void {
@@ -352,11 +346,12 @@ export class OperationPipeline {
     for (const pending of this.liveOperations.all) {
       if (allRefused) this.attempts.endLostAttempts(pending, link);
       if (pending.state !== OperationState.Sent || pending.link !== link) continue;
-      if (!allRefused && (!pending.isRepeatable || mayBeQueued(pending, nowMs))) continue;
+      const strategy = this.strategyOf(pending);
+      if (!allRefused && (!pending.isRepeatable || strategy.mayBeQueued(pending, nowMs))) continue;
       if (allRefused) this.attempts.end(pending, pending.operation.requestId);
       else this.attempts.markLost(pending);
       pending.refusal = 'unreachable';
-      const nextLink = this.strategyOf(pending).choose(pending, nowMs);
+      const nextLink = strategy.choose(pending, nowMs);
       this.retryOrBackOff(pending, nextLink !== undefined && !nextLink.isDown(nowMs));
     }
   }
@@ -375,7 +370,8 @@ export class OperationPipeline {
     const { bus, backlog } = this.deps;
     this.liveOperations.forEach((pending) => void this.strategyOf(pending).onSweep(pending, nowMs));
     if (bus.isConnected('client') && backlog.hasLeftUplink()) this.probeSilentNodes(nowMs);
-    if (bus.placer && this.liveOperations.all.some((pending) => castsDoubt(pending, nowMs))) void bus.placer.review();
+    if (bus.placer && this.liveOperations.all.some((pending) => castsDoubt(pending, pending.isMerging, nowMs)))
+      void bus.placer.review();
     for (const pending of this.windowQueues.takeExpired(nowMs)) this.expire(pending);
     this.admitWaiting();
   }
@@ -410,32 +406,22 @@ export class OperationPipeline {
   }
 
   private isSilent(pending: PendingOperation, nowMs: number): boolean {
+    const { backlog, localChannel, onMapMaybeStale } = this.deps;
+    if (!backlog.isDownlinkDrained(pending.dueMs)) return false;
     const link = pending.link as NodeLink;
-    if (!this.deps.backlog.isDownlinkDrained(pending.dueMs)) return false;
-    if (!pending.isRepeatable) {
-      pending.dueMs = Number.POSITIVE_INFINITY;
-      if (link.lastHeardMs < pending.sentMs) link.silentUntilMs = nowMs + avoidSilentNodeMs;
-      return true;
-    }
-    // A node's own client gets only the time that a request has left, which is short under overload.
-    const fullTimeoutMs = Math.max(pending.timeoutMs, this.deps.localChannel === undefined ? 0 : defaultTimeoutMs);
-    // A node that has been silent for this long may have failed, and another one needs the rest of the timeout.
-    const mayPostpone = nowMs - Math.max(pending.sentMs, link.lastHeardMs) < fullTimeoutMs / 4;
-    if (mayPostpone && link.queueDelay.shouldPostponeResend(pending.delayKind, pending.dueMs, nowMs)) return false;
-    const ageMs = nowMs - pending.sentMs;
     const strategy = this.strategyOf(pending);
     const timeoutMs = strategy.attemptTimeoutMs(pending);
-    // A slow node may have frozen after its last response. It would otherwise get three of its long timeouts.
-    const hasFrozen =
-      timeoutMs > attemptTimeoutBackoff.delayMs(pending.silences) && nowMs - link.lastHeardMs >= timeoutMs;
-    const hasResponded = link.lastHeardMs >= pending.sentMs && !hasFrozen;
-    // A node that is back from a silence has probably left a broken path, on which this attempt was lost too.
-    const isLostWithPath = hasResponded && pending.isSentIntoSilence;
-    // Otherwise a node that answers other requests is busy rather than down, so it gets twice the time.
-    if (!isLostWithPath && ageMs < (hasResponded ? 2 : 1) * timeoutMs) return false;
-    strategy.onAttemptTimeout(pending, !hasResponded, nowMs);
-    if (!hasResponded) this.deps.onMapMaybeStale();
-    pending.refusal = 'none';
+    const verdict = judgeOverdueAttempt(pending, link, timeoutMs, localChannel !== undefined, nowMs);
+    if (verdict === 'wait') return false;
+    const isNodeSilent = verdict === 'nodeSilent';
+    if (pending.isRepeatable) {
+      strategy.onAttemptTimeout(pending, isNodeSilent, nowMs);
+      if (isNodeSilent) onMapMaybeStale();
+      pending.refusal = 'none';
+    } else {
+      pending.dueMs = Number.POSITIVE_INFINITY;
+      if (isNodeSilent) link.silentUntilMs = nowMs + avoidSilentNodeMs;
+    }
     return true;
   }
 
@@ -493,26 +479,9 @@ export class OperationPipeline {
   }
 }
 
-const castsDoubt = (pending: PendingOperation, nowMs: number): boolean =>
-  (pending.isMerging ? isLeaderlessUnserved : isUnserved)(pending, nowMs);
-
 /** A lease renewal does not go through the log, so no session keeps its response. */
 const needsSequenceWindowSlot = (pending: PendingOperation): boolean =>
   pending.takesSequence && pending.operation.kind !== OperationKind.RenewLease;
-
-/**
- * Whether a node has been given extra time for a leaderless write. A lost connection does not stop it from executing the
- * write, which would then replace the writes that followed a resend.
- */
-const mayBeQueued = (
-  { state, isMerging, isWrite, sentMs, dueMs, silences }: PendingOperation,
-  nowMs: number,
-): boolean =>
-  state === OperationState.Sent &&
-  isMerging &&
-  isWrite &&
-  nowMs < dueMs &&
-  dueMs > sentMs + attemptTimeoutBackoff.delayMs(silences);
 
 /** The operation waits for its chain. */
 function waitForChain(pending: PendingOperation): void {

@@ -35,6 +35,31 @@ export type ReceiverElectionDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> 
   readonly maxBytes: number;
 };
 
+/** This node's part in the election. Each role but `follower` has the intake of one tenure, which has phases of its own. */
+type Role =
+  /** The node polls, and stands by if the receiver names it as its successor. */
+  | { readonly type: 'follower' }
+  /** The node has claimed the role or accepted an invitation. It is not yet in the queue group, and reports no epoch. */
+  | { readonly type: 'joining'; readonly intake: WriteIntake }
+  /** The node has joined the queue group, and responds to polls with its epoch. */
+  | {
+      readonly type: 'announced';
+      readonly intake: WriteIntake;
+      readonly pollSubscription: BusSubscription;
+      readonly joinedMs: number;
+    }
+  /** The node stops without a successor. It responds to no poll, and takes the writes that NATS has already sent. */
+  | { readonly type: 'leaving'; readonly intake: WriteIntake };
+
+/**
+ * Whether this node also executes writes in no order, beside other nodes. That is independent of the role, because a node
+ * goes on doing so until the first receiver executes.
+ */
+type Mode =
+  | { readonly type: 'every-node'; readonly subscription: BusSubscription }
+  /** Other nodes may still be in the queue group before `orderedFromTick`. */
+  | { readonly type: 'one-receiver'; readonly orderedFromTick: number };
+
 /** The times below are counted in ticks, so that a pause of this process is not taken for another's silence. */
 const tickMs = 250;
 /** A failover fails writes, so a receiver may be silent for 2 s, unless its Raft groups have given it up too. */
@@ -97,31 +122,28 @@ export class ReceiverElection {
   private readonly handOver: HandOver;
   private readonly inbox: string;
   private readonly responseSubscription: BusSubscription;
-  /** Present while this node is a receiver, or is becoming one. */
-  private intake: WriteIntake | undefined;
-  private pollSubscription: BusSubscription | undefined;
-  /** Present while every node receives. */
-  private everyNodeSubscription: BusSubscription | undefined;
-  /** For the subjects that this node serves and the receiver does not, as during a change of the configuration. */
-  private uncoveredSubjects: { readonly excludedSubjects: string; readonly subscription: BusSubscription } | undefined;
-  /** The last report of another receiver. */
-  private receiver: ReceiverReport | undefined;
-  /** The nodes that could take over, with the tick and the reply subject of their last poll. */
-  private readonly candidates = new Map<NodeId, { readonly tick: number; readonly inbox: string }>();
-  /** The successor in a hand-over that has begun. */
+  private role: Role = { type: 'follower' };
+  private mode: Mode = { type: 'one-receiver', orderedFromTick: 0 };
+  /** The successor in a hand-over that has begun. The hand-over may outlast the role in which it began. */
   private invitedSuccessor: NodeId | undefined;
   /** The changes of role in progress. */
   private readonly pendingRoleChanges = new Set<Promise<void>>();
+  private isStopping = false;
+
+  /** The last report of another receiver. */
+  private receiver: ReceiverReport | undefined;
+  /** For the subjects that this node serves and the receiver does not, as during a change of the configuration. */
+  private uncoveredSubjects: { readonly excludedSubjects: string; readonly subscription: BusSubscription } | undefined;
+  /** The nodes that could take over, with the tick and the reply subject of their last poll. */
+  private readonly candidates = new Map<NodeId, { readonly tick: number; readonly inbox: string }>();
   private highestEpoch = 0;
-  private ticks = 0;
   private lastContactTick = 0;
-  private orderedFromTick = 0;
-  private joinedMs = 0;
+  private isAwaitingServer = false;
+
+  private ticks = 0;
   private lastTickMs: number;
   private pausedSinceMs: number | undefined;
   private timer: Timer | undefined;
-  private isAwaitingServer = false;
-  private isStopping = false;
 
   constructor(private readonly deps: ReceiverElectionDeps) {
     const { bus, clock, sink, maxBytes } = deps;
@@ -135,10 +157,14 @@ export class ReceiverElection {
     this.inbox = bus.newInbox();
     this.responseSubscription = bus.subscribe('client', this.inbox, (message) => this.onResponse(message));
     bus.onConnectionChange((lane, isConnected) => {
-      if (lane === 'client' && isConnected && this.intake !== undefined) this.onReconnect(this.intake);
+      if (lane === 'client' && isConnected) this.onReconnect();
     });
     this.lastTickMs = clock.nowMs();
     this.tick();
+  }
+
+  private get intake(): WriteIntake | undefined {
+    return this.role.type === 'follower' ? undefined : this.role.intake;
   }
 
   get isReceiver(): boolean {
@@ -147,21 +173,23 @@ export class ReceiverElection {
 
   /** Includes both nodes of a hand-over. */
   get getsWrites(): boolean {
-    return this.intake !== undefined;
+    return this.role.type !== 'follower';
   }
 
   onMap(): void {
-    if (this.intake === undefined && this.isLeafMoving) void this.standby.standDown();
+    if (this.role.type === 'follower' && this.isLeafMoving) void this.standby.standDown();
     // A new cluster's first writes follow closely on the map that allows one receiver.
-    if (this.everyNodeSubscription !== undefined && !this.isStopping && allowsOneReceiver(this.deps.map()))
+    if (this.mode.type === 'every-node' && !this.isStopping && allowsOneReceiver(this.deps.map()))
       this.pollReceivers();
   }
 
-  private onReconnect(intake: WriteIntake): void {
+  private onReconnect(): void {
+    const { role } = this;
+    if (role.type === 'follower') return;
     // The tap of the held writes is now on two connections, so its copies no longer give their order.
-    if (intake.isHolding) this.resign(intake);
-    else if (this.pollSubscription !== undefined) {
-      void intake.onReconnect(() => this.deps.reception.outvotingWeight);
+    if (role.intake.isHolding) this.resign(role.intake);
+    else if (role.type === 'announced') {
+      void role.intake.onReconnect(() => this.deps.reception.outvotingWeight);
       this.pollReceivers();
     }
   }
@@ -179,14 +207,14 @@ export class ReceiverElection {
     this.lastTickMs = nowMs;
     this.ticks++;
     this.timer = clock.after(tickMs, () => this.tick());
-    if (this.intake === undefined && nowMs - (this.writeBuffer.oldestArrivalMs ?? nowMs) > maxBufferedMs)
+    if (this.role.type === 'follower' && nowMs - (this.writeBuffer.oldestArrivalMs ?? nowMs) > maxBufferedMs)
       this.rejectBuffered();
     if (!allowsOneReceiver(map())) {
       this.enterEveryNodeMode();
       return;
     }
-    if (this.intake === undefined) this.claimRoleIfReceiverFailed();
-    else if (this.isReceiver) this.maintainTenure(this.intake);
+    if (this.role.type === 'follower') this.claimRoleIfReceiverFailed();
+    else if (this.isReceiver) this.maintainTenure(this.role.intake);
     this.pollReceivers();
   }
 
@@ -201,7 +229,7 @@ export class ReceiverElection {
 
   /** No order is promised while every node receives, or may still do so. */
   private readonly rejectOrExecuteUnordered = ({ message }: ReceivedWrite): void => {
-    if (this.everyNodeSubscription === undefined && this.ticks >= this.orderedFromTick)
+    if (this.mode.type === 'one-receiver' && this.ticks >= this.mode.orderedFromTick)
       this.deps.sink.refuse(message, takeoverError);
     else this.deps.sink.execute(message, undefined);
   };
@@ -217,19 +245,18 @@ export class ReceiverElection {
 
   private enterEveryNodeMode(): void {
     this.lastContactTick = this.ticks;
-    if (this.everyNodeSubscription !== undefined) return;
-    this.everyNodeSubscription = receiveOnEveryNode(this.deps);
+    if (this.mode.type === 'every-node') return;
+    this.mode = { type: 'every-node', subscription: receiveOnEveryNode(this.deps) };
     this.receiver = undefined;
     this.subscribeUncoveredSubjects(undefined);
     this.trackRoleChange(this.standby.standDown());
-    if (this.intake !== undefined) this.resign(this.intake);
+    if (this.role.type !== 'follower') this.resign(this.role.intake);
   }
 
   private leaveEveryNodeMode(): void {
-    if (this.everyNodeSubscription === undefined || !allowsOneReceiver(this.deps.map())) return;
-    this.trackRoleChange(this.everyNodeSubscription.drain());
-    this.everyNodeSubscription = undefined;
-    this.orderedFromTick = this.ticks + queueGroupLeaveTicks;
+    if (this.mode.type !== 'every-node' || !allowsOneReceiver(this.deps.map())) return;
+    this.trackRoleChange(this.mode.subscription.drain());
+    this.mode = { type: 'one-receiver', orderedFromTick: this.ticks + queueGroupLeaveTicks };
   }
 
   /** Other nodes execute writes unordered on any subject that the receiver does not report, so its list must be complete. */
@@ -258,23 +285,22 @@ export class ReceiverElection {
   /** How many ticks this node lets others go first. */
   private get takeoverDelayTicks(): number {
     const { map, nodeId } = this.deps;
-    if (this.receiver === undefined ? this.everyNodeSubscription === undefined : this.receiver.successor === nodeId)
-      return 0;
+    if (this.receiver === undefined ? this.mode.type === 'one-receiver' : this.receiver.successor === nodeId) return 0;
     const position = nodesByPreference(map()).indexOf(nodeId);
     if (this.receiver === undefined && position === 0) return 0;
     return 2 + (position < 0 ? maxRank : position % maxRank);
   }
 
   private get report(): ReceiverReport {
-    const { intake, deps } = this;
+    const { role, deps } = this;
     const baseReport = {
       op: 'report',
       node: deps.nodeId,
       subjects: deps.subjects.all,
       isEligible: this.isEligible,
     } as const;
-    if (intake === undefined || this.pollSubscription === undefined) return baseReport;
-    const { epoch, replaces, isEstablished } = intake;
+    if (role.type !== 'announced') return baseReport;
+    const { epoch, replaces, isEstablished } = role.intake;
     const server = deps.bus.serverOf?.('client');
     const successor = this.invitedSuccessor ?? (this.isReceiver ? this.bestSuccessor : undefined);
     return { ...baseReport, epoch, replaces, isEstablished, server, successor };
@@ -309,20 +335,20 @@ export class ReceiverElection {
     const peerReport = decodeReceiverMessage(payload);
     if (peerReport?.op === 'report') this.onReport(peerReport);
     else if (noResponders && this.ticks - this.lastContactTick >= this.takeoverDelayTicks) this.claimRole('absent');
-    else if (noResponders && this.everyNodeSubscription !== undefined)
+    else if (noResponders && this.mode.type === 'every-node')
       this.deps.clock.after(firstReceiverPollMs, () => this.onMap());
   }
 
   private onReport(peerReport: ReceiverReport): void {
-    const { intake, deps } = this;
+    const { role, deps } = this;
     if (peerReport.epoch === undefined || !allowsOneReceiver(deps.map())) return;
     this.highestEpoch = Math.max(this.highestEpoch, peerReport.epoch);
     this.receiver = peerReport;
     this.lastContactTick = this.ticks;
-    if (intake === undefined) this.followReceiver(peerReport);
-    else if (this.pollSubscription !== undefined && areRivals(peerReport, this.report)) {
-      if (outranks(peerReport, this.report)) this.resign(intake);
-      else intake.onRival();
+    if (role.type === 'follower') this.followReceiver(peerReport);
+    else if (role.type === 'announced' && areRivals(peerReport, this.report)) {
+      if (outranks(peerReport, this.report)) this.resign(role.intake);
+      else role.intake.onRival();
     }
   }
 
@@ -396,25 +422,27 @@ export class ReceiverElection {
       if (this.intake === intake) this.receiver = undefined;
       this.resign(intake);
     };
-    this.intake = new WriteIntake(
+    const intake = new WriteIntake(
       { ...deps, writeBuffer, stampArrival, reject: rejectOrExecuteUnordered, onFenced },
       this.highestEpoch,
       replaces,
     );
-    return this.intake;
+    this.role = { type: 'joining', intake };
+    return intake;
   }
 
   private joinQueueGroup(intake: WriteIntake): void {
     const { bus, clock, cluster, reception } = this.deps;
-    this.joinedMs = clock.nowMs();
+    const joinedMs = clock.nowMs();
     intake.joinQueueGroup(reception.outvotingWeight);
-    this.pollSubscription = bus.subscribe('client', writeReceiverSubject(cluster), (message) => this.onPoll(message));
+    const pollSubscription = bus.subscribe('client', writeReceiverSubject(cluster), (message) => this.onPoll(message));
+    this.role = { type: 'announced', intake, pollSubscription, joinedMs };
     this.pollReceivers();
   }
 
   private claimRole(previousReceiver: 'absent' | 'silent'): void {
     // The node that reaches more nodes either hears a receiver, or becomes one.
-    if (this.intake !== undefined || !this.canReceive || this.deps.reception.hasBetterCover) return;
+    if (this.role.type !== 'follower' || !this.canReceive || this.deps.reception.hasBetterCover) return;
     const intake = this.openIntake();
     intake.isSoleReceiver = previousReceiver === 'absent';
     this.trackRoleChange(this.takeOver(intake, previousReceiver));
@@ -430,7 +458,7 @@ export class ReceiverElection {
   }
 
   private onInvite(receiver: NodeId, epoch: number): boolean {
-    if (this.intake !== undefined) return this.intake.replaces === epoch;
+    if (this.role.type !== 'follower') return this.role.intake.replaces === epoch;
     if (!this.isEligible) return false;
     this.rejectBuffered();
     const intake = this.openIntake(epoch);
@@ -465,13 +493,12 @@ export class ReceiverElection {
   /** The node stays in the queue group until the other receiver has heard of it, and has opened its tap. */
   private resign(intake: WriteIntake): void {
     if (this.intake !== intake) return;
-    const { report } = this;
-    const isRival = report.epoch !== undefined && intake.phase !== 'forwarding';
+    const { role, report } = this;
+    const isRival = role.type === 'announced' && intake.phase !== 'forwarding';
     // This report outranks no other, so the other receiver stays.
     if (isRival) this.send(encodeReceiverMessage({ ...report, isEstablished: false, epoch: 0 }));
-    this.pollSubscription?.unsubscribe();
-    this.pollSubscription = undefined;
-    this.intake = undefined;
+    if (role.type === 'announced') role.pollSubscription.unsubscribe();
+    this.role = { type: 'follower' };
     this.lastContactTick = this.ticks;
     intake.close();
     this.pollReceivers();
@@ -490,24 +517,25 @@ export class ReceiverElection {
     if (allowsOneReceiver(map())) this.pollReceivers();
     await Promise.all(this.pendingRoleChanges);
     // A new receiver knows its candidates only after they have polled.
-    const pollWaitMs = this.joinedMs + 2 * tickMs - clock.nowMs();
-    if (this.intake !== undefined && this.successors.length === 0 && pollWaitMs > 0 && map().nodes.length > 1)
-      await pause(clock, pollWaitMs);
+    const pollWaitMs = this.role.type === 'announced' ? this.role.joinedMs + 2 * tickMs - clock.nowMs() : 0;
+    if (pollWaitMs > 0 && this.successors.length === 0 && map().nodes.length > 1) await pause(clock, pollWaitMs);
     for (const successor of this.successors)
-      if (this.intake !== undefined) await this.handOverTo(successor, this.intake);
+      if (this.role.type !== 'follower') await this.handOverTo(successor, this.role.intake);
     this.timer?.cancel();
-    this.pollSubscription?.unsubscribe();
-    this.pollSubscription = undefined;
+    if (this.role.type === 'announced') {
+      this.role.pollSubscription.unsubscribe();
+      this.role = { type: 'leaving', intake: this.role.intake };
+    }
     this.responseSubscription.unsubscribe();
     this.subscribeUncoveredSubjects(undefined);
     await Promise.all([
       this.intake?.leaveQueueGroup(),
-      this.everyNodeSubscription?.drain(),
+      this.mode.type === 'every-node' ? this.mode.subscription.drain() : undefined,
       this.standby.standDown(),
       ...this.pendingRoleChanges,
     ]);
     this.intake?.close();
-    this.intake = undefined;
+    this.role = { type: 'follower' };
     this.rejectBuffered();
     this.handOver.stop();
   }

@@ -8,9 +8,16 @@
  * 1. Only the process that issued a pass accepts it, so a restart cannot make a node execute a request again.
  * 2. A pass is accepted only while the node remembers every request that it has accepted since it issued the pass.
  */
-import { isNodeId, isRingraftError, type NodeId } from '../../base/index.js';
+import { type Clock, isNodeId, isRingraftError, type NodeId, pause, supports } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
-import { atMostOnceHeader, relaySubject } from '../../protocol/wire/index.js';
+import {
+  atMostOnceHeader,
+  type ClusterMap,
+  featureLevelOf,
+  type PassOffer,
+  passGraceMs,
+  relaySubject,
+} from '../../protocol/wire/index.js';
 
 /** In a relayed request: the subject that the client sent it to. */
 const originalSubjectHeader = 'Kv-Subject';
@@ -21,6 +28,7 @@ const onceHeaderPattern = /^([^/\s]+)\/([^/\s]+)\/(\d{1,15}) ([!-~]{1,200})$/;
 
 export type AtMostOnceDeps = {
   readonly bus: Bus;
+  readonly clock: Clock;
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly isReplyAllowed: (subject: string) => boolean;
@@ -34,6 +42,8 @@ export class AtMostOnceRequests {
   private generation = 0;
   private seenRequests = new Set<string>();
   private previousSeenRequests = new Set<string>();
+  private offersPasses = true;
+  private passesInUseUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: AtMostOnceDeps) {
     this.processId = deps.bus.newInbox().split('.').at(-1) ?? '';
@@ -41,6 +51,22 @@ export class AtMostOnceRequests {
 
   get pass(): string {
     return `${this.deps.nodeId}/${this.processId}/${this.generation}`;
+  }
+
+  /** Returns this node's offer in a roll call, or undefined once it has withdrawn its passes. */
+  createPassOffer(prefix: string, map: ClusterMap | undefined): PassOffer | undefined {
+    if (!this.offersPasses) return undefined;
+    const hasPass = map !== undefined && supports(featureLevelOf(map), 'namedRequests');
+    if (hasPass && map.nodes.length > 1) this.passesInUseUntilMs = this.deps.clock.nowMs() + passGraceMs;
+    return { prefix, nodes: map?.nodes.length ?? 1, ...(hasPass && { pass: this.pass }) };
+  }
+
+  /** Offers no more passes, and resolves when clients have stopped using those that they have. */
+  async withdrawPasses(): Promise<void> {
+    const { clock } = this.deps;
+    this.offersPasses = false;
+    const remainingMs = this.passesInUseUntilMs - clock.nowMs();
+    if (remainingMs > 0) await pause(clock, remainingMs);
   }
 
   listen(): BusSubscription {

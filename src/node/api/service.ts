@@ -20,7 +20,6 @@ import {
   isRingraftError,
   type Logger,
   type NodeId,
-  pause,
   RingraftError,
   supports,
   systemClock,
@@ -36,9 +35,7 @@ import {
   nodeHeader,
   type OperationResult,
   overloadedHeader,
-  type PassOffer,
   parseTraceParent,
-  passGraceMs,
   queueGroup,
 } from '../../protocol/wire/index.js';
 import { alwaysSubscribedReception, type Reception } from '../reception/index.js';
@@ -172,8 +169,6 @@ class KvService implements Service {
   private lastError:
     | { cause: RingraftError; form: ReceivedApiRequest['form']; response: ReturnType<typeof errorResponse> }
     | undefined;
-  private offersPasses = true;
-  private passesInUseUntilMs = Number.NEGATIVE_INFINITY;
   private stopPromise: Promise<void> | undefined;
   private onIdle: () => void = () => {};
 
@@ -222,6 +217,7 @@ class KvService implements Service {
     this.endpointCounters = new Map(this.routes.map(({ endpoint, counter }) => [endpoint.name, counter]));
     this.atMostOnce = new AtMostOnceRequests({
       bus,
+      clock: this.clock,
       cluster,
       nodeId,
       isReplyAllowed: (subject) => this.responder.isReplyAllowed(subject),
@@ -261,7 +257,7 @@ class KvService implements Service {
       identity,
       () => this.statistics,
       (replyTo) => this.responder.isReplyAllowed(replyTo),
-      () => (reception.hasBetterCover ? undefined : this.createPassOffer(prefix, options.map?.())),
+      () => (reception.hasBetterCover ? undefined : this.atMostOnce.createPassOffer(prefix, options.map?.())),
       () => gate?.withheldFor(prefix),
     );
     append(this.subscriptions, discovery);
@@ -293,13 +289,6 @@ class KvService implements Service {
         this.recordRequestEnd(received, this.replyError(received, error));
       },
     };
-  }
-
-  private createPassOffer(prefix: string, map: ClusterMap | undefined): PassOffer | undefined {
-    if (!this.offersPasses) return undefined;
-    const hasPass = map !== undefined && supports(featureLevelOf(map), 'namedRequests');
-    if (hasPass && map.nodes.length > 1) this.passesInUseUntilMs = this.clock.nowMs() + passGraceMs;
-    return { prefix, nodes: map?.nodes.length ?? 1, ...(hasPass && { pass: this.atMostOnce.pass }) };
   }
 
   private routeFor({ subject }: BusMessage): Route | undefined {
@@ -538,10 +527,8 @@ class KvService implements Service {
     return text;
   }
 
-  async withdrawPasses(): Promise<void> {
-    this.offersPasses = false;
-    const remainingMs = this.passesInUseUntilMs - this.clock.nowMs();
-    if (remainingMs > 0) await pause(this.clock, remainingMs);
+  withdrawPasses(): Promise<void> {
+    return this.atMostOnce.withdrawPasses();
   }
 
   stop(): Promise<void> {

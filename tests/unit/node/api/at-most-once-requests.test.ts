@@ -9,6 +9,7 @@ function start(bus = new LocalBus(new VirtualClock())) {
   const seen: string[] = [];
   const named = new AtMostOnceRequests({
     bus,
+    clock: new VirtualClock(),
     cluster: 'test',
     nodeId: nodeId('n1'),
     isReplyAllowed: (subject) => !subject.startsWith('kv.'),

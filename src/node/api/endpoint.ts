@@ -82,11 +82,11 @@ export type ApiEndpoint = {
    */
   readonly raw: RawShape | undefined;
   readonly requestType: PublicRequestName;
-  /**
-   * The requests are long polls. They have their own admission limit, and do not count against that of other requests.
-   */
+  /** The limit that the requests count against (`admission/endpoint-admissions.ts`). */
+  readonly admission: 'keys' | 'renewals' | 'transactions' | 'scans' | 'counts' | 'finds' | 'watches';
+  /** The requests are long polls. */
   readonly isLongPoll?: true;
-  /** The requests read many keys, and are admitted by `RangeReadAdmission`. */
+  /** The requests read many keys. */
   readonly readsRange?: true;
   /**
    * Every node receives the request, and the one that `Kv-Node` names responds, so that a client can avoid a silent

@@ -20,6 +20,7 @@ function keyEndpoint([name, operation]: readonly [string, KeyOperationHandler]):
     isRead: operation.isRead,
     raw: { subject: 'key', body: operation.body },
     requestType: 'KvRequest',
+    admission: name === 'renew' ? 'renewals' : 'keys',
     allowsEmptyBody: false,
     prepare: (fields, bucket, form, _prefix, headers) => prepareKeyRequest(operation, fields, bucket, form, headers),
   };
@@ -35,6 +36,7 @@ const rangeEndpointDefaults = {
 const watchEndpointDefaults = {
   ...rangeEndpointDefaults,
   requestType: 'KvWatchRequest',
+  admission: 'watches',
   isLongPoll: true,
   prepare: prepareWatch,
 } as const;
@@ -46,6 +48,7 @@ export const endpoints: readonly ApiEndpoint[] = [
     isRead: false,
     raw: undefined,
     requestType: 'KvBatchRequest',
+    admission: 'keys',
     allowsEmptyBody: false,
     prepare: (fields, bucket, form, _prefix, headers, findBucket) => {
       if (headers?.[streamedHeader] === undefined) return prepareBatch(fields, bucket, form, headers, findBucket);
@@ -57,19 +60,21 @@ export const endpoints: readonly ApiEndpoint[] = [
     isRead: false,
     raw: undefined,
     requestType: 'KvTransactionRequest',
+    admission: 'transactions',
     refusesRepeatedFields: true,
     subjectLimitsKeys: true,
     allowsEmptyBody: false,
     prepare: prepareTransaction,
   },
-  { name: 'scan', ...rangeEndpointDefaults, readsRange: true, prepare: prepareScan },
-  { name: 'count', ...rangeEndpointDefaults, readsRange: true, prepare: prepareCount },
+  { name: 'scan', ...rangeEndpointDefaults, admission: 'scans', readsRange: true, prepare: prepareScan },
+  { name: 'count', ...rangeEndpointDefaults, admission: 'counts', readsRange: true, prepare: prepareCount },
   {
     name: 'find',
     isRead: true,
     readsRange: true,
     raw: { subject: 'prefix', body: 'where' },
     requestType: 'KvFindRequest',
+    admission: 'finds',
     allowsEmptyBody: false,
     prepare: prepareFind,
   },

@@ -31,7 +31,6 @@ import {
   type ClusterMap,
   clusterHeader,
   featureLevelOf,
-  keyBatchHeader,
   nodeHeader,
   type OperationResult,
   overloadedHeader,
@@ -41,13 +40,13 @@ import {
 import { alwaysSubscribedReception, type Reception } from '../reception/index.js';
 import type { Watches } from '../watch/index.js';
 import {
-  type AdmissionController,
   type AdmissionLimits,
   type AdmissionTicket,
   type AdmittedRequestHandler,
   defaultLimits,
   longPollLimits,
 } from './admission/admission.js';
+import { type AdmissionChooser, admissionChoosers } from './admission/endpoint-admissions.js';
 import { LeaderlessSubjects } from './admission/leaderless-subjects.js';
 import { RangeReadAdmission } from './admission/range-read-admission.js';
 import { WatchAdmission } from './admission/watch-admission.js';
@@ -60,11 +59,9 @@ import { encodeKeyResult, preparePlainRequest } from './key-requests.js';
 import { forbiddenReplyReason } from './lost-writes.js';
 import { NamedCluster } from './named-cluster.js';
 import { type ParsedOperation, usualMissError } from './operations.js';
-import { isCountingFind } from './ranges/find.js';
 import {
   findBucketIn,
   parseSubjectTarget,
-  peekFields,
   prepareRequest,
   type SubjectTarget,
   statedTimeoutOf,
@@ -131,7 +128,7 @@ export function startService(bus: Bus, client: NodeClient, options: ServiceOptio
 }
 
 /** An endpoint, with its handler for admission control. */
-type Route = EndpointBinding & AdmittedRequestHandler;
+type Route = EndpointBinding & AdmittedRequestHandler & { readonly chooseAdmission: AdmissionChooser };
 
 const subjectsOfRoute = ({ counter, endpoint }: Route, prefix: string): readonly string[] => [
   counter.subject,
@@ -150,7 +147,6 @@ class KvService implements Service {
   private readonly endpointCounters: ReadonlyMap<string, EndpointCounter>;
   readonly responder: Responder;
   readonly rangeReadAdmission: RangeReadAdmission;
-  private readonly watchAdmission: WatchAdmission;
   private readonly longPollDeps: LongPollDeps;
   private readonly watches: ServiceOptions['watches'];
   private readonly keepalives: Keepalives;
@@ -192,27 +188,26 @@ class KvService implements Service {
       options.limits ?? defaultLimits,
       this.responder.queueBudget,
     );
-    this.watchAdmission = new WatchAdmission(
+    const watchAdmission = new WatchAdmission(
       this.clock,
       options.longPollLimits ?? longPollLimits,
       this.responder.queueBudget,
     );
     const { responder, cancellations } = this;
     const onSettled = this.sendOutcome.bind(this);
-    this.longPollDeps = { bus, nodeId, responder, cancellations, onSettled, longPolls: this.watchAdmission.longPolls };
+    this.longPollDeps = { bus, nodeId, responder, cancellations, onSettled, longPolls: watchAdmission.longPolls };
     this.currentMap = options.map;
     this.leaderlessSubjects = new LeaderlessSubjects(options.map);
     this.keepsCallOrder = () => options.map !== undefined && supports(featureLevelOf(options.map()), 'callOrder');
     this.watches = options.watches;
     this.keepalives = new Keepalives(bus, this.clock, nodeId, (subject) => this.responder.isReplyAllowed(subject));
+    const { rangeReadAdmission, leaderlessSubjects } = this;
+    const choosers = admissionChoosers({ responder, rangeReadAdmission, watchAdmission, leaderlessSubjects });
     this.routes = endpoints.map((endpoint) => {
       const subjectRoot = `${prefix}.${endpoint.name}.`;
       const queue = endpoint.isNodeAddressed ? '' : queueGroup;
-      return this.routeOf({
-        endpoint,
-        subjectRoot,
-        counter: new EndpointCounter(endpoint.name, `${subjectRoot}>`, queue),
-      });
+      const counter = new EndpointCounter(endpoint.name, `${subjectRoot}>`, queue);
+      return this.routeOf({ endpoint, subjectRoot, counter }, choosers[endpoint.admission]);
     });
     this.endpointCounters = new Map(this.routes.map(({ endpoint, counter }) => [endpoint.name, counter]));
     this.atMostOnce = new AtMostOnceRequests({
@@ -278,9 +273,10 @@ class KvService implements Service {
     }
   }
 
-  private routeOf(binding: EndpointBinding): Route {
+  private routeOf(binding: EndpointBinding, chooseAdmission: AdmissionChooser): Route {
     return {
       ...binding,
+      chooseAdmission,
       timeoutOf: (message) => statedTimeoutOf(binding, message),
       start: (message, ticket, waitedMs) => this.startRequest(binding, message, ticket, waitedMs),
       refuse: (message, error, waitedMs) => {
@@ -360,7 +356,7 @@ class KvService implements Service {
     this.inFlight++;
     if (message.headers?.[overloadedHeader] === 'true') this.responder.queueBudget.lastOverloadMs = this.clock.nowMs();
     // Admission comes before parsing, so that a refusal costs less than the work.
-    this.admissionOf(route, message).submit(route, message);
+    route.chooseAdmission(route, message).submit(route, message);
   }
 
   /** Applies invariants 2 and 3. */
@@ -454,19 +450,6 @@ class KvService implements Service {
     if (error !== undefined) this.responder.refusalCounts.record(error);
     if (endpoint !== undefined) this.endpointCounters.get(endpoint)?.count(elapsedMs, error && errorText(error));
   };
-
-  private admissionOf(binding: EndpointBinding, message: BusMessage): AdmissionController {
-    const { name, isLongPoll, readsRange } = binding.endpoint;
-    if (isLongPoll === true) return this.watchAdmission.admissionFor(binding, message);
-    if (readsRange === true) {
-      const isCount = name === 'count' || (name === 'find' && peekFields(binding, message, isCountingFind) === true);
-      return isCount ? this.rangeReadAdmission.countAdmission : this.rangeReadAdmission.pageAdmission;
-    }
-    if (name === 'txn' && message.headers?.[keyBatchHeader] === undefined) return this.responder.transactionAdmission;
-    if (this.leaderlessSubjects.isLeaderless(message.subject, binding.subjectRoot))
-      return this.responder.leaderlessAdmission;
-    return name === 'renew' ? this.responder.renewalAdmission : this.responder.keyRequestAdmission;
-  }
 
   /** Only operating errors become responses. Any other error is a bug, and stops the node. */
   private async sendOutcome(

@@ -24,6 +24,16 @@ export type FullDiskEngineDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly restartNode: () => void;
 };
 
+/** How far the engine is on its way from a full disk to being reopened. */
+type ReopenState =
+  /** The engine has not found the disk full. */
+  | { readonly type: 'writing' }
+  | { readonly type: 'waiting-for-space' }
+  | { readonly type: 'waiting-to-reopen'; readonly freeSpaceSinceMs: number }
+  /** The next state is being worked out. That reads the disk, so further checks of the space may come meanwhile. */
+  | { readonly type: 'deciding' }
+  | { readonly type: 'restarting' };
+
 /**
  * Returns whether the engine can be closed. It may first need space for a table that it failed to write. An engine that
  * has this space and still refuses writes has stopped retrying, and only reopening helps.
@@ -49,14 +59,12 @@ export function withFullDiskHandling(engine: Engine, deps: FullDiskEngineDeps): 
     bytes: separatedValues?.metrics().bytes ?? 0,
     largestBytes: separatedValues?.largestFileBytes() ?? 0,
   });
-  let hasLoggedFullDisk = false;
   let lastState = diskSpace.state;
   const reclaim = (): void => {
     if (!isDamaged) separatedValues?.startReclaiming();
   };
   reclaim();
-  let freeSpaceSinceMs: number | undefined;
-  let isReopening = false;
+  let reopenState: ReopenState = { type: 'writing' };
   const onDiskSpaceChecked = (): void => {
     waitingEngine.writeNext();
     if (diskSpace.state !== lastState && diskSpace.state !== 'roomy') reclaim();
@@ -64,33 +72,34 @@ export function withFullDiskHandling(engine: Engine, deps: FullDiskEngineDeps): 
     if (separatedValues?.hasRunOutOfSpace() === true) waitingEngine.hasHitFullDisk = true;
     if (waitingEngine.hasStoppedWaiting) stopChecking();
     if (!waitingEngine.hasHitFullDisk || waitingEngine.hasStoppedWaiting) return;
-    if (!hasLoggedFullDisk)
+    const previous = reopenState;
+    if (previous.type === 'deciding') return;
+    if (previous.type === 'writing')
       logger.error(
         {},
         'the storage engine found the disk full: its writes wait in the log, and reads continue. Free disk space',
       );
-    hasLoggedFullDisk = true;
-    if (isReopening) return;
-    isReopening = true;
-    void reopenIfDue().finally(() => {
-      isReopening = false;
+    reopenState = { type: 'deciding' };
+    void reopenIfDue(previous).then((next) => {
+      reopenState = next;
     });
   };
-  const reopenIfDue = async (): Promise<void> => {
+  const reopenIfDue = async (previous: ReopenState): Promise<ReopenState> => {
     // On a full disk, reopening helps only if deletes can free value files.
     const hasFreeSpace =
       (!diskSpace.isFull || separatedValues?.hasFiles() === true) && (await hasSpaceToStart(directory, diskSpace));
+    if (!hasFreeSpace) return { type: 'waiting-for-space' };
     const waitMs = reopenBackoff.delayMs(Math.max(0, diskSpace.startsWithoutProgress - 1));
-    freeSpaceSinceMs = hasFreeSpace ? (freeSpaceSinceMs ?? clock.nowMs()) : undefined;
-    if (waitingEngine.hasStoppedWaiting || freeSpaceSinceMs === undefined || clock.nowMs() - freeSpaceSinceMs < waitMs)
-      return;
-    freeSpaceSinceMs = undefined;
+    const freeSpaceSinceMs = previous.type === 'waiting-to-reopen' ? previous.freeSpaceSinceMs : clock.nowMs();
+    if (waitingEngine.hasStoppedWaiting || clock.nowMs() - freeSpaceSinceMs < waitMs)
+      return { type: 'waiting-to-reopen', freeSpaceSinceMs };
     const canClose = await tryRecoverEngine(engine, deps).catch(() => false);
-    if (!canClose || waitingEngine.hasStoppedWaiting) return;
+    if (!canClose || waitingEngine.hasStoppedWaiting) return { type: 'waiting-for-space' };
     stopChecking();
     const reason = diskSpace.isFull ? 'the delete reserve has free space' : 'the disk has free space again';
     logger.warn({}, `${reason}: restarting briefly to reopen the storage engine; no action is needed`);
     restartNode();
+    return { type: 'restarting' };
   };
   const stopChecking = diskSpace.onCheck(onDiskSpaceChecked);
   return waitingEngine;

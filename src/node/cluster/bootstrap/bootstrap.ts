@@ -182,8 +182,10 @@ class ClusterDiscovery {
     const isClusterNameFree = this.knowsOwnCluster || this.clusterChooser.hasSeenNoCluster;
     const isNew =
       isClusterNameFree && this.isMapMissing && this.statePoller.allMatch((state) => state !== 'established');
-    const id = isNew ? this.id.decide() : null;
-    if (id === null) return undefined;
+    if (!isNew) return undefined;
+    const decision = this.id.decide();
+    if (decision.type === 'undecided') return undefined;
+    const id = decision.type === 'with-id' ? decision.id : undefined;
     if (directory?.clusterId !== undefined && directory.clusterId !== id)
       throw new RingraftError('CONFIG', foreignDirectoryMessage(foundingMap.cluster, directory.clusterId));
     return { map: withFoundingId(foundingMap, id), mayBootstrap: true };

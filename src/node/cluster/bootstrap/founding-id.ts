@@ -10,7 +10,19 @@
 import { type NodeId, type Random, randomId } from '../../../base/index.js';
 import type { ClusterMap, FoundingResponse } from '../../../protocol/wire/index.js';
 
-type ClusterIdDecision = FoundingResponse['clusterId'];
+type ClusterIdDecision =
+  | { readonly type: 'undecided' }
+  /** A founder does not support ids, so the cluster starts without one. */
+  | { readonly type: 'without-id' }
+  | { readonly type: 'with-id'; readonly id: string };
+
+/** Reads the field `clusterId` of a founder's response. */
+function decisionOf(clusterId: FoundingResponse['clusterId']): ClusterIdDecision {
+  if (clusterId === null) return { type: 'undecided' };
+  return clusterId === undefined ? { type: 'without-id' } : { type: 'with-id', id: clusterId };
+}
+
+const isUndecided = ({ clusterId }: FoundingResponse): boolean => decisionOf(clusterId).type === 'undecided';
 
 export class ClusterIdAgreement {
   private readonly firstFounder: NodeId;
@@ -35,17 +47,18 @@ export class ClusterIdAgreement {
     return undefined;
   }
 
-  /** What this node tells the other founders. */
-  get reportedId(): ClusterIdDecision {
+  /** What this node tells the other founders, in the form that `decisionOf` reads. */
+  get reportedId(): FoundingResponse['clusterId'] {
     const firstFounderResponse = this.responses.get(this.firstFounder);
-    if (firstFounderResponse !== undefined && firstFounderResponse.clusterId !== null) return this.receivedId;
+    if (firstFounderResponse !== undefined && !isUndecided(firstFounderResponse)) return this.receivedId;
     return this.random === undefined ? undefined : null;
   }
 
-  /** Requires a response from every other founder. Returns null while the first founder is undecided. */
+  /** Requires a response from every other founder. */
   decide(): ClusterIdDecision {
-    if (this.self !== this.firstFounder) return this.responses.get(this.firstFounder)?.clusterId;
-    const areUndecided = [...this.responses.values()].every(({ clusterId }) => clusterId === null);
-    return areUndecided && this.random !== undefined ? randomId(this.random).toString('hex') : this.receivedId;
+    if (this.self !== this.firstFounder) return decisionOf(this.responses.get(this.firstFounder)?.clusterId);
+    if (this.random !== undefined && [...this.responses.values()].every(isUndecided))
+      return { type: 'with-id', id: randomId(this.random).toString('hex') };
+    return decisionOf(this.receivedId);
   }
 }

@@ -20,19 +20,20 @@ const founder = (self: NodeId, responses: Record<string, FoundingResponse>) =>
 
 test('the first founder generates an id only if all others wait for one, and does not report it before it is saved', (t) => {
   const first = founder(n1, { n2: waiting, n3: waiting });
-  t.regex(first.decide() ?? '', /^[0-9a-f]{16}$/);
+  const decision = first.decide();
+  t.regex(decision.type === 'with-id' ? decision.id : '', /^[0-9a-f]{16}$/);
   t.is(first.reportedId, null);
-  t.is(founder(n1, { n2: waiting, n3: released }).decide(), undefined);
+  t.deepEqual(founder(n1, { n2: waiting, n3: released }).decide(), { type: 'without-id' });
 });
 
 test('a first founder that lost its disk takes back the id that another one has heard', (t) => {
   const clusterId = founder(n2, { n1: begun }).reportedId;
-  t.is(founder(n1, { n2: { founding: 'new', clusterId }, n3: waiting }).decide(), id);
+  t.deepEqual(founder(n1, { n2: { founding: 'new', clusterId }, n3: waiting }).decide(), { type: 'with-id', id });
 });
 
 test('the others follow the first founder alone', (t) => {
   t.deepEqual(
     [waiting, released, begun].map((first) => founder(n2, { n1: first, n3: begun }).decide()),
-    [null, undefined, id],
+    [{ type: 'undecided' }, { type: 'without-id' }, { type: 'with-id', id }],
   );
 });

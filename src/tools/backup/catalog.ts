@@ -3,7 +3,7 @@
  *
  * Invariants:
  * 1. A fault in one backup is returned, not thrown, so it does not stop work on the other backups.
- * 2. A storage error is never reported as damage: the backup is `unreadableEntry`.
+ * 2. A storage error is never reported as damage: the backup is `unreadable`.
  * 3. The catalog uses a single listing, so a backup that is finished meanwhile does not appear to lack files.
  */
 import { isRingraftError, mapConcurrent, type RingraftError } from '../../base/index.js';
@@ -28,7 +28,7 @@ import { verifyLayer } from './verify.js';
  * - `unfinished`: it is being written, or was interrupted.
  * - `half-removed`: its removal was interrupted.
  * - `no-manifest`: only data files exist.
- * - `unreadableEntry`: the storage failed, or the format is newer than this build.
+ * - `unreadable`: the storage failed, or the format is newer than this build.
  */
 export type BackupProblem =
   | {

@@ -7,7 +7,8 @@
 import { describeValue, isRingraftError, messageOf, RingraftError, unknownNameMessage } from '../../base/index.js';
 import { decodeText, type Encoding, encodings, parseDuration } from '../../base/text/index.js';
 import { expiriesIn, tryParseJson } from './member-expiries.js';
-import { errorAtLine, type ImportedRecord, withAdvice } from './record.js';
+import type { ImportedRecord } from './record.js';
+import { errorAtLine, withAdvice } from './record-errors.js';
 import { siblingsIn } from './siblings.js';
 
 /** A row of an input file. Field values are strings or, in JSON, any JSON value. */

@@ -23,17 +23,9 @@ import { pagedWritesOf } from '../../client/routing/index.js';
 import { type CrdtKind, CrdtWriter } from './crdt-writer.js';
 import { rejectsFileTextOf } from './export-text.js';
 import { memberExpiriesNotSupported } from './member-expiries.js';
-import {
-  type BadRecord,
-  badRecord,
-  detachString,
-  errorAtLine,
-  estimateRecordBytes,
-  type ImportClient,
-  type ImportedRecord,
-  isBadRecord,
-  type RecordGroups,
-} from './record.js';
+import { type BadRecord, type ImportClient, type ImportedRecord, isBadRecord, type RecordGroups } from './record.js';
+import { badRecord, detachString, errorAtLine } from './record-errors.js';
+import { estimateRecordBytes } from './record-groups.js';
 import { siblingsNotSupported, storeSiblings } from './siblings.js';
 
 const recordsPerBatch = 512;

@@ -17,15 +17,8 @@ export {
 export { isInputError, type StoreRecordsOptions, type StoreRecordsResult, storeRecords } from './importer.js';
 export type { AddedOptions } from './key-advice.js';
 export { expiriesIn } from './member-expiries.js';
-export {
-  type BadRecord,
-  type ImportedRecord,
-  type ImportSource,
-  inGroups,
-  isBadRecord,
-  type ParsedRecord,
-  type RecordGroups,
-} from './record.js';
+export { type BadRecord, type ImportedRecord, type ImportSource, isBadRecord, type ParsedRecord, type RecordGroups } from './record.js';
+export { inGroups } from './record-groups.js';
 export { checkExportMarkers, filterRecords, leftOutReasons } from './record-filter.js';
 export { balanceText, type RowBalance, RowLedger } from './row-ledger.js';
 export { parseTypes } from './table/column-types.js';

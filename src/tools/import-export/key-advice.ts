@@ -1,6 +1,6 @@
 /** Chooses a key column from the first rows of a file, and gives the command that imports the file with it. */
 import { pluralize } from '../../base/text/index.js';
-import { quotedExcerpt } from './record.js';
+import { quotedExcerpt } from './record-errors.js';
 
 /** Options by their names without dashes. `true` stands for a switch. */
 export type AddedOptions = Readonly<Record<string, string | true>>;

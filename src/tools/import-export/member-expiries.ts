@@ -1,6 +1,7 @@
 /** Writes and parses the expiry times of set members and map fields in export files. */
 import { isRecord, type MemberExpiries, RingraftError } from '../../base/index.js';
-import { errorAtLine, type ImportedRecord } from './record.js';
+import type { ImportedRecord } from './record.js';
+import { errorAtLine } from './record-errors.js';
 
 export function tryParseJson(text: Buffer | string | undefined): unknown {
   try {

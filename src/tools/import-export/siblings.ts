@@ -5,7 +5,8 @@
  */
 import { fromJsonBytes, RingraftError, toJsonBytes } from '../../base/index.js';
 import type { BatchOperation, Settled, WriteOptions } from '../../client/core/index.js';
-import { errorAtLine, type ImportClient } from './record.js';
+import type { ImportClient } from './record.js';
+import { errorAtLine } from './record-errors.js';
 
 export function siblingsText(siblings: readonly Buffer[], mayBeText: (text: string) => boolean): string {
   const encodeSibling = (bytes: Buffer) =>

@@ -10,7 +10,7 @@ import {
   tooManyElementsMessage,
 } from '../../../protocol/indexes/index.js';
 import type { BucketIndex } from '../../../protocol/wire/index.js';
-import { quotedExcerpt } from '../record.js';
+import { quotedExcerpt } from '../record-errors.js';
 
 const maxLookupsInFlight = 32;
 

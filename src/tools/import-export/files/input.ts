@@ -3,7 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import { Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
 import { emptyBytes, encodingFromBom, messageOf, RingraftError } from '../../../base/index.js';
-import { errorAtLine } from '../record.js';
+import { errorAtLine } from '../record-errors.js';
 
 export type Chunks = AsyncIterable<Buffer>;
 

@@ -1,4 +1,4 @@
-import { maxRecordTextLength } from '../record.js';
+import { maxRecordTextLength } from '../record-limits.js';
 
 /**
  * From this length on the window doubles when it grows, so that a long record is not searched and copied again for each

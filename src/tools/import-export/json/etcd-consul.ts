@@ -2,7 +2,8 @@
 import { messageOf } from '../../../base/index.js';
 import { decodeText, formatCount, pluralize } from '../../../base/text/index.js';
 import { utf8Of } from '../fields.js';
-import { errorAtLine, type ImportReporter, type ParsedRecord, type RecordFraming } from '../record.js';
+import type { ImportReporter, ParsedRecord, RecordFraming } from '../record.js';
+import { errorAtLine } from '../record-errors.js';
 import { consulFields, etcdFields } from './json-kind.js';
 import { elementsOf, expectEnd, membersOf, parseRecord } from './json-records.js';
 import type { JsonStreamReader, JsonValueText } from './json-text.js';

@@ -3,17 +3,9 @@ import { messageOf, type RingraftError, unknownNameMessage } from '../../../base
 import { type ColumnOptions, columnReader, decodeField, type InputRow, type RowReader } from '../fields.js';
 import { linesOf } from '../files/input.js';
 import { type AdviceOptions, commandSuggestion } from '../key-advice.js';
-import {
-  badRecord,
-  errorAtLine,
-  type ImportReporter,
-  jsonTooDeepError,
-  maxJsonDepth,
-  maxRecordTextLength,
-  type ParsedRecord,
-  recordTooLongError,
-  withAdvice,
-} from '../record.js';
+import type { ImportReporter, ParsedRecord } from '../record.js';
+import { badRecord, errorAtLine, withAdvice } from '../record-errors.js';
+import { jsonTooDeepError, maxJsonDepth, maxRecordTextLength, recordTooLongError } from '../record-limits.js';
 import { type JsonPath, pathsOfRows } from './json-kind.js';
 import {
   depthOf,

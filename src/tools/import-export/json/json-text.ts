@@ -4,14 +4,8 @@
  */
 
 import { longRecordLength, TextWindow } from '../files/text-window.js';
-import {
-  detachString,
-  errorAtLine,
-  jsonTooDeepError,
-  maxJsonDepth,
-  maxRecordTextLength,
-  recordTooLongError,
-} from '../record.js';
+import { detachString, errorAtLine } from '../record-errors.js';
+import { jsonTooDeepError, maxJsonDepth, maxRecordTextLength, recordTooLongError } from '../record-limits.js';
 
 const isWhitespaceCode = (code: number): boolean => code === 0x20 || code === 0x0a || code === 0x0d || code === 0x09;
 const [quote, backslash, comma, colon] = [0x22, 0x5c, 0x2c, 0x3a];

@@ -1,6 +1,6 @@
 /** Decodes the length and string encodings of a Redis RDB file. */
 import { RingraftError } from '../../../base/index.js';
-import { maxRecordTextLength } from '../record.js';
+import { maxRecordTextLength } from '../record-limits.js';
 import type { ByteSource } from './byte-source.js';
 
 export const damagedDumpError = (reason: string): RingraftError =>

@@ -11,15 +11,10 @@ import { emptyBytes, RingraftError } from '../../../base/index.js';
 import { openAtomicFile } from '../files/atomic-file.js';
 import type { Chunks } from '../files/input.js';
 import { readTwice } from '../files/read-twice.js';
-import {
-  type BadRecord,
-  errorAtLine,
-  type ImportReporter,
-  inGroups,
-  maxRecordSizeText,
-  type ParsedRecord,
-  type RecordGroups,
-} from '../record.js';
+import type { BadRecord, ImportReporter, ParsedRecord, RecordGroups } from '../record.js';
+import { errorAtLine } from '../record-errors.js';
+import { inGroups } from '../record-groups.js';
+import { maxRecordSizeText } from '../record-limits.js';
 import { refuseAppendOnlyContent } from './redis-append-only.js';
 import { type DumpKey, hasRdbMagic, RedisDump } from './redis-dump.js';
 import { SkippedRedisKeys } from './skipped-keys.js';

@@ -7,7 +7,7 @@
  * 3. Detection chooses `number` only if no cell of the column may be a code, such as `007`, `+47`, `1e5` or a long id.
  */
 import { RingraftError } from '../../../base/index.js';
-import { detachString, errorAtLine, quotedExcerpt } from '../record.js';
+import { detachString, errorAtLine, quotedExcerpt } from '../record-errors.js';
 
 const columnTypes = ['number', 'boolean', 'string'] as const;
 export type ColumnType = (typeof columnTypes)[number];

@@ -6,7 +6,7 @@
  */
 import { pluralize, shellQuote } from '../../../base/text/index.js';
 import type { TextWindow } from '../files/text-window.js';
-import { quotedExcerpt } from '../record.js';
+import { quotedExcerpt } from '../record-errors.js';
 import type { TableLayout, TableOptions } from './table-layout.js';
 import type { SplitRow, TableDialect } from './table-rows.js';
 import { beginsWithTotal, maxFooterLength, maxFooterRows, TotalsDetector } from './totals-detector.js';

@@ -7,7 +7,8 @@ import { messageOf, RingraftError, unknownNameMessage } from '../../../base/inde
 import { decodeFormulaCells, exportHeaderRows } from '../export-text.js';
 import { type ColumnOptions, type InputRow, type RowReader, rowReader, usesStandardColumnNames } from '../fields.js';
 import type { AdviceOptions } from '../key-advice.js';
-import { errorAtLine, type ImportedRecord, type ImportReporter } from '../record.js';
+import type { ImportedRecord, ImportReporter } from '../record.js';
+import { errorAtLine } from '../record-errors.js';
 import { type ColumnType, cellAsJson } from './column-types.js';
 import { tableKeyAdvice } from './table-advice.js';
 import {

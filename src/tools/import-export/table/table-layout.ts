@@ -8,7 +8,7 @@
 import { highest, isRingraftError, RingraftError } from '../../../base/index.js';
 import { pluralize } from '../../../base/text/index.js';
 import type { TextWindow } from '../files/text-window.js';
-import { errorAtLine, quotedExcerpt } from '../record.js';
+import { errorAtLine, quotedExcerpt } from '../record-errors.js';
 import type { RequestedTypes } from './column-types.js';
 import { lineExtentAt, parseRowAt, type Quoting, type SplitRow, type TextSlice } from './table-rows.js';
 

@@ -8,15 +8,9 @@ import { append, isRingraftError, type RingraftError } from '../../../base/index
 import { pluralize } from '../../../base/text/index.js';
 import { isFullWebPage, looksLikeMarkup } from '../files/input.js';
 import { TextWindow } from '../files/text-window.js';
-import {
-  badRecord,
-  errorAtLine,
-  type ImportSource,
-  maxRecordTextLength,
-  type ParsedRecord,
-  recordTooLongError,
-  withAdvice,
-} from '../record.js';
+import type { ImportSource, ParsedRecord } from '../record.js';
+import { badRecord, errorAtLine, withAdvice } from '../record-errors.js';
+import { maxRecordTextLength, recordTooLongError } from '../record-limits.js';
 import { NonRowDetector } from './non-row-detector.js';
 import { possibleStyles, type QuotingStyle, quotingEvidence, stylesFittingRow } from './tab-quoting.js';
 import { type TableColumnOptions, TableColumns } from './table-columns.js';

@@ -1,7 +1,7 @@
 /** Detects which columns of a table hold numbers or booleans, and tells the user how they are stored. */
 import { formatCount, shellQuote } from '../../../base/text/index.js';
 import { hasControlCharacters } from '../key-advice.js';
-import { quotedExcerpt } from '../record.js';
+import { quotedExcerpt } from '../record-errors.js';
 import { ColumnSurvey, type ColumnType } from './column-types.js';
 
 /** A column with its index among the cells of a row. */

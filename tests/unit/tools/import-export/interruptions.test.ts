@@ -7,7 +7,7 @@ import { gunzipSync } from 'node:zlib';
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import { storeRecords } from '../../../../src/tools/import-export/importer.js';
-import { inGroups } from '../../../../src/tools/import-export/record.js';
+import { inGroups } from '../../../../src/tools/import-export/record-groups.js';
 import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-transfer-'));

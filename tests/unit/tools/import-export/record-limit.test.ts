@@ -3,12 +3,8 @@ import { gzipSync } from 'node:zlib';
 import test from '#ava';
 import { type ImportOptions, openRecords } from '../../../../src/tools/import-export/formats.js';
 import { storeRecords } from '../../../../src/tools/import-export/importer.js';
-import {
-  type ImportedRecord,
-  isBadRecord,
-  maxRecordTextLength,
-  type ParsedRecord,
-} from '../../../../src/tools/import-export/record.js';
+import { type ImportedRecord, isBadRecord, type ParsedRecord } from '../../../../src/tools/import-export/record.js';
+import { maxRecordTextLength } from '../../../../src/tools/import-export/record-limits.js';
 import { maxCells, parseRowAt } from '../../../../src/tools/import-export/table/table-rows.js';
 import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
 

@@ -1,6 +1,8 @@
 /**
  * The local replica of one shard: its Raft core and the state that the node keeps for it between turns.
  *
+ * The fields are ordered by the subsystem that owns them. They are mutable and not nested, because every turn reads them.
+ *
  * Invariants:
  * 1. `proposals` is in log order. The core accepted each one in `leaderTerm`.
  * 2. While `isInstallingSnapshot`, the core's output is not taken, because the state machine is being replaced.
@@ -24,60 +26,41 @@ export type FollowerSnapshotProgress = {
 };
 
 export class RaftGroup {
-  readonly commandBuilder: CommandBuilder;
-  /** When this follower last failed to serve gets (`shard-reads.ts`). Undefined if that was not recently. */
-  lastLaggedMs: number | undefined = undefined;
-  readonly proposals: PendingProposal[] = [];
-  /** Writes that had no effect because a transaction had locked their keys (`locked-writes.ts`). */
-  lockedWrites: LockedWrite[] = [];
-  /** The on-disk log has been released at least up to this index. */
-  releasedIndex = 0;
+  // This class and `replicas/replicas.ts` maintain the membership.
+  /** The last configuration that was merged into `nodes`. */
+  private knownConfiguration: Configuration | undefined;
+  /** The node of each replica, including replicas that left the group. */
+  readonly nodes = new Map<ReplicaId, NodeId>();
+  isRemoved = false;
+
+  // The event loop (`event-loop/`) maintains these fields.
   /** Whether the next turn processes this group. */
   isMarkedForTurn = false;
   /** No Raft timer expires before this time. It is updated after every turn, message and tick. */
   dueMs = Number.NEGATIVE_INFINITY;
-  isInstallingSnapshot = false;
-  /** The last snapshot that was written into the engine while it arrived. */
-  preload: { readonly isActive: boolean } | undefined;
-  /** The number of snapshot installations started. */
-  installCount = 0;
-  isRemoved = false;
-  /**
-   * Whether the replica continues from a rolled-back disk because its shard had too few other replicas
-   * (`rollback-detector.ts`).
-   */
-  isFromRolledBackDisk = false;
-  /**
-   * Set while a backup pauses writes in this term. Nothing that changes data is proposed meanwhile
-   * (`write-barrier.ts`).
-   */
-  writePause: { readonly cut: string; readonly term: number } | undefined;
   /** The number of this group's log writes that are not yet durable. */
   pendingLogWrites = 0;
   /** The term in which this replica leads, as last seen by the event loop, or 0 if it is not the leader. */
   leaderTerm = 0;
   /** The leader as last seen by the event loop. */
   lastSeenLeader: ReplicaId = noReplica;
-  readonly handOver: LeaderHandOver = new LeaderHandOver(this);
-  /** Why the local state is damaged (`state-damage.ts`). Undefined if no damage is known. */
-  damage: string | undefined;
-  /**
-   * Set if the state is readable but diverged. `index` is the entry at which its digest differed from the majority's.
-   * The replica may be replaced for that reason until `replaceableUntilMs`.
-   */
-  outvoted: { readonly index: number; readonly replaceableUntilMs: number } | undefined;
-  /**
-   * On a leader, the difference found by the last comparison of replicas. Undefined if they were equal or not compared.
-   */
-  digestDifference: ReplicaDifference | undefined;
-  /** On a damaged replica, whether another replica of the shard leads or may still take over the leadership. */
-  hasHealthyReplacement = false;
-  /** Whether the next entry cannot be applied because it needs unreadable data. */
-  isApplyStuck = false;
-  /** On a damaged replica, when the group was last seen to have a leader. */
-  leaderLastSeenMs: number | undefined;
-  /** Whether a write that needs disk space is accepted, redirected or refused (`leader-transfers.ts`). */
-  fullDiskPolicy: 'taken' | 'elsewhere' | 'refused' = 'taken';
+  isInstallingSnapshot = false;
+  /** The event loop's callback for applied entries, cached to avoid a closure per turn. */
+  onApplied: ((appliedEntries: readonly AppliedEntry[]) => void) | undefined;
+
+  // The serving of reads and writes (`operations/`) maintains these fields.
+  readonly commandBuilder: CommandBuilder;
+  readonly proposals: PendingProposal[] = [];
+  /** Writes that had no effect because a transaction had locked their keys (`locked-writes.ts`). */
+  lockedWrites: LockedWrite[] = [];
+  /** When this follower last failed to serve gets (`shard-reads.ts`). Undefined if that was not recently. */
+  lastLaggedMs: number | undefined = undefined;
+
+  // The transfer of snapshots (`snapshots/`) maintains these fields.
+  /** The last snapshot that was written into the engine while it arrived. */
+  preload: { readonly isActive: boolean } | undefined;
+  /** The number of snapshot installations started. */
+  installCount = 0;
   /** Followers that are being sent a snapshot. */
   readonly sendingSnapshots = new Set<ReplicaId>();
   /** How many of those snapshots the followers have begun to receive. A change of leader would restart them. */
@@ -85,16 +68,48 @@ export class RaftGroup {
   /** The backlogs of the followers that have their snapshot, and need entries after it that only this leader keeps. */
   readonly catchUpBacklogs = new Set<BacklogState>();
   readonly snapshotProgress = new Map<ReplicaId, FollowerSnapshotProgress>();
-  /** Whether this replica gave up leadership for its slow disk during a repair, and has not finished a repair since. */
-  hasInterruptedRepair = false;
+
+  // Leadership transfers (`replicas/leader-transfers.ts`) maintain these fields.
+  readonly handOver: LeaderHandOver = new LeaderHandOver(this);
   /** While leaders are packed: the node to which this replica hands its leadership, if that node can take it. */
   successorNode: NodeId | undefined;
-  /** The event loop's callback for applied entries, cached to avoid a closure per turn. */
-  onApplied: ((appliedEntries: readonly AppliedEntry[]) => void) | undefined;
-  /** The last configuration that was merged into `nodes`. */
-  private knownConfiguration: Configuration | undefined;
-  /** The node of each replica, including replicas that left the group. */
-  readonly nodes = new Map<ReplicaId, NodeId>();
+  /** Whether a write that needs disk space is accepted, redirected or refused (`leader-transfers.ts`). */
+  fullDiskPolicy: 'taken' | 'elsewhere' | 'refused' = 'taken';
+  /** Whether this replica gave up leadership for its slow disk during a repair, and has not finished a repair since. */
+  hasInterruptedRepair = false;
+
+  // The handling of damage (`replicas/state-damage.ts`, `replicas/rollback-detector.ts`) maintains these fields.
+  /** Why the local state is damaged (`state-damage.ts`). Undefined if no damage is known. */
+  damage: string | undefined;
+  /**
+   * Set if the state is readable but diverged. `index` is the entry at which its digest differed from the majority's.
+   * The replica may be replaced for that reason until `replaceableUntilMs`.
+   */
+  outvoted: { readonly index: number; readonly replaceableUntilMs: number } | undefined;
+  /** On a damaged replica, whether another replica of the shard leads or may still take over the leadership. */
+  hasHealthyReplacement = false;
+  /** Whether the next entry cannot be applied because it needs unreadable data. */
+  isApplyStuck = false;
+  /** On a damaged replica, when the group was last seen to have a leader. */
+  leaderLastSeenMs: number | undefined;
+  /**
+   * Whether the replica continues from a rolled-back disk because its shard had too few other replicas
+   * (`rollback-detector.ts`).
+   */
+  isFromRolledBackDisk = false;
+
+  // Background work (`maintenance/`, `backups/`, `digests/`) maintains these fields.
+  /** The on-disk log has been released at least up to this index. */
+  releasedIndex = 0;
+  /**
+   * Set while a backup pauses writes in this term. Nothing that changes data is proposed meanwhile
+   * (`write-barrier.ts`).
+   */
+  writePause: { readonly cut: string; readonly term: number } | undefined;
+  /**
+   * On a leader, the difference found by the last comparison of replicas. Undefined if they were equal or not compared.
+   */
+  digestDifference: ReplicaDifference | undefined;
 
   constructor(
     readonly shardId: ShardId,

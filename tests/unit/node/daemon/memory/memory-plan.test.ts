@@ -35,16 +35,19 @@ test('a larger cache is cut to half of the machine, and to 16 GiB, with a warnin
 test('eviction orders take at most half of the heap together, and fit into a Map', (t) => {
   for (const boundBytes of [undefined, 64 * gibibyte]) {
     const { evictionOrderBytes, policyBytes } = planOf(16 * gibibyte, 64 * gibibyte, boundBytes, gibibyte).store;
+    // Each gets a quarter of the heap of 1 GiB.
     t.deepEqual([evictionOrderBytes, policyBytes], [256 * mebibyte, 256 * mebibyte]);
     const roomy = planOf(16 * gibibyte, 64 * gibibyte, boundBytes, 32 * gibibyte).store;
+    // With a large heap each stops at a fixed maximum, because V8 limits the entries of a Map.
     t.deepEqual([roomy.evictionOrderBytes, roomy.policyBytes], [768 * mebibyte, 768 * mebibyte]);
   }
 });
 
 test('under a memory limit the cache grows with the limit, and its policies take at most a fifth', (t) => {
-  const freeBytes = 10 * gibibyte;
-  t.is(planOf(undefined, 64 * gibibyte, 96 * mebibyte + freeBytes).store.cacheBytes, 2 * gibibyte);
-  t.is(planOf(200 * mebibyte, 64 * gibibyte, 496 * mebibyte).store.policyBytes, 80 * mebibyte);
+  // Both get a fifth of what the program itself leaves of the limit.
+  const programBytes = 96 * mebibyte;
+  t.is(planOf(undefined, 64 * gibibyte, programBytes + 10 * gibibyte).store.cacheBytes, 2 * gibibyte);
+  t.is(planOf(200 * mebibyte, 64 * gibibyte, programBytes + 400 * mebibyte).store.policyBytes, 80 * mebibyte);
 });
 
 /** The value cache, the block cache and a write buffer, in MiB. */
@@ -56,13 +59,21 @@ function sizesOn(machineGibibytes: number, limitBytes: number | undefined, proce
   return sizes.flatMap((bytes) => (bytes === undefined ? [] : Math.round(bytes / mebibyte)));
 }
 
+/** Up to 512 MiB of available memory, the value cache has its minimum, and the plan leaves the engine its defaults. */
+const minSizes = [32];
+const maxSizes = [16 * 1024, 1024, 64];
+/** The three sizes start at 32, 8 and 16 MiB, and get 20, 5 and 4 % of the available memory beyond 512 MiB. */
+const sizesWith1GiB = [32 + 0.2 * 512, 8 + 0.05 * 512, 16 + 0.04 * 512].map(Math.round);
+/** The write buffer has reached its maximum. */
+const sizesWith4GiB = [32 + 0.2 * (4096 - 512), 8 + 0.05 * (4096 - 512), 64].map(Math.round);
+
 test('defaults follow the limit of the container, or else a quarter of the machine, divided among the processes', (t) => {
-  for (const noLimit of [undefined, 0, 2 ** 64]) t.deepEqual(sizesOn(16, noLimit), [749, 187, 64]);
-  t.deepEqual(sizesOn(64, 4 * gibibyte), [749, 187, 64]);
-  t.deepEqual(sizesOn(64, 4 * gibibyte, 4), [134, 34, 36]);
-  t.deepEqual(sizesOn(1024, undefined), [16_384, 1024, 64]);
-  t.deepEqual(sizesOn(64, 512 * mebibyte), [32]);
-  t.deepEqual(sizesOn(2, undefined), [32]);
+  for (const noLimit of [undefined, 0, 2 ** 64]) t.deepEqual(sizesOn(16, noLimit), sizesWith4GiB);
+  t.deepEqual(sizesOn(64, 4 * gibibyte), sizesWith4GiB);
+  t.deepEqual(sizesOn(64, 4 * gibibyte, 4), sizesWith1GiB);
+  t.deepEqual(sizesOn(1024, undefined), maxSizes);
+  t.deepEqual(sizesOn(64, 512 * mebibyte), minSizes);
+  t.deepEqual(sizesOn(2, undefined), minSizes);
 });
 
 test('the limit of a cgroup further up is shared, so it counts as the size of the machine', (t) => {
@@ -74,6 +85,7 @@ test('the limit of a cgroup further up is shared, so it counts as the size of th
     return machineMemory({ processes: 1 }, {}, system).availableBytes / gibibyte;
   };
   const [service, four] = ['0::/a.slice/kvd.service\n', `${4 * gibibyte}\n`];
+  // A node takes a quarter of a machine or of a shared limit, and the whole of its own limit.
   t.is(availableWith('', {}), 16);
   t.is(availableWith(service, { 'a.slice/memory.max': 'max\n' }), 16);
   for (const file of ['memory.max', 'a.slice/memory.max', 'a.slice/memory.high'])
@@ -92,9 +104,9 @@ test("the engine's sizes grow only with the memory that a configured cache leave
 });
 
 test('the environment may state the available memory, up to what there is', (t) => {
-  t.deepEqual(sizesOn(64, undefined, 1, '512MiB'), [32]);
-  t.deepEqual(sizesOn(4, undefined, 1, '1TiB'), [749, 187, 64]);
-  t.deepEqual(sizesOn(16, undefined, 1, ''), [749, 187, 64]);
+  t.deepEqual(sizesOn(64, undefined, 1, '512MiB'), minSizes);
+  t.deepEqual(sizesOn(4, undefined, 1, '1TiB'), sizesWith4GiB);
+  t.deepEqual(sizesOn(16, undefined, 1, ''), sizesWith4GiB);
   t.throws(() => sizesOn(16, undefined, 1, 'plenty'), { code: 'CONFIG', message: /RINGRAFT_AVAILABLE_MEMORY/ });
 });
 
@@ -104,6 +116,8 @@ test('a large write buffer is lowered to a quarter of the disk reserve', (t) => 
       const { engine } = withinDiskReserve(planOf(undefined, 64 * gibibyte, boundBytes), reserve * mebibyte);
       return (engine?.writeBufferBytes ?? 0) / mebibyte;
     });
+  // The buffer is not lowered below its default of 16 MiB, and not raised above the planned 64 MiB.
   t.deepEqual(buffersOf(), [16, 32, 64]);
+  // This limit leaves 100 MiB beside the program, of which the buffer gets 4 %.
   t.deepEqual(buffersOf(196 * mebibyte), [4, 4, 4]);
 });

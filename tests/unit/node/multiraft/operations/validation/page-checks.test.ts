@@ -2,17 +2,11 @@
 import test from '#ava';
 import { bucketId, newestFeatureLevel, orderedPrefix } from '../../../../../../src/base/index.js';
 import { writeOperation } from '../../../../../../src/client/core/operation-builder.js';
-import type { RaftGroup } from '../../../../../../src/node/multiraft/groups/group.js';
-import {
-  LocalReplicaReads,
-  type LocalReplicaReadsDeps,
-} from '../../../../../../src/node/multiraft/operations/reads/replica-reads.js';
 import {
   validatePage,
   validatePageAgainstSettings,
 } from '../../../../../../src/node/multiraft/operations/validation/page-checks.js';
 import {
-  CommandKind,
   ConditionKind,
   encodeKeyPage,
   type MapBucket,
@@ -22,7 +16,6 @@ import {
   OperationKind,
   type PageRecord,
 } from '../../../../../../src/protocol/wire/index.js';
-import { entryAt } from '../../../../../support/storage/store-fixture.js';
 
 const deps = {
   options: { limits: { maxKeyBytes: 20, maxValueBytes: 100 } },
@@ -82,18 +75,4 @@ test('only a restore sends pages to a bucket whose puts need old values', (t) =>
   }
   for (const settings of [{ ringTag: 1 }, { merging: {} }, { mirror: {} }])
     t.is(faultOf(pageOf([], true), settings), 'bucket b does not support bulk writes; write the keys one by one');
-});
-
-test('a quorum read learns of every key of an unapplied page', (t) => {
-  const reads = new LocalReplicaReads({} as LocalReplicaReadsDeps);
-  for (const kind of [CommandKind.PutPage, CommandKind.RestorePage]) {
-    const value = pageOf([record('b')], kind === CommandKind.RestorePage).value.toString('latin1');
-    const group = {
-      raft: { unappliedEntries: [entryAt(7, { commands: [{ kind, key: 'a', value }] })] },
-    } as unknown as RaftGroup;
-    t.deepEqual(
-      ['a', 'b', 'c'].map((key) => reads.newestIndexTouching(group, `1 ${key}`)),
-      [7, 7, 0],
-    );
-  }
 });

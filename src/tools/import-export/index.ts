@@ -17,9 +17,16 @@ export {
 export { isInputError, type StoreRecordsOptions, type StoreRecordsResult, storeRecords } from './importer.js';
 export type { AddedOptions } from './key-advice.js';
 export { expiriesIn } from './member-expiries.js';
-export { type BadRecord, type ImportedRecord, type ImportSource, isBadRecord, type ParsedRecord, type RecordGroups } from './record.js';
-export { inGroups } from './record-groups.js';
+export {
+  type BadRecord,
+  type ImportedRecord,
+  type ImportSource,
+  isBadRecord,
+  type ParsedRecord,
+  type RecordGroups,
+} from './record.js';
 export { checkExportMarkers, filterRecords, leftOutReasons } from './record-filter.js';
+export { inGroups } from './record-groups.js';
 export { balanceText, type RowBalance, RowLedger } from './row-ledger.js';
 export { parseTypes } from './table/column-types.js';
 export { quotings } from './table/table-rows.js';

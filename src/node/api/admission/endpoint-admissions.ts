@@ -29,11 +29,13 @@ export function admissionChoosers(deps: {
   return {
     keys,
     renewals: unlessLeaderless(responder.renewalAdmission),
+    // A batch of operations on one key comes on the subject of transactions, but counts as a key request.
     transactions: (binding, message) =>
       message.headers?.[keyBatchHeader] === undefined ? responder.transactionAdmission : keys(binding, message),
     scans: () => pageAdmission,
     counts: () => countAdmission,
-    finds: (binding, message) => (peekFields(binding, message, isCountingFind) === true ? countAdmission : pageAdmission),
+    finds: (binding, message) =>
+      peekFields(binding, message, isCountingFind) === true ? countAdmission : pageAdmission,
     watches: (binding, message) => watchAdmission.admissionFor(binding, message),
   };
 }

@@ -179,8 +179,7 @@ export class ReceiverElection {
   onMap(): void {
     if (this.role.type === 'follower' && this.isLeafMoving) void this.standby.standDown();
     // A new cluster's first writes follow closely on the map that allows one receiver.
-    if (this.mode.type === 'every-node' && !this.isStopping && allowsOneReceiver(this.deps.map()))
-      this.pollReceivers();
+    if (this.mode.type === 'every-node' && !this.isStopping && allowsOneReceiver(this.deps.map())) this.pollReceivers();
   }
 
   private onReconnect(): void {

@@ -2,7 +2,15 @@
 import { RingraftError } from '../../../base/index.js';
 import { type ColumnOptions, rowReader, usesStandardColumnNames } from '../fields.js';
 import type { AdviceOptions } from '../key-advice.js';
-import { type BadRecord, type ImportReporter, type ImportSource, isBadRecord, type ParsedRecord, type RecordFraming, type RecordGroups } from '../record.js';
+import {
+  type BadRecord,
+  type ImportReporter,
+  type ImportSource,
+  isBadRecord,
+  type ParsedRecord,
+  type RecordFraming,
+  type RecordGroups,
+} from '../record.js';
 import { inGroups } from '../record-groups.js';
 import { maxRecordTextLength } from '../record-limits.js';
 import { etcdFrame, readConsul, readEtcd } from './etcd-consul.js';

@@ -65,19 +65,35 @@ const choices: readonly (readonly [string, Situation, readonly string[]])[] = [
   ['lanes do not meet at an advertised server', meetingAt('s4'), []],
   ['lanes do not meet at an unusable server', { ...meetingAt('s2'), usable: ['s1', 's3'] }, []],
   ['lanes do not meet at a server that has stalled', { ...meetingAt('s2'), ...barredFromS2 }, []],
-  ['lanes meet there again after the wait', { ...meetingAt('s2'), ...withRecord('s2', { noMeetingUntilMs: nowMs }) }, ['s2']],
+  [
+    'lanes meet there again after the wait',
+    { ...meetingAt('s2'), ...withRecord('s2', { noMeetingUntilMs: nowMs }) },
+    ['s2'],
+  ],
   ['that wait does not prevent an escape', { ...meetingAt('s2'), ...barredFromS2, hasFault: true }, ['s2', 's3']],
 
   ['a lane returns home after a minute', leftS3(minuteMs), ['s3']],
   ['a lane does not return sooner', leftS3(minuteMs - 1), []],
   ['a lane does not return to an unusable home', { ...leftS3(minuteMs), usable: ['s1', 's2'] }, []],
   ['a lane does not return to an advertised server', { home: { name: 's4', leftAtMs: 0 } }, []],
-  ['a fault of the home restarts the minute', { ...leftS3(minuteMs), ...withRecord('s3', { unusableAtMs: nowMs - 1 }) }, []],
+  [
+    'a fault of the home restarts the minute',
+    { ...leftS3(minuteMs), ...withRecord('s3', { unusableAtMs: nowMs - 1 }) },
+    [],
+  ],
   ['a relapse lengthens the wait', { ...leftS3(2 * minuteMs - 1), ...withRecord('s3', { relapses: 1 }) }, []],
-  ['the wait after a relapse is two minutes', { ...leftS3(2 * minuteMs), ...withRecord('s3', { relapses: 1 }) }, ['s3']],
+  [
+    'the wait after a relapse is two minutes',
+    { ...leftS3(2 * minuteMs), ...withRecord('s3', { relapses: 1 }) },
+    ['s3'],
+  ],
   ['the wait is at most an hour', { ...leftS3(60 * minuteMs), ...withRecord('s3', { relapses: 20 }) }, ['s3']],
   ['where lanes meet, none returns from a configured server', { ...leftS3(minuteMs), doLanesMeet: true }, []],
-  ['where lanes meet, one returns from an advertised server', { ...leftS3(minuteMs), doLanesMeet: true, at: 's4' }, ['s3']],
+  [
+    'where lanes meet, one returns from an advertised server',
+    { ...leftS3(minuteMs), doLanesMeet: true, at: 's4' },
+    ['s3'],
+  ],
   ['the meeting comes before the home', { ...leftS3(minuteMs), ...meetingAt('s2'), at: 's4' }, ['s2']],
 ];
 

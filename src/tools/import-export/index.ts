@@ -21,12 +21,12 @@ export {
   type BadRecord,
   type ImportedRecord,
   type ImportSource,
-  inGroups,
   isBadRecord,
   type ParsedRecord,
   type RecordGroups,
 } from './record.js';
 export { checkExportMarkers, filterRecords, leftOutReasons } from './record-filter.js';
+export { inGroups } from './record-groups.js';
 export { balanceText, type RowBalance, RowLedger } from './row-ledger.js';
 export { parseTypes } from './table/column-types.js';
 export { quotings } from './table/table-rows.js';

@@ -6,13 +6,13 @@ import {
   type BadRecord,
   type ImportReporter,
   type ImportSource,
-  inGroups,
   isBadRecord,
-  maxRecordTextLength,
   type ParsedRecord,
   type RecordFraming,
   type RecordGroups,
 } from '../record.js';
+import { inGroups } from '../record-groups.js';
+import { maxRecordTextLength } from '../record-limits.js';
 import { etcdFrame, readConsul, readEtcd } from './etcd-consul.js';
 import { isGeoJson, jsonKeyAdvice, longestList } from './json-advice.js';
 import {

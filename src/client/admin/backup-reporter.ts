@@ -8,6 +8,7 @@
 import { type Clock, isRingraftError, messageOf } from '../../base/index.js';
 import { type FinishedBackup, maxBackupLocationLength } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
+import { isUnknownOperationError } from '../../protocol/wire/index.js';
 
 const timeoutMs = 5000;
 /** The minimum interval between two reports of recovery points. */
@@ -23,13 +24,8 @@ export type BackupReporterDeps = {
 
 type PendingBackupReport = { readonly kind: FinishedBackup['kind']; readonly takenAtMs: number };
 
-/**
- * Whether the cluster cannot record backups, because its feature level is too low or its manager runs an older release.
- * Only releases 0.1 and 0.2 lack the operation, and their errors have no field for that.
- */
-const isUnsupported = (error: unknown): boolean =>
-  isRingraftError(error, 'CONFIG') ||
-  (isRingraftError(error, 'BAD_REQUEST') && /unknown operation/.test(error.message));
+/** Whether the cluster cannot record backups, because its feature level is too low or its manager lacks the operation. */
+const isUnsupported = (error: unknown): boolean => isRingraftError(error, 'CONFIG') || isUnknownOperationError(error);
 
 export class BackupReporter {
   private pendingBackup: PendingBackupReport | undefined;

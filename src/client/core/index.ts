@@ -62,7 +62,7 @@ export {
   connectKinds,
   findOptions,
   noOptions,
-  parseRefusedOption,
+  optionsOf,
   replicaScanOptions,
   scanOptions,
   transactionOptions,

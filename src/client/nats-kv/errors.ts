@@ -10,13 +10,8 @@ import {
   resendableCodes,
   withoutOutcomeClaim,
 } from '../../base/index.js';
-import {
-  isSessionRefusal,
-  type JetStreamError,
-  jetStreamErrorOf,
-  missingKeyMessage,
-  missingVersionMessage,
-} from '../../protocol/wire/index.js';
+import { isSessionRefusal, type JetStreamError, jetStreamErrorOf } from '../../protocol/wire/index.js';
+import { parseMissingKind } from '../legacy/nats-kv/missing-kind.js';
 
 export class JetStreamApiError extends Error {
   override readonly name = 'JetStreamApiError';
@@ -58,12 +53,6 @@ type ErrorBody = {
   /** Present if a read has missed its key. */
   readonly consistency?: unknown;
 };
-
-/** Nodes up to release 0.3 say what is missing only in the message. */
-function parseMissingKind(message: string): string | undefined {
-  if (message.startsWith(missingKeyMessage)) return 'key';
-  return message.startsWith(missingVersionMessage) ? 'version' : undefined;
-}
 
 /** Whether the error is for a missing key or version, rather than a missing bucket. */
 export function isMissingKey(error: unknown): boolean {

@@ -6,7 +6,8 @@ export { type OrderedReads, retainedVersionsQuery } from './ordered/ordered-read
 export { isOrdered, type OrderedBucket } from './ordered/version-requests.js';
 export type { KeySelection } from './prefix-index.js';
 export type { EventSink, PageFormat, WatchResponseEvent, WatchResult } from './response-format.js';
-export { combineTokens, hasIdentity, highestTokenRevision, rewindToken, withoutLineage } from './resume-token.js';
+export { combineTokens, hasIdentity, highestTokenRevision, rewindToken } from './resume-token.js';
+export { withoutLineage } from '../legacy/watch/tokens-without-lineage.js';
 export type { RetainedRemovals } from './retained-removals.js';
 export type { ResponseSink, WatchQuery } from './watch-source.js';
 export { Watches, type WatchesDeps } from './watches.js';

@@ -317,14 +317,6 @@ function readBackfillProgress(reader: TokenReader, shards: number, hasLast: bool
   return { targets, removals, lastKey: hasLast ? reader.lengthPrefixed() : undefined };
 }
 
-/** Converts a token to the format that release 0.2 reads. Throws BAD_REQUEST if the text is not a token. */
-export function withoutLineage(token: string): string {
-  const position = decodeToken(token);
-  return position
-    ? encodeToken({ ...position, identity: undefined, failoverNumbers: undefined })
-    : splitToken(token).tokenBody;
-}
-
 /** The token's highest revision of any shard; 0 for a leaderless bucket. */
 export function highestTokenRevision(token: string): number {
   const position = decodeToken(token);

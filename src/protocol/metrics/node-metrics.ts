@@ -4,6 +4,7 @@ import type { LatencySnapshot } from '../../base/index.js';
 import { selfReportedReasons } from '../health/index.js';
 import { type NodeStatus, namedMemoryParts, type ShardStatus } from '../wire/index.js';
 import { gaugeHelp, totalHelp } from './counter-help.js';
+import { countersAlsoAsGauges, olderNameHelp } from '../legacy/metrics/deprecated-gauges.js';
 
 type Labels = Readonly<Record<string, string>>;
 type RecordMetric<Value> = (name: string, help: string, value: Value, labels?: Labels) => void;
@@ -100,35 +101,6 @@ function collectMirrorMetrics({ mirrors = [] }: NodeStatus, { gauge }: MetricSin
 }
 
 const msSuffixPattern = /Ms$/;
-
-/** The first release exported these counters as gauges. The gauges remain, alongside the counters. */
-const countersAlsoAsGauges: ReadonlySet<string> = new Set([
-  'batches',
-  'deletes',
-  'diskStalls',
-  'envelopesReceived',
-  'envelopesSent',
-  'expiredReclaimed',
-  'gets',
-  'logTrims',
-  'puts',
-  'raftMessagesDropped',
-  'raftMessagesSent',
-  'readIndexRequests',
-  'refused',
-  'replicasRebuilt',
-  'replicasRemoved',
-  'resultMessages',
-  'results',
-  'scans',
-  'snapshotBytesReceived',
-  'snapshotBytesSent',
-  'snapshotsInstalled',
-  'snapshotsSent',
-  'turns',
-]);
-
-const olderNameHelp = (name: string): string => `The older name of ringraft_${name}_total`;
 
 function collectCounters({ counters }: NodeStatus, { gauge, counter }: MetricSink): void {
   for (const [name, value] of Object.entries(counters)) {

@@ -18,6 +18,7 @@ import { isBeingWritten } from './create/progress-file.js';
 import { isBackupId, keyCountOf, readManifest } from './manifest.js';
 import { type RemovalResult, removeExpired } from './removal.js';
 import { timeOfId } from './restore/find-chain.js';
+import { withIdentifiedPart } from '../legacy/backup/backups-without-id.js';
 
 /**
  * How many backups to keep: the newest ones, and the newest one in each of the last days, weeks and months that have a
@@ -82,17 +83,6 @@ const clusterBoundaryIds = (clusters: readonly BackupCluster[]): readonly string
     const [firstBackup] = backups;
     return previous === undefined || (previous.id && id) || firstBackup?.foundedAtMs ? [] : (firstBackup?.id ?? []);
   });
-
-/**
- * Full backups without an id, which an older kvctl has added to a cluster with one, may belong to another cluster. The
- * backups before them are then also retained as if they were a cluster's last.
- */
-function withIdentifiedPart(cluster: BackupCluster): readonly BackupCluster[] {
-  const { backups } = cluster;
-  const lastIdentifiedIndex = backups.findLastIndex(({ clusterId }) => clusterId !== undefined);
-  const end = backups.findIndex(({ bases }, index) => index > lastIdentifiedIndex && bases === undefined);
-  return lastIdentifiedIndex < 0 || end < 0 ? [cluster] : [{ ...cluster, backups: backups.slice(0, end) }, cluster];
-}
 
 /** Returns the backups that have points later than the cluster's newest intact backup. */
 function idsWithLatestPoints(backups: readonly CatalogEntry[], points: readonly RestorePoint[]): readonly string[] {

@@ -2,15 +2,10 @@
 
 import type { ShardId } from '../../base/index.js';
 import { type ClusterHealth, isServing, shortfallText } from '../../protocol/health/index.js';
-import {
-  type ClusterView,
-  featureLevelOf,
-  type NodeStatus,
-  type NodeView,
-  usesScopedSubjects,
-} from '../../protocol/wire/index.js';
+import { type ClusterView, type NodeStatus, type NodeView } from '../../protocol/wire/index.js';
 import { checkReportedFreeSpace } from './disks.js';
 import type { ClusterFinding } from './finding.js';
+import { checkFirstReleaseNodes } from '../legacy/health/first-release-nodes.js';
 
 /** A drained node counts as healthy even if it is stopped. */
 export const isNodeHealthy = ({ condition, liveness }: NodeView): boolean =>
@@ -29,16 +24,6 @@ export function checkExcludedReplicas({ nodes, allShards }: ClusterHealth): read
     if (state !== 'up' || firstExclusion === undefined) return [];
     return [{ type: 'replicasExcluded', severity: 'problem', ...firstExclusion, count: nodeExclusions.length }];
   });
-}
-
-/** Release 0.1 knows no feature levels, so it starts with an empty disk in any cluster. A fenced manager does not hear it. */
-export function checkFirstReleaseNodes({ map, nodes }: ClusterHealth): readonly ClusterFinding[] {
-  const outdatedNodes = usesScopedSubjects(map) ? nodes.filter(({ status }) => status?.version.startsWith('0.1.')) : [];
-  return outdatedNodes.map(({ id }) => ({
-    type: 'reported',
-    severity: 'problem',
-    text: `${id} supports only feature level 1, but the cluster requires ${featureLevelOf(map)}. It gets no data until you upgrade its kvd`,
-  }));
 }
 
 /** The value of the gauge `cluster_problems`. Alerts rely on it, so it does not follow the more detailed list of findings. */

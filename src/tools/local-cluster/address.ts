@@ -1,8 +1,8 @@
 /** The address of a local cluster. It is saved at every start, so that the next start can use the same ports. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { effectiveConfigPathOf } from './paths.js';
 import { type LocalState, serverUrlsOf } from './state.js';
+import { addressInEffectiveConfig } from '../legacy/local-cluster/unsaved-address.js';
 
 export type SavedAddress = {
   readonly servers: readonly string[];
@@ -27,11 +27,9 @@ export const portsOf = ({ servers, leafServers }: SavedAddress): PreferredPorts 
   leaf: loopbackPorts(leafServers),
 });
 
-/** Release 0.3 saves no address, but the effective configuration has that of its last start. */
 function lastAddress(stateDirectory: string): SavedAddress {
   if (existsSync(pathOf(stateDirectory))) return JSON.parse(readFileSync(pathOf(stateDirectory), 'utf8'));
-  const { nats, jetstreamLeafServers = [] } = JSON.parse(readFileSync(effectiveConfigPathOf(stateDirectory), 'utf8'));
-  return { servers: nats.servers, leafServers: jetstreamLeafServers };
+  return addressInEffectiveConfig(stateDirectory);
 }
 
 /** Returns undefined if no address was saved, or if the file is damaged. */

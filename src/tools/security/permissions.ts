@@ -98,7 +98,7 @@ export const adminPermissions = (roots: SubjectRoots): Permissions => ({
   subscribe: [ownInbox('admin'), `${announcementRoot(roots.subjectPrefix)}.>`],
 });
 
-const subjectAndDescendants = (subject: string): readonly string[] => [subject, `${subject}.>`];
+export const subjectAndDescendants = (subject: string): readonly string[] => [subject, `${subject}.>`];
 
 /** The keys of a grant. A lock named `web.job` has its keys under `{web.job}/`, so a grant of `web.>` includes `{web.>`. */
 const keyPatterns = (keyTokens: readonly string[]): readonly string[] => {
@@ -185,26 +185,3 @@ export const applicationPermissions = ({ name, grants }: Application, roots: Sub
     ...new Set(grants.flatMap((grant) => announcementSubjects(grant, roots.subjectPrefix))),
   ],
 });
-
-/**
- * If the subject is a wildcard that release 0.2 wrote for any JetStream domain, returns its bucket. Such a wildcard
- * allows writes to every bucket.
- */
-export const bucketOfDomainWildcard = (subject: string): string | undefined =>
-  /^\$JS\.[^.]+\.API\.\*\.\*\.KV_([^.]+)(?:\.>)?$/.exec(subject)?.[1];
-
-/**
- * Whether the subject is an obsolete publish permission of this application from release 0.1 or 0.2, with a wildcard in
- * place of the verb.
- */
-export const isObsoletePermission = (
-  subject: string,
-  { grants }: Application,
-  { subjectPrefix }: SubjectRoots,
-): boolean =>
-  grants.some(
-    ({ bucket, keyTokens }) =>
-      keyTokens === undefined &&
-      (subjectAndDescendants(`${subjectPrefix}.*.${bucket}`).includes(subject) ||
-        bucketOfDomainWildcard(subject) === bucket),
-  );

@@ -3,15 +3,10 @@
  * to three subjects until NATS permits one: `<prefix>.txn`, which needs no feature level; the subject that names the
  * buckets; and the one that also names key prefixes. It begins with the one that is most likely to be permitted.
  */
-import { isRingraftError, levelFor, RingraftError } from '../../../base/index.js';
-import {
-  checkScopeSize,
-  formatScope,
-  maxScopeBuckets,
-  scopeSeparator,
-  type TransactionScope,
-} from '../../../protocol/wire/index.js';
+import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { checkScopeSize, formatScope, maxScopeBuckets, type TransactionScope } from '../../../protocol/wire/index.js';
 import type { RequestForms } from '../request-forms.js';
+import { isScopeUnknown, scopeUnknownError } from '../../legacy/api/unknown-scope.js';
 
 export class TransactionSubjects {
   private readonly bucketsSubject: string;
@@ -65,16 +60,7 @@ export class TransactionSubjects {
   /** Turns a denial by NATS, or the refusal of a node that does not know these subjects, into an error with advice. */
   withAdvice(error: unknown): unknown {
     if (!isRingraftError(error, 'DENIED')) return error;
-    const details = { happened: error.happened, cause: error };
-    // Only a node of release 0.2 says this: it takes the mark for the name of a bucket.
-    if (error.message.startsWith(`the subject allows keys of bucket ${scopeSeparator} alone`)) {
-      const requirement = `an application's transaction over several buckets requires feature level ${levelFor('scopedTransactions')}`;
-      return new RingraftError(
-        'CONFIG',
-        `${requirement}, but a node runs an older release; upgrade all nodes`,
-        details,
-      );
-    }
+    if (isScopeUnknown(error)) return scopeUnknownError(error);
     // Only a denial by NATS has a subject.
     if (error.fields.subject === undefined || !String(error.fields.subject).startsWith(this.txnSubject)) return error;
     if (error.happened === 'no') checkScopeSize(this.scope);
@@ -83,7 +69,8 @@ export class TransactionSubjects {
       `NATS refuses this user the publish to ${this.bucketsSubject}: the login needs rights to each of the buckets ${buckets}. If it has them, ` +
       'run `kvctl init --secure DIR --refresh`, which also shows how many buckets it may combine, and reload nats-server';
     return new RingraftError('DENIED', message, {
-      ...details,
+      happened: error.happened,
+      cause: error,
       fields: { ...error.fields, subject: this.bucketsSubject },
     });
   }

@@ -138,21 +138,6 @@ export function optionsOf(name: OperationName): TakenOptions {
   return options;
 }
 
-/**
- * Extracts from a node's error message the option that was refused for the bucket's kind. Nodes up to release 0.3
- * send no field for it, so the wording of these refusals is protocol.
- */
-export function parseRefusedOption(message: string): string | undefined {
-  const [name = ''] = message.split(' ', 1);
-  const refusal = message.slice(name.length + 1);
-  const isRefusedBy = (operation: OperationName): boolean => {
-    const { withLeader, leaderless } = optionsOf(operation);
-    return [withLeader, leaderless].some(({ kinds }) => kinds.get(name)?.refusal === refusal);
-  };
-  const keyOperations = operationNames.filter((operation) => !('isLeaseOperation' in operations[operation]));
-  return keyOperations.some(isRefusedBy) ? name : undefined;
-}
-
 export const scanOptions = knownOptions(scanKinds);
 const replicaScanRefusal: OptionKind = notApplicableTo('a scan of specific replicas, which always has consistency one');
 export const replicaScanOptions = knownOptions({

@@ -5,7 +5,8 @@ import {
   missingVersionMessage,
   type PublicError,
 } from '../../../protocol/wire/index.js';
-import { parseRefusedOption } from '../../core/index.js';
+import { optionsOf } from '../../core/index.js';
+import { type OperationName, operationNames, operations } from '../../../protocol/operations/index.js';
 
 const indexNamePattern = /another key has the same (\S+) \(|, and unique index (\S+) holds at most \d+ of one key; /;
 
@@ -15,6 +16,21 @@ function parseMissingKind(message: string): string | undefined {
   if (message === missingKeyMessage) return 'key';
   if (message === missingLeaseMessage) return 'lease';
   return message.startsWith(missingVersionMessage) ? 'version' : undefined;
+}
+
+/**
+ * Extracts from a node's error message the option that was refused for the bucket's kind. Nodes up to release 0.3
+ * send no field for it, so the wording of these refusals is protocol.
+ */
+function parseRefusedOption(message: string): string | undefined {
+  const [name = ''] = message.split(' ', 1);
+  const refusal = message.slice(name.length + 1);
+  const isRefusedBy = (operation: OperationName): boolean => {
+    const { withLeader, leaderless } = optionsOf(operation);
+    return [withLeader, leaderless].some(({ kinds }) => kinds.get(name)?.refusal === refusal);
+  };
+  const keyOperations = operationNames.filter((operation) => !('isLeaseOperation' in operations[operation]));
+  return keyOperations.some(isRefusedBy) ? name : undefined;
 }
 
 export function errorReasonFieldsOf(error: PublicError): ErrorReasonFields {

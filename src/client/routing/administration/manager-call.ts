@@ -17,6 +17,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import { abortedError, abortSignalOf, isUnserved } from '../../core/index.js';
 import { parseResponse } from '../cluster-map/map-source.js';
+import { isOrderIdRejected } from '../../../protocol/wire/index.js';
 
 /** Time without a response after which the request is repeated. */
 const resendAfterMs = 2000;
@@ -39,10 +40,6 @@ const isQuery = ({ op }: ManagerRequest): boolean => managerEntryOf(op)?.isQuery
 
 const isNoManagerError = (error: RingraftError): boolean =>
   isNoResponders(error) || error.code === 'NOT_LEADER' || error.code === 'NO_LEADER';
-
-/** Managers of releases 0.1 and 0.2 reject the field `orderId` without running the command. */
-const isOrderIdRejected = ({ code, message }: RingraftError): boolean =>
-  code === 'BAD_REQUEST' && message.endsWith('takes no field "orderId"');
 
 export class ManagerCall {
   private readonly request: ManagerRequest;

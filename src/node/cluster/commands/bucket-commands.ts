@@ -13,31 +13,12 @@ import {
   RingraftError,
   supports,
 } from '../../../base/index.js';
-import {
-  bucketKindAdvice,
-  bucketSettingList,
-  type ClusterMap,
-  checkNewBucketName,
-  checkTotalLabelBytes,
-  featureLevelOf,
-  findLiveBucket,
-  type ManagerRequest,
-  type MapBucket,
-  type Merging,
-  maxBuckets,
-  maxLifetimeBuckets,
-  maxOrdinaryValueBytes,
-  normalizeBucket,
-  originMetadataKey,
-  originOfStream,
-  type RequestedBucketSettings,
-  removedBucketsOf,
-  usesSetting,
-} from '../../../protocol/wire/index.js';
+import { bucketKindAdvice, bucketSettingList, type ClusterMap, checkNewBucketName, checkTotalLabelBytes, featureLevelOf, findLiveBucket, type ManagerRequest, type MapBucket, type Merging, maxBuckets, maxLifetimeBuckets, maxOrdinaryValueBytes, normalizeBucket, type RequestedBucketSettings, removedBucketsOf, usesSetting } from '../../../protocol/wire/index.js';
 import type { ChangeDraft } from '../map/map-keeper.js';
 import { badRequest } from './admin-commands.js';
 import { resolveBucketSettings } from './bucket-settings.js';
 import { levelTooLowError, upgradeAdvice } from './level-refusal.js';
+import { checkMoveInSource } from '../../legacy/cluster/move-in-source.js';
 
 type ManagerBucketRequest<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
 
@@ -250,26 +231,4 @@ export function removeBucket(map: ClusterMap, { name }: ManagerBucketRequest<'re
     summary: `bucket ${name} (${existingBucket.id}), with all its keys`,
     buckets: [{ ...existingBucket, isRemoved: true }],
   };
-}
-
-/** Every cluster reports this time of creation for a sharded bucket. */
-const placeholderCreatedAtMs = 1000;
-
-/**
- * Refuses a bucket that `kvctl move-in` is about to fill from Ringraft itself. The kvctl of release 0.3 cannot tell
- * today's nodes from JetStream. If `--from` is forgotten, it would compare an empty bucket with itself, or copy nothing
- * of a sharded one, and report that the buckets are equal. It records the origin before it copies anything.
- * `existingBucket` is the bucket before the change, if it exists.
- */
-function checkMoveInSource(map: ClusterMap, bucket: MapBucket, existingBucket?: MapBucket): void {
-  const origin = bucket.metadata?.[originMetadataKey];
-  if (origin === undefined || origin === existingBucket?.metadata?.[originMetadataKey]) return;
-  const [stream = ''] = origin.split(' ');
-  const createdAtMs = map.buckets.find(({ name, isRemoved }) => !isRemoved && `KV_${name}` === stream)?.createdAtMs;
-  if (
-    ![createdAtMs ?? placeholderCreatedAtMs, placeholderCreatedAtMs].some((ms) => origin === originOfStream(stream, ms))
-  )
-    return;
-  const advice = 'Name the source with --from or --domain';
-  throw badRequest(`cannot move in stream ${stream}: it is served by Ringraft, not JetStream. ${advice}`);
 }

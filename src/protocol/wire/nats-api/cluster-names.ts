@@ -3,8 +3,7 @@
  * (docs/internals/cluster.md, "Two clusters on one prefix"). A cluster is named by its name and not by its id, so that a
  * client goes on with a cluster that has replaced its own.
  */
-import { atMostOnceHeader, passRequestPayload } from './named-requests.js';
-import { errorHeaders } from './public-api.js';
+import { passRequestPayload } from './named-requests.js';
 
 export const discoverySubject = '$SRV.INFO.ringraft';
 
@@ -19,13 +18,6 @@ export const clusterHeader = 'Ringraft-Cluster';
  * older nodes from executing the request: they have no such name, and refuse such a pass.
  */
 export const clusterSuffixOf = (cluster: string): string => `@${cluster}`;
-
-/** Released nodes give this refusal no field of its own. */
-const invalidPassPattern = new RegExp(`^BAD_REQUEST: (?:unknown )?header "?${atMostOnceHeader}`);
-
-/** Whether a node before release 0.6 has refused a request that names its cluster in `Kv-Once`. */
-export const isOldReleaseRefusal = (headerOf: (name: string) => string | undefined): boolean =>
-  invalidPassPattern.test(headerOf(errorHeaders.error) ?? '');
 
 const clusterQueryPrefix = 'cluster ';
 export const censusQueryPrefix = 'census ';

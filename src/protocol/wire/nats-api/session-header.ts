@@ -1,5 +1,6 @@
 /** How a request of the NATS API names its client's session (docs/client-authors.md, "Sessions"). */
 import { RingraftError } from '../../../base/index.js';
+import { saysSessionIsUnknown } from '../../legacy/wire/refusal-texts.js';
 
 /** In the response to `exists`: the bucket supports sessions. */
 export const sessionsHeader = 'Ringraft-Sessions';
@@ -49,7 +50,7 @@ export const leaderlessSessionError = (bucket: string): RingraftError =>
     { fields: { option: 'session' } },
   );
 
-/** Whether a node has refused a request only for its session. Nodes up to release 0.4 know neither the field nor the header. */
+/** Whether a node has refused a request only for its session. */
 export const isSessionRefusal = ({ code, message, fields }: RingraftError): boolean =>
   (code === 'BAD_REQUEST' || code === 'CONFIG') &&
-  (fields.option === 'session' || /field (of|with) an unknown number|^unknown header "Kv-Session"/.test(message));
+  (fields.option === 'session' || saysSessionIsUnknown(message));

@@ -1,8 +1,9 @@
 /** What data commands need to know about a bucket. An administrator reads the cluster map, and an application asks a node. */
-import { emptyBytes, failoverCodes, hasCode, RingraftError } from '../../../base/index.js';
+import { emptyBytes, failoverCodes, hasCode } from '../../../base/index.js';
 import { hasBucket, latestMap } from '../../../client/admin/index.js';
 import { areLocksSuspended, findLiveBucket, type MapBucket, type MergeKind } from '../../../protocol/wire/index.js';
 import type { Context } from '../frame/context.js';
+import { cannotDescribeError } from '../../legacy/cli/upgrade-errors.js';
 
 export type BucketLookup = {
   /** Undefined if there is no such bucket. */
@@ -11,12 +12,6 @@ export type BucketLookup = {
   /** Undefined if a node of release 0.3 has responded. */
   readonly replication: number | undefined;
 };
-
-export const cannotDescribeError = (): RingraftError =>
-  new RingraftError(
-    'CONFIG',
-    "a node still runs release 0.2, which cannot report bucket settings to an application. Upgrade the nodes, or use an administrator's login",
-  );
 
 /** `key` is a key or key prefix that the command uses. An application that is limited to some keys must name one. */
 export async function lookUpBucket(context: Context, name: string, key: Buffer = emptyBytes): Promise<BucketLookup> {

@@ -3,6 +3,7 @@ import { isDiskFullError, isRingraftError, messageOf, type RingraftError } from 
 import { requestOptions } from '../../../protocol/operations/index.js';
 import { bucketOperations } from '../../security/index.js';
 import { escapeKeepingLines, exitCodeOf, exitCodes, type Io, json } from '../../terminal/index.js';
+import { parseMissingClusterPart } from '../../../protocol/wire/index.js';
 
 export class UsageError extends Error {}
 
@@ -17,8 +18,7 @@ export const unknownOutcomePrefix = 'outcome unknown (it may have taken effect, 
  */
 function adviceFor(error: RingraftError): string {
   if (deniedBucketOf(error) === 'default') return '; to use another bucket, pass -b NAME';
-  // Nodes up to release 0.3 say what is missing only in the message.
-  const missingKind = error.fields.missing ?? /^cluster \S+ has no (\w+) \S+$/.exec(error.message)?.[1];
+  const missingKind = error.fields.missing ?? parseMissingClusterPart(error.message);
   return missingKind === 'bucket' || missingKind === 'node' || missingKind === 'shard'
     ? `; \`kvctl ${missingKind} ls\` lists the ${missingKind}s`
     : '';

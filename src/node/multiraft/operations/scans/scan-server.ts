@@ -43,7 +43,7 @@ import { damagedReadMessage } from '../results.js';
 import { validateKeyPrefix } from '../validation/ordered-checks.js';
 import { IndexQueries, type ResolvedIndexQuery } from './index-queries.js';
 import { ScanAdmission } from './scan-admission.js';
-import { ScanShardCounts } from './scan-layouts.js';
+import { ScanShardCounts } from '../../../legacy/multiraft/scan-layouts.js';
 
 /** The space reserved in a message for everything but the key-value pairs. */
 const pageOverheadBytes = 16 * 1024;
@@ -181,7 +181,7 @@ export class ScanServer {
       scan.whenAdmitted((budget) => this.scanLeaderless(scan, bucket as LeaderlessBucket, budget));
       return;
     }
-    const shardCount = this.scanShardCounts.shardCountOf(request, replyTo, localMap.current);
+    const shardCount = this.shardCountOf(request, replyTo);
     const validationError = bucket?.ordered && validateKeyPrefix(bucket, request.query?.prefix ?? request.gte);
     if (validationError || request.shards.length === 0)
       respond(errorPage('BAD_REQUEST', validationError || 'a scan request must name at least one shard'));
@@ -194,6 +194,14 @@ export class ScanServer {
       };
       this.scanShards({ ...scan, respond: recordAndRespond }, shardCount);
     }
+  }
+
+  /** The number of shards in the client's map. Undefined if that map is newer, and may have more shards. */
+  private shardCountOf(request: ScanRequest, replyTo: string): number | undefined {
+    const map = this.deps.localMap.current;
+    const { shardCount = 0 } = request;
+    if (shardCount > 0) return shardCount > map.shards.length ? undefined : shardCount;
+    return this.scanShardCounts.shardCountOf(request, replyTo, map);
   }
 
   private scanShards({ request, respond, whenAdmitted }: ReceivedScan, shardCount: number): void {

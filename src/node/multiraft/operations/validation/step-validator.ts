@@ -5,49 +5,10 @@
  * Invariant: as with other writes, a step that the state machine could not process is refused here.
  */
 
-import {
-  bytesToMapKey,
-  concatLists,
-  emptyBytes,
-  levelFor,
-  messageOf,
-  type ShardId,
-  supports,
-  systemBucketId,
-} from '../../../../base/index.js';
+import { concatLists, emptyBytes, levelFor, messageOf, type ShardId, supports, systemBucketId } from '../../../../base/index.js';
 import { ringHash } from '../../../../protocol/ring/index.js';
-import {
-  Branch,
-  type BucketIndex,
-  ComparedPart,
-  ComparisonOperator,
-  decodeTransactionStep,
-  encodeIndexIds,
-  encodeTransactionStep,
-  enforcesUniqueness,
-  gatesBucketId,
-  hasIndexId,
-  hasWriteFlags,
-  isCopyOperation,
-  type KeyName,
-  keysOfStep,
-  type MapBucket,
-  maxAnchorBuckets,
-  maxTtlMs,
-  mirrorsBucket,
-  type Operation,
-  OperationKind,
-  type OperationResult,
-  StepKind,
-  type TransactionOperation,
-  type TransactionStep,
-} from '../../../../protocol/wire/index.js';
-import {
-  gatesOfValue,
-  isWriteInTransaction,
-  parseInteger,
-  validateUniqueLists,
-} from '../../../../storage/state-machine/index.js';
+import { Branch, type BucketIndex, ComparedPart, ComparisonOperator, decodeTransactionStep, encodeIndexIds, encodeTransactionStep, enforcesUniqueness, hasIndexId, hasWriteFlags, isCopyOperation, type KeyName, keysOfStep, type MapBucket, maxAnchorBuckets, maxTtlMs, mirrorsBucket, type Operation, OperationKind, type OperationResult, StepKind, type TransactionOperation, type TransactionStep } from '../../../../protocol/wire/index.js';
+import { isWriteInTransaction, parseInteger } from '../../../../storage/state-machine/index.js';
 import type { HostContext } from '../../context.js';
 import type { PendingNodeOperation } from '../../groups/pending.js';
 import { errorResult } from '../results.js';
@@ -61,6 +22,7 @@ import {
 } from './operation-validator.js';
 import { validateBucketKey, validateCopyStep } from './ordered-checks.js';
 import { appendLimitOf, validateRestoredSize } from './value-limit.js';
+import { lacksGateOfAny, validateLegacyUniqueCheck } from '../../../legacy/multiraft/unlisted-unique-checks.js';
 
 const attemptIdBytes = 8;
 const stepKinds: ReadonlySet<number> = new Set(Object.values(StepKind));
@@ -132,6 +94,14 @@ function markUniquenessChecked(operation: MutableView<TransactionOperation>, ind
   operation.checkedIndexes = encodeIndexIds(indexes);
 }
 
+/** Whether the coordinator skipped a unique index, because its map may lack the newest one. */
+function hasSkippedUniqueIndex(operation: TransactionOperation, step: TransactionStep, { indexes }: MapBucket): boolean {
+  const { isUnique, checkedIndexes = emptyBytes } = operation;
+  if (isUnique !== true || indexes === undefined) return false;
+  const uncheckedIndexes = indexes.filter((index) => enforcesUniqueness(index) && !hasIndexId(checkedIndexes, index.id));
+  return checkedIndexes.length > 0 ? uncheckedIndexes.length > 0 : lacksGateOfAny(uncheckedIndexes, operation, step);
+}
+
 export class TransactionStepValidator {
   constructor(private readonly deps: HostContext) {}
 
@@ -187,7 +157,7 @@ export class TransactionStepValidator {
       const sizeError =
         validateSize({ key, value, expectedValue: emptyBytes }, bucket, this.deps) ??
         (kind === OperationKind.Replay ? validateRestoredSize(this.deps, stepOperation.value) : undefined) ??
-        this.validateLegacyUniqueCheck(stepOperation, bucket);
+        validateLegacyUniqueCheck(stepOperation, bucket, this.deps.store);
       if (sizeError !== undefined) return errorResult(requestId, 'TOO_LARGE', sizeError);
       if (bucket.mirror !== undefined && kind !== OperationKind.Get && !this.isMirrorWrite(step)) {
         return errorResult(requestId, 'BAD_REQUEST', readOnlyMirrorMessage(bucket));
@@ -195,7 +165,7 @@ export class TransactionStepValidator {
       if (isUniqueCheckedAtSource(stepOperation, bucket)) {
         markUniquenessChecked(stepOperation, (bucket.indexes ?? []).filter(enforcesUniqueness));
         isChanged = true;
-      } else if (this.hasSkippedUniqueIndex(stepOperation, step, bucket)) {
+      } else if (hasSkippedUniqueIndex(stepOperation, step, bucket)) {
         (stepOperation as MutableView<TransactionOperation>).isUnique = false;
         isChanged = true;
       }
@@ -209,43 +179,6 @@ export class TransactionStepValidator {
     // The step is re-encoded only if it was changed, which is rare.
     if (isChanged) operation.value = encodeTransactionStep(step);
     return undefined;
-  }
-
-  /**
-   * Returns an error if a put has more list elements than a unique index holds, because a client of release 0.2 does
-   * not check the further ones for uniqueness. A key may keep a list that it already has. The key's current value is in
-   * the cache, because the shard has just read it to refuse the client's first attempt.
-   */
-  private validateLegacyUniqueCheck(operation: TransactionOperation, { indexes = [] }: MapBucket): string | undefined {
-    const { kind, bucketId, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
-    if (isUnique !== true || checkedIndexes.length > 0 || kind !== OperationKind.Put) return undefined;
-    return validateUniqueLists(indexes.filter(enforcesUniqueness), key, value, () => {
-      const cachedEntry = this.deps.store.getCached(bucketId, key, 0);
-      return typeof cachedEntry === 'object' ? cachedEntry.value?.value : undefined;
-    });
-  }
-
-  /**
-   * Whether the coordinator skipped a unique index, because its map may lack the newest one. Below feature level 15 the
-   * shard cannot detect this, and a client of release 0.2 does not list the indexes it has checked. They are then
-   * inferred from the step's gates (the internal keys on which writes of the same unique value conflict), except in a
-   * Prepare step, which does not name all gates.
-   */
-  private hasSkippedUniqueIndex(
-    operation: TransactionOperation,
-    step: TransactionStep,
-    { indexes }: MapBucket,
-  ): boolean {
-    const { kind, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
-    if (isUnique !== true || indexes === undefined) return false;
-    const uncheckedIndexes = indexes.filter(
-      (index) => enforcesUniqueness(index) && !hasIndexId(checkedIndexes, index.id),
-    );
-    if (checkedIndexes.length > 0) return uncheckedIndexes.length > 0;
-    if (kind !== OperationKind.Put || step.kind === StepKind.Prepare) return false;
-    const gates = [...step.keys, ...step.thenDo, ...step.elseDo].filter(({ bucketId }) => bucketId === gatesBucketId);
-    const lockedGates = new Set(gates.map((gate) => bytesToMapKey(gate.key)));
-    return gatesOfValue(uncheckedIndexes, key, value).some((gate) => !lockedGates.has(bytesToMapKey(gate)));
   }
 
   /**

@@ -1,7 +1,6 @@
 /** Formats the cluster's feature level. Pure. */
-import { firstFeatureLevel, maxLevelVariable, RingraftError } from '../../../../base/index.js';
 import { formatShortList } from '../../../../base/text/index.js';
-import type { ClusterView, LevelView } from '../../../../protocol/wire/index.js';
+import type { LevelView } from '../../../../protocol/wire/index.js';
 
 /** Formats the current level and, if a higher one exists, why it is not active yet: `1; 2 waits for n3 (supports 1)`. */
 export function levelText({ current, highest, heldAt, behind }: LevelView): string {
@@ -15,12 +14,3 @@ export function levelText({ current, highest, heldAt, behind }: LevelView): stri
   );
   return `${current}; ${nextLevel} waits for ${formatShortList(nodeTexts)}`;
 }
-
-/** The error for a manager of release 0.1, which rejects `level` as an unknown setting. */
-export const levelsUnsupportedError = ({ manager }: ClusterView): RingraftError =>
-  new RingraftError(
-    'BAD_REQUEST',
-    `cannot set level: the manager ${manager} runs a release without feature levels. Upgrade ${manager} first. ` +
-      'The level does not rise until every node is upgraded. ' +
-      `To hold it without this setting, start the upgraded nodes with ${maxLevelVariable}=${firstFeatureLevel}`,
-  );

@@ -8,7 +8,7 @@ import { operands } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { parseSettings, settingsLine } from '../../options/cluster-settings.js';
-import { levelsUnsupportedError } from './feature-level.js';
+import { levelsUnsupportedError } from '../../../legacy/cli/upgrade-errors.js';
 
 async function applySettings(context: Context, set: Partial<ClusterSettings>): Promise<number> {
   const { timeoutMs } = context;

@@ -45,11 +45,11 @@ import {
 import { commandLineFor, ledgerOf, readMembership, serverUrlsText } from '../../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
 import { findingText } from '../../diagnostics/findings.js';
-import { duplicateClustersText } from '../../diagnostics/stray-findings.js';
 import { flag } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { compactionDebtLine, engineLine, type NodeCompactionDebt } from '../../output/engine-lines.js';
+import { duplicateClusterFindings } from '../../../legacy/cli/duplicate-clusters.js';
 
 type NodeRow = {
   readonly id: NodeId;
@@ -246,15 +246,6 @@ const isReceptionProblem = (reception: NodeStatus['reception']): boolean =>
   (reception.role === 'withdrawn' ||
     Boolean(reception.outvoted?.length) ||
     refusalsOfNats.includes(reception.obstacle));
-
-/** Short, because it delays every `status` of a cluster below the feature level of scoped subjects. */
-const clusterDiscoveryMs = 250;
-
-/** Nodes of release 0.3 and older report no strays, so kvctl looks for a second cluster itself. */
-async function duplicateClusterFindings(context: Context, { map }: ClusterHealth): Promise<readonly StatusFinding[]> {
-  const ids = usesScopedSubjects(map) ? [] : await context.findServingClusters(clusterDiscoveryMs);
-  return ids.length > 1 ? [{ severity: 'problem', message: duplicateClustersText(map.cluster, ids) }] : [];
-}
 
 const maxPublicCheckMs = 2000;
 

@@ -3,14 +3,14 @@
  * release 0.1 do not send that number. They send the epoch of their newest map but keep using the shards that the scan
  * began with, so the node remembers the layout by where each page ended.
  */
-import { keyAfter, supports } from '../../../../base/index.js';
+import { keyAfter, supports } from '../../../base/index.js';
 import {
   type ClusterMap,
   featureLevelOf,
   type ScanRequest,
   type ShardScanPage,
   shardCountAt,
-} from '../../../../protocol/wire/index.js';
+} from '../../../protocol/wire/index.js';
 
 /** The maximum number of remembered page ends, for all clients together. The oldest are evicted. */
 const maxRememberedPages = 4096;
@@ -23,10 +23,9 @@ export class ScanShardCounts {
   /** The shard counts, by the range bound that the next request will have. */
   private readonly shardCounts = new Map<string, number>();
 
-  /** Returns undefined if the client has a newer map, which may have more shards. */
+  /** For a request without a shard count. Returns undefined if the client has a newer map, which may have more shards. */
   shardCountOf(request: ScanRequest, replyTo: string, map: ClusterMap): number | undefined {
-    const { shardCount = 0, mapEpoch, reverse, gte, lt } = request;
-    if (shardCount > 0) return shardCount > map.shards.length ? undefined : shardCount;
+    const { mapEpoch, reverse, gte, lt } = request;
     const rememberedCount = this.shardCounts.get(cursorKeyOf(replyTo, request, reverse ? lt : gte));
     if (rememberedCount !== undefined) return rememberedCount;
     if (mapEpoch === 0) return map.shards.length;

@@ -6,9 +6,8 @@
  * 2. One report is in flight at a time, and only the newest one waits.
  */
 import { type Clock, isRingraftError, messageOf } from '../../base/index.js';
-import { type FinishedBackup, maxBackupLocationLength } from '../../protocol/wire/index.js';
+import { type FinishedBackup, isUnknownOperationError, maxBackupLocationLength } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
-import { isUnknownOperationError } from '../../protocol/wire/index.js';
 
 const timeoutMs = 5000;
 /** The minimum interval between two reports of recovery points. */

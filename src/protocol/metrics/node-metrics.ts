@@ -2,9 +2,9 @@
 
 import type { LatencySnapshot } from '../../base/index.js';
 import { selfReportedReasons } from '../health/index.js';
+import { countersAlsoAsGauges, olderNameHelp } from '../legacy/metrics/deprecated-gauges.js';
 import { type NodeStatus, namedMemoryParts, type ShardStatus } from '../wire/index.js';
 import { gaugeHelp, totalHelp } from './counter-help.js';
-import { countersAlsoAsGauges, olderNameHelp } from '../legacy/metrics/deprecated-gauges.js';
 
 type Labels = Readonly<Record<string, string>>;
 type RecordMetric<Value> = (name: string, help: string, value: Value, labels?: Labels) => void;

@@ -11,6 +11,7 @@
  */
 import { append, type Clock, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
+import { withIdentifiedPart } from '../legacy/backup/backups-without-id.js';
 import { pointsIn, type RestorePoint } from './archive/restore-points.js';
 import { Catalog, type CatalogEntry, hasEncryptionMismatch } from './catalog.js';
 import { type BackupCluster, clustersIn, groupByCluster, selectCluster } from './clusters.js';
@@ -18,7 +19,6 @@ import { isBeingWritten } from './create/progress-file.js';
 import { isBackupId, keyCountOf, readManifest } from './manifest.js';
 import { type RemovalResult, removeExpired } from './removal.js';
 import { timeOfId } from './restore/find-chain.js';
-import { withIdentifiedPart } from '../legacy/backup/backups-without-id.js';
 
 /**
  * How many backups to keep: the newest ones, and the newest one in each of the last days, weeks and months that have a

@@ -1,6 +1,7 @@
 /** The list of findings that `kvctl status`, `kvctl cluster status` and the console show. Pure. */
 import { type ClusterHealth, shortfallText } from '../../protocol/health/index.js';
 import type { ClusterView } from '../../protocol/wire/index.js';
+import { checkFirstReleaseNodes } from '../legacy/health/first-release-nodes.js';
 import { checkExcludedReplicas, checkManagerView, checkPlacement, shardsWithoutLeader } from './cluster.js';
 import type { CredentialUser } from './credentials.js';
 import { isDiskReportedIn } from './disks.js';
@@ -11,7 +12,6 @@ import { checkNodeHealth } from './nodes.js';
 import { shardsInUnknownState } from './out-of-reach.js';
 import { checkRecovery } from './recovery.js';
 import { checkDamage, checkDiskRollbacks, checkDivergence, checkMirrors, checkRepairedDamage } from './replicas.js';
-import { checkFirstReleaseNodes } from '../legacy/health/first-release-nodes.js';
 
 /** Omits what the manager has heard from a node that reports the same itself, more recently and in more detail. */
 function managerFindingsOf(health: ClusterHealth, view: ClusterView | undefined): readonly HealthFinding[] {

@@ -2,10 +2,10 @@
 
 import type { ShardId } from '../../base/index.js';
 import { type ClusterHealth, isServing, shortfallText } from '../../protocol/health/index.js';
-import { type ClusterView, type NodeStatus, type NodeView } from '../../protocol/wire/index.js';
+import type { ClusterView, NodeStatus, NodeView } from '../../protocol/wire/index.js';
+import { checkFirstReleaseNodes } from '../legacy/health/first-release-nodes.js';
 import { checkReportedFreeSpace } from './disks.js';
 import type { ClusterFinding } from './finding.js';
-import { checkFirstReleaseNodes } from '../legacy/health/first-release-nodes.js';
 
 /** A drained node counts as healthy even if it is stopped. */
 export const isNodeHealthy = ({ condition, liveness }: NodeView): boolean =>

@@ -1,8 +1,8 @@
 /** The address of a local cluster. It is saved at every start, so that the next start can use the same ports. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type LocalState, serverUrlsOf } from './state.js';
 import { addressInEffectiveConfig } from '../legacy/local-cluster/unsaved-address.js';
+import { type LocalState, serverUrlsOf } from './state.js';
 
 export type SavedAddress = {
   readonly servers: readonly string[];

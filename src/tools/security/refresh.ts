@@ -10,14 +10,20 @@
  */
 import { append, assert, messageOf, RingraftError } from '../../base/index.js';
 import { parseScope } from '../../protocol/wire/index.js';
+import { bucketOfDomainWildcard, isObsoletePermission } from '../legacy/security/wildcard-permissions.js';
 import { fileNames, jetStreamSubjectsIn, permissionsOf, seedFileOf } from './directory.js';
 import { SecureFiles } from './files.js';
-import { applicationUser, inboxPrefixOf, isMultiBucketTxnSubject, type Permissions, type UserName } from './permissions.js';
+import {
+  applicationUser,
+  inboxPrefixOf,
+  isMultiBucketTxnSubject,
+  type Permissions,
+  type UserName,
+} from './permissions.js';
 import { type ConfigMap, type ConfigValue, entryOf, mapsIn, parseServerConfig } from './server-config-reader.js';
 import { readSecurityState, type SecurityState } from './state.js';
 import { isCovered, isOverlapping } from './subject-matching.js';
 import { publicKeyOf } from './user-keys.js';
-import { bucketOfDomainWildcard, isObsoletePermission } from '../legacy/security/wildcard-permissions.js';
 
 export type RefreshedUser = {
   readonly name: UserName;

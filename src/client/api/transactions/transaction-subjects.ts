@@ -5,8 +5,8 @@
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { checkScopeSize, formatScope, maxScopeBuckets, type TransactionScope } from '../../../protocol/wire/index.js';
-import type { RequestForms } from '../request-forms.js';
 import { isScopeUnknown, scopeUnknownError } from '../../legacy/api/unknown-scope.js';
+import type { RequestForms } from '../request-forms.js';
 
 export class TransactionSubjects {
   private readonly bucketsSubject: string;

@@ -1,4 +1,6 @@
 /** Nodes up to release 0.3 give the reason for some errors only in their messages. This recovers today's fields. */
+
+import { type OperationName, operationNames, operations } from '../../../protocol/operations/index.js';
 import {
   missingKeyMessage,
   missingLeaseMessage,
@@ -6,7 +8,6 @@ import {
   type PublicError,
 } from '../../../protocol/wire/index.js';
 import { optionsOf } from '../../core/index.js';
-import { type OperationName, operationNames, operations } from '../../../protocol/operations/index.js';
 
 const indexNamePattern = /another key has the same (\S+) \(|, and unique index (\S+) holds at most \d+ of one key; /;
 

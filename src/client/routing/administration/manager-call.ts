@@ -10,6 +10,7 @@
 import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import { type Inbox, isNoResponders } from '../../../protocol/transport/index.js';
 import {
+  isOrderIdRejected,
   type ManagerAnswer,
   type ManagerRequest,
   managerEntryOf,
@@ -17,7 +18,6 @@ import {
 } from '../../../protocol/wire/index.js';
 import { abortedError, abortSignalOf, isUnserved } from '../../core/index.js';
 import { parseResponse } from '../cluster-map/map-source.js';
-import { isOrderIdRejected } from '../../../protocol/wire/index.js';
 
 /** Time without a response after which the request is repeated. */
 const resendAfterMs = 2000;

@@ -13,12 +13,30 @@ import {
   RingraftError,
   supports,
 } from '../../../base/index.js';
-import { bucketKindAdvice, bucketSettingList, type ClusterMap, checkNewBucketName, checkTotalLabelBytes, featureLevelOf, findLiveBucket, type ManagerRequest, type MapBucket, type Merging, maxBuckets, maxLifetimeBuckets, maxOrdinaryValueBytes, normalizeBucket, type RequestedBucketSettings, removedBucketsOf, usesSetting } from '../../../protocol/wire/index.js';
+import {
+  bucketKindAdvice,
+  bucketSettingList,
+  type ClusterMap,
+  checkNewBucketName,
+  checkTotalLabelBytes,
+  featureLevelOf,
+  findLiveBucket,
+  type ManagerRequest,
+  type MapBucket,
+  type Merging,
+  maxBuckets,
+  maxLifetimeBuckets,
+  maxOrdinaryValueBytes,
+  normalizeBucket,
+  type RequestedBucketSettings,
+  removedBucketsOf,
+  usesSetting,
+} from '../../../protocol/wire/index.js';
+import { checkMoveInSource } from '../../legacy/cluster/move-in-source.js';
 import type { ChangeDraft } from '../map/map-keeper.js';
 import { badRequest } from './admin-commands.js';
 import { resolveBucketSettings } from './bucket-settings.js';
 import { levelTooLowError, upgradeAdvice } from './level-refusal.js';
-import { checkMoveInSource } from '../../legacy/cluster/move-in-source.js';
 
 type ManagerBucketRequest<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
 

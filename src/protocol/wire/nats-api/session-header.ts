@@ -52,5 +52,4 @@ export const leaderlessSessionError = (bucket: string): RingraftError =>
 
 /** Whether a node has refused a request only for its session. */
 export const isSessionRefusal = ({ code, message, fields }: RingraftError): boolean =>
-  (code === 'BAD_REQUEST' || code === 'CONFIG') &&
-  (fields.option === 'session' || saysSessionIsUnknown(message));
+  (code === 'BAD_REQUEST' || code === 'CONFIG') && (fields.option === 'session' || saysSessionIsUnknown(message));

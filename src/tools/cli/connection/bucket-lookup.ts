@@ -2,8 +2,8 @@
 import { emptyBytes, failoverCodes, hasCode } from '../../../base/index.js';
 import { hasBucket, latestMap } from '../../../client/admin/index.js';
 import { areLocksSuspended, findLiveBucket, type MapBucket, type MergeKind } from '../../../protocol/wire/index.js';
-import type { Context } from '../frame/context.js';
 import { cannotDescribeError } from '../../legacy/cli/upgrade-errors.js';
+import type { Context } from '../frame/context.js';
 
 export type BucketLookup = {
   /** Undefined if there is no such bucket. */

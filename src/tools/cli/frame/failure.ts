@@ -1,9 +1,9 @@
 /** Turns the failure of a command into an error message and an exit code. */
 import { isDiskFullError, isRingraftError, messageOf, type RingraftError } from '../../../base/index.js';
 import { requestOptions } from '../../../protocol/operations/index.js';
+import { parseMissingClusterPart } from '../../../protocol/wire/index.js';
 import { bucketOperations } from '../../security/index.js';
 import { escapeKeepingLines, exitCodeOf, exitCodes, type Io, json } from '../../terminal/index.js';
-import { parseMissingClusterPart } from '../../../protocol/wire/index.js';
 
 export class UsageError extends Error {}
 

@@ -20,8 +20,8 @@ import {
   noProgress,
 } from '../../../../src/client/mirror/progress.js';
 import { requestResync } from '../../../../src/client/mirror/resync.js';
-import { encodeToken, highestTokenRevision } from '../../../../src/node/watch/resume-token.js';
 import { withoutLineage } from '../../../../src/node/legacy/watch/tokens-without-lineage.js';
+import { encodeToken, highestTokenRevision } from '../../../../src/node/watch/resume-token.js';
 
 class Target {
   readonly shards = 1;

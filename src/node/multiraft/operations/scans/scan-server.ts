@@ -34,6 +34,7 @@ import {
 } from '../../../../protocol/wire/index.js';
 import type { PageBudget, ScanPageResult, ScanQuery } from '../../../../storage/state-machine/index.js';
 import type { LeaderlessBucket, LeaderlessService } from '../../../leaderless/index.js';
+import { ScanShardCounts } from '../../../legacy/multiraft/scan-layouts.js';
 import type { ScanSnapshots } from '../../backups/scan-snapshots.js';
 import type { HostContext } from '../../context.js';
 import type { RaftGroup } from '../../groups/group.js';
@@ -43,7 +44,6 @@ import { damagedReadMessage } from '../results.js';
 import { validateKeyPrefix } from '../validation/ordered-checks.js';
 import { IndexQueries, type ResolvedIndexQuery } from './index-queries.js';
 import { ScanAdmission } from './scan-admission.js';
-import { ScanShardCounts } from '../../../legacy/multiraft/scan-layouts.js';
 
 /** The space reserved in a message for everything but the key-value pairs. */
 const pageOverheadBytes = 16 * 1024;

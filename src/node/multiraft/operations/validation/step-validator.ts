@@ -5,10 +5,43 @@
  * Invariant: as with other writes, a step that the state machine could not process is refused here.
  */
 
-import { concatLists, emptyBytes, levelFor, messageOf, type ShardId, supports, systemBucketId } from '../../../../base/index.js';
+import {
+  concatLists,
+  emptyBytes,
+  levelFor,
+  messageOf,
+  type ShardId,
+  supports,
+  systemBucketId,
+} from '../../../../base/index.js';
 import { ringHash } from '../../../../protocol/ring/index.js';
-import { Branch, type BucketIndex, ComparedPart, ComparisonOperator, decodeTransactionStep, encodeIndexIds, encodeTransactionStep, enforcesUniqueness, hasIndexId, hasWriteFlags, isCopyOperation, type KeyName, keysOfStep, type MapBucket, maxAnchorBuckets, maxTtlMs, mirrorsBucket, type Operation, OperationKind, type OperationResult, StepKind, type TransactionOperation, type TransactionStep } from '../../../../protocol/wire/index.js';
+import {
+  Branch,
+  type BucketIndex,
+  ComparedPart,
+  ComparisonOperator,
+  decodeTransactionStep,
+  encodeIndexIds,
+  encodeTransactionStep,
+  enforcesUniqueness,
+  hasIndexId,
+  hasWriteFlags,
+  isCopyOperation,
+  type KeyName,
+  keysOfStep,
+  type MapBucket,
+  maxAnchorBuckets,
+  maxTtlMs,
+  mirrorsBucket,
+  type Operation,
+  OperationKind,
+  type OperationResult,
+  StepKind,
+  type TransactionOperation,
+  type TransactionStep,
+} from '../../../../protocol/wire/index.js';
 import { isWriteInTransaction, parseInteger } from '../../../../storage/state-machine/index.js';
+import { lacksGateOfAny, validateLegacyUniqueCheck } from '../../../legacy/multiraft/unlisted-unique-checks.js';
 import type { HostContext } from '../../context.js';
 import type { PendingNodeOperation } from '../../groups/pending.js';
 import { errorResult } from '../results.js';
@@ -22,7 +55,6 @@ import {
 } from './operation-validator.js';
 import { validateBucketKey, validateCopyStep } from './ordered-checks.js';
 import { appendLimitOf, validateRestoredSize } from './value-limit.js';
-import { lacksGateOfAny, validateLegacyUniqueCheck } from '../../../legacy/multiraft/unlisted-unique-checks.js';
 
 const attemptIdBytes = 8;
 const stepKinds: ReadonlySet<number> = new Set(Object.values(StepKind));
@@ -95,10 +127,16 @@ function markUniquenessChecked(operation: MutableView<TransactionOperation>, ind
 }
 
 /** Whether the coordinator skipped a unique index, because its map may lack the newest one. */
-function hasSkippedUniqueIndex(operation: TransactionOperation, step: TransactionStep, { indexes }: MapBucket): boolean {
+function hasSkippedUniqueIndex(
+  operation: TransactionOperation,
+  step: TransactionStep,
+  { indexes }: MapBucket,
+): boolean {
   const { isUnique, checkedIndexes = emptyBytes } = operation;
   if (isUnique !== true || indexes === undefined) return false;
-  const uncheckedIndexes = indexes.filter((index) => enforcesUniqueness(index) && !hasIndexId(checkedIndexes, index.id));
+  const uncheckedIndexes = indexes.filter(
+    (index) => enforcesUniqueness(index) && !hasIndexId(checkedIndexes, index.id),
+  );
   return checkedIndexes.length > 0 ? uncheckedIndexes.length > 0 : lacksGateOfAny(uncheckedIndexes, operation, step);
 }
 

@@ -9,12 +9,12 @@ import {
   indexProgress,
   surveyNodes,
 } from '../../../health/index.js';
+import { cannotDescribeError } from '../../../legacy/cli/upgrade-errors.js';
 import { fetchMapWithFallback } from '../../connection/without-majority.js';
 import { defineCommand } from '../../frame/command.js';
 import type { ApplicationConnection, Context } from '../../frame/context.js';
 import { bucketOperand } from '../../options/bucket-settings.js';
 import { type BucketDetails, printBucket } from './bucket-details.js';
-import { cannotDescribeError } from '../../../legacy/cli/upgrade-errors.js';
 
 async function fetchBucketDetails(context: Context, map: ClusterMap, bucket: MapBucket): Promise<BucketDetails> {
   const { timeoutMs, clock } = context;

@@ -2,13 +2,13 @@
 import { isRingraftError } from '../../../../base/index.js';
 import { runAdminCommand, tryFetchView } from '../../../../client/admin/index.js';
 import type { ClusterMap, ClusterSettings } from '../../../../protocol/wire/index.js';
+import { levelsUnsupportedError } from '../../../legacy/cli/upgrade-errors.js';
 import { colorsFor, write } from '../../../terminal/index.js';
 import { warningLines } from '../../diagnostics/findings.js';
 import { operands } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { parseSettings, settingsLine } from '../../options/cluster-settings.js';
-import { levelsUnsupportedError } from '../../../legacy/cli/upgrade-errors.js';
 
 async function applySettings(context: Context, set: Partial<ClusterSettings>): Promise<number> {
   const { timeoutMs } = context;

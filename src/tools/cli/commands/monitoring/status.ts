@@ -42,6 +42,7 @@ import {
   straysOf,
   verdictOf,
 } from '../../../health/index.js';
+import { duplicateClusterFindings } from '../../../legacy/cli/duplicate-clusters.js';
 import { commandLineFor, ledgerOf, readMembership, serverUrlsText } from '../../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
 import { findingText } from '../../diagnostics/findings.js';
@@ -49,7 +50,6 @@ import { flag } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { compactionDebtLine, engineLine, type NodeCompactionDebt } from '../../output/engine-lines.js';
-import { duplicateClusterFindings } from '../../../legacy/cli/duplicate-clusters.js';
 
 type NodeRow = {
   readonly id: NodeId;

@@ -1,10 +1,5 @@
 /** The types of NATS messages and log entries. */
-export {
-  isOldReleaseRefusal,
-  isOrderIdRejected,
-  isUnknownOperationError,
-  parseMissingClusterPart,
-} from '../legacy/wire/refusal-texts.js';
+export * from '../legacy/wire/refusal-texts.js';
 export * from './admin.js';
 export * from './admin-requests.js';
 export * from './backups.js';

@@ -64,7 +64,7 @@ export {
   connectKinds,
   findOptions,
   noOptions,
-  parseRefusedOption,
+  optionsOf,
   replicaScanOptions,
   scanOptions,
   transactionOptions,

@@ -11,6 +11,7 @@
  */
 import { append, type Clock, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
+import { withIdentifiedPart } from '../legacy/backup/backups-without-id.js';
 import { pointsIn, type RestorePoint } from './archive/restore-points.js';
 import { Catalog, type CatalogEntry, hasEncryptionMismatch } from './catalog.js';
 import { type BackupCluster, clustersIn, groupByCluster, selectCluster } from './clusters.js';
@@ -82,17 +83,6 @@ const clusterBoundaryIds = (clusters: readonly BackupCluster[]): readonly string
     const [firstBackup] = backups;
     return previous === undefined || (previous.id && id) || firstBackup?.foundedAtMs ? [] : (firstBackup?.id ?? []);
   });
-
-/**
- * Full backups without an id, which an older kvctl has added to a cluster with one, may belong to another cluster. The
- * backups before them are then also retained as if they were a cluster's last.
- */
-function withIdentifiedPart(cluster: BackupCluster): readonly BackupCluster[] {
-  const { backups } = cluster;
-  const lastIdentifiedIndex = backups.findLastIndex(({ clusterId }) => clusterId !== undefined);
-  const end = backups.findIndex(({ bases }, index) => index > lastIdentifiedIndex && bases === undefined);
-  return lastIdentifiedIndex < 0 || end < 0 ? [cluster] : [{ ...cluster, backups: backups.slice(0, end) }, cluster];
-}
 
 /** Returns the backups that have points later than the cluster's newest intact backup. */
 function idsWithLatestPoints(backups: readonly CatalogEntry[], points: readonly RestorePoint[]): readonly string[] {

@@ -1,13 +1,8 @@
 /** The list of findings that `kvctl status`, `kvctl cluster status` and the console show. Pure. */
 import { type ClusterHealth, shortfallText } from '../../protocol/health/index.js';
 import type { ClusterView } from '../../protocol/wire/index.js';
-import {
-  checkExcludedReplicas,
-  checkFirstReleaseNodes,
-  checkManagerView,
-  checkPlacement,
-  shardsWithoutLeader,
-} from './cluster.js';
+import { checkFirstReleaseNodes } from '../legacy/health/first-release-nodes.js';
+import { checkExcludedReplicas, checkManagerView, checkPlacement, shardsWithoutLeader } from './cluster.js';
 import type { CredentialUser } from './credentials.js';
 import { isDiskReportedIn } from './disks.js';
 import { failureDomainWarnings } from './failure-domains.js';

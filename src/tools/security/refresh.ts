@@ -10,14 +10,13 @@
  */
 import { append, assert, messageOf, RingraftError } from '../../base/index.js';
 import { parseScope } from '../../protocol/wire/index.js';
+import { bucketOfDomainWildcard, isObsoletePermission } from '../legacy/security/wildcard-permissions.js';
 import { fileNames, jetStreamSubjectsIn, permissionsOf, seedFileOf } from './directory.js';
 import { SecureFiles } from './files.js';
 import {
   applicationUser,
-  bucketOfDomainWildcard,
   inboxPrefixOf,
   isMultiBucketTxnSubject,
-  isObsoletePermission,
   type Permissions,
   type UserName,
 } from './permissions.js';

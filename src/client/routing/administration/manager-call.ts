@@ -10,6 +10,7 @@
 import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import { type Inbox, isNoResponders } from '../../../protocol/transport/index.js';
 import {
+  isOrderIdRejected,
   type ManagerAnswer,
   type ManagerRequest,
   managerEntryOf,
@@ -39,10 +40,6 @@ const isQuery = ({ op }: ManagerRequest): boolean => managerEntryOf(op)?.isQuery
 
 const isNoManagerError = (error: RingraftError): boolean =>
   isNoResponders(error) || error.code === 'NOT_LEADER' || error.code === 'NO_LEADER';
-
-/** Managers of releases 0.1 and 0.2 reject the field `orderId` without running the command. */
-const isOrderIdRejected = ({ code, message }: RingraftError): boolean =>
-  code === 'BAD_REQUEST' && message.endsWith('takes no field "orderId"');
 
 export class ManagerCall {
   private readonly request: ManagerRequest;

@@ -9,7 +9,7 @@ import {
   indexProgress,
   surveyNodes,
 } from '../../../health/index.js';
-import { cannotDescribeError } from '../../connection/bucket-lookup.js';
+import { cannotDescribeError } from '../../../legacy/cli/upgrade-errors.js';
 import { fetchMapWithFallback } from '../../connection/without-majority.js';
 import { defineCommand } from '../../frame/command.js';
 import type { ApplicationConnection, Context } from '../../frame/context.js';

@@ -3,7 +3,7 @@ export { maxEditItems } from '../../protocol/wire/index.js';
 export { addExpiries } from '../legacy/core/page-expiries.js';
 export type { ResultOf } from '../legacy/core/released-types.js';
 export { addAbortListener, removeAbortListener } from './abort-listeners.js';
-export { toBatchResult, wireValueOf } from './batch.js';
+
 export { BulkOutcomes } from './bulk-outcomes.js';
 export { CallDeadline, checkTimeout } from './call-deadline.js';
 export { abortedError } from './calls/aborts.js';
@@ -38,7 +38,7 @@ export {
 } from './error-context.js';
 export { KeyCall, unorderedOption } from './key-call.js';
 export { leaderlessOperation, requiresLeaderlessError, unsupportedConsistencyError } from './leaderless-operations.js';
-export { type ManyKeys, ManyMethods } from './many-methods.js';
+export type { ManyKeys } from './many-methods.js';
 export { type Method, methods } from './methods.js';
 export {
   applyBucketPrefix,
@@ -56,7 +56,7 @@ export {
   toBytes,
   writeOperation,
 } from './operation-builder.js';
-export { batchOverheadBytes, fitsMessage, operationBytes } from './operation-size.js';
+export { batchOverheadBytes, operationBytes } from './operation-size.js';
 export {
   checkedPair,
   checkedTimeoutMs,
@@ -67,7 +67,6 @@ export {
   optionsOf,
   replicaScanOptions,
   scanOptions,
-  transactionOptions,
   validateConnectOptions,
 } from './options/accepted-options.js';
 export { type CaptureMode, captureBytes, copyIfBytes } from './options/capture.js';
@@ -133,7 +132,7 @@ export {
   withSizes,
 } from './scans/scan-hooks.js';
 export { minInFlightToBatch, SendPacing } from './send-pacing.js';
-export type { StoreEventMap, StoreEvents, StoreState } from './store-events.js';
+export type { StoreEventMap, StoreState } from './store-events.js';
 export { StoreLifetime } from './store-lifetime.js';
 export { attachTrace, type TraceSource } from './trace-source.js';
 export * from './transactions/fields.js';

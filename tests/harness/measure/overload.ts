@@ -11,7 +11,7 @@ import { peakResidentBytes } from '../../support/real-cluster/process-stats.js';
 import { buildRootOf, kvdIn } from './cluster/builds.js';
 import { CpuQuota, requireCpuController } from './cluster/cpu-quota.js';
 import { connectLoad, leaderlessBucket, loadDoors, loadKinds, type OfferedLoad } from './load/offered-load.js';
-import { orderedBucket } from './load/request-probe.js';
+import { orderedBucket } from './load/request-outcomes.js';
 import type { OptionValues } from './runner/options.js';
 import {
   bucket,

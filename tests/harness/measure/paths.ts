@@ -21,7 +21,7 @@ import { NotYet } from './cluster/measured-cluster.js';
 import { type Door, DoorLoad, doors, listedDoors, writeTimeoutMs } from './load/door-load.js';
 import { shardTagsOf } from './load/keys.js';
 import { outcomeOf, sentIn, successShareOf, type TimeWindow } from './load/pauses.js';
-import { orderedBucket } from './load/request-probe.js';
+import { orderedBucket } from './load/request-outcomes.js';
 import { MeasureUsageError, type OptionValues } from './runner/options.js';
 import { bucket, type MeasurementContext, type MeasurementResult, runProgram } from './runner/program.js';
 import { formatErrors, formatSeconds, summaryOf } from './runner/statistics.js';

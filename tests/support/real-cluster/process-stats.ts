@@ -1,6 +1,6 @@
 /** CPU time, disk writes and memory of other processes, from /proc. Only memory is also known without it, on macOS. */
 import { execFileSync } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { procStatFields } from '../../../src/tools/local-cluster/process-info.js';
 
 export const hasProcFiles = (): boolean => existsSync('/proc/self/stat');
@@ -52,9 +52,6 @@ export function residentBytes(pid: number): number {
 /** Peak resident memory since the process started. Without /proc it is the current value. NaN for a zombie. */
 export const peakResidentBytes = (pid: number): number =>
   hasProcFiles() ? 1024 * readProcField(pid, 'status', 'VmHWM') : residentBytes(pid);
-
-/** Resets the peak to the present resident size: see proc(5). */
-export const resetPeakResident = (pid: number): void => writeFileSync(`/proc/${pid}/clear_refs`, '5');
 
 /** The other processes whose command line contains this text. */
 export const processesWith = (text: string): readonly number[] =>

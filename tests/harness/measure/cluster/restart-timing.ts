@@ -1,6 +1,6 @@
-/** One restart of nodes, timed from the start of their processes. */
+/** One restart of a node, timed from the start of its process. */
 import type { RingraftClient } from '../../../../src/client/core/index.js';
-import { bucket, type MeasurementContext, operationTimeoutMs } from '../runner/program.js';
+import { bucket, type MeasurementContext } from '../runner/program.js';
 import { type ClusterSurvey, NotYet, preferredLeaderOf } from './measured-cluster.js';
 
 const pollIntervalMs = 20;
@@ -19,15 +19,6 @@ export type RestartTiming = {
   /** The time until all its leaderships are back. */
   readonly settledMs: number;
   readonly residentBytes: number;
-};
-
-export type FullRestartTiming = {
-  readonly servingMs: number;
-  readonly firstReadMs: number;
-  readonly ledMs: number;
-  /** The time until every shard has served a linearizable read. */
-  readonly allReadMs: number;
-  readonly settledMs: number;
 };
 
 /** Reads keys in an open loop until the work is done. */
@@ -94,42 +85,5 @@ export async function restartOne<Options>(
   };
 }
 
-/** Kills all nodes at once, and then starts them all at once. */
-export async function restartAll<Options>(
-  { measuredCluster }: MeasurementContext<Options>,
-  client: RingraftClient,
-  tags: readonly string[],
-): Promise<FullRestartTiming> {
-  for (const id of measuredCluster.nodeIds) measuredCluster.kill(id);
-  await Promise.all(measuredCluster.nodeIds.map((id) => measuredCluster.waitForExit(id)));
-  const startedMs = performance.now();
-  const sinceStartMs = (): number => performance.now() - startedMs;
-  const servingTimes = measuredCluster.nodeIds.map((id) => measuredCluster.start(id).servingMs);
-  let firstReadMs = Number.POSITIVE_INFINITY;
-  const read = async (tag: string): Promise<void> => {
-    await measuredCluster.waitUntil(
-      `a read of ${tag} is answered`,
-      () => client.get(bucket, tag, { timeoutMs: operationTimeoutMs }),
-      pollIntervalMs,
-    );
-    firstReadMs = Math.min(firstReadMs, sinceStartMs());
-  };
-  const pollLeaders = async (): Promise<number> => {
-    const { map, leaders } = await client.map(readTimeoutMs);
-    const leaderlessCount = map.shards.filter(
-      (_, index) => leaders[index] === null || leaders[index] === undefined,
-    ).length;
-    if (leaderlessCount > 0) throw new NotYet(`${leaderlessCount} shards have no leader`);
-    return sinceStartMs();
-  };
-  const [ledMs, allReadMs] = await Promise.all([
-    measuredCluster.waitUntil('every shard has a leader', pollLeaders, pollIntervalMs),
-    Promise.all(tags.map(read)).then(sinceStartMs),
-  ]);
-  const servingMs = Math.max(...(await Promise.all(servingTimes))) - startedMs;
-  await measuredCluster.waitUntilSettled(client);
-  return { servingMs, firstReadMs, ledMs, allReadMs, settledMs: sinceStartMs() };
-}
-
-export const residentBytesOf = ({ statuses }: ClusterSurvey, node: string): number =>
+const residentBytesOf = ({ statuses }: ClusterSurvey, node: string): number =>
   statuses.find(({ nodeId }) => nodeId === node)?.memory.residentBytes ?? Number.NaN;

@@ -12,7 +12,7 @@ import { BrokerRequester } from '../../benchmarks/jetstream/broker-requester.js'
 import { importFrom } from '../cluster/builds.js';
 import { bucket } from '../runner/program.js';
 import type { TimedWrite } from './pauses.js';
-import { errorIn, failureOf, orderedBucket, type RequestKind } from './request-probe.js';
+import { errorIn, failureOf, orderedBucket, type RequestKind } from './request-outcomes.js';
 
 const writeDoors = ['plain', 'JetStream', 'TS application', 'TS direct'] as const;
 export const doors = [...writeDoors, 'watcher'] as const;

@@ -9,7 +9,7 @@ import { importFrom } from '../cluster/builds.js';
 import { MeasureUsageError } from '../runner/options.js';
 import { bucket } from '../runner/program.js';
 import { writeTimeoutMs as timeoutMs } from './door-load.js';
-import { errorIn, failureOf, orderedBucket } from './request-probe.js';
+import { errorIn, failureOf, orderedBucket } from './request-outcomes.js';
 
 export const loadDoors = ['plain', 'jetstream', 'application', 'direct'] as const;
 export const loadKinds = ['put', 'get', 'transaction', 'leaderless'] as const;

@@ -2,10 +2,11 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { messageOf, seededRandom } from '../../../../src/base/index.js';
-import { numberedKey, randomValue } from '../../../../src/tools/load-generator/index.js';
+import { forEachChunk, numberedKey, randomValue } from '../../../../src/tools/load-generator/index.js';
 import { cpuSeconds, diskBytesWritten, peakResidentBytes } from '../../../support/real-cluster/process-stats.js';
 import { connectEtcd } from '../../benchmarks/etcd/client.js';
 import { EtcdPeer } from '../../benchmarks/etcd/peer.js';
+import type { PeerClient } from '../../benchmarks/peer.js';
 import { findServerPrograms } from '../../benchmarks/server-programs.js';
 import type { Dataset } from '../../benchmarks/workload.js';
 import type { MeasurementContext } from '../runner/program.js';
@@ -19,7 +20,29 @@ import {
   scannedKeys,
   scansInFlight,
 } from './big-data.js';
-import { loadEtcd } from './etcd-snapshot.js';
+
+const keysPerBatch = 100;
+const batchesInFlight = 16;
+
+/** Writes the keys in [`first`, `end`). */
+async function loadEtcd(
+  client: PeerClient,
+  first: number,
+  end: number,
+  value: Buffer,
+  onDone?: (keys: number) => void,
+): Promise<void> {
+  await forEachChunk(
+    { count: end - first, chunkSize: keysPerBatch, concurrency: batchesInFlight },
+    async (from, to) => {
+      await client.putMany(
+        Array.from({ length: to - from }, (_, index) => numberedKey('data', first + from + index)),
+        value,
+      );
+      onDone?.(to - from);
+    },
+  );
+}
 
 /** Returns undefined if etcd is neither installed nor obtainable. */
 export async function runEtcdScenario({

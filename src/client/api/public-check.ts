@@ -2,9 +2,9 @@
  * Sends one request over the public subjects, as an application does, and says what keeps it from being served. The nodes
  * cannot check that themselves, because their login may not publish there.
  */
-import { type Clock, hasCode } from '../../base/index.js';
+import type { Clock } from '../../base/index.js';
 import { ackedStreamName, type Bus, gather } from '../../protocol/transport/index.js';
-import { findClusters } from './discovery.js';
+import { findCluster } from './discovery.js';
 
 /** `stream` is the JetStream stream that acknowledges requests. Without it, nothing has responded. */
 export type PublicObstacle = { readonly subject: string; readonly stream: string | undefined };
@@ -15,31 +15,22 @@ const resendIntervalMs = 250;
 /** A stream's acknowledgement may follow the node's response. */
 const streamWaitMs = 50;
 
-/** Returns undefined also for a login that is not meant to use the API: one that may not publish there, or finds no service. */
+/** Rejects with DENIED or UNREACHABLE for a login that may not publish there, or finds no service. */
 export async function findPublicObstacle(
   bus: Bus,
   clock: Clock,
   { cluster, bucket, timeoutMs }: { readonly cluster: string; readonly bucket: string; readonly timeoutMs: number },
 ): Promise<PublicObstacle | undefined> {
-  const nodes = await findClusters(bus, clock, timeoutMs, cluster).catch((error: unknown) =>
-    hasCode(error, ['DENIED', 'UNREACHABLE']) ? [] : Promise.reject(error),
-  );
-  const prefix = nodes.find((node) => node.cluster === cluster)?.prefix;
-  if (prefix === undefined) return undefined;
+  const { prefix } = await findCluster(bus, clock, timeoutMs, cluster);
   const subject = `${prefix}.batch.${bucket}`;
-  try {
-    const responses = await gather(bus, clock, {
-      subject,
-      payload: emptyBatch,
-      timeoutMs,
-      resendIntervalMs,
-      parse: ({ noResponders, payload }) => (noResponders ? undefined : { stream: ackedStreamName(payload) }),
-      waitMsAfter: (_response, count) => (count === 1 ? streamWaitMs : undefined),
-    });
-    const stream = responses.find((response) => response.stream !== undefined)?.stream;
-    return stream === undefined && responses.length > 0 ? undefined : { subject, stream };
-  } catch (error) {
-    if (hasCode(error, ['DENIED'])) return undefined;
-    throw error;
-  }
+  const responses = await gather(bus, clock, {
+    subject,
+    payload: emptyBatch,
+    timeoutMs,
+    resendIntervalMs,
+    parse: ({ noResponders, payload }) => (noResponders ? undefined : { stream: ackedStreamName(payload) }),
+    waitMsAfter: (_response, count) => (count === 1 ? streamWaitMs : undefined),
+  });
+  const stream = responses.find((response) => response.stream !== undefined)?.stream;
+  return stream === undefined && responses.length > 0 ? undefined : { subject, stream };
 }

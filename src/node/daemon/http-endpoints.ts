@@ -15,7 +15,7 @@ export const okPage: TextPage = { status: 200, text: 'ok' };
 export const notReadyPage = (reason: string): TextPage => ({ status: 503, text: reason });
 
 /**
- * The reasons why the node is not ready. Empty if it votes and has caught up in all of its shards. A fault of all nodes
+ * The reasons why the node is not ready. Empty if it votes and has caught up in all of its shards. A fault of several nodes
  * does not count, because it would keep a rolling restart from bringing the repair.
  */
 export const reasonsNotReady = (status: NodeStatus): readonly string[] => [

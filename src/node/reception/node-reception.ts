@@ -206,10 +206,11 @@ export class NodeReception implements Reception {
 
   /** The public subjects that NATS keeps from the node. */
   get unserved(): readonly UnservedApi[] {
-    const hasSoundPeer = this.probes.livePresences.some(
-      ({ isRefused, role }) => isRefused === false && role !== 'withdrawn',
-    );
-    return this.refusals.map((refusal) => (hasSoundPeer ? { ...refusal, isOwnFault: true } : refusal));
+    const peers = this.probes.livePresences;
+    const isAlone =
+      peers.some(({ isRefused, role }) => isRefused === false && role !== 'withdrawn') &&
+      !peers.some(({ isRefused }) => isRefused);
+    return this.refusals.map((refusal) => (isAlone ? { ...refusal, isOwnFault: true } : refusal));
   }
 
   get status(): Pick<NodeStatus, 'reception'> {

@@ -33,6 +33,8 @@ const requirements: readonly LevelRequirement[] = [
   { feature: 'history', appliesTo: hasKind(OperationKind.Purge), subject: 'a purge' },
   { feature: 'history', appliesTo: hasKind(OperationKind.History), purpose: 'to read versions of a value' },
   { feature: 'leases', appliesTo: usesLeases, subject: 'a lease', purpose: 'for leases' },
+  // A node without leases knows none of the later kinds either.
+  { feature: 'leases', appliesTo: ({ kind }) => kind >= OperationKind.Restore, purpose: 'at least' },
   { feature: 'backups', appliesTo: hasKind(OperationKind.Restore), subject: 'a restore' },
   {
     feature: 'keyPages',

@@ -10,7 +10,7 @@ const declaration = /^\s*test(?:\.serial)?\.failing\(/gm;
 
 /** The tests of the runner have expected failures of their own. */
 const files = readdirSync(join(packageRoot(), 'tests'), { recursive: true, encoding: 'utf8' })
-  .filter((path) => path.endsWith('.test.ts') && !path.startsWith('self/'))
+  .filter((path) => path.endsWith('.test.ts') && !path.startsWith('harness/'))
   .map((path) => ({ path, declarations: read('tests', path).split(declaration).slice(1) }))
   .filter(({ declarations }) => declarations.length > 0);
 

@@ -6,6 +6,7 @@
 import t from '#tap';
 import { connect } from '../../../src/index.js';
 import { TestCluster } from '../../support/cluster.js';
+import { freePort } from '../../support/free-port.js';
 import { kvctl } from '../../support/kvctl.js';
 import { ProxiedMesh, serverNames } from '../../support/nats/proxied-mesh.js';
 import { until } from '../../support/until.js';
@@ -92,4 +93,11 @@ t.test('a forced recovery gives up the other side only with a further flag', asy
   t.match(refused.text, /CONFLICT: --lost names nodes that are still running: n2, n3/);
   const planned = await run(urls.toReversed(), ...recover, '--ignore-other-side');
   t.same([planned.code, planned.text.split('\n')[0]], [0, 'lost: n2, n3; surviving: n1']);
+});
+
+t.test('a forced recovery says which servers it has not asked', async (t) => {
+  const recover = ['cluster', 'recover', '--lost', 'n2,n3'];
+  t.match(await run([cutOffUrl], ...recover), { code: 0, text: /only one nats-server was asked about n2, n3/ });
+  const { stderr } = await kvctl(['--cluster', 'test', '-s', `${cutOffUrl},127.0.0.1:${await freePort()}`, ...recover]);
+  t.match(stderr, /could not ask through nats-server 2 of 2: /);
 });

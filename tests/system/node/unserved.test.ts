@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
 import { reasonsNotReady } from '../../../src/node/daemon/http-endpoints.js';
+import { connectNats } from '../../../src/protocol/transport/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { natsConfigWith, untilStatusSays, userEntry } from '../../support/real-cluster/two-clusters.js';
 import { until } from '../../support/until.js';
@@ -36,6 +37,10 @@ t.test('nodes that may not subscribe to the public subjects', async (t) => {
   t.match(await client.metrics('n2'), /^ringraft_api_unserved\{.*cause="denied".*\} 1$/m);
   await untilUnready('n2');
 
+  cluster.nats.reload(natsConfigDenying('n1', 'n2'));
+  t.equal(await untilStatusSays(cluster, 'Degraded: n1 and n2 do not serve'), 1);
+  await untilUnready('');
+
   cluster.nats.reload(natsConfigDenying(...ids));
   t.equal(await untilStatusSays(cluster, 'Degraded: n1, n2 and n3 do not serve all requests of applications'), 1);
   await untilUnready('');
@@ -63,7 +68,7 @@ t.test('a mapping of NATS that takes the public subjects', async (t) => {
   const cluster = await readyCluster(t, { inProcess: true, nodes: 1, shards: 1, natsConfig });
   t.equal(await untilStatusSays(cluster, 'Healthy'), 0);
   cluster.nats.reload(natsConfig.replace('other', 'kv'));
-  t.equal(await untilStatusSays(cluster, 'Degraded: no node responds on kv.batch.default'), 1);
+  t.equal(await untilStatusSays(cluster, 'warning: no node responds on kv.batch.default'), 0);
 });
 
 t.test('an administrator who may not use the public subjects still gets Healthy', async (t) => {
@@ -72,4 +77,17 @@ t.test('an administrator who may not use the public subjects still gets Healthy'
     const cluster = await readyCluster(t, { inProcess: true, nodes: 1, shards: 1, natsConfig });
     t.equal(await untilStatusSays(cluster, 'Healthy'), 0);
   }
+});
+
+t.test('status needs only one connection', async (t) => {
+  const cluster = await readyCluster(t, { inProcess: true, nodes: 1, shards: 1, natsConfig: 'max_connections: 16' });
+  const connect = () => connectNats({ servers: [cluster.nats.url], name: 'idle', connectTimeoutMs: 1000 }, ['client']);
+  const buses = [await until('one connection is open', connect)];
+  t.teardown(() => Promise.all(buses.map((bus) => bus.close())));
+  const fill = async (): Promise<never> => {
+    for (;;) buses.push(await connect());
+  };
+  await t.rejects(fill(), { code: 'UNREACHABLE' });
+  await buses.pop()?.close();
+  t.equal(await untilStatusSays(cluster, 'Healthy'), 0);
 });

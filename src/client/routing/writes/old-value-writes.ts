@@ -1,3 +1,9 @@
+/**
+ * Writes that return the value they replaced or removed. A retry must get the same response, so each such write has its
+ * own request identity, under which the shard stores the outcome and the old value on disk.
+ *
+ * Invariant: no such write takes effect if its response would not fit into a message.
+ */
 import { maxReturnedValueBytes, type Operation, OperationKind } from '../../../protocol/wire/index.js';
 
 export type OldValueWritesDeps = {

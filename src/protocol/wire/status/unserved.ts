@@ -4,6 +4,6 @@ export type UnservedApi = {
   readonly cause: 'denied' | 'subscriptionLimit' | 'jetstreamDefault' | 'jetstreamDomain';
   /** Completes the sentence "n1 does not serve ...", and says what to do. */
   readonly text: string;
-  /** Set if another node does not have this fault. */
+  /** Set if no other node has such a fault. */
   readonly isOwnFault?: true;
 };

@@ -364,9 +364,14 @@ export class Context {
     return this.dependencies.findServingClusters?.(await this.connectRequest(), waitMs) ?? [];
   }
 
-  /** What keeps an application with this login from being served, if anything. */
+  /** What keeps an application with this login from being served. Undefined also if NATS refuses a further connection. */
   async checkPublicSubjects(bucket: string, timeoutMs: number): ReturnType<typeof checkPublicSubjects> {
-    return this.dependencies.checkPublicSubjects?.({ ...(await this.connectRequest()), timeoutMs }, bucket);
+    try {
+      return await this.dependencies.checkPublicSubjects?.({ ...(await this.connectRequest()), timeoutMs }, bucket);
+    } catch (error) {
+      if (isRingraftError(error)) return undefined;
+      throw error;
+    }
   }
 
   private isAdminDenied(error: unknown): error is RingraftError {

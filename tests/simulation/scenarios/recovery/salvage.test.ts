@@ -26,7 +26,7 @@ const partsOf = ({ client: { raw, process } }: ClusterScenario) => ({
 
 async function survivorsOf(s: ClusterScenario): Promise<Survivors> {
   const { map } = await s.wait(s.client.raw.map());
-  return s.wait(Survivors.find({ ...partsOf(s), allowsMissingRanges: false, warn: () => {} }, map));
+  return s.wait(Survivors.find({ ...partsOf(s), allowsMissingRanges: false, warn: () => {} }, async () => map));
 }
 
 async function countKeys(survivors: Survivors): Promise<number> {

@@ -22,6 +22,7 @@ test('an operation needs the level of its newest feature', (t) => {
     [{ lease: Buffer.from('lease') }, 7],
     [{ kind: OperationKind.Decision }, 7],
     [{ kind: OperationKind.Restore, lease: Buffer.from('lease') }, 10],
+    [{ kind: OperationKind.TakeOver }, 7],
     [{ kind: OperationKind.RestorePage }, 15],
     [{ kind: OperationKind.Edit }, 15],
     [{ keepsTtl: true }, 15],

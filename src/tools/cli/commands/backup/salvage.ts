@@ -46,7 +46,7 @@ export async function findSurvivors(context: Context, args: SalvageArgs): Promis
     warn,
     allowsMissingRanges: args.partial,
   };
-  return Survivors.find(deps, await fetchNodeMap(context, client));
+  return Survivors.find(deps, () => fetchNodeMap(context, client));
 }
 
 /**

@@ -97,16 +97,18 @@ export class Survivors {
     private readonly surveyedNodes: readonly SurveyedNode[],
   ) {}
 
-  static async find(deps: SurvivorsDeps, map: ClusterMap): Promise<Survivors> {
+  static async find(deps: SurvivorsDeps, fetchMap: () => Promise<ClusterMap>): Promise<Survivors> {
     const { client, clock, signal, timeoutMs, stallTimeoutMs } = deps;
     const deadlineMs = clock.nowMs() + stallTimeoutMs;
-    const ids = map.nodes.map(({ id }) => id);
+    let map = await fetchMap();
     for (let isFirst = true; ; isFirst = false) {
       if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+      const ids = map.nodes.map(({ id }) => id);
       const survey = await surveyNodes(client, ids, timeoutMs);
-      // Such a response makes the client review its server, so the nodes within reach may change.
+      // Such a response makes the client review its server, so the nodes within reach may change, and their map.
       if (isFirst && survey.some(({ status }) => status?.seenThrough !== undefined)) {
         await pauseUnlessAborted(clock, maxReviewMs, signal);
+        map = await fetchMap();
         continue;
       }
       const nodes = survey.map(withinReach);

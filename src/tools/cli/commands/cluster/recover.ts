@@ -69,29 +69,69 @@ function postRecoveryLines(
   return [...lines, ...checkPostRecoveryState(map, wallMs).map(findingText)];
 }
 
+/** Returns a client that stays at this server. Throws CONFLICT if a lost node responds there. */
+async function connectWithoutLostNodes(
+  context: Context,
+  server: string,
+  lost: readonly NodeId[],
+): Promise<RingraftClient> {
+  const client = await context.connectThrough(server);
+  try {
+    await checkLostNodesDown(client, lost);
+    return client;
+  } catch (error) {
+    await client.close();
+    throw error;
+  }
+}
+
 /** Returns a client that stays at the first server through which a node responds, but none of the lost ones. */
 async function connectToSurvivors(context: Context, lost: readonly NodeId[]): Promise<RingraftClient> {
   let failure: unknown;
   for (const server of context.connectionSettings.servers) {
-    let client: RingraftClient | undefined;
     try {
-      client = await context.connectThrough(server);
-      await checkLostNodesDown(client, lost);
-      return client;
+      return await connectWithoutLostNodes(context, server, lost);
     } catch (error) {
-      await client?.close();
       if (!isRingraftError(failure, 'CONFLICT')) failure = error;
     }
   }
   throw failure;
 }
 
+/** Each server gets a login of its own, because a client's spares give up on one that is slow or refuses them. */
+async function checkThroughEveryServer(context: Context, lost: readonly NodeId[]): Promise<void> {
+  const { servers } = context.connectionSettings;
+  if (lost.length === 0 || servers.length === 1) return;
+  const outcomes = await Promise.allSettled(
+    servers.map(async (server) => (await connectWithoutLostNodes(context, server, lost)).close()),
+  );
+  for (const [index, outcome] of outcomes.entries()) {
+    if (outcome.status === 'fulfilled') continue;
+    if (!isRingraftError(outcome.reason) || outcome.reason.code === 'CONFLICT') throw outcome.reason;
+    context.warn(`could not ask through nats-server ${index + 1} of ${servers.length}: ${outcome.reason.message}`);
+  }
+}
+
+/** A node reports `nats` only if its server has routes. */
+async function warnIfOneSideWasAsked(client: RingraftClient, context: Context, { survey, lost }: RecoveryPlan) {
+  const [survivor] = survey.survivors;
+  if (survivor === undefined || lost.length === 0 || context.connectionSettings.servers.length > 1) return;
+  const status = await client.nodeStatus(survivor.nodeId, context.timeoutMs).catch(() => undefined);
+  if (status?.nats === undefined) return;
+  context.warn(
+    `only one nats-server was asked about ${lost.join(', ')}. If they still run behind a partition, both sides would accept writes. Give kvctl all servers`,
+  );
+}
+
 async function run(context: Context, args: RecoverArgs): Promise<number> {
   if (args.releaseLocks) return releaseLocks(context, args);
   const lostNodes = parseLostNodes(args);
-  if (!args.ignoreOtherSide) return recoverThrough(await context.connect(), context, args, lostNodes);
-  const client = await connectToSurvivors(context, lostNodes);
-  return recoverThrough(client, context, args, lostNodes).finally(() => client.close());
+  if (args.ignoreOtherSide) {
+    const client = await connectToSurvivors(context, lostNodes);
+    return recoverThrough(client, context, args, lostNodes).finally(() => client.close());
+  }
+  await checkThroughEveryServer(context, lostNodes);
+  return recoverThrough(await context.connect(), context, args, lostNodes);
 }
 
 async function recoverThrough(
@@ -114,6 +154,7 @@ async function recoverThrough(
   const keyText = (key: Buffer): string => context.keyText(key);
   let plan = await recovery.plan();
   checkRecoveryNeeded(plan, lostNodes);
+  if (plan.isNeeded) await warnIfOneSideWasAsked(client, context, plan);
   if (plan.isNeeded && !args.yes) {
     const text = `${planAsText(plan, clock.wallMs(), keyText)}nothing was changed. To execute this plan, add --yes`;
     await context.printLine({ ...planAsJson(plan, keyText), recovered: false }, text);

@@ -260,10 +260,12 @@ async function publicSubjectFindings(
   const obstacle = await context.checkPublicSubjects(bucket.name, Math.min(context.timeoutMs, maxPublicCheckMs));
   if (obstacle === undefined) return [];
   const { subject, stream } = obstacle;
-  const message =
-    stream === undefined
-      ? `no node responds on ${subject}, which applications use. Check the mappings, imports and permissions of NATS`
-      : `the JetStream stream ${stream} answers requests to ${subject} instead of the store. Remove the store's subjects from the stream`;
+  if (stream === undefined) {
+    // It is no problem, because an administrator's account need not import the public subjects.
+    const message = `no node responds on ${subject}, so applications in this account are not served. Check the mappings and imports of NATS`;
+    return [{ severity: 'warning', message }];
+  }
+  const message = `the JetStream stream ${stream} answers requests to ${subject} instead of the store. Remove the store's subjects from the stream`;
   return [{ severity: 'problem', message }];
 }
 

@@ -8,6 +8,7 @@ import { connect } from '../../../src/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { freePort } from '../../support/free-port.js';
 import { kvctl } from '../../support/kvctl.js';
+import { startNatsServer } from '../../support/nats/nats-server.js';
 import { ProxiedMesh, serverNames } from '../../support/nats/proxied-mesh.js';
 import { until } from '../../support/until.js';
 
@@ -98,6 +99,11 @@ t.test('a forced recovery gives up the other side only with a further flag', asy
 t.test('a forced recovery says which servers it has not asked', async (t) => {
   const recover = ['cluster', 'recover', '--lost', 'n2,n3'];
   t.match(await run([cutOffUrl], ...recover), { code: 0, text: /only one nats-server was asked about n2, n3/ });
-  const { stderr } = await kvctl(['--cluster', 'test', '-s', `${cutOffUrl},127.0.0.1:${await freePort()}`, ...recover]);
-  t.match(stderr, /could not ask through nats-server 2 of 2: /);
+  const withDeadServer = await run([cutOffUrl, `127.0.0.1:${await freePort()}`], ...recover);
+  t.match(withDeadServer, { code: 0, text: /could not ask through nats-server 2 of 2: / });
+  const closedServer = await startNatsServer('authorization { token: other }');
+  t.teardown(() => closedServer.stop());
+  const withRefusal = await run([cutOffUrl, closedServer.url], ...recover);
+  t.match(withRefusal.text, /DENIED: could not ask through nats-server 2 of 2: .*--ignore-other-side/s);
+  t.notMatch(withRefusal.text, /surviving: n1/);
 });

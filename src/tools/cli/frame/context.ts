@@ -344,8 +344,8 @@ export class Context {
   }
 
   /** Opens a separate administrator's client that is given only this one of the target's servers. The caller must close it. */
-  async connectThrough(server: string): Promise<RingraftClient> {
-    return this.dependencies.connect({ ...(await this.connectRequest()), servers: [server] });
+  async connectThrough(server: string, timeoutMs = this.timeoutMs): Promise<RingraftClient> {
+    return this.dependencies.connect({ ...(await this.connectRequest()), servers: [server], timeoutMs });
   }
 
   /** The client of a command that needs an administrator. */

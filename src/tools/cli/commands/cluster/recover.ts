@@ -22,6 +22,8 @@ import { planAsJson, planAsText } from './recovery-plan.js';
 /** The timeout for the cluster to serve again. The survivors must restart and apply their logs first. */
 const servingTimeoutMs = 120_000;
 const minRequestTimeoutMs = 10_000;
+/** The servers of lost machines are usually lost too, and a long timeout would be spent on them. */
+const maxLoginWaitMs = 10_000;
 
 function parseLostNodes(args: RecoverArgs): readonly NodeId[] {
   const names = args.lost.map((name) => name.trim());
@@ -75,7 +77,7 @@ async function connectWithoutLostNodes(
   server: string,
   lost: readonly NodeId[],
 ): Promise<RingraftClient> {
-  const client = await context.connectThrough(server);
+  const client = await context.connectThrough(server, Math.min(context.timeoutMs, maxLoginWaitMs));
   try {
     await checkLostNodesDown(client, lost);
     return client;
@@ -107,8 +109,13 @@ async function checkThroughEveryServer(context: Context, lost: readonly NodeId[]
   );
   for (const [index, outcome] of outcomes.entries()) {
     if (outcome.status === 'fulfilled') continue;
-    if (!isRingraftError(outcome.reason) || outcome.reason.code === 'CONFLICT') throw outcome.reason;
-    context.warn(`could not ask through nats-server ${index + 1} of ${servers.length}: ${outcome.reason.message}`);
+    const { reason } = outcome;
+    if (!isRingraftError(reason) || reason.code === 'CONFLICT') throw reason;
+    const problem = `could not ask through nats-server ${index + 1} of ${servers.length}: ${reason.message}`;
+    // A server that refuses the login runs, and so may the nodes behind it.
+    if (reason.code === 'DENIED')
+      throw new RingraftError('DENIED', `${problem}. Repair the login, or see --ignore-other-side`);
+    context.warn(problem);
   }
 }
 
@@ -130,8 +137,9 @@ async function run(context: Context, args: RecoverArgs): Promise<number> {
     const client = await connectToSurvivors(context, lostNodes);
     return recoverThrough(client, context, args, lostNodes).finally(() => client.close());
   }
+  const client = await context.connect();
   await checkThroughEveryServer(context, lostNodes);
-  return recoverThrough(await context.connect(), context, args, lostNodes);
+  return recoverThrough(client, context, args, lostNodes);
 }
 
 async function recoverThrough(
@@ -154,7 +162,7 @@ async function recoverThrough(
   const keyText = (key: Buffer): string => context.keyText(key);
   let plan = await recovery.plan();
   checkRecoveryNeeded(plan, lostNodes);
-  if (plan.isNeeded) await warnIfOneSideWasAsked(client, context, plan);
+  if (plan.isNeeded && !args.ignoreOtherSide) await warnIfOneSideWasAsked(client, context, plan);
   if (plan.isNeeded && !args.yes) {
     const text = `${planAsText(plan, clock.wallMs(), keyText)}nothing was changed. To execute this plan, add --yes`;
     await context.printLine({ ...planAsJson(plan, keyText), recovered: false }, text);

@@ -70,7 +70,23 @@ const requirements: readonly LevelRequirement[] = [
 const unmetByLevel = Array.from({ length: newestFeatureLevel }, (_, level) =>
   requirements.filter(({ feature }) => !supports(level, feature)),
 );
-const none: readonly LevelRequirement[] = [];
 
-/** The requirements that a cluster at this level does not meet. After an upgrade there are none, so a check costs nothing. */
-export const unmetRequirementsAt = (level: number): readonly LevelRequirement[] => unmetByLevel[level] ?? none;
+/**
+ * The first requirement of the operation that a cluster at this level does not meet, among those that have the given text.
+ * Hot path: after an upgrade there is none to look at, and nothing is allocated.
+ */
+export function unmetRequirementOf(
+  operation: Operation,
+  level: number,
+  text: 'subject' | 'purpose',
+  isLeaderless = false,
+): { readonly feature: Feature; readonly text: string } | undefined {
+  const unmet = unmetByLevel[level];
+  if (unmet === undefined) return undefined;
+  for (let index = 0; index < unmet.length; index++) {
+    const row = unmet[index] as LevelRequirement;
+    const wording = row[text];
+    if (wording !== undefined && row.appliesTo(operation, isLeaderless)) return { feature: row.feature, text: wording };
+  }
+  return undefined;
+}

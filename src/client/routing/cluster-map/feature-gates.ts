@@ -1,6 +1,6 @@
 /** The direct client's side of a rolling upgrade: it waits briefly for the feature level that a call needs, and else refuses it. */
 import { type Clock, type Feature, levelFor, pause, RingraftError, supports } from '../../../base/index.js';
-import { isOptionSet, requestOptions, unmetRequirementsAt } from '../../../protocol/operations/index.js';
+import { isOptionSet, requestOptions, unmetRequirementOf } from '../../../protocol/operations/index.js';
 import {
   type ClusterMap,
   featureLevelOf,
@@ -112,6 +112,6 @@ export class LevelWait {
 export function prepareForLevel(operation: Operation, map: ClusterMap): void {
   const level = featureLevelOf(map);
   if (operation.kind === OperationKind.Purge && !supports(level, 'history')) operation.kind = OperationKind.Delete;
-  for (const { feature, appliesTo, purpose } of unmetRequirementsAt(level))
-    if (purpose !== undefined && appliesTo(operation, false)) throw featureLevelError(purpose, feature, level);
+  const unmet = unmetRequirementOf(operation, level, 'purpose');
+  if (unmet !== undefined) throw featureLevelError(unmet.text, unmet.feature, level);
 }

@@ -223,15 +223,17 @@ export class OperationPipeline {
     // A node in this process gets copies: a leader completes its operation in place, and a retry changes the request id.
     const isLocal = this.dispatcher.isLocal(link);
     let ackedBelow = this.sequenceWindow.nextSequence;
+    let hasLeaderless = false;
     for (const pending of outgoing) {
       // The failure of another operation may have cancelled it.
       if (pending.state === OperationState.Settled) continue;
       this.attempts.begin(pending);
       batch.operations = pushOrCreate(batch.operations, isLocal ? { ...pending.operation } : pending.operation);
+      hasLeaderless ||= pending.isMerging;
       if (pending.takesSequence) ackedBelow = Math.min(ackedBelow, this.sequenceWindow.ackedBelow(pending.shard));
     }
     batch.ackedBelow = ackedBelow;
-    batch.notAfterMs = this.leaderlessRouting.notAfterMsOf(outgoing, link);
+    if (hasLeaderless) batch.notAfterMs = this.leaderlessRouting.notAfterMsOf(outgoing, link);
   }
 
   private onTooLarge(requestId: number, { code, message }: RingraftError): void {

@@ -45,7 +45,7 @@ test('each search of a group runs before any runs again, and no find gives exit 
 });
 
 test('the searches cover every mode of the simulation, and the test files that use the seed', async (t) => {
-  const stdout = String((await run('runner/explore/main.js', '--list')).stdout);
+  const stdout = String((await run('harness/runner/explore/main.js', '--list')).stdout);
   const modeHelp = usage.slice(usage.indexOf('  --store'), usage.indexOf('  --faults'));
   const flags: readonly string[] = modeHelp.match(/(?<=^ {2})--\S+/gm) ?? [];
   t.true(flags.includes('--calls'));
@@ -57,5 +57,5 @@ test('the searches cover every mode of the simulation, and the test files that u
   for (const path of ['long/system/api/fuzz', 'conformance/engine', 'simulation/calls/seeds'])
     t.true(stdout.includes(`TEST_SEED=SEED npm test -- ${path}.test.ts\n`), path);
   t.false(stdout.includes('self/runner/scheduler'));
-  t.is((await run('runner/explore/main.js', '--only', 'no such search')).code, 2);
+  t.is((await run('harness/runner/explore/main.js', '--only', 'no such search')).code, 2);
 });

@@ -1,15 +1,17 @@
 /** Goal: each operation that an older node would misread is refused exactly below the level of its feature. */
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
-import { unmetRequirementsAt } from '../../../../src/protocol/operations/index.js';
+import { unmetRequirementOf } from '../../../../src/protocol/operations/index.js';
 import { type Operation, OperationKind } from '../../../../src/protocol/wire/index.js';
 import { putOperation } from '../../../support/builders/put-operation.js';
 
 const levels = Array.from({ length: newestFeatureLevel }, (_, index) => index + 1);
 
 const firstLevelOf = (fields: Partial<Operation>, isLeaderless = false) =>
-  levels.find(
-    (level) => !unmetRequirementsAt(level).some(({ appliesTo }) => appliesTo(putOperation(fields), isLeaderless)),
+  levels.find((level) =>
+    (['subject', 'purpose'] as const).every(
+      (text) => !unmetRequirementOf(putOperation(fields), level, text, isLeaderless),
+    ),
   );
 
 test('an operation needs the level of its newest feature', (t) => {

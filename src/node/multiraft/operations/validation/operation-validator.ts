@@ -7,12 +7,7 @@
  */
 
 import { emptyBytes, levelFor, type NodeId, orderedPrefixBytes, systemBucketId } from '../../../../base/index.js';
-import {
-  operations,
-  unmetRequirementsAt,
-  usesLeases,
-  writeFlagOptions,
-} from '../../../../protocol/operations/index.js';
+import { operations, unmetRequirementOf, usesLeases, writeFlagOptions } from '../../../../protocol/operations/index.js';
 import {
   ConditionKind,
   ConsistencyLevel,
@@ -244,10 +239,8 @@ export class OperationValidator {
   private retryLaterReason(operation: Operation, bucket: MapBucket | undefined): string | undefined {
     const { options, localMap, store, responder, memory } = this.deps;
     const { maxInflightOperations, maxPendingWriteBytes } = options.limits;
-    for (const { feature, appliesTo, subject } of unmetRequirementsAt(localMap.featureLevel)) {
-      if (subject !== undefined && appliesTo(operation, bucket?.merging !== undefined))
-        return featureLevelMessage(subject, levelFor(feature));
-    }
+    const unmet = unmetRequirementOf(operation, localMap.featureLevel, 'subject', bucket?.merging !== undefined);
+    if (unmet !== undefined) return featureLevelMessage(unmet.text, levelFor(unmet.feature));
     if (responder.inflightCount >= maxInflightOperations)
       return `this node is overloaded: ${responder.inflightCount} operations are in flight; retry later`;
     if (memory !== undefined && countsAgainstMemory(operation)) {

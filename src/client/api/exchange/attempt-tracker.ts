@@ -140,7 +140,7 @@ export class AttemptTracker {
     return isDisconnected || this.lastRoundTripMs >= serverConfirmedAtMs + roundTripIntervalMs;
   }
 
-  /** Whether the connection or the node of a silent attempt is gone, so that no response is to be expected. */
+  /** Whether an attempt without a response has lost its connection or its node. */
   isLost(attempt: RequestAttempt, timeoutMs: number, nowMs: number): boolean {
     const { isDisconnected, isReceivedByNode, nodePass, sentMs } = attempt;
     if (!this.deps.bus.isConnected('client')) return false;

@@ -1,4 +1,7 @@
-/** The feature levels that a transaction needs as a whole. src/protocol/operations/level-requirements.ts has those of its steps. */
+/**
+ * The feature levels that a transaction needs before its buckets are resolved.
+ * src/protocol/operations/level-requirements.ts has those of its steps.
+ */
 import type { Feature } from '../../../base/index.js';
 import { type OptionValues, writeFlagOptions } from '../../../protocol/operations/index.js';
 import type { TransactionCall } from '../../core/index.js';
@@ -26,16 +29,5 @@ export const transactionRequirements: readonly TransactionRequirement[] = [
     purpose: "for an application's transaction over several buckets",
     // After a long wait the application would have resent its request, and could not tell that nothing has happened.
     maxWaitMs: 500,
-  },
-  {
-    // Required comparisons have the same feature level as unique indexes.
-    feature: 'uniqueIndexes',
-    appliesTo: (call) =>
-      call.request.receipt !== undefined ||
-      operationsOf(call).some(
-        ({ ifAbsent, ifRevision, ifValue }: OptionValues) =>
-          ifAbsent === true || ifRevision !== undefined || ifValue !== undefined,
-      ),
-    purpose: 'for conditions and receipts in transactions',
   },
 ];

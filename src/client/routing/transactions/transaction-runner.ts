@@ -123,6 +123,10 @@ export class TransactionRunner {
     const resolveBucket: BucketResolver = (name = bucket) => bucketsByName.get(name) as MapBucket;
     const deps = this.deps.components();
     const conditions = conditionsOf(request, resolveBucket);
+    // Required comparisons have the same feature level as unique indexes.
+    if ((conditions.length > 0 || request.receipt !== undefined) && !this.supports('uniqueIndexes')) {
+      await this.requireFeature('for conditions and receipts in transactions', 'uniqueIndexes', deadline.remainingMs());
+    }
     const hasScope = bucketsByName.size > 1 && identity !== undefined && this.supports('scopedTransactions');
     const { comparisons, thenDo, elseDo, primaryKey, receipt } = resolveTransaction(request, resolveBucket);
     // Hot path: spreads are measurably slower here.

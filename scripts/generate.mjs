@@ -7,10 +7,13 @@ const inCheckout = (path) => new URL(`../${path}`, import.meta.url);
 
 await bootstrap();
 const { withOperationTables } = await import('../dist/src/protocol/operations/index.js');
-const { configJsonSchema } = await import('../dist/src/protocol/config/index.js');
+const { configJsonSchema, withSettingsTables } = await import('../dist/src/protocol/config/index.js');
 
 const apiPage = inCheckout('docs/api.md');
 writeFileSync(apiPage, withOperationTables(readFileSync(apiPage, 'utf8')));
+
+const settingsPage = inCheckout('docs/settings.md');
+writeFileSync(settingsPage, withSettingsTables(readFileSync(settingsPage, 'utf8')));
 
 writeFileSync(inCheckout('docs/cluster.config.schema.json'), `${JSON.stringify(configJsonSchema(), null, 2)}\n`);
 

@@ -33,18 +33,16 @@ export type Example = ShellSession | PageProgram | NamedFile;
 
 type CodeBlock = { readonly language: string; readonly line: number; readonly lines: readonly string[] };
 
-/** An HTML comment that begins like this is a session that readers do not see. */
-const hiddenSessionPattern = /^<!-- (console)\s*$/;
 const fencePattern = /^```(\w*)\s*$/;
 
 function* blocksOf(page: string): Generator<CodeBlock> {
-  let openBlock: { language: string; line: number; lines: string[]; end: string } | undefined;
+  let openBlock: { language: string; line: number; lines: string[] } | undefined;
   for (const [at, text] of page.split('\n').entries()) {
     if (openBlock === undefined) {
-      const [, language] = fencePattern.exec(text) ?? hiddenSessionPattern.exec(text) ?? [];
-      if (language !== undefined)
-        openBlock = { language, line: at + 2, lines: [], end: text.startsWith('`') ? '```' : '-->' };
-    } else if (text.trimEnd() === openBlock.end) {
+      if (text.startsWith('<!-- console')) throw new Error(`line ${at + 1}: move this to between-commands.ts`);
+      const [, language] = fencePattern.exec(text) ?? [];
+      if (language !== undefined) openBlock = { language, line: at + 2, lines: [] };
+    } else if (text.trimEnd() === '```') {
       yield openBlock;
       openBlock = undefined;
     } else openBlock.lines.push(text);

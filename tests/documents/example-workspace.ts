@@ -1,6 +1,6 @@
 /**
  * The environment of the examples: a project as `npm init -y` makes it, with this build's package and tsx installed.
- * Each page has a directory in it.
+ * The reader works in a directory below it.
  */
 import { execFile, spawnSync } from 'node:child_process';
 import { chmodSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -23,6 +23,9 @@ const compilerOptions = {
   strict: true,
   noUncheckedIndexedAccess: true,
   exactOptionalPropertyTypes: true,
+  // Node runs a TypeScript file only if removing its types leaves valid JavaScript.
+  erasableSyntaxOnly: true,
+  verbatimModuleSyntax: true,
   skipLibCheck: true,
   allowJs: true,
   noEmit: true,
@@ -32,11 +35,14 @@ export type CompileError = { readonly line: number; readonly text: string };
 
 export class ExampleWorkspace {
   readonly kvctl: InProcessKvctl;
+  /** The reader's directory, which starts empty. */
+  readonly directory: string;
   private readonly binDirectory: string;
 
   constructor(private readonly root: string) {
     this.binDirectory = join(root, 'bin');
-    for (const name of ['bin', 'sources', 'home', 'node_modules', 'node_modules/.bin']) mkdirSync(join(root, name));
+    this.directory = join(root, 'demo');
+    for (const name of ['bin', 'demo', 'sources', 'home', 'node_modules', 'node_modules/.bin']) mkdirSync(join(root, name));
     for (const [name, path] of Object.entries({ kvctl: kvctlPath, kvd: kvdPath })) {
       const file = join(this.binDirectory, name);
       writeFileSync(file, `#!/bin/sh\nexec '${process.execPath}' '${path}' "$@"\n`);
@@ -73,13 +79,7 @@ export class ExampleWorkspace {
     };
   }
 
-  /** The page's directory, which starts empty. `page` is a name without spaces or slashes. */
-  directoryOf(page: string): string {
-    const directory = join(this.root, page);
-    mkdirSync(directory);
-    return directory;
-  }
-
+  /** `page` is a name without spaces or slashes. */
   addProgram(page: string, example: PageProgram | NamedFile): void {
     const name = example.kind === 'file' ? example.name : 'program.mts';
     const file = join(this.root, 'sources', page, String(example.line), name);

@@ -1,4 +1,4 @@
-/** A persistent shell that runs a page's commands in order. The working directory, variables and files carry over. */
+/** A persistent shell that runs the pages' commands in order. The working directory, variables and files carry over. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { Duplex, Writable } from 'node:stream';
 import type { InProcessKvctl } from './in-process-kvctl.js';
@@ -32,7 +32,7 @@ done`;
 const endPattern = new RegExp(String.raw`\n(\d+)${endMark}`);
 
 /** `output` has standard output and error, interleaved. */
-export type CommandResult = { readonly output: string; readonly exitCode: number };
+type CommandResult = { readonly output: string; readonly exitCode: number };
 
 export type ShellOptions = {
   readonly directory: string;

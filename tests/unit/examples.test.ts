@@ -20,11 +20,7 @@ test('a session has commands, with what they print', (t) => {
       ],
     },
   ]);
-  t.deepEqual(
-    examplesOf(`<!-- console\n$ kvctl put a\n-->\n${fenced('sh', 'kvctl up')}`).length,
-    1,
-    'hidden ones as well',
-  );
+  t.throws(() => examplesOf('<!-- console\n$ kvctl put a\n-->'), { message: /^line 1: .*between-commands/ });
   t.throws(() => examplesOf(fenced('console', 'kvctl up')), { message: /^line 2: / });
   t.throws(() => examplesOf('```console\n$ kvctl up\n'), { message: /^line 1: .*no end/ });
 });

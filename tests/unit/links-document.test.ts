@@ -56,10 +56,12 @@ test('the pages that released programs name still lead to their subject', (t) =>
   for (const [page, subject] of Object.entries(namedByReleases)) t.true(subject.test(read(page)), page);
 });
 
-test('the README lists every page of the manual, and CONTRIBUTING every internal page', (t) => {
-  const unlisted = (folder: string, index: string) =>
-    pagesIn(folder).filter((page) => !linksIn(read(index)).includes(page));
-  t.deepEqual(unlisted('docs', 'README.md'), []);
+test('the index lists every page of the manual, and CONTRIBUTING every internal page', (t) => {
+  const unlisted = (folder: string, index: string) => {
+    const listed = [index, ...linksIn(read(index)).map((link) => posix.join(posix.dirname(index), link))];
+    return pagesIn(folder).filter((page) => !listed.includes(page));
+  };
+  t.deepEqual(unlisted('docs', 'docs/README.md'), []);
   t.deepEqual(unlisted('docs/internals', 'CONTRIBUTING.md'), []);
 });
 

@@ -3,3 +3,4 @@ export * from './jetstream.js';
 export * from './load.js';
 export { type ConfigProblem, problemsOf } from './problems.js';
 export { availableMemoryVariable, configJsonSchema, defaultCacheBytes } from './schema.js';
+export { withSettingsTables } from './settings-page.js';

@@ -190,23 +190,18 @@ const headlineLabels: Readonly<Record<string, string>> = {
   'put@64/64KiB': 'put of 64 KiB',
 };
 
-/** The rows of the README's table, and of the table of latencies in docs/performance.md. */
+/** The rows of the table of latencies in docs/performance.md. */
 const mainWorkloads: readonly string[] = ['put@1', 'put@16', 'put@256', 'get@1', 'get@256', 'ycsb-a@256'];
 
-const narrowToMainWorkloads = ({ meta, workloads }: BenchmarkComparison): BenchmarkComparison => ({
+const readmeWorkloads: readonly string[] = ['put@1', 'put@256', 'get@1', 'get@256'];
+
+const narrowToWorkloads = (names: readonly string[], { meta, workloads }: BenchmarkComparison): BenchmarkComparison => ({
   meta,
-  workloads: workloads.filter(({ workload }) => mainWorkloads.includes(workload)),
+  workloads: workloads.filter(({ workload }) => names.includes(workload)),
 });
 
-/** The README's columns. Plain requests lead, because they are what a service in any language gets. */
-const headlineSystems: readonly PeerName[] = [
-  'plain',
-  'application',
-  'etcd',
-  'etcd-tls',
-  'jetstream-sync',
-  'jetstream',
-];
+/** Plain requests are what a service in any language gets. The other two systems sync every write, as Ringraft does. */
+const readmeSystems: readonly PeerName[] = ['plain', 'etcd', 'jetstream-sync'];
 
 /** The columns of docs/performance.md. */
 const summarySystems: readonly PeerName[] = [
@@ -256,7 +251,7 @@ function busyWarnings({ machine, otherLoad }: ComparisonMeta): readonly string[]
 
 /** The README's table of operations per second. */
 export function formatReadmeTable(comparison: BenchmarkComparison): string {
-  const narrowed = narrowToSystems(headlineSystems, narrowToMainWorkloads(comparison));
+  const narrowed = narrowToSystems(readmeSystems, narrowToWorkloads(readmeWorkloads, comparison));
   const unit = `operations a second on ${narrowed.meta.machine.cores} cores`;
   return [headlineTable(narrowed, unit, formatRate), ...busyWarnings(narrowed.meta)].join('\n\n');
 }
@@ -273,7 +268,7 @@ export function formatPerformanceSummary(comparison: BenchmarkComparison): strin
 - Each figure is ${repeats === 1 ? 'from' : 'the median of'} ${describeRepeats(narrowed.meta)}. Ringraft has ${shards} shards.`,
     headlineTable(narrowed, 'operations a second', formatRate),
     headlineTable(
-      narrowToMainWorkloads(narrowed),
+      narrowToWorkloads(mainWorkloads, narrowed),
       'latency in ms, median (p99)',
       (_, { p50Ms, p99Ms }) => `${formatMs(p50Ms)} (${formatMs(p99Ms)})`,
     ),

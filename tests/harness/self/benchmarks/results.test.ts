@@ -265,13 +265,10 @@ test('systems with equal guarantees come first, and weaker ones follow with a la
   t.regex(page, /\| etcd here \| 1\.2\.3 \| three of etcd \| its own \|/);
 });
 
-test('the README marks the weaker system, and shows the fastest of the others in bold', (t) => {
-  const text = formatReadmeTable(comparisonOfAll(0, 'application'));
-  t.regex(
-    text,
-    /2 cores \| application here \| etcd here \| jetstream-sync here \| jetstream here \(weaker promise\) \|\n/,
-  );
-  t.regex(text, /\| put, one at a time \| 1,000 \| \*\*2,000\*\* \| 500 \| 9,000 \|/);
+test('the README compares the systems that sync every write, and shows the fastest in bold', (t) => {
+  const text = formatReadmeTable(comparisonOfAll(0, 'plain'));
+  t.regex(text, /2 cores \| plain here \| etcd here \| jetstream-sync here \|\n/);
+  t.regex(text, /\| put, one at a time \| 1,000 \| \*\*2,000\*\* \| 500 \|$/m);
   t.notRegex(text, /stale/);
 });
 
@@ -279,14 +276,15 @@ test('the performance page names versions and machine, and has throughput and la
   const text = formatPerformanceSummary(comparisonOfAll());
   t.regex(text, /Versions: ringraft 1\.2\.3, etcd 1\.2\.3.*\n- Machine: .*2 cores/);
   t.regex(text, /\| put, one at a time \| 1,000 \| \*\*2,000\*\* \| 500 \| 9,000 \|/);
+  t.regex(text, /\| jetstream here \(weaker promise\) \|\n/);
   t.regex(text, /\| put, one at a time \| 1\.00 \(4\.00\) \|/);
 });
 
 test('a secondary workload has a row only in the throughput table of the performance page', (t) => {
   const book = new ResultCollector();
-  for (const workload of ['put@1', 'put@64/64KiB']) book.add(workload, 'application', repeat(1000), undefined);
+  for (const workload of ['put@1', 'put@64/64KiB']) book.add(workload, 'plain', repeat(1000), undefined);
   const both = book.comparison(
-    comparisonOfAll(0, 'application').meta,
+    comparisonOfAll(0, 'plain').meta,
     selectWorkloads(['put@1', 'put@64/64KiB'], false),
   );
   const labelsIn = (text: string) => text.match(/(?<=^\| )put[^|]*(?= \|)/gm);
@@ -296,10 +294,10 @@ test('a secondary workload has a row only in the throughput table of the perform
 
 test('a faster system without a column leaves the bold to one that is shown', (t) => {
   const book = new ResultCollector();
-  book.add('put@1', 'application', repeat(1000), undefined);
+  book.add('put@1', 'plain', repeat(1000), undefined);
   book.add('put@1', 'etcd', repeat(500), undefined);
   book.add('put@1', 'before', repeat(2000), undefined);
-  const all = book.comparison(comparisonOfAll(0, 'application').meta, selectWorkloads(['put@1'], false));
+  const all = book.comparison(comparisonOfAll(0, 'plain').meta, selectWorkloads(['put@1'], false));
   for (const text of [formatReadmeTable(all), formatPerformanceSummary(all)])
     t.regex(text, /\| \*\*1,000\*\* \| 500 \|$/m);
 });

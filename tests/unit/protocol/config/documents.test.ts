@@ -1,8 +1,8 @@
-/** Goal: docs/deployment.md and the JSON Schema say what the code does. */
+/** Goal: docs/deployment.md, docs/settings.md and the JSON Schema say what the code does. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { configJsonSchema } from '../../../../src/protocol/config/index.js';
+import { configJsonSchema, withSettingsTables } from '../../../../src/protocol/config/index.js';
 
 type Schema = { properties?: Record<string, Schema>; items?: Schema; default?: unknown; description?: string };
 
@@ -19,6 +19,16 @@ function settings(schema: Schema, prefix = ''): readonly (readonly [string, Sche
 
 test('docs/cluster.config.schema.json is what npm run generate writes', (t) => {
   t.deepEqual(JSON.parse(read('cluster.config.schema.json')), JSON.parse(JSON.stringify(configJsonSchema())));
+});
+
+test('docs/settings.md is what npm run generate writes, and has every setting', (t) => {
+  const page = read('settings.md');
+  t.is(page, withSettingsTables(page));
+  const paths = settings(configJsonSchema() as Schema).map(([path]) => path);
+  const isListed = (path: string) => page.includes(`\n| \`${path}\` |`) || page.includes(`\n## ${path}\n`);
+  t.deepEqual(paths.filter((path) => !isListed(path)), []);
+  t.regex(page, /^\| `raft\.leaseMs` \| duration, 1 to 600000 \| `110` \| /m);
+  t.regex(page, /^\| `nodes\[]\.id` \| text \| required \| /m);
 });
 
 test('the JSON Schema describes every setting', (t) => {

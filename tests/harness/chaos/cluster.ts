@@ -54,6 +54,8 @@ export type ChaosClusterOptions = {
   readonly hasJetStream: boolean;
   /** Gives the cluster TLS and logins, as `kvctl init --secure` does, with one application for all buckets. */
   readonly isSecured: boolean;
+  /** A further bucket, which the workloads leave alone. */
+  readonly extraBucket?: string;
 };
 
 /** WAL segments are small, so that a node notices a full disk within seconds. */
@@ -95,7 +97,7 @@ const bucketLimitsOf = (shards: number) => ({
 });
 
 const applicationName = 'chaos';
-const applicationLogin = applicationUser(applicationName);
+export const applicationLogin = applicationUser(applicationName);
 
 /** Writes the keys and the configuration of each user. The topology overrides the ports. */
 async function writeLogins(
@@ -115,7 +117,7 @@ export class ChaosCluster {
 
   private constructor(
     private readonly state: LocalState,
-    private readonly stateDirectory: string,
+    readonly stateDirectory: string,
     private readonly disks: ReadonlyMap<string, SmallDisk>,
   ) {
     this.faultTarget = { ...localFaultTarget(stateDirectory, state, realSystem), disks };
@@ -123,7 +125,7 @@ export class ChaosCluster {
 
   /** Resolves once every shard has a leader. */
   static async start(options: ChaosClusterOptions): Promise<ChaosCluster> {
-    const { directory, nodes, replication, shards, backend, leaderlessBuckets, hasJetStream } = options;
+    const { directory, nodes, replication, shards, backend, leaderlessBuckets, hasJetStream, extraBucket } = options;
     const leaderlessConfigs = leaderlessBuckets.map((name, index) => ({
       name,
       id: index + 2,
@@ -152,6 +154,9 @@ export class ChaosCluster {
         { name: lockBucket, id: leaderlessBuckets.length + 3, ...limits?.locks },
         ...(hasJetStream ? [orderedConfig] : []),
         ...transferBuckets.map((bucket, index) => ({ ...bucket, id: orderedConfig.id + 1 + index })),
+        ...(extraBucket === undefined
+          ? []
+          : [{ name: extraBucket, id: orderedConfig.id + 1 + transferBuckets.length }]),
       ],
       ...(hasJetStream && { jetstreamDefault: true }),
       wal: { segmentBytes },
@@ -213,7 +218,8 @@ export class ChaosCluster {
     };
   }
 
-  private configPathOf(user: UserName): string | undefined {
+  /** The user's configuration file, or undefined if the cluster is not secured. */
+  configPathOf(user: UserName): string | undefined {
     const { secureDirectory } = this.state;
     return secureDirectory && join(secureDirectory, configFileOf(user));
   }
@@ -233,8 +239,13 @@ export class ChaosCluster {
     return endpoints.filter((endpoint) => processes.runStateOf(endpoint) === 'ended');
   }
 
-  async stop(): Promise<void> {
+  /** Closes the connections that `applicationConnector` has opened so far. */
+  async closeApplications(): Promise<void> {
     await Promise.allSettled(this.applicationConnections.splice(0).map((connection) => connection.close()));
+  }
+
+  async stop(): Promise<void> {
+    await this.closeApplications();
     await stopLocalCluster(this.stateDirectory, realSystem);
     // The nodes' data is kept as evidence in case of a violation.
     for (const disk of this.disks.values()) disk.unmountAndKeep();

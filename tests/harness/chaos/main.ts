@@ -16,7 +16,6 @@ import {
   systemClock,
   systemRandom,
 } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
 import { ShardKeys, type WorkloadName } from '../../../src/tools/checker/index.js';
 import { type FaultKind, type FaultSpec, healAll, type Injection } from '../../../src/tools/faults/index.js';
 import { colorsFor, exitCodes } from '../../../src/tools/terminal/index.js';
@@ -28,6 +27,7 @@ import { type ChaosLimits, hangGuardMs, limitsOf } from './limits.js';
 import { type FaultListener, Nemesis, type NemesisOptions } from './nemesis.js';
 import { type ChaosFlags, chaosUsage, parseChaosFlags } from './options.js';
 import { HistoryRecorder } from './recorder.js';
+import { waitUntilAllRespond } from './recovery.js';
 import { formatSummary } from './report.js';
 import { ChaosRun, defaultRates, type FaultWindow } from './run.js';
 import { sidesOf } from './sides.js';
@@ -320,27 +320,6 @@ class ChaosSession {
   private log(text: string): void {
     log(`${((systemClock.nowMs() - this.startedMs) / 1000).toFixed(1).padStart(7)} s  ${text}`);
   }
-}
-
-/**
- * Waits until every node responds, because a restarted node must be up before the next fault. Returns the reason on a
- * timeout.
- */
-async function waitUntilAllRespond(
-  nodes: readonly string[],
-  client: RingraftClient,
-  { recoveryMs, attemptMs }: ChaosLimits,
-  signal: AbortSignal,
-): Promise<string | undefined> {
-  const deadlineMs = systemClock.nowMs() + recoveryMs;
-  let silentNodes = nodes;
-  while (silentNodes.length > 0 && !signal.aborted) {
-    if (systemClock.nowMs() > deadlineMs) return `${silentNodes.join(', ')} do not answer`;
-    const results = await Promise.allSettled(silentNodes.map((node) => client.nodeStatus(node, attemptMs)));
-    silentNodes = silentNodes.filter((_, index) => results[index]?.status === 'rejected');
-    if (silentNodes.length > 0) await pause(systemClock, pollMs);
-  }
-  return undefined;
 }
 
 async function main(): Promise<number> {

@@ -29,6 +29,8 @@ export type FaultListener = {
 
 export type NemesisOptions = {
   readonly kinds: readonly FaultKind[];
+  /** If set, every kill hits this node, so that the other nodes keep their processes. */
+  readonly killedNode?: string;
   /** The range of times for which a fault stays active after it was observed. */
   readonly holdMs: readonly [least: number, most: number];
   /** The timeout for observing a fault. */
@@ -65,7 +67,13 @@ export class Nemesis {
   /** Runs one fault, from drawing it to the cluster's recovery. */
   async step(): Promise<void> {
     const { faultTarget, random, onFaultStart } = this.ports;
-    const spec = drawFault(random, this.deck.next(), faultTarget.nodes);
+    const { killedNode } = this.options;
+    const kind = this.deck.next();
+    const spec = drawFault(
+      random,
+      kind,
+      kind === 'kill' && killedNode !== undefined ? [killedNode] : faultTarget.nodes,
+    );
     // These are drawn before anything can fail, so that a seed always gives the same sequence.
     const [holdMs, pauseMs] = [this.options.holdMs, this.options.pauseMs].map(([min, max]) =>
       randomBetween(random, min, max),

@@ -16,6 +16,7 @@ const programs = {
   drain: 'a node is drained, and the manager is killed in the middle of it',
   rolling: 'every node is restarted under load, one after another',
   churn: 'nodes join and leave at random: clients must see one linearizable store',
+  soak: 'a secured cluster for 90 minutes under load and faults: memory, disk, open files and p99 must stay level',
   counts: 'messages, syncs, bytes, copies and memory of an operation; takes seconds on any machine',
 };
 /** These share one program, which takes the name as its first argument. */

@@ -6,7 +6,7 @@ import type { MeasuredCluster } from './measured-cluster.js';
 const sampleIntervalMs = 250;
 
 /** Files come and go meanwhile. */
-function bytesOnDisk(directory: string): number {
+export function bytesOnDisk(directory: string): number {
   const bytesOf = (name: string): number =>
     512 * (statSync(join(directory, name), { throwIfNoEntry: false })?.blocks ?? 0);
   return readdirSync(directory, { recursive: true, encoding: 'utf8' }).reduce((sum, name) => sum + bytesOf(name), 0);

@@ -69,7 +69,7 @@ class SoakRun {
       directory,
       nodes: nodeNames.length,
       replication: nodeNames.length,
-      shards: 6,
+      shards: 3,
       // Every node then does a leader's work throughout.
       leaders: 'spread',
       backend: 'proxy',
@@ -86,7 +86,7 @@ class SoakRun {
     const { stateDirectory } = cluster;
     const servers = readState(stateDirectory)?.brokers.map(({ url }) => url) ?? [];
     const targetArgs = ['--config', cluster.configPathOf('admin') as string, '--server', servers.join(',')];
-    const archive = new Archive(join(directory, 'archive'), targetArgs, Math.max(1000, Math.round(roundMs / 18)));
+    const archive = new Archive(join(directory, 'archive'), targetArgs, Math.max(1000, Math.round(roundMs / 6)));
     this.cleanups.push(() => archive.process.stop());
     const applicationArgs = [cluster.configPathOf(applicationLogin) as string, applicationsBucket, String(seed)];
     const applications = fork(new URL('./soak/applications.js', import.meta.url), [...applicationArgs, ...servers]);

@@ -1,6 +1,6 @@
 /**
  * The applications of a soak run, in a process of their own, so that their memory and latency are not the checker's. One
- * store lives for the whole run and works at a fixed rate. Beside it, a visitor connects every second, works and leaves.
+ * store lives for the whole run and works at a fixed rate. Beside it, visitors connect, work and leave.
  * All keys come from fixed sets.
  *
  * The arguments are the configuration file, the bucket, the seed and the servers. The process answers each message of
@@ -118,17 +118,22 @@ async function watchVisits(): Promise<void> {
   }
 }
 
-repeat('reads', 10, () => timed(() => bucket.get(keyOf('small', 5000))));
-repeat('writes', 10, () => timed(() => bucket.put(keyOf('small', 5000), randomBytes(400))));
-// These two write enough that the engine is compacted, and the value files are collected, several times an hour.
-repeat('writes', 1, () =>
-  Promise.all(Array.from({ length: 150 }, () => bucket.put(keyOf('small', 5000), randomBytes(400)))),
-);
-repeat('writes', 1, () => bucket.put(keyOf('large', 100), randomBytes(50_000)));
-repeat('transactions', 1, () => transfer(store));
-repeat('audits', 0.5, audit);
-repeat('closes', 0.5, visitAndClose);
-repeat('disappearances', 0.5, visitAndDisappear);
+/** The keys of a group have the same hash tag. */
+const drawGroup = (): string => `small.{${randomBetween(random, 1, 50)}}`;
+
+function putIntoGroup(): Promise<unknown> {
+  const group = drawGroup();
+  return Promise.all(Array.from({ length: 40 }, () => bucket.put(keyOf(group, 100), randomBytes(400))));
+}
+
+repeat('reads', 4, () => timed(() => bucket.get(keyOf(drawGroup(), 100))));
+// The writes are large enough that the engine is compacted, and the value files are collected, several times an hour.
+repeat('writes', 3, () => timed(putIntoGroup));
+repeat('writes', 0.5, () => bucket.put(keyOf('large', 50), randomBytes(80_000)));
+repeat('transactions', 0.25, () => transfer(store));
+repeat('audits', 0.1, audit);
+repeat('closes', 0.2, visitAndClose);
+repeat('disappearances', 0.2, visitAndDisappear);
 void watchVisits()
   .then(() => 'without an error', messageOf)
   .then((reason) => problems.push(`the long-lived watch has ended: ${reason}`));

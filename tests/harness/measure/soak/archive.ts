@@ -1,9 +1,11 @@
 /** The continuous archive of a soak run: `kvctl backup archive` as a service, and the commands that maintain it. */
+import { closeSync, openSync, readFileSync } from 'node:fs';
 import { kvctlPath, runProgram } from '../../../support/cluster.js';
 import { TestProcess } from '../../../support/test-process.js';
 
 export class Archive {
   readonly process: TestProcess;
+  readonly logPath: string;
   private pointCount = 0;
 
   /** `targetArgs` point kvctl at the cluster, with an administrator's login. */
@@ -13,13 +15,16 @@ export class Archive {
     intervalMs: number,
   ) {
     const args = ['backup', 'archive', directory, '--every', `${intervalMs}ms`, '-o', 'json'];
-    this.process = new TestProcess(process.execPath, [kvctlPath, ...targetArgs, ...args], process.env);
+    this.logPath = `${directory}.log`;
+    const log = openSync(this.logPath, 'a');
+    this.process = new TestProcess(process.execPath, [kvctlPath, ...targetArgs, ...args], process.env, log);
+    closeSync(log);
   }
 
   /** The number of restore points that were stored since the previous call. */
   takePointCount(): number {
     const previousCount = this.pointCount;
-    this.pointCount = this.process.log.join('').split('{"point":').length - 1;
+    this.pointCount = readFileSync(this.logPath, 'utf8').split('{"point":').length - 1;
     return this.pointCount - previousCount;
   }
 

@@ -28,7 +28,7 @@ const kinds: readonly FaultKind[] = [
   'flaky',
   'disk-slow',
 ];
-const rates = { register: 3, counter: 1, retry: 0.3, list: 1, session: 1, transfer: 1, watch: 2 };
+const rates = { register: 1, counter: 0.3, retry: 0.1, list: 0.3, transfer: 0.3, watch: 0.5 };
 /** The number of operations that must complete during a fault. With fewer, the fault proved nothing. */
 const minOkOperations = 5;
 /** Leaders return to their nodes for a while after the cluster serves again. */

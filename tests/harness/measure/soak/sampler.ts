@@ -56,8 +56,7 @@ export class Sampler {
   /** Rejects if the applications or the archiver have ended. */
   async read(): Promise<void> {
     const { applications, archive, overlapsFault, onProblem } = this.deps;
-    if (!archive.process.isRunning)
-      throw new Error(`the archiver has ended:\n${archive.process.log.join('').slice(-2000)}`);
+    if (!archive.process.isRunning) throw new Error(`the archiver has ended; see ${archive.logPath}`);
     this.add('archiver', readProcess(archive.process.child.pid as number));
     applications.send('report');
     const [report] = await once(applications, 'message', { signal: AbortSignal.timeout(reportTimeoutMs) });

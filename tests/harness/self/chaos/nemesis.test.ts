@@ -10,6 +10,7 @@ import { type FaultSpec, faultKinds, nodesOf } from '../../../../src/tools/fault
 import { FakeFaultTarget } from '../../../support/chaos/fake-fault-target.js';
 import { fc } from '../../../support/fast-check.js';
 import { drawFault, FaultDeck, type FaultListener, Nemesis, sidesOf } from '../../chaos/index.js';
+import type { NemesisOptions } from '../../chaos/nemesis.js';
 
 const nodes = ['n1', 'n2', 'n3', 'n4', 'n5'];
 
@@ -42,9 +43,14 @@ test('a drawn fault names distinct existing nodes, and is the same for the same 
 function watched(
   faultTarget: FakeFaultTarget,
   seed: number,
-  { readyMs: readyTimeoutMs = 0, untilExercised: waitUntilExercised = async () => {} } = {},
+  {
+    readyMs: readyTimeoutMs = 0,
+    untilExercised: waitUntilExercised = async () => {},
+    options = {} as Partial<NemesisOptions>,
+  } = {},
 ) {
   const events: string[] = [];
+  const specs: FaultSpec[] = [];
   const stop = new AbortController();
   const nemesis = new Nemesis(
     {
@@ -52,6 +58,7 @@ function watched(
       random: seededRandom(seed),
       signal: stop.signal,
       onFaultStart: (spec: FaultSpec): FaultListener => {
+        specs.push(spec);
         events.push(`begins ${spec.kind}`);
         return {
           onObserved: ({ id }) => events.push(`seen ${id}`),
@@ -64,9 +71,16 @@ function watched(
       withLoad: (_, work) => work(),
       waitUntilRecovered: async () => undefined,
     },
-    { kinds: ['split'], holdMs: [1000, 2000], pauseMs: [100, 200], observeTimeoutMs: 30_000, readyTimeoutMs },
+    {
+      kinds: ['split'],
+      holdMs: [1000, 2000],
+      pauseMs: [100, 200],
+      observeTimeoutMs: 30_000,
+      readyTimeoutMs,
+      ...options,
+    },
   );
-  return { nemesis, events, stop };
+  return { nemesis, events, specs, stop };
 }
 
 test('a step injects, observes and heals a fault, and leaves nothing active', async (t) => {
@@ -160,4 +174,16 @@ test('a node is on the majority side if it has two-way links with a majority', (
   t.is(side({ kind: 'broker-restart', node: 'n2' }), 'n2');
   t.is(side({ kind: 'kill', node: 'n2' }), '');
   t.is(side({ kind: 'one-way', from: 'n1', to: 'n2' }), '');
+});
+
+test('every kill hits the node that was chosen for kills', async (t) => {
+  const killedNodes = new Set<string>();
+  for (let seed = 1; seed <= 5; seed++) {
+    const { nemesis, specs } = watched(new FakeFaultTarget(5), seed, {
+      options: { kinds: ['kill'], killedNode: 'n3' },
+    });
+    await nemesis.step();
+    for (const node of specs.flatMap(nodesOf)) killedNodes.add(node);
+  }
+  t.deepEqual([...killedNodes], ['n3']);
 });

@@ -56,8 +56,8 @@ class SoakRun {
   async run(): Promise<void> {
     this.log(`seed ${this.options.seed}; ${this.directory}`);
     // An exception in a workload rejects nothing here, and the cluster must still be stopped.
-    const crashed = new Promise<never>((_, reject) => process.on('uncaughtException', reject));
-    await Promise.race([crashed, this.startAndWork()]).catch((error) => this.fail(error));
+    process.on('uncaughtException', (error, origin) => this.fail(error, `${origin}: `));
+    await this.startAndWork().catch((error) => this.fail(error));
     for (const cleanup of this.cleanups.reverse()) await cleanup();
   }
 
@@ -134,8 +134,8 @@ class SoakRun {
     return Math.round((systemClock.nowMs() - this.startedMs) / 60) / 1000;
   }
 
-  private fail(error: unknown): void {
-    this.onProblem((error as Error).stack ?? messageOf(error));
+  private fail(error: unknown, prefix = ''): void {
+    this.onProblem(prefix + ((error as Error).stack ?? messageOf(error)));
     this.failure.abort();
   }
 

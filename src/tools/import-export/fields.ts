@@ -6,9 +6,10 @@
  */
 import { describeValue, isRingraftError, messageOf, RingraftError, unknownNameMessage } from '../../base/index.js';
 import { decodeText, type Encoding, encodings, parseDuration } from '../../base/text/index.js';
+import { joinKeyParts, splitKeyColumns } from './composite-key.js';
 import { expiriesIn, tryParseJson } from './member-expiries.js';
-import type { ImportedRecord } from './record.js';
-import { errorAtLine, withAdvice } from './record-errors.js';
+import type { ImportedRecord, ImportReporter } from './record.js';
+import { errorAtLine, quotedExcerpt, withAdvice } from './record-errors.js';
 import { siblingsIn } from './siblings.js';
 
 /** A row of an input file. Field values are strings or, in JSON, any JSON value. */
@@ -26,9 +27,11 @@ export type InputRow = {
   readonly asJson: () => string;
 };
 
-export type ColumnOptions = {
-  /** The key column (`--key`). If undefined, the file must use the standard field names, `standardFields`. */
+export type ColumnOptions = Pick<ImportReporter, 'notify'> & {
+  /** The key columns (`--key`). If undefined, the file must use the standard field names, `standardFields`. */
   readonly key?: string | undefined;
+  /** The columns that `key` names, if a header has told them. */
+  readonly keyColumns?: readonly string[] | undefined;
   /** The value column (`--value`). If only `key` is set, the whole row is stored as JSON. */
   readonly value?: string | undefined;
   readonly keyEncoding: Encoding;
@@ -297,15 +300,47 @@ function textIn(row: InputRow, column: string): string {
   return typeof value === 'string' ? value : row.textOf(column);
 }
 
+function hasField(row: InputRow, name: string): boolean {
+  try {
+    resolveField(row, name, wrongFieldsError);
+    return true;
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    // Any other error concerns a field that exists.
+    return error.fields.option !== 'key';
+  }
+}
+
+/** Without a header, the first row that has a key decides how `key` is split into columns. */
+function keyReader(key: string, { keyColumns, keyEncoding, notify }: ColumnOptions): (row: InputRow) => Buffer {
+  let knownColumns = keyColumns;
+  let hasWarned = false;
+  return (row) => {
+    const columns = knownColumns ?? splitKeyColumns(key, (name) => hasField(row, name));
+    const parts = columns.map((column) =>
+      decodeField(keyOf(...resolveField(row, column, wrongFieldsError)), keyEncoding, 'key', row.line),
+    );
+    knownColumns = columns;
+    const joinedKey = joinKeyParts(parts);
+    const emptyColumn = columns[parts.findIndex(({ length }) => length === 0)];
+    if (emptyColumn !== undefined && joinedKey.length > 0 && !hasWarned) {
+      hasWarned = true;
+      const effect = `so the key is ${quotedExcerpt(joinedKey.toString())}. Later rows may have empty parts too`;
+      notify(`warning: ${quotedExcerpt(emptyColumn)} is empty in line ${row.line}, ${effect}`);
+    }
+    return joinedKey;
+  };
+}
+
 /**
  * Returns a reader for the columns chosen with `--key` and `--value`. Without `--key`, the key is `name`: the row's
  * member name in a JSON map.
  */
 export function columnReader(options: ColumnOptions): (row: InputRow, name?: string) => ImportedRecord {
+  const readKey = options.key === undefined ? undefined : keyReader(options.key, options);
   return (row, name = '') => {
     const { line, source } = row;
-    const keyText = options.key === undefined ? name : keyOf(...resolveField(row, options.key, wrongFieldsError));
-    const key = decodeField(keyText, options.keyEncoding, 'key', line);
+    const key = readKey?.(row) ?? decodeField(name, options.keyEncoding, 'key', line);
     const value =
       options.value === undefined
         ? Buffer.from(row.asJson())

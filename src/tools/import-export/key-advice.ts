@@ -1,4 +1,4 @@
-/** Chooses a key column from the first rows of a file, and gives the command that imports the file with it. */
+/** Chooses the key columns from the first rows of a file, and gives the command that imports the file with it. */
 import { pluralize } from '../../base/text/index.js';
 import { quotedExcerpt } from './record-errors.js';
 
@@ -25,11 +25,26 @@ function rankOf({ name }: SampledColumn): number {
   return rank < 0 ? keyNamePatterns.length : rank;
 }
 
-const isUnique = ({ name, cells }: SampledColumn): boolean =>
-  name !== '' && cells.every((cell) => Boolean(cell?.trim())) && new Set(cells).size === cells.length;
+/** Pairs are formed of only this many columns, because their number grows with the square. */
+const maxPairedColumns = 12;
 
-export const bestKeyColumn = (columns: readonly SampledColumn[]): SampledColumn | undefined =>
-  columns.filter(isUnique).sort((a, b) => rankOf(a) - rankOf(b))[0];
+const isFilled = ({ name, cells }: SampledColumn): boolean =>
+  name !== '' && cells.every((cell) => Boolean(cell?.trim()));
+
+function isUnique(columns: readonly SampledColumn[]): boolean {
+  const keys = (columns[0]?.cells ?? []).map((_, row) => JSON.stringify(columns.map(({ cells }) => cells[row])));
+  return new Set(keys).size === keys.length;
+}
+
+/** Returns a column that is filled and different in every row, or else such a pair, or else none. */
+export function bestKeyColumns(columns: readonly SampledColumn[]): readonly SampledColumn[] {
+  const ranked = columns.filter(isFilled).sort((a, b) => rankOf(a) - rankOf(b));
+  const pairs = ranked
+    .slice(0, maxPairedColumns)
+    .flatMap((second, index) => ranked.slice(0, index).map((first) => [first, second]));
+  const best = [...ranked.map((column) => [column]), ...pairs].find(isUnique) ?? [];
+  return columns.filter((column) => best.includes(column));
+}
 
 /** A terminal would act on such a name when the command is shown or pasted. */
 export const hasControlCharacters = (name: string): boolean => /\p{Cc}/u.test(name);
@@ -46,19 +61,22 @@ export const commandSuggestion = ({ commandWith }: AdviceOptions, options: Added
     ? ''
     : `, run:\n  ${commandWith(Object.fromEntries(Object.entries(options).map(withPlaceholder)))}`;
 
-/** `noun` is what the format calls a column. `otherOptions` are the options that the file needs besides `--key`. */
+/** `keyColumns` is empty if none were found. `noun` is what the format calls a column. `otherOptions` are the options that the file needs besides `--key`. */
 export function keyAdvice(
-  columns: readonly SampledColumn[],
+  keyColumns: readonly SampledColumn[],
   noun: 'column' | 'field',
   adviceOptions: AdviceOptions,
   otherOptions: AddedOptions = {},
 ): string {
-  const bestColumn = bestKeyColumn(columns);
-  if (bestColumn === undefined) {
+  const [firstColumn, secondColumn] = keyColumns;
+  if (firstColumn === undefined) {
     const command = commandSuggestion(adviceOptions, { ...otherOptions, key: noun.toUpperCase() });
-    return `No ${noun} is filled and different in every row, and rows with the same key replace each other. After choosing one${command}`;
+    return `No ${noun} is filled and different in every row, and rows with the same key replace each other. After choosing one, or several with commas between them${command}`;
   }
-  const rows = bestColumn.cells.length;
-  const evidence = rows > 1 ? `, which is unique in the first ${pluralize(rows, 'row')}` : '';
-  return `To take the keys from ${noun} ${quotedExcerpt(bestColumn.name)}${evidence}${commandSuggestion(adviceOptions, { ...otherOptions, key: bestColumn.name })}`;
+  const names = keyColumns.map(({ name }) => name);
+  const [label, verb] = secondColumn === undefined ? [noun, 'is'] : [`${noun}s`, 'together are'];
+  const rows = firstColumn.cells.length;
+  const evidence = rows > 1 ? `, which ${verb} unique in the first ${pluralize(rows, 'row')}` : '';
+  const command = commandSuggestion(adviceOptions, { ...otherOptions, key: names.join() });
+  return `To take the keys from ${label} ${names.map(quotedExcerpt).join(' and ')}${evidence}${command}`;
 }

@@ -1,6 +1,7 @@
 /** Finds the `--rows` and `--key` that a JSON file needs, from the start of the file. That text can be cut off anywhere. */
 
-import { type AdviceOptions, keyAdvice, type SampledColumn } from '../key-advice.js';
+import { splitKeyColumns } from '../composite-key.js';
+import { type AdviceOptions, bestKeyColumns, keyAdvice, type SampledColumn } from '../key-advice.js';
 import type { JsonPath } from './json-kind.js';
 import { elementsIn, endOfObject, membersIn } from './json-text.js';
 
@@ -66,17 +67,24 @@ function sampledFields(head: string, path: JsonPath): readonly SampledColumn[] {
 }
 
 /**
- * Returns the advice for the rows at `path`. If the user's `--key` names a field of theirs, even a nested one, it is
- * preferred.
+ * Returns the advice for the rows at `path`. If the user's `--key` names fields of theirs, even nested ones, they are
+ * preferred. Returns undefined if only some of them exist, because a key of fewer fields would merge rows.
  */
 export function jsonKeyAdvice(
   head: string,
   path: JsonPath,
   options: AdviceOptions & { readonly key?: string | undefined },
-): string {
+): string | undefined {
   const fields = sampledFields(head, path);
-  const matchingFields = fields.filter(({ name }) => name === options.key || name.endsWith(`.${options.key}`));
-  // The user's choice stands even if it is not unique.
-  const candidates = matchingFields.length > 0 ? matchingFields.map(({ name }) => ({ name, cells: [] })) : fields;
-  return keyAdvice(candidates, 'field', options, path.length === 0 ? {} : { rows: path.join('.') });
+  const findField = (requestedName: string): SampledColumn | undefined => {
+    const matchingFields = fields.filter(({ name }) => name === requestedName || name.endsWith(`.${requestedName}`));
+    // The user's choice stands even if it is not unique.
+    return matchingFields.map(({ name }) => ({ name, cells: [] }))[0];
+  };
+  const { key } = options;
+  const requestedNames = key === undefined ? [] : splitKeyColumns(key, (name) => findField(name) !== undefined);
+  const requestedFields = requestedNames.flatMap((name) => findField(name) ?? []);
+  if (key?.includes(',') && requestedFields.length < requestedNames.length) return undefined;
+  const keyFields = requestedFields.length > 0 ? requestedFields : bestKeyColumns(fields);
+  return keyAdvice(keyFields, 'field', options, path.length === 0 ? {} : { rows: path.join('.') });
 }

@@ -93,7 +93,7 @@ function warnOfInnerRows(head: string, options: JsonOptions): void {
   if (hasSecondValue(head)) return;
   const [path] = isGeoJson(head) ? [['features']] : pathsOfRows(membersIn(head), options.key);
   if (path === undefined) return;
-  const advice = jsonKeyAdvice(head, path, options);
+  const advice = jsonKeyAdvice(head, path, options) ?? `To import them, add --rows ${path.join('.')}`;
   options.notify(`the outer object was read as one row, but its list ${path.join('.')} may hold the rows. ${advice}`);
 }
 

@@ -2,6 +2,7 @@
  * Detects the layout of a JSON file from its start. That text can be cut off anywhere, so nothing here needs a complete
  * value.
  */
+import { splitKeyColumns } from '../composite-key.js';
 import { elementsIn, endOfObject, type JsonMember, membersIn } from './json-text.js';
 
 export type JsonKind =
@@ -112,7 +113,9 @@ function isRow(text: string, keyColumn: string | undefined): boolean {
     return ['key', 'value'].every(
       (standardName) => names.includes(standardName) || names.includes(`${standardName}b64`),
     );
-  return names.includes(normalizeName(keyColumn)) || names.includes(normalizeName(keyColumn.split('.')[0] as string));
+  const hasField = (name: string): boolean =>
+    names.includes(normalizeName(name)) || names.includes(normalizeName(name.split('.')[0] as string));
+  return splitKeyColumns(keyColumn, hasField).every(hasField);
 }
 
 /** Without `--key`, an object is imported as a map unless its array has one of these names. */

@@ -2,7 +2,7 @@
 import {
   type AddedOptions,
   type AdviceOptions,
-  bestKeyColumn,
+  bestKeyColumns,
   hasControlCharacters,
   keyAdvice,
 } from '../key-advice.js';
@@ -75,10 +75,11 @@ export function tableKeyAdvice(
     name,
     cells: dataRows.filter(({ length }) => length > 1).map((row) => row[index] ?? undefined),
   }));
-  const bestColumn = bestKeyColumn(columns);
-  const keys = bestColumn === undefined ? nonEmptyNames : [bestColumn.name];
+  const keyColumns = bestKeyColumns(columns);
+  const keys = keyColumns.length === 0 ? nonEmptyNames : keyColumns.map(({ name }) => name);
+  const key = keyColumns.length === 0 ? keys[0] : keys.join();
   const isHeaderDetected =
-    header === undefined ? firstRow === rows[0] : wouldDetectHeader(header, topRows, { ...options, key: keys[0] });
+    header === undefined ? firstRow === rows[0] : wouldDetectHeader(header, topRows, { ...options, key });
   const topRow = header ?? firstRow;
   const otherOptions: AddedOptions = {
     ...(!isHeaderSpecified && !isHeaderDetected && topRow.line > 1 && { 'skip-lines': String(topRow.line - 1) }),
@@ -97,10 +98,10 @@ export function tableKeyAdvice(
     false,
   );
   for (const row of dataRows) if (row.length > 1) survey.add(row, 0);
-  const typedColumns =
-    (options.types ?? options.value) === undefined && survey.typedColumns(names.indexOf(keys[0] ?? ''));
+  const keyIndexes = keys.slice(0, Math.max(1, keyColumns.length)).map((name) => names.indexOf(name));
+  const typedColumns = (options.types ?? options.value) === undefined && survey.typedColumns(keyIndexes);
   const typesHint = typedColumns
     ? `\nTo query ${typedColumns.names} as ${typedColumns.what}, add ${typedColumns.options}`
     : '';
-  return { header, text: `${keyAdvice(columns, 'column', options, otherOptions)}${typesHint}` };
+  return { header, text: `${keyAdvice(keyColumns, 'column', options, otherOptions)}${typesHint}` };
 }

@@ -4,6 +4,7 @@
  * Invariant: a missing cell is not invented, and a cell that has no column is not dropped.
  */
 import { messageOf, RingraftError, unknownNameMessage } from '../../../base/index.js';
+import { splitKeyColumns } from '../composite-key.js';
 import { decodeFormulaCells, exportHeaderRows } from '../export-text.js';
 import { type ColumnOptions, type InputRow, type RowReader, rowReader, usesStandardColumnNames } from '../fields.js';
 import type { AdviceOptions } from '../key-advice.js';
@@ -77,8 +78,8 @@ export class TableColumns {
   readonly namedWidth: number;
   /** Whether the header row is one that `kvctl export` writes. */
   readonly isExport: boolean;
-  /** The index of the key column, or -1 if the keys are in `keyB64`. */
-  readonly keyIndex: number;
+  /** The indexes of the key columns, or just -1 if the keys are in `keyB64`. */
+  readonly keyIndexes: readonly number[];
   /** Examines the columns without a type, if whole rows are stored. */
   readonly survey: TableSurvey | undefined;
   /** The types that were requested or detected, by the name of the column. */
@@ -111,17 +112,20 @@ export class TableColumns {
       names[index] = `column ${index + 1}`;
       this.unnamedIndexes.add(index);
     }
-    const [key, value] = [options.key, options.value].map((requestedName) => resolveColumn(names, requestedName));
+    const keyColumns = options.key === undefined ? undefined : resolveKeyColumns(names, options.key);
+    const key = keyColumns?.join();
+    const value = options.value === undefined ? undefined : resolveColumn(names, options.value);
     if (key === undefined) names[0] = (names[0] ?? '').replace(/^#+\s*/, '');
     this.names = names;
     this.namedIndexes = [...names.keys()].filter((index) => !this.unnamedIndexes.has(index));
     this.headerNames = new Set(layout.names.every(isColumnNumber) ? [] : layout.names);
-    this.keyIndex = indexOfColumn(names, key ?? 'key');
+    this.keyIndexes = (keyColumns ?? ['key']).map((name) => indexOfColumn(names, name));
     const isFullExport = this.isExport && usesStandardColumnNames({ key, value });
     const keyAdvice = key === undefined ? () => tableKeyAdvice(layout, userOptions)?.text : undefined;
     this.readRow = rowReader({
       ...options,
       keyAdvice,
+      keyColumns,
       ...(isFullExport ? { key: undefined, value: undefined } : { key, value }),
     });
     const isText = options.keyEncoding === 'utf8' && options.valueEncoding === 'utf8';
@@ -130,7 +134,7 @@ export class TableColumns {
     else if (isMongo) {
       userOptions.notify('the keys come from column _id, without ObjectId(...). Use --key to choose another column');
       this.prepareCells = (cells) =>
-        cells.map((cell, index) => (index === this.keyIndex ? withoutObjectId(cell) : cell));
+        cells.map((cell, index) => (this.keyIndexes.includes(index) ? withoutObjectId(cell) : cell));
     }
     if (!hasRequiredColumns(names, { key, value })) throw this.missingColumnError(key);
     this.survey = this.assignTypes(key !== undefined && value === undefined);
@@ -164,9 +168,7 @@ export class TableColumns {
     }
     for (const [index, type] of detectedTypes ?? []) assignedTypes.set(names[index] as string, type);
     for (const [column, type] of types?.byColumn ?? []) {
-      const name = names.includes(column)
-        ? column
-        : names[indexOfColumn(names, resolveColumn(names, column) ?? column)];
+      const name = names.includes(column) ? column : names[indexOfColumn(names, resolveColumn(names, column))];
       if (name === undefined)
         throw new RingraftError('BAD_REQUEST', `--types: ${unknownNameMessage('column', column, names)}`);
       assignedTypes.set(name, type);
@@ -179,7 +181,8 @@ export class TableColumns {
 
   private readonly toJson = ({ fields, line }: TableRow): string => {
     // A row without a key is rejected for that. It may be a footer, whose cells have other types.
-    if (this.types.size === 0 || fields[this.names[this.keyIndex] ?? ''] === '') return JSON.stringify(fields);
+    if (this.types.size === 0 || this.keyIndexes.every((index) => fields[this.names[index] ?? ''] === ''))
+      return JSON.stringify(fields);
     const members = Object.entries(fields).flatMap(([column, cell]) => {
       if (cell === undefined) return [];
       const json = cellAsJson(
@@ -286,11 +289,15 @@ export class TableColumns {
 }
 
 /** Resolves the argument of `--key` or `--value` to a column name: by name first, then by number. */
-function resolveColumn(names: readonly string[], requestedName: string | undefined): string | undefined {
-  if (requestedName === undefined || names.some((name) => name.toLowerCase() === requestedName.trim().toLowerCase()))
-    return requestedName;
+function resolveColumn(names: readonly string[], requestedName: string): string {
+  if (names.some((name) => name.toLowerCase() === requestedName.trim().toLowerCase())) return requestedName;
   return (
     names[isColumnNumber(requestedName) ? Number(requestedName) - 1 : indexOfColumn(names, requestedName)] ??
     requestedName
   );
+}
+
+function resolveKeyColumns(names: readonly string[], key: string): readonly string[] {
+  const hasColumn = (name: string): boolean => indexOfColumn(names, resolveColumn(names, name)) >= 0;
+  return splitKeyColumns(key, hasColumn).map((name) => resolveColumn(names, name));
 }

@@ -7,6 +7,7 @@
  */
 import { highest, isRingraftError, RingraftError } from '../../../base/index.js';
 import { pluralize } from '../../../base/text/index.js';
+import { splitKeyColumns } from '../composite-key.js';
 import type { TextWindow } from '../files/text-window.js';
 import { errorAtLine, quotedExcerpt } from '../record-errors.js';
 import type { RequestedTypes } from './column-types.js';
@@ -91,7 +92,7 @@ export const indexOfColumn = (names: readonly string[], requestedName: string): 
 export function hasRequiredColumns(names: readonly string[], { key, value }: KeyValueColumns): boolean {
   const has = (name: string): boolean => indexOfColumn(names, name) >= 0;
   if (key === undefined) return (has('key') || has('keyB64')) && (has('value') || has('valueB64'));
-  return has(key) && (value === undefined || has(value));
+  return splitKeyColumns(key, has).every(has) && (value === undefined || has(value));
 }
 
 /** Leaves the window at the first data row. Returns undefined if the file has no rows. */
@@ -245,8 +246,10 @@ function delimiterOfData(rows: readonly TopRow[]): string {
 function findHeader(rows: readonly TopRow[], options: LayoutOptions): TopRow {
   const likeliestRow = rows.find((row) => !isComment(row) && filledCellCount(row) > 1) ?? (rows[0] as TopRow);
   const matchingRows = rows.filter(({ names }) => hasRequiredColumns(names, options));
-  const isByPosition = isColumnNumber(options.key) && (options.value === undefined || isColumnNumber(options.value));
-  if (isByPosition && options.hasHeading === undefined) refuseIfMayBeData(likeliestRow, options);
+  const { key = '', value } = options;
+  const keyColumns = splitKeyColumns(key, (name) => isColumnNumber(name) || likeliestRow.names.includes(name));
+  const isByPosition = keyColumns.every(isColumnNumber) && (value === undefined || isColumnNumber(value));
+  if (isByPosition && options.hasHeading === undefined) refuseIfMayBeData(likeliestRow, keyColumns, options);
   if (options.hasHeading === true && (isByPosition || options.columns !== undefined)) {
     return options.skipLines === undefined
       ? requireUnambiguousHeader(requireOnlyTitlesAbove(likeliestRow, rows), rows)
@@ -290,13 +293,14 @@ function canBeHeader(row: TopRow, rows: readonly TopRow[]): boolean {
  * Throws if the row may be data. `--key 1` can mean a column named 1, or the first column of a file with or without a
  * header.
  */
-function refuseIfMayBeData(row: TopRow, options: LayoutOptions): void {
+function refuseIfMayBeData(row: TopRow, keyColumns: readonly string[], options: LayoutOptions): void {
   const { names } = row;
-  const mayBeFirstId = names[Number(options.key) - 1] === options.key && names.some((name) => /\D/.test(name));
+  const mayBeFirstId =
+    keyColumns.some((key) => names[Number(key) - 1] === key) && names.some((name) => /\D/.test(name));
   if (!hasRequiredColumns(names, options) || mayBeFirstId) {
     throw errorAtLine(row.line, `${quotedExcerpt(row.source)} may be a header or a row. Add --header or --no-header`);
   }
-  if (Number(options.key) > names.length) return;
+  if (keyColumns.every((key) => Number(key) > names.length)) return;
   options.notify(
     `the keys come from the column named ${options.key} in line ${row.line}. If that line is a row, use --no-header`,
   );

@@ -194,7 +194,7 @@ class TableReader {
     }
     // Refuse a row that looks like a web page, except in an export: that may have any key, and its `end` marker shows
     // whether it is complete.
-    if (columns.keyIndex === 0 && !columns.isExport && isFullWebPage(source)) throw webPageError(line);
+    if (columns.keyIndexes.includes(0) && !columns.isExport && isFullWebPage(source)) throw webPageError(line);
     this.quotingStyles = stylesFittingRow(this.quotingStyles, row);
     try {
       this.refuseDashedLine(source, line);
@@ -240,13 +240,13 @@ class TableReader {
   }
 
   /**
-   * Treats `\N`, the NULL of database dumps, as NULL in the key column. As a literal key it would make all rows without
+   * Treats `\N`, the NULL of database dumps, as NULL in a key column. As a literal key it would make all rows without
    * a key overwrite each other.
    */
   private cellsOf({ cells }: SplitRow, source: string): SplitRow['cells'] {
     if (!this.mustDetectQuoting || this.dialect.quoting !== 'none' || !/\\[\\tnrN]/.test(source)) return cells;
-    const { keyIndex } = this.columns;
-    if (cells[keyIndex] === nullMark) return cells.with(keyIndex, null);
+    const nullIndex = this.columns.keyIndexes.find((index) => cells[index] === nullMark);
+    if (nullIndex !== undefined) return cells.with(nullIndex, null);
     this.escapedRows++;
     return cells;
   }
@@ -383,8 +383,8 @@ class TableReader {
       notify(`${rows} had fewer cells than the table has columns, starting in line ${this.firstShortLine}`);
     }
     for (const text of this.nonRowDetector.notes()) notify(text);
-    const textNote =
-      this.options.types === undefined ? this.columns.survey?.storedAsTextNotice(this.columns.keyIndex) : undefined;
+    const { survey, keyIndexes } = this.columns;
+    const textNote = this.options.types === undefined ? survey?.storedAsTextNotice(keyIndexes) : undefined;
     if (textNote !== undefined) notify(textNote);
   }
 }

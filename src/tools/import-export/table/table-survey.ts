@@ -92,19 +92,19 @@ export class TableSurvey {
   }
 
   /** The note of an import without `--types`. */
-  storedAsTextNotice(keyIndex: number): string | undefined {
-    const typedColumns = this.typedColumns(keyIndex);
+  storedAsTextNotice(keyIndexes: readonly number[]): string | undefined {
+    const typedColumns = this.typedColumns(keyIndexes);
     if (typedColumns === undefined) return undefined;
     const { what, names, options } = typedColumns;
     const advice = `To query them as ${what}, import with ${options}`;
     return `the ${what} in ${names} are stored as text, and an index compares them as text. ${advice}`;
   }
 
-  /** The columns that `--types` would change, and the options that do so. The key column alone is not worth them. */
-  typedColumns(keyIndex: number): Readonly<Record<'what' | 'names' | 'options', string>> | undefined {
+  /** The columns that `--types` would change, and the options that do so. The key columns alone are not worth them. */
+  typedColumns(keyIndexes: readonly number[]): Readonly<Record<'what' | 'names' | 'options', string>> | undefined {
     const isTyped = (column: SurveyedColumn): boolean =>
       column.survey.typeWithNulls !== 'string' || needsDecimalComma(column);
-    const columns = this.columns.filter((column) => column.columnIndex !== keyIndex && isTyped(column));
+    const columns = this.columns.filter((column) => !keyIndexes.includes(column.columnIndex) && isTyped(column));
     if (columns.length === 0) return undefined;
     const booleanCount = columns.filter(({ survey }) => survey.typeWithNulls === 'boolean').length;
     const what = booleanCount === 0 ? 'numbers' : booleanCount === columns.length ? 'booleans' : 'numbers and booleans';

@@ -21,7 +21,9 @@ function parseComment(text: string): string {
 const formatArgs = {
   file: optionalOperand('Input file, optionally gzipped; - is standard input'),
   format: choice('Input format [default: detected from the content and the file name]', importFormats),
-  key: option('Column (name or number) or field that holds the key', { selects: true }),
+  key: option('Column (name or number) or field that holds the key, or several, such as year,title (repeatable)', {
+    repeats: true,
+  }),
   value: option('Column or field that holds the value [default with --key: the whole row as JSON]', { selects: true }),
 };
 
@@ -82,6 +84,7 @@ export const importExamples: readonly CommandExample[] = [
   ],
   ['kvctl import airports.csv --key iata --value name', 'choose the key and value columns'],
   ['kvctl import people.csv --key id --types auto', 'store each row as JSON, with numbers that an index can compare'],
+  ['kvctl import films.csv --key year,title', 'join two columns to keys such as 1933/King Kong'],
   ['kvctl import cities.txt --no-header --key 1 --value 2', 'import a table without a header'],
   ['kvctl import prices.csv --key id --types auto --decimal-comma', 'read 1,5 as a number'],
   ['kvctl import page.json --rows result.items --key user.id', 'take the rows and their keys from nested fields'],
@@ -95,8 +98,8 @@ export const importEpilogue = `Formats:
   map       any JSON object; each field becomes a key
   etcd      etcdctl get --prefix "" -w json; pairs with a lease are skipped
   consul    consul kv export; flags are not imported
-  redis     an RDB dump of Redis up to 8.8 or Valkey up to 9.1; only the strings of one database,
-            with their TTLs. For an append-only file, make a dump with redis-cli --rdb dump.rdb
+  redis     an RDB dump of Redis up to 8.8 or Valkey up to 9.1; only the strings of one database, \
+with their TTLs. For an append-only file, make a dump with redis-cli --rdb dump.rdb
 
 Without --key, a row must have the fields of an export (or the _id of mongoexport):
   key, value        text; in JSON the value may be of any type, and is stored as written
@@ -106,19 +109,24 @@ Without --key, a row must have the fields of an export (or the _id of mongoexpor
   expiresAtMs       the expiry time in milliseconds since 1970
   siblings          the concurrent values of a leaderless key
 
+Keys of several columns:
+  The cells are joined with /. Inside a cell, / becomes %2F and % becomes %25, so that different \
+rows get different keys. An empty cell stays empty, with a warning. If a column has the name \
+"year,title", --key means that column.
+
 Tables:
-  Cells are text unless you pass --types. With auto, a column stays text if any cell may be a code
-  (007, +47, 1e5, more than 15 digits), and an empty cell among numbers becomes null. In a column
-  whose type you name, NA and NULL become null too, and a cell of another type is an invalid record.
-  Titles and # comments above the header are skipped and reported. So is a last row that begins
-  with a word such as Total and holds the sums of its columns, unless you pass --to-line or --value.
+  Cells are text unless you pass --types. With auto, a column stays text if any cell may be a code \
+(007, +47, 1e5, more than 15 digits), and an empty cell among numbers becomes null. In a column \
+whose type you name, NA and NULL become null too, and a cell of another type is an invalid record.
+  Titles and # comments above the header are skipped and reported. So is a last row that begins \
+with a word such as Total and holds the sums of its columns, unless you pass --to-line or --value.
   A tab-separated file is read literally, unless it clearly uses CSV quoting.
 
 Invalid records:
-  The first one stops the import, and the records before it stay stored. If the cluster refuses a
-  record, some later ones may be stored too. Importing a file again is safe, also for counters, sets
-  and maps. With --skip-errors, repair that file and import it with the same options, except those
-  that count lines. A missing column, a record above 8 MiB or a wrong encoding always stops.
+  The first one stops the import, and the records before it stay stored. If the cluster refuses a \
+record, some later ones may be stored too. Importing a file again is safe, also for counters, sets \
+and maps. With --skip-errors, repair that file and import it with the same options, except those \
+that count lines. A missing column, a record above 8 MiB or a wrong encoding always stops.
 
 With -o json, the rows in "read" are divided among these fields:
   stored      supplied the final value of a key

@@ -11,7 +11,7 @@ import {
   RingraftError,
   withUnknownOutcome,
 } from '../../../../base/index.js';
-import { formatCount, pluralize } from '../../../../base/text/index.js';
+import { formatCount, pluralize, shellQuote } from '../../../../base/text/index.js';
 import type { JetStreamEntry } from '../../../../client/connection/index.js';
 import { parseIndexSource, uniqueValuesOf } from '../../../../protocol/indexes/index.js';
 import { enforcesUniqueness, type MapBucket } from '../../../../protocol/wire/index.js';
@@ -265,6 +265,7 @@ type StoredCounts = Pick<StoreRecordsResult, 'stored' | 'replaced' | 'present' |
 
 /** Accounts for every row read. If a key was written several times, all writes but the last count as replaced. */
 function rowBalanceOf(
+  { key }: ImportArgs,
   job: ImportJob,
   counts: StoredCounts,
   isFinished: boolean,
@@ -278,6 +279,10 @@ function rowBalanceOf(
     );
   }
   const replaced = counts.replaced + counts.stored - stored;
+  if (replaced > 0 && key !== undefined) {
+    const advice = `To keep every row, add a column to the key: --key ${shellQuote(`${key},COLUMN`)}`;
+    notes.push(`warning: --key is not unique, so later rows replace ${pluralize(replaced, 'row')}. ${advice}`);
+  }
   const balance = rowLedger.balance({ ...counts, stored, replaced, putAside }, isFinished);
   const outsidePrefixCount = balance.leftOut[leftOutReasons.prefix];
   if (outsidePrefixCount !== undefined) notes.push(`skipped ${pluralize(outsidePrefixCount, 'key')} outside --prefix`);
@@ -361,7 +366,7 @@ async function storeImportedRecords(
   const isFinished = storeResult.failure === undefined && !io.signal.aborted;
   if (isFinished) progress.finish();
   progress.stop();
-  const balance = rowBalanceOf(job, storeResult, isFinished);
+  const balance = rowBalanceOf(args, job, storeResult, isFinished);
   const { stored, present, expired } = balance;
   const mayHaveStored = stored > 0 || storeResult.hasUnknownWrites;
   if (mayHaveStored) job.onPossiblyStored();
@@ -449,7 +454,7 @@ async function runDryRun(
   if (failure === undefined && !io.signal.aborted) progress.finish();
   progress.stop();
   if (io.signal.aborted) return exitCodes.interrupted;
-  const balance = rowBalanceOf(job, storeResult, storeResult.failure === undefined, rejects.count);
+  const balance = rowBalanceOf(args, job, storeResult, storeResult.failure === undefined, rejects.count);
   const { description } = job.recordSource;
   const previewText = (): string => escapeKeepingLines(`${description}: ${preview.text(context)}`);
   if (failure === undefined)

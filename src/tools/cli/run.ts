@@ -158,12 +158,14 @@ const withCompletion = (
     },
   );
 
+const maxHelpWidth = 100;
+
 /** How the help begins that lists all commands. */
 const helpTitle = 'kvctl -';
 
 const exitCodesText =
   'Options can also be set as environment variables: KVCTL_<OPTION>.\n' +
-  'Exit codes: 0 success, 1 error, 2 usage error, 3 not found, 4 conflict, 5 no leader or quorum,\n' +
+  'Exit codes: 0 success, 1 error, 2 usage error, 3 not found, 4 conflict, 5 no leader or quorum, ' +
   '6 timeout (outcome unknown), 7 permission denied, 8 partial export, backup or check.';
 
 const createParser = ({ maskedArgv, shell }: ParsedCommandLine): Argv =>
@@ -177,11 +179,11 @@ const createParser = ({ maskedArgv, shell }: ParsedCommandLine): Argv =>
     .usage(`${helpTitle} the command-line client for Ringraft\n\nUsage: $0 <command> [options]`);
 
 /** Completes what yargs has printed, if that is a help and not the version. */
-function finishHelp(output: string, { commands, path, wantsFullHelp }: ParsedCommandLine): string {
+function finishHelp(output: string, { commands, path, wantsFullHelp }: ParsedCommandLine, width: number): string {
   if (output.startsWith(helpTitle))
     return wantsFullHelp ? withGroupedCommands(output, helpGroups) : firstScreen(commands, helpGroups);
   const command = path.at(-1);
-  return command !== undefined && output.startsWith('kvctl') ? withExamples(output, command) : output;
+  return command !== undefined && output.startsWith('kvctl') ? withExamples(output, command, width) : output;
 }
 
 /** Refuses what yargs has accepted but misread. Returns the options that the user typed, and warnings about likely slips. */
@@ -242,6 +244,7 @@ export async function run(
   const requestNames = (names: CompletionNameRequest): void => {
     nameRequest = names;
   };
+  const helpWidth = Math.min(maxHelpWidth, io.out.columns || maxHelpWidth);
   const parser = withCompletion(withCommands(createParser(line), line, io.env, handle), line, requestNames)
     .demandCommand(1, `a command is required\n${firstScreen(commands, helpGroups)}`)
     .strict()
@@ -252,7 +255,7 @@ export async function run(
     .version(dependencies.version)
     .help()
     .alias('help', 'h')
-    .wrap(Math.min(100, io.out.columns ?? 100))
+    .wrap(helpWidth)
     .epilogue(exitCodesText)
     .exitProcess(false)
     .showHelpOnFail(false)
@@ -270,7 +273,7 @@ export async function run(
     if (output) {
       const isScript = argv[commandIndex] === completionCommand;
       const ambiguityMessage = isCompleting || isScript ? undefined : checkHelpRequest(line, unmask(parsed._));
-      const text = isCompleting ? output : finishHelp(output, line);
+      const text = isCompleting ? output : finishHelp(output, line, helpWidth);
       io.out.write(`${isScript ? adaptCompletionScript(text) : text}\n`);
       if (ambiguityMessage !== undefined) throw new UsageError(ambiguityMessage);
     }

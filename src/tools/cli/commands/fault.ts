@@ -220,7 +220,7 @@ export const fault = defineCommand({
   name: 'fault',
   describe: 'Inject faults into the local cluster: partitions, crashes, disk faults and clock skew',
   epilogue:
-    'Network faults need a cluster from `kvctl up --topology clustered`. Run `kvctl check` meanwhile to\n' +
+    'Network faults need a cluster from `kvctl up --topology clustered`. Run `kvctl check` meanwhile to ' +
     'verify that the cluster stays consistent; see docs/partition-testing.md.\n' +
     `Each of these commands is also a script in\n${join(packageRoot(), 'scripts', 'partition')}`,
   subcommands: [

@@ -17,7 +17,7 @@ type CommandDefinition<Declared extends Declarations> = {
   /** Two options that cannot be combined. */
   readonly conflicts?: readonly [NoInfer<keyof Declared>, NoInfer<keyof Declared>];
   readonly examples?: readonly CommandExample[];
-  /** The text at the end of the help. */
+  /** The text at the end of the help. Each of its lines is wrapped to the terminal's width. */
   readonly epilogue?: string;
   readonly subcommands?: readonly CliCommand[];
   /** Returns the error to report in place of one that `run` has thrown. */

@@ -64,13 +64,26 @@ export function withoutGlobalOptions(parser: Argv): Argv {
   return parser;
 }
 
+/** Breaks a line between words. It continues at its indentation or, in a list of terms, below the term's description. */
+function wrapLine(line: string, width: number): string {
+  const lead = /^ *(\S.*? {2,})?/.exec(line)?.[0] ?? '';
+  const lines: string[] = [];
+  for (const word of line.slice(lead.length).split(' ')) {
+    const longerLine = `${lines.at(-1)} ${word}`;
+    if (lines.length > 0 && lead.length + longerLine.length <= width) lines[lines.length - 1] = longerLine;
+    else lines.push(word);
+  }
+  return lead + lines.join(`\n${' '.repeat(lead.length)}`);
+}
+
 /** Completes the help that yargs has laid out for a command. */
-export function withExamples(help: string, { examples = [], epilogue }: CliCommand): string {
-  const exampleLines = examples.map(([commandLine, effect]) => `  ${commandLine}\n      ${effect}`);
+export function withExamples(help: string, { examples = [], epilogue }: CliCommand, width: number): string {
+  const wrap = (text: string): string => text.replace(/.+/g, (line) => wrapLine(line, width));
+  const exampleLines = examples.map(([commandLine, effect]) => `  ${commandLine}\n${wrap(`      ${effect}`)}`);
   return [
     help.trimEnd(),
     ...(examples.length === 0 ? [] : [['Examples:', ...exampleLines].join('\n')]),
-    ...(epilogue === undefined ? [] : [epilogue]),
+    ...(epilogue === undefined ? [] : [wrap(epilogue)]),
     briefGlobalOptions,
   ].join('\n\n');
 }

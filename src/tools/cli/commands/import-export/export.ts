@@ -190,8 +190,8 @@ export const exportCommand = defineCommand({
     ['kvctl export - | gzip > backup.ndjson.gz', 'write to standard output; a .gz file name also compresses'],
   ],
   epilogue:
-    'The extension selects NDJSON, CSV or TSV. The file gets its name only when it is complete, so a\n' +
-    'failed export leaves an existing file unchanged. Bytes that are not UTF-8 are written in base64.\n' +
+    'The extension selects NDJSON, CSV or TSV. The file gets its name only when it is complete, so a ' +
+    'failed export leaves an existing file unchanged. Bytes that are not UTF-8 are written in base64. ' +
     'An export omits older versions, the settings of the bucket, and keys that are attached to a lease.',
   run: runExport,
 });

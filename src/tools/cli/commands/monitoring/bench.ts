@@ -118,7 +118,7 @@ export const bench = defineCommand({
     ['kvctl bench --rate 5000 --compare-to before.json', '... and compare a later run with it'],
   ],
   epilogue:
-    'With --rate, the row "due" measures latency from the time at which an operation was scheduled, and\n' +
+    'With --rate, the row "due" measures latency from the time at which an operation was scheduled, and ' +
     '"sent" from the time at which it was sent. Latencies cover only successful operations.',
   async run(context, args) {
     const { io, clock, version } = context;

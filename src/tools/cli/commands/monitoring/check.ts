@@ -184,8 +184,8 @@ export const check = defineCommand({
     ['kvctl check --consistency one', 'see a violation: these reads may be stale'],
   ],
   epilogue:
-    "The check injects no faults: use `kvctl fault` or your own scripts. It needs an administrator's\n" +
-    'login. Reads are linearizable and an operation times out after 1s, unless --consistency or\n' +
+    "The check injects no faults: use `kvctl fault` or your own scripts. It needs an administrator's " +
+    'login. Reads are linearizable and an operation times out after 1s, unless --consistency or ' +
     '--timeout is given. Exit codes: 0 passed, 1 violation or error, 8 inconclusive.',
   async run(context, args) {
     if (context.isOnCommandLine('bucket'))

@@ -154,12 +154,12 @@ export const watch = defineCommand({
     ['kvctl watch jobs/ --since-file seen --exec ./work', 'process each job at least once, even across restarts'],
   ],
   epilogue:
-    'A line has the time of arrival, the operation (put, del or expire), the key, its revision and its\n' +
-    'value. With -o json, {"op":"caughtUp"} follows the existing keys. The operation reset means that\n' +
+    'A line has the time of arrival, the operation (put, del or expire), the key, its revision and its ' +
+    'value. With -o json, {"op":"caughtUp"} follows the existing keys. The operation reset means that ' +
     'all earlier events are void, and that the keys are printed again.\n\n' +
-    'The command of --exec runs for one change at a time. A key that is not text is in KV_KEY_B64.\n' +
-    'For a reset there is no key, and the command should discard what it derived from earlier changes.\n' +
-    'If the command fails, the watch exits with its code and does not advance --since-file, so changes\n' +
+    'The command of --exec runs for one change at a time. A key that is not text is in KV_KEY_B64. ' +
+    'For a reset there is no key, and the command should discard what it derived from earlier changes. ' +
+    'If the command fails, the watch exits with its code and does not advance --since-file, so changes ' +
     'that arrived together may all be repeated.',
   run,
 });

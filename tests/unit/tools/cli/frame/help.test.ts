@@ -52,3 +52,17 @@ test('every example is a line of its own at any width, and no number is called a
     }
   }
 });
+
+test('at 80 columns, only the command line of an example or a path is wider', async (t) => {
+  for (const [words, { examples = [] }] of withPaths(await loadCommands(undefined))) {
+    const isUnbreakable = (line: string): boolean =>
+      !line.includes(' ') || examples.some(([commandLine]) => line === `  ${commandLine}`);
+    const lines = (await helpOf(words, 80)).split('\n');
+    t.deepEqual(
+      lines.filter((line) => line.length > 80 && !isUnbreakable(line)),
+      [],
+      words.join(' '),
+    );
+  }
+  t.regex(await helpOf(['import'], 80), /^ {2}redis {5}an RDB .*\n {12}\w/m);
+});

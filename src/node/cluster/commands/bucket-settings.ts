@@ -57,7 +57,7 @@ export function resolveBucketSettings(
   );
   if (leaderlessOnlySetting === undefined) return settings;
   throw badRequest(
-    `${leaderlessOnlySetting.name} applies only to leaderless buckets. Omit it, or create the bucket with mode leaderless`,
+    `${leaderlessOnlySetting.name} applies only to leaderless buckets. Omit it, or create a leaderless bucket`,
   );
 }
 
@@ -73,9 +73,9 @@ function checkImmutableSettings({ mode, merge, ordered }: RequestedBucketSetting
     );
   }
   if (mode !== undefined && mode !== currentMode && (mode === 'leaderless' || currentMode === 'leaderless')) {
-    throw badRequest(
-      `bucket ${name} has mode ${currentMode}, which cannot be changed to ${mode}. Create another bucket with mode ${mode}`,
-    );
+    const kind = currentMode === 'leaderless' ? currentMode : existing.ordered === true ? 'ordered' : 'sharded';
+    const remedy = `Create another bucket ${mode === 'leaderless' ? 'that is' : 'with mode'} ${mode}`;
+    throw badRequest(`bucket ${name} is ${kind}, and the kind of a bucket cannot be changed. ${remedy}`);
   }
   if (merge !== undefined && merging !== undefined && merge !== merging.kind) {
     throw badRequest(

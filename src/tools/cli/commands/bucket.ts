@@ -28,7 +28,7 @@ const ls = defineCommand({
     const client = await context.connect();
     const { epoch, buckets: allBuckets } = await fetchMapWithFallback(context, client);
     const buckets = allBuckets.filter(({ isRemoved }) => !isRemoved);
-    const { columns, rows } = bucketTable(buckets);
+    const { columns, rows } = bucketTable(buckets, context.io.out.isTTY === true);
     await context.print(
       { cluster: context.cluster, epoch, buckets: buckets.map(bucketFields) },
       context.table(columns, rows),

@@ -136,25 +136,35 @@ function isSettingRelevant(bucket: ShownBucket, setting: BucketSetting): boolean
   return setting.isBasic ?? usesSetting(bucket, setting);
 }
 
+/** Whether the setting says no more than the bucket's kind. Only a pipe gets it then, because scripts may look for it. */
+const repeatsKind = ({ mode }: ShownBucket, { name }: BucketSetting): boolean =>
+  name === 'ordered' || (name === 'mode' && mode === 'leaderless');
+
 /** Builds the bucket table. Columns for uncommon settings appear only if some bucket uses them. */
-export function bucketTable(buckets: readonly MapBucket[]) {
+export function bucketTable(buckets: readonly MapBucket[], isAtTerminal: boolean) {
   const bucketViews = buckets.map(toBucketDescription);
+  const isShown = (bucket: ShownBucket, setting: BucketSetting): boolean =>
+    !isAtTerminal || !repeatsKind(bucket, setting);
   const settings = bucketSettingList.filter(
     (setting) =>
-      setting.column && (setting.isBasic || bucketViews.some((bucket) => isSettingRelevant(bucket, setting))),
+      setting.column &&
+      (setting.isBasic || bucketViews.some((bucket) => isSettingRelevant(bucket, setting) && isShown(bucket, setting))),
   );
+  // In a pipe the kind comes last, because scripts may count the columns.
+  const kindIndex = isAtTerminal ? 0 : settings.length;
+  const settingColumns = settings.map(({ column = '', kind }) => ({ name: column, right: kind === 'count' }));
   return {
     columns: [
       { name: 'ID', right: true },
       { name: 'NAME' },
-      ...settings.map(({ column = '', kind }) => ({ name: column, right: kind === 'count' })),
-      { name: 'KIND' },
+      ...settingColumns.toSpliced(kindIndex, 0, { name: 'KIND', right: false }),
     ],
     rows: bucketViews.map((bucket) => [
       bucket.id,
       bucket.name,
-      ...settings.map((setting) => settingText(bucket, setting)),
-      kindOf(bucket),
+      ...settings
+        .map((setting) => (isShown(bucket, setting) ? settingText(bucket, setting) : '-'))
+        .toSpliced(kindIndex, 0, kindOf(bucket)),
     ]),
   };
 }
@@ -163,7 +173,7 @@ export function bucketTable(buckets: readonly MapBucket[]) {
  * Returns the name and value of each setting to show. Unless the bucket is leaderless, that includes the settings at
  * their defaults.
  */
-export function bucketSettingRows(bucket: MapBucket): readonly (readonly [string, string])[] {
+export function bucketSettingRows(bucket: MapBucket, isAtTerminal: boolean): readonly (readonly [string, string])[] {
   const bucketView = toBucketDescription(bucket);
   const settings = bucketSettingList.filter(
     (setting) =>
@@ -173,6 +183,8 @@ export function bucketSettingRows(bucket: MapBucket): readonly (readonly [string
     ['name', bucket.name],
     ['id', String(bucket.id)],
     ['kind', kindOf(bucket)],
-    ...settings.map((setting) => [setting.flag, settingText(bucketView, setting)] as const),
+    ...settings
+      .filter((setting) => !isAtTerminal || !repeatsKind(bucketView, setting))
+      .map((setting) => [setting.flag, settingText(bucketView, setting)] as const),
   ];
 }

@@ -3,7 +3,7 @@ import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import type { ScanItem, ScanOptions } from '../../../../src/client/core/index.js';
 import type { MapBucket } from '../../../../src/protocol/wire/index.js';
-import { warnOfMistypedBucketValues } from '../../../../src/tools/cli/commands/listing/index-type-warnings.js';
+import { warnOfUnsuitablePath } from '../../../../src/tools/cli/commands/listing/index-type-warnings.js';
 import type { Context } from '../../../../src/tools/cli/frame/context.js';
 import { DryRunClient, storeRecords } from '../../../../src/tools/import-export/index.js';
 import type { ImportClient } from '../../../../src/tools/import-export/record.js';
@@ -85,6 +85,6 @@ test('the hint of a new index reads about 1 MB of values', async (t) => {
   for (let at = 0; at < 10; at++) await client.put('b', `k${at}`, JSON.stringify({ n: '1', x: 'x'.repeat(700_000) }));
   const warnings: string[] = [];
   const context = { connectKeyClient: async () => client, warn: (text: string) => warnings.push(text) };
-  await warnOfMistypedBucketValues(context as unknown as Context, 'b', '$.n');
+  await warnOfUnsuitablePath(context as unknown as Context, 'b', '$.n');
   t.deepEqual([values, warnings.length], [2, 1]);
 });

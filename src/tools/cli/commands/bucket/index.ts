@@ -1,12 +1,13 @@
 /** kvctl bucket index: creates or drops a secondary index, which `kvctl find` queries. */
 import { RingraftError } from '../../../../base/index.js';
+import { shellQuote } from '../../../../base/text/index.js';
 import { createUniqueIndex, runBucketCommand, type UniqueIndexCommand } from '../../../../client/admin/index.js';
 import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
 import { flag, operand, optionalOperand } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { bucketFields, bucketOperand } from '../../options/bucket-settings.js';
-import { warnOfMistypedBucketValues } from '../listing/index-type-warnings.js';
+import { warnOfUnsuitablePath } from '../listing/index-type-warnings.js';
 
 export const index = defineCommand({
   name: 'index',
@@ -33,6 +34,14 @@ export const index = defineCommand({
     const { name, as: indexName, on: path } = args;
     const { timeoutMs } = context;
     const isDrop = args.drop;
+    if (!isDrop && path === undefined && /^(\$|key:\d)/.test(indexName)) {
+      const names = context.isOnCommandLine('bucket') ? [context.args.bucket, name] : ['BUCKET', 'INDEX'];
+      const command = `kvctl bucket index ${[...names, indexName].map(shellQuote).join(' ')}`;
+      throw new RingraftError(
+        'BAD_REQUEST',
+        `the bucket and the index name must precede the path, as in \`${command}\``,
+      );
+    }
     if (isDrop === (path !== undefined)) {
       const message = isDrop
         ? '--drop cannot be combined with a path. Give only the bucket and the name of the index'
@@ -55,7 +64,7 @@ export const index = defineCommand({
       ? `dropped index ${indexName} of bucket ${name}`
       : `index ${indexName} of bucket ${name} is being built; kvctl bucket info ${name} shows the progress`;
     await context.printLine(data, context.successLine(line, `${line} (epoch ${epoch})`));
-    if (path !== undefined) await warnOfMistypedBucketValues(context, name, path);
+    if (path !== undefined) await warnOfUnsuitablePath(context, name, path);
     return exitCodes.ok;
   },
 });
@@ -72,6 +81,6 @@ async function buildUniqueIndex(context: Context, command: UniqueIndexCommand): 
   const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket) };
   const line = `index ${command.index} of bucket ${command.name} is unique`;
   await context.printLine(data, context.successLine(line, `${line} (epoch ${epoch})`));
-  await warnOfMistypedBucketValues(context, command.name, command.on);
+  await warnOfUnsuitablePath(context, command.name, command.on);
   return exitCodes.ok;
 }

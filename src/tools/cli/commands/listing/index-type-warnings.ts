@@ -1,8 +1,10 @@
 /**
  * Warns when an index holds numbers or booleans as JSON strings, as after the import of a table without `--types`. A
- * condition such as `age>=18` then misses them. The checks read a sample, and a check that fails is dropped.
+ * condition such as `age>=18` then misses them. Also warns when a new index finds no values. The checks read a sample,
+ * and a check that fails is dropped.
  */
-import { isRingraftError } from '../../../../base/index.js';
+import { closestName, isRingraftError } from '../../../../base/index.js';
+import { pluralize } from '../../../../base/text/index.js';
 import type { FindOptions, ScanItem } from '../../../../client/core/index.js';
 import {
   type IndexConditions,
@@ -62,12 +64,29 @@ function ignoreRingraftError(error: unknown): undefined {
   return undefined;
 }
 
+/** The paths of a JSON object's own fields. */
+function fieldPathsOf({ value }: SampledEntry): readonly string[] {
+  try {
+    const text = value.toString();
+    return /^\s*\{/.test(text) ? Object.keys(JSON.parse(text)).map((name) => `$.${name}`) : [];
+  } catch {
+    return [];
+  }
+}
+
+function emptyIndexWarning(sample: readonly SampledEntry[], path: string): string {
+  const similarPath = closestName(path, [...new Set(sample.flatMap(fieldPathsOf))]);
+  const hint = similarPath === undefined || similarPath === path ? '' : `. Did you mean ${similarPath}?`;
+  return `${path} finds no text, number or boolean in a sample of ${pluralize(sample.length, 'key')}, so the index may stay empty${hint}`;
+}
+
 /** For a new index: examines the first keys of the bucket. */
-export async function warnOfMistypedBucketValues(context: Context, bucket: string, path: string): Promise<void> {
-  const strings = stringsIn(
-    (await collectSample(readFirstEntries(context, bucket)).catch(ignoreRingraftError)) ?? [],
-    path,
-  );
+export async function warnOfUnsuitablePath(context: Context, bucket: string, path: string): Promise<void> {
+  const sample = (await collectSample(readFirstEntries(context, bucket)).catch(ignoreRingraftError)) ?? [];
+  const source = parseIndexSource(path);
+  if (sample.length > 0 && sample.every(({ key, value }) => indexedValues(source, key, value).length === 0))
+    context.warn(emptyIndexWarning(sample, path));
+  const strings = stringsIn(sample, path);
   const typeName = strings.every(looksLikeNumber)
     ? 'numbers'
     : strings.every(looksLikeBoolean)

@@ -179,10 +179,7 @@ test('the quorums of a leaderless bucket change while it is in use, and unnamed 
 test('incompatible settings are refused with a message that says what to do', (t) => {
   const mode = 'leaderless';
   const wrong: readonly (readonly [RequestedBucketSettings, RegExp])[] = [
-    [
-      { merge: 'set' },
-      /^merge applies only to leaderless buckets\. Omit it, or create the bucket with mode leaderless$/,
-    ],
+    [{ merge: 'set' }, /^merge applies only to leaderless buckets\. Omit it, or create a leaderless bucket$/],
     [{ mode: 'available', strict: false }, /^strict applies only to leaderless buckets/],
     [{ mode, defaultLevel: 'quorum' }, /cannot have a default consistency level/],
     [{ mode, writeQuorum: 4 }, /^writeQuorum must be at most the replication factor, 3, not 4$/],
@@ -193,12 +190,12 @@ test('incompatible settings are refused with a message that says what to do', (t
     [
       {},
       { mode },
-      /^bucket carts has mode consistent, which cannot be changed to leaderless\. Create another bucket with mode leaderless$/,
+      /^bucket carts is sharded, and the kind of a bucket cannot be changed\. Create another bucket that is leaderless$/,
     ],
     [
       { mode },
       { mode: 'available' },
-      /has mode leaderless, which cannot be changed to available\. Create another bucket with mode available$/,
+      /is leaderless, and the kind of a bucket cannot be changed\. Create another bucket with mode available$/,
     ],
     [
       { mode },

@@ -306,3 +306,45 @@ test('at a terminal only a yes confirms', async (t) => {
   for (const yes of [['y\n'], ['yes\n'], ['Y\n'], ['ye', 's\nno\n']]) t.true(await asked(...yes), yes.join('|'));
   for (const no of [['n\n'], ['\n'], [], ['yesterday\n'], [' no yes\n']]) t.false(await asked(...no), no.join('|'));
 });
+
+test('a terminal shows leaderless and ordered as kinds only, and a pipe also as settings', async (t) => {
+  const buckets = [
+    aBucket({ id: bucketId(2), name: 'likes', mode: 'leaderless' }),
+    aBucket({ id: bucketId(3), name: 'config', ordered: true }),
+  ];
+  const fake = new FakeClient();
+  fake.onManage = () => ({ map: { ...map, buckets } });
+  const env = { ...fakeServerEnv, NO_COLOR: '1' };
+  const shown = async (isTTY: boolean, ...argv: string[]) =>
+    (await kvctl(['bucket', ...argv, '--cluster', 'test'], { client: fake, isTTY, env })).out.toString();
+  const list = await shown(true, 'ls');
+  t.regex(list, /^ID +NAME +KIND +MODE .*\n 2 +likes +leaderless +- .*\n 3 +config +ordered +consistent /);
+  t.notRegex(list, /ORDERED/);
+  t.regex(await shown(false, 'ls'), /^ID +NAME +MODE .*ORDERED.* KIND\n 2 +likes +leaderless /);
+  t.deepEqual((await shown(true, 'config', 'likes')).match(/.*leaderless/g), ['kind         leaderless']);
+  t.deepEqual((await shown(true, 'config', 'config')).match(/.*ordered.*/g), ['kind         ordered']);
+  t.regex(await shown(false, 'config', 'likes'), /^mode +leaderless$/m);
+});
+
+test('an index whose path is given in place of its name is refused with the whole command', async (t) => {
+  const fake = client();
+  const withOption = await bucket(['index', 'age', '$.age', '-b', 'people'], fake);
+  t.is(withOption.code, 2);
+  t.regex(withOption.err, /`kvctl bucket index people age '\$\.age'`/);
+  t.regex((await bucket(['index', 'people', 'key:2'], fake)).err, /`kvctl bucket index BUCKET INDEX key:2`/);
+  t.deepEqual(orders(fake), []);
+});
+
+test('an index whose path finds nothing in the first keys is created with a warning', async (t) => {
+  const fake = client();
+  const index = (path: string) => bucket(['index', 'sessions', 'age', path], fake);
+  t.like(await index('$.agee'), { code: 0, err: '' }, 'an empty bucket shows nothing');
+  await fake.put('sessions', 'anna', '{"age":31,"home":{"city":"Oslo"}}');
+  await fake.put('sessions', 'bob', 'no JSON');
+  t.like(await index('$.age'), { code: 0, err: '' });
+  t.like(await index('$.agee'), {
+    code: 0,
+    err: 'kvctl: $.agee finds no text, number or boolean in a sample of 2 keys, so the index may stay empty. Did you mean $.age?\n',
+  });
+  for (const path of ['$.home', 'key:2']) t.regex((await index(path)).err, /the index may stay empty\n/);
+});

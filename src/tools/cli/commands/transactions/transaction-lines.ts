@@ -202,6 +202,9 @@ function parseFlagOptions(flags: ReadonlyMap<string, string>, name: string, op: 
   };
 }
 
+/** Matches a comparison of a bare key, such as `stock > 0`. */
+const bareComparisonPattern = /^([^\s=!<>()]{1,200})\s*([=!<>]=|[=<>])\s*(\S.{0,200})$/;
+
 export function parseOperation(line: string, decoder: TokenDecoder): TransactionWork {
   const tokens = [...(line.match(tokenPattern) ?? [])];
   const flags = extractFlags(tokens);
@@ -213,6 +216,11 @@ export function parseOperation(line: string, decoder: TokenDecoder): Transaction
       throw badRequest(`leave out \`${name}\`: comparisons come first, then an empty line`);
     if (isComparison(line))
       throw badRequest('comparisons must come before the operations, with no empty line between two comparisons');
+    const [, comparedKey, operator, operand = ''] = bareComparisonPattern.exec(line) ?? [];
+    if (comparedKey !== undefined) {
+      const comparison = `${integerPattern.test(operand) ? 'number' : 'value'}(${comparedKey}) ${operator} ${operand}`;
+      throw badRequest(`a comparison must say what it compares, as in \`${comparison}\``);
+    }
     throw badRequest(`unknown operation ${name}. Use one of ${[...transactionOpNames.keys()].join(', ')}`);
   }
   for (const text of tokens.filter((token) => /^--[a-z]/i.test(token)))

@@ -32,6 +32,10 @@ function resultText({ op, found, value, number, bytes }: TransactionOutcome): st
   return op === 'delete' ? 'removed' : 'found';
 }
 
+/** Whether a key that exists after the transaction has no revision in the result. */
+const lacksRevision = ({ op, found, revision }: TransactionOutcome): boolean =>
+  revision === undefined && op !== 'get' && op !== 'delete' && (op !== 'touch' || found);
+
 async function printResult(
   context: Context,
   { succeeded, results }: TransactionResult,
@@ -52,6 +56,10 @@ async function printResult(
     { succeeded, results: results.map(jsonItemOf) },
     rows.length === 0 ? verdict : verdict + context.table(columns, rows),
   );
+  if (context.io.out.isTTY === true && results.some(lacksRevision))
+    context.remark(
+      'REVISION is - for a write outside the shard that decided the transaction. `kvctl get KEY -o json` shows it\n',
+    );
 }
 
 async function readInput(context: Context, file: string | undefined): Promise<Buffer> {
@@ -61,23 +69,23 @@ async function readInput(context: Context, file: string | undefined): Promise<Bu
   });
 }
 
-const syntaxHelp = `A transaction has up to three parts, separated by one empty line: the comparisons, the operations
-to run if all comparisons are true, and the operations to run otherwise. A line "else" may begin the
+const syntaxHelp = `A transaction has up to three parts, separated by one empty line: the comparisons, the operations \
+to run if all comparisons are true, and the operations to run otherwise. A line "else" may begin the \
 third part instead, which allows an empty second part. Without comparisons, give only operations.
 
 Comparisons, one per line:
   revision(KEY), value(KEY) or number(KEY), then = != < <= > or >=, then an operand.
-  A missing key has revision 0. As in etcdctl, mod means revision, and create(KEY) = 0 tests that
-  the key does not exist.
+  A missing key has revision 0. As in etcdctl, mod means revision, and create(KEY) = 0 tests that \
+the key does not exist.
 
 Operations, one per line:
   get KEY, put KEY VALUE, del KEY, incr KEY [BY], append KEY VALUE, touch KEY
-  put, incr, append and touch accept --ttl, and touch without it removes the TTL. The first three
-  also accept --keep-ttl. Every write accepts --absent or --revision N.
+  put, incr, append and touch accept --ttl, and touch without it removes the TTL. The first three \
+also accept --keep-ttl. Every write accepts --absent or --revision N.
 
-A line that ends with --bucket NAME uses a key of that bucket, and one that begins with # is a
-comment. Quote a key or value that contains spaces, or begins with a quote, a sign or two dashes:
-"..." has the escapes of JSON, and '...' has none. Input that begins with { is read as the JSON of
+A line that ends with --bucket NAME uses a key of that bucket, and one that begins with # is a \
+comment. Quote a key or value that contains spaces, or begins with a quote, a sign or two dashes: \
+"..." has the escapes of JSON, and '...' has none. Input that begins with { is read as the JSON of \
 a kv.txn request. Ambiguous input is refused with its line number, and nothing is sent.
 
 Exit code 4 if a comparison is false and there is no else part, or if a write's condition fails.`;

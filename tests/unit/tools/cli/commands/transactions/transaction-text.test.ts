@@ -134,6 +134,9 @@ test('a meaningless or ambiguous text is refused with its line number', (t) => {
     ['put a', 1, /put requires exactly one key and one value\. Quote text that contains spaces: put a/],
     ['get a\r\nget a b', 2, /get requires exactly one key: get a b/],
     ['steal a', 1, /unknown operation steal\. Use one of get, put, del, incr, append, touch/],
+    ['stock > 0\n\nincr stock -1', 1, /as in `number\(stock\) > 0`/],
+    ['stock>=1', 1, /as in `number\(stock\) >= 1`/],
+    ['state == idle\n\nput state busy', 1, /as in `value\(state\) == idle`/],
     ['incr a much', 1, /much .* 2\^53/],
     ['size(a) > 3\n\nget a', 1, /a comparison must begin with revision\(KEY\)/],
     ['value(a) is 3\n\nget a', 1, /a comparison must begin with revision\(KEY\)/],
@@ -238,4 +241,15 @@ test('exit code 4 when a comparison fails and there is no else branch', async (t
   t.regex(String((await sendRequest('revision(a) = 1\n\ndel a')).out), /^not succeeded: /);
   const { out } = await kvctl(['txn'], { client, input: [Buffer.from('revision(a) = 1\n\ndel a')], isTTY: true });
   t.regex(String(out), /^a comparison is false, so nothing was changed\n/);
+});
+
+test('a terminal is told why a write has no revision', async (t) => {
+  const client = new FakeClient();
+  const errorOutput = async (revision: number | undefined, isTTY: boolean): Promise<string> => {
+    const results = [{ op: 'put', bucket: 'default', key: key('a'), found: false, ...(revision && { revision }) } as const];
+    client.transactionResult = { succeeded: true, results };
+    return (await kvctl(['txn'], { client, isTTY, input: [key('put a 1')] })).err;
+  };
+  t.regex(await errorOutput(undefined, true), /^REVISION is - for a write outside the shard that decided/);
+  t.deepEqual([await errorOutput(7, true), await errorOutput(undefined, false)], ['', '']);
 });

@@ -8,6 +8,7 @@ export {
   checkShardAndNodeCounts,
   readBootstrappedCluster,
 } from './bootstrap-settings.js';
+export { reloadChangedBrokers } from './broker-reload.js';
 export { ledgerOf, localFaultTarget } from './fault-target.js';
 export { type LocalLogEntry, LocalLogReader, logSourcesOf } from './logs.js';
 export { readMembership, recordAdded, recordNodeRemoved } from './membership.js';

@@ -65,6 +65,8 @@ export type LocalState = {
   /** The settings that the nodes were started with, in addition to the configuration. */
   readonly settings: readonly string[];
   readonly startedAtMs: number;
+  /** The modification time of the secured configuration that the brokers last reloaded. */
+  readonly reloadedConfigMs?: number;
 };
 
 const fileName = 'cluster.json';

@@ -11,5 +11,5 @@ export { type Application, grantText, parseApplications, parseGrant, parseName }
 export { leafBlockAt } from './nats-config.js';
 export { applicationUser, bucketOperations, isMultiBucketTxnSubject, type UserName } from './permissions.js';
 export { type RefreshedUser, type RefreshResult, refreshSecureDirectory } from './refresh.js';
-export type { SecurityState } from './state.js';
+export { readSecurityState, type SecurityState } from './state.js';
 export { maxBucketsPerTransaction } from './transaction-grants.js';

@@ -72,6 +72,7 @@ export type Gauge = {
   stop(): void;
 };
 
+/** Without a unit there is nothing to count. A terminal then shows only the note, and erases it at the end. */
 export function startProgressGauge(io: Pick<Io, 'err'>, label: string, unit: string): Gauge {
   return io.err.isTTY === true
     ? barGauge(unguardedStream(io.err) as NodeJS.WriteStream, label, unit)
@@ -99,14 +100,15 @@ function lineGauge(io: Pick<Io, 'err'>, label: string, unit: string): Gauge {
 }
 
 function barGauge(stream: NodeJS.WriteStream, label: string, unit: string): Gauge {
+  const isCounting = unit !== '';
   const bar = new cliProgress.SingleBar({
     stream,
-    format: `${escapeForCell(label)} {bar} {percentage} %  {count}  {duration_formatted}  {note}`,
+    format: `${escapeForCell(label)}${isCounting ? ' {bar} {percentage} %  {count}' : ''}  {duration_formatted}  {note}`,
     barCompleteChar: '█',
     barIncompleteChar: '░',
     barsize: 24,
     hideCursor: true,
-    clearOnComplete: false,
+    clearOnComplete: !isCounting,
   });
   let isStopped = false;
   bar.start(1, 0, { count: '', note: '' });

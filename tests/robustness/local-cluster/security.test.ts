@@ -2,13 +2,14 @@
  * Goal: a local cluster is secured by following the printed advice, and never loses its security unnoticed. Method:
  * real processes on free ports.
  */
-import { appendFileSync, existsSync, readFileSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { systemClock } from '../../../src/base/index.js';
 import { loadConfig } from '../../../src/protocol/config/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { readState, startLocalCluster, systemProcesses } from '../../../src/tools/local-cluster/index.js';
+import { applicationUser, configFileOf } from '../../../src/tools/security/index.js';
 import { inProject, smallClusterArgs } from '../../support/real-cluster/local-project.js';
 import { until } from '../../support/until.js';
 import { errorTexts } from '../../support/wordings.js';
@@ -24,9 +25,15 @@ t.test('the advice and the logins of a secured local cluster lead to that cluste
     const broker = readState(state)?.brokers[0];
     const added = await kvctlIn('keys')('init', '--secure', '.', '--add-app', 'web:default');
     t.match(added.out, `\n  nats-server --signal reload=${broker?.pid}\n`);
-    if (broker !== undefined) systemProcesses.signal(broker, 'SIGHUP');
-    const log = join(state, 'logs', 'nats-server.log');
-    await until('the server reloads', () => readFileSync(log, 'utf8').includes('Reloaded server configuration'));
+    t.match((await kvctl('up')).err, `reloaded nats-server, because ${join(keys, 'nats-server.conf')} has changed`);
+    await kvctl('-c', join(keys, configFileOf(applicationUser('web'))), '--server', url, 'put', 'a', '1');
+    t.notMatch((await kvctl('up')).err, 'reload');
+
+    const serverConfigPath = join(keys, 'nats-server.conf');
+    const serverConfig = readFileSync(serverConfigPath, 'utf8');
+    appendFileSync(serverConfigPath, 'no_such_setting: 1\n');
+    t.match((await kvctl('up')).err, /warning: nats-server has not applied .*no_such_setting/);
+    writeFileSync(serverConfigPath, serverConfig);
 
     const refusal = await until('a handshake ends in time', async () => {
       const outcome = await connectNats({ servers: [url], name: 'test', connectTimeoutMs: 300 }, ['client']).then(
@@ -36,6 +43,9 @@ t.test('the advice and the logins of a secured local cluster lead to that cluste
       return !outcome.includes(errorTexts.noServer) && outcome;
     });
     t.match(refusal, /cannot trust NATS at .*set tls\.caFile to the certificate of its CA, or use a config file/);
+
+    await kvctl('init', '--secure', 'keys', '--rotate-key', 'node');
+    t.match((await kvctl('up')).err, /warning: nats-server has not applied .*`kvctl down && kvctl up`/);
 
     const withLogin = () => kvctlIn('keys')('-c', 'admin.config.json', 'up');
     t.match(await withLogin(), { out: url, err: 'is already running' });

@@ -7,6 +7,9 @@ import { escapeKeepingLines, exitCodeOf, exitCodes, type Io, json } from '../../
 
 export class UsageError extends Error {}
 
+/** A fault of this machine, which no error code of the cluster describes. */
+export class SetupError extends Error {}
+
 export const operandAdvice = 'If it is an argument, put it after --';
 
 /** It precedes the cause, because it decides what the user may do next. */
@@ -74,7 +77,7 @@ export function reportFailure(error: unknown, io: Io, wantsJson: boolean): numbe
     io.err.write(`kvctl: ${escapeKeepingLines(messageOf(error))}\n`);
     return exitCodes.usage;
   }
-  const systemMessage = describeSystemError(error);
+  const systemMessage = error instanceof SetupError ? error.message : describeSystemError(error);
   if (systemMessage !== undefined) {
     io.err.write(`kvctl: ${escapeKeepingLines(systemMessage)}\n`);
     return exitCodes.error;

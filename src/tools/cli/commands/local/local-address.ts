@@ -74,6 +74,12 @@ export function addressNotes(portChoice: PortChoice, state: LocalState, stateDir
   } else if (port === undefined && previousAddress !== undefined && previousAddress !== address) {
     notes.push(`the cluster's address has changed from ${previousAddress} to ${address}`);
   }
+  if (state.topology === undefined && (savedAddress?.servers.length ?? 0) > 1) {
+    const restartCommand = commandLineFor(stateDirectory, 'down', 'up --topology clustered');
+    notes.push(
+      `the nodes now share one nats-server, so \`kvctl fault\` cannot partition them. For one server each, as before, run \`${restartCommand}\``,
+    );
+  }
   if (configuredPort !== undefined && !actualPorts.includes(configuredPort)) {
     notes.push(
       `the login files in ${state.secureDirectory} name port ${configuredPort}. When you use one with --config, add --server ${address}`,

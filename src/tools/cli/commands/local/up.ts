@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { isRingraftError, pause, RingraftError } from '../../../../base/index.js';
+import { isRingraftError, messageOf, pause, RingraftError } from '../../../../base/index.js';
 import { parseCount, pluralize, shellQuote } from '../../../../base/text/index.js';
 import { loadConfig } from '../../../../protocol/config/index.js';
 import {
@@ -26,6 +26,7 @@ import {
   readAddress,
   readBootstrappedCluster,
   readState,
+  reloadChangedBrokers,
   type StartOptions,
   saveAddress,
   serverUrlsText,
@@ -40,6 +41,7 @@ import { type Gauge, startProgressGauge, write } from '../../../terminal/index.j
 import { type Arguments, choice, flag, option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { SetupError } from '../../frame/failure.js';
 import { countFrom } from '../../options/parsers.js';
 import { engineLine } from '../../output/engine-lines.js';
 import { writeInitialConfig } from '../setup/initial-config.js';
@@ -194,9 +196,26 @@ async function untilReadyWithProgress(context: Context, state: LocalState): Prom
   io.err.write(engineLine(statuses.map(({ nodeId, engine }) => ({ id: nodeId, engine }))));
 }
 
+async function applyChangedLogins(context: Context, state: LocalState): Promise<void> {
+  const { io, stateDirectory } = context;
+  const reload = await reloadChangedBrokers(stateDirectory, state, context);
+  if (reload === undefined) return;
+  const { path, problem } = reload;
+  const restartCommand = commandLineFor(
+    stateDirectory,
+    'down',
+    state.topology === undefined ? 'up' : 'up --topology clustered',
+  );
+  io.err.write(
+    problem === undefined
+      ? `reloaded nats-server, because ${path} has changed\n`
+      : `warning: nats-server has not applied ${path}: ${problem}. To restart it, run \`${restartCommand}\`\n`,
+  );
+}
+
 /**
- * If a cluster is running, checks it against the requested options and starts its stopped nodes. Returns undefined if
- * none is running.
+ * If a cluster is running, checks it against the requested options, applies changed logins and starts its stopped nodes.
+ * Returns undefined if none is running.
  */
 async function restartStoppedNodes(
   context: Context,
@@ -211,6 +230,7 @@ async function restartStoppedNodes(
   if (restartResult === undefined) return undefined;
   const { state, started } = restartResult;
   io.err.write(`the local cluster "${state.cluster}" is already running at ${serverUrlsText(state)}\n`);
+  await applyChangedLogins(context, state);
   if (started.length === 0) return state;
   io.err.write(`starting ${started.join(', ')} again ...\n`);
   await untilReadyWithProgress(context, state);
@@ -305,6 +325,15 @@ async function startAtAddress(context: Context, options: StartOptions, { port, f
   return { state, notes: addressNotes(portChoice, state, stateDirectory) };
 }
 
+/** The code UNREACHABLE would make a person look for a server that is down. Scripts may rely on it, and still get it. */
+function requireNatsServer({ io, wantsJson }: Context): void {
+  try {
+    findNatsServer(process.env);
+  } catch (cause) {
+    throw io.err.isTTY === true && !wantsJson ? new SetupError(messageOf(cause), { cause }) : cause;
+  }
+}
+
 async function startAllProcesses(
   context: Context,
   args: UpArgs,
@@ -312,8 +341,8 @@ async function startAllProcesses(
   requested: UpOptions,
 ): Promise<LocalState> {
   if (args.installNats) await installNatsServer(process.env, (text) => context.io.err.write(`${text}\n`));
-  // Throws if nats-server is missing, before anything is started or written.
-  findNatsServer(process.env);
+  // This precedes everything that is started or written.
+  requireNatsServer(context);
   const lastKeysDirectory = lastSecureDirectory(context);
   const options = startOptions(context, bootstrapped, requested);
   const warning = securityWarning(options, lastKeysDirectory);
@@ -383,6 +412,7 @@ export const up = defineCommand({
   args: upArgs,
   examples: [
     ['kvctl up', 'start three nodes in the background, or the stopped nodes of a running cluster'],
+    ['kvctl up --secure keys', 'start a secured cluster, or make a running one apply changed logins'],
     ['kvctl up --nodes 5 --shards 64 --fresh', 'start a larger, empty cluster'],
     ['kvctl up --topology clustered --nodes 5', 'start a cluster for partition tests'],
   ],

@@ -56,7 +56,11 @@ async function waitUntilMember(
     hasDied = !context.processes.isRunning(nodeProcess);
     if (hasDied) return true;
     member = findNode(await fetchView(client, context.timeoutMs), id);
-    gauge.show(0, undefined, member === undefined ? 'is joining' : `is ${member.liveness}`);
+    gauge.show(
+      0,
+      undefined,
+      member === undefined || member.liveness === 'unknown' ? 'is joining' : `is ${member.liveness}`,
+    );
     return member?.liveness === 'alive';
   };
   const timeoutMessage = () =>

@@ -21,7 +21,13 @@ export const restart = defineCommand({
     context.disableInterruptTimeout();
     const startedMs = clock.nowMs();
     const gauge = startProgressGauge(io, `restarting ${id}`, '');
-    const onStep = (step: RestartStep): void => gauge.show(0, undefined, restartStepText(step));
+    const onStep = (step: RestartStep): void => {
+      gauge.show(0, undefined, restartStepText(step));
+      if (step.type !== 'leftStopping' || io.err.isTTY !== true) return;
+      // A terminal erases the gauge, and this advice must stay.
+      gauge.stop();
+      io.err.write(`${id} is ${restartStepText(step)}\n`);
+    };
     const restartOptions = { id, timeoutMs: waitTimeoutMs, onStep, formatBlocker: restartStepText };
     const isDone = await restartLocalNode(localControlOf(context), client, restartOptions).finally(gauge.stop);
     if (!isDone) {

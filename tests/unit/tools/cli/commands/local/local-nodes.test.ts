@@ -166,6 +166,17 @@ test('node add --wait waits until all moves are done, even if the manager is slo
   t.is(views.length, 0);
 });
 
+test('node add says that a node is joining until the manager has heard from it', async (t) => {
+  const local = aLocal(t);
+  const respond = local.client.onManage;
+  const views = [aView([aNodeView('n4', { liveness: 'unknown' })])];
+  local.client.onManage = (request: ManagerRequest) => {
+    const view = request.op === 'view' && local.isNodeRunning('n4') ? views.shift() : undefined;
+    return view === undefined ? respond(request) : { view };
+  };
+  t.like(await local.run(['node', 'add', 'n4']), { code: 0, err: 'node n4  is joining\nnode n4  is alive\n' });
+});
+
 test('node add starts nothing while there is no manager, and forgets a node that dies', async (t) => {
   const local = aLocal(t);
   const respond = local.client.onManage;

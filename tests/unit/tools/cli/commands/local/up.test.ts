@@ -2,7 +2,8 @@
  * Goal: `kvctl up` waits as long as the cluster makes progress, never stops a majority, and refuses by name options
  * that contradict the existing cluster. Method: fake processes, a clock that jumps, and real files.
  */
-import { mkdirSync, writeFileSync } from 'node:fs';
+import fs, { mkdirSync, writeFileSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
 import { isRingraftError, RingraftError } from '../../../../../../src/base/index.js';
@@ -49,6 +50,15 @@ test('up waits for minutes while snapshots are being installed, and says what it
   const { code, err } = await local.run(['up']);
   t.is(code, 0, err);
   t.regex(err, /^waiting {2}n2 is not responding yet; n3 is receiving Raft snapshots \(9 installed\)$/m);
+});
+
+test('at a terminal, what up waits for has no percentage, and is erased at the end', async (t) => {
+  const local = aLocal(t);
+  busy(local, 400, () => 0);
+  const { code, err } = await local.run(['up'], { errIsTTY: true });
+  t.is(code, 0, err);
+  t.notRegex(err, /%|░/);
+  t.true(err.slice(err.lastIndexOf('waiting')).includes('\x1b[2K'), JSON.stringify(err));
 });
 
 test('up gives up when nothing has changed for a minute, and leaves what runs alone', async (t) => {
@@ -130,6 +140,28 @@ test('while a cluster runs, options for a different one are refused by name, and
   const same = await local.run(['up', '--shards', '1', '--nodes', '3', '--port', '4999', '--topology', 'single']);
   t.is(same.code, 0, same.err);
   t.is(local.startedCommands.length, 1);
+});
+
+test.serial('a terminal gets no error code for a missing nats-server, and a script the usual ones', async (t) => {
+  const local = aLocal(t);
+  for (const id of ['n1', 'n2', 'n3', 'nats-server']) local.kill(id);
+  const [{ existsSync }, { NATS_SERVER }] = [fs, process.env];
+  t.teardown(() => {
+    fs.existsSync = existsSync;
+    syncBuiltinESMExports();
+    if (NATS_SERVER !== undefined) process.env.NATS_SERVER = NATS_SERVER;
+  });
+  delete process.env.NATS_SERVER;
+  fs.existsSync = (path) => !String(path).endsWith('/nats-server') && existsSync(path);
+  syncBuiltinESMExports();
+  for (const [errIsTTY, said] of [
+    [true, /^kvctl: nats-server is missing\./],
+    [false, /^kvctl: UNREACHABLE: nats-server is missing\./],
+  ] as const) {
+    const { code, err } = await local.run(['up'], { errIsTTY });
+    t.is(code, 1);
+    t.regex(err, said);
+  }
 });
 
 const nodes = ['n1', 'n2', 'n3'].map((id) => ({ id, zone: `z${id}` }));

@@ -41,6 +41,8 @@ async function printRing(
   ]);
   const columns = columnNames.map((name, index) => ({ name, right: index > 1 }));
   sections.push(table(columns, rows, colors));
+  if (io.out.isTTY === true && layout.system !== undefined)
+    sections.push(`\`kvctl status\` also counts the system shard, which is on ${layout.system.join(' ')}\n`);
   if (layout.leaving.size > 0) {
     const verb = layout.leaving.size === 1 ? 'is' : 'are';
     sections.push(`${pluralize(layout.leaving.size, 'shard')} ${verb} being moved; see \`kvctl shard moves\`\n`);

@@ -22,7 +22,7 @@ import {
   type SurveyedNode,
   surveyNodes,
 } from '../../../health/index.js';
-import { type Colors, colorsFor, table } from '../../../terminal/index.js';
+import { type Colors, colorsFor, type Io, table } from '../../../terminal/index.js';
 import { findingText, warningLines } from '../../diagnostics/findings.js';
 import { flag } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
@@ -214,7 +214,7 @@ const columns = {
   },
 } satisfies Record<string, NodeColumn>;
 
-/** Selects the columns. The default set fits in 100 characters if names are short; `--wide` shows all columns. */
+/** Selects the columns for a pipe, which scripts may rely on. `--wide` shows all columns. */
 function columnsFor({ manager, nodes }: NodeListing, isWide: boolean): readonly NodeColumn[] {
   const c = columns;
   const hasDamage = nodes.some(({ damaged: damagedColumns }) => (damagedColumns ?? 0) > 0);
@@ -261,14 +261,67 @@ function columnsFor({ manager, nodes }: NodeListing, isWide: boolean): readonly 
   ];
 }
 
-function render(listing: NodeListing, isWide: boolean, colors: Colors): string {
-  const { cluster, manager, nodes, warnings } = listing;
-  const visibleColumns = columnsFor(listing, isWide);
-  const body = table(
+const formatTable = (nodes: readonly NodeListRow[], visibleColumns: readonly NodeColumn[], colors: Colors): string =>
+  table(
     visibleColumns.map(({ name, isLeftAligned }) => ({ name, right: isLeftAligned !== true })),
     nodes.map((row) => visibleColumns.map(({ text }) => text(row, colors))),
     colors,
   );
+
+/** A terminal gets these instead, which have the words of `kvctl status`. */
+const terminalColumns = new Map<NodeColumn, NodeColumn>([
+  [columns.state, { ...columns.state, text: (row, colors) => columns.state.text({ ...row, liveness: null }, colors) }],
+  [
+    columns.condition,
+    {
+      ...columns.condition,
+      text: (row, colors) => (row.condition === 'up' ? '-' : columns.condition.text(row, colors)),
+    },
+  ],
+  [columns.groups, { ...columns.groups, name: 'REPLICAS' }],
+  [columns.used, { ...columns.used, name: 'DISK USED' }],
+  [columns.free, { ...columns.free, name: 'DISK FREE' }],
+]);
+
+/** The columns that a narrow terminal loses, in this order. */
+const optionalColumns = [
+  columns.quiet,
+  columns.log,
+  columns.weight,
+  columns.uptime,
+  columns.version,
+  columns.memory,
+  columns.free,
+];
+
+const defaultTerminalWidth = 80;
+
+function terminalColumnsFor(listing: NodeListing, isWide: boolean, width: number): readonly NodeColumn[] {
+  const { nodes } = listing;
+  const without = (omitted: readonly NodeColumn[]): readonly NodeColumn[] =>
+    columnsFor(listing, isWide)
+      .filter((column) => !omitted.includes(column))
+      .map((column) => terminalColumns.get(column) ?? column);
+  if (isWide) return without([]);
+  // The used space is that of the whole disk, and is easily taken for the size of the node's data.
+  const omitted: NodeColumn[] = nodes.every(({ condition }) => condition === 'up')
+    ? [columns.used, columns.condition]
+    : [columns.used];
+  const fits = (): boolean =>
+    formatTable(nodes, without(omitted), colorsFor({}, {}))
+      .split('\n')
+      .every(({ length }) => length <= width);
+  for (const column of optionalColumns) if (!fits()) omitted.push(column);
+  return without(omitted);
+}
+
+function render(listing: NodeListing, isWide: boolean, out: Io['out'], colors: Colors): string {
+  const { cluster, manager, nodes, warnings } = listing;
+  const visibleColumns =
+    out.isTTY === true
+      ? terminalColumnsFor(listing, isWide, out.columns || defaultTerminalWidth)
+      : columnsFor(listing, isWide);
+  const body = formatTable(nodes, visibleColumns, colors);
   const upCount = nodes.filter(({ state, isHeardByPeers }) => state === 'up' || isHeardByPeers).length;
   const managerText = manager === null ? '' : `, managed by ${manager}`;
   return `cluster ${cluster}, ${upCount} of ${nodes.length} nodes up${managerText}\n${body}${warningLines(warnings, colors)}`;
@@ -302,12 +355,13 @@ export const ls = defineCommand({
   ],
   epilogue: [
     'Columns:',
-    '  STATE      alive, suspect, dead, or left (shut down). Without a manager: up, down, or silent',
-    '             (connected but not responding). Out of reach: runs, but not reachable from this server',
-    '  CONDITION  up, draining, drained, or down (unreachable for longer than the setting downAfter)',
-    '  GROUPS     the replicas on the node, including that of the system shard',
+    '  STATE      up, down, silent (connected but not responding), or out of reach (runs, but is not reachable from this server)',
+    '  CONDITION  draining, drained, or down (unreachable for longer than the setting downAfter)',
+    '  REPLICAS   the replicas on the node, including that of the system shard',
+    "  DISK FREE  the free space of the node's file system. DISK USED counts other programs' files too",
     '  HEARD      the time since the last contact',
     '',
+    "A pipe gets more columns. If there is a manager, its STATE is the manager's view (alive, suspect, dead, or left after a shutdown), and REPLICAS is called GROUPS.",
   ].join('\n'),
   async run(context, args) {
     const { io } = context;
@@ -324,7 +378,7 @@ export const ls = defineCommand({
         ]);
         return buildListing(map, await confirmAbsences(client, context.clock, nodes, timeoutMs), view);
       },
-      render: (listing: NodeListing): string => render(listing, args.wide, colors),
+      render: (listing: NodeListing): string => render(listing, args.wide, io.out, colors),
       toJson: (listing: NodeListing): NodeListing => listing,
     };
     if (args.watch) await printRepeatedly(context, listingView);

@@ -285,3 +285,9 @@ test('ring reports moves in progress, and with --shards the leaving replicas and
   );
   t.is(json.system.length, 3);
 });
+
+test('a terminal is told that the replicas of the system shard are not counted', async (t) => {
+  const { out } = await kvctl(['ring', ...where], { client: clusterOf(), isTTY: true });
+  t.regex(out.toString(), /^`kvctl status` also counts the system shard, which is on n\d n\d n\d$/m);
+  t.notRegex((await ring([])).out.toString(), /system shard/);
+});

@@ -12,7 +12,7 @@ import {
   type ReportedStatus,
 } from '../../../../../support/builders/statuses.js';
 import { aNodeView, aView, fakeManager } from '../../../../../support/builders/views.js';
-import { FakeClient, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
+import { FakeClient, fakeServerEnv, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 import { setGetter } from '../../../../../support/patching.js';
 
 const first = (fields: Partial<NodeStatus> = {}): NodeStatus =>
@@ -219,4 +219,19 @@ test('--watch shows nodes that join', async (t) => {
   const options = { client, signal: interrupt.signal, clock: fastForwardClock() };
   const text = (await kvctl(['node', 'ls', '--watch'], options)).out.toString();
   t.regex(text, /2 of 2 nodes up.*2 of 3 nodes up/s);
+});
+
+test('a terminal gets the words of status, in 80 columns', async (t) => {
+  const shown = async (client: FakeClient, ...options: string[]): Promise<string> => {
+    const env = { ...fakeServerEnv, NO_COLOR: '1' };
+    return (await kvctl(['node', 'ls', ...options], { client, isTTY: true, env })).out.toString();
+  };
+  t.deepEqual((await shown(managed())).split('\n').slice(1, -1), [
+    'NODE  STATE  CONDITION   ZONE  REPLICAS  LEADERS  DISK FREE  VERSION  HEARD',
+    'n1    up     -           z1           1        1    20.0 GB  1.2.3     0 ms',
+    'n2    up     draining 3  b            1        0    20.0 GB  1.2.3    40 ms',
+    'n3    down   down        z3           3        -          -  -          1 m',
+  ]);
+  t.notRegex(await shown(clusterReporting(first(), second(), 'down')), /.{81}/);
+  t.regex(await shown(managed(), '--wide'), /WEIGHT +REPLICAS .* DISK USED +DISK FREE /);
 });

@@ -322,8 +322,9 @@ test('a standby with a generated login and TLS answers another account, and gets
 });
 
 const gateway = 'gateway { name: east, host: "127.0.0.1", port: -1 }\nsystem_account: SYS';
+const withGateways = `${accounts.replace('{', '{ SYS {},')}\n${gateway}`;
 const withoutStandby: readonly (readonly [string, string, RegExp])[] = [
-  ['gateways', `${accounts.replace('{', '{ SYS {},')}\n${gateway}`, /has gateways/],
+  ['gateways', withGateways, /has gateways/],
   ['allow_responses', limitedTo({ publish: ['_INBOX.*'], allow_responses: true }), /cannot respond/],
   ['max_subscriptions', `${users}\nmax_subscriptions: 4`, /maximum subscriptions/],
 ];
@@ -335,6 +336,13 @@ for (const [name, logins, problem] of withoutStandby) {
     t.false(link.isStandbyFor(serverOf(bus)));
   });
 }
+
+test('with gateways, a receiver in another NATS cluster is not blamed on jetstreamLeafServers', async (t) => {
+  const { link } = await startStandby(t, { logins: withGateways }, []);
+  link.followServer('another-server@west');
+  await until('the link is usable', () => link.problem === undefined);
+  t.regex(link.standbyProblem ?? '', /has gateways/);
+});
 
 /** Starts a watch whose next probe waits for `again`. If the port must not be `open`, its pauses are skipped. */
 async function startWatch(t: Ending, setup: Setup, isOpen: boolean) {

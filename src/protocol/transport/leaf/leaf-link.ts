@@ -30,7 +30,7 @@ import type { WireConnection } from '../wire-client/wire-connection.js';
 import { dialWire } from '../wire-client/wire-dial.js';
 import { lostMessageAdvice, portAdvice } from './leaf-advice.js';
 import { StandbyLink } from './standby-link.js';
-import { subscriptionCheck } from './standby-self-test.js';
+import { gatewaysProblem, subscriptionCheck } from './standby-self-test.js';
 
 /** The interface of a leaf connection to the JetStream consumers and to standbys. */
 export type LeafPort = {
@@ -228,8 +228,9 @@ export class LeafLink implements LeafPort {
 
   get standbyProblem(): string | undefined {
     const { problem } = this.standbyLink;
-    // A wrong port or login affects both connections, and this one's problem names the setting.
-    return problem && (this.problem ?? problem);
+    // A wrong port or login affects both connections, and this one's problem names the setting. Only a login reveals
+    // gateways, and the standby logs in nowhere if the receiver is in another NATS cluster.
+    return problem && (this.problem ?? (this.lane.connection?.hasGateways ? gatewaysProblem : problem));
   }
 
   async flush(): Promise<unknown> {

@@ -5,6 +5,9 @@ import type { ServerInfo } from '../connections/connection.js';
 import type { LeafQueues } from './leaf-queues.js';
 import { permitsSubject } from './standby-rules.js';
 
+export const gatewaysProblem =
+  'NATS has gateways, so a standby would receive a share of the requests from other NATS clusters. No action is needed';
+
 const pollMs = 10;
 const maxPolls = 200;
 /** An ordinary member of the queue group would get none of this many messages once in 2^32 tests. */
@@ -69,9 +72,7 @@ export async function testStandby(
   isBehindOwnServer: boolean,
 ): Promise<string | undefined> {
   const info = queues.connection.info as ServerInfo;
-  if (queues.connection.hasGateways) {
-    return 'NATS has gateways, so a standby would receive a share of the requests from other NATS clusters';
-  }
+  if (queues.connection.hasGateways) return gatewaysProblem;
   // `allow_responses` does not cover a request that arrived on another connection.
   if (!permitsSubject('_INBOX.>', info.export))
     return "a standby cannot respond: let the nodes' login publish to _INBOX.>";

@@ -188,6 +188,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The last successful backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old'
+      # An archive is recognized by its pace: over 20 restore points in half an hour. After 26 hours, RingraftBackupOld takes over.
+      - alert: RingraftArchiveStopped
+        expr: >-
+          time() - max by (cluster) (ringraft_last_backup_timestamp_seconds) > 15 * 60
+          and max by (cluster) (max_over_time(changes(ringraft_last_backup_timestamp_seconds[30m])[26h:10m])) > 20
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The archive of {{ $labels.cluster }} has stored no restore point for {{ $value | humanizeDuration }}'
       - alert: RingraftNoBackup
         expr: max by (cluster) (ringraft_last_backup_timestamp_seconds) == 0
         for: 26h

@@ -91,3 +91,39 @@ t.test('each time-based alert starts firing at its hour', { skip }, async (t) =>
     t.equal(status, 0, alert, { said: `${stdout}${stderr}` });
   }
 });
+
+t.test('an archive that stops alerts within minutes, and backups at intervals do not', { skip }, async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'ringraft-alerts-'));
+  t.teardown(() => rmSync(directory, { recursive: true }));
+  /** The time of the last backup at each minute. */
+  const timesByCluster: Readonly<Record<string, (minute: number) => number>> = {
+    running: (minute) => minute,
+    stopped: (minute) => Math.min(minute, 60),
+    resumed: (minute) => (minute < 120 ? Math.min(minute, 60) : minute),
+    'every five minutes, then not': (minute) => Math.min(minute - (minute % 5), 60),
+    hourly: (minute) => minute - (minute % 60),
+    never: () => 0,
+  };
+  const expr = 'count by (cluster) (ALERTS{alertstate="firing", alertname="RingraftArchiveStopped"})';
+  const firingAt = (minute: number, clusters: readonly string[]) => ({
+    expr,
+    eval_time: `${minute}m`,
+    exp_samples: clusters.map((cluster) => ({ labels: `{cluster="${cluster}"}`, value: 1 })),
+  });
+  const rulesTest = {
+    rule_files: [join(packageRoot(), 'scripts', 'deploy', 'prometheus', 'alerts.yml')],
+    tests: [
+      {
+        interval: '1m',
+        input_series: Object.entries(timesByCluster).map(([cluster, timeAt]) => ({
+          series: `ringraft_last_backup_timestamp_seconds{cluster="${cluster}",node="n1"}`,
+          values: Array.from({ length: 301 }, (_, minute) => 60 * timeAt(minute)).join(' '),
+        })),
+        promql_expr_test: [firingAt(70, []), firingAt(80, ['stopped', 'resumed']), firingAt(300, ['stopped'])],
+      },
+    ],
+  };
+  writeFileSync(join(directory, 'test.yml'), JSON.stringify(rulesTest));
+  const { status, stdout, stderr } = spawnSync(promtool as string, ['test', 'rules', 'test.yml'], { cwd: directory });
+  t.equal(status, 0, 'the alert fires', { said: `${stdout}${stderr}` });
+});

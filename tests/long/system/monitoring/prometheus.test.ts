@@ -30,7 +30,9 @@ const { cluster: clusterName } = JSON.parse(readFileSync(join(packageRoot(), 'cl
 const alertNames = Array.from(rules.matchAll(/alert: (\w+)/g), ([, name]) => name as string);
 /** These need days to pass, or another setup. timed-alerts.test.ts tries them on Prometheus's simulated clock. */
 const timedAlerts = alertNames.filter((name) =>
-  /Expir|Credential|Backup|Archive|Stray|TwoClusters|Subjects|Nats|Overloaded|NotServing|Clock|Memory|Damaged/.test(name),
+  /Expir|Credential|Backup|Archive|Stray|TwoClusters|Subjects|Nats|Overloaded|NotServing|Clock|Memory|Damaged/.test(
+    name,
+  ),
 );
 /** Release 0.3 has this metric, so its name stays. */
 const releasedNameFinding = 'ringraft_scan_paused_ms_total metric names should not contain abbreviated units';

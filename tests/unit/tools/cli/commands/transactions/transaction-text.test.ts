@@ -246,7 +246,9 @@ test('exit code 4 when a comparison fails and there is no else branch', async (t
 test('a terminal is told why a write has no revision', async (t) => {
   const client = new FakeClient();
   const errorOutput = async (revision: number | undefined, isTTY: boolean): Promise<string> => {
-    const results = [{ op: 'put', bucket: 'default', key: key('a'), found: false, ...(revision && { revision }) } as const];
+    const results = [
+      { op: 'put', bucket: 'default', key: key('a'), found: false, ...(revision && { revision }) } as const,
+    ];
     client.transactionResult = { succeeded: true, results };
     return (await kvctl(['txn'], { client, isTTY, input: [key('put a 1')] })).err;
   };

@@ -17,14 +17,13 @@ const ndjsonOf = (rows: readonly object[]): string => rows.map((row) => `${JSON.
 
 for (const [name, text, ...args] of [
   ['CSV', filmsCsv, '--key', 'year,title'],
-  ['a repeated option', filmsCsv, '--key', 'year', '--key', 'title'],
   ['names as people type them', filmsCsv, '--key', 'Year, Title'],
   ['TSV in another order', 'title\tyear\nKing Kong\t1933\nKing Kong\t2005\n', '--key', 'year,title'],
   ['a table below a title', `Films, by year\n\n${filmsCsv.replaceAll(',', ';')}`, '--key', 'year,title'],
   ['column numbers', filmsCsv, '--key', '1,2', '--header'],
   ['a table without a header', filmsCsv.replace(/.*\n/, ''), '--key', '1,2', '--no-header'],
   ['typed cells', filmsCsv, '--key', 'year,title', '--types', 'auto'],
-  ['a name with a comma', filmsCsv.replace('title', '"title, short"'), '--key', 'year', '--key', 'title, short'],
+  ['a name with a comma', filmsCsv.replace('title', '"title, short"'), '--key', 'year,title, short'],
   ['NDJSON', ndjsonOf(films), '--key', 'year,title'],
   ['a JSON list', JSON.stringify(films, null, 1), '--key', 'year,title'],
   ['a wrapped list', JSON.stringify({ year: 2027, films }), '--key', 'year,title'],
@@ -38,12 +37,12 @@ for (const [name, text, ...args] of [
   });
 }
 
-test('one column keeps its cells unchanged, even if its name has a comma or is repeated', async (t) => {
+test('one column keeps its cells unchanged, even if its name has a comma, and the last --key counts', async (t) => {
   for (const [text, ...args] of [
     ['a,b,"a,b"\n1,2,x/5%\n', '--key', 'a,b'],
     ['n;"1,2"\n1;x/5%\n', '--key', '1,2'],
     ['{"a":1,"b":2,"a,b":"x/5%"}\n', '--key', 'a,b'],
-    ['a,b\nx/5%,2\n', '--key', 'a', '--key', 'a'],
+    ['a,b\nx/5%,2\n', '--key', 'b', '--key', 'a'],
     ['{"\\"a\\"":"x/5%"}\n', '--key', '"a"'],
     [',b\nx/5%,2\n', '--key', ''],
   ] as const)

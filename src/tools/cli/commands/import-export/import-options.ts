@@ -21,8 +21,8 @@ function parseComment(text: string): string {
 const formatArgs = {
   file: optionalOperand('Input file, optionally gzipped; - is standard input'),
   format: choice('Input format [default: detected from the content and the file name]', importFormats),
-  key: option('Column (name or number) or field that holds the key, or several, such as year,title (repeatable)', {
-    repeats: true,
+  key: option('Column (name or number) or field that holds the key, or several, such as year,title', {
+    selects: true,
   }),
   value: option('Column or field that holds the value [default with --key: the whole row as JSON]', { selects: true }),
 };

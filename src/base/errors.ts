@@ -5,6 +5,7 @@
  * Each code has a row in docs/errors.md; a test compares the two.
  */
 import { isNativeError } from 'node:util/types';
+import { shareAcrossCopies } from './shared-classes.js';
 
 /** The stable codes of `RingraftError`. */
 export const errorCodes = [
@@ -85,10 +86,14 @@ const transientCodes: readonly ErrorCode[] = [...failoverCodes, 'WRONG_SHARD', '
 
 export const isTransientCode = (code: ErrorCode): boolean => transientCodes.includes(code);
 
-/** The errors of writes that have a request id. */
-const idempotentWriteErrors = new WeakSet<RingraftError>();
+/** Marks the errors of writes that have a request id. All copies of the library in a process share it. */
+const idempotentWriteKey = Symbol.for('ringraft.idempotentWrite');
 
 export class RingraftError extends Error {
+  static {
+    shareAcrossCopies(RingraftError, 'RingraftError');
+  }
+
   override readonly name = 'RingraftError';
   readonly code: ErrorCode;
   readonly happened: Happened;
@@ -107,12 +112,16 @@ export class RingraftError extends Error {
    */
   get mayRetry(): boolean {
     const isTransient = isTransientCode(this.code) || this.fields.isContention === true;
-    return (this.happened === 'no' || idempotentWriteErrors.has(this)) && isTransient;
+    return (this.happened === 'no' || idempotentWriteKey in this) && isTransient;
   }
 }
 
 /** A condition did not hold when the write was applied. Nothing has changed. */
 export class ConflictError extends RingraftError {
+  static {
+    shareAcrossCopies(ConflictError, 'ConflictError');
+  }
+
   declare readonly code: 'CONFLICT';
 
   /** `revision` is the key's current revision, or 0 if the key does not exist. */
@@ -182,8 +191,7 @@ export function withUnknownOutcome(
 
 /** Records that the failed write has a request id. The error must belong to that write alone. */
 export function markIdempotent<Failure extends RingraftError>(error: Failure): Failure {
-  idempotentWriteErrors.add(error);
-  return error;
+  return Object.defineProperty(error, idempotentWriteKey, { value: true });
 }
 
 /** Converts the error of a write so that `mayRetry` accounts for its request id. It copies, because calls can share an error. */
@@ -211,7 +219,7 @@ export function copyOfError(
   const { message = error.message, cause = error.cause, ...properties } = changes;
   const copy = Object.assign(new RingraftError(error.code, message, { cause }), error, properties);
   Object.setPrototypeOf(copy, Object.getPrototypeOf(error));
-  return idempotentWriteErrors.has(error) ? markIdempotent(copy) : copy;
+  return idempotentWriteKey in error ? markIdempotent(copy) : copy;
 }
 
 /** What a node says about the outcome holds only for the attempt that it has refused, and not for an earlier one. */

@@ -45,4 +45,5 @@ export * from './random.js';
 export { nextTick, queueMicrotask } from './real-timers.js';
 export * from './remote-clock.js';
 export * from './runtime.js';
+export * from './shared-classes.js';
 export * from './warnings.js';

@@ -6,13 +6,13 @@
  * rejection, whereas the original error was created in the handler of a message or a timer.
  */
 import {
-  ConflictError,
   copyOfError,
   hasCode,
+  hasSharedClass,
   isRingraftError,
   isThenable,
   noResponseCodes,
-  RingraftError,
+  type RingraftError,
   toJsonBytes,
   warnOfError,
 } from '../../base/index.js';
@@ -35,10 +35,7 @@ function describeTarget(bucket: string, key: Buffer | undefined): string {
 }
 
 /** A program's own subclass, which a codec may throw, is not copied: the copy would lack its private fields. */
-export const libraryErrorClasses = new Set<unknown>([RingraftError, ConflictError]);
-
-const isLibraryError = (error: unknown): error is RingraftError =>
-  isRingraftError(error) && libraryErrorClasses.has(error.constructor);
+const isLibraryError = (error: unknown): error is RingraftError => isRingraftError(error) && hasSharedClass(error);
 
 const answeredErrors = new WeakSet<RingraftError>();
 

@@ -30,12 +30,12 @@ export { encodeChanges } from './edits.js';
 export {
   addErrorContext,
   type ErrorContext,
-  libraryErrorClasses,
   markAnswered,
   reportInBackground,
   withErrorContext,
   withRefusal,
 } from './error-context.js';
+export { FailFast, startIfConnected } from './fail-fast.js';
 export { KeyCall, unorderedOption } from './key-call.js';
 export { leaderlessOperation, requiresLeaderlessError, unsupportedConsistencyError } from './leaderless-operations.js';
 export type { ManyKeys } from './many-methods.js';

@@ -1,5 +1,5 @@
 /** One bucket with the `KV` interface of `@nats-io/kv`. */
-import { describeValue, emptyBytes, guardCallback, warnOnce } from '../../base/index.js';
+import { describeValue, emptyBytes, guardCallback, shareAcrossCopies, warnOnce } from '../../base/index.js';
 import {
   hasWildcards,
   type KeyFilter,
@@ -66,6 +66,10 @@ function parseMarkerTtlMs(ttl: string | undefined): number | undefined {
 const nonZeroOrUndefined = (value: number | undefined): number | undefined => Number(value ?? 0) || undefined;
 
 export class KvBucket implements BucketMethods {
+  static {
+    shareAcrossCopies(KvBucket, 'KvBucket');
+  }
+
   private readonly bucketBinding: BucketBinding;
 
   constructor(private readonly deps: KvBucketDeps) {

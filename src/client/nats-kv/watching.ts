@@ -9,7 +9,7 @@
  *    that tells it to watch again. A watch that did not begin with a listing cannot name keys that it has never
  *    delivered, and warns of that.
  */
-import { pauseUnlessAborted, resultUnlessAborted, systemClock, warnOnce } from '../../base/index.js';
+import { isError, pauseUnlessAborted, resultUnlessAborted, systemClock, warnOnce } from '../../base/index.js';
 import type { KeyFilter } from '../../protocol/wire/index.js';
 import { isRetained, type KvChange, operationOf, valueBytesOf } from './changes.js';
 import type { StoredKvEntry } from './entries.js';
@@ -29,7 +29,7 @@ function isConnectionClosedError(error: unknown): boolean {
   return (
     closedErrorPattern.test(String(code)) ||
     closedErrorPattern.test(String(name)) ||
-    (cause instanceof Error && isConnectionClosedError(cause))
+    (isError(cause) && isConnectionClosedError(cause))
   );
 }
 

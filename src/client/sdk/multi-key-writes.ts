@@ -5,14 +5,19 @@ import {
   markIdempotent,
   RingraftError,
   retryableWithRequestId,
+  shareAcrossCopies,
 } from '../../base/index.js';
-import { abortedError, type ErrorContext, libraryErrorClasses, type Settled, withRefusal } from '../core/index.js';
+import { abortedError, type ErrorContext, type Settled, withRefusal } from '../core/index.js';
 
 /**
  * Some writes of a call failed. `outcomes` has one entry per key, in request order. `code` is that of the first
  * failure.
  */
 export class PartlyFailedError<Result = unknown> extends RingraftError {
+  static {
+    shareAcrossCopies(PartlyFailedError, 'PartlyFailedError');
+  }
+
   constructor(
     firstError: RingraftError,
     failed: number,
@@ -25,7 +30,6 @@ export class PartlyFailedError<Result = unknown> extends RingraftError {
     });
   }
 }
-libraryErrorClasses.add(PartlyFailedError);
 
 const happenedOf = (outcomes: readonly Settled<unknown>[]): Happened =>
   outcomes.every((outcome) => !outcome.ok && outcome.error instanceof RingraftError && outcome.error.happened === 'no')

@@ -15,3 +15,12 @@ test('a conflict carries the current revision, as a property and among the field
   t.false(isRingraftError(error, 'TIMEOUT'));
   t.deepEqual([error.revision, error.fields, error.happened, error.mayRetry], [7, { revision: 7 }, 'no', false]);
 });
+
+test("a program's subclass matches only its own instances", (t) => {
+  class SoldOutError extends ConflictError {}
+  const [own, conflict] = [new SoldOutError('sold out', 1), new ConflictError('it changed', 1)];
+  t.deepEqual([own instanceof SoldOutError, own instanceof ConflictError, isRingraftError(own)], [true, true, true]);
+  t.false(conflict instanceof SoldOutError);
+  t.false(new RingraftError('CONFLICT', '') instanceof ConflictError);
+  for (const other of [undefined, null, 'CONFLICT', new Error(), { ...conflict }]) t.false(isRingraftError(other));
+});

@@ -42,14 +42,22 @@ export type TypeOfKind<Kind, Key, Value> =
         : Type
     : never;
 
-/** The type of the options that a description accepts. */
-export type OptionsOf<Description, Key = never, Value = never> = {
-  readonly [Name in keyof Description]?: TypeOfKind<Description[Name], Key, Value> | undefined;
+/**
+ * The type of the options that a description accepts. `Names` is never given. If the type were mapped directly over
+ * `keyof Description`, the compiler's errors would spell out the description instead of the name of the alias.
+ */
+export type OptionsOf<Description, Key = never, Value = never, Names extends keyof Description = keyof Description> = {
+  readonly [Name in Names]?: TypeOfKind<Description[Name], Key, Value> | undefined;
 };
 
 /** Like `OptionsOf`, but without an explicit `undefined`, for types that are also read, not only passed. */
-export type ExactOptionsOf<Description, Key = never, Value = never> = {
-  readonly [Name in keyof Description]?: TypeOfKind<Description[Name], Key, Value>;
+export type ExactOptionsOf<
+  Description,
+  Key = never,
+  Value = never,
+  Names extends keyof Description = keyof Description,
+> = {
+  readonly [Name in Names]?: TypeOfKind<Description[Name], Key, Value>;
 };
 
 export type KnownOptions = {
@@ -243,7 +251,7 @@ export function checkArgument(name: string, value: unknown, kind: OptionKind): v
 const isPlainObject = (value: object): boolean => Object.getPrototypeOf(value) === Object.prototype;
 
 /** The name of a value's built-in class: `Object` also for instances of a program's own classes. */
-const builtInClassNameOf = (value: object): string =>
+export const builtInClassNameOf = (value: object): string =>
   Object.prototype.toString.call(value).slice('[object '.length, -1);
 
 /**

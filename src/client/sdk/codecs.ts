@@ -2,6 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { describeValue, isRingraftError, messageOf, RingraftError, toJsonBytes } from '../../base/index.js';
 import { type Change, captureBytes, checkList, type Key } from '../core/index.js';
+import { warnOfEmptiedObjects } from './emptied-objects.js';
 
 export type Codec<Read, Write = Read> = {
   readonly encode: (value: Write) => string | Uint8Array;
@@ -34,7 +35,7 @@ export const text: Codec<string> = {
 
 /**
  * The JSON codec. It does not check that a stored value is a `T`. If other programs write to the bucket, use your own
- * validating codec.
+ * validating codec. A value that JSON turns into `{}`, such as a `Map` or a promise, causes a warning.
  */
 export function json<T>(): Codec<T> {
   return jsonCodec as Codec<T>;
@@ -46,8 +47,10 @@ const jsonCodec: Codec<unknown> = {
     if (typeof value === 'number' && !Number.isFinite(value))
       throw new RingraftError('BAD_REQUEST', `cannot encode ${value} as JSON`);
     const jsonText = JSON.stringify(value) as string | undefined;
-    if (jsonText !== undefined) return jsonText;
-    throw new RingraftError('BAD_REQUEST', `cannot encode a value of type ${typeof value} as JSON`);
+    if (jsonText === undefined)
+      throw new RingraftError('BAD_REQUEST', `cannot encode a value of type ${typeof value} as JSON`);
+    if (jsonText.includes('{}')) warnOfEmptiedObjects(value);
+    return jsonText;
   },
   decode(value) {
     try {

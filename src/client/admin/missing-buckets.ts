@@ -3,8 +3,10 @@ import { isDeepStrictEqual } from 'node:util';
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import {
   allowsSetting,
+  type BucketKind,
   type BucketSetting,
   bucketKindAdvice,
+  bucketKindOf,
   bucketSettingList,
   findLiveBucket,
   type MapBucket,
@@ -43,8 +45,20 @@ function adviceFor(
   return `. An administrator can change settings with \`kvctl bucket config ${bucket.name}\``;
 }
 
-/** Throws CONFLICT unless the bucket has every setting in `requested`. Settings that are left out are not compared. */
-export function checkSameSettings(bucket: MapBucket, requested: RequestedBucketSettings): void {
+function checkSameKind(bucket: MapBucket, kind: BucketKind): void {
+  const actualKind = bucketKindOf(bucket);
+  if (actualKind === kind) return;
+  const advice = actualKind === 'sharded' ? `. ${bucketKindAdvice}` : '';
+  throw new RingraftError(
+    'CONFLICT',
+    `bucket ${bucket.name} already exists, and its kind is ${actualKind} instead of ${kind}; nothing was changed${advice}`,
+    { fields: { bucket: bucket.name, settings: ['kind'] } },
+  );
+}
+
+/** Throws CONFLICT unless the bucket has the kind and every setting in `requested`. What is left out is not compared. */
+export function checkSameSettings(bucket: MapBucket, requested: RequestedBucketSettings, kind?: BucketKind): void {
+  if (kind !== undefined) checkSameKind(bucket, kind);
   const actual = toBucketDescription(bucket);
   const differingSettings = bucketSettingList.filter(
     (setting) =>
@@ -70,6 +84,7 @@ export async function createBucketIfMissing(
   name: string,
   settings: RequestedBucketSettings,
   deadline: CallDeadline,
+  kind?: BucketKind,
 ): Promise<{ readonly bucket: MapBucket; readonly epoch: number; readonly isCreated: boolean }> {
   for (let attempt = 1; ; attempt++) {
     try {
@@ -81,7 +96,7 @@ export async function createBucketIfMissing(
     const { buckets, epoch } = await fetchBuckets(client, deadline.nextStepMs());
     const bucket = findLiveBucket(buckets, name);
     if (bucket === undefined) continue;
-    checkSameSettings(bucket, settings);
+    checkSameSettings(bucket, settings, kind);
     return { bucket, epoch, isCreated: false };
   }
 }

@@ -10,11 +10,21 @@ import { knownKvOptions, type OptionsOfCall, validateOptions } from './options.j
 import { Requester } from './requester.js';
 import type { BucketMethods, JetStreamClient, KV, KvStatus, Lister, NatsConnection } from './types.js';
 
+function withKindAsOrdered({ kind, ...options }: BucketOptions): BucketOptions {
+  if (kind === undefined) return options;
+  const ordered = kind === 'ordered';
+  if ((options.ordered ?? ordered) === ordered) return { ...options, ordered };
+  throw badRequestError(
+    `the option kind: '${kind}' cannot be combined with ordered: ${options.ordered}. Leave one of them out`,
+    'kind',
+  );
+}
+
 /** Throws for a wrong name or option. */
 function checkedBucket(rawName: string, rawOptions: BucketOptions): { name: string; options: BucketOptions } {
   const name = nameToString('a bucket name', rawName);
   validateBucket(name);
-  const options = validateOptions(rawOptions, knownKvOptions.bucket);
+  const options = withKindAsOrdered(validateOptions(rawOptions, knownKvOptions.bucket));
   return { name, options: options.metadata ? { ...options, metadata: { ...options.metadata } } : options };
 }
 
@@ -92,7 +102,7 @@ export class Kvm {
       if (isMissing) return false;
       if (options.ordered && !(bucket === undefined ? isOrdered : bucket.ordered))
         throw badRequestError(
-          `bucket ${name} already exists and is not ordered; omit the option ordered, or use another name`,
+          `bucket ${name} already exists and is not ordered; open it without asking for that kind, or use another name`,
           'ordered',
         );
       return true;

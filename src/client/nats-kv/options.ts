@@ -100,7 +100,7 @@ const bucketOptions = {
   allow_direct: anySetting<boolean>(),
   /** For how many milliseconds the marker of an expiry is shown. It makes a new bucket ordered. */
   markerTTL: orNull(integerAtLeast(-1)),
-  /** The quota in bytes; -1 or 0 means no limit. A limit makes a new bucket ordered, unless `ordered` is false. */
+  /** The quota in bytes; -1 or 0 means no limit. A limit makes a new bucket ordered, unless `kind` is `sharded`. */
   max_bytes: byteLimit,
   /** Refused when a bucket is created. */
   placement: streamSetting,
@@ -114,9 +114,11 @@ const bucketOptions = {
 
 const ringraftBucketOptions = {
   /**
-   * Gives a new bucket one sequence of revisions and delete markers, as in JetStream. It then lies in one shard. The default is
-   * true with `max_bytes` or `markerTTL`, and otherwise false.
+   * `ordered` gives a new bucket one sequence of revisions and delete markers, as in JetStream. It then lies in one shard. The
+   * default is `ordered` with `max_bytes` or `markerTTL`, and otherwise `sharded`.
    */
+  kind: oneOf(['sharded', 'ordered']),
+  /** Another spelling of `kind`: true is `ordered`, and false is `sharded`. */
   ordered: flag,
 };
 

@@ -12,7 +12,9 @@ import {
   orNull,
   RingraftError,
   refuseExtraOptions,
+  warnOnce,
 } from '../../base/index.js';
+import { type BucketKind, bucketKindOf, bucketKinds, findLiveBucket } from '../../protocol/wire/index.js';
 import {
   createBucketIfMissing,
   createUniqueIndex,
@@ -34,8 +36,14 @@ const policy = oneOf(['lru', 'lfu', 'fifo', 's3fifo', 'tinylfu', 'auto', 'none']
 
 const bucketSettings = {
   /**
-   * Whether the bucket prefers consistency or availability when a shard has no leader. A `leaderless` bucket is always
-   * writable and merges concurrent writes. A bucket cannot change to or from `leaderless`.
+   * How writes are ordered, which cannot be changed later. A `sharded` bucket, the default, spreads its keys over all
+   * shards. An `ordered` one is in one shard, and has one sequence of revisions. A `leaderless` one is always writable,
+   * and merges concurrent writes.
+   */
+  kind: oneOf(bucketKinds),
+  /**
+   * Whether reads prefer consistency or availability when a shard has no leader. `leaderless` is another spelling of
+   * `kind: 'leaderless'`.
    */
   mode: oneOf(['consistent', 'available', 'leaderless']),
   /** The consistency level of reads that specify none. Not for leaderless buckets. */
@@ -53,7 +61,7 @@ const bucketSettings = {
   evict: policy,
   /** The number of versions kept per key, including the newest: 1 to 64. Not for leaderless buckets. */
   history: number,
-  /** Whether all keys are in one shard and share one sequence of revisions. It cannot be changed later. */
+  /** `true` is another spelling of `kind: 'ordered'`. */
   ordered: flag,
   /** Ordered buckets: how long the marker of an expired key is kept, in milliseconds. 0 means the default. */
   markerTtlMs: number,
@@ -75,7 +83,9 @@ const bucketSettings = {
   /** Leaderless buckets: use a strict quorum, so an operation fails if too few of the key's own replicas take part. */
   strict: flag,
 } satisfies Record<
-  Exclude<keyof ShownBucket, 'id' | 'name' | 'indexes' | 'mirror' | 'ttlMs' | 'ringTag' | 'createdAtMs'> | 'ttl',
+  | Exclude<keyof ShownBucket, 'id' | 'name' | 'indexes' | 'mirror' | 'ttlMs' | 'ringTag' | 'createdAtMs'>
+  | 'ttl'
+  | 'kind',
   unknown
 >;
 
@@ -183,21 +193,33 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
   /** Creates a bucket. Rejects with CONFLICT if one of that name exists, unless `ifMissing` is set. */
   async createBucket(name: string, options: CreateBucketOptions = {}, ...extraArgs: []): Promise<BucketInfo> {
     refuseExtraOptions('createBucket', extraArgs);
-    const { ifMissing, ...settings } = checkedOptions(options, acceptedAdminOptions.create);
-    if (ifMissing !== true) return this.runSettingsCommand('createBucket', name, settings);
-    const { bucket } = await createBucketIfMissing(
-      this.client,
-      name,
-      toRequestedSettings(name, settings),
-      new CallDeadline(this.clock, this.timeoutMs),
-    );
+    const { ifMissing, ...sdkSettings } = checkedOptions(options, acceptedAdminOptions.create);
+    const { settings, kind } = toBucketRequest(name, sdkSettings);
+    const { client, clock, timeoutMs } = this;
+    const { bucket } = await (ifMissing === true
+      ? createBucketIfMissing(client, name, settings, new CallDeadline(clock, timeoutMs), kind)
+      : runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs));
     return toBucketInfo(toBucketDescription(bucket));
   }
 
   /** Changes the given settings and keeps the rest. */
   async changeBucket(name: string, settings: BucketSettings, ...extraArgs: []): Promise<BucketInfo> {
     refuseExtraOptions('changeBucket', extraArgs);
-    return this.runSettingsCommand('configureBucket', name, settings);
+    const { settings: requested, kind } = toBucketRequest(name, settings);
+    const deadline = new CallDeadline(this.clock, this.timeoutMs);
+    // No setting stands for `sharded`, so the manager could not refuse it.
+    if (kind === 'sharded' && !isDescription(settings))
+      await this.refuseOtherKind(name, kind).catch(deadline.rethrowWithCallTimeout);
+    const command = { op: 'configureBucket', name, ...requested } as const;
+    const { bucket } = await runBucketCommand(this.client, command, deadline.remainingMs());
+    return toBucketInfo(toBucketDescription(bucket));
+  }
+
+  private async refuseOtherKind(name: string, kind: BucketKind): Promise<void> {
+    const bucket = findLiveBucket((await fetchBuckets(this.client, this.timeoutMs)).buckets, name);
+    if (bucket === undefined || bucketKindOf(bucket) === kind) return;
+    const message = `bucket ${name} is ${bucketKindOf(bucket)}, and its kind cannot be changed. Create another bucket`;
+    throw new RingraftError('BAD_REQUEST', message, { fields: { setting: 'kind' } });
   }
 
   /** Removes the bucket and all its data permanently. */
@@ -231,19 +253,6 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
     refuseExtraOptions('dropIndex', extraArgs);
     await runBucketCommand(this.client, { op: 'dropIndex', name: bucket, index: name }, this.timeoutMs);
   }
-
-  private async runSettingsCommand(
-    op: 'createBucket' | 'configureBucket',
-    name: string,
-    sdkSettings: BucketSettings,
-  ): Promise<BucketInfo> {
-    const { bucket } = await runBucketCommand(
-      this.client,
-      { op, name, ...toRequestedSettings(name, sdkSettings) },
-      this.timeoutMs,
-    );
-    return toBucketInfo(toBucketDescription(bucket));
-  }
 }
 
 /** The calls that create an index. None sends a request after the signal is aborted. */
@@ -258,21 +267,55 @@ function abortableClient(client: RingraftClient, signal: AbortSignal): IndexClie
   };
 }
 
-/** Converts the SDK's settings into those of an admin command. Throws BAD_REQUEST. */
-export function toRequestedSettings(
-  name: string,
-  sdkSettings: BucketSettings & Partial<Pick<BucketInfo, 'name' | 'ttlMs'>>,
-): RequestedBucketSettings {
-  const { ttl, name: settingsName = name, ...settings } = checkedOptions(sdkSettings, acceptedAdminOptions.settings);
+type GivenSettings = BucketSettings & Partial<Pick<BucketInfo, 'name' | 'ttlMs'>>;
+
+/** The settings of an admin command, and the kind if the program has named one. */
+export type BucketRequest = { readonly settings: RequestedBucketSettings; readonly kind: BucketKind | undefined };
+
+/** Whether the settings derive from a `BucketInfo`, whose `kind` a program may pass along without knowing of it. */
+const isDescription = ({ ttlMs }: GivenSettings): boolean => ttlMs !== undefined;
+
+/** Throws BAD_REQUEST if `mode` or `ordered` contradicts the kind. */
+function checkedKind(settings: GivenSettings): BucketKind | undefined {
+  const { kind, mode, ordered } = settings;
+  if (kind === undefined) return undefined;
+  const hasOtherOrder = ordered !== undefined && ordered !== (kind === 'ordered');
+  const hasOtherMode = mode !== undefined && (mode === 'leaderless') !== (kind === 'leaderless');
+  if (!hasOtherOrder && !hasOtherMode) return kind;
+  const other = hasOtherOrder ? `ordered: ${ordered}` : `mode: '${mode}'`;
+  if (isDescription(settings)) {
+    warnOnce(`the setting kind: '${kind}' of a bucket's description is ignored, because it contradicts ${other}`);
+    return undefined;
+  }
+  const message = `the setting kind: '${kind}' cannot be combined with ${other}. Leave one of them out`;
+  throw new RingraftError('BAD_REQUEST', message, { fields: { setting: 'kind' } });
+}
+
+/** Converts the SDK's settings. Throws BAD_REQUEST. */
+export function toBucketRequest(name: string, sdkSettings: GivenSettings): BucketRequest {
+  const givenSettings = checkedOptions(sdkSettings, acceptedAdminOptions.settings);
+  const { ttl, kind: _kind, name: settingsName = name, ...settings } = givenSettings;
   if (settingsName !== name) {
     const message = `the setting name is ${JSON.stringify(settingsName)}, but the bucket is named ${JSON.stringify(name)}; omit the setting`;
     throw new RingraftError('BAD_REQUEST', message, { fields: { setting: 'name' } });
   }
-  const copiedSettings = settings.metadata ? { ...settings, metadata: { ...settings.metadata } } : settings;
-  return ttl === undefined ? copiedSettings : { ...copiedSettings, ttlMs: millisecondsOf(ttl) };
+  const kind = checkedKind(givenSettings);
+  return {
+    kind,
+    settings: {
+      ...settings,
+      ...(settings.metadata && { metadata: { ...settings.metadata } }),
+      ...(ttl !== undefined && { ttlMs: millisecondsOf(ttl) }),
+      ...(kind === 'ordered' && { ordered: true }),
+      ...(kind === 'leaderless' && { mode: kind }),
+    },
+  };
 }
 
-export const toBucketInfo = ({ id: _id, ringTag: _tag, createdAtMs: _at, ...info }: ShownBucket): BucketInfo => info;
+export const toBucketInfo = ({ id: _id, ringTag: _tag, createdAtMs: _at, ...info }: ShownBucket): BucketInfo => ({
+  ...info,
+  kind: bucketKindOf(info),
+});
 
 export const adminRequiredError = (): RingraftError =>
   new RingraftError(

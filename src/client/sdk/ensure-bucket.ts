@@ -17,23 +17,18 @@ import {
   withAdviceIfDenied,
   withUnknownOutcome,
 } from '../../base/index.js';
-import {
-  checkSameSettings,
-  createBucketIfMissing,
-  type RequestedBucketSettings,
-  runBucketCommand,
-  toBucketDescription,
-} from '../admin/index.js';
+import { checkSameSettings, createBucketIfMissing, runBucketCommand, toBucketDescription } from '../admin/index.js';
 import type { WatchClient } from '../api/index.js';
 import { CallDeadline, type RingraftClient } from '../core/index.js';
 import {
   acceptedSettings,
   type BucketInfo,
+  type BucketRequest,
   type BucketSettings,
   type IndexInfo,
   StoreAdministration,
   toBucketInfo,
-  toRequestedSettings,
+  toBucketRequest,
 } from './administration.js';
 
 const { text, flag } = optionKinds;
@@ -59,9 +54,8 @@ export type EnsureDeps = {
   readonly clock: Clock;
 };
 
-type BucketDeclaration = {
+type BucketDeclaration = BucketRequest & {
   readonly name: string;
-  readonly settings: RequestedBucketSettings;
   readonly indexes: readonly IndexInfo[];
 };
 
@@ -72,7 +66,7 @@ const maxMismatchChecks = 4;
 export async function ensureBucket(deps: EnsureDeps, name: string, options: EnsureBucketOptions): Promise<BucketInfo> {
   checkArgument('the name of a bucket', name, text);
   const { indexes = [], ...settings } = checkedOptions(options, acceptedDeclarationFields.bucket);
-  const declaration = { name, settings: toRequestedSettings(name, settings), indexes: indexes.map(checkedIndex) };
+  const declaration = { name, ...toBucketRequest(name, settings), indexes: indexes.map(checkedIndex) };
   return deps.client === undefined ? verifyBucket(deps, declaration) : createMissing(deps.client, deps, declaration);
 }
 
@@ -86,10 +80,10 @@ function checkedIndex(index: IndexInfo): IndexInfo {
 async function createMissing(
   client: RingraftClient,
   { timeoutMs, clock }: EnsureDeps,
-  { name, settings, indexes }: BucketDeclaration,
+  { name, settings, kind, indexes }: BucketDeclaration,
 ) {
   let deadline = new CallDeadline(clock, timeoutMs);
-  const ensure = () => createBucketIfMissing(client, name, settings, deadline);
+  const ensure = () => createBucketIfMissing(client, name, settings, deadline, kind);
   const { bucket, isCreated } = await ensure();
   const info = toBucketInfo(toBucketDescription(bucket));
   const missing = missingIndexes(info, indexes);
@@ -148,10 +142,10 @@ async function verifyBucket(
 /** Throws unless the bucket is as declared. */
 function checkAgainstDeclaration(
   bucket: Awaited<ReturnType<typeof fetchBucketSettings>>,
-  { name, settings, indexes }: BucketDeclaration,
+  { name, settings, kind, indexes }: BucketDeclaration,
 ): BucketInfo {
   if (bucket === undefined) throw needsAdministratorError(`bucket ${name} does not exist`, name);
-  checkSameSettings(bucket, settings);
+  checkSameSettings(bucket, settings, kind);
   const info = toBucketInfo(toBucketDescription(bucket));
   const [missing] = missingIndexes(info, indexes);
   if (missing === undefined) return info;

@@ -3,6 +3,7 @@ export * from '../legacy/wire/refusal-texts.js';
 export * from './admin.js';
 export * from './admin-requests.js';
 export * from './backups.js';
+export * from './buckets/bucket-kind.js';
 export * from './buckets/bucket-settings.js';
 export * from './buckets/buckets.js';
 export * from './buckets/edits.js';

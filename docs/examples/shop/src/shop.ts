@@ -13,11 +13,11 @@ export const buckets = {
   users: { indexes: [{ name: 'email', on: '$.email', unique: true }] },
   sessions: { ttl: '12h' },
   // An ordered bucket is in one shard, so an order locks all its articles in one step.
-  stock: { ordered: true },
+  stock: { kind: 'ordered' },
   carts: {},
   orders: {},
   jobs: {},
-};
+} as const;
 
 export function openShop(store: Store) {
   return {

@@ -57,7 +57,7 @@ export function resolveBucketSettings(
   );
   if (leaderlessOnlySetting === undefined) return settings;
   throw badRequest(
-    `${leaderlessOnlySetting.name} applies only to leaderless buckets. Omit it, or create the bucket with mode leaderless`,
+    `${leaderlessOnlySetting.name} applies only to leaderless buckets. Omit it, or create the bucket with kind leaderless`,
   );
 }
 
@@ -74,7 +74,7 @@ function checkImmutableSettings({ mode, merge, ordered }: RequestedBucketSetting
   }
   if (mode !== undefined && mode !== currentMode && (mode === 'leaderless' || currentMode === 'leaderless')) {
     throw badRequest(
-      `bucket ${name} has mode ${currentMode}, which cannot be changed to ${mode}. Create another bucket with mode ${mode}`,
+      `bucket ${name} is ${mode === 'leaderless' ? 'not leaderless' : 'leaderless'}, and its kind cannot be changed. Create another bucket`,
     );
   }
   if (merge !== undefined && merging !== undefined && merge !== merging.kind) {

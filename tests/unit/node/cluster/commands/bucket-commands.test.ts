@@ -181,7 +181,7 @@ test('incompatible settings are refused with a message that says what to do', (t
   const wrong: readonly (readonly [RequestedBucketSettings, RegExp])[] = [
     [
       { merge: 'set' },
-      /^merge applies only to leaderless buckets\. Omit it, or create the bucket with mode leaderless$/,
+      /^merge applies only to leaderless buckets\. Omit it, or create the bucket with kind leaderless$/,
     ],
     [{ mode: 'available', strict: false }, /^strict applies only to leaderless buckets/],
     [{ mode, defaultLevel: 'quorum' }, /cannot have a default consistency level/],
@@ -190,16 +190,8 @@ test('incompatible settings are refused with a message that says what to do', (t
   ];
   for (const [requested, message] of wrong) t.throws(() => create(requested), { code: 'BAD_REQUEST', message });
   const changes: readonly (readonly [RequestedBucketSettings, RequestedBucketSettings, RegExp])[] = [
-    [
-      {},
-      { mode },
-      /^bucket carts has mode consistent, which cannot be changed to leaderless\. Create another bucket with mode leaderless$/,
-    ],
-    [
-      { mode },
-      { mode: 'available' },
-      /has mode leaderless, which cannot be changed to available\. Create another bucket with mode available$/,
-    ],
+    [{}, { mode }, /^bucket carts is not leaderless, and its kind cannot be changed\. Create another bucket$/],
+    [{ mode }, { mode: 'available' }, /is leaderless, and its kind cannot be changed\. Create another bucket$/],
     [
       { mode },
       { merge: 'map' },

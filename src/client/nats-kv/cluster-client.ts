@@ -17,7 +17,7 @@ import {
   updatesOnlyHeader,
   versionsHeader,
 } from '../../protocol/wire/index.js';
-import { badRequestError, errorOf, isDenied, isStoreError } from './errors.js';
+import { badRequestError, errorOf, isDenied, isStoreError, withTimeoutCause } from './errors.js';
 import { defaultTimeoutMs, type Requester, type ServiceInfo, textOf } from './requester.js';
 import { type DescribedBucket, type KvBucketTotals, statusOf } from './status.js';
 import type { FullStatus, NatsMessage } from './types.js';
@@ -57,11 +57,12 @@ export class KvClusterClient {
   private async resolveClusterName(): Promise<string> {
     if (this.name !== undefined) return this.name;
     const { connection, prefix } = this.requester;
-    const { data } = await connection.request('$SRV.INFO.ringraft', '', {
-      timeout: this.timeoutMs ?? defaultTimeoutMs,
-    });
+    const subject = '$SRV.INFO.ringraft';
+    const { data } = await connection
+      .request(subject, '', { timeout: this.timeoutMs ?? defaultTimeoutMs })
+      .catch((error: unknown) => Promise.reject(withTimeoutCause(error, subject, 'no')));
     const { metadata, endpoints = [] } = JSON.parse(textOf(data)) as ServiceInfo;
-    const isOwnCluster = endpoints.some(({ subject }) => subject?.startsWith(`${prefix}.`));
+    const isOwnCluster = endpoints.some((endpoint) => endpoint.subject?.startsWith(`${prefix}.`));
     if (metadata?.cluster === undefined || !isOwnCluster) {
       throw badRequestError(
         'several clusters use these NATS servers; choose one with new Kvm(connection, { cluster })',
@@ -86,7 +87,7 @@ export class KvClusterClient {
     const { data } = await responsePromise.catch((error: unknown) => {
       throw isDenied(error)
         ? badRequestError(`this call requires an administrator's login; an administrator can run: ${kvctlCommand}`)
-        : error;
+        : withTimeoutCause(error, subject, isQuery ? 'no' : 'unknown');
     });
     const fullPayload = isQuery && isPart(toBuffer(data)) ? await this.requestMultipart(subject, payload) : undefined;
     const response = JSON.parse(textOf(fullPayload ?? data)) as Result & { readonly error?: object };

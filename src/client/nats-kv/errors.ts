@@ -5,15 +5,21 @@ import {
   type ErrorCode,
   errorCodes,
   type Happened,
+  isError,
   isRingraftError,
   RingraftError,
   resendableCodes,
+  shareAcrossCopies,
   withoutOutcomeClaim,
 } from '../../base/index.js';
 import { isSessionRefusal, type JetStreamError, jetStreamErrorOf } from '../../protocol/wire/index.js';
 import { parseMissingKind } from '../legacy/nats-kv/missing-kind.js';
 
 export class JetStreamApiError extends Error {
+  static {
+    shareAcrossCopies(JetStreamApiError, 'JetStreamApiError');
+  }
+
   override readonly name = 'JetStreamApiError';
   readonly api_error: JetStreamError;
 
@@ -88,11 +94,7 @@ export const badRequestError = (message: string, option?: string): JetStreamApiE
 /** Whether the error is a NATS permission violation. The two NATS client packages report it differently. */
 export function isDenied(error: unknown): boolean {
   const { code, name, cause } = error as { readonly code?: unknown; readonly name?: unknown; readonly cause?: unknown };
-  return (
-    code === 'PERMISSIONS_VIOLATION' ||
-    name === 'PermissionViolationError' ||
-    (cause instanceof Error && isDenied(cause))
-  );
+  return code === 'PERMISSIONS_VIOLATION' || name === 'PermissionViolationError' || (isError(cause) && isDenied(cause));
 }
 
 /** Whether NATS denied the request itself. If it denies only the subscription for responses, the request is delivered. */
@@ -100,6 +102,17 @@ export function isPublishDenied(error: unknown): boolean {
   type Violation = { readonly operation?: unknown };
   const { permissionContext, cause } = error as { readonly permissionContext?: Violation; readonly cause?: Violation };
   return isDenied(error) && (permissionContext ?? cause ?? (error as Violation)).operation === 'publish';
+}
+
+/**
+ * Gives a timeout of the NATS client the Ringraft error as its `cause`. It keeps its class and code, by which programs
+ * recognize it. The two NATS client packages report it differently.
+ */
+export function withTimeoutCause(error: unknown, subject: string, happened: Happened): unknown {
+  if (!isError(error) || error.cause !== undefined) return error;
+  if (error.name !== 'TimeoutError' && (error as { readonly code?: unknown }).code !== 'TIMEOUT') return error;
+  const cause = new RingraftError('TIMEOUT', `no response on ${subject}`, { happened, fields: { subject } });
+  return Object.assign(error, { cause });
 }
 
 /** Whether NATS had no subscriber for the request. The two NATS client packages report it differently. */

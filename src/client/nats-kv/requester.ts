@@ -15,7 +15,7 @@ import {
   sessionsHeader,
 } from '../../protocol/wire/index.js';
 import type { Payload } from './codecs.js';
-import { badRequestError, errorOfWrite, maySucceedElsewhere } from './errors.js';
+import { badRequestError, errorOfWrite, maySucceedElsewhere, withTimeoutCause } from './errors.js';
 import { type BlockingWrite, RequestCarrier } from './request-carrier.js';
 import type { NatsConnection, NatsHeaders } from './types.js';
 
@@ -109,13 +109,21 @@ export class Requester {
   private readonly spareHeaders: NatsHeaders[] = [];
   private headersClass: (new () => NatsHeaders) | undefined;
 
+  /** It holds the login. `util.inspect` and loggers cannot see a private field. */
+  readonly #connection: ExtendedConnection;
+
   constructor(
-    readonly connection: ExtendedConnection,
+    connection: ExtendedConnection,
     readonly prefix: string,
     readonly clock: Clock = systemClock,
     readonly random: Random = systemRandom,
   ) {
+    this.#connection = connection;
     this.carrier = new RequestCarrier(clock, random, async () => connection.flush?.());
+  }
+
+  get connection(): ExtendedConnection {
+    return this.#connection;
   }
 
   /**
@@ -163,9 +171,14 @@ export class Requester {
     };
     const isRepeatable = !isWrite || hasSession || requestId !== undefined;
     const isRefusal = (response: NatsResponse): boolean => isWrite && isTransientRefusal(request, response);
-    const message = await (isLongPoll(request)
-      ? send(timeout)
-      : this.carrier.send(send, timeout, isRepeatable, timeoutFactors[operation], request.write, isRefusal));
+    let message: NatsResponse;
+    try {
+      message = await (isLongPoll(request)
+        ? send(timeout)
+        : this.carrier.send(send, timeout, isRepeatable, timeoutFactors[operation], request.write, isRefusal));
+    } catch (error) {
+      throw withTimeoutCause(error, subject, isWrite ? 'unknown' : 'no');
+    }
     const response = { data: message.data, headers: this.copyHeaders(message.headers, onResponseHeaders), isResent };
     if (!response.headers.has(errorHeaders.errorCode)) return response;
     const { error } = JSON.parse(textOf(response.data)) as { readonly error: { readonly code?: unknown } };

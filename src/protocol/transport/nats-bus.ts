@@ -53,7 +53,8 @@ export class NatsBus implements Bus {
   placer: ClientPlacer | undefined;
   private previousMaxPayload = { bytes: 0, untilMs: 0 };
   private didCutSubjectsAtSign = true;
-  private readonly lanes: ReadonlyMap<Lane, BusLane>;
+  /** The lanes hold the login. `util.inspect` and loggers cannot see a private field. */
+  readonly #lanes: ReadonlyMap<Lane, BusLane>;
   private readonly connectionListeners: ((lane: Lane, connected: boolean) => void)[] = [];
   private readonly errorListeners: ((lane: Lane, error: RingraftError) => void)[] = [];
   private closePromise: Promise<void> | undefined;
@@ -73,13 +74,13 @@ export class NatsBus implements Bus {
       },
       onMaxPayloadChange: (): void => this.refreshMaxPayload(),
     };
-    this.lanes = new Map(laneNames.map((name) => [name, createLane(name, events)]));
+    this.#lanes = new Map(laneNames.map((name) => [name, createLane(name, events)]));
     this.maxPayloadBytes = this.lowestMaxPayload();
   }
 
   /** Connects all lanes. If any fails, closes them all and rejects. */
   async open(): Promise<void> {
-    const openResults = await Promise.allSettled([...this.lanes.values()].map((lane) => lane.open()));
+    const openResults = await Promise.allSettled([...this.#lanes.values()].map((lane) => lane.open()));
     const failure = openResults.find((result) => result.status === 'rejected');
     this.previousMaxPayload.bytes = 0;
     if (failure === undefined) return;
@@ -88,28 +89,28 @@ export class NatsBus implements Bus {
   }
 
   get keepsStreams(): boolean {
-    return [...this.lanes.values()].some(({ connection }) => connection?.info?.jetstream === true);
+    return [...this.#lanes.values()].some(({ connection }) => connection?.info?.jetstream === true);
   }
 
   get streamDomain(): string | undefined {
-    const connections = [...this.lanes.values()].flatMap(({ connection }) => connection ?? []);
+    const connections = [...this.#lanes.values()].flatMap(({ connection }) => connection ?? []);
     return connections.map(({ info }) => info?.domain).find((domain) => domain !== undefined);
   }
 
   get hasOldServer(): boolean {
-    return [...this.lanes.values()].some(({ connection }) => /^2\.\d\./.test(connection?.info?.version ?? ''));
+    return [...this.#lanes.values()].some(({ connection }) => /^2\.\d\./.test(connection?.info?.version ?? ''));
   }
 
   /** nats-server does so before 2.10.28, and in 2.11 before 2.11.2. While no lane is connected, the last answer stays. */
   get cutsSubjectsAtSign(): boolean {
-    const versions = [...this.lanes.values()].flatMap(({ connection }) => connection?.info?.version ?? []);
+    const versions = [...this.#lanes.values()].flatMap(({ connection }) => connection?.info?.version ?? []);
     if (versions.length > 0)
       this.didCutSubjectsAtSign = versions.some((version) => /^2\.(?:\d|10\.(?:1?\d|2[0-7])|11\.[01])\b/.test(version));
     return this.didCutSubjectsAtSign;
   }
 
   get hasSingleServer(): boolean {
-    return [...this.lanes.values()].every(({ connection }) => {
+    return [...this.#lanes.values()].every(({ connection }) => {
       const { info } = connection ?? {};
       // Check both: a server that has lost all its peers still names its cluster, and an older release may list peers
       // without naming one.
@@ -118,19 +119,25 @@ export class NatsBus implements Bus {
   }
 
   get tlsServers(): readonly TlsServer[] {
-    const servers = [...this.lanes.values()].flatMap(({ tlsServers }) => tlsServers);
-    return [...new Map(servers.map((server) => [server.shown, server])).values()];
+    const servers = [...this.#lanes.values()].flatMap(({ tlsServers }) => tlsServers);
+    const withoutLogins = servers.map(({ host, port, shown, certificateName }) => ({
+      host,
+      port,
+      shown,
+      certificateName,
+    }));
+    return [...new Map(withoutLogins.map((server) => [server.shown, server])).values()];
   }
 
   lane(name: Lane): BusLane {
-    const lane = this.lanes.get(name);
+    const lane = this.#lanes.get(name);
     if (lane === undefined) throw new RangeError(`this bus was connected without the lane ${name}`);
     return lane;
   }
 
   /** Lanes may be connected to different servers. */
   private lowestMaxPayload(): number {
-    return lowest([...this.lanes.values()].map(({ maxPayloadBytes }) => maxPayloadBytes));
+    return lowest([...this.#lanes.values()].map(({ maxPayloadBytes }) => maxPayloadBytes));
   }
 
   private refreshMaxPayload(): void {
@@ -236,7 +243,7 @@ export class NatsBus implements Bus {
 
   close(): Promise<void> {
     this.placer?.close();
-    this.closePromise ??= Promise.all([...this.lanes.values()].map((lane) => lane.close())).then(() => {});
+    this.closePromise ??= Promise.all([...this.#lanes.values()].map((lane) => lane.close())).then(() => {});
     return this.closePromise;
   }
 }

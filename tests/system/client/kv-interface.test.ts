@@ -57,6 +57,31 @@ for (const [who, make] of Object.entries(makers)) {
 const kvm = new Kvm(current);
 const timeout = 60_000;
 
+t.test('kind names the kind of a new bucket', async (t) => {
+  const kv = await kvm.create('of-kind', { kind: 'ordered', timeout });
+  await kv.delete('a');
+  t.equal((await kv.get('a'))?.operation, 'DEL');
+  await t.rejects(kvm.create('other', { kind: 'sharded', ordered: true }), { cause: { fields: { option: 'kind' } } });
+});
+
+t.test("a timeout is the NATS client's own error, and its cause says whether the call happened", async (t) => {
+  for (const [connection, own] of [
+    [old, { code: 'TIMEOUT' }],
+    [current, { name: 'TimeoutError' }],
+  ] as const) {
+    const silence = connection.subscribe('silence', { callback() {} });
+    let isSilent = false;
+    const request = (subject: string, payload: never, options: { timeout: number }) =>
+      isSilent ? connection.request('silence', '', { timeout: 1 }) : connection.request(subject, payload, options);
+    const kv = await new Kvm({ request } as never).open('default', { timeout });
+    await kv.put('silent', '1');
+    isSilent = true;
+    await t.rejects(kv.put('silent', '2'), { ...own, cause: { code: 'TIMEOUT', happened: 'unknown' } });
+    await t.rejects(kv.get('silent'), { ...own, cause: { code: 'TIMEOUT', happened: 'no' } });
+    silence.unsubscribe();
+  }
+});
+
 t.test('Kvm takes a JetStream client, a bucket may have capitals, and purgeDeletes has nothing to do', async (t) => {
   for (const js of [old.jetstream(), jetstream(current)]) {
     const kv = await new Kvm(js).create('_Shelf');

@@ -47,7 +47,9 @@ function betterServers(ownServer: string, records: ReadonlyMap<string, ServerRec
 
 export class ClientPlacer implements ServerPlacer {
   cluster: string | undefined;
-  private spares: Spares | undefined;
+  /** These two lead to the login. `util.inspect` and loggers cannot see a private field. */
+  readonly #deps: ClientPlacerDeps;
+  #spares: Spares | undefined;
   private sparesOpenedMs = 0;
   private calmTimer: Timer | undefined;
   private currentReview: Promise<boolean> | undefined;
@@ -56,7 +58,8 @@ export class ClientPlacer implements ServerPlacer {
   private isDenied = false;
   private readonly closeController = new AbortController();
 
-  constructor(private readonly deps: ClientPlacerDeps) {
+  constructor(deps: ClientPlacerDeps) {
+    this.#deps = deps;
     deps.bus.onError((_lane, { fields }) => {
       this.isDenied ||= fields.subject === rollCallSubject;
     });
@@ -73,7 +76,7 @@ export class ClientPlacer implements ServerPlacer {
   }
 
   private async moveIfBetter(): Promise<boolean> {
-    const { bus, lane } = this.deps;
+    const { bus, lane } = this.#deps;
     this.postponeCalm();
     if (this.reviewCount++ > 0) await this.pause(reviewBackoff.delayMs(this.reviewCount - 1));
     const { server } = lane;
@@ -87,7 +90,7 @@ export class ClientPlacer implements ServerPlacer {
   }
 
   private async reachesAllNodes(record: ServerRecord): Promise<boolean> {
-    const { bus, clock, lane } = this.deps;
+    const { bus, clock, lane } = this.#deps;
     let nodeCount = Number.POSITIVE_INFINITY;
     this.measureDelay(lane, record);
     await gather(bus, clock, {
@@ -132,7 +135,7 @@ export class ClientPlacer implements ServerPlacer {
   }
 
   private measureDelay({ connection }: MovableLane | Spare, record: ServerRecord): void {
-    const { clock } = this.deps;
+    const { clock } = this.#deps;
     const sentMs = clock.nowMs();
     void connection?.flush().then((isAnswered) => {
       if (isAnswered) record.delayMs = Math.min(record.delayMs, clock.nowMs() - sentMs);
@@ -156,15 +159,15 @@ export class ClientPlacer implements ServerPlacer {
       const spares = this.refillSpares();
       for (const spare of spares.all.filter((other) => !requests.has(other))) {
         const receive = (message: BusMessage): void => {
-          const server = spare.server === this.deps.lane.server ? undefined : spare.name;
+          const server = spare.server === this.#deps.lane.server ? undefined : spare.name;
           if (message.noResponders) withoutResponders.add(spare);
           else if (ackedStreamName(message.payload) === undefined) response ??= { message, server };
         };
         requests.set(spare, spare.request(subject, payload, withPartJoining(receive)));
       }
-      const awaitsLogin = spares.hasUntriedServer && this.deps.clock.nowMs() < this.sparesOpenedMs + maxLoginWaitMs;
+      const awaitsLogin = spares.hasUntriedServer && this.#deps.clock.nowMs() < this.sparesOpenedMs + maxLoginWaitMs;
       if (!awaitsLogin && spares.all.every((spare) => withoutResponders.has(spare))) break;
-      await pauseUnlessAborted(this.deps.clock, tickMs / 4, signal);
+      await pauseUnlessAborted(this.#deps.clock, tickMs / 4, signal);
     }
     for (const endRequest of requests.values()) endRequest();
     return response;
@@ -172,25 +175,25 @@ export class ClientPlacer implements ServerPlacer {
 
   private refillSpares(): Spares {
     this.postponeCalm();
-    if (this.spares === undefined) this.sparesOpenedMs = this.deps.clock.nowMs();
-    this.spares ??= this.deps.openSpares();
-    this.spares.refill([]);
-    return this.spares;
+    if (this.#spares === undefined) this.sparesOpenedMs = this.#deps.clock.nowMs();
+    this.#spares ??= this.#deps.openSpares();
+    this.#spares.refill([]);
+    return this.#spares;
   }
 
   private postponeCalm(): void {
     this.calmTimer?.cancel();
-    if (!this.isClosed) this.calmTimer = this.deps.clock.after(calmMs, () => this.closeSpares());
+    if (!this.isClosed) this.calmTimer = this.#deps.clock.after(calmMs, () => this.closeSpares());
   }
 
   private closeSpares(): void {
-    this.spares?.close();
-    this.spares = undefined;
+    this.#spares?.close();
+    this.#spares = undefined;
     this.reviewCount = 0;
   }
 
   private pause(delayMs: number): Promise<void> {
-    return pauseUnlessAborted(this.deps.clock, delayMs, this.closeController.signal);
+    return pauseUnlessAborted(this.#deps.clock, delayMs, this.closeController.signal);
   }
 
   private get isClosed(): boolean {

@@ -49,6 +49,9 @@ export function parseNatsAddress(text: string): NatsAddress {
   };
 }
 
+export const isLoopbackAddress = ({ host }: Pick<NatsAddress, 'host'>): boolean =>
+  /^(?:localhost|::1|127(?:\.\d+){3})$/i.test(host);
+
 /** Whether the scheme promises encryption. */
 export const hasTlsScheme = ({ shown: displayAddress }: Pick<NatsAddress, 'shown'>): boolean =>
   /^(tls:|wss:\/\/)/i.test(displayAddress);

@@ -8,6 +8,7 @@ import { BulkBacklog, BulkBacklogs, maxSubmittedInBulk } from './calls/bulk-back
 import { type Call, writesAnyKey } from './calls/call.js';
 import { transactionIdempotencyKey } from './calls/repeated-writes.js';
 import { CallScheduler, type SchedulerDeps } from './calls/scheduler.js';
+import type { FailFast } from './fail-fast.js';
 import { KeyCall, type OutcomeCallback, unorderedOption } from './key-call.js';
 import { batchMethods } from './key-methods.js';
 import { type ManyKeys, ManyMethods } from './many-methods.js';
@@ -37,7 +38,7 @@ export type Abortable = { readonly [abortSignal]?: AbortSignal | undefined };
 
 /** Takes a client's calls. */
 export type CallSink = Pick<CallScheduler, 'submit' | 'close' | 'failWaitingCalls'> &
-  Partial<Pick<CallScheduler, 'repeatedWrites'>>;
+  Partial<Pick<CallScheduler, 'repeatedWrites' | 'enableFailFast'>>;
 
 export type CallLimits = Pick<SchedulerDeps, 'maxInFlight' | 'maxBulkInFlight' | 'writer' | 'onOverload'>;
 
@@ -125,6 +126,11 @@ export abstract class CoreClient extends ManyMethods {
     this.isClosing = true;
     for (const backlog of this.bulkBacklogs.activeBacklogs) backlog.fail(closedError());
     this.calls.failWaitingCalls((call) => !writesAnyKey(call) && !isLeaseCall(call));
+  }
+
+  /** @internal */
+  enableFailFast(failFast: FailFast): void {
+    this.calls.enableFailFast?.(failFast);
   }
 
   /** @internal Throws CLOSED after `beginClose`. */

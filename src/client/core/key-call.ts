@@ -73,6 +73,11 @@ export class KeyCall extends Call {
     );
   }
 
+  /** @internal */
+  override get outlastsDisconnect(): boolean {
+    return this.method.isOfLease || this.isUrgent;
+  }
+
   override get mayBeStale(): boolean {
     const { consistency, available } = this.options;
     return this.method.isRead && !this.method.isOfLease && !(consistency === 'linearizable' && available === false);

@@ -31,18 +31,30 @@ import {
   checkList,
   copyIfBytes,
   type ErrorContext,
+  type FailFast,
   originKey,
   originOf,
   refuseOtherCluster,
   type StoreLifetime,
   startEagerly,
+  startIfConnected,
   toBytes,
   withErrorContext,
 } from '../core/index.js';
-import { type Elected, elect, type Held, KeptLease, leaderKey, lock, semaphore } from '../locks/index.js';
+import {
+  type Elected,
+  elect,
+  type Held,
+  type HoldOptions,
+  KeptLease,
+  leaderKey,
+  lock,
+  semaphore,
+} from '../locks/index.js';
 import { listUnlessAborted, unlessAborted } from './aborting.js';
 import { type Codec, Codecs, encodedChanges } from './codecs.js';
 import type { Changed, Entry, History, ListedEntry, Members } from './entries.js';
+import { failFastRanges, type RangeReader } from './fail-fast-ranges.js';
 import { IdempotentUpdate } from './idempotent-update.js';
 import { holdOptionsOf, leaseTtlMsOf, lockDepsOf } from './locks.js';
 import { encodeAll, unwrapOutcomes } from './multi-key-writes.js';
@@ -90,6 +102,7 @@ export type SdkBucketDeps<Read, Write, Key> = {
   /** Whether the program has set no timeout for its store. */
   readonly hasDefaultTimeout?: boolean | undefined;
   readonly lifetime?: StoreLifetime | undefined;
+  readonly failFast?: FailFast | undefined;
   readonly valueCodec: Codec<Read, Write>;
   readonly keyCodec: Codec<Key>;
 };
@@ -144,6 +157,11 @@ export class Bucket<Read, Write = Read, Key = string> {
     private readonly deps: SdkBucketDeps<Read, Write, Key>,
   ) {
     this.codecs = new Codecs(name, deps.keyCodec, deps.valueCodec);
+  }
+
+  private get ranges(): RangeReader {
+    const { keyClient, failFast } = this.deps;
+    return failFast === undefined ? keyClient : failFastRanges(keyClient, failFast);
   }
 
   /** `acceptedOptionSet` is the options that this write accepts. It never throws, so a hot caller need not be `async`. */
@@ -481,7 +499,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   scan(options: EntryListOptions<Key> = {}): AsyncGenerator<ListedEntry<Read, Key>> {
     return startEagerly(() => {
       const clientOptions = listOptionsOf(options, acceptedOptions.scan, this.deps.keyCodec.encode);
-      const items = this.deps.keyClient.scan(this.name, clientOptions);
+      const items = this.ranges.scan(this.name, clientOptions);
       return listUnlessAborted(
         items,
         options.signal,
@@ -501,14 +519,14 @@ export class Bucket<Read, Write = Read, Key = string> {
         ...listOptionsOf(options, acceptedOptions.keys, this.deps.keyCodec.encode),
         keysOnly: true,
       };
-      const items = this.deps.keyClient.scan(this.name, clientOptions);
+      const items = this.ranges.scan(this.name, clientOptions);
       return listUnlessAborted(items, options.signal, this.errorContext(), ({ key }) => this.codecs.key(key));
     });
   }
 
   async count(options: RangeOptions<Key> = {}): Promise<number> {
     const clientOptions = scanOptionsOf(options, acceptedOptions.count, this.deps.keyCodec.encode);
-    return unlessAborted(options.signal, 'no', () => this.deps.keyClient.count(this.name, clientOptions));
+    return unlessAborted(options.signal, 'no', () => this.ranges.count(this.name, clientOptions));
   }
 
   /**
@@ -519,7 +537,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   find(where: Where, options: FoundListOptions<Key> = {}): AsyncGenerator<ListedEntry<Read, Key>> {
     return startEagerly(() => {
       const clientOptions = scanOptionsOf(options, acceptedOptions.find, this.deps.keyCodec.encode);
-      const items = this.deps.keyClient.find(this.name, where, clientOptions);
+      const items = this.ranges.find(this.name, where, clientOptions);
       return listUnlessAborted(
         items,
         options.signal,
@@ -542,7 +560,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   /** Counts the entries that `find` would yield. */
   async findCount(where: Where, options: FoundRangeOptions<Key> = {}): Promise<number> {
     const clientOptions = scanOptionsOf(options, acceptedOptions.findRange, this.deps.keyCodec.encode);
-    return unlessAborted(options.signal, 'no', () => this.deps.keyClient.findCount(this.name, where, clientOptions));
+    return unlessAborted(options.signal, 'no', () => this.ranges.findCount(this.name, where, clientOptions));
   }
 
   /**
@@ -552,9 +570,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   async findRank(where: Where, key: Key, options: FoundRangeOptions<Key> = {}): Promise<number | undefined> {
     const clientOptions = scanOptionsOf(options, acceptedOptions.findRange, this.deps.keyCodec.encode);
     const bytes = this.keyBytes(key);
-    return unlessAborted(options.signal, 'no', () =>
-      this.deps.keyClient.findRank(this.name, where, bytes, clientOptions),
-    );
+    return unlessAborted(options.signal, 'no', () => this.ranges.findRank(this.name, where, bytes, clientOptions));
   }
 
   /**
@@ -588,6 +604,7 @@ export class Bucket<Read, Write = Read, Key = string> {
       timeoutMs,
       options,
       this.errorContext(),
+      this.deps.failFast,
     );
   }
 
@@ -601,17 +618,18 @@ export class Bucket<Read, Write = Read, Key = string> {
    * must have a `{tag}`, which all attached keys share.
    */
   async lease(name: string, options: LeaseOptions = {}): Promise<KeptLease> {
-    return KeptLease.grant(this.lockDeps, name, leaseTtlMsOf(options));
+    const ttlMs = leaseTtlMsOf(options);
+    return startIfConnected(this.deps.failFast, () => KeptLease.grant(this.lockDeps, name, ttlMs));
   }
 
   /** Acquires a distributed lock. One client holds it at a time, and waiters get it in order of arrival. */
   async lock(name: string, options: LockOptions = {}): Promise<Held> {
-    return lock(this.lockDeps, name, holdOptionsOf(options, this.deps.timeoutMs));
+    return this.acquire(options, (holdOptions) => lock(this.lockDeps, name, holdOptions));
   }
 
   /** Acquires one of `limit` permits, in order of arrival. All clients must give the same limit. */
   async semaphore(name: string, limit: number, options: LockOptions = {}): Promise<Held> {
-    return semaphore(this.lockDeps, name, limit, holdOptionsOf(options, this.deps.timeoutMs));
+    return this.acquire(options, (holdOptions) => semaphore(this.lockDeps, name, limit, holdOptions));
   }
 
   /**
@@ -619,7 +637,12 @@ export class Bucket<Read, Write = Read, Key = string> {
    */
   async elect(name: string, value: Write, options: LockOptions = {}): Promise<Elected<Write>> {
     const { encode } = this.deps.valueCodec;
-    return elect(this.lockDeps, name, value, encode, holdOptionsOf(options, this.deps.timeoutMs));
+    return this.acquire(options, (holdOptions) => elect(this.lockDeps, name, value, encode, holdOptions));
+  }
+
+  private acquire<Holder>(options: LockOptions, join: (holdOptions: HoldOptions) => Promise<Holder>): Promise<Holder> {
+    const holdOptions = holdOptionsOf(options, this.deps.timeoutMs);
+    return startIfConnected(this.deps.failFast, () => join(holdOptions));
   }
 
   /** The value of the election's current leader; undefined if there is no leader. */

@@ -6,17 +6,19 @@ import {
   type Clock,
   callbackOption,
   checkedOptions,
+  copyOfError,
   guardCallback,
+  isLoopbackAddress,
   isRingraftError,
   knownOptions,
   type OptionKind,
   type OptionsOf,
   optionKinds,
+  parseNatsAddress,
   pause,
   RingraftError,
   systemClock,
   systemRandom,
-  withAdviceIfDenied,
   withDeadline,
 } from '../../base/index.js';
 import type { ClusterConfig } from '../../protocol/config/index.js';
@@ -35,6 +37,7 @@ import {
   CallDeadline,
   type CoreClient,
   defaultTimeoutMs,
+  FailFast,
   type KeyClient,
   type RingraftClient,
   reportInBackground,
@@ -45,7 +48,7 @@ import { duration, millisecondsOf } from './options.js';
 import { Store } from './store.js';
 import { serversOfUrls, splitUrls } from './urls.js';
 
-const { text, positiveCount, path } = optionKinds;
+const { flag, text, positiveCount, path } = optionKinds;
 
 const retryDelayMs = 100;
 /** A timeout that suits a store's calls may be too short for the steps after the dial, and a frozen server can use it up. They may always take this long. */
@@ -77,6 +80,11 @@ const storeOptionKinds = {
   connection: connectionOption,
   /** The cluster's name. It is needed only if several clusters share the NATS servers. */
   cluster: text,
+  /**
+   * Makes calls fail at once with UNREACHABLE while the store is not connected to NATS, instead of waiting for their
+   * timeout. Calls in flight fail when the connection is lost. Watches, and locks that are held or awaited, continue.
+   */
+  failFast: flag,
   /** The maximum number of calls in flight. Further calls wait in the client. */
   maxInFlight: positiveCount,
   /** The connection's name in the NATS server's connection list. */
@@ -101,6 +109,7 @@ type ConnectTarget = {
   readonly timeoutMs: number;
   /** Whether the program has set no timeout. */
   readonly hasDefaultTimeout?: boolean;
+  readonly failFast?: boolean | undefined;
   readonly clientOptions: Pick<RequestsOptions, 'maxInFlight' | 'traceparent'>;
 };
 
@@ -119,17 +128,27 @@ export async function connect(urlOrOptions: unknown = {}, maybeOptions?: StoreOp
   if (connection !== undefined) return connectOverExisting(connection, options);
   const target = await resolveTarget(options);
   const startedMs = systemClock.nowMs();
-  const bus = await connectNats(target.nats, ['client']);
+  const bus = await connectNats(target.nats, ['client']).catch((error: unknown) => {
+    throw withStartAdvice(error, target.nats.servers);
+  });
   try {
     return await connectStoreAt(bus, { ...target, startedMs });
   } catch (error) {
     await withDeadline(systemClock, maxCloseWaitMs, bus.close(), undefined);
-    throw target.nats.inboxPrefix === undefined ? withInboxHint(error) : error;
+    throw error;
   }
 }
 
 async function connectOverExisting(connection: NatsClient, options: StoreOptions): Promise<Store> {
-  const { cluster, timeout = defaultTimeoutMs, maxInFlight, traceparent, inboxPrefix, ...otherOptions } = options;
+  const {
+    cluster,
+    timeout = defaultTimeoutMs,
+    failFast,
+    maxInFlight,
+    traceparent,
+    inboxPrefix,
+    ...otherOptions
+  } = options;
   const [option] = Object.entries(otherOptions).find(([, value]) => value != null) ?? [];
   if (option !== undefined) {
     const message = `the option connection cannot be combined with ${option}. Set servers, login and name on the connection`;
@@ -144,21 +163,22 @@ async function connectOverExisting(connection: NatsClient, options: StoreOptions
   const lifetime = new StoreLifetime(systemClock);
   try {
     const store = await Promise.race([
-      connectStoreAt(bus, { cluster, timeoutMs, hasDefaultTimeout, clientOptions, startedMs }, lifetime),
+      connectStoreAt(bus, { cluster, timeoutMs, hasDefaultTimeout, failFast, clientOptions, startedMs }, lifetime),
       closedRejection,
     ]);
     void closedRejection.catch(() => store.close());
     return store;
   } catch (error) {
     await lifetime.end(() => withDeadline(systemClock, maxCloseWaitMs, bus.close(), undefined));
-    throw inboxPrefix === undefined ? withInboxHint(error) : error;
+    throw error;
   }
 }
 
-/** The users of `kvctl init --secure` may subscribe only under their own inbox prefix. */
-function withInboxHint(error: unknown): unknown {
-  if (!isRingraftError(error, 'DENIED') || !String(error.fields.subject).startsWith('_INBOX.')) return error;
-  return withAdviceIfDenied(error, "set the option inboxPrefix to the nats.inboxPrefix of this login's configuration");
+/** If nothing listens on this machine, the local cluster is probably not running. */
+function withStartAdvice(error: unknown, servers: readonly string[]): unknown {
+  if (!isRingraftError(error, 'UNREACHABLE') || !servers.map(parseNatsAddress).every(isLoopbackAddress)) return error;
+  if ((error.cause as NodeJS.ErrnoException | undefined)?.code !== 'ECONNREFUSED') return error;
+  return copyOfError(error, { message: `${error.message}. To start a local cluster, run \`kvctl up\`` });
 }
 
 function parseConnectArguments(urlOrOptions: unknown, maybeOptions: StoreOptions | undefined): StoreOptions {
@@ -182,6 +202,7 @@ async function resolveTarget(options: StoreOptions): Promise<ConnectTarget> {
     config: configPath,
     cluster,
     timeout = defaultTimeoutMs,
+    failFast,
     maxInFlight,
     traceparent,
     ...loginOptions
@@ -215,6 +236,7 @@ async function resolveTarget(options: StoreOptions): Promise<ConnectTarget> {
     prefix: config?.subjectPrefix,
     timeoutMs,
     hasDefaultTimeout: options.timeout === undefined,
+    failFast,
     clientOptions: { traceparent, ...(maxInFlight !== undefined && { maxInFlight }) },
   };
 }
@@ -263,7 +285,8 @@ export async function connectStoreAt(
     findCluster(bus, lifetime, attemptMs, target.cluster, () => lifetime.isClosed);
   const discovered = target.cluster === undefined ? await runStep(discover) : undefined;
   const cluster = target.cluster ?? (discovered?.cluster as string);
-  const common = { cluster, timeoutMs, hasDefaultTimeout, lifetime };
+  const failFast = target.failFast === true ? new FailFast(bus, lifetime) : undefined;
+  const common = { cluster, timeoutMs, hasDefaultTimeout, lifetime, failFast };
   const client = await directClientIfPermitted(bus, { cluster, timeoutMs, ...clientOptions }, runStep);
   if (client !== undefined) {
     const clusterId = () => client.clusterId;
@@ -302,12 +325,14 @@ type StoreConnection = {
   readonly client: RingraftClient | undefined;
   readonly timeoutMs: number;
   readonly hasDefaultTimeout: boolean;
+  readonly failFast: FailFast | undefined;
 };
 
 /** `bind` finds the public subjects, which both clients use for watches. */
 function createStore(bus: Bus, storeConnection: StoreConnection, bind: () => Promise<ClusterBinding>): Store {
   let closePromise: Promise<void> | undefined;
-  const { keyClient, lifetime } = storeConnection;
+  const { keyClient, lifetime, failFast } = storeConnection;
+  if (failFast !== undefined) keyClient.enableFailFast(failFast);
   const { events } = lifetime;
   events.follow(bus, storeConnection.cluster);
   const onFailing = (error: RingraftError, bucket?: string): void =>

@@ -23,6 +23,7 @@ import {
   addAbortListener,
   addErrorContext,
   type ErrorContext,
+  type FailFast,
   removeAbortListener,
   reportInBackground,
   withErrorContext,
@@ -100,6 +101,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     private readonly timeoutMs: number,
     { onChange, onDecodeError }: ReplicaOptions<Value, Key>,
     private readonly errorContext: ErrorContext,
+    private readonly failFast?: FailFast,
   ) {
     this.onChange = onChange && this.guardListener('onChange', onChange);
     this.onDecodeError = onDecodeError && this.guardListener('onDecodeError', onDecodeError);
@@ -300,7 +302,9 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     const { timeout, signal } = options;
     const timeoutMs = timeout === undefined ? this.timeoutMs : millisecondsOf(timeout);
     if (signal?.aborted) throw abortedError(signal, 'no');
-    await this.waitForConfirmation(timeoutMs, signal);
+    const confirm = () => this.waitForConfirmation(timeoutMs, signal);
+    // The confirmation is a request of the watch, which continues anyway.
+    await (this.failFast?.read(confirm, () => {}) ?? confirm());
   }
 
   private waitForConfirmation(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {

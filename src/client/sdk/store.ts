@@ -17,9 +17,11 @@ import {
   addErrorContext,
   type ClusterIdentity,
   copyIfBytes,
+  type FailFast,
   type StoreEventMap,
   type StoreLifetime,
   type StoreState,
+  startIfConnected,
 } from '../core/index.js';
 import { adminRequiredError, type BucketInfo, StoreAdministration } from './administration.js';
 import { Bucket } from './bucket.js';
@@ -40,6 +42,7 @@ export type StoreDeps = {
   /** Whether the program has set no timeout. */
   readonly hasDefaultTimeout?: boolean | undefined;
   readonly lifetime?: StoreLifetime | undefined;
+  readonly failFast?: FailFast | undefined;
   readonly close: () => Promise<void>;
 };
 
@@ -82,6 +85,14 @@ const adminMethods = [
   'metrics',
   'manage',
 ] as const;
+
+function refuseWhileDisconnected(admin: StoreAdministration, failFast: FailFast): void {
+  const methods = admin as Record<(typeof adminMethods)[number], (...args: never[]) => Promise<unknown>>;
+  for (const name of adminMethods) {
+    const method = methods[name];
+    methods[name] = (...args) => failFast.start(() => method.apply(admin, args));
+  }
+}
 
 export class Store {
   static {
@@ -143,7 +154,7 @@ export class Store {
       options,
       bucketOptions,
     );
-    const { keyClient, watcher, timeoutMs, hasDefaultTimeout, lifetime } = this.deps;
+    const { keyClient, watcher, timeoutMs, hasDefaultTimeout, lifetime, failFast } = this.deps;
     const valueCodec = bindCodec(codecs.codec ?? (bytes as Codec<unknown>));
     const keyCodec = bindCodec(codecs.keys ?? (text as Codec<unknown>));
     const { clusterIdentity } = this;
@@ -154,6 +165,7 @@ export class Store {
       timeoutMs,
       hasDefaultTimeout,
       lifetime,
+      failFast,
       valueCodec,
       keyCodec,
     });
@@ -180,16 +192,17 @@ export class Store {
    * is ever changed or removed: a setting or index that differs is a CONFLICT.
    */
   ensureBucket(name: string, options: EnsureBucketOptions = {}): Promise<BucketInfo> {
-    return ensureBucket({ ...this.deps, clock: this.clock }, name, options);
+    return startIfConnected(this.deps.failFast, () => ensureBucket({ ...this.deps, clock: this.clock }, name, options));
   }
 
   /**
    * The admin API for buckets, nodes and the cluster. Throws DENIED for a user with only an application's permissions.
    */
   get admin(): StoreAdministration {
-    const { client, timeoutMs } = this.deps;
+    const { client, timeoutMs, failFast } = this.deps;
     if (client === undefined) throw adminRequiredError();
     const admin = new StoreAdministration(client, timeoutMs, this.clock);
+    if (failFast !== undefined) refuseWhileDisconnected(admin, failFast);
     addErrorContext(admin, adminMethods, () => ({ events: this.deps.lifetime?.events }));
     return admin;
   }

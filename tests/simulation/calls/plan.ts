@@ -22,6 +22,9 @@ export const scenarioKindOf = (seed: number): ScenarioKind =>
 /** Every fifth run has a cluster of release 0.4, in which only the direct client has a session. */
 export const hasSessions = (seed: number): boolean => seed % 5 !== 0;
 
+/** Whether the store has the option `failFast`. Only the scenario `faults` cuts its connection at random moments. */
+export const failsFast = (seed: number): boolean => scenarioKindOf(seed) === 'faults' && (seed % 11) % 2 === 1;
+
 /** Whether the nodes admit so few requests that those for a shard that is down fill their windows. */
 export const hasSmallWindows = (seed: number): boolean => scenarioKindOf(seed) === 'shard-down' && seed % 16 >= 8;
 export const smallWindowRequests = 32;

@@ -13,7 +13,7 @@ import { type CallsContext, storeTimeoutMs, watchedPrefix } from './context.js';
 import type { ScriptedCall } from './intents.js';
 import { KeyCalls } from './key-calls.js';
 import type { CallTarget } from './ledger.js';
-import { scenarioKindOf } from './plan.js';
+import { failsFast, scenarioKindOf } from './plan.js';
 import { describeDifference, itemPrefix, ResumingWatcher } from './resuming-watcher.js';
 import { transact } from './transaction-calls.js';
 
@@ -54,7 +54,8 @@ export class StoreProgram {
 
   static async open(context: CallsContext, bus: Bus): Promise<StoreProgram> {
     const clientOptions = { maxInFlight: context.world.pick([4, 16, 64, 256]) };
-    const target = { cluster: clusterName, timeoutMs: storeTimeoutMs, clientOptions };
+    const failFast = failsFast(context.world.seed);
+    const target = { cluster: clusterName, timeoutMs: storeTimeoutMs, failFast, clientOptions };
     const program = new StoreProgram(context, await connectStoreAt(bus, target), clientOptions.maxInFlight);
     const mixIncludes = (kind: string): boolean => program.callMix.some(([name]) => name === kind);
     for (const bucket of mixIncludes('watch') ? new Set(context.buckets) : [])

@@ -39,17 +39,26 @@ class ObservedBus extends ClientBus {
   }
 }
 
-export async function openStore(s: ClusterScenario, process: SimProcess, grants: readonly string[] | undefined) {
+export async function openStore(
+  s: ClusterScenario,
+  process: SimProcess,
+  grants: readonly string[] | undefined,
+  failFast = false,
+) {
   const bus = new ObservedBus(s.cluster.network, process);
   if (grants !== undefined) logIn(bus, process.clock, grants);
-  const target = { cluster: 'sim', timeoutMs: 5000, hasDefaultTimeout: true, clientOptions: {} };
+  const target = { cluster: 'sim', timeoutMs: 5000, hasDefaultTimeout: true, failFast, clientOptions: {} };
   return { bus, store: await s.wait(connectStoreAt(bus, target)) };
 }
 
 type ScenarioProgram = Awaited<ReturnType<typeof openStore>> & { readonly timers: ClientTimers };
 
 export const storeScenario = (
-  { grants, ...options }: ClusterScenarioOptions & { readonly grants?: readonly string[] | undefined },
+  {
+    grants,
+    failFast,
+    ...options
+  }: ClusterScenarioOptions & { readonly grants?: readonly string[] | undefined; readonly failFast?: boolean },
   script: (t: ExecutionContext, s: ClusterScenario, program: ScenarioProgram) => Promise<void>,
 ) =>
   clusterScenario({ founders: 1, replication: 1, shards: 1, seeds: [1], ...options }, async (t, s) => {
@@ -60,7 +69,7 @@ export const storeScenario = (
     const timers = new ClientTimers();
     const undo = timers.install(s.world, process);
     try {
-      const program = await openStore(s, process, grants);
+      const program = await openStore(s, process, grants, failFast);
       await script(t, s, { ...program, timers });
       await s.wait(program.store.close());
     } finally {

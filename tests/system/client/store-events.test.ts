@@ -4,11 +4,21 @@
  */
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
+import { inspect } from 'node:util';
 import { connect as connect3 } from '@nats-io/transport-node';
 import { connect as connect2 } from 'nats';
 import t from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
-import { ConflictError, connect, RingraftError, type StoreOptions, text } from '../../../src/index.js';
+import { JetStreamApiError, Kvm } from '../../../src/client/nats-kv/index.js';
+import {
+  ConflictError,
+  connect,
+  isRingraftError,
+  PartlyFailedError,
+  RingraftError,
+  type StoreOptions,
+  text,
+} from '../../../src/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { createSandbox } from '../../support/sandboxed-require.js';
@@ -16,17 +26,18 @@ import { until } from '../../support/until.js';
 import { warningWith } from '../../support/warnings.js';
 
 const users = ['admin', 'app'];
+const password = 'hunter2';
 
-function natsConfigWith({ password = 'p', publish = '', subscribe = '">"' } = {}): string {
+function natsConfigWith({ secret = password, publish = '', subscribe = '">"' } = {}): string {
   const entry = (user: string, allowed: string) =>
-    `{ user: ${user}, password: ${password}, permissions: { publish: ${publish || allowed}, subscribe: ${subscribe} } }`;
+    `{ user: ${user}, password: ${secret}, permissions: { publish: ${publish || allowed}, subscribe: ${subscribe} } }`;
   return `no_auth_user: node
     authorization { timeout: 60, users: [{ user: node, password: p }, ${entry('admin', '">"')}, ${entry('app', '["kv.>", "$SRV.>"]')}] }`;
 }
 
 const cluster = await TestCluster.start({ nodes: 1, shards: 1, natsConfig: natsConfigWith(), inProcess: true });
 t.teardown(() => cluster.stop());
-const loginOf = (user: string) => ({ servers: cluster.nats.url, user, password: 'p', timeout: hangGuardMs });
+const loginOf = (user: string) => ({ servers: cluster.nats.url, user, password, timeout: hangGuardMs });
 const brief = { timeout: 50 };
 
 async function open(test: { teardown(action: () => Promise<void>): void }, options: StoreOptions) {
@@ -134,6 +145,76 @@ t.test('the library works in the sandbox of a test runner, with fake timers', as
   }
 });
 
+t.test('errors, codecs and buckets of another copy of the library are recognized', async (t) => {
+  const library = await import(join(packageRoot(), 'dist/lib/index.js'));
+  const kv = await import(join(packageRoot(), 'dist/lib/kv.js'));
+  const { store, bucket } = await open(t, loginOf('app'));
+  await bucket.put('copy', '1');
+  const conflict = await failureOf(() => bucket.create('copy', '2'));
+  t.ok(library.isRingraftError(conflict, 'CONFLICT') && conflict instanceof library.ConflictError);
+  t.notOk(conflict instanceof library.PartlyFailedError);
+  t.ok((await failureOf(() => store.bucket('absent').deleteMany(['a']))) instanceof library.RingraftError);
+  const partial = await failureOf(() => bucket.putMany([['copy', '2']], { ifAbsent: true }));
+  t.ok(partial instanceof library.PartlyFailedError && partial instanceof PartlyFailedError);
+  const foreignCodec = store.bucket<unknown>('default', { codec: library.text });
+  t.match(await failureOf(() => foreignCodec.put('copy', 1)), { code: 'BAD_REQUEST', fields: { key: 'copy' } });
+  const own = new library.ConflictError('own', 1);
+  t.ok(isRingraftError(own));
+  t.equal(await failureOf(() => bucket.update('copy', () => Promise.reject(own))), own);
+  t.equal(await failureOf(() => store.transact(() => Promise.reject(own))), own);
+  const other = await library.connect(loginOf('app'));
+  t.teardown(() => other.close());
+  t.equal(
+    await store.transact((transaction) => transaction.get(other.bucket('default', { codec: text }), 'copy')),
+    '1',
+  );
+  const connection = await connect2({ servers: cluster.nats.url });
+  t.teardown(() => connection.close());
+  const absent = await new Kvm(connection).open('absent');
+  t.ok(absent instanceof kv.Bucket);
+  const missing = await failureOf(() => absent.get('a'));
+  t.ok(missing instanceof kv.JetStreamApiError && missing instanceof JetStreamApiError);
+});
+
+/** What `util.inspect` shows, and what a logger shows that passes over cycles. */
+function shownOf(value: unknown): string {
+  const seen = new Set<unknown>();
+  const firstTime = (_key: string, item: unknown) => {
+    if (typeof item === 'bigint' || seen.has(item)) return undefined;
+    if (typeof item === 'object') seen.add(item);
+    return item;
+  };
+  // Without a limit on the depth, `inspect` would print a shared object again for each path to it.
+  const texts = [JSON.stringify(value, firstTime)];
+  const objects = new Set([value]);
+  for (const object of objects) {
+    texts.push(inspect(object, { depth: 1, showHidden: true, maxArrayLength: null, maxStringLength: null }));
+    const properties = Reflect.ownKeys(object as object).map((key) => Reflect.get(object as object, key));
+    const items = object instanceof Map || object instanceof Set ? [...object] : [];
+    for (const child of [...properties, ...items])
+      if (typeof child === 'object' && child !== null && !ArrayBuffer.isView(child)) objects.add(child);
+  }
+  return texts.join('\n');
+}
+
+t.test('no object of a store shows the login', async (t) => {
+  const { url } = cluster.nats;
+  const connection = await connect2({ servers: url, user: 'app', pass: password });
+  t.teardown(() => connection.close());
+  const withLogin = url.replace('//', `//admin:${password}@`);
+  for (const options of [loginOf('app'), { servers: [withLogin, withLogin] }, { connection }]) {
+    const { store, bucket } = await open(t, { ...options, timeout: hangGuardMs });
+    const lock = await bucket.lock('shown');
+    const replica = bucket.replica();
+    const error = await failureOf(() => store.bucket('absent').get('a'));
+    const handles = [store, bucket, lock, replica, bucket.watch(), bucket.transaction(), error];
+    t.notOk(shownOf(handles).includes(password), Object.keys(options).join());
+    await Promise.all([lock.release(), replica.close()]);
+  }
+  const kvm = new Kvm(connection);
+  t.notOk(shownOf([kvm, await kvm.open('default')]).includes(password));
+});
+
 for (const direction of ['publish', 'subscribe']) {
   t.test(`calls are DENIED once the permission to ${direction} is revoked`, async (t) => {
     const programs = await Promise.all(users.map((user) => open(t, loginOf(user))));
@@ -154,7 +235,7 @@ t.test('calls are DENIED while the login is revoked, and the store recovers with
     const connection = await connectLibrary({
       servers: cluster.nats.url,
       user: 'app',
-      pass: 'p',
+      pass: password,
       ignoreAuthErrorAbort: true,
       maxReconnectAttempts: -1,
       reconnectTimeWait: 100,
@@ -164,7 +245,7 @@ t.test('calls are DENIED while the login is revoked, and the store recovers with
   }
   const replicas = programs.map(({ bucket }) => bucket.replica());
   await Promise.all(replicas.map(({ ready }) => ready));
-  cluster.nats.reload(natsConfigWith({ password: 'other' }));
+  cluster.nats.reload(natsConfigWith({ secret: 'other' }));
   for (const { store, bucket, errors } of programs) {
     await until('the store is denied', () => store.state === 'denied');
     const denied = { code: 'DENIED', happened: 'no', mayRetry: false };
@@ -189,15 +270,27 @@ t.test('calls are DENIED while the login is revoked, and the store recovers with
 
 t.test('a watch that keeps failing is reported, and a denied store without a server is reconnecting', async (t) => {
   const { store, bucket, errors } = await open(t, loginOf('app'));
+  const impatient = await open(t, { ...loginOf('app'), failFast: true });
   await cluster.signal('n1', 'SIGTERM');
   bucket.replica();
   t.match(await until('the watch is reported', () => errors[0]), {
     code: 'UNREACHABLE',
     fields: { bucket: 'default' },
   });
-  cluster.nats.reload(natsConfigWith({ password: 'other' }));
-  await until('the store is denied', () => store.state === 'denied');
+  cluster.nats.reload(natsConfigWith({ secret: 'other' }));
+  await until('the stores are denied', () => store.state === 'denied' && impatient.store.state === 'denied');
+  await t.rejects(impatient.bucket.put('a', '1'), { code: 'DENIED', happened: 'no', message: /failFast/ });
   await cluster.nats.stop();
   await until('the store is reconnecting', () => store.state === 'reconnecting');
   await t.rejects(bucket.get('a', brief), { code: 'UNREACHABLE' });
+  await until('the other store is reconnecting', () => impatient.store.state === 'reconnecting');
+  await t.rejects(impatient.bucket.get('a'), { code: 'UNREACHABLE', mayRetry: true, message: /failFast/ });
+  let hasLoopTurned = false;
+  setImmediate(() => {
+    hasLoopTurned = true;
+  });
+  await failureOf(() => impatient.bucket.get('a'));
+  t.ok(hasLoopTurned, 'a loop that retries at once lets the store reconnect');
+  const adviceOfConnect = async () => (await failureOf(() => connect(cluster.nats.url, brief)))?.message;
+  await until('a refused connect suggests kvctl up', async () => (await adviceOfConnect())?.endsWith('run `kvctl up`'));
 });

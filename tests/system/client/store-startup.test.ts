@@ -11,6 +11,7 @@ import { type Bucket, connect, json, type Store, text, type Watch } from '../../
 import { loadConfig } from '../../../src/protocol/config/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
+import { warningWith } from '../../support/warnings.js';
 
 type User = { readonly email: string; readonly visits: number };
 
@@ -80,6 +81,10 @@ t.test('no error of connect shows a secret', async (t) => {
   }
 });
 
+t.test('a missing CA is reported without waiting for the timeout', async (t) => {
+  await t.rejects(connect(url, { timeout: '1h' }), { code: 'UNREACHABLE', message: /set tls.caFile/ });
+});
+
 t.test('instances that start at once all get their buckets, and a difference is named', async (t) => {
   // `kvctl up` has created the applications' buckets without settings.
   for (const { name } of await administrator.admin.buckets()) await administrator.admin.removeBucket(name);
@@ -125,6 +130,37 @@ t.test('instances that start at once all get their buckets, and a difference is 
   await t.rejects(administrator.admin.createBucket('sessions', settings), { code: 'CONFLICT' });
   t.match(await cluster.output('bucket', 'create', 'sessions', '--ttl', '1h', '--if-missing'), /exists already/);
   t.match(await cluster.kvctl('bucket', 'create', 'sessions', '--ttl', '2h', '--if-missing'), { code: 4 });
+});
+
+t.test('kind names the kind of a bucket, like the older spellings', async (t) => {
+  const { admin } = administrator;
+  const kinds = { sessions: 'sharded', queue: 'ordered', likes: 'leaderless' } as const;
+  for (const [name, kind] of Object.entries(kinds)) {
+    t.equal((await admin.createBucket(`new-${name}`, { kind })).kind, kind);
+    for (const store of Object.values(stores)) t.equal((await store.ensureBucket(name, { kind })).kind, kind);
+    const info = await admin.changeBucket(`new-${name}`, { kind, description: 'changed' });
+    t.same(await admin.changeBucket(`new-${name}`, info), info);
+    for (const other of Object.values(kinds).filter((candidate) => candidate !== kind)) {
+      const conflict = { code: 'CONFLICT', fields: { settings: ['kind'] } };
+      await t.rejects(admin.createBucket(name, { kind: other, ifMissing: true }), conflict);
+      await t.rejects(admin.changeBucket(name, { kind: other }), { code: 'BAD_REQUEST' });
+    }
+  }
+  await t.rejects(application.ensureBucket('queue', { kind: 'sharded' }), {
+    code: 'CONFLICT',
+    message: /its kind is ordered instead of sharded/,
+  });
+  const contradictions = [
+    { kind: 'sharded', ordered: true },
+    { kind: 'ordered', ordered: false },
+    { kind: 'ordered', mode: 'leaderless' },
+    { kind: 'leaderless', mode: 'available' },
+  ] as const;
+  for (const settings of contradictions)
+    await t.rejects(admin.createBucket('other', settings), { code: 'BAD_REQUEST', fields: { setting: 'kind' } });
+  const copied = { ...(await administrator.ensureBucket('new-sessions')), name: 'copied', ordered: true };
+  t.equal((await admin.createBucket('copied', copied)).kind, 'ordered');
+  t.ok(await warningWith("kind: 'sharded' of a bucket's description is ignored"));
 });
 
 const expiryOf = async <Value>(bucket: Bucket<Value>, key: string) => (await bucket.exists(key))?.expiresAtMs;

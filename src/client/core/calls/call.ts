@@ -108,6 +108,11 @@ export abstract class Call {
     return false;
   }
 
+  /** @internal Whether `failFast` lets it wait for the connection, because a lease or a lock depends on it. */
+  get outlastsDisconnect(): boolean {
+    return false;
+  }
+
   /** Whether it is a read that might be served at a level that permits stale data (see `StuckReadBypass`). */
   get mayBeStale(): boolean {
     return false;

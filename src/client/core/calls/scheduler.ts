@@ -3,7 +3,7 @@
  * and when there is capacity (`CallAdmission`). It owns a call's deadline until then, and its abort signal throughout.
  *
  * Invariants:
- * 1. A call that has timed out, was aborted or was closed is never dispatched.
+ * 1. A call that has timed out, was aborted, was closed or has lost its connection under `failFast` is never dispatched.
  * 2. After a write has ended with `happened: 'unknown'`, writes of its keys have `needsFence` until one succeeds.
  * 3. `dispatch` is never re-entered, but it may be called while the transport settles another call.
  * 4. A timer runs only while calls wait.
@@ -17,6 +17,7 @@ import {
   type Timer,
 } from '../../../base/index.js';
 import { InFlightList } from '../collections/live-list.js';
+import { disconnectedError, type FailFast } from '../fail-fast.js';
 import { waitingSweepIntervalMs } from '../retry-policy.js';
 import { AbandonedWrites } from './abandoned-writes.js';
 import { abortedError, CallsByAbortSignal } from './aborts.js';
@@ -64,6 +65,9 @@ export class CallScheduler implements CallOwner {
   /** The calls that are not yet dispatched. Those of bulk groups are apart, because they have no deadline to check. */
   private readonly waiting = new InFlightList<Call>();
   private readonly waitingInBulk = new InFlightList<Call>();
+  private failFast: FailFast | undefined;
+  /** With `failFast`: the calls that a disconnect fails, oldest first. */
+  private readonly interruptibleCalls = new Set<Call>();
   private sweepTimer: Timer | undefined;
   /** The call that `submit` is adding, and its lane once it is known that it need not wait. */
   private submittingCall: Call | undefined;
@@ -93,12 +97,25 @@ export class CallScheduler implements CallOwner {
     };
   }
 
+  /** @internal */
+  enableFailFast(failFast: FailFast): void {
+    this.failFast = failFast;
+    failFast.addListener(() => this.cancelAll([...this.interruptibleCalls], disconnectedError));
+  }
+
   submit(call: Call): void {
     const { signal, idempotencyKey } = call;
     if (this.isClosed || signal?.aborted) {
       const error = signal?.aborted ? abortedError(signal, 'no') : new RingraftError('CLOSED', 'the client is closed');
       call.fail(this.repeatedWrites.withUncertainOutcome(idempotencyKey, error));
       return;
+    }
+    if (this.failFast !== undefined && !call.outlastsDisconnect) {
+      if (this.failFast.isDisconnected) {
+        this.refuseWhileDisconnected(this.failFast, call);
+        return;
+      }
+      this.interruptibleCalls.add(call);
     }
     if (idempotencyKey !== undefined) this.repeatedWrites.add(idempotencyKey);
     call.owner = this;
@@ -125,6 +142,10 @@ export class CallScheduler implements CallOwner {
     this.run();
   }
 
+  private refuseWhileDisconnected(failFast: FailFast, call: Call): void {
+    failFast.refuse((error) => call.fail(this.repeatedWrites.withUncertainOutcome(call.idempotencyKey, error)));
+  }
+
   errorOf(call: Call, error: Error): Error {
     return this.repeatedWrites.withUncertainOutcome(call.idempotencyKey, error, true);
   }
@@ -137,6 +158,7 @@ export class CallScheduler implements CallOwner {
       this.abandonedWrites.add(call);
     else if (error === undefined && call.needsFence) this.abandonedWrites.onFenced(call);
     if (call.signal !== undefined) this.signals.remove(call.signal, call);
+    if (this.failFast !== undefined) this.interruptibleCalls.delete(call);
     this.admission.release(call, error === undefined);
     if (error !== undefined && isUnexecuted(error)) this.keyQueues.onUnexecuted(call);
     this.keyQueues.remove(call);
@@ -285,11 +307,16 @@ export class CallScheduler implements CallOwner {
   }
 
   private abort(signal: AbortSignal, calls: readonly Call[]): void {
+    this.cancelAll(calls, (happened) => abortedError(signal, happened));
+  }
+
+  /** Withdraws the calls from the transport, and fails each with what may have become of it. */
+  private cancelAll(calls: readonly Call[], errorOf: (happened: Happened) => RingraftError): void {
     const errors: Partial<Record<Happened, RingraftError>> = {};
     // The latest call goes first, so that cancelling one call of a batch cannot make the transport send the next.
     this.failAll(calls.toReversed(), (call) => {
       const happened = call.transportHandle?.cancel() ?? 'no';
-      errors[happened] ??= abortedError(signal, happened);
+      errors[happened] ??= errorOf(happened);
       return errors[happened];
     });
   }

@@ -16,6 +16,8 @@ export type DialRefusal = {
   readonly isReasonLost?: true;
   /** The cause is a setting, a limit or a credential. It is reported, and retried less often. */
   readonly isPersistent?: true;
+  /** No known CA has signed the server's certificate. Waiting for the server to start cannot change that. */
+  readonly isUnknownCa?: true;
   /** The server may expect the other order of greeting and TLS handshake. */
   readonly isTlsOrderMismatch?: true;
   /** True if a server has turned the attempt down, and false if the peer was silent. Absent without a TCP connection. */
@@ -60,12 +62,14 @@ const unknownCaCodes: readonly unknown[] = [
 ];
 
 export function untrustedRefusal(cause: unknown): DialRefusal {
-  const advice = unknownCaCodes.includes((cause as NodeJS.ErrnoException | undefined)?.code)
+  const isUnknownCa = unknownCaCodes.includes((cause as NodeJS.ErrnoException | undefined)?.code);
+  const advice = isUnknownCa
     ? '; set tls.caFile to the certificate of its CA, or use a config file that does, such as one from `kvctl init --secure`'
     : '';
   return {
     ...unreachableRefusal(`cannot trust NATS at PLACES: ${messageOf(cause)}${advice}`, cause),
     isPersistent: true,
+    ...(isUnknownCa && { isUnknownCa }),
   };
 }
 

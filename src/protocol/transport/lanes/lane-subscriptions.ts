@@ -8,6 +8,9 @@ import { isCopyInAny, RequestCopies } from './request-copies.js';
 const resubscribeIntervalMs = 2000;
 /** How long after the end of a connection a slow route may still deliver a copy to the next one. */
 const lateCopyMs = 10_000;
+/** Permissions usually let a user subscribe only under its own inbox prefix, and `_INBOX` is the default. */
+const inboxAdvice =
+  "; set the option inboxPrefix (nats.inboxPrefix in a configuration file) to the prefix that this user's permissions allow";
 
 /** A subscription that outlives individual connections. */
 type PersistentSubscription = {
@@ -91,7 +94,8 @@ export class LaneSubscriptions {
   }
 
   onViolation({ operation, subject }: PermissionViolation): void {
-    const error = new RingraftError('DENIED', `NATS refuses this user the ${operation} to ${subject}`, {
+    const advice = operation === 'subscription' && subject.startsWith('_INBOX.') ? inboxAdvice : '';
+    const error = new RingraftError('DENIED', `NATS refuses this user the ${operation} to ${subject}${advice}`, {
       fields: { subject },
     });
     const deniedListeners = [...this.listeners].filter(

@@ -127,7 +127,8 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
       if (refusals === undefined) return;
       if (this.isClosed) throw new RingraftError('CLOSED', 'the connection to NATS was closed');
       const error = mergeRefusals(refusals);
-      if (error.code === 'DENIED' || systemClock.nowMs() >= deadlineMs) throw error;
+      const isFinal = error.code === 'DENIED' || [...refusals.values()].every(({ isUnknownCa }) => isUnknownCa);
+      if (isFinal || systemClock.nowMs() >= deadlineMs) throw error;
       await this.pause(retryMs);
     }
   }

@@ -60,6 +60,8 @@ type RequestOptionRow = {
   readonly isLeaderlessOnly?: true;
   /** Why a leaderless bucket refuses the option, to follow its name. Released clients compare the text: never change it. */
   readonly leaderlessRefusal?: string;
+  /** What kvctl says instead. The refusal cannot be reworded, because clients of release 0.3 recognize it by its text. */
+  readonly leaderlessExplanation?: string;
 };
 
 type WriteFlagRow = Required<Pick<RequestOptionRow, 'field' | 'header' | 'flag' | 'feature' | 'leaderlessRefusal'>> & {
@@ -128,6 +130,8 @@ export const requestOptionTable = {
     flag: { name: 'request-id', help: 'Idempotency key: the write is applied once, even if it is retried' },
     isIgnoredByReads: true,
     leaderlessRefusal: 'is not for a leaderless bucket: it does not remember what writes came to',
+    leaderlessExplanation:
+      'is not for a leaderless bucket: it keeps no request ids, so a retried increment may count twice',
   }),
   /** The consistency level of the read. Default: the bucket's level. */
   consistency: option({
@@ -160,6 +164,7 @@ export const requestOptionTable = {
     header: 'Kv-Max-Staleness',
     flag: { name: 'max-staleness', help: 'With --consistency one: maximum staleness (500ms, 5s)' },
     leaderlessRefusal: 'is not for a leaderless bucket: no node knows what it lacks',
+    leaderlessExplanation: 'is not for a leaderless bucket: its replicas cannot tell how stale they are',
   }),
   /** Without a leader, fall back to `quorum` and then to `one`. Default: the bucket's mode. */
   available: option({

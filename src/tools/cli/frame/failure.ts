@@ -32,7 +32,7 @@ export function leaderlessRefusalText({ message }: RingraftError): string | unde
   // Nodes up to release 0.3 send no field for the option, so the wording of these refusals is protocol.
   const option = requestOptions.find(({ name, leaderlessRefusal }) => message === `${name} ${leaderlessRefusal}`);
   if (option?.isCondition) return noConditionsMessage;
-  return option?.flag && `--${option.flag.name} ${option.leaderlessRefusal}`;
+  return option?.flag && `--${option.flag.name} ${option.leaderlessExplanation ?? option.leaderlessRefusal}`;
 }
 
 const errnoMessages: Readonly<Record<string, string>> = {

@@ -164,7 +164,7 @@ test('what a leaderless bucket refuses is named as it was typed', async (t) => {
   );
   t.regex(
     await refusalOf('put k v --request-id 7', 'requestId'),
-    /^kvctl: BAD_REQUEST: --request-id is not for a leaderless/,
+    /^kvctl: BAD_REQUEST: --request-id is not for a leaderless bucket: it keeps no request ids/,
   );
 });
 

@@ -14,8 +14,10 @@ import {
   refuseExtraOptions,
   warnOnce,
 } from '../../base/index.js';
-import { type BucketKind, bucketKindOf, bucketKinds, findLiveBucket } from '../../protocol/wire/index.js';
 import {
+  type BucketKind,
+  bucketKindOf,
+  bucketKinds,
   createBucketIfMissing,
   createUniqueIndex,
   fetchBuckets,
@@ -216,7 +218,8 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
   }
 
   private async refuseOtherKind(name: string, kind: BucketKind): Promise<void> {
-    const bucket = findLiveBucket((await fetchBuckets(this.client, this.timeoutMs)).buckets, name);
+    const { buckets } = await fetchBuckets(this.client, this.timeoutMs);
+    const bucket = buckets.find((candidate) => candidate.name === name);
     if (bucket === undefined || bucketKindOf(bucket) === kind) return;
     const message = `bucket ${name} is ${bucketKindOf(bucket)}, and its kind cannot be changed. Create another bucket`;
     throw new RingraftError('BAD_REQUEST', message, { fields: { setting: 'kind' } });

@@ -61,6 +61,7 @@ t.test('kind names the kind of a new bucket', async (t) => {
   const kv = await kvm.create('of-kind', { kind: 'ordered', timeout });
   await kv.delete('a');
   t.equal((await kv.get('a'))?.operation, 'DEL');
+  await kv.destroy();
   await t.rejects(kvm.create('other', { kind: 'sharded', ordered: true }), { cause: { fields: { option: 'kind' } } });
 });
 

@@ -6,6 +6,7 @@ import { isRingraftError } from '../../../src/base/index.js';
 import { json, type Transacting } from '../../../src/client/sdk/index.js';
 import { Violation } from '../checkers/raft-checks.js';
 import type { SimCallLimits } from './context.js';
+import { failsFast } from './plan.js';
 import { type CallsStage, maxRecoveryMs } from './stage.js';
 
 const callCount = 24;
@@ -67,6 +68,8 @@ export async function countHotCounters({ context, sdk }: CallsStage, forMs: numb
     return bucket.update(key, (count) => count, { ...limits, initial: 0 }).catch((error) => explain(error, limits));
   };
   await Promise.all(Array.from({ length: callCount }, call));
+  // With `failFast`, the last read would not wait for a connection that the scenario has cut.
+  if (failsFast(world.seed)) await world.sleep(forMs);
   const counts = await store.transact(readAll, { timeout: maxRecoveryMs });
   const [first = 0, second] = counts;
   if (first !== second || first < totals.committed || first > totals.committed + totals.unknown)

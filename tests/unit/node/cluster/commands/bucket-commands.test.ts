@@ -179,7 +179,10 @@ test('the quorums of a leaderless bucket change while it is in use, and unnamed 
 test('incompatible settings are refused with a message that says what to do', (t) => {
   const mode = 'leaderless';
   const wrong: readonly (readonly [RequestedBucketSettings, RegExp])[] = [
-    [{ merge: 'set' }, /^merge applies only to leaderless buckets\. Omit it, or create a leaderless bucket$/],
+    [
+      { merge: 'set' },
+      /^merge applies only to leaderless buckets\. Omit it, or create the bucket with kind leaderless$/,
+    ],
     [{ mode: 'available', strict: false }, /^strict applies only to leaderless buckets/],
     [{ mode, defaultLevel: 'quorum' }, /cannot have a default consistency level/],
     [{ mode, writeQuorum: 4 }, /^writeQuorum must be at most the replication factor, 3, not 4$/],
@@ -187,16 +190,8 @@ test('incompatible settings are refused with a message that says what to do', (t
   ];
   for (const [requested, message] of wrong) t.throws(() => create(requested), { code: 'BAD_REQUEST', message });
   const changes: readonly (readonly [RequestedBucketSettings, RequestedBucketSettings, RegExp])[] = [
-    [
-      {},
-      { mode },
-      /^bucket carts is sharded, and the kind of a bucket cannot be changed\. Create another bucket that is leaderless$/,
-    ],
-    [
-      { mode },
-      { mode: 'available' },
-      /is leaderless, and the kind of a bucket cannot be changed\. Create another bucket with mode available$/,
-    ],
+    [{}, { mode }, /^bucket carts is not leaderless, and its kind cannot be changed\. Create another bucket$/],
+    [{ mode }, { mode: 'available' }, /is leaderless, and its kind cannot be changed\. Create another bucket$/],
     [
       { mode },
       { merge: 'map' },

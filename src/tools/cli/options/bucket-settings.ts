@@ -5,6 +5,7 @@ import { formatExactSize } from '../../../base/text/index.js';
 import { parseSetting, type ShownBucket, toBucketDescription } from '../../../client/admin/index.js';
 import {
   type BucketSetting,
+  bucketKindOf,
   bucketSettingList,
   type MapBucket,
   type RequestedBucketSettings,
@@ -23,15 +24,8 @@ import type { Context } from '../frame/context.js';
 
 export const bucketOperand = operand('Bucket name');
 
-export const bucketKinds = ['sharded', 'ordered', 'leaderless'] as const;
-
-export type BucketKind = (typeof bucketKinds)[number];
-
-export const kindOf = ({ mode, ordered }: Pick<RequestedBucketSettings, 'mode' | 'ordered'>): BucketKind =>
-  mode === 'leaderless' ? 'leaderless' : ordered === true ? 'ordered' : 'sharded';
-
 /** A bucket as `-o json` shows it. */
-export const bucketFields = (bucket: MapBucket) => ({ ...toBucketDescription(bucket), kind: kindOf(bucket) });
+export const bucketFields = (bucket: MapBucket) => ({ ...toBucketDescription(bucket), kind: bucketKindOf(bucket) });
 
 /** The help of the settings that `--kind` stands for. */
 const kindSettingHelp: { readonly [Name in BucketSetting['name']]?: string } = {
@@ -164,7 +158,7 @@ export function bucketTable(buckets: readonly MapBucket[], isAtTerminal: boolean
       bucket.name,
       ...settings
         .map((setting) => (isShown(bucket, setting) ? settingText(bucket, setting) : '-'))
-        .toSpliced(kindIndex, 0, kindOf(bucket)),
+        .toSpliced(kindIndex, 0, bucketKindOf(bucket)),
     ]),
   };
 }
@@ -182,7 +176,7 @@ export function bucketSettingRows(bucket: MapBucket, isAtTerminal: boolean): rea
   return [
     ['name', bucket.name],
     ['id', String(bucket.id)],
-    ['kind', kindOf(bucket)],
+    ['kind', bucketKindOf(bucket)],
     ...settings
       .filter((setting) => !isAtTerminal || !repeatsKind(bucketView, setting))
       .map((setting) => [setting.flag, settingText(bucketView, setting)] as const),

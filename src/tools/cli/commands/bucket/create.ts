@@ -2,15 +2,12 @@
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { createBucketIfMissing, runBucketCommand } from '../../../../client/admin/index.js';
 import { CallDeadline } from '../../../../client/core/index.js';
-import { bucketSettingList, type RequestedBucketSettings } from '../../../../protocol/wire/index.js';
+import { type BucketKind, bucketKindOf, bucketKinds, bucketSettingList, type RequestedBucketSettings } from '../../../../protocol/wire/index.js';
 import { choice, flag } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import {
-  type BucketKind,
   bucketFields,
-  bucketKinds,
   bucketOperand,
-  kindOf,
   settingOptions,
   withBucketSettings,
 } from '../../options/bucket-settings.js';
@@ -37,7 +34,7 @@ function rethrowWithKindAdvice(error: unknown, settings: RequestedBucketSettings
   for (const { name, flag: option, isLeaderless, needs } of bucketSettingList) {
     const isGiven = isLeaderless ? settings[name] !== undefined : needs === 'ordered' && Boolean(settings[name]);
     const requiredKind = isLeaderless ? 'leaderless' : 'ordered';
-    if (isGiven && kindOf(settings) !== requiredKind)
+    if (isGiven && bucketKindOf(settings) !== requiredKind)
       throw new RingraftError('BAD_REQUEST', `--${option} requires --kind ${requiredKind}`, { cause: error });
   }
   throw error;
@@ -81,8 +78,8 @@ export const create = defineCommand({
         (await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs).catch(rethrow));
       const didExist = ensureResult?.isCreated === false;
       // No setting stands for `sharded`, so the comparison of the settings cannot find this difference.
-      if (didExist && kind !== undefined && kindOf(bucket) !== kind)
-        throw new RingraftError('CONFLICT', `bucket ${name} already exists, and is ${kindOf(bucket)}, not ${kind}`);
+      if (didExist && kind !== undefined && bucketKindOf(bucket) !== kind)
+        throw new RingraftError('CONFLICT', `bucket ${name} already exists, and is ${bucketKindOf(bucket)}, not ${kind}`);
       const created = ensureResult && { created: ensureResult.isCreated };
       const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket), ...created };
       const line = context.successLine(

@@ -74,7 +74,7 @@ class LibraryDialAttempt implements DialProgress {
 
   async run(): Promise<DialAttempt<LibraryConnection>> {
     const { abortSignal, options, settings } = this.target;
-    abortSignal.addEventListener('abort', () => this.socket?.destroy());
+    abortSignal.addEventListener('abort', () => this.closeSocket());
     try {
       const client = await (options.tls?.handshakeFirst === true ? this.connectTlsFirst() : this.connect());
       const connection = new LibraryConnection(client, this.nats.headers, this.socket, this.isEncrypted, false);
@@ -83,12 +83,22 @@ class LibraryDialAttempt implements DialProgress {
       connection.destroy();
       return withRejectionFlag(wrongServerRefusal, this);
     } catch (error) {
-      this.socket?.destroy();
+      this.closeSocket();
       return withRejectionFlag(
         this.refusal ?? this.toRefusal(abortSignal.aborted ? new DialTimeout() : (error as Error)),
         this,
       );
     }
+  }
+
+  /**
+   * Closing must cause no `error` event, because the package may have removed its listeners by then. Its TLS socket ends
+   * only at this socket's `close` event, and a write until then would fail with EBADF. So that event is emitted first.
+   */
+  private closeSocket(): void {
+    if (this.socket === undefined || this.socket.destroyed) return;
+    this.socket.emit('close', false);
+    this.socket.destroy();
   }
 
   private async connect(): Promise<NatsConnection> {
@@ -132,8 +142,11 @@ class LibraryDialAttempt implements DialProgress {
   private onGreeting(bytes: Buffer): void {
     if (this.hasReceivedInfo) return;
     this.greeting += bytes.toString('latin1');
-    if (this.greeting.length > maxGreetingBytes)
-      this.socket?.destroy(new NotNatsError('the INFO message of the server is too long'));
+    if (this.greeting.length > maxGreetingBytes) {
+      this.refusal = explainDialFailure(this, new NotNatsError('the INFO message of the server is too long'));
+      this.closeSocket();
+      return;
+    }
     const [, json = '', error] = /^INFO (.*)\r\n(?:-ERR (.*)\r\n)?/i.exec(this.greeting) ?? [];
     const info = parseInfo(json);
     if (info === undefined) return;

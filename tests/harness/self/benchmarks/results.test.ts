@@ -217,9 +217,9 @@ test('the chart has a bar for every result', async (t) => {
 });
 
 /** All four systems, with one workload at the common consistency level and one at a weaker level. */
-function comparisonOfAll(otherLoad = 0, client: 'ringraft' | 'application' = 'ringraft'): BenchmarkComparison {
+function comparisonOfAll(otherLoad = 0, client: 'ringraft' | 'plain' = 'ringraft'): BenchmarkComparison {
   const book = new ResultCollector();
-  const perSecond = { ringraft: 1000, application: 1000, etcd: 2000, 'jetstream-sync': 500, jetstream: 9000 } as const;
+  const perSecond = { ringraft: 1000, plain: 1000, etcd: 2000, 'jetstream-sync': 500, jetstream: 9000 } as const;
   const names = [client, 'etcd', 'jetstream-sync', 'jetstream'] as const;
   for (const workload of ['put@1', 'stale-get@1']) {
     for (const name of names) book.add(workload, name, repeat(perSecond[name]), undefined);

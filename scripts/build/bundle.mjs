@@ -159,6 +159,19 @@ const schedulerOnly = {
   },
 };
 
+/** The optional peer dependency, which only the entry point of the same name imports. */
+const peerPackage = 'express-session';
+
+/** In the CommonJS library, the peer dependency is the variable `peer`: see `addCommonJs`. */
+const passedPeer = {
+  name: 'passed-peer',
+  setup({ onResolve, onLoad }) {
+    const namespace = 'passed-peer';
+    onResolve({ filter: new RegExp(`^${peerPackage}$`) }, ({ path }) => ({ path, namespace }));
+    onLoad({ filter: /./, namespace }, () => ({ contents: 'module.exports = peer;' }));
+  },
+};
+
 const plugins = [s3Sdk, openTelemetry, oneTslib, natsPackage, schedulerOnly, declarations, bindings, sharedSettings];
 
 const defaults = {
@@ -232,26 +245,32 @@ async function indentWithTabs(path) {
 
 /**
  * Adds the library as CommonJS without dynamic imports, for loaders that cannot require an ES module, such as Jest's.
- * The entry points share one file, so that they have the same error classes.
+ * The entry points share one file, so that they have the same error classes. An entry point requires its peer dependency
+ * itself and passes it in, because a bundler would otherwise look for that package in every program.
  */
 async function addCommonJs(directory, entries) {
-  const contents = entries.map((name) => `exports.${name} = () => require('./${name}.js');`).join('\n');
+  const contents = entries
+    .map((name) => `exports['${name}'] = (given) => { peer = given; return require('./${name}.js'); };`)
+    .join('\n');
   await build({
     ...defaults,
     ...oneCommonJsFile,
     // A readable second copy would double the package.
     minify: true,
     keepNames: true,
-    plugins: [],
+    plugins: [passedPeer],
     stdin: { contents, resolveDir: directory },
     outfile: join(directory, 'parts', 'library.cjs'),
     // Only `createRequire` uses it, which also takes a path.
     define: { 'import.meta.url': '__filename' },
     supported: { 'dynamic-import': false },
-    banner: { js: "'use strict';" },
+    banner: { js: "'use strict'; let peer;" },
   });
-  for (const name of entries)
-    writeFileSync(join(directory, `${name}.cjs`), `module.exports = require('./parts/library.cjs').${name}();\n`);
+  for (const name of entries) {
+    const peer = name === peerPackage ? `require('${peerPackage}')` : '';
+    const code = `module.exports = require('./parts/library.cjs')['${name}'](${peer});\n`;
+    writeFileSync(join(directory, `${name}.cjs`), code);
+  }
 }
 
 /** esbuild leaves other characters in regular expressions. V8 would then keep the whole source in two bytes a character. */
@@ -328,11 +347,14 @@ for (const chunk of ['opentelemetry', 'certificates', 'level-rocksdb', 'classic-
 // The library has no banner: a program may bundle it as CommonJS, where `import.meta` is empty.
 const libraryEntries = {
   index: 'dist/src/index.js',
+  'express-session': 'dist/src/client/express-session/index.js',
+  keyv: 'dist/src/client/keyv/index.js',
   kv: 'dist/src/client/nats-kv/index.js',
   testing: 'dist/src/tools/testing/index.js',
 };
 const library = await bundle('lib', {
   entryPoints: libraryEntries,
+  external: [peerPackage],
   inject: ['dist/src/base/real-timers.js'],
   ...readable,
 });

@@ -1,5 +1,6 @@
 #!/usr/bin/env node
-// Writes dist/lib/*.d.ts: all types that an entry point exports or needs, in one file that asks for no package but @types/node.
+// Writes dist/lib/*.d.cts: all types that an entry point exports or needs, in one file. Only that of express-session asks for a package
+// other than @types/node. Each *.d.ts re-exports its *.d.cts, because an ES module may import CommonJS, but not the reverse.
 // Also writes API Extractor's report of each entry point to dist/api. That tool brings a compiler of its own and takes seconds, so
 // its output is kept for as long as the types stay the same.
 import { createHash } from 'node:crypto';
@@ -18,11 +19,17 @@ const exportLists = {
   index: { current: 'index', deprecated: 'client/legacy/deprecated-types' },
   kv: { current: 'client/nats-kv/index', deprecated: 'client/legacy/deprecated-kv-types' },
 };
+/** The entry points that build on the SDK, with the one module of src that declares their exports. */
+const sdkUsers = {
+  'express-session': 'client/express-session/ringraft-store',
+  keyv: 'client/keyv/keyv-ringraft',
+  testing: 'tools/testing/test-cluster',
+};
 /** API Extractor takes one module for each file that it writes. */
 const entries = {
   index: join(emitted, 'index.d.ts'),
   kv: join(emitted, 'kv.d.ts'),
-  testing: join(emitted, 'src', 'tools', 'testing', 'test-cluster.d.ts'),
+  ...Object.fromEntries(Object.entries(sdkUsers).map(([name, path]) => [name, join(emitted, 'src', `${path}.d.ts`)])),
 };
 
 function hashOf(directory) {
@@ -37,7 +44,7 @@ function configOf(name) {
   // With the browser's globals in scope, a type that shares a name with one of them, such as `History`, would be renamed.
   const scope = { lib: ['es2023'], types: ['node'] };
   const compilerOptions = { module: 'nodenext', target: 'es2022', ...scope, strict: true, skipLibCheck: true };
-  const isSelfContained = name !== 'testing';
+  const isSelfContained = name in exportLists;
   return {
     projectFolder: root,
     mainEntryPointFilePath: entries[name],
@@ -126,6 +133,14 @@ function withTypeOnlyExports(text, values, deprecated) {
   return `${declarations.trimEnd()}\n\nexport type {\n${list.join('')}};\n`;
 }
 
+/** Tabs make the declarations a tenth smaller, which counts in the client package. */
+function writeDeclarations(name, text) {
+  const indented = text.replaceAll(/^(?: {4})+/gm, (spaces) => '\t'.repeat(spaces.length / 4));
+  // The compiler looks for Node's types only where it is told to.
+  writeFileSync(join(target, `${name}.d.cts`), `/// <reference types="node" />\n${indented}`);
+  writeFileSync(join(target, `${name}.d.ts`), `export * from './${name}.cjs';\n`);
+}
+
 // The compiler does not emit this file, since protobufjs wrote it as a declaration.
 const messageTypes = join('src', 'protocol', 'proto', 'generated', 'messages.d.ts');
 cpSync(join(root, messageTypes), join(emitted, messageTypes));
@@ -142,17 +157,15 @@ mkdirSync(target, { recursive: true });
 for (const [name, { deprecated }] of Object.entries(exportLists)) {
   const text = readFileSync(join(extracted, `${name}.d.ts`), 'utf8');
   const values = Object.keys(await import(pathToFileURL(join(target, `${name}.js`))));
-  // The compiler looks for Node's types only where it is told to.
-  writeFileSync(
-    join(target, `${name}.d.ts`),
-    `/// <reference types="node" />\n${withTypeOnlyExports(withNamedConstants(text), values, exportsOf(deprecated))}`,
-  );
+  writeDeclarations(name, withTypeOnlyExports(withNamedConstants(text), values, exportsOf(deprecated)));
 }
 
-// `ringraft/testing` must use the library's own `Store`: a copy of a class with private members would be another type.
-const testing = readFileSync(entries.testing, 'utf8');
-if (/from '(?!\.\.\/\.\.\/client\/sdk\/index\.js')/.test(testing)) {
-  throw new Error('the types of ringraft/testing may mention only public types of the SDK');
+// These must use the library's own `Store`: a copy of a class with private members would be another type.
+for (const name of Object.keys(sdkUsers)) {
+  const text = readFileSync(entries[name], 'utf8').replaceAll(/'[\w./]+\/sdk\/index\.js'/g, "'./index.cjs'");
+  if (/(from |import\()['"]\.\./.test(text)) {
+    throw new Error(`the types of ringraft/${name} may mention only public types of the SDK`);
+  }
+  writeDeclarations(name, text);
 }
-writeFileSync(join(target, 'testing.d.ts'), testing.replaceAll('../../client/sdk/index.js', './index.js'));
 rmSync(emitted, { recursive: true });

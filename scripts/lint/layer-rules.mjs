@@ -59,6 +59,9 @@ export const allowed = {
     'protocol/transport',
     'protocol/wire',
   ],
+  'client/key-space': ['base', 'client/sdk', 'protocol/wire'],
+  'client/keyv': ['base', 'client/key-space', 'client/sdk'],
+  'client/express-session': ['base', 'client/key-space', 'client/sdk'],
   'client/nats-kv': ['base', 'client/core', 'protocol/wire'],
   'client/mirror': [
     'base',
@@ -317,6 +320,7 @@ export const deprecatedTypeLists = [
 /** Package -> the only modules that may import it. */
 export const packageUsers = {
   nats: ['protocol/transport'],
+  'express-session': ['client/express-session'],
   'level-rocksdb': ['storage/engine'],
   'classic-level': ['storage/engine'],
   snappy: ['storage/value-files'],

@@ -5,8 +5,10 @@ import { pathToFileURL } from 'node:url';
 import test from '#ava';
 import { packageRoot } from '../../src/base/index.js';
 
+type Entry = { readonly types: { readonly require: string }; readonly default: string };
+
 type Described = {
-  readonly exports: Readonly<Record<string, string | { readonly types: string; readonly default: string }>>;
+  readonly exports: Readonly<Record<string, string | Entry>>;
   readonly dependencies: Readonly<Record<string, string>>;
 };
 
@@ -20,7 +22,7 @@ const namesIn = (text: string, pattern: RegExp): string[] =>
  * meant to be public, list it in the entry point instead.
  */
 const unexported: Readonly<Record<string, readonly string[]>> = {
-  './dist/lib/index.d.ts': [
+  './dist/lib/index.d.cts': [
     'ArgumentFields',
     'ArgumentKind',
     'BrokenRoute',
@@ -63,30 +65,31 @@ const unexported: Readonly<Record<string, readonly string[]>> = {
     'VoterStatus',
     'WriteFlagKindsOf',
   ],
-  './dist/lib/kv.d.ts': ['AddedField', 'BucketMethods', 'FullStatus'],
+  './dist/lib/kv.d.cts': ['AddedField', 'BucketMethods', 'FullStatus'],
 };
 
 for (const entry of Object.values(exports)) {
   if (typeof entry === 'string') continue;
-  const declarations = (): string => read(entry.types).replaceAll(/\/\*[\s\S]*?\*\//g, '');
+  const path = entry.types.require;
+  const declarations = (): string => read(path).replaceAll(/\/\*[\s\S]*?\*\//g, '');
 
-  test(`no name in ${entry.types} is numbered`, (t) => {
+  test(`no name in ${path} is numbered`, (t) => {
     const numbered = new Set(namesIn(declarations(), /\b([A-Za-z]\w*_\d+)\b/g));
     t.deepEqual([...numbered], [], 'the public API mentions two types of one name: rename one in the source');
   });
 
-  test(`every type in ${entry.types} is exported, or known to be internal`, (t) => {
+  test(`every type in ${path} is exported, or known to be internal`, (t) => {
     const text = declarations();
     const listed = namesIn(text, /^export type \{([^}]*)\}/gm).flatMap((list) => list.split(/[\s,]+/));
     const local = namesIn(text, /^(?:declare )?(?:type|interface|enum|class|abstract class) (\w+)/gm);
     t.deepEqual(
       local.filter((name) => !listed.includes(name)).sort(),
-      [...(unexported[entry.types] ?? [])].sort(),
+      [...(unexported[path] ?? [])].sort(),
       'the public API mentions a type that its entry point does not list',
     );
   });
 
-  test(`the values in ${entry.types} are those of the module`, async (t) => {
+  test(`the values in ${path} are those of the module`, async (t) => {
     const declared = new Set(
       namesIn(declarations(), /^export declare (?:const|function|class|abstract class) (\w+)/gm),
     );
@@ -100,7 +103,7 @@ test('only the exports of internal types are deprecated, and not their declarati
     ['index', 'Inbox', 'Store'],
     ['kv', 'OptionsOf', 'RingraftError'],
   ] as const) {
-    const text = read(`dist/lib/${file}.d.ts`);
+    const text = read(`dist/lib/${file}.d.cts`);
     const deprecated = namesIn(text, /@deprecated This type is internal.*\*\/\s*(\w+),/g);
     t.deepEqual(
       [internal, wanted].map((name) => deprecated.includes(name)),

@@ -120,10 +120,10 @@ for (const user of users) {
 t.test('the library works in the sandbox of a test runner, with fake timers', async (t) => {
   const { globals, load } = createSandbox();
   const { exports } = createRequire(import.meta.url)('ringraft/package.json');
-  const [library, kv, testing] = ['.', './kv', './testing'].map((entry) =>
+  const [library, kv, keyv, testing] = ['.', './kv', './keyv', './testing'].map((entry) =>
     load(join(packageRoot(), exports[entry].require)),
   );
-  t.ok('Kvm' in Object(kv) && 'startTestCluster' in Object(testing));
+  t.ok('Kvm' in Object(kv) && 'KeyvRingraft' in Object(keyv) && 'startTestCluster' in Object(testing));
   const drop = (): void => {};
   Object.assign(globals, { setTimeout: drop, clearTimeout: drop, setImmediate: drop, queueMicrotask: drop });
   Object.assign(globals.process, { nextTick: drop });

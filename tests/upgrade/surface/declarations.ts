@@ -65,7 +65,7 @@ export function compareDeclarations(pairs: readonly DeclarationPair[]): readonly
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-declarations-'));
   const api = new API({ cwd: directory });
   const write = (name: string, text: string): string => {
-    writeFileSync(join(directory, name), text.replaceAll(/(from '\.\/\w+)\.js'/g, "$1.mjs'"));
+    writeFileSync(join(directory, name), text.replaceAll(/(from '\.\/\w+)\.c?js'/g, "$1.mjs'"));
     return join(directory, name);
   };
   try {

@@ -15,9 +15,12 @@ import { type Build, importModule, type ModuleName } from '../releases.js';
 
 export type SurfaceNames = readonly string[];
 
+/** Up to release 0.5, `import` and `require` had one file. */
+type Types = string | { readonly require: string };
+
 type Manifest = {
   readonly bin: Readonly<Record<string, string>>;
-  readonly exports?: Readonly<Record<string, string | { readonly types: string; readonly default: string }>>;
+  readonly exports?: Readonly<Record<string, string | { readonly types: Types; readonly default: string }>>;
 };
 
 export type EntryPoint = { readonly declarations: string; readonly module: Readonly<Record<string, unknown>> };
@@ -36,7 +39,7 @@ function sourcesOf({ root }: Build, extension: string): SurfaceNames {
   return productFiles.map((name) => read(root, 'src', name));
 }
 
-/** A release's declarations are kept as it shipped them: each `dist/lib/*.d.ts` of its commit, compressed with gzip. */
+/** A release's declarations are kept as it shipped them: each entry point's file in `dist/lib` of its commit, compressed with gzip. */
 function declarationsOf({ name, root }: Build, path: string): string {
   if (name === 'present') return read(root, path);
   const kept = join(packageRoot(), 'tests', 'upgrade', 'surface', 'released', name, `${basename(path)}.gz`);
@@ -46,10 +49,11 @@ function declarationsOf({ name, root }: Build, path: string): string {
 /** What programs can import, by the name that they import. */
 export async function entryPointsOf(build: Build): Promise<ReadonlyMap<string, EntryPoint>> {
   const entryPoints = new Map<string, EntryPoint>();
-  for (const [path, target] of Object.entries(manifestOf(build).exports ?? {})) {
+  for (const [subpath, target] of Object.entries(manifestOf(build).exports ?? {})) {
     if (typeof target === 'string') continue;
     const module = await load<EntryPoint['module']>(build.root, target.default);
-    entryPoints.set(`ringraft${path.slice(1)}`, { declarations: declarationsOf(build, target.types), module });
+    const path = typeof target.types === 'string' ? target.types : target.types.require;
+    entryPoints.set(`ringraft${subpath.slice(1)}`, { declarations: declarationsOf(build, path), module });
   }
   return entryPoints;
 }

@@ -1,0 +1,182 @@
+/**
+ * A session store for express-session.
+ *
+ * Invariants:
+ * 1. A touch changes only the TTL, so it cannot bring back a destroyed session.
+ * 2. A touch has no effect if another request has saved the session since this one read or saved it.
+ */
+import { type SessionData, Store as SessionStore } from 'express-session';
+import {
+  checkArgument,
+  checkedOptions,
+  isRingraftError,
+  knownOptions,
+  optionKind,
+  optionKinds,
+  queueMicrotask,
+} from '../../base/index.js';
+import { checkBucket, KeySpace, openOnce, storedTtlMs, storeOption } from '../key-space/index.js';
+import type { Store } from '../sdk/index.js';
+
+export type RingraftStoreOptions = {
+  /** The result of `connect`, awaited or not. The program closes it. */
+  readonly client: Store | Promise<Store>;
+  /** A sharded or ordered bucket, which must exist. Default: `default`. */
+  readonly bucket?: string | undefined;
+  /** What all stored keys begin with. Default: `sess:`. */
+  readonly prefix?: string | undefined;
+  /**
+   * In seconds: the TTL of a session whose cookie has no expiry. Default: one day. A function gives the TTL of every
+   * session.
+   */
+  readonly ttl?: number | ((session: SessionData) => number) | undefined;
+  /** A request that does not change its session does not restart the TTL, which saves a write. */
+  readonly disableTouch?: boolean | undefined;
+};
+
+const acceptedOptions = knownOptions({
+  client: storeOption,
+  bucket: optionKinds.text,
+  prefix: optionKinds.text,
+  ttl: optionKind<NonNullable<RingraftStoreOptions['ttl']>>(
+    'a positive number of seconds, or a function',
+    (value) => typeof value === 'function' || (typeof value === 'number' && value > 0),
+  ),
+  disableTouch: optionKinds.flag,
+});
+
+const defaultTtlSeconds = 86_400;
+
+/** Whether the condition of a write has held. */
+async function succeeds(write: Promise<unknown>): Promise<boolean> {
+  try {
+    await write;
+    return true;
+  } catch (error) {
+    if (isRingraftError(error, 'CONFLICT')) return false;
+    throw error;
+  }
+}
+
+/** Each method calls its callback. Without one, its promise has the result or the error. */
+export class RingraftStore extends SessionStore {
+  private readonly open: () => Promise<KeySpace>;
+  private readonly ttl: NonNullable<RingraftStoreOptions['ttl']>;
+  private readonly disableTouch: boolean;
+  /** The entry that each session object was last read from or saved as. */
+  private readonly origins = new WeakMap<object, { readonly value: string; readonly revision: number }>();
+
+  constructor(options: RingraftStoreOptions) {
+    super();
+    const checked = checkedOptions(options, acceptedOptions);
+    checkArgument('the option client', checked?.client, storeOption);
+    const { client, bucket = 'default', prefix = 'sess:', ttl = defaultTtlSeconds, disableTouch = false } = checked;
+    this.ttl = ttl;
+    this.disableTouch = disableTouch;
+    this.open = openOnce(async () => {
+      const store = await client;
+      await checkBucket(store, bucket, prefix, 'express-session');
+      return new KeySpace(store, bucket, prefix);
+    });
+  }
+
+  get(
+    id: string,
+    callback?: (error: unknown, session?: SessionData | null) => void,
+  ): Promise<SessionData | null | undefined> {
+    return this.run(callback, async ({ keys }) => {
+      const entry = await keys.get(id);
+      if (entry === undefined) return null;
+      const session: SessionData = JSON.parse(entry.value);
+      this.origins.set(session, entry);
+      return session;
+    });
+  }
+
+  /** A session whose cookie has expired is destroyed. */
+  set(id: string, session: SessionData, callback?: (error?: unknown) => void): Promise<void> {
+    return this.run(callback, async ({ keys }) => {
+      const ttlMs = this.ttlMsOf(session);
+      const value = JSON.stringify(session);
+      const { revision } = await (ttlMs <= 0 ? keys.delete(id) : keys.put(id, value, { ttl: ttlMs }));
+      this.origins.set(session, { value, revision });
+    });
+  }
+
+  override touch(id: string, session: SessionData, callback?: (error?: unknown) => void): Promise<void> {
+    return this.run(callback, async ({ keys }) => {
+      if (this.disableTouch) return;
+      const ttlMs = this.ttlMsOf(session);
+      const touchIf = (condition: { readonly ifRevision?: number }): Promise<boolean> =>
+        succeeds(ttlMs <= 0 ? keys.delete(id, condition) : keys.touch(id, ttlMs, condition));
+      const origin = this.origins.get(session);
+      if (await touchIf(origin === undefined ? {} : { ifRevision: origin.revision })) return;
+      // Another request's touch changes the revision too. A login for a key prefix may not use `ifValue` instead.
+      const entry = await keys.get(id);
+      // After a second conflict, a write that is newer than this touch has set the TTL.
+      if (entry !== undefined && entry.value === origin?.value) await touchIf({ ifRevision: entry.revision });
+    });
+  }
+
+  destroy(id: string, callback?: (error?: unknown) => void): Promise<void> {
+    return this.run(callback, async ({ keys }) => {
+      await keys.delete(id);
+    });
+  }
+
+  /** Each session has its `id`. */
+  override all(
+    callback?: (error: unknown, sessions?: (SessionData & { id: string })[]) => void,
+  ): Promise<(SessionData & { id: string })[] | undefined> {
+    return this.run(callback, async (space) => {
+      const sessions: (SessionData & { id: string })[] = [];
+      for await (const { key, value } of space.entries()) sessions.push({ ...JSON.parse(value), id: key });
+      return sessions;
+    });
+  }
+
+  override length(callback?: (error: unknown, length?: number) => void): Promise<number | undefined> {
+    return this.run(callback, (space) => space.count());
+  }
+
+  /** Destroys the sessions that have this store's prefix. */
+  override clear(callback?: (error?: unknown) => void): Promise<void> {
+    return this.run(callback, (space) => space.clear());
+  }
+
+  /** express-session copies what `get` returned into the object that it later passes to `touch`. */
+  override createSession(
+    request: Parameters<SessionStore['createSession']>[0],
+    data: SessionData,
+  ): ReturnType<SessionStore['createSession']> {
+    const session = super.createSession(request, data);
+    const origin = this.origins.get(data);
+    if (origin !== undefined) this.origins.set(session, origin);
+    return session;
+  }
+
+  private ttlMsOf(session: SessionData): number {
+    if (typeof this.ttl === 'function') return storedTtlMs(this.ttl(session) * 1000);
+    const expires = session.cookie?.expires;
+    return storedTtlMs(expires ? new Date(expires).getTime() - Date.now() : this.ttl * 1000);
+  }
+
+  /** The callback runs outside the promise, so that what it throws is not taken for a failure of the store. */
+  private run<T>(
+    callback: ((error: unknown, result?: T) => void) | undefined,
+    work: (space: KeySpace) => Promise<T>,
+  ): Promise<T | undefined> {
+    const call = this.open().then(work);
+    if (callback === undefined) return call;
+    return call.then(
+      (result) => {
+        queueMicrotask(() => callback(null, result));
+        return result;
+      },
+      (error: unknown) => {
+        queueMicrotask(() => callback(error));
+        return undefined;
+      },
+    );
+  }
+}

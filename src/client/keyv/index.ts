@@ -1,0 +1,2 @@
+/** The public API of `ringraft/keyv`. */
+export { KeyvRingraft, type KeyvRingraftOptions } from './keyv-ringraft.js';

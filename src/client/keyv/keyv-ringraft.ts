@@ -1,0 +1,147 @@
+/**
+ * A storage adapter for Keyv 5 and 6. It has the interface of Keyv 5, with relative TTLs, which Keyv 6 accepts too.
+ * A key is stored as the prefix, the namespace, a colon, and the key that Keyv passes.
+ */
+import { EventEmitter } from 'node:events';
+import { checkedOptions, knownOptions, optionKinds, warnOfError } from '../../base/index.js';
+import { checkBucket, escapeKey, KeySpace, openOnce, storedTtlMs, storeOption } from '../key-space/index.js';
+import { connect, type Store, type StoreOptions } from '../sdk/index.js';
+
+export type KeyvRingraftOptions = {
+  /** A sharded or ordered bucket, which must exist. Default: `default`. */
+  readonly bucket?: string | undefined;
+  /** What all stored keys begin with, before the namespace. Default: `keyv:`. */
+  readonly prefix?: string | undefined;
+};
+
+const acceptedOptions = knownOptions({ bucket: optionKinds.text, prefix: optionKinds.text });
+
+/** Without a colon, no namespace is the beginning of another's keys. */
+const escapeNamespace = (namespace: string): string => escapeKey(namespace).replaceAll(':', '%3a');
+
+/** Give each `Keyv` its own adapter, because it sets the adapter's namespace. Adapters may share one store. */
+export class KeyvRingraft extends EventEmitter {
+  /** Keyv sets it. */
+  namespace?: string;
+  /** Keyv 5 offers `iterator` only if the dialect is that of one of its own adapters. The name has no other effect. */
+  readonly opts: { dialect: string } = { dialect: 'etcd' };
+
+  private readonly bucket: string;
+  private readonly prefix: string;
+  private readonly connectStore: () => Store | Promise<Store>;
+  private readonly ownsStore: boolean;
+  private readonly pendingCalls = new Set<Promise<unknown>>();
+  private connection: { readonly open: () => Promise<Store>; store?: Store };
+  private isKeyv6 = false;
+
+  /**
+   * Takes a store, which stays the program's, or what `connect` takes. The adapter then connects at its first call,
+   * and closes that connection in `disconnect`.
+   */
+  constructor(source: Store | Promise<Store> | StoreOptions | string | URL = {}, options: KeyvRingraftOptions = {}) {
+    super();
+    const { bucket = 'default', prefix = 'keyv:' } = checkedOptions(options, acceptedOptions);
+    this.bucket = bucket;
+    this.prefix = prefix;
+    this.ownsStore = !storeOption.accepts(source);
+    this.connectStore = () => (this.ownsStore ? this.connectOwnStore(source as StoreOptions) : (source as Store));
+    this.connection = this.createConnection();
+  }
+
+  /**
+   * Only Keyv 6 reads this property, and the two versions expect different results of `deleteMany`.
+   * @internal
+   */
+  get capabilities(): undefined {
+    this.isKeyv6 = true;
+    return undefined;
+  }
+
+  async get<Value = string>(key: string): Promise<Value | undefined> {
+    try {
+      return (await this.run((space) => space.keys.get(key)))?.value as Value | undefined;
+    } catch (error) {
+      // Keyv 5 turns this failure into a miss, without an event of its own.
+      if (!this.isKeyv6 && this.listenerCount('error') > 0) this.emit('error', error);
+      throw error;
+    }
+  }
+
+  async getMany<Value = string>(keys: readonly string[]): Promise<(Value | undefined)[]> {
+    const entries = await this.run((space) => space.keys.getMany(keys));
+    return entries.map((entry) => entry?.value as Value | undefined);
+  }
+
+  async has(key: string): Promise<boolean> {
+    return (await this.run((space) => space.keys.exists(key))) !== undefined;
+  }
+
+  async hasMany(keys: readonly string[]): Promise<boolean[]> {
+    return Promise.all(keys.map((key) => this.has(key)));
+  }
+
+  /** `ttl` is in milliseconds. Without it, the key gets the bucket's TTL, if there is one. */
+  async set(key: string, value: string, ttl?: number): Promise<boolean> {
+    if (ttl !== undefined && ttl < 0) await this.delete(key);
+    else await this.run((space) => space.keys.put(key, value, ttl ? { ttl: storedTtlMs(ttl) } : undefined));
+    return true;
+  }
+
+  /** Each entry is a separate write. Rejects if one fails. */
+  async setMany(entries: readonly { key: string; value: string; ttl?: number | undefined }[]): Promise<boolean[]> {
+    return Promise.all(entries.map(({ key, value, ttl }) => this.set(key, value, ttl)));
+  }
+
+  async delete(key: string): Promise<boolean> {
+    return (await this.run((space) => space.keys.delete(key))).found;
+  }
+
+  /** Keyv 6 learns for each key whether it existed, and Keyv 5 whether all did. */
+  async deleteMany(keys: readonly string[]): Promise<boolean | boolean[]> {
+    const existed = (await this.run((space) => space.keys.deleteMany(keys))).map(({ found }) => found);
+    return this.isKeyv6 ? existed : existed.every(Boolean);
+  }
+
+  /** Deletes the keys of this namespace. Without a namespace, it deletes only the keys that have none. */
+  async clear(): Promise<void> {
+    await this.run((space) => space.clear());
+  }
+
+  async *iterator<Value = string>(namespace = this.namespace): AsyncGenerator<[string, Value], void> {
+    const entries = await this.run(async (space) => space.entries(), namespace);
+    for await (const { key, value } of entries) yield [key, value as Value];
+  }
+
+  /** Waits for the calls in flight, and closes the adapter's own connection. A later call connects again. */
+  async disconnect(): Promise<void> {
+    const { connection } = this;
+    this.connection = this.createConnection();
+    await Promise.allSettled(this.pendingCalls);
+    if (this.ownsStore) await connection.store?.close();
+  }
+
+  private async connectOwnStore(options: StoreOptions): Promise<Store> {
+    const store = await connect(options);
+    return store.on('error', (error) =>
+      this.listenerCount('error') > 0 ? this.emit('error', error) : warnOfError(error),
+    );
+  }
+
+  private createConnection(): KeyvRingraft['connection'] {
+    const connection: KeyvRingraft['connection'] = {
+      open: openOnce(async () => {
+        connection.store ??= await this.connectStore();
+        await checkBucket(connection.store, this.bucket, this.prefix, 'Keyv');
+        return connection.store;
+      }),
+    };
+    return connection;
+  }
+
+  private run<T>(work: (space: KeySpace) => Promise<T>, namespace = this.namespace ?? ''): Promise<T> {
+    const prefix = `${this.prefix}${escapeNamespace(namespace)}:`;
+    const call = this.connection.open().then((store) => work(new KeySpace(store, this.bucket, prefix)));
+    this.pendingCalls.add(call);
+    return call.finally(() => this.pendingCalls.delete(call));
+  }
+}

@@ -1,0 +1,222 @@
+/**
+ * Goal: the stores for Keyv and express-session serve those libraries with an application's login. Method: Keyv 5, and an Express
+ * application with cookies, on a secured cluster. (Keyv's own suite and Keyv 6: tests/long/system/packaging/keyv-suite.test.ts.)
+ */
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
+import express from 'express';
+import session, { type SessionData } from 'express-session';
+import { Keyv } from 'keyv';
+import t, { type Test } from '#tap';
+import { RingraftStore, type RingraftStoreOptions } from '../../../src/client/express-session/index.js';
+import { KeyvRingraft } from '../../../src/client/keyv/index.js';
+import { connect, text } from '../../../src/client/sdk/index.js';
+import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
+import { until } from '../../support/until.js';
+
+const grants = ['--app', 'web:plain,log,loose,shared.web.>', '--bucket-kind', 'log=ordered,loose=newest'];
+const cluster = await SecureCluster.start(grants, ['--nodes', '1', '--shards', '4']);
+const login = { config: cluster.configOf('app-web'), timeout: '60s' };
+const [client, admin] = await Promise.all([connect(login), connect({ ...login, config: cluster.configOf('admin') })]);
+t.teardown(async () => {
+  await Promise.all([client.close(), admin.close()]);
+  await cluster.stop();
+});
+
+const hourMs = 3_600_000;
+const places = [{ bucket: 'plain' }, { bucket: 'log' }, { bucket: 'shared', prefix: 'web.' }];
+const oddKeys = [
+  'a b',
+  '*',
+  '>',
+  '.a..b.',
+  '{tag}',
+  '%2a',
+  'é😀',
+  '\0\r\n',
+  '\ud800',
+  '\ud801',
+  '\ufffd\u2028',
+  'k'.repeat(3000),
+];
+
+/** The hours that a stored key has left. */
+async function hoursOf(key: string, bucket = 'plain'): Promise<number | undefined> {
+  const expiresAtMs = (await admin.bucket(bucket).exists(key))?.expiresAtMs;
+  return expiresAtMs && Math.round((expiresAtMs - Date.now()) / hourMs);
+}
+
+async function entriesOf(keyv: Keyv): Promise<Record<string, unknown>> {
+  const entries: Record<string, unknown> = {};
+  for await (const [key, value] of keyv.iterator?.(undefined) ?? []) entries[key] = value;
+  return entries;
+}
+
+const keyvOf = (namespace: string, place: object = { bucket: 'plain' }): Keyv =>
+  new Keyv({ store: new KeyvRingraft(client, place), namespace, throwOnErrors: true });
+
+for (const place of places) {
+  t.test(`Keyv stores any key in bucket ${place.bucket}, and clears only its namespace`, async (t) => {
+    const [keyv, nested, unnamed] = [keyvOf('a', place), keyvOf('a:b c', place), keyvOf('', place)];
+    await Promise.all([nested.set('key', 'nested'), unnamed.set('key', 'unnamed')]);
+    const entries = oddKeys.map((key, value) => ({ key, value }));
+    t.same(await keyv.setMany(entries), Array(oddKeys.length).fill(true));
+    t.strictSame(await keyv.get([...oddKeys, 'missing']), [...oddKeys.keys(), undefined]);
+    t.same(await entriesOf(keyv), Object.fromEntries(entries.map(({ key, value }) => [key, value])));
+    t.same(await keyv.hasMany(['*', 'missing']), [true, false]);
+    t.strictSame([await keyv.deleteMany(['*', '>']), await keyv.deleteMany(['*', 'a b'])], [true, false]);
+    await unnamed.clear();
+    t.same([await unnamed.has('key'), await keyv.has('{tag}')], [false, true]);
+    await keyv.clear();
+    t.same([await entriesOf(keyv), await nested.get('key')], [{}, 'nested']);
+  });
+}
+
+t.test('Keyv clears more keys than fit into one batch', async (t) => {
+  const keyv = keyvOf('many');
+  await keyv.setMany(Array.from({ length: 1100 }, (_, value) => ({ key: String(value), value })));
+  await keyv.clear();
+  t.equal(await admin.bucket('plain').count({ prefix: 'keyv:many:' }), 0);
+});
+
+t.test("Keyv's TTL in milliseconds is the key's TTL", async (t) => {
+  const keyv = keyvOf('ttl');
+  const hoursAfterSet = async (ttl?: number) => {
+    await keyv.set('key', 'value', ttl);
+    return hoursOf('keyv:ttl:ttl:key');
+  };
+  t.equal(await hoursAfterSet(2 * hourMs + 0.5), 2);
+  t.equal(await hoursAfterSet(Number.MAX_SAFE_INTEGER), 10 * 366 * 24);
+  t.equal(await hoursAfterSet(), undefined);
+  await keyv.set('key', 'value', -1);
+  await keyv.setMany([{ key: 'brief', value: 1, ttl: 0.2 }]);
+  await until('the key has expired', async () => !(await keyv.has('brief')));
+  t.equal(await keyv.has('key'), false);
+});
+
+t.test("disconnect waits for writes, and closes only the adapter's own connection", async (t) => {
+  const adapter = new KeyvRingraft(login, { bucket: 'plain' });
+  const written = adapter.set('last', 'word');
+  await adapter.disconnect();
+  t.equal(await written, true);
+  t.equal(await adapter.get('last'), 'word', 'a later call connects again');
+  await adapter.disconnect();
+  const borrowing = keyvOf('borrowing');
+  await borrowing.get('key');
+  await borrowing.disconnect();
+  t.equal(client.state, 'connected');
+});
+
+t.test('Keyv emits each failure once, and the adapter recovers from it', async (t) => {
+  const keyv = new Keyv(new KeyvRingraft(Promise.resolve(admin), { bucket: 'late' }));
+  const codes: string[] = [];
+  keyv.on('error', ({ code }) => codes.push(code));
+  t.strictSame([await keyv.get('key'), await keyv.set('key', 1)], [undefined, false]);
+  t.same(codes, ['NOT_FOUND', 'NOT_FOUND']);
+  await admin.ensureBucket('late');
+  t.equal(await keyv.set('key', 1), true);
+});
+
+t.test('both stores refuse a leaderless bucket, with either login', async (t) => {
+  const refusal = { code: 'BAD_REQUEST', message: /bucket loose is leaderless, and cannot serve/ };
+  for (const store of [client, admin]) {
+    await t.rejects(new KeyvRingraft(store, { bucket: 'loose' }).set('key', 'value'), refusal);
+    await t.rejects(new RingraftStore({ client: store, bucket: 'loose' }).get('id'), refusal);
+  }
+  t.equal(await admin.bucket('loose').count(), 0);
+});
+
+t.test('wrong options are refused at once', async (t) => {
+  for (const options of [{}, { client: 'nats://host' }, { client, ttl: 0 }, { client, buckt: 'plain' }])
+    t.throws(() => new RingraftStore(options as RingraftStoreOptions), { code: 'BAD_REQUEST' });
+  t.throws(() => new KeyvRingraft(client, { namespace: 'a' } as object), { code: 'BAD_REQUEST' });
+});
+
+type Visitor = SessionData & { user?: string };
+
+/** Starts an application with one browser. `/slow` has read its session when it emits `waiting`, and responds after `proceed`. */
+async function startSite(t: Test, options: Omit<RingraftStoreOptions, 'client'>) {
+  const store = new RingraftStore({ client, ...options });
+  const app = express();
+  app.use(session({ store, secret: 'secret', resave: false, saveUninitialized: false, cookie: { maxAge: hourMs } }));
+  app.get('/slow', async (_, response) => {
+    const proceeds = once(store, 'proceed');
+    store.emit('waiting');
+    await proceeds;
+    response.end();
+  });
+  app.get('/logout', (request, response) => request.session.destroy(() => response.end()));
+  app.get('/', ({ session: visitor, query: { user, hours } }, response) => {
+    if (user !== undefined) Object.assign(visitor, { user });
+    if (hours !== undefined) visitor.cookie.maxAge = Number(hours) * hourMs;
+    response.json({ id: visitor.id, user: (visitor as Visitor).user });
+  });
+  const server = app.listen(0, '127.0.0.1');
+  t.teardown(() => void server.close().closeAllConnections());
+  await once(server, 'listening');
+  let cookie = '';
+  const visit = async (path: string): Promise<{ id?: string; user?: string }> => {
+    const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}${path}`;
+    const response = await fetch(url, { headers: { cookie } });
+    cookie = response.headers.get('set-cookie')?.split(';')[0] ?? cookie;
+    return JSON.parse((await response.text()) || '{}');
+  };
+  const duringSlowRequest = async (path: string): Promise<void> => {
+    const [waits, slow] = [once(store, 'waiting'), visit('/slow')];
+    await waits;
+    await visit(path);
+    store.emit('proceed');
+    await slow;
+  };
+  return { store, visit, duringSlowRequest };
+}
+
+for (const place of places) {
+  t.test(`a session in bucket ${place.bucket} follows its cookie, and a late touch changes nothing`, async (t) => {
+    const { store, visit, duringSlowRequest } = await startSite(t, place);
+    const { id = '' } = await visit('/?user=anna');
+    const hours = () => hoursOf(`${place.prefix ?? 'sess:'}${id}`, place.bucket);
+    t.same([await visit('/'), await hours()], [{ id, user: 'anna' }, 1]);
+    await visit('/?hours=5');
+    t.equal(await hours(), 5, 'a touch sets the TTL');
+    await duringSlowRequest('/?hours=3');
+    t.equal(await hours(), 1, 'also after the touch of another request');
+    await duringSlowRequest('/?user=bert&hours=720');
+    t.same([await hours(), await visit('/')], [720, { id, user: 'bert' }]);
+    await duringSlowRequest('/logout');
+    t.equal(await store.get(id), null);
+    t.equal((await visit('/')).user, undefined);
+  });
+}
+
+const sessionWith = (expires?: Date): SessionData => ({ cookie: { originalMaxAge: null, expires } });
+
+t.test('all, length and clear see the sessions of one prefix, whatever their ids', async (t) => {
+  const store = new RingraftStore({ client: Promise.resolve(client), bucket: 'plain', prefix: 'listed:' });
+  const neighbour = client.bucket('plain', { codec: text });
+  await neighbour.put('listed', 'no session');
+  await Promise.all(oddKeys.map((id) => store.set(id, sessionWith())));
+  t.same((await store.all())?.map(({ id }) => id).sort(), oddKeys.toSorted());
+  t.strictSame(await new Promise((resolve) => store.length((...args) => resolve(args))), [null, oddKeys.length]);
+  await store.clear();
+  t.same([await store.length(), (await neighbour.get('listed'))?.value], [0, 'no session']);
+});
+
+t.test('the option ttl is in seconds, and an expired cookie ends its session', async (t) => {
+  const storeWith = (options: object) => new RingraftStore({ client, bucket: 'plain', ...options });
+  const hoursAfter = async (method: 'set' | 'touch', options: object, expires?: Date) => {
+    await storeWith(options)[method]('id', sessionWith(expires));
+    return hoursOf('sess:id');
+  };
+  const inSixHours = new Date(Date.now() + 6 * hourMs);
+  t.equal(await hoursAfter('set', {}), 24);
+  t.equal(await hoursAfter('set', { ttl: 7200 }), 2);
+  t.equal(await hoursAfter('set', { ttl: () => 3600 }, inSixHours), 1);
+  t.equal(await hoursAfter('touch', { disableTouch: true }, inSixHours), 1);
+  t.equal(await hoursAfter('touch', { ttl: 7200 }, inSixHours), 6);
+  await storeWith({}).set('id', sessionWith(new Date(1)));
+  await storeWith({}).touch('id', sessionWith());
+  t.equal(await storeWith({}).get('id'), null);
+  const failure = await new Promise((resolve) => storeWith({ bucket: 'default' }).get('id', resolve));
+  t.match(failure, { code: 'DENIED' }, 'a callback gets the error');
+});

@@ -148,3 +148,7 @@ withSystemd(`systemd takes the unit${hasSystemd ? '' : ' (left out: systemd-anal
   t.deepEqual(complaints(unit), []);
   t.regex(complaints(unit.replace('RestartSec', 'RestartSeconds')).join(), /RestartSeconds/);
 });
+
+test('the image is based on the recommended line of Node', (t) => {
+  t.regex(recipe, /^ARG BASE=node:24-slim$/m);
+});

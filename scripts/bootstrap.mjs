@@ -266,10 +266,19 @@ async function runSteps(steps) {
   }
 }
 
-/** What `npm install` and `npm ci` end with, here and where this repository is installed by its address. */
-export async function prepare() {
+/**
+ * What `npm install` and `npm ci` end with, here and where this repository is installed by its address. `needsBuild` says
+ * that the user cannot build later, so that an install without a build would leave no kvctl.
+ */
+export async function prepare({ needsBuild = false } = {}) {
   checkNode();
   if (!hasDependencies()) {
+    if (needsBuild && !existsSync(join(root, 'dist', 'bin', 'kvctl.js'))) {
+      fail(
+        'Cannot build kvctl, because npm has not installed the development dependencies, which it leaves out of a global install.\n' +
+          'Run `npm run pack` in a clone, and install dist/packages/ringraft-0*.tgz instead.',
+      );
+    }
     say('Not built, because the development dependencies are missing. `npm run build` installs them and builds.');
     return;
   }

@@ -3,11 +3,12 @@
 // library, for programs that run no node and need no RocksDB. `npm run pack -- DIRECTORY` writes them to that
 // directory.
 import { spawnSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join, posix, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { bootstrap, npmCommand } from '../bootstrap.mjs';
+import { replaceUnshippedLinks } from './shipped-links.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 /** Each run has its own, because several may run at once. */
@@ -25,29 +26,6 @@ function layOut(description, readme, parts) {
   }
   writeFileSync(join(directory, 'package.json'), `${JSON.stringify(description, null, 2)}\n`);
   return directory;
-}
-
-/** The last entry of `files` that covers a path decides whether the package has it. */
-function isShipped(path) {
-  const entries = ['README.md', 'LICENSE', ...whole.files];
-  const last = entries.findLast((entry) => `${path}/`.startsWith(`${entry.replace(/^!/, '')}/`));
-  return last !== undefined && !last.startsWith('!');
-}
-
-/** In the staged pages, replaces each link to a file that is not shipped with that file's path in the repository. */
-function replaceUnshippedLinks(directory) {
-  const pages = readdirSync(directory, { recursive: true }).filter((path) => path.endsWith('.md') && isShipped(path));
-  for (const page of pages) {
-    const file = join(directory, page);
-    const text = readFileSync(file, 'utf8').replaceAll(
-      /\[([^[\]]+)\]\(([\w./@-]+)(?:#[\w-]*)?\)/g,
-      (link, label, target) => {
-        const path = posix.join(posix.dirname(page), target);
-        return isShipped(path) || !existsSync(join(root, path)) ? link : `${label} (\`${path}\` in the repository)`;
-      },
-    );
-    writeFileSync(file, text);
-  }
 }
 
 function layOutWhole() {
@@ -68,7 +46,7 @@ function layOutWhole() {
 
 /** Stages the client package: the full package's library files, under another name. */
 function layOutClient() {
-  const { version, license, type, engines, dependencies } = whole;
+  const { version, license, type, engines, dependencies, peerDependencies, peerDependenciesMeta } = whole;
   const targetsOf = (entry) => JSON.parse(JSON.stringify(whole.exports[entry]).replaceAll('/dist/lib', ''));
   const description = {
     name: 'ringraft-client',
@@ -80,15 +58,19 @@ function layOutClient() {
     types: './index.d.ts',
     exports: {
       '.': targetsOf('.'),
+      './express-session': targetsOf('./express-session'),
+      './keyv': targetsOf('./keyv'),
       './kv': targetsOf('./kv'),
       './package.json': './package.json',
     },
     dependencies: { nats: dependencies.nats },
+    peerDependencies,
+    peerDependenciesMeta,
   };
   const parts = { '.': 'dist/lib', 'sbom.cdx.json': 'dist/client-sbom.cdx.json' };
   const directory = layOut(description, 'scripts/build/client-readme.md', parts);
   // A test cluster needs kvd, which only the full package has.
-  for (const name of ['testing.js', 'testing.cjs', 'testing.d.ts']) rmSync(join(directory, name));
+  for (const name of readdirSync(directory)) if (name.startsWith('testing.')) rmSync(join(directory, name));
   return directory;
 }
 

@@ -2,6 +2,7 @@
  * Goal: what `npm run pack` writes works in any directory, with nothing of this checkout. Method: both packages are installed into empty
  * directories, and used as their users do. (An install from a git address: install-git.test.ts.)
  */
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { packageRoot } from '../../src/base/index.js';
@@ -18,7 +19,7 @@ import {
   readJson,
   runCommand,
 } from '../support/deployment/installed.js';
-import { brokenLinksIn } from '../support/markdown-links.js';
+import { checkPublishing, checkStores } from '../support/deployment/installed-stores.js';
 import { inDirectory } from '../support/temporary-directory.js';
 
 const maxClientBytes = 5_000_000;
@@ -42,12 +43,12 @@ t.test('the packed store bootstraps a cluster, and the packed client uses it', (
   inDirectory('install', async (directory) => {
     const packages = join(directory, 'packages');
     await npm(packageRoot(), 'run', 'pack', '--', packages);
+    for (const name of ['ringraft', 'ringraft-client'])
+      await checkPublishing(t, directory, join(packages, `${name}-${version}.tgz`));
     await inDirectory('installed', async (whole) => {
       await install(whole, join(packages, `ringraft-${version}.tgz`));
       checkContents(t, whole);
       const installed = join(whole, 'node_modules', 'ringraft');
-      const pages = filesIn(installed).filter((path) => path.endsWith('.md'));
-      t.same(brokenLinksIn(pages, installed), [], 'the links and pictures of the shipped pages resolve');
       const oldImports = `import { connectClient } from 'ringraft/dist/src/client/index.js';
         import { connectNats } from 'ringraft/dist/src/transport/index.js';`;
       const imported = await runCommand(whole, process.execPath, '--input-type=module', '-e', oldImports);
@@ -57,15 +58,18 @@ t.test('the packed store bootstraps a cluster, and the packed client uses it', (
       await checkTour(t, whole);
       await checkPrograms(t, whole, async (server) => {
         await checkLibrary(t, whole, 'ringraft', server);
+        await checkStores(t, whole, 'ringraft', server);
         await inDirectory('installed-client', async (client) => {
           await install(client, join(packages, `ringraft-client-${version}.tgz`));
           const modules = join(client, 'node_modules');
           t.ok(bytesIn(modules) < maxClientBytes, `the client and all it needs take ${bytesIn(modules)} bytes`);
           t.same(withInstallScripts(modules), [], 'nothing runs when the client is installed');
+          t.notOk(existsSync(join(modules, 'express-session')), 'npm leaves out the optional peer dependency');
           const sbom = readJson<object>(join(modules, 'ringraft-client', 'sbom.cdx.json'));
           t.match(sbom, { metadata: { component: { name: 'ringraft-client' } } }, 'it lists its bundled libraries');
           await checkLibrary(t, client, 'ringraft-client', server);
           await checkBundles(t, client, 'ringraft-client', server);
+          await checkStores(t, client, 'ringraft-client', server);
         });
       });
     });

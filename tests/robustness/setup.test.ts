@@ -4,7 +4,16 @@
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -31,12 +40,16 @@ const setUp = (variables: object = {}) => run(process.execPath, ['scripts/bootst
 
 for (const name of await readdir(join(packageRoot(), 'scripts', 'build'))) write(`scripts/build/${name}`, '');
 write('tsconfig.json', '{}');
-write('scripts/bootstrap.mjs', readFileSync(join(packageRoot(), 'scripts', 'bootstrap.mjs'), 'utf8'));
+for (const path of ['scripts/bootstrap.mjs', 'scripts/prepare.mjs', 'scripts/build/shipped-links.mjs'])
+  write(path, readFileSync(join(packageRoot(), path), 'utf8'));
 write('tools/typescript/package.json', '{"name":"typescript","version":"1.0.0"}');
 write('tools/typescript/bin/tsc', "require('node:fs').mkdirSync('dist', { recursive: true });");
 write('tools/esbuild/package.json', '{"name":"esbuild","version":"1.0.0","type":"module","main":"index.js"}');
 write('tools/esbuild/index.js', `export * from '${import.meta.resolve('esbuild')}';`);
-write('package.json', '{"devDependencies":{"typescript":"file:tools/typescript","esbuild":"file:tools/esbuild"}}');
+write(
+  'package.json',
+  '{"files":[],"devDependencies":{"typescript":"file:tools/typescript","esbuild":"file:tools/esbuild"}}',
+);
 for (const path of ['src/index.ts', 'tests/one.ts', 'tests/two.ts']) write(path, 'export const value: number = 1;');
 run('npm', ['install', '--package-lock-only', '--no-audit']);
 
@@ -60,10 +73,20 @@ t.test('a change of a test does not rebuild the product, and a removed test leav
 
 t.test('building the product does not build its tests', async (t) => {
   rmSync(join(checkout, 'dist'), { recursive: true });
-  write('prepare.mjs', "await (await import('./scripts/bootstrap.mjs')).prepare();");
-  for (const script of ['prepare.mjs', 'scripts/bootstrap.mjs'])
+  for (const script of ['scripts/prepare.mjs', 'scripts/bootstrap.mjs'])
     t.match(run(process.execPath, [script]), { status: 0 });
   t.same([existsSync(join(checkout, 'dist')), existsSync(join(checkout, 'dist', 'tests'))], [true, false]);
+});
+
+t.test('without development dependencies, only an install that would leave no kvctl fails', async (t) => {
+  const [modules, hidden] = [join(checkout, 'node_modules'), join(checkout, 'hidden')];
+  renameSync(modules, hidden);
+  t.teardown(() => renameSync(hidden, modules));
+  const prepare = (variables: object) => run(process.execPath, ['scripts/prepare.mjs'], variables);
+  t.match(prepare({ npm_config_omit: 'dev' }), { status: 0, stderr: /^Not built/ });
+  t.match(prepare({ npm_config_global: 'true' }), { status: 1, stderr: /^Cannot build kvctl.*npm run pack/s });
+  write('dist/bin/kvctl.js', '');
+  t.match(prepare({ npm_config_global: 'true' }), { status: 0 });
 });
 
 t.test('for npm start, a slow step repeats its line', async (t) => {

@@ -8,6 +8,7 @@ import type { Test } from 'tap';
 import { packageRoot } from '../../../src/base/index.js';
 import { S3Server, s3Env } from '../backup/s3-server.js';
 import { withExtraCertificates } from '../extra-certificates.js';
+import { brokenLinksIn } from '../markdown-links.js';
 import { inDirectory } from '../temporary-directory.js';
 
 const root = packageRoot();
@@ -181,13 +182,9 @@ export function checkContents(t: Test, directory: string): void {
     /^tests\/|^docs\/internals\/|\.test\.|\.map$|cities|(?<!\.d)\.ts$/.test(path),
   );
   t.same(unwantedFiles, [], 'no tests, sources, internal pages or data sets');
-  const readme = readFileSync(join(directory, 'node_modules', 'ringraft', 'README.md'), 'utf8');
-  const linkedPages = [...readme.matchAll(/\]\(([^):#]+)[#)]/g)].map(([, path = '']) => path);
-  t.same(
-    linkedPages.filter((path) => !files.includes(path)),
-    [],
-    'the pages that the README links to',
-  );
+  const pages = files.filter((path) => path.endsWith('.md'));
+  const brokenLinks = brokenLinksIn(pages, join(directory, 'node_modules', 'ringraft'));
+  t.same(brokenLinks, [], 'the links and pictures of the shipped pages resolve');
   const licences = [
     'LICENSE',
     'dist/bin/LICENSES.txt',

@@ -38,11 +38,8 @@ vitest.it('results, TTLs and errors are those that this Keyv expects', async ({ 
 });
 `;
 
-/** The suite is written for Keyv 5. These tests are of what Keyv 6 has changed itself, for every adapter. */
-const changedInKeyv6 = [
-  '.deleteMany([keys]) with nonexistent keys resolves to false',
-  'value can be BigInt using other serializer/deserializer',
-];
+/** The suite is written for Keyv 5. In Keyv 6, `deleteMany` has one result for each key. */
+const changedInKeyv6 = ['.deleteMany([keys]) with nonexistent keys resolves to false'];
 
 type Report = { readonly testResults: readonly { assertionResults: readonly { title: string; status: string }[] }[] };
 

@@ -53,7 +53,8 @@ export class ExampleWorkspace {
     writeFileSync(join(root, 'sources', 'tsconfig.json'), JSON.stringify({ compilerOptions }));
     const modules = join(checkout, 'node_modules');
     const { dependencies } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'));
-    for (const name of ['@types', 'tsx', ...Object.keys(dependencies).filter((each) => !each.includes('/'))]) {
+    const libraries = ['@types', 'express', 'express-session', 'keyv', 'tsx'];
+    for (const name of [...libraries, ...Object.keys(dependencies).filter((each) => !each.includes('/'))]) {
       symlinkSync(join(modules, name), join(root, 'node_modules', name), 'dir');
     }
     symlinkSync(join(modules, '.bin', 'tsx'), join(root, 'node_modules', '.bin', 'tsx'));

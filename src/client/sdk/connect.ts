@@ -19,7 +19,7 @@ import {
   withAdviceIfDenied,
   withDeadline,
 } from '../../base/index.js';
-import type { ClusterConfig } from '../../protocol/config/index.js';
+import type { ClientConfig } from '../../protocol/config/index.js';
 import {
   type Bus,
   borrowConnection,
@@ -220,9 +220,9 @@ async function resolveTarget(options: StoreOptions): Promise<ConnectTarget> {
 }
 
 /** Loads the configuration module lazily, so that only programs with a configuration file pay for it. */
-async function readConfig(file: string): Promise<ClusterConfig> {
-  const { loadConfig } = await import('../../protocol/config/index.js');
-  return loadConfig(file);
+async function readConfig(file: string): Promise<ClientConfig> {
+  const { loadClientConfig } = await import('../../protocol/config/index.js');
+  return loadClientConfig(file);
 }
 
 /** Repeats each step until the deadline of `connect` while no node responds, because the nodes may be starting. */

@@ -4,7 +4,7 @@ import { messageOf, type NodeId, RingraftError, readTextFile, validateNatsAddres
 import { jsonErrorPosition } from './json-position.js';
 import { type ConfigProblem, problemsOf } from './problems.js';
 import { convertQuantities } from './quantities.js';
-import { type ConfigShape, configJsonSchema, configSchema } from './schema.js';
+import { baseConfigSchema, type ConfigShape, configJsonSchema, configSchema } from './schema.js';
 
 type DeepReadonly<T> = T extends (infer Item)[]
   ? readonly DeepReadonly<Item>[]
@@ -12,9 +12,12 @@ type DeepReadonly<T> = T extends (infer Item)[]
     ? { readonly [Key in keyof T]: DeepReadonly<T[Key]> }
     : T;
 
-type ConfiguredNode = Omit<DeepReadonly<ConfigShape>['nodes'][number], 'id'> & { readonly id: NodeId };
+type ConfiguredNode = Omit<DeepReadonly<NonNullable<ConfigShape['nodes']>>[number], 'id'> & { readonly id: NodeId };
 
-export type ClusterConfig = Omit<DeepReadonly<ConfigShape>, 'nodes'> & { readonly nodes: readonly ConfiguredNode[] };
+/** What applications and kvctl read from a file. Theirs need not list the nodes. */
+export type ClientConfig = Omit<DeepReadonly<ConfigShape>, 'nodes'>;
+
+export type ClusterConfig = ClientConfig & { readonly nodes: readonly ConfiguredNode[] };
 
 export type LoadOptions = {
   /** Each is `path.to.setting=value`. The value is parsed as JSON if possible, and is a string otherwise. */
@@ -122,7 +125,12 @@ function deepFreeze<T>(value: T): T {
  * with the path of its setting (`fields.problems`).
  */
 export function loadConfig(path: string, options: LoadOptions = {}): ClusterConfig {
-  return buildConfig(path, dirname(path), readJsonObject(path), options);
+  return buildConfig(configSchema, path, dirname(path), readJsonObject(path), options) as ClusterConfig;
+}
+
+/** Like `loadConfig`, for a program that only connects to the cluster. */
+export function loadClientConfig(path: string): ClientConfig {
+  return buildConfig(baseConfigSchema, path, dirname(path), readJsonObject(path), {});
 }
 
 /**
@@ -136,11 +144,12 @@ export function buildJoiningNodeConfig(
 ): ClusterConfig {
   const input = path === undefined ? {} : readJsonObject(path);
   return buildConfig(
+    configSchema,
     path ?? 'the command line',
     path === undefined ? '.' : dirname(path),
     { ...input, cluster, nodes: [node], replication: 1 },
     options,
-  );
+  ) as ClusterConfig;
 }
 
 function readJsonObject(path: string): object {
@@ -169,19 +178,20 @@ function addressProblems({ jetstreamLeafServers = [] }: ConfigShape): readonly C
 }
 
 function buildConfig(
+  schema: typeof baseConfigSchema,
   source: string,
   directory: string,
   input: object,
   { overrides = [], env = {} }: LoadOptions,
-): ClusterConfig {
+): ClientConfig {
   applyEnvironment(input, env);
   applyOverrides(input, overrides);
   convertQuantities(input);
-  const parseResult = configSchema.safeParse(input);
+  const parseResult = schema.safeParse(input);
   if (!parseResult.success) throw configError(source, problemsOf(parseResult.error, input, configJsonSchema()));
   const problems = addressProblems(parseResult.data);
   if (problems.length > 0) throw configError(source, problems);
   const dataDirectory = resolve(directory, parseResult.data.dataDirectory);
   const nats = withAbsolutePaths(parseResult.data.nats, directory);
-  return deepFreeze({ ...parseResult.data, nats, dataDirectory }) as unknown as ClusterConfig;
+  return deepFreeze({ ...parseResult.data, nats, dataDirectory });
 }

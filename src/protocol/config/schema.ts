@@ -39,25 +39,31 @@ const nats = z
       .array(z.string().min(1))
       .min(1)
       .default(['nats://127.0.0.1:4222'])
-      .describe(
-        'URLs of the NATS servers. The other settings override a login in a URL. The addresses of a host name are tried in random order. ws:// and wss:// are read as nats:// and tls://',
-      ),
-    user: z.string().optional().describe('User name'),
+      .describe('URLs of the NATS servers. A login in a URL counts only if no other setting gives one'),
+    user: z.string().optional().describe('Name of the NATS user'),
     password: z.string().optional().describe('Password of the user'),
     token: z.string().optional().describe('Authentication token, instead of a user'),
-    credentialsFile: z.string().optional().describe('NATS credentials file'),
+    credentialsFile: z.string().optional().describe('NATS credentials file (.creds), with a JWT and a seed'),
     nkeySeedFile: z.string().optional().describe('File with the seed of an nkey user'),
     inboxPrefix: z
       .string()
       .regex(/^[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$/, 'must be tokens of letters, digits, - and _, separated by dots')
       .optional()
-      .describe('Prefix of reply subjects; _INBOX if unset'),
+      .meta({ default: '_INBOX' })
+      .describe('Prefix of reply subjects, to which the login must be allowed to subscribe'),
     tls: z
       .strictObject({
-        caFile: z.string().optional().describe('File with the certificates of the trusted CAs'),
+        caFile: z
+          .string()
+          .optional()
+          .describe('File with the certificates of the trusted CAs; if unset, those that Node.js trusts'),
         certFile: z.string().optional().describe('File with the client certificate'),
         keyFile: z.string().optional().describe('File with the private key of the client certificate'),
-        handshakeFirst: z.boolean().optional().describe('Begin with TLS, for servers with handshake_first'),
+        handshakeFirst: z
+          .boolean()
+          .optional()
+          .meta({ default: false })
+          .describe('Whether to begin with TLS, for servers with handshake_first'),
       })
       .optional()
       .describe('If present, even as an empty object, TLS is used'),
@@ -91,9 +97,23 @@ function baseSchemaOf(setting: BucketSetting): z.ZodType {
   return max === undefined ? numberSchema : numberSchema.max(max);
 }
 
+/** What a bucket does without these settings. They are documented but not filled in, because some buckets refuse them. */
+const unsetBucketSettings: RequestedBucketSettings = {
+  cacheEvict: 'none',
+  maxBytes: 0,
+  evict: 'none',
+  ordered: false,
+  markerTtlMs: 0,
+  merge: 'siblings',
+  strict: false,
+};
+
 function schemaOf(setting: BucketSetting): z.ZodType {
   const type = baseSchemaOf(setting);
-  if (setting.default === undefined) return type.exactOptional();
+  if (setting.default === undefined) {
+    const unsetValue = unsetBucketSettings[setting.name];
+    return unsetValue === undefined ? type.exactOptional() : type.exactOptional().meta({ default: unsetValue });
+  }
   // A leaderless bucket refuses `defaultLevel` and `history` even at their defaults, so those defaults are documented
   // but not filled in.
   const appliesDefault = setting.name !== 'defaultLevel' && setting.name !== 'history';
@@ -105,7 +125,7 @@ const bucketSettings = Object.fromEntries(
 ) as { [Name in BucketSettingName]: z.ZodExactOptional<z.ZodType<Required<RequestedBucketSettings>[Name]>> };
 
 const bucket = z.strictObject({
-  name: z.string().regex(bucketNamePattern, bucketNameRule).describe('A name that is valid in a NATS subject'),
+  name: z.string().regex(bucketNamePattern, bucketNameRule).describe('Name of the bucket; part of its NATS subjects'),
   id: z
     .int()
     .min(1)
@@ -121,20 +141,20 @@ const raft = z
     electionTimeoutMs: milliseconds
       .default(1000)
       .describe(
-        'Time without a leader after which an election starts; the actual timeout is random, up to twice this value; fixed at bootstrap',
+        'Time without a leader before an election starts, at random up to twice as long; fixed at the first start',
       ),
     heartbeatIntervalMs: milliseconds
       .default(50)
-      .describe('Time between the heartbeats of a leader; fixed at bootstrap'),
+      .describe('Time between the heartbeats of a leader; fixed at the first start'),
     voteHoldMs: milliseconds
       .default(150)
       .describe(
-        'Time after a message from the leader in which a replica refuses to vote, which is the minimum failover time; must be between twice heartbeatIntervalMs and half of electionTimeoutMs; fixed at bootstrap',
+        'Time for which a replica refuses to vote after it has heard from its leader, and so the shortest failover; from twice heartbeatIntervalMs to half of electionTimeoutMs; fixed at the first start',
       ),
     leaseMs: milliseconds
       .default(110)
       .describe(
-        'Length of the leader lease, shorter than voteHoldMs by the tolerated clock drift; fixed at bootstrap, because a lease is safe only if all nodes use the same times',
+        'Length of the leader lease, shorter than voteHoldMs by the tolerated clock drift; fixed at the first start',
       ),
     maxAppendBytes: positiveInteger
       .max(900_000)
@@ -183,11 +203,11 @@ const management = z
       .enum(receiversSettings)
       .exactOptional()
       .meta({ default: 'auto' })
-      .describe('Whether one node receives requests where that is possible (auto), or every node does (all)'),
+      .describe('Whether one node receives the requests where that is possible (auto), or every node does (all)'),
     rebalance: z.boolean().default(true).describe('Whether replicas are moved to improve balance'),
   })
   .prefault({})
-  .describe('Initial settings of the manager; `kvctl cluster set` changes them');
+  .describe('Initial settings for repair and balancing; `kvctl cluster set` changes them');
 
 const limits = z
   .strictObject({
@@ -196,7 +216,7 @@ const limits = z
       .max(maxLargeValueBytes)
       .exactOptional()
       .describe(
-        'Maximum size of a value; if unset, 1048576 where NATS has a max_payload of 2 MiB, and otherwise 524288. Above 900000 it always needs that max_payload',
+        'Maximum size of a value; if unset, 1 MiB where NATS has a max_payload of 2 MiB, and otherwise 512 KiB. More than 900,000 bytes need that max_payload',
       ),
     maxInflightOperations: positiveInteger
       .default(16_384)
@@ -204,15 +224,17 @@ const limits = z
     assumedTimeoutMs: positiveInteger
       .max(600_000)
       .exactOptional()
+      .meta({ default: 5000 })
       .describe(
-        'How long a client is assumed to wait if its request states no timeout, as with all JetStream requests; 5000 if unset. If the queue keeps growing, requests that would wait longer get BUSY',
+        'Timeout assumed for requests that state none, such as those of JetStream clients; under overload, requests that would wait longer get BUSY',
       ),
   })
   .prefault({})
   .describe('Limits on the requests that a node accepts');
 
-const baseConfigSchema = z.strictObject({
-  $schema: z.string().optional().describe('Used by editors only'),
+/** All that a client checks. The rules across several settings concern only the cluster that a node would found. */
+export const baseConfigSchema = z.strictObject({
+  $schema: z.string().optional().describe('Path of this schema, for completion in editors'),
   cluster: subjectTokenSchema.describe('Name of the cluster; part of its NATS subjects'),
   nats,
   remotes: z
@@ -223,28 +245,37 @@ const baseConfigSchema = z.strictObject({
   detectSubjectConflicts: z
     .boolean()
     .exactOptional()
-    .describe('Whether nodes look for other clusters with the same subjectPrefix or jetstreamDomain; true if absent'),
+    .meta({ default: true })
+    .describe('Whether nodes look for other clusters with the same subjectPrefix or jetstreamDomain'),
   jetstreamDomain: subjectTokenSchema
     .exactOptional()
     .describe(
-      'JetStream domain under which clients of JetStream key-value buckets reach this cluster; must differ from every domain of nats-server',
+      'Domain under which JetStream KV clients reach this cluster; must differ from every domain of nats-server',
     ),
   jetstreamDefault: z
     .boolean()
     .exactOptional()
-    .describe('Whether JetStream key-value clients also reach this cluster without a domain, if NATS has no JetStream'),
+    .meta({ default: false })
+    .describe('Whether JetStream KV clients reach this cluster without a domain, if NATS has no JetStream'),
   jetstreamManagesBuckets: z
     .boolean()
     .exactOptional()
-    .describe('Whether JetStream key-value clients may create, change and remove buckets'),
+    .meta({ default: false })
+    .describe('Whether JetStream KV clients may create, change and remove buckets'),
   jetstreamLeafServers: z
     .array(z.string().min(1))
     .min(1)
     .exactOptional()
-    .describe('URLs of the leafnode ports of NATS, for standby subscriptions and for JetStream consumers'),
-  shards: z.int().min(1).max(4096).default(16).describe('Number of shards at bootstrap; splits add more'),
+    .describe(
+      'URLs of the leafnode ports of NATS, which make plain requests faster, and let JetStream KV clients list and watch keys',
+    ),
+  shards: z.int().min(1).max(4096).default(16).describe('Number of shards at the first start; splits add more'),
   replication: z.literal([1, 3, 5]).default(3).describe('Number of replicas of each shard'),
-  nodes: z.array(node).min(1).describe('The founding nodes; read only at bootstrap'),
+  nodes: z
+    .array(node)
+    .min(1)
+    .optional()
+    .describe("The founding nodes, read only at the first start; required for a node, but not in a client's file"),
   buckets: z
     .array(bucket)
     .min(1)
@@ -367,14 +398,12 @@ function checkCrossFieldRules(config: ParsedConfig, reportIssue: ReportIssue): v
   if (config.jetstreamManagesBuckets && !servesJetStream(config)) {
     reportIssue('requires jetstreamDomain or jetstreamDefault', ['jetstreamManagesBuckets']);
   }
-  if (replication > nodes.length) {
+  if (nodes === undefined) {
+    reportIssue('must list the founding nodes, because a file without them is only for clients', ['nodes']);
+  } else if (replication > nodes.length) {
     reportIssue(`must not exceed the number of nodes, which is ${nodes.length}`, ['replication']);
   }
-  checkDuplicates(
-    nodes.map(({ id }) => id),
-    (index) => ['nodes', index, 'id'],
-    reportIssue,
-  );
+  checkDuplicates(nodes?.map(({ id }) => id) ?? [], (index) => ['nodes', index, 'id'], reportIssue);
   checkDuplicates(
     buckets.map(({ name }) => name),
     (index) => ['buckets', index, 'name'],

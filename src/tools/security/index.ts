@@ -1,14 +1,9 @@
 /** The keys, certificates and NATS permissions of a secured cluster. */
-export {
-  changeSecureDirectory,
-  configFileOf,
-  createSecureDirectory,
-  fileNames,
-  type SecureChange,
-  type SecuredDirectory,
-} from './directory.js';
+export { createAccountDirectory, type ExistingServers } from './account-directory.js';
+export { changeSecureDirectory, createSecureDirectory } from './directory.js';
 export { type Application, grantText, parseApplications, parseGrant, parseName } from './grants.js';
-export { leafBlockAt } from './nats-config.js';
+export { configFileOf, fileNames, type SecureChange, type SecuredDirectory, usersFileOf } from './logins.js';
+export { accountAdditionsText, leafBlockAt, userReferences } from './nats-config.js';
 export { applicationUser, bucketOperations, isMultiBucketTxnSubject, type UserName } from './permissions.js';
 export { type RefreshedUser, type RefreshResult, refreshSecureDirectory } from './refresh.js';
 export type { SecurityState } from './state.js';

@@ -1,4 +1,7 @@
-/** Generates a nats-server configuration with TLS and one account, whose users authenticate with nkeys. Pure. */
+/**
+ * Generates a nats-server configuration with TLS and one account, or the additions to an existing configuration. The
+ * users authenticate with nkeys. Pure.
+ */
 import { maxPayloadConfig, pingConfig } from '../../base/index.js';
 import { defaultDomainSetting } from '../../protocol/wire/index.js';
 import type { Permissions, UserName } from './permissions.js';
@@ -46,14 +49,16 @@ const tcpClientsOnlySetting = '\n      allowed_connection_types: ["STANDARD"]';
 export const restrictsLeafLogins = (configText: string): boolean =>
   configText.includes(clientsOnlySetting) || configText.includes(tcpClientsOnlySetting);
 
-const userText = ({ name, publicKey, permissions }: ServerUser, hasLeafPort: boolean): string => `    # ${name}
-    {
+const userMapText = ({ name, publicKey, permissions }: ServerUser, hasLeafPort: boolean): string => `{
       nkey: ${publicKey}${hasLeafPort && name !== 'node' ? clientsOnlySetting : ''}
       permissions: {
         publish: ${subjectListText(permissions.publish)}
         subscribe: ${subjectListText(permissions.subscribe)}
       }
     }`;
+
+const userText = (user: ServerUser, hasLeafPort: boolean): string =>
+  `    # ${user.name}\n    ${userMapText(user, hasLeafPort)}`;
 
 const tlsText = ({ certFile, keyFile, caFile }: ServerConfig): string => `tls {
   cert_file: ${quoted(certFile)}
@@ -97,6 +102,49 @@ ${config.users.map((user) => userText(user, config.hasLeafPort === true)).join('
   }${config.leaf?.refusesAnonymous ? anonymousAccount : ''}
 }
 `;
+
+/** The name includes the cluster's, because several clusters may share a server. */
+const variableOf = (cluster: string, user: UserName): string => `ringraft-${cluster}-${user}`;
+
+/** What the `users` of the account must list. */
+export const userReferences = (cluster: string, users: readonly { readonly name: UserName }[]): string =>
+  users.map(({ name }) => `$${variableOf(cluster, name)}`).join(', ');
+
+/**
+ * Defines each user as a variable. A file with the whole list would replace the users that the account already has,
+ * because nats-server keeps only the last of two settings with the same name.
+ */
+export const accountUsersText = (cluster: string, account: string, users: readonly ServerUser[]): string =>
+  `# Written by kvctl init --secure, and written again when it changes users. It contains no secrets.
+# Include it before \`accounts\`, and list each of these variables in the users of the account ${account}.
+${users.map((user) => `\n${variableOf(cluster, user.name)}: ${userMapText(user, true).replaceAll('\n    ', '\n')}\n`).join('')}`;
+
+type AccountAdditions = {
+  readonly cluster: string;
+  readonly account: string;
+  readonly usersFile: string;
+  readonly users: readonly { readonly name: UserName }[];
+  readonly leafPort: number;
+  readonly hasTls: boolean;
+  readonly hasDefaultDomain: boolean;
+};
+
+/** The settings that the operator merges into the configuration of an existing nats-server. */
+export const accountAdditionsText = (additions: AccountAdditions): string =>
+  `include ${quoted(additions.usersFile)}
+max_payload: 2MB  # or more
+accounts {
+  ${additions.account} {
+    users: [${userReferences(additions.cluster, additions.users)}]
+  }
+  # Leaf nodes without a login are assigned to this account, which admits none.
+  RINGRAFT_ANONYMOUS { limits { max_leafnodes: 0 } }
+}
+leafnodes {
+  port: ${additions.leafPort}
+  authorization { account: RINGRAFT_ANONYMOUS }${additions.hasTls ? '\n  tls { cert_file: "CERT_FILE", key_file: "KEY_FILE" }  # as for clients' : ''}
+}
+${additions.hasDefaultDomain ? defaultDomainSetting(additions.account) : ''}`;
 
 const leafBlockPattern = /^leafnodes \{\n {2}listen: "[^"]*"(.*?^\}\n)/ms;
 

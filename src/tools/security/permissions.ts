@@ -22,6 +22,8 @@ export type Permissions = { readonly publish: readonly string[]; readonly subscr
 export type SubjectRoots = JetStreamSubjects & {
   readonly cluster: string;
   readonly subjectPrefix: string;
+  /** Set if the users are in an account of an existing NATS. */
+  readonly account?: string | undefined;
 };
 
 const inboxRoot = '_INBOX';
@@ -75,6 +77,9 @@ export const nodePermissions = (roots: SubjectRoots): Permissions => ({
     // A node asks whether something else answers its public subjects.
     discoverySubject,
     ...jetStreamSubjects(roots, 'INFO'),
+    // An existing account may have streams, and a node warns of those that cover its subjects. If the account maps
+    // `$JS.API.>` into the domain, NATS checks the mapped subject.
+    ...(roots.account === undefined ? [] : jetStreamSubjects({ ...roots, jetstreamDefault: true }, 'STREAM.NAMES')),
   ],
   subscribe: [
     `_kv.${roots.cluster}.>`,

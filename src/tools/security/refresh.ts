@@ -1,5 +1,5 @@
 /**
- * Upgrades the permissions that an earlier version wrote into `nats-server.conf` to those of this version.
+ * Upgrades the permissions that an earlier version wrote into a secured directory to those of this version.
  *
  * Invariants:
  * 1. Only the lists of the cluster's own users change: missing subjects are added, and the wildcards of earlier
@@ -11,8 +11,8 @@
 import { append, assert, messageOf, RingraftError } from '../../base/index.js';
 import { parseScope } from '../../protocol/wire/index.js';
 import { bucketOfDomainWildcard, isObsoletePermission } from '../legacy/security/wildcard-permissions.js';
-import { fileNames, jetStreamSubjectsIn, permissionsOf, seedFileOf } from './directory.js';
 import { SecureFiles } from './files.js';
+import { jetStreamSubjectsIn, permissionsOf, seedFileOf, usersFileOf } from './logins.js';
 import {
   applicationUser,
   inboxPrefixOf,
@@ -36,7 +36,7 @@ export type RefreshedUser = {
 export type RefreshResult = {
   readonly directory: string;
   readonly state: SecurityState;
-  /** The files that were written: none, or nats-server.conf. */
+  /** The files that were written: none, or the one with the users. */
   readonly files: readonly string[];
   readonly users: readonly RefreshedUser[];
   /** Wildcards that allow writes to every bucket and are still in the file: in a variable, or where the operator put them. */
@@ -133,7 +133,7 @@ function obsoletePermissionsIn(
   state: SecurityState,
   files: SecureFiles,
 ): readonly ObsoletePermissions[] {
-  const config = parseServerConfig(configText, files.pathOf(fileNames.server));
+  const config = parseServerConfig(configText, files.pathOf(usersFileOf(state)));
   return state.applications.flatMap((application) => {
     const name = applicationUser(application.name);
     const user = findUserEntry(config, name, files);
@@ -200,20 +200,21 @@ function refreshUser(
   entry: ConfigMap | undefined,
   name: UserName,
   granted: Permissions,
-  prefix: string,
+  state: SecurityState,
 ): UserRefresh {
-  const bypassingSubjects = new Set(subjectsBypassingDenyList(entry, granted.publish, prefix));
+  const usersFile = usersFileOf(state);
+  const bypassingSubjects = new Set(subjectsBypassingDenyList(entry, granted.publish, state.subjectPrefix));
   const required = { ...granted, publish: granted.publish.filter((subject) => !bypassingSubjects.has(subject)) };
   const added: Record<Direction, readonly string[]> = { publish: [], subscribe: [] };
   const insertions: Edit[] = [];
-  let problem = entry === undefined ? `${fileNames.server} has no user with the key of ${seedFileOf(name)}` : undefined;
+  let problem = entry === undefined ? `${usersFile} has no user with the key of ${seedFileOf(name)}` : undefined;
   for (const direction of ['publish', 'subscribe'] as const) {
     const list = entry === undefined ? undefined : allowListOf(entry, direction);
     if (list === undefined) continue;
     const missingSubjects = missingSubjectsIn(list, required[direction]);
     if (missingSubjects.length === 0) continue;
     if (list.type === 'map' || (list.type === 'text' && list.isVariable)) {
-      problem = `its ${direction} permissions in ${fileNames.server} are not a plain list. Add these subjects yourself: ${missingSubjects.join(' ')}`;
+      problem = `its ${direction} permissions in ${usersFile} are not a plain list. Add these subjects yourself: ${missingSubjects.join(' ')}`;
       continue;
     }
     added[direction] = missingSubjects;
@@ -232,12 +233,12 @@ export function refreshSecureDirectory(directory: string): RefreshResult {
   const files = new SecureFiles(directory);
   const state = readSecurityState(directory);
   const subjects = jetStreamSubjectsIn(files);
-  const path = files.pathOf(fileNames.server);
-  const configText = files.read(fileNames.server);
+  const path = files.pathOf(usersFileOf(state));
+  const configText = files.read(usersFileOf(state));
   const refresh = (text: string): readonly UserRefresh[] => {
     const config = parseServerConfig(text, path);
     return permissionsOf(state, subjects).map(({ name, permissions }) =>
-      refreshUser(text, findUserEntry(config, name, files), name, permissions, state.subjectPrefix),
+      refreshUser(text, findUserEntry(config, name, files), name, permissions, state),
     );
   };
   // The wildcards are removed first. Otherwise they would cover their replacements, which would then not be added.
@@ -261,7 +262,7 @@ export function refreshSecureDirectory(directory: string): RefreshResult {
       'a second refresh finds no missing permissions',
     );
     try {
-      files.rewriteKeepingOwner(fileNames.server, text);
+      files.rewriteKeepingOwner(usersFileOf(state), text);
     } catch (cause) {
       const outdatedUsers = users.filter(hasChanged).map(({ name }) => name);
       const message = `cannot write ${path}, nothing was changed, and permissions are outdated or missing for ${outdatedUsers.join(', ')}`;

@@ -8,30 +8,41 @@ import { messageOf, RingraftError } from '../../base/index.js';
 import { type Application, grantText, parseGrant } from './grants.js';
 import type { SubjectRoots } from './permissions.js';
 
-export type SecurityState = SubjectRoots & {
+type LoginState = SubjectRoots & {
+  readonly applications: readonly Application[];
+  /** When a login that may have had leaf connections was last withdrawn or narrowed, if ever. */
+  readonly leafLoginChangedMs?: number;
+};
+
+/** The directory configures a whole nats-server. */
+export type ServerState = LoginState & {
+  readonly account?: undefined;
   /** The server's host names and addresses. Clients try these, or the loopback address if there are none. */
   readonly hosts: readonly string[];
   readonly port: number;
   /** The server's leafnode port, for the nodes alone. Release 0.3 wrote it only for clusters that serve JetStream. */
   readonly leafPort?: number;
-  readonly applications: readonly Application[];
   /** When the server's listen address last changed, if ever. */
   readonly addressChangedMs?: number;
-  /** When a login that may have had leaf connections was last withdrawn or narrowed, if ever. */
-  readonly leafLoginChangedMs?: number;
 };
 
-const formatVersion = 1;
+/** The directory adds users to this account of an existing NATS. */
+export type AccountState = LoginState & { readonly account: string };
+
+export type SecurityState = ServerState | AccountState;
+
+/** Releases up to 0.5 read only the first. They would replace the addresses of an existing NATS with their defaults. */
+const formatVersions = { server: 1, account: 2 };
 export const stateFile = 'security.json';
 
-type StoredSecurityState = Omit<SecurityState, 'applications'> & {
+type StoredSecurityState = (Omit<ServerState, 'applications'> | Omit<AccountState, 'applications'>) & {
   readonly formatVersion: number;
   readonly applications: readonly { readonly name: string; readonly grants: readonly string[] }[];
 };
 
 export function serializeSecurityState({ applications, ...otherFields }: SecurityState): string {
   const stored: StoredSecurityState = {
-    formatVersion,
+    formatVersion: otherFields.account === undefined ? formatVersions.server : formatVersions.account,
     ...otherFields,
     applications: applications.map(({ name, grants }) => ({ name, grants: grants.map(grantText) })),
   };
@@ -51,10 +62,10 @@ export function readSecurityState(directory: string): SecurityState {
     });
   }
   const { formatVersion: version, applications, ...otherFields } = stored;
-  if (version !== formatVersion) {
+  if (!Object.values(formatVersions).includes(version)) {
     throw new RingraftError(
       'CONFIG',
-      `${path} has format ${version}, but this kvctl supports only format ${formatVersion}. Upgrade kvctl`,
+      `${path} has format ${version}, which this kvctl does not support. Upgrade kvctl`,
     );
   }
   return {

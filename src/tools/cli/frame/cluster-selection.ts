@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { RingraftError } from '../../../base/index.js';
 import type { ConnectRequest } from '../../../client/connection/index.js';
-import { type ClusterConfig, loadConfig } from '../../../protocol/config/index.js';
+import { type ClientConfig, loadClientConfig } from '../../../protocol/config/index.js';
 import {
   commandLineFor,
   defaultConfigName,
@@ -96,7 +96,7 @@ export class ClusterSelection {
     const localState = readState(this.stateSearch.directory);
     const servers = this.explicitServers;
     if (servers !== undefined) return this.targetForServers(servers, localState);
-    const namedConfig = this.args.config === undefined ? undefined : loadConfig(this.configPath);
+    const namedConfig = this.args.config === undefined ? undefined : loadClientConfig(this.configPath);
     if (localState !== undefined && (namedConfig === undefined || this.refersToLocal(localState, namedConfig))) {
       // The file that the local cluster was started from has no credentials for a secured nats-server, so prefer the
       // cluster's admin configuration.
@@ -141,7 +141,7 @@ export class ClusterSelection {
    * one of its servers. Any other file refers to the cluster at its own servers, even if the local cluster has the same
    * name.
    */
-  private refersToLocal(localState: LocalState, { cluster, nats }: ClusterConfig): boolean {
+  private refersToLocal(localState: LocalState, { cluster, nats }: ClientConfig): boolean {
     if (cluster !== localState.cluster) return false;
     if (localState.source === undefined || [localState.source, localState.configPath].includes(this.configPath))
       return true;
@@ -155,7 +155,7 @@ export class ClusterSelection {
    */
   private targetForServers(servers: readonly string[], localState: LocalState | undefined): ConnectionTarget {
     const hasConfigFile = this.args.config !== undefined || existsSync(this.configPath);
-    const config = hasConfigFile ? loadConfig(this.configPath) : undefined;
+    const config = hasConfigFile ? loadClientConfig(this.configPath) : undefined;
     const cluster = this.args.cluster ?? config?.cluster;
     if (localState === undefined || !servers.every((url) => serverUrlsOf(localState).includes(url))) {
       return { config, servers, cluster };

@@ -21,7 +21,7 @@ import type {
   WatchedKeyRange,
 } from '../../../client/connection/index.js';
 import type { KeyClient, RingraftClient } from '../../../client/core/index.js';
-import { type ClusterConfig, loadConfig } from '../../../protocol/config/index.js';
+import { type ClusterConfig, loadClientConfig, loadConfig } from '../../../protocol/config/index.js';
 import { mapSubject } from '../../../protocol/wire/index.js';
 import {
   type LocalProcesses,
@@ -420,7 +420,7 @@ export class Context {
 
   /** The NATS settings that `--config` has under this name in `remotes`. */
   private findRemote(remoteName: string | undefined): ClusterConfig['nats'] | undefined {
-    const remotes = this.args.config === undefined ? undefined : loadConfig(this.configPath).remotes;
+    const remotes = this.args.config === undefined ? undefined : loadClientConfig(this.configPath).remotes;
     return Object.entries(remotes ?? {}).find(([name]) => name === remoteName)?.[1];
   }
 

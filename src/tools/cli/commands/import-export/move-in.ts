@@ -11,6 +11,14 @@ import { bucketOperand } from '../../options/bucket-settings.js';
 const progressEveryMs = 2000;
 const missingVersionHint = `a possible cause of "only in JetStream": Ringraft drops a key's oldest versions once its history exceeds 900,000 bytes\n`;
 
+/** Both mistakes are silent while the source exists, because JetStream still acknowledges writes and serves reads. */
+const switchOverNote = (
+  bucket: string,
+): string => `next, before you start the programs (docs/jetstream-kv.md#moving-a-bucket-in):
+  - If they use the same NATS as before, give every one the cluster's JetStream domain. Otherwise it goes on reading the source.
+  - For Python and .NET, also map $KV.${bucket}.> into that domain. Otherwise they go on writing to the source.
+`;
+
 function progressText({ phase, revision, last, lagMs }: MoveInProgress): string {
   const revisionText = `${phase}: revision ${formatCount(revision)}`;
   if (phase === 'following' && revision === last) return `${revisionText}, caught up`;
@@ -95,6 +103,7 @@ async function runMoveIn(
     .finally(() => stream.close());
   const data = { cluster: context.cluster, bucket: name, source, ...result, notes };
   await context.print(data, resultText(name, result));
+  if (result.outcome === 'equal') context.remark(switchOverNote(name));
   return result.outcome === 'equal' ? exitCodes.ok : exitCodes.error;
 }
 

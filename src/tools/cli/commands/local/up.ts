@@ -108,6 +108,14 @@ function parseUpOptions(context: Context, args: UpArgs): Omit<UpOptions, 'defaul
 const netnsSecurityError = (): RingraftError =>
   new RingraftError('BAD_REQUEST', '--backend netns cannot run a secured cluster. Use --backend proxy');
 
+function refuseExistingNats(directory: string): void {
+  if (!existsSync(join(directory, fileNames.accountUsers)) || existsSync(join(directory, fileNames.server))) return;
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `${directory} has the logins for an existing NATS, so it cannot run a local cluster. Start each node with kvd`,
+  );
+}
+
 /** Returns the directory with the keys of the last cluster. Damaged files must not prevent a new cluster. */
 function lastSecureDirectory({ stateDirectory, configPath }: Context): string | undefined {
   try {
@@ -236,6 +244,7 @@ function startOptions(
     requested.secureDirectory ?? (config === undefined ? bootstrapped?.secureDirectory : undefined);
   if (backend === 'netns' && secureDirectory !== undefined) throw netnsSecurityError();
   const isSecured = secureDirectory !== undefined;
+  if (isSecured) refuseExistingNats(secureDirectory);
   const source =
     config ?? bootstrapped?.source ?? (isSecured ? defaultConfig : ensureDefaultConfig(context, requested));
   const configPath = isSecured ? join(secureDirectory, fileNames.nodes) : source;

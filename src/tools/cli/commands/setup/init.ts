@@ -12,6 +12,7 @@ import { prepareStateDirectory, readMembership } from '../../../local-cluster/in
 import {
   applicationUser,
   changeSecureDirectory,
+  createAccountDirectory,
   createSecureDirectory,
   fileNames,
   grantText,
@@ -20,10 +21,12 @@ import {
   type SecureChange,
   type SecuredDirectory,
   type UserName,
+  usersFileOf,
 } from '../../../security/index.js';
 import { type Arguments, inKebabCase, listOption, option, optionalFlag } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { type ExistingNats, parseExistingNats, printAccountAdditions } from './existing-nats.js';
 import { bucketKindHelp, bucketsWithoutKindNote, initialBuckets } from './initial-buckets.js';
 import { defaultPort, initialConfig, leafPortOf, parseHost, portOf, readExistingConfig } from './initial-config.js';
 import { plainJetStreamNote, securedJetStreamNote } from './jetstream-access.js';
@@ -144,10 +147,15 @@ type CreatedDirectory = {
   readonly remarks: string;
 };
 
-async function createSecuredCluster(context: Context, args: InitArgs, directory: string): Promise<CreatedDirectory> {
+async function createSecuredCluster(
+  context: Context,
+  args: InitArgs,
+  directory: string,
+  existingNats?: ExistingNats,
+): Promise<CreatedDirectory> {
   const applications = parseApplications(args.app);
   const hasConfigFile = context.args.config !== undefined || existsSync(context.configPath);
-  const localCandidate = findLocalClusterToSecure(context, args);
+  const localCandidate = existingNats === undefined ? findLocalClusterToSecure(context, args) : undefined;
   const sourcePath = hasConfigFile ? context.configPath : localCandidate?.source;
   const existingConfig = sourcePath === undefined ? undefined : readExistingConfig(sourcePath);
   const localCluster = localCandidate?.config.cluster === existingConfig?.cluster ? localCandidate : undefined;
@@ -176,16 +184,24 @@ async function createSecuredCluster(context: Context, args: InitArgs, directory:
       'note: jetstreamManagesBuckets is left out, because it would let applications remove their buckets. Create buckets for JetStream KV clients with `kvctl bucket create NAME --kind ordered`\n',
     );
   }
+  const roots = { cluster: config.cluster, subjectPrefix: config.subjectPrefix ?? 'kv' };
   const state = {
-    cluster: config.cluster,
-    subjectPrefix: config.subjectPrefix ?? 'kv',
+    ...roots,
     hosts: args.host.map(parseHost),
     port: clusterWithPorts?.port ?? portOf(args.port),
     leafPort: clusterWithPorts?.leafPort ?? leafPortOf(portOf(args.port)),
     applications,
   };
   const createOptions = { nowMs: context.clock.wallMs(), force: args.force === true };
-  const secured = await createSecureDirectory(directory, state, config, createOptions);
+  const secured =
+    existingNats === undefined
+      ? await createSecureDirectory(directory, state, config, createOptions)
+      : createAccountDirectory(
+          directory,
+          { ...roots, account: existingNats.account, applications },
+          config,
+          existingNats,
+        );
   loadConfig(join(directory, fileNames.nodes));
   const addedBuckets =
     localCluster === undefined
@@ -227,7 +243,7 @@ function commandsAfterCreation(context: Context, { secured, isLocalCluster }: Cr
 function permissionsText({ name, publish }: SecuredDirectory['users'][number], { state }: SecuredDirectory): string {
   const application = state.applications.find((app) => applicationUser(app.name) === name);
   if (application === undefined) return publish.join(' ');
-  return `the operations on ${application.grants.map(grantText).join(' ')} (${fileNames.server} lists the subjects)`;
+  return `the operations on ${application.grants.map(grantText).join(' ')} (${usersFileOf(state)} lists the subjects)`;
 }
 
 async function printSecuredDirectory(
@@ -238,11 +254,16 @@ async function printSecuredDirectory(
   const { directory, files, users, restartReason, narrowedUsers } = secured;
   printTransactionLimits(context.io, secured.state);
   const restarts = { needsRestart: restartReason !== undefined, needsNodeRestart: narrowedUsers.length > 0 };
-  const lines = [
-    `wrote ${pluralize(files.length, 'file')} in ${directory}:`,
+  const wrote = `wrote ${pluralize(files.length, 'file')} in ${directory}`;
+  const details = [
+    `${wrote}:`,
     ...files.map((name) => `  ${name}`),
     'logins, and the subjects that each may publish to:',
     ...users.map((user) => `  ${user.name}: ${permissionsText(user, secured)}`),
+  ];
+  const summary = `${wrote}, with the logins ${users.map(({ name }) => name).join(', ')}`;
+  const lines = [
+    context.successLine(summary, details.join('\n')),
     hint,
     ...next.map((command) => `  ${command}`),
     ...notes,
@@ -271,7 +292,31 @@ async function refreshPermissions(context: Context, args: InitArgs, directory: s
   await printPermissionRefresh(context, refreshSecureDirectory(directory));
 }
 
+async function initForExistingNats(
+  context: Context,
+  args: InitArgs,
+  directory: string,
+  account: string,
+): Promise<void> {
+  const conflictingOption = findGiven(args, ['host', 'port', 'force', 'refresh', ...secureChangeOptions]);
+  if (conflictingOption !== undefined) {
+    const advice =
+      conflictingOption === 'host' || conflictingOption === 'port'
+        ? 'Name the servers with --server'
+        : 'It is only for a new directory, which remembers the account';
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `--account cannot be combined with --${inKebabCase(conflictingOption)}. ${advice}`,
+    );
+  }
+  const existingNats = parseExistingNats(context, account, args);
+  const { secured, remarks } = await createSecuredCluster(context, args, directory, existingNats);
+  await printAccountAdditions(context, secured, existingNats, loadConfig(join(directory, fileNames.nodes)));
+  context.io.err.write(remarks);
+}
+
 async function initSecureDirectory(context: Context, args: InitArgs, directory: string): Promise<void> {
+  if (args.account !== undefined) return initForExistingNats(context, args, directory, args.account);
   const bucketOption = findBucketOption(args);
   if (bucketOption !== undefined && findGiven(args, ['refresh', ...secureChangeOptions]) !== undefined) {
     throw new RingraftError(
@@ -322,6 +367,13 @@ const initArgs = {
   buckets: optionalFlag('With --no-buckets, the buckets of --app are only granted, and you create them later'),
   host: listOption('Host name or address of nats-server (repeatable) [default: this machine]', { repeats: true }),
   port: option(`Port of nats-server [default: ${defaultPort}]`),
+  account: option('Add the logins to this account of an existing NATS, whose URLs --server lists', {
+    ignoresEnvironment: true,
+  }),
+  ca: option("With --account: file with the certificate of the servers' CA", { ignoresEnvironment: true }),
+  leafPort: option('With --account: leafnode port of the servers [default: 7422 for port 4222]', {
+    ignoresEnvironment: true,
+  }),
   // Names add up, but of several counts the last one wins.
   nodes: listOption('Node names, or the number of nodes', { repeats: (text) => !/^\d+$/.test(text) }),
   jetstreamDomain: option('JetStream domain under which to serve JetStream key-value clients'),
@@ -346,12 +398,23 @@ export const init = defineCommand({
     ['kvctl init', 'write cluster.config.json for three nodes'],
     ['kvctl init --secure secure --app shop:orders,carts', 'a secured cluster with one application and two buckets'],
     ['kvctl init --secure secure --add-app "web:carts.web.>"', 'add an application limited to the key prefix "web."'],
+    ['kvctl init --secure secure --account SHOP -s tls://nats-1,tls://nats-2', 'logins for an existing NATS'],
   ],
   async run(baseContext, args) {
     const context = baseContext.withoutParentSearch();
     const directory = args.secure;
+    const accountOnlyOption = args.account === undefined ? findGiven(args, ['ca', 'leafPort']) : undefined;
+    if (accountOnlyOption !== undefined)
+      throw new RingraftError('BAD_REQUEST', `--${inKebabCase(accountOnlyOption)} requires --account NAME`);
     if (directory === undefined) {
-      const secureOnlyOption = findGiven(args, ['app', 'bucketKind', 'buckets', 'refresh', ...secureChangeOptions]);
+      const secureOnlyOption = findGiven(args, [
+        'account',
+        'app',
+        'bucketKind',
+        'buckets',
+        'refresh',
+        ...secureChangeOptions,
+      ]);
       if (secureOnlyOption !== undefined)
         throw new RingraftError(
           'BAD_REQUEST',

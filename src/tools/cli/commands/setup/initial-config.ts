@@ -24,8 +24,10 @@ type InitialConfig = JetStreamSubjects & {
   readonly [setting: string]: unknown;
 };
 
+export const isHost = (text: string): boolean => hostPattern.test(text);
+
 export function parseHost(text: string): string {
-  if (hostPattern.test(text)) return text;
+  if (isHost(text)) return text;
   throw new RingraftError('BAD_REQUEST', `--host must be a host name or an IP address, not ${JSON.stringify(text)}`);
 }
 
@@ -87,10 +89,10 @@ export function writeInitialConfig(context: Context, nodeCount: number | undefin
   return path;
 }
 
-export const portOf = (text = String(defaultPort)): number => {
-  const port = parseNumericId(text, '--port', 1);
+export const portOf = (text = String(defaultPort), label = '--port'): number => {
+  const port = parseNumericId(text, label, 1);
   if (port <= 65_535) return port;
-  throw new RingraftError('BAD_REQUEST', `--port must be at most 65535, not ${port}`);
+  throw new RingraftError('BAD_REQUEST', `${label} must be at most 65535, not ${port}`);
 };
 
 /** The leafnode port: 7422 for 4222, and as far from any other client port. */

@@ -1,7 +1,12 @@
 /** The output of `kvctl init --refresh`: the permissions that each user gained and lost. */
 import { join } from 'node:path';
 import { pluralize, shellQuote } from '../../../../base/text/index.js';
-import { fileNames, isMultiBucketTxnSubject, type RefreshedUser, type RefreshResult } from '../../../security/index.js';
+import {
+  isMultiBucketTxnSubject,
+  type RefreshedUser,
+  type RefreshResult,
+  usersFileOf,
+} from '../../../security/index.js';
 import type { Context } from '../../frame/context.js';
 import { printTransactionLimits, reloadInstructions } from './reload-instructions.js';
 
@@ -26,7 +31,7 @@ const permissionChangeLines = (
 export async function printPermissionRefresh(context: Context, refreshed: RefreshResult): Promise<void> {
   const { io } = context;
   const { directory, files, users, state, unsafeSubjects } = refreshed;
-  const { hint, next, notes } = reloadInstructions(context, { directory, state, restartReason: undefined });
+  const { hint, next, notes } = reloadInstructions(context, { directory, state, users, restartReason: undefined });
   const hasChanged = files.length > 0;
   for (const { name, problem } of users) {
     if (problem !== undefined) io.err.write(`note: ${name} may lack permissions: ${problem}\n`);
@@ -34,10 +39,10 @@ export async function printPermissionRefresh(context: Context, refreshed: Refres
   printTransactionLimits(io, state);
   for (const subject of unsafeSubjects) {
     io.err.write(
-      `warning: ${fileNames.server} still has ${subject}, which allows writes to every bucket. Edit the file, and replace that wildcard with the subjects that the login needs\n`,
+      `warning: ${usersFileOf(state)} still has ${subject}, which allows writes to every bucket. Edit the file, and replace that wildcard with the subjects that the login needs\n`,
     );
   }
-  const path = shellQuote(join(directory, fileNames.server));
+  const path = shellQuote(join(directory, usersFileOf(state)));
   const lines = hasChanged
     ? [
         `wrote ${path}:`,

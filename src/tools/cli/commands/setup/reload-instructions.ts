@@ -13,6 +13,8 @@ import {
   type SecureChange,
   type SecuredDirectory,
   type SecurityState,
+  type UserName,
+  userReferences,
 } from '../../../security/index.js';
 import type { Io } from '../../../terminal/index.js';
 import type { Context } from '../../frame/context.js';
@@ -30,7 +32,9 @@ const verifyReloadNote =
 const localClusterNote =
   'a server that `kvctl up` started always listens on 127.0.0.1, so a reload is enough for it, unless a leafnode port was added';
 
-type SecurityChange = Pick<SecuredDirectory, 'directory' | 'state' | 'restartReason'>;
+type SecurityChange = Pick<SecuredDirectory, 'directory' | 'state' | 'restartReason'> & {
+  readonly users: readonly { readonly name: UserName }[];
+};
 
 type ServerCommands = { readonly reload: readonly string[]; readonly restart: readonly string[] };
 
@@ -51,10 +55,25 @@ function serverCommands({ stateDirectory, processes }: Context, directory: strin
   };
 }
 
-export function reloadInstructions(
-  context: Context,
-  { directory, state, restartReason }: SecurityChange,
-): ReloadInstructions {
+/** nats-server refuses a configuration with a variable that is missing, or that it does not use. */
+function existingNatsInstructions({ state, users, restartReason }: SecurityChange): ReloadInstructions {
+  const { account, cluster, leafLoginChangedMs } = state;
+  const hint = `next, copy ${fileNames.accountUsers} to every nats-server, and check that the users of ${account} include these, and no removed one:\n  ${userReferences(cluster, users)}\nthen`;
+  if (restartReason === 'leafLogin') {
+    const reason = 'a reload does not end the leaf connections of the old login';
+    return { hint: `${hint} restart every nats-server, because ${reason}`, next: [], notes: [] };
+  }
+  const notes = [verifyReloadNote];
+  if (leafLoginChangedMs !== undefined)
+    notes.push(
+      `the nodes' key was changed at ${formatTime(leafLoginChangedMs)}. If a server has been running since before then, restart it instead`,
+    );
+  return { hint: `${hint} reload each server:`, next: ['nats-server --signal reload'], notes };
+}
+
+export function reloadInstructions(context: Context, change: SecurityChange): ReloadInstructions {
+  const { directory, state, restartReason } = change;
+  if (state.account !== undefined) return existingNatsInstructions(change);
   const { reload, restart } = serverCommands(context, directory);
   if (restartReason === 'leafLogin') {
     const reason = 'a reload does not end the leaf connections of the old login';
@@ -80,7 +99,7 @@ export function reloadInstructions(
 
 /** Names the access that outlasts the reload or restart of nats-server, and the way to end it. */
 export function remainingAccessNotes(
-  { hasLeafPort, narrowedUsers, restartReason }: SecuredDirectory,
+  { hasLeafPort, narrowedUsers, restartReason, state }: SecuredDirectory,
   { rotate, remove, renewCertificate, hosts }: SecureChange,
 ): readonly string[] {
   const notes = narrowedUsers.map(
@@ -94,7 +113,7 @@ export function remainingAccessNotes(
     notes.push(
       `the old certificate stays valid until it expires, so a machine with its key can still join a NATS cluster as a route. ${routeAdvice}`,
     );
-  } else if (rotate.includes('node')) {
+  } else if (rotate.includes('node') && state.account === undefined) {
     notes.push(
       `a machine that has ${fileNames.certificateKey} can still join a NATS cluster as a route, and use the old key through its own server. ${routeAdvice}`,
     );

@@ -48,7 +48,7 @@ const accounts = `accounts { STORE { users: [${JSON.stringify(node)}] } }`;
 const token = { logins: 'authorization { token: secret }', login: { token: 'secret' } };
 const ownLogin = 'authorization { user: leaf, password: other }';
 const [, ofManual = ''] =
-  /```\nleafnodes \{\s+port: 7422(.*?)\}\n```/s.exec(readFileSync('docs/deployment.md', 'utf8')) ?? [];
+  /```\nleafnodes \{\s+port: 7422(.*?)\}\n```/s.exec(readFileSync('docs/existing-nats.md', 'utf8')) ?? [];
 
 test.after.always(() => rmSync(directory, { recursive: true }));
 

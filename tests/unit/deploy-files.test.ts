@@ -147,4 +147,8 @@ withSystemd(`systemd takes the unit${hasSystemd ? '' : ' (left out: systemd-anal
   };
   t.deepEqual(complaints(unit), []);
   t.regex(complaints(unit.replace('RestartSec', 'RestartSeconds')).join(), /RestartSeconds/);
+  for (const name of ['ringraft-exporter.service', 'ringraft-archive.service']) {
+    const text = deployFile('systemd', name).replace('ExecStart=kvctl', `ExecStart="${resolve('dist/bin/kvctl.js')}"`);
+    t.deepEqual(complaints(text), [], name);
+  }
 });

@@ -54,8 +54,9 @@ t.test('settings, versions, times and revisions are those of the source, and pro
   const last = await source.put('tail', 'x');
   await there.streams.purge('KV_Orders', { filter: '$KV.Orders.tail' });
 
-  const { code, stdout } = await cluster.kvctl(['move-in', 'Orders', '--from', url]);
+  const { code, stdout, stderr } = await cluster.kvctl(['move-in', 'Orders', '--from', url]);
   t.equal(code, 0);
+  t.match(stderr, /JetStream domain.*map \$KV\.Orders\.>/s, 'the next steps name the domain and the mapping');
   t.equal(
     stdout.toString(),
     'created bucket Orders: copied 8 versions, dropped 0 that the source no longer has\n' +

@@ -1,4 +1,4 @@
-/** Goal: docs/deployment.md and the JSON Schema say what the code does. */
+/** Goal: the JSON Schema says what the code does. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
@@ -26,15 +26,11 @@ test('the JSON Schema describes every setting', (t) => {
   t.deepEqual(undescribed, []);
 });
 
-test('the settings in docs/deployment.md exist, and have the defaults that it shows', (t) => {
-  const [table = ''] = /^\| setting \| default .*?\n\n/ms.exec(read('deployment.md')) ?? [];
-  const rows = [...table.matchAll(/^\| `([^`]+)` \| (.+?) \| (.+) \|$/gm)];
-  const real = new Map(settings(configJsonSchema() as Schema));
-  t.not(rows.length, 0);
-  for (const [, path = '', text = ''] of rows) {
-    t.true(real.has(path), path);
-    const byDefault = real.get(path)?.default;
-    if (byDefault === undefined) t.regex(text, /^(none|required)$/, path);
-    else t.is(text, `\`${JSON.stringify(byDefault)}\``, path);
-  }
+test('every optional setting has a default, or a description that says what its absence means', (t) => {
+  const needsNoDefault =
+    /^(\$schema|cluster|nodes|memory|jetstream(Domain|LeafServers)|nodes\[\]\.id|buckets\[\]\.(name|id|description|metadata)|nats\.(user|password|token|credentialsFile|nkeySeedFile|tls|tls\.(cert|key)File))$/;
+  const unexplained = settings(configJsonSchema() as Schema).filter(
+    ([path, schema]) => schema.default === undefined && !/unset/.test(schema.description ?? '') && !needsNoDefault.test(path),
+  );
+  t.deepEqual(unexplained.map(([path]) => path), []);
 });

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { closestName, isRingraftError } from '../../../../src/base/index.js';
-import { type ConfigProblem, loadConfig } from '../../../../src/protocol/config/index.js';
+import { type ConfigProblem, loadClientConfig, loadConfig } from '../../../../src/protocol/config/index.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-config-'));
 test.after.always(() => rmSync(directory, { recursive: true, force: true }));
@@ -30,6 +30,19 @@ const problems = (changes: object): readonly string[] => problemsIn(JSON.stringi
 
 test('the minimal configuration is valid', (t) => {
   t.deepEqual(problems({}), []);
+});
+
+test("a client's file needs neither nodes nor replication, and a node refuses it", (t) => {
+  const path = join(directory, 'client.json');
+  for (const config of [{ cluster: 'c' }, { cluster: 'c', nodes: [{ id: 'n1' }] }]) {
+    writeFileSync(path, JSON.stringify(config));
+    t.is(loadClientConfig(path).cluster, 'c');
+  }
+  writeFileSync(path, JSON.stringify({ cluster: 'c', nat: {} }));
+  t.throws(() => loadClientConfig(path), { code: 'CONFIG' });
+  t.deepEqual(problems({ nodes: undefined }), [
+    'nodes: must list the founding nodes, because a file without them is only for clients; it is missing',
+  ]);
 });
 
 test('several errors are reported together', (t) => {

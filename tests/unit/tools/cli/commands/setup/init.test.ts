@@ -44,6 +44,63 @@ function place(t: ExecutionContext) {
 const usersIn = (told: Told): Readonly<Record<string, string>> =>
   Object.fromEntries(told.users.map(({ name, publicKey }) => [name, publicKey]));
 
+const existingNats = ['--account', 'SHOP', '--server', 'nats://a,nats://[::1]:4333'];
+
+test('--account derives the leafnode ports, and uses TLS only if a URL or --ca asks for it', async (t) => {
+  const [plain, withTls] = [place(t), place(t)];
+  await plain.init(...existingNats);
+  const { nats, jetstreamLeafServers } = loadConfig(plain.path('cluster.config.json'));
+  t.deepEqual(
+    [nats.servers, nats.tls, jetstreamLeafServers],
+    [['nats://a:4222', 'nats://[::1]:4333'], undefined, ['nats://a:7422', 'nats://[::1]:7533']],
+  );
+  await withTls.init('--account', 'SHOP', '--server', 'tls://a', '--leaf-port', '7000');
+  const secured = loadConfig(withTls.path('cluster.config.json'));
+  t.deepEqual([secured.nats.tls, secured.jetstreamLeafServers], [{}, ['tls://a:7000']]);
+});
+
+test('--account writes nothing for invalid options, and never replaces a key', async (t) => {
+  const { directory, config, read, run, init } = place(t);
+  for (const argv of [
+    ['--account', 'SHOP'],
+    ['--account', '$G', '--server', 'a'],
+    ['--account', 'SHOP', '--server', 'nats://user:hidden@a'],
+    ['--account', 'SHOP', '--server', 'ws://a'],
+    [...existingNats, '--ca', config],
+    [...existingNats, '--host', 'a'],
+    ['--leaf-port', '7000'],
+  ]) {
+    const { code, err } = await run(...argv);
+    t.deepEqual([code, err.includes('hidden'), existsSync(directory)], [2, false, false], argv.join(' '));
+  }
+  await init(...existingNats);
+  const seed = read('node.nk');
+  for (const argv of [existingNats, [...existingNats, '--force'], ['--renew-certificate']])
+    t.not((await run(...argv)).code, 0, argv.join(' '));
+  t.is(read('node.nk'), seed);
+});
+
+test("changes for an existing NATS keep the other keys and the operator's edits", async (t) => {
+  const { path, read, init } = place(t);
+  const keys = usersIn(await init(...existingNats, '--app', 'web:orders'));
+  const nodeConfig = JSON.parse(read('cluster.config.json'));
+  const nats = { ...nodeConfig.nats, servers: ['tls://user:hidden@b:4222'], tls: { keyFile: 'node.key' } };
+  const editedText = JSON.stringify({ ...nodeConfig, nats, jetstreamDomain: 'store' });
+  writeFileSync(path('cluster.config.json'), editedText);
+  t.deepEqual((await init('--refresh')).files, ['ringraft-users.conf']);
+  t.true(read('ringraft-users.conf').includes('"$JS.store.API.$KV.orders.>"'));
+  t.like(usersIn(await init('--add-app', 'late:orders')), keys);
+  t.is(read('cluster.config.json'), editedText);
+  t.deepEqual(JSON.parse(read('app-late.config.json')), {
+    cluster: 'main',
+    jetstreamDomain: 'store',
+    nats: { servers: ['tls://b:4222'], nkeySeedFile: 'app-late.nk', inboxPrefix: '_INBOX.app.late', tls: {} },
+  });
+  t.false((await init('--remove-app', 'web')).needsRestart);
+  t.deepEqual([existsSync(path('app-web.nk')), read('ringraft-users.conf').includes('app-web')], [false, false]);
+  t.true((await init('--rotate-key', 'node')).needsRestart);
+});
+
 test('a repeatable option keeps all its values in camel case too', async (t) => {
   const [init] = await loadCommands('init');
   const argv = ['init', '--removeApp', 'a', '--removeApp=b'];

@@ -1,0 +1,142 @@
+/**
+ * Goal: `kvctl init --secure --account` adds a cluster to a hand-written NATS, as docs/existing-nats.md says.
+ * Method: a real nats-server with TLS, JetStream, other accounts and existing users. The printed settings are merged
+ * into its configuration, and every program uses its generated file unchanged.
+ */
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, relative } from 'node:path';
+import { type ConnectionOptions, connect as connectNats, nkeyAuthenticator } from 'nats';
+import t from '#tap';
+import { connect } from '../../../src/index.js';
+import { createAuthority, issueServerCertificate } from '../../../src/tools/security/certificates.js';
+import { collect } from '../../support/collect.js';
+import { kvctl } from '../../support/kvctl.js';
+import { startNatsServer } from '../../support/nats/nats-server.js';
+import { InProcessNode } from '../../support/real-cluster/in-process-node.js';
+import { jetStreamConfig } from '../../support/real-cluster/move-in.js';
+import { freePort } from '../../support/free-port.js';
+import { until } from '../../support/until.js';
+import { logLines } from '../../support/wordings.js';
+
+const timeout = 60_000;
+const root = mkdtempSync(join(tmpdir(), 'ringraft-existing-'));
+t.teardown(() => rmSync(root, { recursive: true, force: true, maxRetries: 5 }));
+const logins = join(root, 'logins');
+const configOf = (user: string): string => join(logins, `${user}.config.json`);
+
+function file(name: string, text: string): string {
+  writeFileSync(join(root, name), text);
+  return join(root, name);
+}
+
+async function mustRun(...args: string[]): Promise<string> {
+  const { code, stdout, stderr } = await kvctl(['--state-dir', join(root, 'state'), '--timeout', '60s', ...args]);
+  if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: ${stdout}${stderr}`);
+  return stdout.toString();
+}
+
+const authority = await createAuthority('site', Date.now());
+const { certificatePem, keyPem } = await issueServerCertificate(authority, ['127.0.0.1', 'localhost'], Date.now());
+const caFile = file('ca.crt', authority.certificatePem);
+const tls = `tls { cert_file: "${file('server.crt', certificatePem)}", key_file: "${file('server.key', keyPem)}", timeout: 60 }`;
+const jetStream = jetStreamConfig(t);
+const [mappings] = /^mappings \{ "\$JS\.API.*$/m.exec(readFileSync('docs/jetstream-kv.md', 'utf8')) ?? [];
+
+const serverConfig = ({ include = '', users = '', account = '', leaf = '' }): string => `${include}
+${tls}
+${jetStream}
+authorization { timeout: 60 }
+accounts {
+  BILLING { jetstream: enabled, users: [{ user: billing, password: billing }] }
+  SHOP {
+    ${mappings}
+    users: [{ user: till, password: till }, ${users}]
+  }
+  ${account}
+}
+${leaf}`;
+
+const server = await startNatsServer(serverConfig({}));
+t.teardown(() => server.stop());
+const printed = await mustRun(
+  ...['init', '--config', file('base.json', '{ "cluster": "main", "shards": 2, "nodes": [{ "id": "n1" }], "replication": 1 }')],
+  ...['--secure', logins, '--nodes', '3', '--account', 'SHOP', '--server', server.url, '--ca', caFile],
+  ...['--leaf-port', String(await freePort()), '--jetstream-domain', 'ringraft'],
+  ...['--app', 'web:orders', '--bucket-kind', 'orders=ordered'],
+);
+
+const printedPart = (pattern: RegExp): string => pattern.exec(printed)?.[1] ?? '';
+const additions = {
+  // The path is relative to the server's configuration, which is in another temporary directory.
+  include: printedPart(/^(include .*)$/m).replace('"', `"${relative(join(tmpdir(), 'server'), logins)}/`),
+  users: printedPart(/users: \[(.*)\]/),
+  account: printedPart(/^ +(RINGRAFT_ANONYMOUS .*)$/m),
+  leaf: printedPart(/^(leafnodes .*)/ms)
+    .replace('port: ', 'listen: 127.0.0.1:')
+    .replace(/tls \{.*\}/, tls)
+    .replace('authorization {', 'authorization { timeout: 60,'),
+};
+await server.stop();
+server.reload(serverConfig(additions));
+await server.start();
+
+const nodes = ['n1', 'n2', 'n3'].map((id) => new InProcessNode(['--config', configOf('cluster'), '--node', id], {}));
+t.teardown(() => Promise.all(nodes.map((node) => node.stop())));
+
+async function connectAs(login: ConnectionOptions) {
+  const connection = await connectNats({ servers: server.url, tls: { caFile }, timeout, ...login });
+  t.teardown(() => connection.close());
+  return connection;
+}
+
+t.test('the administrator finds a healthy cluster whose leaf links work', async (t) => {
+  await until('the cluster is healthy, with two standbys', async () =>
+    /^Healthy.*standbys: n\d, n\d/s.test(await mustRun('--config', configOf('admin'), 'status')),
+  );
+  await until('consumers are served', () => nodes.every(({ log }) => log.join('').includes(logLines.consumersServed)));
+  t.notMatch(nodes.map(({ log }) => log.join('')).join(''), /without a login|instead of the store/);
+});
+
+t.test("an application uses only its own bucket, with a file that lists no nodes", async (t) => {
+  t.same(Object.keys(JSON.parse(readFileSync(configOf('app-web'), 'utf8'))), ['cluster', 'jetstreamDomain', 'nats']);
+  const store = await connect({ config: configOf('app-web'), timeout });
+  t.teardown(() => store.close());
+  await store.bucket('orders').put('1001', 'two chairs');
+  await t.rejects(store.bucket('default').get('1001'), { code: 'DENIED' });
+  t.equal(await mustRun('--config', configOf('app-web'), '-b', 'orders', 'get', '1001'), 'two chairs');
+});
+
+t.test('a JetStream client writes and lists keys with the domain, and through the mappings without it', async (t) => {
+  const seed = Buffer.from(readFileSync(join(logins, 'app-web.nk'), 'utf8').trim());
+  const connection = await connectAs({ authenticator: nkeyAuthenticator(seed), inboxPrefix: '_INBOX.app.web' });
+  const withDomain = await connection.jetstream({ domain: 'ringraft', timeout }).views.kv('orders');
+  const withoutDomain = await connection.jetstream({ timeout }).views.kv('orders');
+  await withDomain.put('1002', 'a table');
+  await withoutDomain.put('1003', 'a lamp');
+  for (const orders of [withDomain, withoutDomain]) {
+    t.equal((await orders.get('1003'))?.string(), 'a lamp');
+    t.same(await collect(orders.keys()), ['1001', '1002', '1003']);
+  }
+});
+
+t.test('existing users keep their logins, and the other account keeps its JetStream', async (t) => {
+  const till = await connectAs({ user: 'till', pass: 'till' });
+  t.equal((await till.request('kv.get.orders.1001', '', { timeout })).string(), 'two chairs');
+  const billing = await connectAs({ user: 'billing', pass: 'billing' });
+  const ownOrders = await billing.jetstream({ timeout }).views.kv('orders');
+  t.equal(await ownOrders.put('1001', 'paid'), 1);
+});
+
+t.test('an application that is added later works after a reload', async (t) => {
+  const [users = ''] = /\$ringraft.*/.exec(await mustRun('init', '--secure', logins, '--add-app', 'late:orders')) ?? [];
+  server.reload(serverConfig({ ...additions, users }));
+  const get = (user: string) => mustRun('--config', configOf(user), '-b', 'orders', 'get', '1001');
+  t.equal(await until('the server has reloaded', () => get('app-late')), 'two chairs');
+  t.equal(await get('app-web'), 'two chairs');
+});
+
+t.test("a node refuses an application's file, and a local cluster the directory", async (t) => {
+  t.equal(await new InProcessNode(['--config', configOf('app-web'), '--node', 'n1'], {}).exited, 2);
+  await t.rejects(mustRun('up', '--secure', logins), /existing NATS/);
+});

@@ -11,11 +11,11 @@ import t from '#tap';
 import { connect } from '../../../src/index.js';
 import { createAuthority, issueServerCertificate } from '../../../src/tools/security/certificates.js';
 import { collect } from '../../support/collect.js';
+import { freePort } from '../../support/free-port.js';
 import { kvctl } from '../../support/kvctl.js';
 import { startNatsServer } from '../../support/nats/nats-server.js';
 import { InProcessNode } from '../../support/real-cluster/in-process-node.js';
 import { jetStreamConfig } from '../../support/real-cluster/move-in.js';
-import { freePort } from '../../support/free-port.js';
 import { until } from '../../support/until.js';
 import { logLines } from '../../support/wordings.js';
 
@@ -60,7 +60,11 @@ ${leaf}`;
 const server = await startNatsServer(serverConfig({}));
 t.teardown(() => server.stop());
 const printed = await mustRun(
-  ...['init', '--config', file('base.json', '{ "cluster": "main", "shards": 2, "nodes": [{ "id": "n1" }], "replication": 1 }')],
+  ...[
+    'init',
+    '--config',
+    file('base.json', '{ "cluster": "main", "shards": 2, "nodes": [{ "id": "n1" }], "replication": 1 }'),
+  ],
   ...['--secure', logins, '--nodes', '3', '--account', 'SHOP', '--server', server.url, '--ca', caFile],
   ...['--leaf-port', String(await freePort()), '--jetstream-domain', 'ringraft'],
   ...['--app', 'web:orders', '--bucket-kind', 'orders=ordered'],
@@ -91,14 +95,15 @@ async function connectAs(login: ConnectionOptions) {
 }
 
 t.test('the administrator finds a healthy cluster whose leaf links work', async (t) => {
+  await until('consumers are served', () => nodes.every(({ log }) => log.join('').includes(logLines.consumersServed)));
+  await mustRun('--config', configOf('admin'), 'node', 'ready', '--wait');
   await until('the cluster is healthy, with two standbys', async () =>
     /^Healthy.*standbys: n\d, n\d/s.test(await mustRun('--config', configOf('admin'), 'status')),
   );
-  await until('consumers are served', () => nodes.every(({ log }) => log.join('').includes(logLines.consumersServed)));
   t.notMatch(nodes.map(({ log }) => log.join('')).join(''), /without a login|instead of the store/);
 });
 
-t.test("an application uses only its own bucket, with a file that lists no nodes", async (t) => {
+t.test('an application uses only its own bucket, with a file that lists no nodes', async (t) => {
   t.same(Object.keys(JSON.parse(readFileSync(configOf('app-web'), 'utf8'))), ['cluster', 'jetstreamDomain', 'nats']);
   const store = await connect({ config: configOf('app-web'), timeout });
   t.teardown(() => store.close());

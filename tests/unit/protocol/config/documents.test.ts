@@ -30,7 +30,11 @@ test('every optional setting has a default, or a description that says what its 
   const needsNoDefault =
     /^(\$schema|cluster|nodes|memory|jetstream(Domain|LeafServers)|nodes\[\]\.id|buckets\[\]\.(name|id|description|metadata)|nats\.(user|password|token|credentialsFile|nkeySeedFile|tls|tls\.(cert|key)File))$/;
   const unexplained = settings(configJsonSchema() as Schema).filter(
-    ([path, schema]) => schema.default === undefined && !/unset/.test(schema.description ?? '') && !needsNoDefault.test(path),
+    ([path, schema]) =>
+      schema.default === undefined && !/unset/.test(schema.description ?? '') && !needsNoDefault.test(path),
   );
-  t.deepEqual(unexplained.map(([path]) => path), []);
+  t.deepEqual(
+    unexplained.map(([path]) => path),
+    [],
+  );
 });

@@ -44,6 +44,14 @@ function place(t: ExecutionContext) {
 const usersIn = (told: Told): Readonly<Record<string, string>> =>
   Object.fromEntries(told.users.map(({ name, publicKey }) => [name, publicKey]));
 
+test('a terminal gets one line about the files and logins, and a pipe their lists', async (t) => {
+  const { config, directory } = place(t);
+  const init = async (isTTY: boolean) =>
+    (await kvctl(['init', '-c', config, '--secure', directory, '--force'], { isTTY })).out.toString();
+  t.regex(await init(true), /^wrote 10 files in .*, with the logins node, admin\nnext, /);
+  t.regex(await init(false), /^wrote 10 files in .*:\n {2}ca\.pem\n/);
+});
+
 const existingNats = ['--account', 'SHOP', '--server', 'nats://a,nats://[::1]:4333'];
 
 test('--account derives the leafnode ports, and uses TLS only if a URL or --ca asks for it', async (t) => {

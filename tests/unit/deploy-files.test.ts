@@ -147,6 +147,10 @@ withSystemd(`systemd takes the unit${hasSystemd ? '' : ' (left out: systemd-anal
   };
   t.deepEqual(complaints(unit), []);
   t.regex(complaints(unit.replace('RestartSec', 'RestartSeconds')).join(), /RestartSeconds/);
+  for (const name of ['ringraft-exporter.service', 'ringraft-archive.service']) {
+    const text = deployFile('systemd', name).replace('ExecStart=kvctl', `ExecStart="${resolve('dist/bin/kvctl.js')}"`);
+    t.deepEqual(complaints(text), [], name);
+  }
 });
 
 test('the image is based on the recommended line of Node', (t) => {

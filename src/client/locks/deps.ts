@@ -8,6 +8,8 @@ export type LockDeps = Pick<Runtime, 'clock' | 'random'> & {
   /** Absent if the caller itself releases everything before it closes its client. */
   readonly lifetime?: StoreLifetime | undefined;
   readonly bucket: string;
+  /** The name of a holder that gives none. Without it, such a holder stays anonymous. */
+  readonly defaultHolder?: string | undefined;
   /** Absent if the caller does not pass its leases to a store. */
   readonly clusterIdentity?: ClusterIdentity | undefined;
   /** Yields the current keys, then each change, until the signal is aborted. */

@@ -9,6 +9,7 @@ import {
 } from '../../base/index.js';
 import { copyIfBytes, type Key, withErrorContext } from '../core/index.js';
 import type { LockDeps } from './deps.js';
+import { checkHolderName } from './holder-name.js';
 import { KeptLease } from './kept-lease.js';
 import { type LockKind, type LockQueue, LockWaiter, lockQueueOf, newWaiterId } from './lock-queue.js';
 import { LockWait, type LockWaitLimits } from './lock-wait.js';
@@ -20,6 +21,8 @@ const briefWithdrawalWaitMs = 200;
 export type HoldOptions = LockWaitLimits & {
   /** A holder that does not renew for this long loses the lock. */
   readonly ttlMs: number;
+  /** The name that operators see for this client. */
+  readonly holder?: string | undefined;
 };
 
 export class Held {
@@ -114,14 +117,22 @@ type AcquisitionFinisher = (lockWaiter: LockWaiter) => Promise<void>;
 async function tryAcquire(
   deps: LockDeps,
   queue: LockQueue,
-  ttlMs: number,
+  { ttlMs, holder = deps.defaultHolder }: HoldOptions,
   wait: LockWait,
   finishAcquisition?: AcquisitionFinisher,
 ): Promise<Acquisition | undefined> {
   const id = newWaiterId(deps);
   const lease = await KeptLease.grantUniqueWithRetry(deps, queue.ticketPrefix + id, ttlMs, id, wait);
   try {
-    const lockWaiter = new LockWaiter(deps, queue, id, lease, wait, AbortSignal.any([wait.signal, lease.signal]));
+    const lockWaiter = new LockWaiter(
+      deps,
+      queue,
+      id,
+      holder,
+      lease,
+      wait,
+      AbortSignal.any([wait.signal, lease.signal]),
+    );
     const fencing = await lockWaiter.acquire();
     await finishAcquisition?.(lockWaiter);
     if (lease.isHeld) return { lease, fencing };
@@ -153,11 +164,12 @@ async function acquire(
   finishAcquisition?: AcquisitionFinisher,
 ): Promise<Acquisition> {
   const queue = lockQueueOf(taggedName(name), kind, limit);
+  if (options.holder !== undefined) checkHolderName(options.holder);
   const wait = new LockWait(deps.clock, name, options);
   deps.lifetime?.addCloseListener(wait.abort);
   try {
     for (;;) {
-      const attemptResult = tryAcquire(deps, queue, options.ttlMs, wait, finishAcquisition);
+      const attemptResult = tryAcquire(deps, queue, options, wait, finishAcquisition);
       deps.lifetime?.keepOpenFor(attemptResult);
       const acquisition = await attemptResult;
       if (acquisition !== undefined) return acquisition;

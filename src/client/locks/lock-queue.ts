@@ -6,6 +6,7 @@
  *   {name}/tickets/KIND-holders/ID         Only for holders of a semaphore, so that the first waiter needs one watch for all of them.
  *
  * All three are attached to the client's lease, which has the name of the ticket key. Clients of release 0.2 write and read ticket keys only.
+ * Released clients recognize the holder of a semaphore by the exact value of its ticket key and index entry, so its name is in the third key.
  * No other prefix may end in `/KIND/`, or its keys would be ticket keys in the queue of another name.
  *
  * Invariants:
@@ -19,6 +20,7 @@
 import { isRingraftError, keyAfter, RingraftError, randomId } from '../../base/index.js';
 import { abortableScanOptions, type Key, type ScanItem, type ScanOptions } from '../core/index.js';
 import { type LockDeps, linearizable } from './deps.js';
+import { withHolderName } from './holder-name.js';
 import { type KeptLease, type RequiredKey, throwIfKeysMissing } from './kept-lease.js';
 import { singleWatchedKey, type WatchedLockKeys, waitForChange } from './key-changes.js';
 import type { LockWait } from './lock-wait.js';
@@ -92,6 +94,7 @@ export class LockWaiter {
     private readonly deps: LockDeps,
     private readonly queue: LockQueue,
     private readonly id: string,
+    private holderName: string | undefined,
     private readonly lease: KeptLease,
     private readonly lockWait: LockWait,
     /** Aborted when the wait is over or the lease is lost. */
@@ -105,7 +108,7 @@ export class LockWaiter {
    * Resolves with the ticket once this client holds the lock. Rejects with LEASE_OVER if it lost its place in the queue.
    */
   async acquire(): Promise<number> {
-    this.indexKeyRevision = await this.put(this.queueIndexKey, waitingValue);
+    this.indexKeyRevision = await this.putWithName(this.queueIndexKey, waitingValue);
     if (this.indexKeyRevision < this.lease.revision) await this.moveIndexEntry(this.indexKeyRevision);
     this.ticket = await this.put(this.lease.name, waitingValue);
     if (!(await this.holdsLockWithoutWaiting())) {
@@ -171,6 +174,18 @@ export class LockWaiter {
     }
   }
 
+  /** In a bucket whose values are too small for the name, the client stays anonymous and still gets the lock. */
+  private async putWithName(key: string, value: string): Promise<number> {
+    if (this.holderName === undefined) return this.put(key, value);
+    try {
+      return await this.put(key, withHolderName(value, this.holderName));
+    } catch (error) {
+      if (!isRingraftError(error, 'TOO_LARGE')) throw error;
+      this.holderName = undefined;
+      return this.put(key, value);
+    }
+  }
+
   private retry<T>(call: () => Promise<T>): Promise<T> {
     return this.lockWait.retry(call, this.signal);
   }
@@ -209,7 +224,7 @@ export class LockWaiter {
     const { keyClient, bucket } = this.deps;
     const provisionalKey = this.queueIndexKey;
     this.queueIndexKey = this.indexKeyFor(rank);
-    this.indexKeyRevision = await this.put(this.queueIndexKey, waitingValue);
+    this.indexKeyRevision = await this.putWithName(this.queueIndexKey, waitingValue);
     // A bucket with history would keep the versions of a key that is only deleted.
     await this.retry(() => keyClient.delete(bucket, provisionalKey, { purge: true, ...this.abortOptions }));
   }
@@ -282,7 +297,7 @@ export class LockWaiter {
   private async announceHolding(): Promise<number> {
     const { lease, queue, id, queueIndexKey, ticket } = this;
     const value = holdingValue(ticket);
-    await this.put(queue.holderPrefix + id, value);
+    await this.putWithName(queue.holderPrefix + id, value);
     // Without the conditions, these writes would bring back keys that were removed by force.
     const [revision] = await Promise.all([
       this.put(lease.name, value, ticket),

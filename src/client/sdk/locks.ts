@@ -2,7 +2,7 @@
 import { checkedOptions, systemClock, systemRandom } from '../../base/index.js';
 import type { ChangePage, WatchClient, WatchedKeyRange } from '../api/index.js';
 import type { KeyClient, StoreLifetime } from '../core/index.js';
-import type { HoldOptions, LockDeps } from '../locks/index.js';
+import { type HoldOptions, type LockDeps, processHolderName } from '../locks/index.js';
 import { acceptedOptions, type LeaseOptions, type LockOptions, millisecondsOf } from './options.js';
 
 const defaultTtlMs = 10_000;
@@ -45,6 +45,7 @@ export const lockDepsOf = (
   clock: systemClock,
   random: systemRandom,
   bucket,
+  defaultHolder: processHolderName(),
   keyClient,
   watchChanges: (watchTarget, signal) => watchChanges(watcher, watchTarget, signal),
 });

@@ -173,8 +173,8 @@ async function compareService({ doors: { raw, json }, logins }: DoorCluster): Pr
 /** Commands on data that the model does not cover, with their flags. */
 const otherDataCommands = {
   watch: 'prefix filter key since-file after-revision exec',
-  lock: 'ttl wait',
-  elect: 'ttl wait',
+  lock: 'ttl wait holder',
+  elect: 'ttl wait holder',
   revert: 'ttl keep-ttl',
   'lease ls': '',
   'bucket info': '',

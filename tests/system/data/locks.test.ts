@@ -4,6 +4,7 @@
  */
 import { spawn } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
@@ -167,10 +168,35 @@ t.test('kvctl shows which lease holds a lock, and leads there from the likely gu
     const text = await cluster.output('lease', 'ls');
     return /^\{ls\}.* waits$/m.test(text) && text;
   });
+  const holder = `${hostname()} (pid ${process.pid})`;
+  t.match(await leasesOf('{ls}'), [{ holder }, { holder }], 'a client is named after its process');
   await cluster.output('lease', 'revoke', /^(\{ls\}\S+) .* holds$/m.exec(listing)?.[1] ?? '');
   const second = await next;
   t.ok(second.fencing > held.fencing);
   await second.release();
+});
+
+t.test('a terminal shows the name that the holder gave, without its control characters', async (t) => {
+  const ctrlC = new AbortController();
+  const holding = cluster.kvctl(['lock', 'named', '--holder', 'nightly\u001b[2J job'], { signal: ctrlC.signal });
+  const listing = await until('the holder is listed', async () => {
+    const text = String((await cluster.kvctl(['lease', 'ls'], { isOutputAtTerminal: true })).stdout);
+    return /\{named\}.* holds +nightly/.test(text) && text;
+  });
+  t.match(listing, /holds +nightly\\\w+\[2J job$/m);
+  ctrlC.abort();
+  await holding;
+});
+
+t.test('a bucket whose values are too small for the name of a holder still has locks', async (t) => {
+  await cluster.output('bucket', 'create', 'tiny', '--max-value', '20');
+  for (const store of [administrators, applications]) {
+    const held = await store.bucket('tiny').semaphore('small', 2);
+    t.match(JSON.parse(await cluster.output('lease', 'ls', '-b', 'tiny', '-o', 'json')).leases, [
+      { lock: 'holds', holder: null },
+    ]);
+    await held.release();
+  }
 });
 
 t.test('kvctl ends the command when the lock is lost, and passes signals on', async (t) => {

@@ -22,7 +22,7 @@ const columns = [
 
 const maxConcurrentQueueReads = 64;
 
-/** Finds out which leases hold a lock and which wait for one. A queue that cannot be read does not fail the listing. */
+/** Finds out which leases hold a lock and which wait for one, and their clients' names. A queue that cannot be read does not fail the listing. */
 async function lockRolesOf(context: Context, keyClient: KeyClient, leaseNames: readonly string[]) {
   const locks = new Map(
     leaseNames.flatMap((name) => lockOfLease(name) ?? []).map((lock) => [`${lock.name}/${lock.kind}`, lock]),
@@ -37,7 +37,9 @@ async function lockRolesOf(context: Context, keyClient: KeyClient, leaseNames: r
     });
   });
   if (failure !== undefined) context.warn(`the holders of some locks could not be read: ${failure.message}`);
-  return new Map(queues.flat().map(({ lease, isHolder }) => [lease, isHolder ? 'holds' : 'waits']));
+  return new Map(
+    queues.flat().map(({ lease, isHolder, holder }) => [lease, { lock: isHolder ? 'holds' : 'waits', holder }]),
+  );
 }
 
 const ls = defineCommand({
@@ -45,6 +47,7 @@ const ls = defineCommand({
   aliases: ['list'],
   describe: 'List the leases of a bucket, including the holders and waiters of its locks',
   examples: [['kvctl lease ls -b jobs', 'show the remaining TTL and key count of each lease']],
+  epilogue: 'A terminal also shows who holds or waits for each lock. In a script, read `holder` from `-o json`.',
   async run(context) {
     const { io, timeoutMs, args } = context;
     const client = await context.connect();
@@ -57,17 +60,20 @@ const ls = defineCommand({
     const jsonLeases = leases.map(({ name, ...metadata }) => ({
       ...keyFields(name),
       ...metadata,
-      lock: roles.get(name.toString()),
+      ...roles.get(name.toString()),
     }));
+    // Scripts rely on the columns of the piped table.
+    const lockFields =
+      roles.size === 0 ? [] : io.out.isTTY === true ? (['lock', 'holder'] as const) : (['lock'] as const);
     const rows = leases.map(({ name, revision, leftMs, grantedMs, keyCount }) => [
       context.keyText(name),
       String(revision),
       formatAge(leftMs),
       formatAge(grantedMs),
       String(keyCount),
-      ...(roles.size > 0 ? [roles.get(name.toString()) ?? '-'] : []),
+      ...lockFields.map((field) => roles.get(name.toString())?.[field] ?? '-'),
     ]);
-    const table = context.table(roles.size > 0 ? [...columns, { name: 'LOCK' }] : columns, rows);
+    const table = context.table([...columns, ...lockFields.map((field) => ({ name: field.toUpperCase() }))], rows);
     await context.print({ bucket: args.bucket, leases: jsonLeases, silent }, table);
     if (silent.length > 0) io.err.write(`kvctl: ${silent.join(', ')} did not respond, so the list may be incomplete\n`);
     if (isTruncated) io.err.write('kvctl: the list is incomplete, because the bucket has too many leases to show\n');

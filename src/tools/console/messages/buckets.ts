@@ -49,7 +49,13 @@ export type LockView = {
   readonly name: string;
   readonly kind: 'lock' | 'semaphore' | 'election';
   /** The first clients in the queue. `lease` is null for a client that joined after the leases were listed. */
-  readonly queue: readonly { readonly ticket: number; readonly isHolder: boolean; readonly lease: LeaseView | null }[];
+  readonly queue: readonly {
+    readonly ticket: number;
+    readonly isHolder: boolean;
+    /** The name of the client, or null if it has stored none. */
+    readonly holder: string | null;
+    readonly lease: LeaseView | null;
+  }[];
   readonly holders: number;
   readonly waiters: number;
   /** The start of the value that the leader of an election has published. */

@@ -50,13 +50,16 @@ function LockCard({ lock, onRevoke }: Props & { readonly lock: LockView }) {
         )}
       </p>
       <table class="rows">
-        <TableHead titles={['Lease', 'State', 'Fencing token', 'Time left', '']} />
+        <TableHead titles={['Lease', 'Client', 'State', 'Fencing token', 'Time left', '']} />
         <tbody>
-          {queue.map(({ ticket, isHolder, lease }) => (
+          {queue.map(({ ticket, isHolder, holder, lease }) => (
             <tr key={ticket}>
               <th scope="row" class="key">
                 {lease?.name ?? 'just joined'}
               </th>
+              <td data-title="Client" class="holder">
+                {holder === null ? <span class="quiet">unknown</span> : <bdi>{holder}</bdi>}
+              </td>
               <td data-title="State" class={isHolder ? 'state good' : 'quiet'}>
                 {isHolder ? 'holds' : 'waits'}
               </td>

@@ -3,6 +3,7 @@
  * operations. The pages say when the cluster is away, and recover.
  * Method: one node, `kvctl ui` and a real Chromium. Skipped without Chromium on the PATH or at CHROME_BIN.
  */
+import { hostname } from 'node:os';
 import type { Page } from 'playwright-core';
 import t from '#tap';
 import { connect } from '../../../../src/index.js';
@@ -271,6 +272,7 @@ async function test(): Promise<void> {
       await open(`#locks?bucket=${bucket}`);
       await page.getByText('1 holder, 1 waiting').waitFor();
       const row = page.getByRole('row', { name: ` holds ${held.fencing} ` });
+      t.equal(await row.locator('.holder').innerText(), `${hostname()} (pid ${process.pid})`);
       const name = await row.getByRole('rowheader').innerText();
       await row.getByRole('button').click();
       await page.getByRole('dialog').getByRole('textbox').fill(name);
@@ -278,7 +280,12 @@ async function test(): Promise<void> {
       t.ok((await waiting).fencing > held.fencing);
       await page.getByText('1 holder, 0 waiting').waitFor();
     }
+    const ctrlC = new AbortController();
+    const holding = cluster.kvctl(['lock', 'named', '--holder', markup], { signal: ctrlC.signal });
     await open('#locks');
+    await page.locator('.holder', { hasText: markup }).waitFor();
+    ctrlC.abort();
+    await holding;
     for (const bucket of ['large', 'ordered']) await page.getByText(`0 waiting, in bucket ${bucket}`).waitFor();
     await client.grant('ordered', '{w}/worker', 600_000);
     await client.put('ordered', '{w}/address', markup, { lease: '{w}/worker' });

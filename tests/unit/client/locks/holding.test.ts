@@ -4,7 +4,15 @@
  */
 import test from '#ava';
 import { isRingraftError, pause, RingraftError } from '../../../../src/base/index.js';
-import { elect, type Held, KeptLease, type LockDeps, lock, semaphore } from '../../../../src/client/locks/index.js';
+import {
+  elect,
+  type Held,
+  KeptLease,
+  type LockDeps,
+  lock,
+  readQueue,
+  semaphore,
+} from '../../../../src/client/locks/index.js';
 import { LockStore } from '../../../support/fakes/lock-store.js';
 import type { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -345,4 +353,55 @@ test('a waiter does not take the lock through a restored copy of its queue entry
   store.clock.after(60_000, () => copies.map((key) => store.write(key)));
   await first.release();
   t.true((await store.clock.until(waiting, 120_000)).fencing > ticket);
+});
+
+const namesInQueue = async (store: LockStore, kind: 'lock' | 'semaphore') =>
+  (await readQueue(store.client(), { name: '{job}', kind }, 1000)).map(({ holder, isHolder }) => [holder, isHolder]);
+
+test('holders and waiters have names, and the values that released clients parse are unchanged', async (t) => {
+  const store = new LockStore();
+  const client = { ...store.client(), defaultHolder: 'host (pid 7)' };
+  const held = await semaphore(client, 'job', 2, { ttlMs, holder: 'Zoë "1"' });
+  await semaphore(client, 'job', 2, { ttlMs });
+  const waiting = semaphore(client, 'job', 2, { ttlMs, holder: 'third' });
+  await store.clock.advance(1);
+  t.deepEqual(await namesInQueue(store, 'semaphore'), [
+    ['Zoë "1"', true],
+    ['host (pid 7)', true],
+    ['third', false],
+  ]);
+  const shapesUnder = (prefix: string) =>
+    [...store.keys].filter(([key]) => key.startsWith(prefix)).map(([, { value }]) => String(value).replace(/\d+/, 'N'));
+  t.deepEqual(shapesUnder('{job}/semaphore/'), ['{"holding":N}', '{"holding":N}', '{}']);
+  t.deepEqual(shapesUnder('{job}/tickets/semaphore-order/'), [
+    '{"holding":N}',
+    '{"holding":N}',
+    '{"lockHolder":"third"}',
+  ]);
+  await held.release();
+  await waiting;
+  t.deepEqual(await namesInQueue(store, 'semaphore'), [
+    ['host (pid 7)', true],
+    ['third', true],
+  ]);
+});
+
+test('a client of an older release, or a value that is no name, is anonymous', async (t) => {
+  const store = new LockStore();
+  const values = ['{}', 'null', 'text', '{"lockHolder":7}', `{"lockHolder":"${'x'.repeat(201)}"}`];
+  for (const [index, value] of values.entries()) {
+    store.write(`{job}/lock/q${index}`, '{}');
+    store.write(`{job}/tickets/lock-order/${index}-q${index}`, value);
+  }
+  t.deepEqual(
+    await namesInQueue(store, 'lock'),
+    values.map((_, index) => [null, index === 0]),
+  );
+});
+
+test('an invalid name of a holder is refused before anything is written', async (t) => {
+  const store = new LockStore();
+  for (const holder of ['', 'x'.repeat(201), 7 as never])
+    await t.throwsAsync(lock(store.client(), 'job', { ttlMs, holder }), { code: 'BAD_REQUEST' });
+  t.is(store.leases.size, 0);
 });

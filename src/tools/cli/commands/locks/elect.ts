@@ -34,7 +34,7 @@ export const elect = defineCommand({
   async run(context, args) {
     const { name, value } = args;
     if (value === undefined) {
-      for (const ignoredOption of (['ttl', 'wait'] as const).filter(args.isOnCommandLine)) {
+      for (const ignoredOption of (['ttl', 'wait', 'holder'] as const).filter(args.isOnCommandLine)) {
         context.warn(`--${ignoredOption} has no effect without a value, because elect then only prints the leader`);
       }
       const client = await context.connectKeyClient();

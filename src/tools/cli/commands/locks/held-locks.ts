@@ -2,7 +2,7 @@
  * Shared code of `kvctl lock` and `kvctl elect`: their options, waiting, and running a command while a lock is held.
  */
 import { formatDuration, systemRandom } from '../../../../base/index.js';
-import type { Held, HoldOptions, LockDeps } from '../../../../client/locks/index.js';
+import { type Held, type HoldOptions, type LockDeps, processHolderName } from '../../../../client/locks/index.js';
 import { locksSuspendedMessage } from '../../../../protocol/wire/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
@@ -23,10 +23,11 @@ export const lockOptions = {
   wait: option('Give up after this duration (exit code 6); 0 tries once [default: no limit]', {
     parse: durationMsOrZero,
   }),
+  holder: option('The name that `lease ls` and the console show [default: host and pid]'),
 };
 
 export function parseLockOptions(context: Context, args: Arguments<typeof lockOptions>): HoldOptions {
-  return { ttlMs: args.ttl ?? defaultTtlMs, waitMs: args.wait, signal: context.signal };
+  return { ttlMs: args.ttl ?? defaultTtlMs, waitMs: args.wait, holder: args.holder, signal: context.signal };
 }
 
 export async function lockDeps(context: Context, name: string): Promise<LockDeps> {
@@ -39,6 +40,7 @@ export async function lockDeps(context: Context, name: string): Promise<LockDeps
     random: systemRandom,
     keyClient: client,
     bucket: context.args.bucket,
+    defaultHolder: processHolderName(),
     watchChanges: (watched, signal) => context.watchChanges(watched, undefined, signal),
   };
 }

@@ -2,7 +2,7 @@
  * Polls the cluster every two seconds, or less often while no page is open. It keeps ten minutes of metrics, so that a
  * new page can draw its charts at once.
  */
-import { type Clock, messageOf, pauseUnlessAborted } from '../../base/index.js';
+import { type Clock, messageOf, type NodeId, pauseUnlessAborted } from '../../base/index.js';
 import { fetchMapHistory, probeKeyPrefix, tryFetchView } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { ClusterMap, ClusterMapAnswer, MapChange } from '../../protocol/wire/index.js';
@@ -10,7 +10,15 @@ import { confirmAbsences, surveyNodes } from '../health/index.js';
 import { summarizeCluster } from './cluster-summary.js';
 import type { FormatFinding, HotKeysReport } from './deps.js';
 import type { ChartSample, ClusterSummary, PollResult } from './messages/cluster.js';
-import { addHistograms, type CounterSnapshot, type NodeTrafficRates, quantileMs, ratesBetween } from './rates.js';
+import { NodeEventLog } from './node-events.js';
+import {
+  addHistograms,
+  type CounterSnapshot,
+  errorRate,
+  type NodeTrafficRates,
+  quantileMs,
+  ratesBetween,
+} from './rates.js';
 
 const pollIntervalMs = 2000;
 const idlePollIntervalMs = 10_000;
@@ -59,6 +67,7 @@ export class ClusterPoller {
   /** Aborted when a listener is added, which ends the longer idle pause. */
   private wakeController = new AbortController();
   private changes: readonly MapChange[] = [];
+  private readonly nodeEvents = new NodeEventLog();
   private hotKeys: HotKeysReport = { keys: [], advice: [] };
   private hotKeysFetchedMs = Number.NEGATIVE_INFINITY;
 
@@ -115,26 +124,25 @@ export class ClusterPoller {
         atMs,
         reads: totalRate(rates, 'reads', probeRate),
         writes: totalRate(rates, 'writes', 0),
+        failed: errorRate(rates, 'failed'),
+        refused: errorRate(rates, 'refused'),
         readMs: tailLatencyMs(rates, 'readTimes') ?? probeReadMs,
         writeMs: tailLatencyMs(rates, 'writeTimes'),
       };
       return { cluster: summary, sample };
     } catch (error) {
       this.counters = undefined;
-      return { failure: messageOf(error), sample: { atMs, reads: null, writes: null, readMs: null, writeMs: null } };
+      this.nodeEvents.observeFailedPoll(this.deps.clock.wallMs());
+      const sample = { atMs, reads: null, writes: null, failed: null, refused: null, readMs: null, writeMs: null };
+      return { failure: messageOf(error), sample };
     }
   }
 
   private async summarize(mapResponse: ClusterMapAnswer): Promise<PolledState> {
     const { client, clock, formatFinding } = this.deps;
     const ids = mapResponse.map.nodes.map(({ id }) => id);
-    const [view, nodes] = await Promise.all([
-      tryFetchView(client, requestTimeoutMs),
-      surveyNodes(client, ids, requestTimeoutMs).then((survey) =>
-        confirmAbsences(client, clock, survey, requestTimeoutMs),
-      ),
-    ]);
-    const counters = { atMs: clock.nowMs(), nodes };
+    const [view, counters] = await Promise.all([tryFetchView(client, requestTimeoutMs), this.survey(ids)]);
+    const { nodes } = counters;
     const rates =
       this.counters === undefined ? new Map<string, NodeTrafficRates>() : ratesBetween(this.counters, counters);
     this.counters = counters;
@@ -146,6 +154,7 @@ export class ClusterPoller {
       view,
       rates,
       changes: this.changes,
+      nodeEvents: this.nodeEvents.events,
       hotKeys: this.hotKeys,
       wallMs: clock.wallMs(),
     };
@@ -154,6 +163,18 @@ export class ClusterPoller {
       rates,
       counters,
     };
+  }
+
+  private async survey(ids: readonly NodeId[]): Promise<CounterSnapshot> {
+    const { client, clock } = this.deps;
+    const nodes = await confirmAbsences(
+      client,
+      clock,
+      await surveyNodes(client, ids, requestTimeoutMs),
+      requestTimeoutMs,
+    );
+    this.nodeEvents.observe(nodes, clock.wallMs());
+    return { atMs: clock.nowMs(), nodes };
   }
 
   private async refreshHotKeys(): Promise<void> {

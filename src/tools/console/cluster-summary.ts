@@ -35,10 +35,12 @@ import type {
   HotKeysSummary,
   MoveSummary,
   NodeSummary,
+  RecentChange,
   ShardSummary,
 } from './messages/cluster.js';
 import type { BucketSummary } from './messages/keys.js';
-import type { NodeTrafficRates } from './rates.js';
+import { countsAllFailures, type NodeTrafficRates } from './rates.js';
+import { recentChangesOf } from './recent-changes.js';
 
 export type ClusterObservation = ClusterMapAnswer & {
   readonly nodes: readonly SurveyedNode[];
@@ -47,6 +49,8 @@ export type ClusterObservation = ClusterMapAnswer & {
   readonly rates: ReadonlyMap<string, NodeTrafficRates>;
   /** The recent changes of the cluster map, newest first. */
   readonly changes: readonly MapChange[];
+  /** What the console has seen happen to nodes, newest first. */
+  readonly nodeEvents: readonly RecentChange[];
   readonly hotKeys: HotKeysReport;
   readonly wallMs: number;
 };
@@ -178,17 +182,8 @@ function findingSummariesOf(
   return findings.filter(({ text }, index) => findings.findIndex((other) => other.text === text) === index);
 }
 
-/** The summaries of these changes lack a verb, because `kvctl cluster history` prints the kind beside them. */
-const changeLabels: Partial<Record<MapChange['kind'], string>> = {
-  bucketCreated: 'created: ',
-  bucketChanged: 'changed: ',
-  bucketRemoved: 'removed: ',
-  moveBegan: 'move began: ',
-  splitBegan: 'split began: ',
-};
-
 export function summarizeCluster(observation: ClusterObservation, formatFinding: FormatFinding): ClusterSummary {
-  const { map, nodes, view, changes, hotKeys } = observation;
+  const { map, nodes, view, rates, changes, nodeEvents, hotKeys } = observation;
   const health = new ClusterHealth(map, nodes);
   const shards = shardsOf(health);
   const findings = findingSummariesOf(observation, health, formatFinding);
@@ -200,7 +195,9 @@ export function summarizeCluster(observation: ClusterObservation, formatFinding:
     cluster: map.cluster,
     manager: view?.manager ?? null,
     leaders: leadersView.message,
-    packedOn: leadersView.node,
+    packedOn: shards.every(({ leader }) => leader === leadersView.node) ? leadersView.node : null,
+    uncountedNodes: rates.size === 0 ? [] : nodes.filter(({ id }) => !rates.has(id)).map(({ id }) => id),
+    partlyCountedNodes: statuses.filter((status) => !countsAllFailures(status)).map(({ nodeId }) => nodeId),
     receivers: receiversOf(health.nodes).message,
     health: verdict.state,
     sentence: headlineOf(verdict),
@@ -211,6 +208,6 @@ export function summarizeCluster(observation: ClusterObservation, formatFinding:
     moves: (view?.moves ?? []).map((move) => moveSummaryOf(move, health, statuses)),
     waitingMoves: view?.waitingMoves ?? 0,
     busy: hotKeysSummaryOf(hotKeys),
-    lately: changes.map(({ atMs, kind, summary }) => ({ atMs, text: `${changeLabels[kind] ?? ''}${summary}` })),
+    lately: recentChangesOf(changes, nodeEvents),
   };
 }

@@ -1,4 +1,4 @@
-/** Derives throughput and latency percentiles from the nodes' cumulative counters. Pure. */
+/** Derives throughput, error rates and latency percentiles from the nodes' cumulative counters. Pure. */
 import { latencyBoundsMs } from '../../base/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
 import type { SurveyedNode } from '../health/index.js';
@@ -15,8 +15,11 @@ type OperationTotals = {
   readonly writeTimes: LatencyHistogramCounts;
 };
 
-/** `reads` and `writes` are per second. The histograms cover the operations since the previous poll. */
-export type NodeTrafficRates = OperationTotals;
+/** See `ChartSample`. */
+type ErrorTotals = { readonly failed: number; readonly refused: number };
+
+/** The numbers are per second. The histograms cover the operations since the previous poll. */
+export type NodeTrafficRates = OperationTotals & ErrorTotals;
 
 export const addHistograms = (histograms: readonly LatencyHistogramCounts[]): LatencyHistogramCounts =>
   (histograms.find(({ length }) => length > 0) ?? []).map((_, index) =>
@@ -47,29 +50,48 @@ function operationTotalsOf({ latencies, counters }: NodeStatus): OperationTotals
   };
 }
 
+/** A node up to release 0.5 counts only the failed requests that have exceeded a limit or were invalid. */
+export const countsAllFailures = ({ counters }: NodeStatus): boolean => counters.apiFailures !== undefined;
+
+function errorTotalsOf({ counters }: NodeStatus): ErrorTotals {
+  const { apiFailures, apiBusy = 0, apiTooLarge = 0, apiBadRequests = 0, apiBucketFull = 0, refused = 0 } = counters;
+  return { failed: apiFailures ?? apiBusy + apiTooLarge + apiBadRequests + apiBucketFull, refused };
+}
+
+/** A node that has lost its data directory counts its incarnations anew, so the uptime is compared too. */
+export const hasRestarted = (before: NodeStatus, after: NodeStatus): boolean =>
+  before.incarnation !== after.incarnation || (after.uptimeMs ?? 0) < (before.uptimeMs ?? 0);
+
 const subtractHistograms = (after: LatencyHistogramCounts, before: LatencyHistogramCounts): LatencyHistogramCounts =>
   after.map((count, index) => count - (before[index] ?? 0));
 
 /** Returns the rates by node. A node that is new, unresponsive or restarted since `before` is omitted. */
 export function ratesBetween(before: CounterSnapshot, after: CounterSnapshot): ReadonlyMap<string, NodeTrafficRates> {
-  const seconds = (after.atMs - before.atMs) / 1000;
   const rates = new Map<string, NodeTrafficRates>();
-  if (seconds <= 0) return rates;
+  if (after.atMs <= before.atMs) return rates;
   const earlierStatuses = new Map(before.nodes.map(({ id, status }) => [id, status]));
   for (const { id, status } of after.nodes) {
     const previousStatus = earlierStatuses.get(id);
-    if (status === undefined || previousStatus === undefined || previousStatus.incarnation !== status.incarnation)
-      continue;
+    if (status === undefined || previousStatus === undefined || hasRestarted(previousStatus, status)) continue;
+    // A survey ends late if another node is silent, so the node's own uptime tells best how far apart its counters are.
+    const seconds = ((status.uptimeMs ?? 0) - (previousStatus.uptimeMs ?? 0) || after.atMs - before.atMs) / 1000;
+    const [errors, previousErrors] = [errorTotalsOf(status), errorTotalsOf(previousStatus)];
     const [current, previous] = [operationTotalsOf(status), operationTotalsOf(previousStatus)];
     rates.set(id, {
       reads: (current.reads - previous.reads) / seconds,
       writes: (current.writes - previous.writes) / seconds,
+      failed: (errors.failed - previousErrors.failed) / seconds,
+      refused: (errors.refused - previousErrors.refused) / seconds,
       readTimes: subtractHistograms(current.readTimes, previous.readTimes),
       writeTimes: subtractHistograms(current.writeTimes, previous.writeTimes),
     });
   }
   return rates;
 }
+
+/** Sums the errors per second of all nodes, unrounded, so that a single error shows. Null if no rate is known. */
+export const errorRate = (rates: ReadonlyMap<string, NodeTrafficRates>, kind: keyof ErrorTotals): number | null =>
+  rates.size === 0 ? null : [...rates.values()].reduce((total, rate) => total + rate[kind], 0);
 
 /**
  * Returns the quantile `quantile` of a histogram in milliseconds, interpolating linearly between bounds. Returns null for

@@ -69,14 +69,26 @@ export type HotKeysSummary = {
   readonly advice: readonly string[];
 };
 
+export type RecentChange = {
+  readonly atMs: number;
+  readonly text: string;
+  /** The node whose state has changed. */
+  readonly node?: string;
+  readonly isFailure?: true;
+};
+
 export type ClusterSummary = {
   readonly cluster: string;
   /** Null if no manager responds. */
   readonly manager: string | null;
   /** Whether leaders are packed or spread, and why, as in `kvctl status`. */
   readonly leaders: string;
-  /** The node that should lead all shards, or null if the leaders are spread. */
+  /** The node that is meant to lead all shards, while it does. Otherwise null. */
   readonly packedOn: string | null;
+  /** The nodes that the latest sample lacks, because they did not respond or have just started. */
+  readonly uncountedNodes: readonly string[];
+  /** The nodes whose release does not count the requests that time out or find no leader. */
+  readonly partlyCountedNodes: readonly string[];
   /** Which nodes receive plain requests, as in `kvctl status`. */
   readonly receivers: string;
   readonly health: 'healthy' | 'degraded' | 'down';
@@ -89,8 +101,8 @@ export type ClusterSummary = {
   readonly moves: readonly MoveSummary[];
   readonly waitingMoves: number;
   readonly busy: HotKeysSummary;
-  /** The recent changes of the cluster map, newest first. */
-  readonly lately: readonly { readonly atMs: number; readonly text: string }[];
+  /** The recent changes of the cluster map and of the nodes' states, newest first. */
+  readonly lately: readonly RecentChange[];
 };
 
 /** One data point of the charts. */
@@ -99,6 +111,13 @@ export type ChartSample = {
   /** Reads and writes per second, summed over all nodes. Null if unknown. */
   readonly reads: number | null;
   readonly writes: number | null;
+  /** Error responses of the NATS and JetStream APIs per second, without outcomes such as NOT_FOUND or CONFLICT. */
+  readonly failed: number | null;
+  /**
+   * Attempts per second that a node did not accept, mostly because it was not the leader or was busy. Clients retry
+   * these, so one request can count several times and still succeed.
+   */
+  readonly refused: number | null;
   /**
    * The p99 latencies measured in the nodes, or null if there were no operations. If the nodes report none, `readMs` is
    * the latency of the console's probe read.

@@ -61,7 +61,8 @@ export function App() {
       <header class="frame">
         <a class="name" href={viewUrlOf('')}>
           <img src="icon.svg" alt="" width="24" height="24" />
-          <span>{name ?? 'Ringraft'}</span>
+          <span>Ringraft</span>
+          {name === undefined ? null : <span class="cluster-name">{name}</span>}
           <HealthBadge polls={polls} />
         </a>
         <nav>

@@ -21,6 +21,10 @@ export const countText = (count: number): string => count.toLocaleString('en');
 export const countWithNoun = (count: number, singular: string): string =>
   `${countText(count)} ${singular}${count === 1 ? '' : 's'}`;
 
+/** Formats a rate per second. One that is above zero never reads as 0. */
+export const rateText = (rate: number): string =>
+  countText(rate > 0 && rate < 1 ? Math.max(0.1, Math.round(10 * rate) / 10) : Math.round(rate));
+
 export const msText = (ms: number): string => `${ms > 0 && ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`;
 
 const durationUnits = [

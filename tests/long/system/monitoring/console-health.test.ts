@@ -1,5 +1,6 @@
 /**
  * Goal: the console and `kvctl status` give the same verdict while nodes fail, and the console gives none without a cluster.
+ * The console also shows the errors, and lists the failures and returns.
  * Method: three nodes that are killed one by one, and a real Chromium. Skipped without Chromium on the PATH or at CHROME_BIN.
  */
 import t, { type Test } from '#tap';
@@ -33,10 +34,15 @@ async function test(t: Test): Promise<void> {
   };
 
   await untilBothSay(/^Healthy: 3 nodes .* 2 shards .* 1 node failure\.$/);
+  t.match(await page.getByRole('banner').innerText(), /^Ringraft\s+test\s/);
+  const changes = (text: string) => page.locator('.lately').getByText(text, { exact: true });
   await cluster.signal('n3', 'SIGKILL');
   await untilBothSay(/^Degraded: n3 is down\. .* 2 shards and the system shard\. .* no spare .* n3\.$/);
   t.notMatch(await page.getByRole('main').innerText(), /moved elsewhere|being replaced|no spare node for/);
   t.equal(await page.locator('.slice .away').count(), 2, 'the ring marks the replicas of n3');
+  await changes('n3 went down').waitFor();
+  await page.getByText('No figures from n3.').waitFor();
+  t.equal(await page.getByRole('button', { name: 'Remove' }).count(), 0, 'n3 may still return');
   await page.getByRole('slider').press('ArrowRight');
   const replica = page.locator('.shard li', { hasText: 'n3' });
   await replica.getByText('unavailable').waitFor();
@@ -59,12 +65,22 @@ async function test(t: Test): Promise<void> {
     /^Down: n2 and n3 .* 2 of 2 shards \(1, 2\) .* 100\.0 % .* bucket jobs .* system shard .* no majority/,
   );
 
+  await changes('n2 went down').waitFor();
+  t.notMatch(await page.locator('.ring').innerText(), /leads all shards/);
+  const errorsOf = (series: string) => page.locator('.legend span', { hasText: series }).locator('b').innerText();
+  await until('the chart shows the writes that find no leader', async () => {
+    await cluster.kvctl(['put', 'key', 'value', '--timeout', '500ms']);
+    return Number(await errorsOf('refused attempts')) > 0;
+  });
+
   await cluster.signal('n1', 'SIGKILL');
   await untilMarked('Unreachable');
   t.equal(await page.getByRole('cell', { name: 'unknown' }).count(), 3);
 
   for (const id of cluster.nodeIds) cluster.startNode(id);
   await untilMarked('Healthy');
+  for (const text of ['n3 went down', 'n3 is back', 'n2 went down', 'n2 is back'])
+    t.equal(await changes(text).count(), 1, text);
   await ui.stop();
   await t.resolves(untilMarked('Unreachable'), 'a console that has ended gives no verdict');
 }

@@ -2,7 +2,7 @@
 import test from '#ava';
 import { nodeId, shardId } from '../../../../src/base/index.js';
 import { type ClusterObservation, summarizeCluster } from '../../../../src/tools/console/cluster-summary.js';
-import { addHistograms, quantileMs, ratesBetween } from '../../../../src/tools/console/rates.js';
+import { addHistograms, errorRate, quantileMs, ratesBetween } from '../../../../src/tools/console/rates.js';
 import type { SurveyedNode } from '../../../../src/tools/health/index.js';
 import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
 import { aLeader, aNode, aShard } from '../../../support/builders/statuses.js';
@@ -29,6 +29,7 @@ const seen = (fields: Partial<ClusterObservation> = {}): ClusterObservation => (
   view: aView(threeNodes()),
   rates: new Map(),
   changes: [],
+  nodeEvents: [],
   hotKeys: { keys: [], advice: [] },
   wallMs: 1000,
   ...fields,
@@ -44,16 +45,11 @@ test('a healthy cluster is reported as such; the leader is the node that claims 
   t.is(manager, 'n1');
 });
 
-test('a recent change says what happened, also if its summary names only a bucket', (t) => {
-  const changes = [
-    { epoch: 3, atMs: 3, kind: 'bucketRemoved', summary: 'bucket locks (8), with all its keys' },
-    { epoch: 2, atMs: 2, kind: 'nodeRemoved', summary: 'n4 was decommissioned' },
-    { epoch: 1, atMs: 1, kind: 'bucketCreated', summary: 'bucket locks (8)' },
-  ] as const;
-  t.deepEqual(
-    news({ changes }).lately.map(({ text }) => text),
-    ['removed: bucket locks (8), with all its keys', 'n4 was decommissioned', 'created: bucket locks (8)'],
-  );
+test('the leaders count as packed only while the chosen node leads every shard', (t) => {
+  const map = aClusterMap(ids, [shard], { leadership: { mode: 'packed', node: nodeId('n1') } });
+  t.is(news({ map }).packedOn, 'n1');
+  t.is(news({ map, nodes: [down('n1'), up('n2'), down('n3')] }).packedOn, null);
+  t.is(news({ nodes: [down('n1'), up('n2'), down('n3')] }).packedOn, null);
 });
 
 test('the shard counts of nodes match the ring: the system shard is not counted', (t) => {
@@ -152,9 +148,35 @@ test('rates come from nodes whose counters were not reset', (t) => {
     atMs: 2000,
     nodes: [up('n1', { gets: 300, puts: 14, deletes: 2 }), up('n2', { gets: 1 }, 2), up('n3', { gets: 5 })],
   };
-  const untimed = { readTimes: [], writeTimes: [] };
+  const untimed = { failed: 0, refused: 0, readTimes: [], writeTimes: [] };
   t.deepEqual([...ratesBetween(before, after)], [[nodeId('n1'), { reads: 100, writes: 3, ...untimed }]]);
   t.is(ratesBetween(after, after).size, 0);
+});
+
+test('errors are summed over the nodes, and a node of an older release adds those that it counts', (t) => {
+  const before = { atMs: 0, nodes: [up('n1', { apiFailures: 4, apiBusy: 4, refused: 10 }), up('n2', { apiBusy: 1 })] };
+  const nodes = [up('n1', { apiFailures: 9, apiBusy: 6, refused: 50 }), up('n2', { apiBusy: 2, apiBucketFull: 1 })];
+  const rates = ratesBetween(before, { atMs: 2000, nodes });
+  t.deepEqual([errorRate(rates, 'failed'), errorRate(rates, 'refused')], [3.5, 20]);
+  t.like(news({ nodes: [...nodes, down('n3')], rates }), { uncountedNodes: ['n3'], partlyCountedNodes: ['n2'] });
+  t.is(errorRate(new Map(), 'failed'), null);
+});
+
+test('a restart or a return gives no negative rate and no spike, and a late survey no dip', (t) => {
+  const running = (id: string, uptimeMs: number, apiFailures: number, incarnation = 1): SurveyedNode => ({
+    ...up(id),
+    status: aNode(id, [], { uptimeMs, incarnation, counters: { apiFailures } }),
+  });
+  const before = [running('n1', 9000, 10), running('n2', 9000, 500), down('n3'), running('n4', 9000, 500)];
+  // n4 has lost its disk, so its incarnation is the same.
+  const after = [
+    running('n1', 11_000, 16),
+    running('n2', 900, 1, 2),
+    running('n3', 60_000, 800),
+    running('n4', 900, 1),
+  ];
+  const rates = ratesBetween({ atMs: 0, nodes: before }, { atMs: 3500, nodes: after });
+  t.deepEqual([[...rates.keys()], errorRate(rates, 'failed')], [['n1'], 3]);
 });
 
 test('nodes that report latencies count the operations of every bucket', (t) => {

@@ -108,7 +108,7 @@ for (const [name, { text, status, facts, reported = [], codes }] of Object.entri
     ];
     const [{ findings }, { problems, warnings }] = results.map(({ out }) => JSON.parse(String(out)));
     const nodes = ids.map((id) => ({ id, state: 'up', status: statusOf(id) }) as const);
-    const activity = { rates: new Map(), changes: [], hotKeys: { keys: [], advice: [] } };
+    const activity = { rates: new Map(), changes: [], nodeEvents: [], hotKeys: { keys: [], advice: [] } };
     const summary = summarizeCluster({ ...clusterMap, ...activity, nodes, view, wallMs: 0 }, findingText);
     const lists: string[][] = [
       findings.map(({ message }: { message: string }) => message),
@@ -138,7 +138,7 @@ test('the gauge of problems counts a node with several diverged shards once', (t
 test('the console shows a problem once that several nodes report', (t) => {
   const mirrors = [{ bucket: 'm', problem: 'diverged', isDiverged: true } as never];
   const nodes = ids.map((id) => ({ id, state: 'up', status: aNode(id, [], { mirrors }) }) as const);
-  const activity = { rates: new Map(), changes: [], hotKeys: { keys: [], advice: [] } };
+  const activity = { rates: new Map(), changes: [], nodeEvents: [], hotKeys: { keys: [], advice: [] } };
   const observation = { map, leaders: [], ...activity, nodes, view: undefined, wallMs: 0 };
   t.is(summarizeCluster(observation, findingText).findings.filter(({ text }) => /^mirror m/.test(text)).length, 1);
 });

@@ -3,12 +3,15 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
 import { chartWindow } from './chart-window.js';
 
-const heightPixels = 140;
+/** The style sheet reserves the same height. */
+const heightPixels = 104;
 
 type ChartSeries = {
   readonly name: string;
-  /** A colour class of the style sheet. */
-  readonly color: `series-${number}`;
+  /** A class of the style sheet, which gives the colour and the kind of line. */
+  readonly look: `series-${'reads' | 'writes' | 'failed' | 'refused'}`;
+  /** What the series counts, for a tooltip. */
+  readonly meaning?: string;
   /** Null marks an unknown value. */
   readonly values: readonly (number | null)[];
 };
@@ -51,14 +54,16 @@ function optionsFor(
         grid: { stroke: translucent(axisColor), width: 1 },
         values: (_plot, ticks) => ticks.map(formatValue),
         size: 62,
-        space: 34,
+        space: 22,
       },
     ],
     series: [
       {},
       ...Array.from({ length: lines }, (_, index) => {
         const stroke = colorOf(swatches[index]);
-        return { stroke, fill: translucent(stroke), width: 1.75, points: { show: false } };
+        const isDashed = getComputedStyle(swatches[index] ?? frame).borderTopStyle === 'dashed';
+        const area = isDashed ? { dash: [4 * devicePixelRatio, 3 * devicePixelRatio] } : { fill: translucent(stroke) };
+        return { stroke, ...area, width: 1.75, points: { show: false } };
       }),
     ],
     hooks: { setCursor: [(plot) => onCursor(plot.cursor.idx ?? null)] },
@@ -111,11 +116,11 @@ export function Chart({ title, atMs, lines, formatValue, minYRange }: Props) {
       <figcaption>
         <h2>{title}</h2>
         <span class="legend">
-          {lines.map(({ name, color, values }) => {
+          {lines.map(({ name, look, meaning, values }) => {
             const value = values[shownIndex] ?? null;
             return (
-              <span key={name}>
-                <i class={color} />
+              <span key={name} title={meaning}>
+                <i class={look} />
                 {name} <b>{value === null ? '–' : formatValue(value)}</b>
               </span>
             );

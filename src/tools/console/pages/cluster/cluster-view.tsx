@@ -1,10 +1,10 @@
-/** The cluster view: health, ring, traffic, nodes, hot keys and recent changes. */
+/** The cluster view: health, ring, recent changes, traffic, nodes and hot keys. */
 
 import { useMemo } from 'preact/hooks';
 import type { ChartSample, ClusterSummary } from '../../messages/cluster.js';
 import { viewUrlOf } from '../address.js';
 import type { PollState } from '../api/polls.js';
-import { countText, msText, timeOfDayText } from '../quantities.js';
+import { countText, msText, rateText, timeOfDayText } from '../quantities.js';
 import { Chart } from './chart.js';
 import { HealthBanner } from './health.js';
 import { NodesTable } from './nodes-table.js';
@@ -55,12 +55,15 @@ function HotKeysTable({ keys, advice }: ClusterSummary['busy']) {
 
 function RecentChangesList({ lately }: Pick<ClusterSummary, 'lately'>) {
   return (
-    <section class="card">
+    <section class="card changes">
       <h2>Recent changes</h2>
       <ol class="lately">
-        {lately.map(({ atMs, text }) => (
+        {lately.map(({ atMs, text, isFailure }) => (
           <li key={`${atMs} ${text}`}>
-            <time dateTime={new Date(atMs).toISOString()}>{timeOfDayText(atMs)}</time> {text}
+            <time dateTime={new Date(atMs).toISOString()} title={new Date(atMs).toString()}>
+              {timeOfDayText(atMs)}
+            </time>{' '}
+            <span class={isFailure ? 'failure' : undefined}>{text}</span>
           </li>
         ))}
       </ol>
@@ -68,28 +71,45 @@ function RecentChangesList({ lately }: Pick<ClusterSummary, 'lately'>) {
   );
 }
 
-const rateText = (value: number): string => countText(Math.round(value));
+const failedMeaning =
+  'Requests of the NATS and JetStream APIs that ended in an error. A missing key or a failed condition is not an error.';
+const refusedMeaning =
+  'Attempts that a node did not accept, mostly because it was not the leader. Clients retry them, and often succeed.';
 
-/** The throughput and latency charts. */
-function TrafficCharts({ samples }: { readonly samples: readonly ChartSample[] }) {
-  const { atMs, rates, latencies } = useMemo(() => {
+type ChartsProps = { readonly samples: readonly ChartSample[]; readonly cluster: ClusterSummary };
+
+/** The charts of throughput, errors and latency. */
+function TrafficCharts({ samples, cluster: { uncountedNodes, partlyCountedNodes } }: ChartsProps) {
+  const { atMs, rates, errors, latencies } = useMemo(() => {
     const seriesOf = (name: keyof ChartSample) => samples.map((sample) => sample[name]);
     return {
       atMs: samples.map((sample) => sample.atMs),
       rates: [
-        { name: 'reads', color: 'series-0', values: seriesOf('reads') },
-        { name: 'writes', color: 'series-1', values: seriesOf('writes') },
+        { name: 'reads', look: 'series-reads', values: seriesOf('reads') },
+        { name: 'writes', look: 'series-writes', values: seriesOf('writes') },
+      ] as const,
+      errors: [
+        { name: 'failed requests', look: 'series-failed', meaning: failedMeaning, values: seriesOf('failed') },
+        { name: 'refused attempts', look: 'series-refused', meaning: refusedMeaning, values: seriesOf('refused') },
       ] as const,
       latencies: [
-        { name: 'reads', color: 'series-0', values: seriesOf('readMs') },
-        { name: 'writes', color: 'series-1', values: seriesOf('writeMs') },
+        { name: 'reads', look: 'series-reads', values: seriesOf('readMs') },
+        { name: 'writes', look: 'series-writes', values: seriesOf('writeMs') },
       ] as const,
     };
   }, [samples]);
   return (
     <section class="card charts">
       <Chart title="Operations per second" atMs={atMs} lines={rates} formatValue={rateText} minYRange={20} />
+      <Chart title="Errors per second" atMs={atMs} lines={errors} formatValue={rateText} minYRange={5} />
       <Chart title="Latency (p99)" atMs={atMs} lines={latencies} formatValue={msText} minYRange={5} />
+      <p class="note">
+        Nodes cannot count lost requests, or the calls that an administrator's client gives up.
+        {uncountedNodes.length === 0 ? null : ` No figures from ${uncountedNodes.join(', ')}.`}
+        {partlyCountedNodes.length === 0
+          ? null
+          : ` The release on ${partlyCountedNodes.join(', ')} does not count timeouts and outages as failed requests.`}
+      </p>
     </section>
   );
 }
@@ -109,7 +129,8 @@ export function ClusterView(polls: PollState) {
       <HealthBanner polls={polls} />
       <div class={isStale ? 'overview stale' : 'overview'}>
         <Ring cluster={cluster} />
-        <TrafficCharts samples={samples} />
+        <RecentChangesList lately={cluster.lately} />
+        <TrafficCharts samples={samples} cluster={cluster} />
       </div>
       <NodesTable
         nodes={cluster.nodes}
@@ -119,7 +140,6 @@ export function ClusterView(polls: PollState) {
         isStale={isStale}
       />
       <HotKeysTable {...cluster.busy} />
-      {cluster.lately.length === 0 ? null : <RecentChangesList lately={cluster.lately} />}
     </>
   );
 }

@@ -5,6 +5,7 @@ import type { NodeSummary } from '../../messages/cluster.js';
 import { messageOf, sendCommand } from '../api/http-client.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
 import { bytesText, countText, durationText } from '../quantities.js';
+import { type NodeAction, nodeActionOf } from './node-actions.js';
 import { Swatch } from './node-mark.js';
 
 type NodeTableColumn = {
@@ -49,8 +50,6 @@ function stateLabelOf({ state, condition, leaving, canBeReplaced, isHeardByPeers
   return { text: 'up', kind: 'good' };
 }
 
-type NodeAction = 'drain' | 'decommission';
-
 const confirmations = {
   drain: {
     title: 'Drain this node?',
@@ -86,7 +85,7 @@ function NodeActions({ id, condition, state, replicas, canBeReplaced }: NodeSumm
           Recommission
         </button>
       ) : null}
-      {condition === 'up' && state === 'up' ? (
+      {nodeActionOf({ condition, state }) === 'drain' ? (
         <button
           type="button"
           disabled={isBlocked}

@@ -204,28 +204,17 @@ function Moves({ moves, waitingMoves }: Pick<ClusterSummary, 'moves' | 'waitingM
 }
 
 /** The legend of node colours. */
-function Legend({ nodes, packedOn }: Pick<ClusterSummary, 'nodes' | 'packedOn'>) {
+function Legend({ nodes }: Pick<ClusterSummary, 'nodes'>) {
   return (
-    <div>
-      <p class="quiet">
-        Each slice is a shard, with its leader outside and its followers inside. Click one for details.
-      </p>
-      <ul class="keepers">
-        {nodes.map(({ id, leaders, state }, nodeIndex) => (
-          <li key={id}>
-            <Swatch nodeIndex={nodeIndex} />
-            {id} {leaders === null ? '' : `leads ${countWithNoun(leaders, 'data shard')}`}
-            {state === 'up' ? null : <span class="state bad">unavailable</span>}
-          </li>
-        ))}
-      </ul>
-      {packedOn === null ? null : (
-        <p class="quiet">
-          The leaders are packed on one node on purpose, because requests are then faster. The followers hold the same
-          data and elect a new leader if it fails, provided that a majority is up.
-        </p>
-      )}
-    </div>
+    <ul class="keepers">
+      {nodes.map(({ id, leaders, state }, nodeIndex) => (
+        <li key={id}>
+          <Swatch nodeIndex={nodeIndex} />
+          {id} {leaders === null ? '' : `leads ${countWithNoun(leaders, 'data shard')}`}
+          {state === 'up' ? null : <span class="state bad">unavailable</span>}
+        </li>
+      ))}
+    </ul>
   );
 }
 
@@ -245,6 +234,12 @@ export function Ring({ cluster }: { readonly cluster: ClusterSummary }) {
         )}
         {isMoving ? <Moves {...cluster} /> : null}
       </div>
+      <p class="note">
+        Leaders are outside, followers inside. Click a shard for details.
+        {cluster.packedOn === null ? null : (
+          <span>{cluster.packedOn} leads all shards, which makes requests faster.</span>
+        )}
+      </p>
     </section>
   );
 }

@@ -3,7 +3,8 @@ import test from '#ava';
 import { kindText } from '../../../../../src/tools/console/pages/buckets/bucket-kinds.js';
 import { arcPath } from '../../../../../src/tools/console/pages/cluster/arcs.js';
 import { chartWindow } from '../../../../../src/tools/console/pages/cluster/chart-window.js';
-import { copyProgressText } from '../../../../../src/tools/console/pages/quantities.js';
+import { nodeActionOf } from '../../../../../src/tools/console/pages/cluster/node-actions.js';
+import { copyProgressText, rateText } from '../../../../../src/tools/console/pages/quantities.js';
 import { hexDumpOf } from '../../../../../src/tools/console/pages/values/hex-text.js';
 import {
   indentedJson,
@@ -23,6 +24,18 @@ test('a chart shows one minute at first, and grows with its samples to ten', (t)
     [undefined, 990, 800, 0].map((first) => chartWindow(first, 1000)[0]),
     [940, 940, 800, 400],
   );
+});
+
+test('a single error does not read as none', (t) => {
+  t.deepEqual([0, 0.01, 0.48, 1234.4].map(rateText), ['0', '0.1', '0.5', '1,234']);
+});
+
+test('removal is offered only for a node that was drained, or that the manager has given up on', (t) => {
+  const actionsFor = (state: 'up' | 'silent' | 'down') =>
+    (['up', 'down', 'drained'] as const).map((condition) => nodeActionOf({ condition, state }));
+  t.deepEqual(actionsFor('up'), ['drain', 'drain', 'decommission']);
+  t.deepEqual(actionsFor('silent'), ['drain', 'decommission', 'decommission']);
+  t.deepEqual(actionsFor('down'), ['drain', 'decommission', 'decommission']);
 });
 
 test('JSON is indented as it is written: numbers keep their digits, fields their order', (t) => {

@@ -27,7 +27,9 @@ function leadershipText(leadership: Leadership): string {
   return `chose ${node} to lead all shards${successor === undefined ? '' : `, and ${successor} to take over if it fails`}`;
 }
 
-function entriesOf({ atMs, kind, summary, leadership, nodes = [], buckets = [] }: MapChange): readonly RecentChange[] {
+function entriesOf(change: MapChange): readonly RecentChange[] {
+  const { atMs, kind, summary, leadership, settings, nodes = [], buckets = [] } = change;
+  if (kind === 'settingsChanged' && settings !== undefined) return [{ atMs, text: `changed the setting ${summary}` }];
   if (leadership !== undefined && (kind === 'leadersPacked' || kind === 'leadersSpread'))
     return [{ atMs, text: leadershipText(leadership) }];
   const clauses = summary.split('; ');

@@ -122,6 +122,7 @@ test('changes of the map have a verb and no internal terms, and equal steps are 
     packing,
     packing,
     { ...packing, kind: 'leadersSpread', leadership: { mode: 'spread', reason: 'load', operationsPerSecond: 9 } },
+    { kind: 'settingsChanged', summary: 'maxMoves=4', settings: {} as never },
   ] as const;
   const changes = drafts.map((draft, index) => ({ ...draft, epoch: index, atMs: index })).reverse();
   t.deepEqual(listAfter([], changes).reverse(), [
@@ -131,5 +132,6 @@ test('changes of the map have a verb and no internal terms, and equal steps are 
     '3 began to move shard 2: n1 → n4',
     '4 chose n3 to lead all shards, and n1 to take over if it fails',
     '6 spread the leaders over the nodes, because one node could not keep up',
+    '7 changed the setting maxMoves=4',
   ]);
 });

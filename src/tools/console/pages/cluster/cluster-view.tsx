@@ -104,7 +104,7 @@ function TrafficCharts({ samples, cluster: { uncountedNodes, partlyCountedNodes 
       <Chart title="Errors per second" atMs={atMs} lines={errors} formatValue={rateText} minYRange={5} />
       <Chart title="Latency (p99)" atMs={atMs} lines={latencies} formatValue={msText} minYRange={5} />
       <p class="note">
-        Nodes cannot count lost requests, or the calls that an administrator's client gives up.
+        Nodes cannot see lost requests, or an administrator's timeouts.
         {uncountedNodes.length === 0 ? null : ` No figures from ${uncountedNodes.join(', ')}.`}
         {partlyCountedNodes.length === 0
           ? null

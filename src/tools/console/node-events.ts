@@ -4,7 +4,7 @@
  *
  * Invariant: an absence gives one event when it begins and one when it ends, however many polls see it.
  */
-import type { NodeId } from '../../base/index.js';
+import { highest, type NodeId } from '../../base/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
 import { lastContactsOf, type SurveyedNode } from '../health/index.js';
 import type { RecentChange } from './messages/cluster.js';
@@ -63,7 +63,7 @@ export class NodeEventLog {
     if (lastSeenMs === undefined && contactsMs.length === 0) return;
     this.absentNodes.add(id);
     // The peers date the failure more exactly than the polls, and also if it happened before the console started.
-    const atMs = contactsMs.length === 0 ? wallMs : Math.max(lastSeenMs ?? 0, ...contactsMs);
+    const atMs = contactsMs.length === 0 ? wallMs : highest(contactsMs, lastSeenMs ?? 0);
     this.add({ atMs, node: id, text: absenceText(node), isFailure: true });
   }
 
@@ -72,8 +72,8 @@ export class NodeEventLog {
     this.lastSightings.set(id, { atMs: wallMs, status });
     const startedMs = status.uptimeMs === undefined ? status.startedAtMs : wallMs - status.uptimeMs;
     if (this.absentNodes.delete(id)) this.add({ atMs: wallMs, node: id, text: `${id} is back` });
-    else if (previous === undefined ? status.incarnation > 1 : hasRestarted(previous, status))
-      this.add({ atMs: startedMs, node: id, text: `${id} restarted` });
+    else if (previous === undefined) this.add({ atMs: startedMs, node: id, text: `${id} started` });
+    else if (hasRestarted(previous, status)) this.add({ atMs: startedMs, node: id, text: `${id} restarted` });
   }
 
   private add(event: RecentChange): void {

@@ -29,9 +29,9 @@ function listAfter(polls: readonly (readonly SurveyedNode[] | undefined)[], chan
     if (nodes === undefined) log.observeFailedPoll(1000 * (index + 1));
     else log.observe(nodes, 1000 * (index + 1));
   }
-  return recentChangesOf(changes, log.events).map(
-    ({ atMs, text, isFailure }) => `${atMs} ${text}${isFailure ? '!' : ''}`,
-  );
+  // Unless a test says otherwise, the nodes have started long before time 0.
+  const events = log.events.filter(({ atMs }) => atMs >= 0);
+  return recentChangesOf(changes, events).map(({ atMs, text, isFailure }) => `${atMs} ${text}${isFailure ? '!' : ''}`);
 }
 
 test('each absence is listed once, although the majority is lost and the map does not change', (t) => {
@@ -60,7 +60,7 @@ test('a node that its peers still hear is not called down', (t) => {
 test('what happened before the first poll or between two polls is dated by the nodes', (t) => {
   const restarted = (incarnation: number) => up('n2', { incarnation, uptimeMs: 100 });
   const polls = [2, 2, 3].map((incarnation) => [up('n1', hearing('n3', 700)), restarted(incarnation), absent('n3')]);
-  t.deepEqual(listAfter(polls), ['2900 n2 restarted', '900 n2 restarted', '300 n3 went down!']);
+  t.deepEqual(listAfter(polls), ['2900 n2 restarted', '900 n2 started', '300 n3 went down!']);
 });
 
 test('a node that joins has not failed, even under the name of one that was removed', (t) => {

@@ -17,6 +17,7 @@ export const holdOptionsOf = (options: LockOptions, timeoutMs: number): HoldOpti
   waitMs: options.wait === undefined ? undefined : millisecondsOf(options.wait),
   timeoutMs,
   signal: options.signal,
+  holder: options.holder,
 });
 
 async function* watchChanges(

@@ -194,6 +194,8 @@ const lockOptionKinds = {
   wait: duration,
   /** Aborts the wait. */
   signal,
+  /** The name that `kvctl lease ls` and the console show, of up to 200 characters. Default: the host and the pid. */
+  holder: text,
 };
 
 const createOptionKinds = optionKindsFor('putIfAbsent', { ...ttlOptionKinds, ...attachOptionKinds });

@@ -2,7 +2,7 @@
  * Admission control and response sending, shared by the NATS API and the JetStream API of a node. A flood of requests
  * on either one is held to the same limits.
  */
-import { type Clock, type Logger, RingraftError, withUnknownOutcome } from '../../base/index.js';
+import { type Clock, type ErrorCode, type Logger, RingraftError, withUnknownOutcome } from '../../base/index.js';
 import {
   type Bus,
   LargeResponsePacer,
@@ -47,13 +47,17 @@ const responseBacklogError = new RingraftError(
   'this node has too many responses waiting to be sent; retry later',
 );
 
-/** Counts the error responses that tell a client that it has exceeded a limit (docs/limits.md). */
+/** These responses report the state of the data, so the request has not failed. */
+const outcomeCodes: readonly ErrorCode[] = ['NOT_FOUND', 'CONFLICT', 'NOT_UNIQUE', 'LEASE_OVER'];
+
+/** Counts the failed requests, and among them those that have exceeded a limit (docs/limits.md). */
 class RefusalCounts {
-  readonly counters = { apiBusy: 0, apiTooLarge: 0, apiBadRequests: 0, apiBucketFull: 0 };
+  readonly counters = { apiFailures: 0, apiBusy: 0, apiTooLarge: 0, apiBadRequests: 0, apiBucketFull: 0 };
 
   record({ code, fields }: RingraftError): void {
     // Clients find out by trying whether they can use a session.
-    if (fields.option === 'session') return;
+    if (fields.option === 'session' || outcomeCodes.includes(code)) return;
+    this.counters.apiFailures++;
     if (code === 'BUSY') this.counters.apiBusy++;
     else if (code === 'TOO_LARGE') this.counters.apiTooLarge++;
     else if (code === 'BAD_REQUEST') this.counters.apiBadRequests++;

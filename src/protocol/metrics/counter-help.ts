@@ -40,6 +40,8 @@ export const totalHelp: Readonly<Record<string, string>> = {
   apiBadRequests: 'BAD_REQUEST responses of the NATS and JetStream APIs',
   apiBucketFull: 'BUCKET_FULL responses of the NATS and JetStream APIs',
   apiBusy: 'BUSY responses of the NATS and JetStream APIs',
+  apiFailures:
+    'Error responses of the NATS and JetStream APIs, other than NOT_FOUND, CONFLICT, NOT_UNIQUE and LEASE_OVER',
   apiLostWrites: 'Writes without a usable reply subject that were refused or failed',
   apiQueueTimeouts: 'Requests whose timeout passed while they waited for admission',
   apiScansDropped: 'Scans, finds and counts of the NATS API that were dropped because their timeout had passed',

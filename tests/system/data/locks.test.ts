@@ -163,13 +163,16 @@ t.test('kvctl shows which lease holds a lock, and leads there from the likely gu
     stderr: /To list locks, run `kvctl lease ls`/,
   });
   t.match(await cluster.kvctl(['lease', 'revoke', 'ls']), { code: 2, stderr: /`kvctl lease ls` shows the names/ });
-  const next = bucketAt(1).lock('ls');
+  const next = bucketAt(1).lock('ls', { holder: 'mailer' });
   const listing = await until('a holder and a waiter are listed', async () => {
     const text = await cluster.output('lease', 'ls');
     return /^\{ls\}.* waits$/m.test(text) && text;
   });
   const holder = `${hostname()} (pid ${process.pid})`;
-  t.match(await leasesOf('{ls}'), [{ holder }, { holder }], 'a client is named after its process');
+  t.match(
+    (await leasesOf('{ls}')).toSorted((a, b) => a.revision - b.revision),
+    [{ holder }, { holder: 'mailer' }],
+  );
   await cluster.output('lease', 'revoke', /^(\{ls\}\S+) .* holds$/m.exec(listing)?.[1] ?? '');
   const second = await next;
   t.ok(second.fencing > held.fencing);

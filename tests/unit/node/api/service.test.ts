@@ -50,6 +50,17 @@ test('key in the subject: a missing key is 404', async (t) => {
   });
 });
 
+test('a timeout counts as a failure, but a missing key or a lost compare-and-swap does not', async (t) => {
+  const { request, cluster, service } = await startServiceFixture();
+  const { counters } = service.responder.refusalCounts;
+  await request('kv.get.default.k');
+  await request('kv.cas.default.k', 'v', { 'Kv-Expected-Revision': '5' });
+  t.is(counters.apiFailures, 0);
+  cluster.script = () => 'lost';
+  await request('kv.put.default.k', 'v');
+  t.is(counters.apiFailures, 1);
+});
+
 test('key in the subject: compare and swap by revision', async (t) => {
   const { request } = await startServiceFixture();
   await request('kv.put.default.k', '1');

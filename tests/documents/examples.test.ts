@@ -14,7 +14,7 @@
  * - Every program runs a second time, at the end of the page or before a `kvctl down`, and so does every command of the README and
  *   the tutorial. The output may then differ.
  * - A page must leave a healthy cluster and no background job behind. between-commands.ts has the waits that no page shows.
- * - `127.0.0.1:4222` stands for the cluster's address, `/srv/demo` for the reader's directory, and `8080` for a free port.
+ * - `4222` stands for the cluster's port, `/srv/demo` for the reader's directory, and `8080` for a free port.
  */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,9 +1,9 @@
 /** Follows the examples of pages, one after the other, in one shell and on one cluster. */
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import { connect } from '../../src/client/connection/index.js';
-import { localAdminConfig, readState, serverUrlsOf } from '../../src/tools/local-cluster/index.js';
+import { type LocalState, localAdminConfig, readState, serverUrlsOf } from '../../src/tools/local-cluster/index.js';
 import { freePort } from '../support/free-port.js';
 import { checkSettled } from '../support/real-cluster/settled.js';
 import { until } from '../support/until.js';
@@ -23,8 +23,8 @@ export type PageMismatch = {
 
 /** Far more than any example takes on a busy machine. */
 const timeoutMs = 120_000;
-/** The address that pages show. It is replaced, so that only the test's own cluster is contacted. */
-const documentedAddress = '127.0.0.1:4222';
+/** The port of NATS that pages show. It is replaced, so that only the test's own cluster is contacted. */
+const documentedNatsPortPattern = /(?<=127\.0\.0\.1:|--port )4222\b/g;
 /** The directory that pages show. */
 const documentedDirectory = '/srv/demo';
 /** The port on which a page's own service listens. */
@@ -102,10 +102,13 @@ export class Reader {
   /** Replaces the addresses that a page shows with those of its own service and nats-server. */
   private withRealAddresses(pageText: string): string {
     const text = pageText.replace(documentedPortPattern, String(this.servicePort));
-    if (!text.includes(documentedAddress)) return text;
-    const statePath = join(this.directory, '.ringraft', 'cluster.json');
-    if (!existsSync(statePath)) throw new Error(`${documentedAddress} is asked, and no cluster runs`);
-    return text.replaceAll(documentedAddress, new URL(JSON.parse(readFileSync(statePath, 'utf8')).brokers[0].url).host);
+    return text.replace(documentedNatsPortPattern, () => new URL(serverUrlsOf(this.state)[0] ?? '').port);
+  }
+
+  private get state(): LocalState {
+    const state = readState(join(this.directory, '.ringraft'));
+    if (state === undefined) throw new Error('no cluster runs');
+    return state;
   }
 
   private async runOrThrow(command: string): Promise<void> {
@@ -115,8 +118,7 @@ export class Reader {
 
   /** After a start, leaderships still move to the preferred nodes. Pages show the leaders and the feature level. */
   private async untilSettled(): Promise<void> {
-    const state = readState(join(this.directory, '.ringraft'));
-    if (state === undefined) throw new Error('no cluster runs');
+    const { state } = this;
     const { cluster } = state;
     const client = await connect({
       config: localAdminConfig(state),

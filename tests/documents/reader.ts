@@ -37,7 +37,9 @@ const runsProgramPattern = /^node (--test )?[\w-]+\.m?[jt]s\b[^&]*$/;
 
 /** What the tutorial tells a reader to type where Node does not run TypeScript itself. */
 const withTypeScript = (command: string): string =>
-  Reflect.get(process.features, 'typescript') ? command : command.replace(/\bnode (?=(--test )?\S+\.mts\b)/, 'node --import tsx ');
+  Reflect.get(process.features, 'typescript')
+    ? command
+    : command.replace(/\bnode (?=(--test )?\S+\.mts\b)/, 'node --import tsx ');
 
 /** Interrupts a command once it has printed that many lines, or after a minute. */
 const withInterrupt = (command: string, lineCount: number): string => `(

@@ -195,7 +195,10 @@ const mainWorkloads: readonly string[] = ['put@1', 'put@16', 'put@256', 'get@1',
 
 const readmeWorkloads: readonly string[] = ['put@1', 'put@256', 'get@1', 'get@256'];
 
-const narrowToWorkloads = (names: readonly string[], { meta, workloads }: BenchmarkComparison): BenchmarkComparison => ({
+const narrowToWorkloads = (
+  names: readonly string[],
+  { meta, workloads }: BenchmarkComparison,
+): BenchmarkComparison => ({
   meta,
   workloads: workloads.filter(({ workload }) => names.includes(workload)),
 });

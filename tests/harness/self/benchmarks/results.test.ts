@@ -283,10 +283,7 @@ test('the performance page names versions and machine, and has throughput and la
 test('a secondary workload has a row only in the throughput table of the performance page', (t) => {
   const book = new ResultCollector();
   for (const workload of ['put@1', 'put@64/64KiB']) book.add(workload, 'plain', repeat(1000), undefined);
-  const both = book.comparison(
-    comparisonOfAll(0, 'plain').meta,
-    selectWorkloads(['put@1', 'put@64/64KiB'], false),
-  );
+  const both = book.comparison(comparisonOfAll(0, 'plain').meta, selectWorkloads(['put@1', 'put@64/64KiB'], false));
   const labelsIn = (text: string) => text.match(/(?<=^\| )put[^|]*(?= \|)/gm);
   t.deepEqual(labelsIn(formatReadmeTable(both)), ['put, one at a time']);
   t.deepEqual(labelsIn(formatPerformanceSummary(both)), ['put, one at a time', 'put of 64 KiB', 'put, one at a time']);

@@ -26,7 +26,10 @@ test('docs/settings.md is what npm run generate writes, and has every setting', 
   t.is(page, withSettingsTables(page));
   const paths = settings(configJsonSchema() as Schema).map(([path]) => path);
   const isListed = (path: string) => page.includes(`\n| \`${path}\` |`) || page.includes(`\n## ${path}\n`);
-  t.deepEqual(paths.filter((path) => !isListed(path)), []);
+  t.deepEqual(
+    paths.filter((path) => !isListed(path)),
+    [],
+  );
   t.regex(page, /^\| `raft\.leaseMs` \| duration, 1 to 600000 \| `110` \| /m);
   t.regex(page, /^\| `nodes\[]\.id` \| text \| required \| /m);
 });

@@ -59,7 +59,9 @@ test('the table of permissions in docs/internals/resources.md matches the server
 
 test('the table of what a JetStream domain adds matches the server configuration', (t) => {
   const rows = [
-    ...readFileSync('docs/internals/resources.md', 'utf8').matchAll(/^\| (.+?) \| (?:publishes|subscribes to) (`.+`) \|$/gm),
+    ...readFileSync('docs/internals/resources.md', 'utf8').matchAll(
+      /^\| (.+?) \| (?:publishes|subscribes to) (`.+`) \|$/gm,
+    ),
   ];
   t.deepEqual(Object.fromEntries(rows.map(([, user = '', cell = '']) => [user, subjectsIn(cell)])), {
     '`node`': inDomain(nodePermissions),

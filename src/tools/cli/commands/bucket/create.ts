@@ -2,15 +2,16 @@
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { createBucketIfMissing, runBucketCommand } from '../../../../client/admin/index.js';
 import { CallDeadline } from '../../../../client/core/index.js';
-import { type BucketKind, bucketKindOf, bucketKinds, bucketSettingList, type RequestedBucketSettings } from '../../../../protocol/wire/index.js';
+import {
+  type BucketKind,
+  bucketKindOf,
+  bucketKinds,
+  bucketSettingList,
+  type RequestedBucketSettings,
+} from '../../../../protocol/wire/index.js';
 import { choice, flag } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
-import {
-  bucketFields,
-  bucketOperand,
-  settingOptions,
-  withBucketSettings,
-} from '../../options/bucket-settings.js';
+import { bucketFields, bucketOperand, settingOptions, withBucketSettings } from '../../options/bucket-settings.js';
 
 const singleServerWarning =
   'kvctl: this cluster has only one nats-server, so a client that cannot reach it can neither read nor write. ' +
@@ -79,7 +80,10 @@ export const create = defineCommand({
       const didExist = ensureResult?.isCreated === false;
       // No setting stands for `sharded`, so the comparison of the settings cannot find this difference.
       if (didExist && kind !== undefined && bucketKindOf(bucket) !== kind)
-        throw new RingraftError('CONFLICT', `bucket ${name} already exists, and is ${bucketKindOf(bucket)}, not ${kind}`);
+        throw new RingraftError(
+          'CONFLICT',
+          `bucket ${name} already exists, and is ${bucketKindOf(bucket)}, not ${kind}`,
+        );
       const created = ensureResult && { created: ensureResult.isCreated };
       const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket), ...created };
       const line = context.successLine(

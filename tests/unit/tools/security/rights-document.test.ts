@@ -11,6 +11,8 @@ import {
   type SubjectRoots,
 } from '../../../../src/tools/security/permissions.js';
 
+const [, section = ''] = readFileSync('docs/internals/resources.md', 'utf8').split('### The subjects of each login');
+
 const roots = { cluster: '<cluster>', subjectPrefix: '<prefix>' };
 const ofApplication = (keyTokens: readonly string[] | undefined): Permissions =>
   applicationPermissions({ name: 'NAME', grants: [{ bucket: '<bucket>', keyTokens }] }, roots);
@@ -47,7 +49,7 @@ const sorted = ({ publish, subscribe }: Permissions): Permissions => ({
 });
 
 test('the table of permissions in docs/internals/resources.md matches the server configuration', (t) => {
-  const rows = [...readFileSync('docs/internals/resources.md', 'utf8').matchAll(/^\| (.+?) \| (`.+`) \| (`.+`) \|$/gm)];
+  const rows = [...section.matchAll(/^\| (.+?) \| (`.+`) \| (`.+`) \|$/gm)];
   const told = Object.fromEntries(
     rows.map(([, user = '', publish = '', subscribe = '']) => [
       user,
@@ -58,11 +60,7 @@ test('the table of permissions in docs/internals/resources.md matches the server
 });
 
 test('the table of what a JetStream domain adds matches the server configuration', (t) => {
-  const rows = [
-    ...readFileSync('docs/internals/resources.md', 'utf8').matchAll(
-      /^\| (.+?) \| (?:publishes|subscribes to) (`.+`) \|$/gm,
-    ),
-  ];
+  const rows = [...section.matchAll(/^\| (.+?) \| (?:publishes|subscribes to) (`.+`) \|$/gm)];
   t.deepEqual(Object.fromEntries(rows.map(([, user = '', cell = '']) => [user, subjectsIn(cell)])), {
     '`node`': inDomain(nodePermissions),
     '`admin`': inDomain(adminPermissions),

@@ -19,6 +19,8 @@ export type ApplicationsReport = {
   readonly heapBytes: number;
   /** The long-lived store's reads and writes, including those that failed. */
   readonly calls: readonly (readonly [startWallMs: number, elapsedMs: number])[];
+  /** Every piece of work that has ended, with `ok`, or with its kind and the code of its error. */
+  readonly outcomes: readonly (readonly [startWallMs: number, elapsedMs: number, outcome: string])[];
   readonly progress: Readonly<Record<string, number>>;
   readonly problems: readonly string[];
 };
@@ -27,22 +29,36 @@ const [config = '', bucketName = '', seed = '', ...servers] = process.argv.slice
 const random = seededRandom(Number(seed));
 const keyOf = (prefix: string, keyCount: number): string => `${prefix}.${randomBetween(random, 1, keyCount)}`;
 
-const progress = { reads: 0, writes: 0, transactions: 0, audits: 0, expiries: 0, closes: 0, disappearances: 0 };
+const progress = {
+  reads: 0,
+  writes: 0,
+  'large writes': 0,
+  transactions: 0,
+  audits: 0,
+  expiries: 0,
+  closes: 0,
+  disappearances: 0,
+};
 const calls: [number, number][] = [];
+const outcomes: [number, number, string][] = [];
 const problems: string[] = [];
 
-/** The codes with which a call may fail during a fault. */
+/** The codes with which a call may fail during a fault. The verdict limits how often it does at other times. */
 const faultCodes = ['TIMEOUT', 'UNREACHABLE', 'NO_LEADER', 'BUSY', 'CONFLICT', 'SNAPSHOT_LOST', 'NatsError'];
 
 function repeat(name: keyof typeof progress, perSecond: number, work: () => Promise<unknown>): void {
   const run = async (): Promise<void> => {
+    const [startWallMs, startMs] = [Date.now(), performance.now()];
+    let outcome = 'ok';
     try {
       await work();
       progress[name]++;
     } catch (error) {
       const code = isRingraftError(error) ? error.code : (error as Error).name;
       if (!faultCodes.includes(code)) problems.push(`${name}: ${code}: ${messageOf(error)}`);
+      outcome = `${name}: ${code}`;
     }
+    outcomes.push([startWallMs, performance.now() - startMs, outcome]);
   };
   startOpenLoop(
     systemClock,
@@ -129,7 +145,7 @@ function putIntoGroup(): Promise<unknown> {
 repeat('reads', 4, () => timed(() => bucket.get(keyOf(drawGroup(), 100))));
 // The writes are large enough that the engine is compacted, and the value files are collected, several times an hour.
 repeat('writes', 3, () => timed(putIntoGroup));
-repeat('writes', 0.5, () => bucket.put(keyOf('large', 50), randomBytes(80_000)));
+repeat('large writes', 0.5, () => bucket.put(keyOf('large', 50), randomBytes(80_000)));
 repeat('transactions', 0.25, () => transfer(store));
 repeat('audits', 0.1, audit);
 repeat('closes', 0.2, visitAndClose);
@@ -141,7 +157,13 @@ void watchVisits()
 process.on('disconnect', () => process.exit());
 process.on('message', () => {
   const heapBytes = process.memoryUsage().heapUsed;
-  const report: ApplicationsReport = { heapBytes, progress, calls: calls.splice(0), problems: problems.splice(0) };
+  const report: ApplicationsReport = {
+    heapBytes,
+    progress,
+    calls: calls.splice(0),
+    outcomes: outcomes.splice(0),
+    problems: problems.splice(0),
+  };
   process.send?.(report);
   for (const name of Object.keys(progress) as (keyof typeof progress)[]) progress[name] = 0;
 });

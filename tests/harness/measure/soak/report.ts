@@ -2,7 +2,7 @@
 import { colorsFor, table } from '../../../../src/tools/terminal/index.js';
 import { formatErrors, formatMs } from '../runner/statistics.js';
 import type { ProcessSample, SoakRecord, SoakSample } from './samples.js';
-import { formatWindow, mebibyte, nodeNames, type SoakVerdict } from './verdict.js';
+import { formatWindow, mebibyte, nodeNames, type SoakVerdict, totalOutcomesOf } from './verdict.js';
 
 export function formatSample({ processes, sessions, p99Ms }: SoakSample): string {
   const list = (names: readonly string[], field: keyof ProcessSample, unitSize: number): string =>
@@ -32,12 +32,12 @@ export function totalsOf(records: readonly SoakRecord[]) {
       if (record.fault !== null) faults[record.fault] = (faults[record.fault] ?? 0) + 1;
     }
   }
-  return { work, faults, checkedOperations, expiredSessions };
+  return { work, faults, checkedOperations, expiredSessions, outcomes: totalOutcomesOf(records) };
 }
 
 export function formatVerdict(records: readonly SoakRecord[], verdict: SoakVerdict): string {
-  const { failures, missedTargets, windows, comparisons } = verdict;
-  const { work, faults, checkedOperations, expiredSessions } = totalsOf(records);
+  const { failures, missedTargets, unchecked, windows, comparisons } = verdict;
+  const { work, faults, checkedOperations, expiredSessions, outcomes } = totalsOf(records);
   const columns = [...windows.map(formatWindow), 'limit'].map((name) => ({ name, right: true }));
   const rows = comparisons.map(({ name, unit, early, late, limit }) => [
     unit === '' ? name : `${name}, ${unit}`,
@@ -48,6 +48,12 @@ export function formatVerdict(records: readonly SoakRecord[], verdict: SoakVerdi
       ? []
       : [table([{ name: 'figure' }, ...columns], rows, colorsFor(process.stdout, process.env))]),
     `Work: ${formatErrors(work)}.`,
+    ...(unchecked.length > 0
+      ? unchecked.map((text) => `UNCHECKED ${text}`)
+      : [
+          `Calls outside of faults: ${formatErrors(outcomes.outsideFaults)}.`,
+          `Calls during faults: ${formatErrors(outcomes.duringFaults)}.`,
+        ]),
     `Faults: ${formatErrors(faults)}.`,
     `Checked operations and events: ${checkedOperations}. Expired sessions: ${expiredSessions}.`,
     ...missedTargets.map((text) => `SLOW ${text}`),

@@ -11,7 +11,7 @@ import { bytesOnDisk } from '../cluster/disk-use.js';
 import { summaryOf } from '../runner/statistics.js';
 import type { ApplicationsReport } from './applications.js';
 import type { Archive } from './archive.js';
-import type { ProcessSample, SoakSample } from './samples.js';
+import { emptyOutcomes, type ProcessSample, type SoakSample } from './samples.js';
 import { readStoredSessions } from './stored-sessions.js';
 import { nodeNames } from './verdict.js';
 
@@ -48,6 +48,7 @@ const readProcess = (pid: number): ProcessSample => ({
 export class Sampler {
   private processes: Record<string, ProcessSample> = {};
   private progress: Record<string, number> = {};
+  private outcomes = emptyOutcomes();
   private readonly latenciesMs: number[] = [];
   private sessionNames: ReadonlySet<string> = new Set();
 
@@ -60,10 +61,14 @@ export class Sampler {
     this.add('archiver', readProcess(archive.process.child.pid as number));
     applications.send('report');
     const [report] = await once(applications, 'message', { signal: AbortSignal.timeout(reportTimeoutMs) });
-    const { heapBytes, calls, progress, problems } = report as ApplicationsReport;
+    const { heapBytes, calls, outcomes, progress, problems } = report as ApplicationsReport;
     this.add('client', { ...readProcess(applications.pid as number), heapBytes });
     for (const [startWallMs, elapsedMs] of calls)
       if (!overlapsFault(startWallMs, elapsedMs)) this.latenciesMs.push(elapsedMs);
+    for (const [startWallMs, elapsedMs, outcome] of outcomes) {
+      const counts = this.outcomes[overlapsFault(startWallMs, elapsedMs) ? 'duringFaults' : 'outsideFaults'];
+      counts[outcome] = (counts[outcome] ?? 0) + 1;
+    }
     for (const [name, count] of Object.entries(progress)) this.progress[name] = (this.progress[name] ?? 0) + count;
     for (const problem of problems) onProblem(problem);
     // A node does not respond during some faults. The verdict fails if too many samples lack it.
@@ -89,13 +94,22 @@ export class Sampler {
 
   /** Makes a sample of the readings since the previous one. */
   async takeSample(minute: number): Promise<SoakSample> {
-    const { processes } = this;
+    const { processes, outcomes } = this;
     const progress = { ...this.progress, 'restore points': this.deps.archive.takePointCount() };
     const { count, p99 } = summaryOf(this.latenciesMs.splice(0));
     this.processes = {};
     this.progress = {};
+    this.outcomes = emptyOutcomes();
     const sessions = await this.countSessions().catch(() => null);
-    return { type: 'sample', minute, processes, sessions, p99Ms: count < minCallCount ? null : p99, progress };
+    return {
+      type: 'sample',
+      minute,
+      processes,
+      sessions,
+      p99Ms: count < minCallCount ? null : p99,
+      progress,
+      outcomes,
+    };
   }
 
   /** Far fewer sessions exist than a shard keeps in memory, so one that is gone has expired. */

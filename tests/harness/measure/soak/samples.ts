@@ -17,6 +17,11 @@ export type ProcessSample = {
   readonly ledShards?: number;
 };
 
+/** How many of the applications' calls ended with `ok`, and how many with each error, such as `reads: TIMEOUT`. */
+export type Outcomes = Record<'outsideFaults' | 'duringFaults', Record<string, number>>;
+
+export const emptyOutcomes = (): Outcomes => ({ outsideFaults: {}, duringFaults: {} });
+
 export type SoakSample = {
   readonly type: 'sample';
   /** The time since the load began, at the end of the sample's interval. */
@@ -29,6 +34,8 @@ export type SoakSample = {
   readonly p99Ms: number | null;
   /** How often each kind of work succeeded in the interval. */
   readonly progress: Readonly<Record<string, number>>;
+  /** Older samples lack this, and count the large writes among `writes`. */
+  readonly outcomes?: Outcomes;
 };
 
 export type SoakRound = {

@@ -5,8 +5,8 @@
 import { highest, lowest } from '../../../../src/base/index.js';
 import { defaultSessionLimits } from '../../../../src/storage/state-machine/sessions/sessions.js';
 import type { SpeedMode } from '../../chaos/limits.js';
-import { summaryOf } from '../runner/statistics.js';
-import type { ProcessSample, SoakRecord, SoakSample } from './samples.js';
+import { formatErrors, summaryOf } from '../runner/statistics.js';
+import { emptyOutcomes, type Outcomes, type ProcessSample, type SoakRecord, type SoakSample } from './samples.js';
 
 export const nodeNames = ['n1', 'n2', 'n3'];
 /** A restart would hide a leak, so faults kill no other node, and this node's memory is not judged. */
@@ -17,6 +17,8 @@ const lastingProcesses = [...lastingNodes, 'client', 'archiver'];
 const sessionMinutes = defaultSessionLimits.idleMs / 60_000;
 /** A window must hold several faults and a compaction. */
 const minWindowMinutes = 10;
+/** Of the applications' calls outside of faults. */
+const maxFailedPercent = 1;
 export const mebibyte = 1024 * 1024;
 
 type Figure = {
@@ -75,12 +77,23 @@ export type SoakVerdict = {
   readonly failures: readonly { readonly code: FailureCode; readonly text: string }[];
   /** What would have been a failure with `--speed enforce`. */
   readonly missedTargets: readonly string[];
+  /** What the records cannot show. */
+  readonly unchecked: readonly string[];
   /** Empty if the run was too short, like `comparisons`. */
   readonly windows: readonly Window[];
   readonly comparisons: readonly Comparison[];
 };
 
-type FailureCode = 'PROBLEM' | 'UNFINISHED' | 'TOO_SHORT' | 'NO_EXPIRY' | 'RESTARTED' | 'IDLE' | 'UNMEASURED' | 'GROWS';
+type FailureCode =
+  | 'PROBLEM'
+  | 'FAILED_CALLS'
+  | 'UNFINISHED'
+  | 'TOO_SHORT'
+  | 'NO_EXPIRY'
+  | 'RESTARTED'
+  | 'IDLE'
+  | 'UNMEASURED'
+  | 'GROWS';
 type Failure = SoakVerdict['failures'][number];
 
 const within = <T extends SoakRecord>(records: readonly T[], { fromMinute, toMinute }: Window): readonly T[] =>
@@ -124,6 +137,23 @@ function idleFailures(records: readonly SoakRecord[], window: Window): readonly 
 export const formatWindow = ({ fromMinute, toMinute }: Window): string =>
   `minutes ${fromMinute.toFixed(0)} to ${toMinute.toFixed(0)}`;
 
+export function totalOutcomesOf(records: readonly SoakRecord[]): Outcomes {
+  const totals = emptyOutcomes();
+  for (const { outcomes } of samplesOf(records))
+    for (const period of ['outsideFaults', 'duringFaults'] as const)
+      for (const [outcome, count] of Object.entries(outcomes?.[period] ?? {}))
+        totals[period][outcome] = (totals[period][outcome] ?? 0) + count;
+  return totals;
+}
+
+function callFailures(records: readonly SoakRecord[]): readonly Failure[] {
+  const { ok = 0, ...errors } = totalOutcomesOf(records).outsideFaults;
+  const failed = Object.values(errors).reduce((sum, count) => sum + count, 0);
+  if (100 * failed <= maxFailedPercent * (ok + failed)) return [];
+  const text = `${failed} of ${ok + failed} calls outside of faults failed, more than ${maxFailedPercent} %`;
+  return [{ code: 'FAILED_CALLS', text: `${text}: ${formatErrors(errors)}` }];
+}
+
 function runFailures(records: readonly SoakRecord[]): Failure[] {
   const failures = records.flatMap((record): Failure[] =>
     record.type === 'problem' ? [{ code: 'PROBLEM', text: `minute ${record.minute.toFixed(1)}: ${record.text}` }] : [],
@@ -139,7 +169,10 @@ function runFailures(records: readonly SoakRecord[]): Failure[] {
 
 export function judge(records: readonly SoakRecord[], speed: SpeedMode): SoakVerdict {
   const samples = samplesOf(records);
-  const failures = runFailures(records);
+  const failures = [...runFailures(records), ...callFailures(records)];
+  const unchecked = samples.some(({ outcomes }) => outcomes === undefined)
+    ? ['the samples count neither failed calls nor large writes, so these could not be checked']
+    : [];
   const endMinute = samples.at(-1)?.minute ?? 0;
   const expiryMinute = samples.find(
     ({ minute, sessions }) => minute >= sessionMinutes && (sessions?.expired ?? 0) > 0,
@@ -154,7 +187,7 @@ export function judge(records: readonly SoakRecord[], speed: SpeedMode): SoakVer
         : { code: 'NO_EXPIRY', text: `no session expired in ${lasted}` },
     );
     failures.push(...idleFailures(records, { fromMinute: 0, toMinute: records.at(-1)?.minute ?? 0 }));
-    return { failures, missedTargets: [], windows: [], comparisons: [] };
+    return { failures, missedTargets: [], unchecked, windows: [], comparisons: [] };
   }
   const middleMinute = (expiryMinute + endMinute) / 2;
   const windows = [
@@ -170,5 +203,5 @@ export function judge(records: readonly SoakRecord[], speed: SpeedMode): SoakVer
     else if (late > limit) failures.push({ code: 'GROWS', text });
   }
   const idle = windows.flatMap((window) => idleFailures(records, window));
-  return { failures: [...failures, ...idle], missedTargets, windows, comparisons };
+  return { failures: [...failures, ...idle], missedTargets, unchecked, windows, comparisons };
 }

@@ -1,6 +1,7 @@
 /** Goal: a soak passes only if it has shown that the cluster stays level. Method: written-out series of 90 minutes. */
 import test from '#ava';
 import type { SpeedMode } from '../../chaos/limits.js';
+import { formatVerdict } from '../../measure/soak/report.js';
 import type { ProcessSample, SoakRecord, SoakSample } from '../../measure/soak/samples.js';
 import { judge, mebibyte } from '../../measure/soak/verdict.js';
 
@@ -24,6 +25,7 @@ function levelSample(minute: number): SoakSample {
     sessions: { count: 50 * grown, expired: minute > 60 ? 50 : 0 },
     p99Ms: minute % 7 === 0 ? 900 : 20,
     progress: { writes: 100, expiries: 5 },
+    outcomes: { outsideFaults: { ok: 100 }, duringFaults: { 'writes: TIMEOUT': 50 } },
   };
 }
 
@@ -100,4 +102,20 @@ test('a run that proves nothing fails', (t) => {
 
 test('a problem fails a run that is level', (t) => {
   t.deepEqual(codesOf([{ type: 'problem', minute: 3, text: 'a stale read' }, ...run()]), ['PROBLEM']);
+});
+
+test('a run fails if more than 1 % of the calls outside of faults fail', (t) => {
+  const failing = (ok: number) =>
+    run(() => ({ outcomes: { outsideFaults: { ok, 'reads: BUSY': 1, 'writes: TIMEOUT': 1 }, duringFaults: {} } }));
+  t.deepEqual(codesOf(failing(198)), []);
+  t.deepEqual(codesOf(failing(197)), ['FAILED_CALLS']);
+  t.deepEqual(codesOf(failing(197), 'report'), ['FAILED_CALLS']);
+});
+
+test('samples without outcomes are judged, and the verdict says what it could not check', (t) => {
+  const records = run().map((record) => JSON.parse(JSON.stringify({ ...record, outcomes: undefined })));
+  const verdict = judge(records, 'enforce');
+  t.deepEqual([verdict.failures, verdict.unchecked.length, judge(run(), 'enforce').unchecked], [[], 1, []]);
+  t.regex(formatVerdict(records, verdict), /^UNCHECKED .*failed calls.*large writes/m);
+  t.notRegex(formatVerdict(records, verdict), /^Calls/m);
 });

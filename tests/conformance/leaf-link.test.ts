@@ -306,7 +306,7 @@ test('a standby with a generated login and TLS answers another account, and gets
   const STORE = { users: [user], exports: [{ service: 'kv.>' }] };
   const APP = { users: [app], imports: [{ service: { account: 'STORE', subject: 'kv.>' } }] };
   const logins = `accounts: ${JSON.stringify({ STORE, APP })}\ndefault_js_domain: { STORE: "" }`;
-  const login = { ...node, inboxPrefix: inboxPrefixOf('node') };
+  const login = { ...node, inboxPrefix: inboxPrefixOf('node', { cluster: 'main' }) };
   const setup = { logins, login, leafnodes: tlsWith('verify: true'), tls: mutual };
   const { server, bus, link, deliver } = await startStandby(t, setup, ['kv.>']);
   const client = await connectNats({ name: 'app', servers: [server.url], ...app }, ['client']);

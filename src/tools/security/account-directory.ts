@@ -19,7 +19,7 @@ import {
   type SecuredDirectory,
   type ServerAccess,
   serverUsers,
-  summaryOf,
+  summariesOf,
   usersOf,
   writeSeeds,
   writeUserConfig,
@@ -109,5 +109,5 @@ function writeConfigFiles(
     if (!files.has(configFileOf(name))) writeUserConfig(files, state, nodeSettings, name, access);
   files.write(stateFile, serializeSecurityState(state));
   const { directory, writtenFiles } = files;
-  return { directory, state, files: writtenFiles, users: users.map(summaryOf), hasLeafPort: true };
+  return { directory, state, files: writtenFiles, users: summariesOf(users, state), hasLeafPort: true };
 }

@@ -17,7 +17,7 @@ import {
   type SecureChange,
   type SecuredDirectory,
   serverUsers,
-  summaryOf,
+  summariesOf,
   usersOf,
   writeSeeds,
   writeUserConfig,
@@ -39,15 +39,25 @@ const serverUrls = ({ hosts, port }: ServerState): readonly string[] =>
     (host) => `tls://${isIP(host) === 6 ? `[${host}]` : host}:${port}`,
   );
 
-/** Creates a secured directory. With `force` it overwrites an existing one, and replaces every key and certificate. */
+/**
+ * Creates a secured directory. With `force` it overwrites an existing one, and replaces every key and certificate. Throws
+ * CONFLICT for the directory of an account even then, because its configuration files cannot be generated again.
+ */
 export async function createSecureDirectory(
   directory: string,
-  state: ServerState,
+  initialState: ServerState,
   clusterConfig: object,
   { nowMs, force }: { readonly nowMs: number; readonly force: boolean },
 ): Promise<SecuredDirectory> {
   const files = new SecureFiles(directory);
   const isSecured = files.has(stateFile);
+  const previousState = readStateIfValid(directory);
+  if (previousState?.account !== undefined) {
+    throw new RingraftError(
+      'CONFLICT',
+      `${directory} has the logins for the account ${previousState.account} of an existing NATS. Change them with --add-app, --remove-app, --rotate-key or --refresh, or choose another directory`,
+    );
+  }
   if (!force && !files.isEmpty()) {
     const changeAdvice = 'Change it with --add-app, --remove-app, --rotate-key or --renew-certificate';
     const hint = isSecured
@@ -56,7 +66,8 @@ export async function createSecureDirectory(
     throw new RingraftError('CONFLICT', `${directory} ${isSecured ? 'is already secured' : 'is not empty'}. ${hint}`);
   }
   files.makeDirectory();
-  if (force) removeApplicationFiles(files);
+  for (const { name } of previousState?.applications ?? []) removeUserFiles(files, applicationUser(name));
+  const state = { ...initialState, ...(isSecured && { leafLoginChangedMs: nowMs }) };
   const { createAuthority } = await import('./certificates.js');
   const authority = await createAuthority(`Ringraft ${state.cluster}`, nowMs);
   files.write(fileNames.authority, authority.certificatePem);
@@ -67,15 +78,12 @@ export async function createSecureDirectory(
   return { ...writeConfigFiles(files, state, clusterConfig, ''), restartReason, narrowedUsers: [] };
 }
 
-/** Removes the application files of a directory that is being replaced, since their keys will no longer work. */
-function removeApplicationFiles(files: SecureFiles): void {
-  let previousState: SecurityState;
+function readStateIfValid(directory: string): SecurityState | undefined {
   try {
-    previousState = readSecurityState(files.directory);
+    return readSecurityState(directory);
   } catch {
-    return;
+    return undefined;
   }
-  for (const { name } of previousState.applications) removeUserFiles(files, applicationUser(name));
 }
 
 async function issueAndWriteCertificate(files: SecureFiles, { hosts }: ServerState, nowMs: number): Promise<void> {
@@ -168,5 +176,11 @@ function writeConfigFiles(
   const access = { servers: serverUrls(state), tls: { caFile: fileNames.authority } };
   for (const { name } of users) writeUserConfig(files, state, clusterConfig, name, access);
   files.write(stateFile, serializeSecurityState(state));
-  return { directory: files.directory, state, files: files.writtenFiles, users: users.map(summaryOf), hasLeafPort };
+  return {
+    directory: files.directory,
+    state,
+    files: files.writtenFiles,
+    users: summariesOf(users, state),
+    hasLeafPort,
+  };
 }

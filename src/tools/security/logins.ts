@@ -169,14 +169,15 @@ export const serverUsers = (
     permissions,
   }));
 
-export const summaryOf = ({ name, publicKey, permissions }: ServerUser): SecureUser => ({
-  name,
-  publicKey,
-  seedFile: seedFileOf(name),
-  configFile: configFileOf(name),
-  inboxPrefix: inboxPrefixOf(name),
-  ...permissions,
-});
+export const summariesOf = (users: readonly ServerUser[], state: SecurityState): readonly SecureUser[] =>
+  users.map(({ name, publicKey, permissions }) => ({
+    name,
+    publicKey,
+    seedFile: seedFileOf(name),
+    configFile: configFileOf(name),
+    inboxPrefix: inboxPrefixOf(name, state),
+    ...permissions,
+  }));
 
 /** Where the servers are, and how they are trusted. */
 export type ServerAccess = { readonly servers: readonly string[]; readonly tls?: object | undefined };
@@ -184,16 +185,16 @@ export type ServerAccess = { readonly servers: readonly string[]; readonly tls?:
 /** Writes only the settings that the user needs. An application gets just those for finding the cluster. */
 export function writeUserConfig(
   files: SecureFiles,
-  { account }: SecurityState,
+  state: SecurityState,
   clusterConfig: object,
   user: UserName,
   { servers, tls }: ServerAccess,
 ): void {
   const { dataDirectory, jetstreamLeafServers, ...sharedSettings } = clusterConfig as Readonly<Record<string, unknown>>;
   const { cluster, subjectPrefix, jetstreamDomain, nodes, replication } = sharedSettings;
-  const nats = { servers, nkeySeedFile: seedFileOf(user), inboxPrefix: inboxPrefixOf(user), tls };
+  const nats = { servers, nkeySeedFile: seedFileOf(user), inboxPrefix: inboxPrefixOf(user, state), tls };
   // Clients up to release 0.5 require the nodes, and every change rewrites the files that they may be using.
-  const forOlderClients = account === undefined && { nodes, replication };
+  const forOlderClients = state.account === undefined && { nodes, replication };
   const userSettings = { node: { ...sharedSettings, dataDirectory, jetstreamLeafServers }, admin: sharedSettings }[
     user as string
   ] ?? { cluster, subjectPrefix, jetstreamDomain, ...forOlderClients };

@@ -47,9 +47,14 @@ export const bucketOperations: readonly string[] = [...keyOperations, 'batch'];
 
 export const applicationUser = (name: string): UserName => `app-${name}`;
 
-/** All inboxes share their first token, so that one permission lets nodes reply to all of them. */
-export const inboxPrefixOf = (user: UserName): string =>
-  user.startsWith('app-') ? `${inboxRoot}.app.${user.slice('app-'.length)}` : `${inboxRoot}.${user}`;
+/**
+ * All inboxes share their first token, so that one permission lets nodes reply to all of them. An account may have several
+ * clusters, so there the prefix ends with the cluster's name. It cannot come earlier: `inboxRootOf` finds the user by position.
+ */
+export function inboxPrefixOf(user: UserName, { account, cluster }: Pick<SubjectRoots, 'account' | 'cluster'>): string {
+  const prefix = `${inboxRoot}.${user.replace(/^app-/, 'app.')}`;
+  return account === undefined ? prefix : `${prefix}.${cluster}`;
+}
 
 /**
  * The subject root for change announcements. Only nodes publish there; a user may subscribe for the buckets that it can
@@ -57,7 +62,7 @@ export const inboxPrefixOf = (user: UserName): string =>
  */
 const announcementRoot = (subjectPrefix: string): string => `${subjectPrefix}-changed`;
 
-const ownInbox = (user: UserName): string => `${inboxPrefixOf(user)}.>`;
+const ownInbox = (user: UserName, roots: SubjectRoots): string => `${inboxPrefixOf(user, roots)}.>`;
 
 const jetStreamApiSubjects = (roots: SubjectRoots, suffixes: readonly string[]): readonly string[] =>
   suffixes.flatMap((suffix) => jetStreamSubjects(roots, suffix));
@@ -85,7 +90,9 @@ export const nodePermissions = (roots: SubjectRoots): Permissions => ({
     `_kv.${roots.cluster}.>`,
     `${roots.subjectPrefix}.>`,
     '$SRV.>',
-    ownInbox('node'),
+    ownInbox('node', roots),
+    // The nodes of all clusters listen here for census queries. Without an account, their inbox covers the subject.
+    ...(roots.account === undefined ? [] : [`${inboxRoot}.node.census`]),
     ...jetStreamApiSubjects(roots, ['>']),
     ...acknowledgementSubjects(roots, '>'),
   ],
@@ -100,7 +107,7 @@ export const adminPermissions = (roots: SubjectRoots): Permissions => ({
     ...jetStreamApiSubjects(roots, ['>']),
     ...acknowledgementSubjects(roots, '>'),
   ],
-  subscribe: [ownInbox('admin'), `${announcementRoot(roots.subjectPrefix)}.>`],
+  subscribe: [ownInbox('admin', roots), `${announcementRoot(roots.subjectPrefix)}.>`],
 });
 
 export const subjectAndDescendants = (subject: string): readonly string[] => [subject, `${subject}.>`];
@@ -186,7 +193,7 @@ export const applicationPermissions = ({ name, grants }: Application, roots: Sub
     ),
   ],
   subscribe: [
-    ownInbox(applicationUser(name)),
+    ownInbox(applicationUser(name), roots),
     ...new Set(grants.flatMap((grant) => announcementSubjects(grant, roots.subjectPrefix))),
   ],
 });

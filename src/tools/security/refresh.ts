@@ -74,13 +74,18 @@ const textsIn = (value: ConfigValue | undefined): readonly string[] => {
  * Finds a user's entry by its public key. If the seed file was handed out and removed, finds the only user that may
  * subscribe to that user's inbox.
  */
-function findUserEntry(config: ConfigMap, name: UserName, files: SecureFiles): ConfigMap | undefined {
+function findUserEntry(
+  config: ConfigMap,
+  name: UserName,
+  files: SecureFiles,
+  state: SecurityState,
+): ConfigMap | undefined {
   const maps = mapsIn(config);
   if (files.has(seedFileOf(name))) {
     const publicKey = publicKeyOf(files.read(seedFileOf(name)), files.pathOf(seedFileOf(name)));
     return maps.find((map) => textsIn(entryOf(map, 'nkey')).includes(publicKey));
   }
-  const inbox = `${inboxPrefixOf(name)}.>`;
+  const inbox = `${inboxPrefixOf(name, state)}.>`;
   const inboxSubscribers = maps.filter((map) => textsIn(allowListOf(map, 'subscribe')).includes(inbox));
   return inboxSubscribers.length === 1 ? inboxSubscribers[0] : undefined;
 }
@@ -136,7 +141,7 @@ function obsoletePermissionsIn(
   const config = parseServerConfig(configText, files.pathOf(usersFileOf(state)));
   return state.applications.flatMap((application) => {
     const name = applicationUser(application.name);
-    const user = findUserEntry(config, name, files);
+    const user = findUserEntry(config, name, files, state);
     const list = user === undefined ? undefined : allowListOf(user, 'publish');
     if (list === undefined) return [];
     const items = list.type === 'list' ? list.items : [list];
@@ -238,7 +243,7 @@ export function refreshSecureDirectory(directory: string): RefreshResult {
   const refresh = (text: string): readonly UserRefresh[] => {
     const config = parseServerConfig(text, path);
     return permissionsOf(state, subjects).map(({ name, permissions }) =>
-      refreshUser(text, findUserEntry(config, name, files), name, permissions, state),
+      refreshUser(text, findUserEntry(config, name, files, state), name, permissions, state),
     );
   };
   // The wildcards are removed first. Otherwise they would cover their replacements, which would then not be added.

@@ -100,7 +100,7 @@ t.test('the administrator finds a healthy cluster whose leaf links work', async 
   await until('the cluster is healthy, with two standbys', async () =>
     /^Healthy.*standbys: n\d, n\d/s.test(await mustRun('--config', configOf('admin'), 'status')),
   );
-  t.notMatch(nodes.map(({ log }) => log.join('')).join(''), /without a login|instead of the store/);
+  t.notMatch(nodes.map(({ log }) => log.join('')).join(''), /without a login|instead of the store|_INBOX/);
 });
 
 t.test('an application uses only its own bucket, with a file that lists no nodes', async (t) => {
@@ -114,7 +114,8 @@ t.test('an application uses only its own bucket, with a file that lists no nodes
 
 t.test('a JetStream client writes and lists keys with the domain, and through the mappings without it', async (t) => {
   const seed = Buffer.from(readFileSync(join(logins, 'app-web.nk'), 'utf8').trim());
-  const connection = await connectAs({ authenticator: nkeyAuthenticator(seed), inboxPrefix: '_INBOX.app.web' });
+  const { inboxPrefix } = JSON.parse(readFileSync(configOf('app-web'), 'utf8')).nats;
+  const connection = await connectAs({ authenticator: nkeyAuthenticator(seed), inboxPrefix });
   const withDomain = await connection.jetstream({ domain: 'ringraft', timeout }).views.kv('orders');
   const withoutDomain = await connection.jetstream({ timeout }).views.kv('orders');
   await withDomain.put('1002', 'a table');

@@ -117,7 +117,9 @@ test('no user reaches the acknowledgements of a JetStream that runs beside the c
 
 test('the inbox of every user is its own, whatever the applications are called', (t) => {
   const names = ['node', 'admin', 'app', 'a', 'a-b'];
-  const prefixes = ['node' as const, 'admin' as const, ...names.map(applicationUser)].map(inboxPrefixOf);
+  const prefixes = ['node' as const, 'admin' as const, ...names.map(applicationUser)].map((user) =>
+    inboxPrefixOf(user, { cluster: 'main' }),
+  );
   for (const [at, prefix] of prefixes.entries()) {
     for (const other of prefixes.toSpliced(at, 1)) t.false(may([`${other}.>`], `${prefix}.x`), `${other} ${prefix}`);
   }

@@ -9,7 +9,7 @@ import {
   validateNatsAddress,
 } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
-import type { JetStreamSubjects } from '../../../../protocol/config/index.js';
+import { type JetStreamSubjects, loadConfig } from '../../../../protocol/config/index.js';
 import {
   accountAdditionsText,
   type ExistingServers,
@@ -72,6 +72,23 @@ export function parseExistingNats(context: Context, account: string, choices: Ex
     leafPort: leafPortFor(firstAddress.port),
     authorityPem: choices.ca === undefined ? undefined : readAuthority(choices.ca),
   };
+}
+
+/** Names settings but no values, because the URLs of leafnode ports may contain a password. */
+export function warnOfUncopiedSettings(context: Context, sourcePath: string, servers: ExistingServers): void {
+  const { nats, jetstreamLeafServers = [] } = loadConfig(sourcePath);
+  const tlsNames = (['caFile', 'certFile', 'keyFile', 'handshakeFirst'] as const)
+    .filter((name) => nats.tls?.[name] && (name !== 'caFile' || servers.authorityPem === undefined))
+    .map((name) => `nats.tls.${name}`);
+  const losesTls = nats.tls !== undefined && !servers.hasTls;
+  const names = [
+    ...(losesTls && tlsNames.length === 0 ? ['nats.tls'] : tlsNames),
+    ...(jetstreamLeafServers.every((url) => servers.leafUrls.includes(url)) ? [] : ['jetstreamLeafServers']),
+  ];
+  if (names.length === 0) return;
+  context.warn(
+    `these settings were not copied from ${sourcePath}: ${names.join(', ')}. If NATS requires them, set them in the new *.config.json files`,
+  );
 }
 
 /** The text is valid in a configuration of nats-server, so that it can be pasted with its explanation. */

@@ -26,7 +26,12 @@ import {
 import { type Arguments, inKebabCase, listOption, option, optionalFlag } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { type ExistingNats, parseExistingNats, printAccountAdditions } from './existing-nats.js';
+import {
+  type ExistingNats,
+  parseExistingNats,
+  printAccountAdditions,
+  warnOfUncopiedSettings,
+} from './existing-nats.js';
 import { bucketKindHelp, bucketsWithoutKindNote, initialBuckets } from './initial-buckets.js';
 import { defaultPort, initialConfig, leafPortOf, parseHost, portOf, readExistingConfig } from './initial-config.js';
 import { plainJetStreamNote, securedJetStreamNote } from './jetstream-access.js';
@@ -203,6 +208,7 @@ async function createSecuredCluster(
           existingNats,
         );
   loadConfig(join(directory, fileNames.nodes));
+  if (existingNats !== undefined && sourcePath !== undefined) warnOfUncopiedSettings(context, sourcePath, existingNats);
   const addedBuckets =
     localCluster === undefined
       ? []

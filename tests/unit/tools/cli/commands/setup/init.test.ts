@@ -12,6 +12,7 @@ import { loadConfig } from '../../../../../../src/protocol/config/index.js';
 import { loadCommands } from '../../../../../../src/tools/cli/catalogue.js';
 import { argumentsOf } from '../../../../../../src/tools/cli/frame/command.js';
 import { maskOperands } from '../../../../../../src/tools/cli/frame/operands.js';
+import { isOverlapping } from '../../../../../../src/tools/security/subject-matching.js';
 import { type FakeRunResult, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 
 type Told = {
@@ -88,6 +89,64 @@ test('--account writes nothing for invalid options, and never replaces a key', a
   t.is(read('node.nk'), seed);
 });
 
+test('a directory for an account is not replaced by one for a whole server, even with --force', async (t) => {
+  const { read, run, init } = place(t);
+  const { files } = await init(...existingNats);
+  const contents = files.map(read);
+  for (const argv of [[], ['--force']]) {
+    const { err } = await run(...argv);
+    t.regex(err, /CONFLICT.*account SHOP.*--add-app/s);
+    t.notRegex(err, /--force|--renew-certificate/);
+  }
+  t.deepEqual(files.map(read), contents);
+});
+
+test('the logins of clusters in one account have no inbox in common', async (t) => {
+  const inboxes: string[] = [];
+  for (const cluster of ['prod', 'prod-web', 'web', 'app']) {
+    const { path, read, init } = place(t);
+    const { files } = await init(...existingNats, '--cluster', cluster, '--app', 'web:orders', '--app', 'prod:orders');
+    for (const name of files.filter((file) => file.endsWith('.config.json'))) {
+      const inbox = `${JSON.parse(read(name)).nats.inboxPrefix}.>`;
+      t.true(read('ringraft-users.conf').includes(`"${inbox}"`), inbox);
+      t.false(
+        inboxes.some((other) => isOverlapping(inbox, other)),
+        inbox,
+      );
+      inboxes.push(inbox);
+    }
+    rmSync(path('app-web.nk'));
+    t.deepEqual((await init('--refresh')).files, [], 'a login without its seed file is found by its inbox');
+  }
+  t.is(inboxes.length, 16);
+});
+
+test('--account names the connection settings that it does not copy, without their values', async (t) => {
+  const warningFor = async (settings: object): Promise<string | undefined> => {
+    const { config, run } = place(t);
+    writeFileSync(config, JSON.stringify({ ...JSON.parse(readFileSync(config, 'utf8')), ...settings }));
+    const { code, err } = await run(...existingNats);
+    t.deepEqual([code, err.includes('hidden')], [0, false], err);
+    return /not copied from \S+: (.*?)\. /.exec(err)?.[1];
+  };
+  const tls = { caFile: 'ca.pem', certFile: 'node.pem', keyFile: 'node.key', handshakeFirst: true };
+  t.is(
+    await warningFor({ nats: { tls }, jetstreamLeafServers: ['tls://leaf:hidden@a:7422'] }),
+    'nats.tls.caFile, nats.tls.certFile, nats.tls.keyFile, nats.tls.handshakeFirst, jetstreamLeafServers',
+  );
+  t.is(await warningFor({ nats: { tls: {} } }), 'nats.tls');
+  t.is(await warningFor({ jetstreamLeafServers: ['nats://a:7422', 'nats://[::1]:7533'] }), undefined);
+});
+
+test('--force records that the old leaf connections outlast a reload, in the format of release 0.5', async (t) => {
+  const { read, init } = place(t);
+  await init('--force');
+  t.is(JSON.parse(read('security.json')).leafLoginChangedMs, undefined);
+  await init('--force');
+  const { formatVersion, leafLoginChangedMs } = JSON.parse(read('security.json'));
+  t.deepEqual([formatVersion, typeof leafLoginChangedMs], [1, 'number']);
+});
+
 test("changes for an existing NATS keep the other keys and the operator's edits", async (t) => {
   const { path, read, init } = place(t);
   const keys = usersIn(await init(...existingNats, '--app', 'web:orders'));
@@ -102,7 +161,7 @@ test("changes for an existing NATS keep the other keys and the operator's edits"
   t.deepEqual(JSON.parse(read('app-late.config.json')), {
     cluster: 'main',
     jetstreamDomain: 'store',
-    nats: { servers: ['tls://b:4222'], nkeySeedFile: 'app-late.nk', inboxPrefix: '_INBOX.app.late', tls: {} },
+    nats: { servers: ['tls://b:4222'], nkeySeedFile: 'app-late.nk', inboxPrefix: '_INBOX.app.late.main', tls: {} },
   });
   t.false((await init('--remove-app', 'web')).needsRestart);
   t.deepEqual([existsSync(path('app-web.nk')), read('ringraft-users.conf').includes('app-web')], [false, false]);

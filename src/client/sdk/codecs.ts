@@ -49,7 +49,7 @@ const jsonCodec: Codec<unknown> = {
     const jsonText = JSON.stringify(value) as string | undefined;
     if (jsonText === undefined)
       throw new RingraftError('BAD_REQUEST', `cannot encode a value of type ${typeof value} as JSON`);
-    if (jsonText.includes('{}')) warnOfEmptiedObjects(value);
+    if (jsonText.includes('{}')) warnOfEmptiedObjects(value, jsonText.length);
     return jsonText;
   },
   decode(value) {

@@ -24,3 +24,25 @@ test('an object that loses nothing causes no warning', async (t) => {
   for (const name of ['Object', 'Array', 'Date', 'Uint8Array', 'Number', 'WeakSet'])
     t.is(await warningWith(`every ${name} as {}`), undefined);
 });
+
+test('what JSON does not visit is not visited', (t) => {
+  let visits = 0;
+  const hiding = (object: object) => Object.defineProperty(object, 'hidden', { enumerable: true, get: () => visits++ });
+  const value = [{}, hiding([1]), hiding(Object(1)), hiding({ toJSON: () => 2 })];
+  t.deepEqual([json().encode(value), visits], ['[{},[1],1,2]', 0]);
+});
+
+test('a getter that changes its result can neither fail nor prolong the encoding', (t) => {
+  let visits = 0;
+  const endless = (): object => ({
+    get next() {
+      return ++visits < 10_000 ? endless() : null;
+    },
+  });
+  for (const later of [endless, () => JSON.parse('invalid'), () => new Array(2 ** 32 - 1)]) {
+    const results = [() => ({}), later];
+    const value = Object.defineProperty({}, 'a', { enumerable: true, get: () => results.shift()?.() });
+    t.is(json().encode(value), '{"a":{}}');
+    t.true(visits < 10);
+  }
+});

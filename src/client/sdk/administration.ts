@@ -12,7 +12,6 @@ import {
   orNull,
   RingraftError,
   refuseExtraOptions,
-  warnOnce,
 } from '../../base/index.js';
 import {
   type BucketKind,
@@ -152,11 +151,13 @@ export const acceptedAdminOptions = {
 };
 
 export type BucketInfo = Required<
-  Omit<BucketSettings, 'ttl' | 'history' | OfCaches | Labels | OfOrdered | OfLeaderless>
+  Omit<BucketSettings, 'ttl' | 'kind' | 'history' | OfCaches | Labels | OfOrdered | OfLeaderless>
 > &
   Pick<BucketSettings, 'history' | OfCaches | Labels | OfOrdered | OfLeaderless> & {
     readonly name: string;
     readonly ttlMs: number;
+    /** The store always sets it. It is not enumerable, so it is not passed on with the other settings. */
+    readonly kind?: NonNullable<BucketSettings['kind']>;
     /** Absent if the bucket has no indexes. */
     readonly indexes?: readonly IndexInfo[];
   };
@@ -210,8 +211,7 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
     const { settings: requested, kind } = toBucketRequest(name, settings);
     const deadline = new CallDeadline(this.clock, this.timeoutMs);
     // No setting stands for `sharded`, so the manager could not refuse it.
-    if (kind === 'sharded' && !isDescription(settings))
-      await this.refuseOtherKind(name, kind).catch(deadline.rethrowWithCallTimeout);
+    if (kind === 'sharded') await this.refuseOtherKind(name, kind).catch(deadline.rethrowWithCallTimeout);
     const command = { op: 'configureBucket', name, ...requested } as const;
     const { bucket } = await runBucketCommand(this.client, command, deadline.remainingMs());
     return toBucketInfo(toBucketDescription(bucket));
@@ -275,9 +275,6 @@ type GivenSettings = BucketSettings & Partial<Pick<BucketInfo, 'name' | 'ttlMs'>
 /** The settings of an admin command, and the kind if the program has named one. */
 export type BucketRequest = { readonly settings: RequestedBucketSettings; readonly kind: BucketKind | undefined };
 
-/** Whether the settings derive from a `BucketInfo`, whose `kind` a program may pass along without knowing of it. */
-const isDescription = ({ ttlMs }: GivenSettings): boolean => ttlMs !== undefined;
-
 /** Throws BAD_REQUEST if `mode` or `ordered` contradicts the kind. */
 function checkedKind(settings: GivenSettings): BucketKind | undefined {
   const { kind, mode, ordered } = settings;
@@ -286,17 +283,14 @@ function checkedKind(settings: GivenSettings): BucketKind | undefined {
   const hasOtherMode = mode !== undefined && (mode === 'leaderless') !== (kind === 'leaderless');
   if (!hasOtherOrder && !hasOtherMode) return kind;
   const other = hasOtherOrder ? `ordered: ${ordered}` : `mode: '${mode}'`;
-  if (isDescription(settings)) {
-    warnOnce(`the setting kind: '${kind}' of a bucket's description is ignored, because it contradicts ${other}`);
-    return undefined;
-  }
   const message = `the setting kind: '${kind}' cannot be combined with ${other}. Leave one of them out`;
   throw new RingraftError('BAD_REQUEST', message, { fields: { setting: 'kind' } });
 }
 
 /** Converts the SDK's settings. Throws BAD_REQUEST. */
 export function toBucketRequest(name: string, sdkSettings: GivenSettings): BucketRequest {
-  const givenSettings = checkedOptions(sdkSettings, acceptedAdminOptions.settings);
+  // The copy lacks the `kind` of a `BucketInfo`.
+  const givenSettings = { ...checkedOptions(sdkSettings, acceptedAdminOptions.settings) };
   const { ttl, kind: _kind, name: settingsName = name, ...settings } = givenSettings;
   if (settingsName !== name) {
     const message = `the setting name is ${JSON.stringify(settingsName)}, but the bucket is named ${JSON.stringify(name)}; omit the setting`;
@@ -315,10 +309,8 @@ export function toBucketRequest(name: string, sdkSettings: GivenSettings): Bucke
   };
 }
 
-export const toBucketInfo = ({ id: _id, ringTag: _tag, createdAtMs: _at, ...info }: ShownBucket): BucketInfo => ({
-  ...info,
-  kind: bucketKindOf(info),
-});
+export const toBucketInfo = ({ id: _id, ringTag: _tag, createdAtMs: _at, ...info }: ShownBucket): BucketInfo =>
+  Object.defineProperty(info, 'kind', { value: bucketKindOf(info), writable: true, configurable: true });
 
 export const adminRequiredError = (): RingraftError =>
   new RingraftError(

@@ -7,11 +7,10 @@ import { readFileSync } from 'node:fs';
 import { inspect } from 'node:util';
 import t from '#tap';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
-import { type Bucket, connect, json, type Store, text, type Watch } from '../../../src/index.js';
+import { type Bucket, type BucketInfo, connect, json, type Store, text, type Watch } from '../../../src/index.js';
 import { loadConfig } from '../../../src/protocol/config/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
-import { warningWith } from '../../support/warnings.js';
 
 type User = { readonly email: string; readonly visits: number };
 
@@ -160,7 +159,21 @@ t.test('kind names the kind of a bucket, like the older spellings', async (t) =>
     await t.rejects(admin.createBucket('other', settings), { code: 'BAD_REQUEST', fields: { setting: 'kind' } });
   const copied = { ...(await administrator.ensureBucket('new-sessions')), name: 'copied', ordered: true };
   t.equal((await admin.createBucket('copied', copied)).kind, 'ordered');
-  t.ok(await warningWith("kind: 'sharded' of a bucket's description is ignored"));
+});
+
+t.test("a description's kind is not passed on with its settings", async (t) => {
+  const { admin } = administrator;
+  const info = await admin.createBucket('original');
+  const { name: _name, ttlMs: _ttlMs, ...settings } = info;
+  t.notOk('kind' in settings);
+  t.equal((await admin.createBucket('copy', { ...settings, ordered: true })).kind, 'ordered');
+  t.equal((await admin.changeBucket('copy', settings)).kind, 'ordered');
+  t.equal((await administrator.ensureBucket('copy', settings)).kind, 'ordered');
+  Object.assign(info, { name: 'copy', ordered: true });
+  t.equal((await admin.changeBucket('copy', info)).kind, 'ordered');
+  t.equal((await admin.createBucket('copy', Object.assign(info, { ifMissing: true }))).kind, 'ordered');
+  const mock: BucketInfo = { name: 'mock', ttlMs: 0, ...(settings as Omit<typeof settings, 'kind'>) };
+  t.equal(mock.kind, undefined);
 });
 
 const expiryOf = async <Value>(bucket: Bucket<Value>, key: string) => (await bucket.exists(key))?.expiresAtMs;

@@ -19,7 +19,10 @@ import { checkBucket, KeySpace, openOnce, storedTtlMs, storeOption } from '../ke
 import type { Store } from '../sdk/index.js';
 
 export type RingraftStoreOptions = {
-  /** The result of `connect`, awaited or not. The program closes it. */
+  /**
+   * The result of `connect`, which the program closes. If it is a promise, the program must also catch its rejection, or
+   * a failure to connect ends the process.
+   */
   readonly client: Store | Promise<Store>;
   /** A sharded or ordered bucket, which must exist. Default: `default`. */
   readonly bucket?: string | undefined;
@@ -87,7 +90,7 @@ export class RingraftStore extends SessionStore {
     return this.run(callback, async ({ keys }) => {
       const entry = await keys.get(id);
       if (entry === undefined) return null;
-      const session: SessionData = JSON.parse(entry.value);
+      const session = this.sessionOf(entry);
       this.origins.set(session, entry);
       return session;
     });
@@ -130,7 +133,7 @@ export class RingraftStore extends SessionStore {
   ): Promise<(SessionData & { id: string })[] | undefined> {
     return this.run(callback, async (space) => {
       const sessions: (SessionData & { id: string })[] = [];
-      for await (const { key, value } of space.entries()) sessions.push({ ...JSON.parse(value), id: key });
+      for await (const entry of space.entries()) sessions.push({ ...this.sessionOf(entry), id: entry.key });
       return sessions;
     });
   }
@@ -152,6 +155,19 @@ export class RingraftStore extends SessionStore {
     const session = super.createSession(request, data);
     const origin = this.origins.get(data);
     if (origin !== undefined) this.origins.set(session, origin);
+    return session;
+  }
+
+  /** A touch leaves the stored cookie as it was, so the cookie's expiry is taken from the key. */
+  private sessionOf({ value, expiresAtMs }: { readonly value: string; readonly expiresAtMs?: number }): SessionData {
+    const session = JSON.parse(value);
+    const { cookie } = session;
+    if (!cookie?.expires || !expiresAtMs || typeof this.ttl === 'function') return session;
+    const nowMs = Date.now();
+    // The expiry is by the cluster's clock. If it cannot be right by this one, the cookie gets what a touch would give it.
+    const renewedMs = cookie.originalMaxAge > 0 ? nowMs + cookie.originalMaxAge : undefined;
+    const expiresMs = expiresAtMs > nowMs ? Math.min(expiresAtMs, renewedMs ?? expiresAtMs) : renewedMs;
+    if (expiresMs !== undefined) cookie.expires = new Date(expiresMs).toJSON();
     return session;
   }
 

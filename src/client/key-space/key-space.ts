@@ -47,8 +47,8 @@ export class KeySpace {
     this.keys = this.bucket;
   }
 
-  entries(): AsyncIterable<{ readonly key: string; readonly value: string }> {
-    return this.bucket.scan({ prefix: '' });
+  entries(): AsyncIterable<{ readonly key: string; readonly value: string; readonly expiresAtMs?: number }> {
+    return this.bucket.scan({ prefix: '', withExpiry: true });
   }
 
   names(): AsyncIterable<string> {

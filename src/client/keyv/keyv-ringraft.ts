@@ -36,7 +36,8 @@ export class KeyvRingraft extends EventEmitter {
 
   /**
    * Takes a store, which stays the program's, or what `connect` takes. The adapter then connects at its first call,
-   * and closes that connection in `disconnect`.
+   * and closes that connection in `disconnect`. A program that passes a promise of a store must also catch its
+   * rejection, or a failure to connect ends the process.
    */
   constructor(source: Store | Promise<Store> | StoreOptions | string | URL = {}, options: KeyvRingraftOptions = {}) {
     super();

@@ -220,3 +220,22 @@ t.test('the option ttl is in seconds, and an expired cookie ends its session', a
   const failure = await new Promise((resolve) => storeWith({ bucket: 'default' }).get('id', resolve));
   t.match(failure, { code: 'DENIED' }, 'a callback gets the error');
 });
+
+const touchedSession = JSON.stringify({ cookie: { originalMaxAge: 5 * hourMs, expires: new Date(1) } });
+const cookieHoursOf = (session?: SessionData | null): number =>
+  Math.round((new Date(session?.cookie.expires ?? 0).getTime() - Date.now()) / hourMs);
+
+t.test('a session that only touches have kept alive survives an explicit save', async (t) => {
+  const store = new RingraftStore({ client, bucket: 'plain', prefix: 'touched:' });
+  await client.bucket('plain', { codec: text }).put('touched:id', touchedSession, { ttl: 2 * hourMs });
+  t.same((await store.all())?.map(cookieHoursOf), [2]);
+  await store.set('id', (await store.get('id')) as SessionData);
+  t.equal(await hoursOf('touched:id'), 2);
+});
+
+t.test("a cluster's wrong clock neither ends a session nor extends it beyond its maxAge", async (t) => {
+  for (const expiresAtMs of [Date.now() - hourMs, Date.now() + 100 * hourMs]) {
+    const bucket = () => ({ exists() {}, get: () => ({ value: touchedSession, revision: 1, expiresAtMs }) });
+    t.equal(cookieHoursOf(await new RingraftStore({ client: { bucket } as never }).get('id')), 5);
+  }
+});

@@ -8,7 +8,7 @@ import { BulkBacklog, BulkBacklogs, maxSubmittedInBulk } from './calls/bulk-back
 import { type Call, writesAnyKey } from './calls/call.js';
 import { transactionIdempotencyKey } from './calls/repeated-writes.js';
 import { CallScheduler, type SchedulerDeps } from './calls/scheduler.js';
-import type { FailFast } from './fail-fast.js';
+import { disconnectedError, type FailFast } from './fail-fast.js';
 import { KeyCall, type OutcomeCallback, unorderedOption } from './key-call.js';
 import { batchMethods } from './key-methods.js';
 import { type ManyKeys, ManyMethods } from './many-methods.js';
@@ -109,6 +109,7 @@ export abstract class CoreClient extends ManyMethods {
     (call, error) => this.failUnsubmitted(call, error),
   );
   private isClosing = false;
+  private failFast: FailFast | undefined;
 
   /** @internal */
   constructor(private readonly settings: CoreSettings) {
@@ -130,7 +131,11 @@ export abstract class CoreClient extends ManyMethods {
 
   /** @internal */
   enableFailFast(failFast: FailFast): void {
+    this.failFast = failFast;
     this.calls.enableFailFast?.(failFast);
+    failFast.addListener(() => {
+      for (const backlog of this.bulkBacklogs.activeBacklogs) backlog.fail(disconnectedError('no'));
+    });
   }
 
   /** @internal Throws CLOSED after `beginClose`. */
@@ -265,7 +270,8 @@ export abstract class CoreClient extends ManyMethods {
       call.bulkGroup = outcomes;
       this.submit(call, call.options as Options, backlog);
     }
-    backlog?.start();
+    if (backlog !== undefined && this.failFast?.isDisconnected) this.failFast.refuse((error) => backlog.fail(error));
+    else backlog?.start();
     return outcomes.promise;
   }
 

@@ -3,7 +3,8 @@
  * Method: a store with each kind of login on a simulated node, whose connection the test cuts.
  */
 import test from '#ava';
-import type { RingraftError } from '../../../../src/base/index.js';
+import { type RingraftError, systemClock } from '../../../../src/base/index.js';
+import { maxSubmittedInBulk } from '../../../../src/client/core/calls/bulk-backlog.js';
 import { text } from '../../../../src/client/sdk/index.js';
 import { bucketKinds, logins, storeScenario } from '../store-scenario.js';
 
@@ -97,6 +98,29 @@ for (const [login, grants] of Object.entries(logins)) {
       entries.map((entry) => entry?.value),
       ['last', 'last'],
     );
+  });
+
+  check('a bulk call fails as a whole, including the keys that it holds back', async (t, s, { store, bus }) => {
+    const bucket = store.bucket('sharded', { codec: text });
+    const pairs = Array.from({ length: 2 * maxSubmittedInBulk + 1 }, (_, at) => [`web.${at}`, ''] as const);
+    await s.wait(bucket.get('web.a'));
+    bus.setConnected(false);
+    const unsent = outcomeOf(bucket.putMany(pairs));
+    bus.setConnected(true);
+    t.is(await s.wait(unsent), refused);
+    t.is(await s.wait(bucket.count({ prefix })), 0);
+    const { requestGate } = bus;
+    bus.requestGate = () => {};
+    const interrupted = outcomeOf(bucket.putMany(pairs));
+    await s.runFor(20);
+    bus.setConnected(false);
+    systemClock.defer(() => {
+      bus.requestGate = requestGate;
+      bus.setConnected(true);
+    });
+    t.is(await s.wait(interrupted), 'UNREACHABLE unknown');
+    await s.runFor(100);
+    t.is(await s.wait(bucket.count({ prefix })), 0);
   });
 
   check('a move to another server interrupts no call', async (t, s, { store, bus }) => {

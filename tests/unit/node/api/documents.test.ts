@@ -116,8 +116,10 @@ test('docs/internals/protocol.md places keys where the ring does', async (t) => 
     t.is(ringHash(Buffer.from(key)).toString(16).padStart(8, '0'), position, key);
 });
 
-test('docs/api.md and docs/client-authors.md name every header', (t) => {
-  const contract = api + read('docs', 'client-authors.md');
+test('docs/api.md, docs/client-authors.md and the internal page on JetStream name every header', (t) => {
+  const [versions = ''] =
+    /^### Versions of an ordered bucket$.*?^## /ms.exec(read('docs', 'internals', 'jetstream.md')) ?? [];
+  const contract = api + read('docs', 'client-authors.md') + versions;
   for (const name of [...headersByField.values(), ...[responseHeaders, errorHeaders].flatMap(Object.values)])
     t.true(contract.includes(name), name);
 });

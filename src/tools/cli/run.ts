@@ -244,7 +244,8 @@ export async function run(
   const requestNames = (names: CompletionNameRequest): void => {
     nameRequest = names;
   };
-  const helpWidth = Math.min(maxHelpWidth, io.out.columns || maxHelpWidth);
+  // A terminal of unknown size has 0 columns, and wraps the lines itself.
+  const helpWidth = Math.min(maxHelpWidth, io.out.columns ?? maxHelpWidth);
   const parser = withCompletion(withCommands(createParser(line), line, io.env, handle), line, requestNames)
     .demandCommand(1, `a command is required\n${firstScreen(commands, helpGroups)}`)
     .strict()

@@ -78,7 +78,7 @@ function wrapLine(line: string, width: number): string {
 
 /** Completes the help that yargs has laid out for a command. */
 export function withExamples(help: string, { examples = [], epilogue }: CliCommand, width: number): string {
-  const wrap = (text: string): string => text.replace(/.+/g, (line) => wrapLine(line, width));
+  const wrap = (text: string): string => (width === 0 ? text : text.replace(/.+/g, (line) => wrapLine(line, width)));
   const exampleLines = examples.map(([commandLine, effect]) => `  ${commandLine}\n${wrap(`      ${effect}`)}`);
   return [
     help.trimEnd(),

@@ -118,7 +118,8 @@ test('the table has every method of a bucket and of the admin API', (t) => {
     'keyBytes',
     'valueOf',
     'refuseForeignLease',
-    'runSettingsCommand',
+    'acquire',
+    'refuseOtherKind',
   ];
   const known = [...rows.map((row) => row.split(' ')[0]), ...withoutDeadline, ...internal];
   const members = [Bucket, StoreAdministration].flatMap(({ prototype }) =>

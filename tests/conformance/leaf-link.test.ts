@@ -113,7 +113,8 @@ const links: readonly (readonly [string, Setup, RegExp?])[] = [
 for (const [name, setup, problem] of links.filter(([, { since = '2.9.0' }]) => hasNatsVersion(since))) {
   test(`with ${name}, the link ${problem ? 'names the setting' : 'works'}`, async (t) => {
     const { nats, servers, bus } = await start(t, setup);
-    const link = new LeafLink({ ...nats, servers }, bus, () => {});
+    let nowMs = 0;
+    const link = new LeafLink({ ...nats, servers }, bus, () => {}, { ...systemClock, nowMs: () => nowMs });
     t.teardown(() => link.close());
     await until('the link has its result', () => {
       if (problem ? problem.test(link.problem ?? '') : link.problem === undefined) return true;
@@ -121,7 +122,9 @@ for (const [name, setup, problem] of links.filter(([, { since = '2.9.0' }]) => h
     });
     if (problem === undefined) await until('it can be a standby', () => link.isStandbyFor(serverOf(bus)));
     else t.false(link.isStandbyFor(serverOf(bus)));
-    t.pass();
+    t.false(link.isDown, 'just after the start');
+    nowMs = 5000;
+    t.is(link.isDown, problem !== undefined);
   });
 }
 
@@ -255,13 +258,18 @@ test('a restart of the server blames no setting, unless it has changed one', asy
     return { cancel: () => void timers.delete(action) };
   };
   const problems: (string | undefined)[] = [];
-  const link = new LeafLink({ ...nats, servers }, bus, (problem) => problems.push(problem), { after });
+  let nowMs = 0;
+  const link = new LeafLink({ ...nats, servers }, bus, (problem) => problems.push(problem), {
+    after,
+    nowMs: () => (nowMs += 60_000),
+  });
   t.teardown(() => link.close());
   const untilWorking = () => until('the link works', () => link.problem === undefined);
   const restartWith = async (config: string): Promise<void> => {
     await server.stop();
     await until('both connections are lost', () => link.problem !== undefined && !bus.isConnected('client'));
     t.is(timers.size, 0);
+    t.false(link.isDown);
     server.reload(config);
     await server.start();
   };

@@ -3,7 +3,14 @@
  * A key is stored as the prefix, the namespace, a colon, and the key that Keyv passes.
  */
 import { EventEmitter } from 'node:events';
-import { checkedOptions, knownOptions, optionKinds, warnOfError } from '../../base/index.js';
+import {
+  checkedOptions,
+  knownOptions,
+  optionKinds,
+  RingraftError,
+  systemClock,
+  warnOfError,
+} from '../../base/index.js';
 import { checkBucket, escapeKey, KeySpace, openOnce, storedTtlMs, storeOption } from '../key-space/index.js';
 import { connect, type Store, type StoreOptions } from '../sdk/index.js';
 
@@ -30,14 +37,16 @@ export class KeyvRingraft extends EventEmitter {
   private readonly prefix: string;
   private readonly connectStore: () => Store | Promise<Store>;
   private readonly ownsStore: boolean;
+  private readonly failsFast: boolean;
   private readonly pendingCalls = new Set<Promise<unknown>>();
-  private connection: { readonly open: () => Promise<Store>; store?: Store };
+  private connection: { readonly open: () => Promise<Store>; store?: Store; failure?: unknown };
   private isKeyv6 = false;
 
   /**
    * Takes a store, which stays the program's, or what `connect` takes. The adapter then connects at its first call,
    * and closes that connection in `disconnect`. A program that passes a promise of a store must also catch its
-   * rejection, or a failure to connect ends the process.
+   * rejection, or a failure to connect ends the process. With `failFast`, calls wait only for the first attempt to
+   * connect. If it fails, they fail at once until an attempt in the background succeeds.
    */
   constructor(source: Store | Promise<Store> | StoreOptions | string | URL = {}, options: KeyvRingraftOptions = {}) {
     super();
@@ -45,6 +54,13 @@ export class KeyvRingraft extends EventEmitter {
     this.bucket = bucket;
     this.prefix = prefix;
     this.ownsStore = !storeOption.accepts(source);
+    const connectOptions = this.ownsStore ? (source as StoreOptions & KeyvRingraftOptions) : undefined;
+    for (const option of ['bucket', 'prefix'] as const) {
+      if (connectOptions?.[option] === undefined) continue;
+      const message = `the option ${option} belongs in the second argument of KeyvRingraft`;
+      throw new RingraftError('BAD_REQUEST', message, { fields: { option } });
+    }
+    this.failsFast = connectOptions?.failFast === true;
     this.connectStore = () => (this.ownsStore ? this.connectOwnStore(source as StoreOptions) : (source as Store));
     this.connection = this.createConnection();
   }
@@ -113,7 +129,7 @@ export class KeyvRingraft extends EventEmitter {
     for await (const { key, value } of entries) yield [key, value as Value];
   }
 
-  /** Waits for the calls in flight, and closes the adapter's own connection. A later call connects again. */
+  /** Waits for the calls in flight and an attempt to connect, and closes the adapter's own connection. A later call connects again. */
   async disconnect(): Promise<void> {
     const { connection } = this;
     this.connection = this.createConnection();
@@ -131,7 +147,12 @@ export class KeyvRingraft extends EventEmitter {
   private createConnection(): KeyvRingraft['connection'] {
     const connection: KeyvRingraft['connection'] = {
       open: openOnce(async () => {
-        connection.store ??= await this.connectStore();
+        try {
+          connection.store ??= await this.connectStore();
+        } catch (error) {
+          connection.failure = error;
+          throw error;
+        }
         await checkBucket(connection.store, this.bucket, this.prefix, 'Keyv');
         return connection.store;
       }),
@@ -141,7 +162,16 @@ export class KeyvRingraft extends EventEmitter {
 
   private run<T>(work: (space: KeySpace) => Promise<T>, namespace = this.namespace ?? ''): Promise<T> {
     const prefix = `${this.prefix}${escapeNamespace(namespace)}:`;
-    const call = this.connection.open().then((store) => work(new KeySpace(store, this.bucket, prefix)));
+    const { open, store, failure } = this.connection;
+    if (!this.failsFast || store !== undefined || failure === undefined)
+      return this.track(open().then((opened) => work(new KeySpace(opened, this.bucket, prefix))));
+    const attempt = open();
+    if (!this.pendingCalls.has(attempt)) this.track(attempt).catch(() => {});
+    // A program that retried an immediate refusal would never let the attempt proceed.
+    return new Promise((_resolve, reject) => systemClock.defer(() => reject(failure)));
+  }
+
+  private track<T>(call: Promise<T>): Promise<T> {
     this.pendingCalls.add(call);
     return call.finally(() => this.pendingCalls.delete(call));
   }

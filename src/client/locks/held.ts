@@ -93,7 +93,7 @@ const lockNameKind = optionKind<string>(
 );
 
 /** Puts all keys of a lock into one shard: by the `{tag}` in its name, or else with the whole name as the tag. */
-function taggedName(name: string): string {
+export function taggedName(name: string): string {
   checkArgument('the name', name, lockNameKind);
   if (name === '')
     throw new RingraftError('BAD_REQUEST', 'the name of a lock, semaphore or election must not be empty');

@@ -226,6 +226,7 @@ export class NodeReception implements Reception {
         role: hasLeftQueueGroups ? role : 'receiver',
         ...(!hasLeftQueueGroups && standbyBlocker && { obstacle: standbyBlocker }),
         ...(leafProblem && { leafProblem }),
+        ...(leafProblem && this.deps.leaf?.isDown && { isLeafDown: true }),
         ...(weight > 1 && outvoted.length > 0 && { outvoted }),
         ...(this.isOutreached && { cutOffFrom: this.cutOffFrom.nodes }),
       },

@@ -115,12 +115,11 @@ async function inspectCluster(client: RingraftClient, { nodes }: LocalState): Pr
   // Snapshot transfers alone do not prevent clients from using the cluster.
   if (isServing) {
     const responses = statuses.filter((status) => status !== undefined);
-    const isRising = isChoosingWriteReceiver(map, responses) || (await isFeatureLevelRising(client, map, nodes));
-    return {
-      unmetConditions: isRising ? ['the cluster is enabling its newest features'] : [],
-      progressCounters,
-      statuses: responses,
-    };
+    const lastSteps: string[] = [];
+    if (isChoosingWriteReceiver(map, responses)) lastSteps.push('choosing the node that receives JetStream writes');
+    else if (await isFeatureLevelRising(client, map, nodes))
+      lastSteps.push('the cluster is enabling its newest features');
+    return { unmetConditions: lastSteps, progressCounters, statuses: responses };
   }
   if (map.epoch === 0) unmetConditions.unshift('not all nodes have joined yet');
   else if (ledShardCount < shards.length)

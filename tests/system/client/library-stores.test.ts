@@ -3,7 +3,9 @@
  * application with cookies, on a secured cluster. (Keyv's own suite and Keyv 6: tests/long/system/packaging/keyv-suite.test.ts.)
  */
 import { once } from 'node:events';
-import type { AddressInfo } from 'node:net';
+import { type AddressInfo, createConnection, createServer, type Socket } from 'node:net';
+import { pipeline } from 'node:stream';
+import { promisify } from 'node:util';
 import express from 'express';
 import session, { type SessionData } from 'express-session';
 import { Keyv } from 'keyv';
@@ -11,6 +13,7 @@ import t, { type Test } from '#tap';
 import { RingraftStore, type RingraftStoreOptions } from '../../../src/client/express-session/index.js';
 import { KeyvRingraft } from '../../../src/client/keyv/index.js';
 import { connect, text } from '../../../src/client/sdk/index.js';
+import { loadConfig } from '../../../src/protocol/config/index.js';
 import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
 import { until } from '../../support/until.js';
 
@@ -107,6 +110,45 @@ t.test("disconnect waits for writes, and closes only the adapter's own connectio
   t.equal(client.state, 'connected');
 });
 
+t.test('with failFast, calls wait only for the first attempt to connect', async (t) => {
+  const { port } = new URL(loadConfig(login.config.replace('app-web', 'cluster')).nats.servers[0] as string);
+  const heldSockets: Socket[] = [];
+  let attempts = 0;
+  let serve = (socket: Socket): unknown => socket.destroy();
+  const proxy = createServer((socket) => {
+    attempts++;
+    serve(socket.on('error', () => {}));
+  }).listen(0, '127.0.0.1');
+  t.teardown(() => void proxy.close());
+  await once(proxy, 'listening');
+  const forward = (socket: Socket) => pipeline(socket, createConnection(Number(port), '127.0.0.1'), socket, () => {});
+  const servers = `tls://localhost:${(proxy.address() as AddressInfo).port}`;
+  const options = { ...login, servers, failFast: true, timeout: '1s' };
+  const adapter = new KeyvRingraft(options, { bucket: 'plain' });
+  const failure = await adapter.get('key').catch((error: unknown) => error);
+  t.ok(failure instanceof Error);
+  options.timeout = login.timeout;
+  attempts = 0;
+  serve = (socket) => heldSockets.push(socket);
+  // A loop that retries at once must let the attempt proceed.
+  while (attempts === 0) await adapter.get('key').catch(() => {});
+  t.equal(await adapter.get('key').catch((error: unknown) => error), failure);
+  await t.rejects(adapter.set('refused', 'value'));
+  t.equal(attempts, 1);
+  serve = forward;
+  heldSockets.forEach(forward);
+  await adapter.disconnect();
+  await until('the connection is closed', async () => (await promisify(proxy.getConnections).call(proxy)) === 0);
+  t.equal(await adapter.has('refused'), false, 'the first call after disconnect waits');
+  await adapter.disconnect();
+
+  options.servers = 'none://';
+  await t.rejects(adapter.has('key'));
+  options.servers = servers;
+  await until('the adapter has connected in the background', () => adapter.set('key', 'value'));
+  await adapter.disconnect();
+});
+
 t.test('Keyv emits each failure once, and the adapter recovers from it', async (t) => {
   const keyv = new Keyv(new KeyvRingraft(Promise.resolve(admin), { bucket: 'late' }));
   const codes: string[] = [];
@@ -130,6 +172,8 @@ t.test('wrong options are refused at once', async (t) => {
   for (const options of [{}, { client: 'nats://host' }, { client, ttl: 0 }, { client, buckt: 'plain' }])
     t.throws(() => new RingraftStore(options as RingraftStoreOptions), { code: 'BAD_REQUEST' });
   t.throws(() => new KeyvRingraft(client, { namespace: 'a' } as object), { code: 'BAD_REQUEST' });
+  for (const option of ['bucket', 'prefix'])
+    t.throws(() => new KeyvRingraft({ ...login, [option]: 'a' }), { message: /second argument/, fields: { option } });
 });
 
 type Visitor = SessionData & { user?: string };

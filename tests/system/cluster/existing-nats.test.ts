@@ -146,3 +146,12 @@ t.test("a node refuses an application's file, and a local cluster the directory"
   t.equal(await new InProcessNode(['--config', configOf('app-web'), '--node', 'n1'], {}).exited, 2);
   await t.rejects(mustRun('up', '--secure', logins), /existing NATS/);
 });
+
+t.test('an application whose bucket is missing is not sent to a command that it may not run', async (t) => {
+  await mustRun('--config', configOf('admin'), 'bucket', 'rm', 'orders', '--yes');
+  const failure = await until('the bucket is missing', async () => {
+    const { stderr } = await kvctl(['--config', configOf('app-web'), 'get', '-b', 'orders', 'a']);
+    return stderr.includes('has no bucket') && stderr;
+  });
+  t.match(failure, /"orders"; an administrator can create it with `kvctl bucket create`\n$/);
+});

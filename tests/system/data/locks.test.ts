@@ -136,9 +136,9 @@ t.test('kvctl runs a command while it holds a lock', async (t) => {
     lines.map((line) => line.split(' ')[0]),
     ['in', 'out', 'in', 'out', 'in', 'out'],
   );
-  const held = await bucketAt(0).lock('job');
+  const held = await bucketAt(0).lock('job', { holder: 'nightly\n\x1b[2J' });
   const refused = await cluster.kvctl(['lock', 'job', '--wait', '300ms', '--', 'true']);
-  t.match(refused, { code: 6, stderr: /job is held/ });
+  t.match(refused, { code: 6, stderr: /job is held.* ms\. The holder is nightly\\n\\x1b\[2J\n$/ });
   t.equal((await cluster.kvctl(['lock', 'job', '--wait', '0'])).code, 6);
   await held.release();
   t.equal((await cluster.kvctlProcess(['lock', 'job', '--wait', '0', '--', 'true'])).code, 0);

@@ -60,6 +60,8 @@ export type LeafPort = {
   onStandbyLost(listener: () => void): void;
   /** Why the link does not stand behind the followed server. */
   readonly standbyProblem?: string | undefined;
+  /** Whether `problem` is lasting: neither the start of the link nor a restart of NATS explains it. */
+  readonly isDown?: boolean;
   /** Resolves when the server has read everything published so far, or the connection has ended. */
   flush(): Promise<unknown>;
   close(): Promise<void>;
@@ -72,6 +74,8 @@ const maxQuickTests = 100;
 const slowRetestIntervalMs = 2000;
 /** The time for a server to restart and to rejoin its cluster. */
 const restartGraceMs = 30_000;
+/** The time for a new link to connect and to pass its test. */
+const startGraceMs = 5000;
 
 export class LeafLink implements LeafPort {
   problem: string | undefined;
@@ -83,14 +87,16 @@ export class LeafLink implements LeafPort {
   /** The last failure, with its advice, while a restart of NATS may explain it. */
   private withheldProblem: string | undefined;
   private graceTimer: Timer | undefined;
+  private readonly startedMs: number;
 
   /** Connects in the background. `bus` receives the test message. `onProblem` is called when `problem` changes. */
   constructor(
     private readonly options: NatsOptions,
     private readonly bus: Bus,
     private readonly onProblem: (problem: string | undefined) => void,
-    private readonly clock: Pick<Clock, 'after'> = systemClock,
+    private readonly clock: Pick<Clock, 'after' | 'nowMs'> = systemClock,
   ) {
+    this.startedMs = clock.nowMs();
     this.problem = this.notConnectedMessage;
     this.standbyLink = new StandbyLink(options, bus);
     let connection: WireConnection;
@@ -224,6 +230,11 @@ export class LeafLink implements LeafPort {
 
   onStandbyLost(listener: () => void): void {
     this.standbyLink.lossListeners.push(listener);
+  }
+
+  get isDown(): boolean {
+    const isStarting = this.clock.nowMs() - this.startedMs < startGraceMs;
+    return this.problem !== undefined && this.withheldProblem === undefined && !isStarting;
   }
 
   get standbyProblem(): string | undefined {

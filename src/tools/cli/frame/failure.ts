@@ -1,6 +1,7 @@
 /** Turns the failure of a command into an error message and an exit code. */
 import { isDiskFullError, isRingraftError, messageOf, type RingraftError } from '../../../base/index.js';
 import { requestOptions } from '../../../protocol/operations/index.js';
+import { isNoResponders } from '../../../protocol/transport/index.js';
 import { parseMissingClusterPart } from '../../../protocol/wire/index.js';
 import { bucketOperations } from '../../security/index.js';
 import { escapeKeepingLines, exitCodeOf, exitCodes, type Io, json } from '../../terminal/index.js';
@@ -15,12 +16,18 @@ export const operandAdvice = 'If it is an argument, put it after --';
 /** It precedes the cause, because it decides what the user may do next. */
 export const unknownOutcomePrefix = 'outcome unknown (it may have taken effect, or may still do so): ';
 
+/** Every running node of a cluster listens on it. */
+const anyMapSubject = /^_kv\.[^.]+\.map$/;
+
 /**
  * For an unknown bucket, node or shard, suggests the command that lists the existing ones. An application that is denied
  * the bucket `default` has probably not named its own.
  */
 function adviceFor(error: RingraftError): string {
   if (deniedBucketOf(error) === 'default') return '; to use another bucket, pass -b NAME';
+  if (error.fields.isApplication === true) return '; an administrator can create it with `kvctl bucket create`';
+  if (isNoResponders(error.cause) && anyMapSubject.test(error.fields.subject ?? ''))
+    return '. Check that kvd is running and uses this NATS server and account';
   const missingKind = error.fields.missing ?? parseMissingClusterPart(error.message);
   return missingKind === 'bucket' || missingKind === 'node' || missingKind === 'shard'
     ? `; \`kvctl ${missingKind} ls\` lists the ${missingKind}s`

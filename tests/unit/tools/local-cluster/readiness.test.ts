@@ -30,6 +30,7 @@ async function readyAfterMs(
   mapLevelAt = (nowMs: number) => levelAt(nowMs)?.current,
   statusAt = (_nowMs: number): object => ({}),
   nodeIds = ['n1'],
+  onWaiting = (_text: string): void => {},
 ): Promise<number> {
   const clock = fastForwardClock();
   const startedMs = clock.nowMs();
@@ -47,7 +48,7 @@ async function readyAfterMs(
   } as unknown as RingraftClient;
   const state = { cluster: 'main', brokers: [], nodes: [{ id: 'n1', pid: 0 }] } as unknown as LocalState;
   const processes = { ...realSystem.processes, isRunning: () => true };
-  await waitUntilReady('', state, async () => client, { processes, clock });
+  await waitUntilReady('', state, async () => client, { processes, clock }, onWaiting);
   return clock.nowMs() - startedMs;
 }
 
@@ -72,6 +73,9 @@ test('a new cluster is ready only when its JetStream writes keep their order', a
   t.is(await readyAfterMs(risen, (nowMs) => (nowMs < 400 ? 1 : 17), receiverAfter({})), 400, 'the map is old');
   t.is(await readyAfterMs(risen, undefined, receiverAfter({ reception: undefined })), 400, "a node's map is old");
   t.is(await readyAfterMs(risen, undefined, receiverAfter({ counters: { jetstreamReceiver: 0 } })), 400, 'no receiver');
+  const said = new Set<string>();
+  await readyAfterMs(risen, undefined, receiverAfter({ reception: undefined }), ['n1'], (text) => said.add(text));
+  t.deepEqual([...said], ['choosing the node that receives JetStream writes']);
   t.is(await readyAfterMs(risen), 0, 'no JetStream');
   const follower = { ...receiver, counters: { jetstreamReceiver: 0 } };
   t.is(await readyAfterMs(risen, undefined, () => follower, ['n1', 'n4']), 0, 'the receiver may not be a local node');

@@ -55,7 +55,7 @@ export const elect = defineCommand({
       (heldLock) => heldLock,
       parseLockOptions(context, args),
     );
-    const leadership = await withWaitNotice(context, name, acquisition);
+    const leadership = await withWaitNotice(context, { name, kind: 'election' }, acquisition);
     try {
       const { fencing } = leadership;
       const jsonFields = { ...keyFields(Buffer.from(leaderKey(name))), fencing };

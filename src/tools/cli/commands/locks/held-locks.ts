@@ -1,10 +1,18 @@
 /**
  * Shared code of `kvctl lock` and `kvctl elect`: their options, waiting, and running a command while a lock is held.
  */
-import { formatDuration, systemRandom } from '../../../../base/index.js';
-import { type Held, type HoldOptions, type LockDeps, processHolderName } from '../../../../client/locks/index.js';
+import { copyOfError, formatDuration, isRingraftError, systemRandom, withDeadline } from '../../../../base/index.js';
+import {
+  type Held,
+  type HoldOptions,
+  type LockDeps,
+  type NamedLock,
+  processHolderName,
+  readQueue,
+  taggedName,
+} from '../../../../client/locks/index.js';
 import { locksSuspendedMessage } from '../../../../protocol/wire/index.js';
-import { exitCodes } from '../../../terminal/index.js';
+import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { type Arguments, option } from '../../frame/arguments.js';
 import type { Context } from '../../frame/context.js';
@@ -14,6 +22,7 @@ import { Job } from './job.js';
 const defaultTtlMs = 10_000;
 /** A free lock is acquired well within this time. */
 const waitNoticeDelayMs = 1000;
+const maxHolderLookupMs = 500;
 
 export const lockOptions = {
   ttl: option(
@@ -45,11 +54,26 @@ export async function lockDeps(context: Context, name: string): Promise<LockDeps
   };
 }
 
-/** Tells a terminal why nothing happens, if the acquisition takes long. */
-export function withWaitNotice<T>({ io, clock }: Context, name: string, acquisition: Promise<T>): Promise<T> {
-  if (io.err.isTTY !== true) return acquisition;
-  const timer = clock.after(waitNoticeDelayMs, () => io.err.write(`waiting for the lock ${name} ...\n`));
-  return acquisition.finally(() => timer.cancel());
+/** Adds the holder's name to the timeout of a wait for another client, if the name can be read quickly. */
+async function withHolder(error: unknown, context: Context, { name, kind }: NamedLock): Promise<unknown> {
+  if (!isRingraftError(error, 'TIMEOUT') || error.cause !== undefined) return error;
+  const deps = { keyClient: await context.connectKeyClient(), bucket: context.args.bucket };
+  const lookup = readQueue(deps, { name: taggedName(name), kind }, maxHolderLookupMs).catch(() => []);
+  const [first] = await withDeadline(context.clock, maxHolderLookupMs, lookup, []);
+  if (!first?.holder) return error;
+  return copyOfError(error, { message: `${error.message}. The holder is ${escapeToOneLine(first.holder)}` });
+}
+
+/** Tells a terminal why nothing happens, if the acquisition takes long, and names the holder if it times out. */
+export async function withWaitNotice<T>(context: Context, lock: NamedLock, acquisition: Promise<T>): Promise<T> {
+  const { io, clock } = context;
+  const notify = () => io.err.write(`waiting for the lock ${lock.name} ...\n`);
+  const timer = io.err.isTTY === true ? clock.after(waitNoticeDelayMs, notify) : undefined;
+  try {
+    return await acquisition.finally(() => timer?.cancel());
+  } catch (error) {
+    throw await withHolder(error, context, lock);
+  }
 }
 
 const forwardedSignals = ['SIGTERM', 'SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;

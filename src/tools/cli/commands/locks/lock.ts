@@ -31,7 +31,7 @@ export const lock = defineCommand({
     if (args.words.length === 0 && (args.name === 'ls' || args.name === 'list'))
       context.warn(`this takes a lock named ${args.name}. To list locks, run \`kvctl lease ls\``);
     const acquisition = take(await lockDeps(context, args.name), args.name, parseLockOptions(context, args));
-    const heldLock = await withWaitNotice(context, args.name, acquisition);
+    const heldLock = await withWaitNotice(context, { name: args.name, kind: 'lock' }, acquisition);
     try {
       const commandArgs = args.words;
       if (commandArgs.length > 0) return await runWhileHeld(context, heldLock, commandArgs);

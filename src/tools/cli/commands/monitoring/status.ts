@@ -247,6 +247,10 @@ const isReceptionProblem = (reception: NodeStatus['reception']): boolean =>
     Boolean(reception.outvoted?.length) ||
     refusalsOfNats.includes(reception.obstacle));
 
+/** A node that serves JetStream also has a `leafProblem` of its own, which is shown as a finding. */
+const isLeafDownWithoutFinding = (status: NodeStatus | undefined): boolean =>
+  status?.reception?.isLeafDown === true && status.leafProblem === undefined;
+
 const maxPublicCheckMs = 2000;
 
 /** Only for a cluster without another problem, in which nothing else explains a request that is not served. */
@@ -329,7 +333,9 @@ async function fetchStatus(context: Context): Promise<StatusObservation> {
     conditions: new Map(map.nodes.map(({ id, condition }) => [id, condition])),
     unknownShards: shardsInUnknownState(health),
     faults: localCluster === undefined ? [] : ledgerOf(context.stateDirectory).list(),
-    hasReceptionProblem: health.nodes.some(({ status }) => isReceptionProblem(status?.reception)),
+    hasReceptionProblem: health.nodes.some(
+      ({ status }) => isReceptionProblem(status?.reception) || isLeafDownWithoutFinding(status),
+    ),
   };
 }
 

@@ -97,6 +97,7 @@ export async function printAccountAdditions(
   { directory, files, users, state }: SecuredDirectory,
   nats: ExistingNats,
   { jetstreamDefault }: JetStreamSubjects,
+  nextCommands: readonly string[],
 ): Promise<void> {
   const usersFile = fileNames.accountUsers;
   const hasDefaultDomain = jetstreamDefault === true;
@@ -104,7 +105,8 @@ export async function printAccountAdditions(
   const text = `# Wrote ${pluralize(files.length, 'file')} in ${directory}.
 # Copy ${usersFile} beside the configuration of every nats-server, merge these settings
 # into the blocks that it already has, and restart it (docs/existing-nats.md).
-${serverSettings}`;
+# Then start the nodes, and check the cluster:
+${nextCommands.map((command) => `#   ${command}\n`).join('')}${serverSettings}`;
   printTransactionLimits(context.io, state);
   await context.print({ directory, files, users, serverSettings }, text);
   if (nats.leafUrls.some((url) => parseNatsAddress(url).port !== nats.leafPort))

@@ -225,7 +225,7 @@ async function createSecuredCluster(
 }
 
 /** The file names only the founding nodes. A local cluster may have gained and lost members since. */
-function commandsAfterCreation(context: Context, { secured, isLocalCluster }: CreatedDirectory): readonly string[] {
+function commandsForNodes(context: Context, { secured, isLocalCluster }: CreatedDirectory): readonly string[] {
   const { directory } = secured;
   const { cluster, nodes } = loadConfig(join(directory, fileNames.nodes));
   const { added = [], removed = [] } = isLocalCluster ? readMembership(context.stateDirectory) : {};
@@ -239,7 +239,6 @@ function commandsAfterCreation(context: Context, { secured, isLocalCluster }: Cr
   ];
   const quotedPath = (name: string): string => shellQuote(join(directory, name));
   return [
-    `nats-server -c ${quotedPath(fileNames.server)}`,
     ...nodeOptions.map((options) => `kvd --config ${quotedPath(fileNames.nodes)} ${options}`),
     `kvctl -c ${quotedPath('admin.config.json')} cluster status`,
   ];
@@ -316,9 +315,10 @@ async function initForExistingNats(
     );
   }
   const existingNats = parseExistingNats(context, account, args);
-  const { secured, remarks } = await createSecuredCluster(context, args, directory, existingNats);
-  await printAccountAdditions(context, secured, existingNats, loadConfig(join(directory, fileNames.nodes)));
-  context.io.err.write(remarks);
+  const created = await createSecuredCluster(context, args, directory, existingNats);
+  const config = loadConfig(join(directory, fileNames.nodes));
+  await printAccountAdditions(context, created.secured, existingNats, config, commandsForNodes(context, created));
+  context.io.err.write(created.remarks);
 }
 
 async function initSecureDirectory(context: Context, args: InitArgs, directory: string): Promise<void> {
@@ -340,7 +340,11 @@ async function initSecureDirectory(context: Context, args: InitArgs, directory: 
       secured.restartReason === 'authority'
         ? ['first stop any nats-server and nodes that use the old files: a running server still accepts the old keys']
         : [];
-    await printSecuredDirectory(context, secured, { hint, next: commandsAfterCreation(context, created), notes });
+    const next = [
+      `nats-server -c ${shellQuote(join(secured.directory, fileNames.server))}`,
+      ...commandsForNodes(context, created),
+    ];
+    await printSecuredDirectory(context, secured, { hint, next, notes });
     context.io.err.write(remarks);
     return;
   }

@@ -103,6 +103,17 @@ test('a not-found error suggests the command that lists what exists', async (t) 
   t.regex((await kvctl(['get', 'k'], { client })).err, /any text; `kvctl bucket ls`/);
 });
 
+test('if no node listens, the message says what to check', async (t) => {
+  const client = new FakeClient();
+  const cause = new RingraftError('UNREACHABLE', 'no responders', { fields: { noResponders: true } });
+  const errorOutputFor = async (subject: string) => {
+    client.failure = new RingraftError('UNREACHABLE', 'any text', { cause, fields: { subject } });
+    return (await kvctl(['get', 'k'], { client })).err;
+  };
+  t.regex(await errorOutputFor('_kv.test.map'), /any text\. Check that kvd is running/);
+  t.notRegex(await errorOutputFor('_kv.test.admin.map'), /Check/);
+});
+
 test('a mistyped bucket gets a suggestion', async (t) => {
   const client = new FakeClient();
   client.clusterMap = { map: aClusterMap([], [], { buckets: [aBucket({ name: 'users' })] }), leaders: [] };

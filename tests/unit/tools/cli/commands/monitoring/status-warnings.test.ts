@@ -82,6 +82,9 @@ test('at a terminal, only what needs attention follows the verdict and the table
     await linesBelowTable({ reception: { role: 'receiver', obstacle: 'subscriptionLimit' } }),
     /max_subscriptions/,
   );
+  const notBehind = { role: 'receiver', obstacle: 'leafNotBehind', leafProblem: 'the reason' } as const;
+  t.is(await linesBelowTable({ reception: notBehind }), '', 'gateways, or a link that is being made');
+  t.regex(await linesBelowTable({ reception: { ...notBehind, isLeafDown: true } }), /n1 cannot stand by: the reason/);
   t.regex(await linesBelowTable({ reception: { role: 'withdrawn' } }), /cut off: n1/);
   t.regex(
     await linesBelowTable({ reception: { role: 'receiver', outvoted: [nodeId('n2')] } }),

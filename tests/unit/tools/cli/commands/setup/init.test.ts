@@ -55,6 +55,15 @@ test('a terminal gets one line about the files and logins, and a pipe their list
 
 const existingNats = ['--account', 'SHOP', '--server', 'nats://a,nats://[::1]:4333'];
 
+test('--account names the commands that start the nodes, in comments', async (t) => {
+  const { config, directory, path } = place(t);
+  const { out } = await kvctl(['init', '-c', config, '--secure', directory, ...existingNats]);
+  t.deepEqual(
+    out.toString().match(/^.*kvd --config.*$/gm),
+    ['n1', 'n2', 'n3'].map((id) => `#   kvd --config ${path('cluster.config.json')} --node ${id}`),
+  );
+});
+
 test('--account derives the leafnode ports, and uses TLS only if a URL or --ca asks for it', async (t) => {
   const [plain, withTls] = [place(t), place(t)];
   await plain.init(...existingNats);

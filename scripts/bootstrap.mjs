@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
-const minNode = [20, 19];
+const minNodeMajor = 26;
 const lockWaitMs = 10 * 60_000;
 
 /** Well below five seconds, because hashing the sources blocks the timer for a while. */
@@ -50,11 +50,8 @@ async function runQuietly(what, command, args) {
 }
 
 function checkNode() {
-  const [major, minor] = process.versions.node.split('.').map(Number);
-  const [wantMajor, wantMinor] = minNode;
-  if (major < wantMajor || (major === wantMajor && minor < wantMinor)) {
-    fail(`Ringraft needs Node ${wantMajor}.${wantMinor} or newer; this is ${process.versions.node}.`);
-  }
+  if (Number.parseInt(process.versions.node, 10) < minNodeMajor)
+    fail(`Ringraft needs Node ${minNodeMajor} or newer; this is ${process.versions.node}.`);
 }
 
 /** One set-up at a time; a lock left by a dead process is taken over. */
@@ -220,7 +217,7 @@ function tests() {
       outbase: '.',
       outdir: 'dist',
       platform: 'node',
-      target: 'es2022',
+      target: 'node26',
       sourcemap: true,
       sourcesContent: false,
       logLevel: 'error',

@@ -181,7 +181,7 @@ const defaults = {
   splitting: true,
   platform: 'node',
   format: 'esm',
-  target: 'node20',
+  target: 'node26',
   plugins,
   logLevel: 'error',
   metafile: true,

@@ -331,7 +331,7 @@ export const packageUsers = {
   'string-width': ['tools/terminal'],
   pino: ['node/daemon'],
   'pino-pretty': ['node/daemon'],
-  'prom-client': ['protocol/metrics'],
+  '@prometheus-io/client': ['protocol/metrics'],
   zod: ['protocol/config', 'tools/cli'],
   protobufjs: ['protocol/proto'],
   'nkeys.js': ['tools/security'],

@@ -1,5 +1,5 @@
 /**
- * The environment of the examples: a project as `npm init -y` makes it, with this build's package and tsx installed.
+ * The environment of the examples: a project as `npm init -y` makes it, with this build's package installed.
  * The reader works in a directory below it.
  */
 import { execFile, spawnSync } from 'node:child_process';
@@ -15,8 +15,8 @@ const checkout = resolve(dirname(kvctlPath), '..', '..');
 
 /** As strict as the project's own options, except for rules that only a whole project can keep. */
 const compilerOptions = {
-  target: 'ES2022',
-  lib: ['ES2023'],
+  target: 'ES2026',
+  lib: ['ES2026'],
   types: ['node'],
   module: 'NodeNext',
   moduleResolution: 'NodeNext',
@@ -42,7 +42,7 @@ export class ExampleWorkspace {
   constructor(private readonly root: string) {
     this.binDirectory = join(root, 'bin');
     this.directory = join(root, 'demo');
-    for (const name of ['bin', 'demo', 'sources', 'home', 'node_modules', 'node_modules/.bin'])
+    for (const name of ['bin', 'demo', 'sources', 'home', 'node_modules'])
       mkdirSync(join(root, name));
     for (const [name, path] of Object.entries({ kvctl: kvctlPath, kvd: kvdPath })) {
       const file = join(this.binDirectory, name);
@@ -50,15 +50,13 @@ export class ExampleWorkspace {
       chmodSync(file, 0o755);
     }
     writeFileSync(join(root, 'package.json'), '{ "type": "commonjs" }\n');
-    // A reader has no such file, so it stands where tsx does not find it.
     writeFileSync(join(root, 'sources', 'tsconfig.json'), JSON.stringify({ compilerOptions }));
     const modules = join(checkout, 'node_modules');
     const { dependencies } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'));
-    const libraries = ['@types', 'express', 'express-session', 'keyv', 'tsx'];
+    const libraries = ['@types', 'express', 'express-session', 'keyv'];
     for (const name of [...libraries, ...Object.keys(dependencies).filter((each) => !each.includes('/'))]) {
       symlinkSync(join(modules, name), join(root, 'node_modules', name), 'dir');
     }
-    symlinkSync(join(modules, '.bin', 'tsx'), join(root, 'node_modules', '.bin', 'tsx'));
     symlinkSync(checkout, join(root, 'node_modules', 'ringraft'), 'dir');
     this.kvctl = new InProcessKvctl(this.environment);
   }

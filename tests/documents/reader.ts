@@ -35,12 +35,6 @@ const stopsClusterPattern = /\bkvctl down\b/;
 /** A command that runs a program of the page to its end. */
 const runsProgramPattern = /^node (--test )?[\w-]+\.m?[jt]s\b[^&]*$/;
 
-/** What the tutorial tells a reader to type where Node does not run TypeScript itself. */
-const withTypeScript = (command: string): string =>
-  Reflect.get(process.features, 'typescript')
-    ? command
-    : command.replace(/\bnode (?=(--test )?\S+\.mts\b)/, 'node --import tsx ');
-
 /** Interrupts a command once it has printed that many lines, or after a minute. */
 const withInterrupt = (command: string, lineCount: number): string => `(
   : > .printed
@@ -151,7 +145,7 @@ export class Reader {
   /** Runs a command, and checks its exit code. A repeatable one runs again later. */
   private async run(line: number, example: string, command: string, isRepeatable: boolean): Promise<string> {
     const runAs = async (name: string): Promise<string> => {
-      const { output, exitCode } = await this.shell.run(withTypeScript(command), timeoutMs);
+      const { output, exitCode } = await this.shell.run(command, timeoutMs);
       if (exitCode !== 0) this.addMismatch(line, name, 'exit code 0', `${output}exit code ${exitCode}`);
       return output;
     };

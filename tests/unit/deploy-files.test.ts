@@ -154,5 +154,5 @@ withSystemd(`systemd takes the unit${hasSystemd ? '' : ' (left out: systemd-anal
 });
 
 test('the image is based on the recommended line of Node', (t) => {
-  t.regex(recipe, /^ARG BASE=node:24-slim$/m);
+  t.regex(recipe, /^ARG BASE=node:26-slim$/m);
 });

@@ -8,7 +8,7 @@ import { ExportResultCode } from '@opentelemetry/core';
 import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http';
 import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto';
 import { detectResources, envDetector, resourceFromAttributes } from '@opentelemetry/resources';
-import { BasicTracerProvider, BatchSpanProcessor, type SpanExporter } from '@opentelemetry/sdk-trace-base';
+import { BatchSpanProcessor, type SpanExporter, TracerProvider } from '@opentelemetry/sdk-trace';
 import type { Logger } from '../../base/index.js';
 import type { Span } from '../api/index.js';
 
@@ -21,7 +21,7 @@ export type SpanExportSettings = {
   readonly protocol: 'http/json' | 'http/protobuf';
   readonly headers: Record<string, string>;
   readonly agent: AgentOptions | undefined;
-  readonly batchOptions: NonNullable<ConstructorParameters<typeof BatchSpanProcessor>[1]>;
+  readonly batchOptions: Omit<ConstructorParameters<typeof BatchSpanProcessor>[0], 'exporter'>;
 };
 
 export type SpanExportDeps = {
@@ -86,9 +86,9 @@ export function createSpanRecorder(settings: SpanExportSettings, { logger, nodeI
     'service.version': version,
     'service.instance.id': `${cluster}/${nodeId}`,
   });
-  const provider = new BasicTracerProvider({
+  const provider = new TracerProvider({
     resource: defaults.merge(detectResources({ detectors: [envDetector] })),
-    spanProcessors: [new BatchSpanProcessor(createExporter(settings, logger), { ...settings.batchOptions })],
+    spanProcessors: [new BatchSpanProcessor({ ...settings.batchOptions, exporter: createExporter(settings, logger) })],
   });
   const tracer = provider.getTracer('ringraft', version);
   const recordSpan = ({ parent, name, bucket, beganAtMs, tookMs, error }: Span): void => {

@@ -1,5 +1,5 @@
-/** Renders node metrics in the Prometheus text format. This is the only file that imports prom-client. */
-import { type Metric, Registry } from 'prom-client';
+/** Renders node metrics in the Prometheus text format. This is the only file that imports Prometheus's client library. */
+import { type Metric, Registry } from '@prometheus-io/client';
 import { type LatencySnapshot, latencyBoundsMs } from '../../base/index.js';
 import type { NodeStatus } from '../wire/index.js';
 import { collectNodeMetrics, upMetricHelp } from './node-metrics.js';
@@ -37,7 +37,7 @@ class MetricFamily {
     this.values.push({ metricName: `${this.name}_count`, labels, value: cumulativeCount });
   }
 
-  /** The interface that prom-client's registry expects of a metric. */
+  /** The interface that the library's registry expects of a metric. */
   async get() {
     const { name, help, type, values } = this;
     return { name, help, type, values, aggregator: 'sum' as const };

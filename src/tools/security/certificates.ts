@@ -8,7 +8,6 @@ import { isIP } from 'node:net';
 import {
   AuthorityKeyIdentifierExtension,
   BasicConstraintsExtension,
-  cryptoProvider,
   ExtendedKeyUsage,
   ExtendedKeyUsageExtension,
   KeyUsageFlags,
@@ -29,8 +28,6 @@ const curve = { name: 'ECDSA', namedCurve: 'P-256' } as const;
 const signingAlgorithm = { name: 'ECDSA', hash: 'SHA-256' } as const;
 /** Certificates are backdated to allow for clock skew between machines. */
 const backdatedMs = 3_600_000;
-
-cryptoProvider.set(webcrypto as unknown as Parameters<typeof cryptoProvider.set>[0]);
 
 function validity(nowMs: number, years: number): { readonly notBefore: Date; readonly notAfter: Date } {
   const notAfter = new Date(nowMs);

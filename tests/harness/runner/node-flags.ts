@@ -13,11 +13,8 @@ export const nodeFlags: readonly string[] = [
   ...compilerFlags,
 ];
 
-/** A test's kvd ends before most optimised code has paid for its compilation. Only Node 20 has this threshold. */
-const kvdFlags = [...compilerFlags, ...(process.versions.node.startsWith('20.') ? ['--interrupt-budget=500000'] : [])];
-
 const kvdPreload = `if (process.argv[1]?.endsWith('/kvd.js'))
-  process.getBuiltinModule('node:v8').setFlagsFromString('${kvdFlags.join(' ')}')`;
+  process.getBuiltinModule('node:v8').setFlagsFromString('${compilerFlags.join(' ')}')`;
 
 /** In `NODE_OPTIONS`, which does not accept those flags, this gives them to every kvd, also if `kvctl up` starts it. */
 export const kvdNodeOption = `--import=data:text/javascript,${encodeURIComponent(kvdPreload)}`;

@@ -8,7 +8,7 @@ import { pipeline } from 'node:stream';
 import { promisify } from 'node:util';
 import express from 'express';
 import session, { type SessionData } from 'express-session';
-import { Keyv } from 'keyv';
+import { Keyv } from 'keyv-5';
 import t, { type Test } from '#tap';
 import { RingraftStore, type RingraftStoreOptions } from '../../../src/client/express-session/index.js';
 import { KeyvRingraft } from '../../../src/client/keyv/index.js';

@@ -26,7 +26,7 @@ const anyMapSubject = /^_kv\.[^.]+\.map$/;
 function adviceFor(error: RingraftError): string {
   if (deniedBucketOf(error) === 'default') return '; to use another bucket, pass -b NAME';
   if (error.fields.isApplication === true) return '; an administrator can create it with `kvctl bucket create`';
-  if (isNoResponders(error.cause) && anyMapSubject.test(error.fields.subject ?? ''))
+  if (isNoResponders(error.cause) && anyMapSubject.test(String(error.fields.subject)))
     return '. Check that kvd is running and uses this NATS server and account';
   const missingKind = error.fields.missing ?? parseMissingClusterPart(error.message);
   return missingKind === 'bucket' || missingKind === 'node' || missingKind === 'shard'

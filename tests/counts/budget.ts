@@ -44,7 +44,7 @@ const directBudgets: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAl
   'buffers made': [0.2749, 1.07, 109.9, 7.578, 7.094],
   'bytes of buffers made': [1004, 559.7, 28_600, 1613, 703],
   'bytes to and from strings': [3.06, 0.1875, 26.25, 60.06, 16.19],
-  'bytes of heap': [6765, 3290, 204_000, 36_660, 21_700],
+  'bytes of heap': [7859, 3628, 208_700, 39_050, 20_300],
 };
 
 /** The direct client's costs of a single put and get at the newest feature level. */
@@ -73,7 +73,7 @@ const newestLevelBudgets: Readonly<Record<string, Row<[putAlone: 0, getAlone: 0]
   'buffers made': [9.391, 5.102],
   'bytes of buffers made': [1825, 614.9],
   'bytes to and from strings': [61, 8.188],
-  'bytes of heap': [35_670, 13_040],
+  'bytes of heap': [38_250, 13_110],
 };
 
 /** The costs per plain request, which the nodes receive in turn: put and get with 256 in flight, and with one. */
@@ -102,7 +102,7 @@ const plainBudgets: Readonly<Record<string, Row<[put: 0, get: 0, putAlone: 0, ge
   'buffers made': [1.373, 2.047, 7.914, 4.109],
   'bytes of buffers made': [1138, 270.9, 1562, 304],
   'bytes to and from strings': [19.81, 12, 69.56, 12.19],
-  'bytes of heap': [8943, 5009, 36_500, 12_750],
+  'bytes of heap': [8923, 4557, 39_830, 12_020],
 };
 
 /** The direct client's costs per transaction, in one shard and over two: with 256 in flight, and with one. */
@@ -131,7 +131,7 @@ const transactionBudgets: Readonly<Record<string, Row<[txn: 0, apart: 0, txnAlon
   'buffers made': [10.27, 21.97, 19.04, 45.68],
   'bytes of buffers made': [3232, 5293, 5062, 8507],
   'bytes to and from strings': [2.188, 21.38, 60, 177.1],
-  'bytes of heap, unoptimized': [43_420, 96_370, 123_400, 314_700],
+  'bytes of heap, unoptimized': [37_300, 71_920, 104_900, 254_000],
 };
 
 /** The costs of an application's client: a put with 256 in flight, and then the same transactions. */
@@ -160,16 +160,16 @@ const applicationBudgets: Readonly<Record<string, Row<[put: 0, txn: 0, apart: 0,
   'buffers made': [2.447, 11.57, 24.55, 20.49, 54.63],
   'bytes of buffers made': [1839, 4425, 7505, 5691, 10_140],
   'bytes to and from strings': [53.43, 44.38, 166.1, 106.4, 352],
-  'bytes of heap, unoptimized': [17_970, 103_700, 134_000, 153_100, 383_200],
+  'bytes of heap, unoptimized': [15_780, 90_200, 108_700, 132_200, 307_900],
 };
 
 /** By message: the bytes copied per byte of the message, and the bytes allocated per item in it. */
 const codecs: Readonly<Record<string, Row<[encodeCopies: 0, decodeCopies: 0, encodeHeap: 0, decodeHeap: 0]>>> = {
-  'operations, 85 puts': [0.9299, 0, 95.8, 384],
-  'results, 85 gets': [0.9376, 0, 95.7, 302.3],
-  'commands, 16 puts': [0.9324, 0, 147.3, 386.5],
-  'envelope, 16 appends': [1, 0, 960, 581.7],
-  'envelope, 16 answers': [0, 0, 360, 208.9],
+  'operations, 85 puts': [0.9299, 0, 5.651, 387.1],
+  'results, 85 gets': [0.9376, 0, 5.319, 289.6],
+  'commands, 16 puts': [0.9324, 0, 31.72, 390.8],
+  'envelope, 16 appends': [1, 0, 611.7, 517.7],
+  'envelope, 16 answers': [0, 0, 65.4, 163.4],
 };
 const codecColumns = [
   'encode, bytes copied per byte',
@@ -182,7 +182,7 @@ const countMargin = 0.03;
 /** The absolute excess of any count that does not fail the test. */
 const countSlack = 2;
 /** Allocation depends on the compiler in this version of Node. */
-const baselineNodeMajor = 20;
+const baselineNodeMajor = 26;
 const heapMargin = 0.02;
 const otherNodeHeapMargin = 0.3;
 

@@ -24,7 +24,7 @@ test('each budget is close to its recorded figure', (t) => {
   for (const name of Object.keys(usual.workloads)) {
     for (const [figure, value] of Object.entries(usual.workloads[name] ?? {})) {
       const worse = { ...usual.workloads, [name]: { ...usual.workloads[name], [figure]: 1.05 * value + 0.02 } };
-      t.is(budgetOverrunsOf({ ...usual, workloads: worse }, '20.0.0').length, 1, `${name}: ${figure}`);
+      t.is(budgetOverrunsOf({ ...usual, workloads: worse }, '26.0.0').length, 1, `${name}: ${figure}`);
     }
   }
 });

@@ -19,7 +19,7 @@ const heapArguments = [
   '--expose-gc',
   `--min-semi-space-size=${youngMegabytes}`,
   `--max-semi-space-size=${youngMegabytes}`,
-  // Node 24 and newer count the young generation towards the limit at which a full collection begins.
+  // V8 counts the young generation towards the limit at which a full collection begins.
   '--no-incremental-marking',
   '--initial-old-space-size=2048',
   // Only the young generation is measured, so no object may begin in the old one.

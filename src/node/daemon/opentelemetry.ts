@@ -7,8 +7,8 @@ import { DiagLogLevel, diag, ROOT_CONTEXT, SpanKind, SpanStatusCode, TraceFlags,
 import { ExportResultCode } from '@opentelemetry/core';
 import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http';
 import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto';
-import { detectResources, envDetector, resourceFromAttributes } from '@opentelemetry/resources';
-import { BatchSpanProcessor, type SpanExporter, TracerProvider } from '@opentelemetry/sdk-trace';
+import { detectResources, resourceAttributesEnvDetector, resourceFromAttributes, serviceNameEnvDetector } from '@opentelemetry/resources';
+import { BatchSpanProcessor, type SpanExporter, type SpanLimits, TraceIdRatioBasedSampler, TracerProvider } from '@opentelemetry/sdk-trace';
 import type { Logger } from '../../base/index.js';
 import type { Span } from '../api/index.js';
 
@@ -20,7 +20,10 @@ export type SpanExportSettings = {
   readonly url: string;
   readonly protocol: 'http/json' | 'http/protobuf';
   readonly headers: Record<string, string>;
-  readonly agent: AgentOptions | undefined;
+  readonly agent: AgentOptions;
+  /** The share of traces whose spans are exported, from 0 to 1. */
+  readonly sampleRatio: number;
+  readonly spanLimits: SpanLimits;
   readonly batchOptions: Omit<ConstructorParameters<typeof BatchSpanProcessor>[0], 'exporter'>;
 };
 
@@ -43,7 +46,7 @@ function installSdkWarningLogger(logger: Logger): void {
   };
   // The SDK discards a malformed OTEL_RESOURCE_ATTRIBUTES with a mere debug message.
   const debug = (message: string): void => {
-    if (message.startsWith('EnvDetector failed')) warn(message);
+    if (message.startsWith('ResourceAttributesEnvDetector failed')) warn(message);
   };
   const ignore = (): void => {};
   diag.setLogger(
@@ -54,7 +57,7 @@ function installSdkWarningLogger(logger: Logger): void {
 
 /** Logs only the first of consecutive failures, because a collector may be down for a long time. */
 function createExporter({ url, protocol, headers, agent }: SpanExportSettings, logger: Logger): SpanExporter {
-  const options = { url, headers, ...(agent && { httpAgentOptions: agent }) };
+  const options = { url, headers, httpAgentOptions: agent };
   const exporter = protocol === 'http/json' ? new JsonExporter(options) : new ProtobufExporter(options);
   const { origin, pathname } = new URL(url);
   let hasFailed = false;
@@ -87,7 +90,9 @@ export function createSpanRecorder(settings: SpanExportSettings, { logger, nodeI
     'service.instance.id': `${cluster}/${nodeId}`,
   });
   const provider = new TracerProvider({
-    resource: defaults.merge(detectResources({ detectors: [envDetector] })),
+    resource: defaults.merge(detectResources({ detectors: [resourceAttributesEnvDetector, serviceNameEnvDetector] })),
+    sampler: new TraceIdRatioBasedSampler(settings.sampleRatio),
+    spanLimits: settings.spanLimits,
     spanProcessors: [new BatchSpanProcessor({ ...settings.batchOptions, exporter: createExporter(settings, logger) })],
   });
   const tracer = provider.getTracer('ringraft', version);

@@ -1,7 +1,7 @@
 /**
  * Decides from the standard `OTEL_*` variables whether and where a node exports spans, and loads OpenTelemetry only if
  * it does. As the specification requires, an empty variable counts as unset, and an invalid one is ignored with a
- * warning. The SDK reads the variables that are not named here.
+ * warning. The SDK itself reads only those of the resource, and the exporter's timeout and compression.
  */
 import { readFileSync } from 'node:fs';
 import { unescape as percentDecoded } from 'node:querystring';
@@ -13,6 +13,14 @@ type Environment = Readonly<Record<string, string | undefined>>;
 
 /** The first is the default. */
 const protocols = ['http/json', 'http/protobuf'] as const;
+const samplers = [
+  'always_on',
+  'always_off',
+  'traceidratio',
+  'parentbased_always_on',
+  'parentbased_always_off',
+  'parentbased_traceidratio',
+] as const;
 const defaultEndpoint = 'http://localhost:4318';
 /** A stopping node waits no longer for an unreachable collector, whatever the exporter's timeout is. */
 const shutdownFlushTimeoutMs = 3000;
@@ -58,6 +66,20 @@ class OtelVariables {
     return fallback;
   }
 
+  parseNumber(name: string, max = Infinity): number | undefined {
+    const text = this.text(name);
+    if (text === undefined) return undefined;
+    const value = Number(text);
+    if (value >= 0 && value <= max) return value;
+    this.warnIgnored(name, text, max === Infinity ? 'a number of at least 0' : `a number from 0 to ${max}`);
+    return undefined;
+  }
+
+  /** The variable for spans takes precedence over the one for all signals. */
+  attributeLimit(suffix: string): number | undefined {
+    return this.parseNumber(`OTEL_SPAN_ATTRIBUTE_${suffix}`) ?? this.parseNumber(`OTEL_ATTRIBUTE_${suffix}`);
+  }
+
   /**
    * The SDK would cut a value at a `;`, and drop a malformed header in silence. The warning does not quote the header,
    * because headers hold secrets.
@@ -88,6 +110,13 @@ class OtelVariables {
   }
 }
 
+/** Every span has a sampled parent, so each `parentbased_` sampler keeps them all. */
+function sampleRatioOf(variables: OtelVariables): number {
+  const [sampler] = variables.parseChoices('OTEL_TRACES_SAMPLER', samplers);
+  if (sampler === 'traceidratio') return variables.parseNumber('OTEL_TRACES_SAMPLER_ARG', 1) ?? 1;
+  return sampler === 'always_off' ? 0 : 1;
+}
+
 /** Returns undefined if tracing is off. */
 export function traceSettingsOf(env: Environment, logger: Logger): SpanExportSettings | undefined {
   const variables = new OtelVariables(env, logger);
@@ -102,15 +131,15 @@ export function traceSettingsOf(env: Environment, logger: Logger): SpanExportSet
     logger.warn({}, `${name} is not an http:// or https:// URL: no spans are exported`);
     return undefined;
   }
-  const proxy = proxyOptions();
   return {
     headers: {
       ...variables.headers('OTEL_EXPORTER_OTLP_HEADERS'),
       ...variables.headers('OTEL_EXPORTER_OTLP_TRACES_HEADERS'),
     },
     // These options replace all of the SDK's own, including the certificates.
-    agent: proxy && {
-      ...proxy,
+    agent: {
+      // The SDK would follow HTTP_PROXY even without NODE_USE_ENV_PROXY, unlike the rest of the process.
+      proxyEnv: proxyOptions()?.proxyEnv,
       keepAlive: true,
       ca: variables.readFileVariable('CERTIFICATE'),
       cert: variables.readFileVariable('CLIENT_CERTIFICATE'),
@@ -119,6 +148,12 @@ export function traceSettingsOf(env: Environment, logger: Logger): SpanExportSet
     // Node.js would refuse a password with a `%` that encodes nothing.
     url: url.replace(/^\w+:\/\/[^/]*@/, (login) => login.split(strayPercentPattern).join('%25')),
     protocol: variables.parseChoices(variables.exporterVariable('PROTOCOL'), protocols)[0] ?? protocols[0],
+    sampleRatio: sampleRatioOf(variables),
+    // Spans have no events or links, so the limits of those do not matter.
+    spanLimits: {
+      attributeCountLimit: variables.attributeLimit('COUNT_LIMIT') ?? Infinity,
+      attributeValueLengthLimit: variables.attributeLimit('VALUE_LENGTH_LIMIT') ?? Infinity,
+    },
     batchOptions: {
       scheduledDelayMillis: variables.parseCount('OTEL_BSP_SCHEDULE_DELAY', 2000),
       exportTimeoutMillis: variables.parseCount('OTEL_BSP_EXPORT_TIMEOUT', 30_000),

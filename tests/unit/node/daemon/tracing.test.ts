@@ -4,6 +4,7 @@
  */
 
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { createServer, type IncomingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
@@ -123,11 +124,41 @@ test.serial('switches, samplers and the batch size decide how many requests are 
     [{ OTEL_TRACES_SAMPLER: 'always_off' }, 0],
     [{ OTEL_TRACES_SAMPLER: 'traceidratio', OTEL_TRACES_SAMPLER_ARG: '0' }, 0],
     [{ OTEL_TRACES_SAMPLER: 'parentbased_traceidratio', OTEL_TRACES_SAMPLER_ARG: '0' }, 1],
+    // The SDK maps the parent's trace id to 0.57.
+    [{ OTEL_TRACES_SAMPLER: 'traceidratio', OTEL_TRACES_SAMPLER_ARG: '0.55' }, 0],
+    [{ OTEL_TRACES_SAMPLER: 'traceidratio', OTEL_TRACES_SAMPLER_ARG: '.6' }, 1],
+    [{ OTEL_TRACES_SAMPLER: 'always_on', OTEL_TRACES_SAMPLER_ARG: '0' }, 1],
+    [{ OTEL_TRACES_SAMPLER: 'parentbased_always_on' }, 1],
+    [{ OTEL_TRACES_SAMPLER: 'parentbased_always_off' }, 1],
     [{ OTEL_BSP_MAX_EXPORT_BATCH_SIZE: '1' }, 2],
   ];
   for (const [variables, count] of cases) {
     const { posts, warnings } = await exported(variables);
     t.deepEqual([posts.length, warnings], [count, []], JSON.stringify(variables));
+  }
+});
+
+test.serial('attributes follow their limits, and the limits for spans take precedence', async (t) => {
+  const cases: readonly (readonly [Variables, readonly string[]])[] = [
+    [{ OTEL_ATTRIBUTE_COUNT_LIMIT: '0' }, []],
+    [{ OTEL_ATTRIBUTE_COUNT_LIMIT: '1', OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT: '2' }, ['ringraft', 'put']],
+    [{ OTEL_ATTRIBUTE_COUNT_LIMIT: '1', OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT: 'few' }, ['ringraft']],
+    [{ OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT: '2' }, ['ri', 'pu', 'ci']],
+    [{ OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT: '2', OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT: '4' }, ['ring', 'put', 'citi']],
+    [{ OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT: '0' }, ['ringraft', 'put', 'cities']],
+  ];
+  for (const [variables, values] of cases) {
+    const { posts } = await exported(variables);
+    const [{ spans }] = contentOf(posts[0]?.body).scopeSpans;
+    t.deepEqual(Object.values(attributesOf(spans[0])), values, JSON.stringify(variables));
+  }
+});
+
+test.serial('with an invalid ratio, every span is sent', async (t) => {
+  for (const ratio of ['-1', '2', 'half']) {
+    const { posts, warnings } = await exported({ OTEL_TRACES_SAMPLER: 'traceidratio', OTEL_TRACES_SAMPLER_ARG: ratio });
+    t.is(posts.length, 1);
+    t.regex(warnings.join(), /OTEL_TRACES_SAMPLER_ARG/);
   }
 });
 
@@ -141,6 +172,7 @@ test.serial('an unsupported value is ignored, and named in a warning', async (t)
     OTEL_TRACES_SAMPLER: 'xray',
     OTEL_RESOURCE_ATTRIBUTES: 'team',
     OTEL_BSP_MAX_EXPORT_BATCH_SIZE: '0',
+    OTEL_ATTRIBUTE_COUNT_LIMIT: 'few',
   })) {
     const { posts, warnings } = await exported({ [name]: value });
     t.deepEqual([posts.length, warnings.map((warning) => warning.includes(name))], [1, [true]], warnings.join());
@@ -192,4 +224,24 @@ test.serial('a header keeps its semicolons', async (t) => {
 
 test.serial('spans follow the proxy settings of Node.js', async (t) => {
   t.true(await followsProxySettings(() => exported({})));
+});
+
+test.serial('without those settings, HTTP_PROXY is ignored', async (t) => {
+  // The collector stands in for the proxy, which would be sent the whole URL.
+  const { posts } = await exported({ HTTP_PROXY: 'http://PLACE' });
+  t.is(posts[0]?.url, '/v1/traces');
+});
+
+test.serial('the files of the TLS variables are used, and one that cannot be read is reported', async (t) => {
+  const file = import.meta.filename;
+  const variables = {
+    OTEL_TRACES_EXPORTER: 'otlp',
+    OTEL_EXPORTER_OTLP_CERTIFICATE: file,
+    OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE: file,
+    OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY: file,
+  };
+  const content = readFileSync(file);
+  t.like(traceSettingsOf(variables, silentLogger)?.agent, { ca: content, cert: content, key: content });
+  const { warnings } = await exported({ OTEL_EXPORTER_OTLP_CERTIFICATE: `${file}.missing` });
+  t.regex(warnings.join(), /Failed to read root certificate/);
 });

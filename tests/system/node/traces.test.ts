@@ -17,8 +17,8 @@ type Told = {
   readonly traceId: string;
   readonly parentSpanId: string;
   readonly name: string;
-  /** The code 2 is an error, and 0 is unset. */
-  readonly status: { readonly code: number };
+  /** The code 2 is an error, and 0 is unset. OTLP's JSON may omit a field that is 0. */
+  readonly status: { readonly code?: number };
 };
 type Message = { readonly resourceSpans: readonly { readonly scopeSpans: readonly { readonly spans: Told[] }[] }[] };
 
@@ -55,7 +55,7 @@ async function stepsOf(traceId: string, count: number): Promise<readonly string[
   const found = (): readonly Told[] => told.filter((span) => span.traceId === traceId && span.parentSpanId === spanId);
   await until('the collector has the spans', () => found().length >= count);
   return found()
-    .map(({ name, status }) => `${name}${['', ' ok', ' failed'][status.code]}`)
+    .map(({ name, status }) => `${name}${['', ' ok', ' failed'][status.code ?? 0]}`)
     .sort();
 }
 

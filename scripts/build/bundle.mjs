@@ -6,16 +6,14 @@
 // the time of a kvctl command, and a third of a second at every node start. Our own functions keep their names,
 // so stack traces stay readable. There are no source maps, which would cost memory and time in every node.
 import { chmodSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { build, transform } from 'esbuild';
+import { build, transform, transformSync } from 'esbuild';
 import { licencesOf, packagesIn, sbomOf } from './bundled-packages.mjs';
 import { copyNativeBuilds, nativeLibraries } from './native-builds.mjs';
 import { writeOldImportPaths } from './old-import-paths.mjs';
 import { restoreConstants } from './restore-constants.mjs';
 
-const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
+const root = join(import.meta.dirname, '..', '..');
 
 /** Lines stay short, because Node prints the whole line of an uncaught error. */
 const compact = { minifyWhitespace: true, lineLimit: 160 };
@@ -60,16 +58,10 @@ const s3Sdk = {
   },
 };
 
-/** OpenTelemetry's ES modules, unlike its CommonJS files, allow its metrics, logs and constants to be tree-shaken. */
+/** OpenTelemetry's unused host detector is tree-shaken, but each of its dynamic imports would still become a chunk. */
 const openTelemetry = {
   name: 'opentelemetry',
   setup({ onResolve }) {
-    onResolve({ filter: /^@opentelemetry\// }, ({ path, importer, kind }) => {
-      if (kind !== 'import-statement') return undefined;
-      const resolved = createRequire(importer).resolve(path);
-      return { path: resolved.replace(/(.*[\\/]build[\\/])src/, '$1esm'), sideEffects: false };
-    });
-    // The unused host detector is tree-shaken, but each of its dynamic imports would still become a chunk.
     onResolve({ filter: /^\.\/getMachineId-/ }, ({ path }) => ({ path, external: true }));
   },
 };
@@ -111,18 +103,13 @@ const lazyStringWidth = {
   },
 };
 
-/** npm installs a separate copy of the same tslib for a dozen packages. A bundle gets one copy per version. */
-const oneTslib = {
-  name: 'one-tslib',
-  setup({ onResolve }) {
-    const byVersion = new Map();
-    onResolve({ filter: /^tslib$/ }, ({ importer, kind }) => {
-      if (kind !== 'require-call') return undefined;
-      const path = createRequire(importer).resolve('tslib');
-      const { version } = JSON.parse(readFileSync(join(dirname(path), 'package.json'), 'utf8'));
-      if (!byVersion.has(version)) byVersion.set(version, path);
-      return { path: byVersion.get(version) };
-    });
+/** Only the registry is used. The package's index also loads every collector, and opens a channel between threads. */
+const registryOnly = {
+  name: 'registry-only',
+  setup({ onLoad }) {
+    onLoad({ filter: /@prometheus-io[\\/]client[\\/]index\.js$/ }, () => ({
+      contents: "exports.Registry = require('./lib/registry');",
+    }));
   },
 };
 
@@ -172,7 +159,16 @@ const passedPeer = {
   },
 };
 
-const plugins = [s3Sdk, openTelemetry, oneTslib, natsPackage, schedulerOnly, declarations, bindings, sharedSettings];
+const plugins = [
+  s3Sdk,
+  openTelemetry,
+  registryOnly,
+  natsPackage,
+  schedulerOnly,
+  declarations,
+  bindings,
+  sharedSettings,
+];
 
 const defaults = {
   absWorkingDir: root,
@@ -241,6 +237,13 @@ async function indentWithTabs(path) {
   const textOffsets = new Set(Array.from(minified.matchAll(/^\/\/ at (\d+)$/gm), ([, offset]) => Number(offset)));
   const indent = (spaces, offset) => (textOffsets.has(offset) ? spaces : '\t'.repeat(spaces.length / 2));
   writeFileSync(path, code.replaceAll(indentation, indent));
+}
+
+/** Only our own code needs to stay readable. esbuild begins the code of each file with a comment that has its path. */
+function compactPackages(path) {
+  const packageCode = /^\/\/ node_modules\/.*?(?=^\/\/ dist\/)/gms;
+  const compacted = (code) => transformSync(code, compact).code;
+  writeFileSync(path, readFileSync(path, 'utf8').replaceAll(packageCode, compacted));
 }
 
 /**
@@ -359,9 +362,12 @@ const library = await bundle('lib', {
   ...readable,
 });
 for (const bundled of [programs, library]) await compactChunk(bundled, 'nats-package');
-for (const name of readdirSync(library, { recursive: true }))
-  if (name.endsWith('.js')) await indentWithTabs(join(library, name));
+// This comes first, because its tree shaking needs the annotations that compacting removes.
 await addCommonJs(library, Object.keys(libraryEntries));
+for (const name of readdirSync(library, { recursive: true }).filter((name) => name.endsWith('.js'))) {
+  await indentWithTabs(join(library, name));
+  compactPackages(join(library, name));
+}
 // The SDK's ES modules, unlike its CommonJS files, allow unused operations to be tree-shaken. Only its browser code
 // imports bowser. The bundle has none of our names, so it is minified.
 await bundle('s3', {

@@ -80,9 +80,20 @@ test('kvctl loads the AWS SDK only on demand', (t) => {
 test('kvd loads the OpenTelemetry SDK only on demand', (t) => {
   const hasSdk = (isLateWanted: boolean): boolean =>
     [...loadedBy('kvd.js', isLateWanted).files].some((path) =>
-      readFileSync(path, 'utf8').includes('OTEL_TRACES_SAMPLER'),
+      readFileSync(path, 'utf8').includes('OTEL_RESOURCE_ATTRIBUTES'),
     );
   t.deepEqual([hasSdk(false), hasSdk(true)], [false, true]);
+});
+
+test("the programs leave out OpenTelemetry's metrics, logs and host detector, and Prometheus's collectors", (t) => {
+  const files = ['kvd.js', 'kvctl.js'].flatMap((name) => [...loadedBy(name, true).files]);
+  const code = files.map((path) => readFileSync(path, 'utf8')).join();
+  t.deepEqual(
+    ['PeriodicExportingMetricReader', 'BatchLogRecordProcessor', 'getMachineId', 'process_cpu_seconds_total'].filter(
+      (name) => code.includes(name),
+    ),
+    [],
+  );
 });
 
 test('ringraft/kv loads the scheduler, but neither the rest of the core nor a NATS client', (t) => {

@@ -36,8 +36,7 @@ t.test('the example passes with Vitest', (t) =>
     writeFileSync(join(directory, 'package.json'), '{ "type": "module" }');
     writeFileSync(join(directory, 'tsconfig.json'), '{ "compilerOptions": { "target": "es2022" } }');
     await install(directory, join(directory, `ringraft-${version}.tgz`));
-    // The last line of Vitest that runs on Node 20.
-    await install(directory, 'vitest@4');
+    await install(directory, 'vitest@5');
     writeFileSync(join(directory, 'visits.test.ts'), example);
     writeFileSync(join(directory, 'disposing.test.ts'), disposing);
     const temporary = join(directory, 'tmp');

@@ -10,13 +10,12 @@
 // Generates nothing when the output is newer than the input.
 import { execFileSync } from 'node:child_process';
 import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join, resolve } from 'node:path';
 import { generateCodecs } from './generate-codecs.mjs';
 import { generateTypedMessages, generateTypes } from './generate-types.mjs';
 import { loadDeclarations } from './proto-schema.mjs';
 
-const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
+const root = join(import.meta.dirname, '..', '..');
 const source = join(root, 'src', 'protocol', 'proto');
 const generated = join(source, 'generated');
 const code = join(generated, 'messages.js');

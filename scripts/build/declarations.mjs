@@ -5,10 +5,10 @@
 // its output is kept for as long as the types stay the same.
 import { createHash } from 'node:crypto';
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 
-const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
+const root = join(import.meta.dirname, '..', '..');
 /** What `tsc -p scripts/build/tsconfig.types.json` writes. */
 const emitted = join(root, '.build', 'types');
 const target = join(root, 'dist', 'lib');
@@ -33,7 +33,7 @@ const entries = {
 };
 
 function hashOf(directory) {
-  const hash = createHash('sha256').update(readFileSync(fileURLToPath(import.meta.url)));
+  const hash = createHash('sha256').update(readFileSync(import.meta.filename));
   for (const name of readdirSync(directory, { recursive: true }).sort()) {
     if (name.endsWith('.d.ts')) hash.update(name).update(readFileSync(join(directory, name)));
   }

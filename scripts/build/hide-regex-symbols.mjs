@@ -1,4 +1,4 @@
-// Makes RocksDB's prebuilt binding load on Node 22 and newer on Linux.
+// Makes RocksDB's prebuilt binding load on Linux.
 //
 // The binding exports its instances of the `std::regex` templates, and so does Node. The dynamic linker prefers Node's, which come
 // from another version of the C++ library, and the process aborts with `std::bad_alloc` while the binding loads. The linker does not look

@@ -5,12 +5,11 @@
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join, resolve } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join, resolve } from 'node:path';
 import { bootstrap, npmCommand } from '../bootstrap.mjs';
 import { replaceUnshippedLinks } from './shipped-links.mjs';
 
-const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
+const root = join(import.meta.dirname, '..', '..');
 /** Each run has its own, because several may run at once. */
 const staging = mkdtempSync(join(tmpdir(), 'ringraft-pack-'));
 process.once('exit', () => rmSync(staging, { recursive: true, force: true }));

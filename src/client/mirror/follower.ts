@@ -321,14 +321,7 @@ export class MirrorFollower {
   }
 
   private groupByShard(changes: Iterable<MirroredChange>): ReadonlyMap<number, readonly MirroredChange[]> {
-    const changesByShard = new Map<number, MirroredChange[]>();
-    for (const change of changes) {
-      const shard = this.deps.target.shardOf(change.key);
-      const shardChanges = changesByShard.get(shard);
-      if (shardChanges === undefined) changesByShard.set(shard, [change]);
-      else shardChanges.push(change);
-    }
-    return changesByShard;
+    return Map.groupBy(changes, ({ key }) => this.deps.target.shardOf(key));
   }
 
   private async onCaughtUp(asOfMs: number, isCheckpointed: boolean): Promise<void> {

@@ -11,10 +11,8 @@ export async function runRestartLoop(
   stopping: AbortSignal,
 ): Promise<void> {
   while (!stopping.aborted) {
-    let endIncarnation = (): void => {};
-    const incarnationEnded = new Promise<void>((resolve) => {
-      endIncarnation = resolve;
-    });
+    const { promise: incarnationEnded, resolve } = Promise.withResolvers<void>();
+    const endIncarnation = (): void => resolve();
     stopping.addEventListener('abort', endIncarnation, { once: true });
     const incarnation = await startNode(endIncarnation);
     if (!stopping.aborted) await incarnationEnded;

@@ -56,13 +56,7 @@ export const usesHostsOrRegions = (nodes: readonly PlacementNode[]): boolean =>
 
 /** Groups the items by key, in order of first appearance. */
 export function groupBy<Item>(items: readonly Item[], keyOf: (item: Item) => unknown): readonly Item[][] {
-  const groups = new Map<unknown, Item[]>();
-  for (const item of items) {
-    const group = groups.get(keyOf(item));
-    if (group === undefined) groups.set(keyOf(item), [item]);
-    else group.push(item);
-  }
-  return [...groups.values()];
+  return [...Map.groupBy(items, keyOf).values()];
 }
 
 const minReplicasOf = (child: FailureDomain | number): number => (typeof child === 'number' ? 0 : child.minReplicas);

@@ -18,6 +18,3 @@ export {
 export { defaultProvider } from '@aws-sdk/credential-provider-node';
 export { loadConfig, NODE_REGION_CONFIG_FILE_OPTIONS } from '@smithy/core/config';
 export { HttpRequest, HttpResponse } from '@smithy/core/protocols';
-
-// Below Node 22 the SDK warns that its later versions will need a newer Node. Users cannot act on that: the version is bundled.
-process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED ??= 'true';

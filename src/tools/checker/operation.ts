@@ -174,13 +174,7 @@ export const inCallOrder = (operations: Iterable<RecordedOperation>): RecordedOp
   [...new Set(operations)].sort(byStart);
 
 export function groupByKey(operations: readonly RecordedOperation[]): Map<string, RecordedOperation[]> {
-  const groups = new Map<string, RecordedOperation[]>();
-  for (const operation of operations) {
-    const keyOperations = groups.get(operation.key);
-    if (keyOperations === undefined) groups.set(operation.key, [operation]);
-    else keyOperations.push(operation);
-  }
-  return groups;
+  return Map.groupBy(operations, ({ key }) => key);
 }
 
 /**

@@ -1,17 +1,16 @@
 /**
- * Loads kvctl's bundle with V8's code cache. Compiling takes most of a short command's time, and Node 20 has no compile
- * cache of its own. Each command has its own cache file, which holds the functions that it ran.
+ * Loads kvctl's bundle with V8's code cache. Compiling takes most of a short command's time. Each command has its own
+ * cache file, which holds the functions that it ran. With Node's `enableCompileCache`, a command starts more slowly.
  *
  * The cache is optional: no failure to read or write it fails a command.
  */
-import { createRequire } from 'node:module';
 
 // An `import` of these modules would evaluate all their lazy exports.
-const require = createRequire(import.meta.url);
-const fs: typeof import('node:fs') = require('node:fs');
-const { join }: typeof import('node:path') = require('node:path');
-const { createHash }: typeof import('node:crypto') = require('node:crypto');
-const { Script }: typeof import('node:vm') = require('node:vm');
+const { createHash } = process.getBuiltinModule('node:crypto');
+const fs = process.getBuiltinModule('node:fs');
+const { createRequire } = process.getBuiltinModule('node:module');
+const { join } = process.getBuiltinModule('node:path');
+const { Script } = process.getBuiltinModule('node:vm');
 
 const maxCacheFiles = 16;
 

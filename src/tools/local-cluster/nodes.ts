@@ -59,7 +59,7 @@ function flagsOf(stateDirectory: string, state: LocalState, id: string): readonl
   return [...cluster, '--node', id, '--zone', addedNode.zone, '--weight', String(addedNode.weight), ...commonFlags];
 }
 
-/** Keeps V8's young generation at the size that Node 20 uses. Newer versions use 25 MB more, with no gain in speed. */
+/** Limits V8's young generation. By default it uses 25 MB more, with no gain in speed. */
 const memoryFlag = '--max-semi-space-size=16';
 
 /** Starts or restarts a node and records it, unless another command has started it meanwhile. */

@@ -55,10 +55,7 @@ export class GateReleases {
   }
 
   private startBatch(): PendingGateRelease {
-    let release = (): void => {};
-    const released = new Promise<void>((resolve) => {
-      release = resolve;
-    });
+    const { promise: released, resolve: release } = Promise.withResolvers<void>();
     return {
       gates: new Set(),
       timer: this.clock.after(maxGateReleaseDelayMs, () => this.release()),

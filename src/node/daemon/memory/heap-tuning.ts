@@ -39,7 +39,7 @@ export function heapGrowthPercent(liveBytes: number, headroomBytes = defaultHeap
 const isMajorCollection = (entry: PerformanceEntry): boolean =>
   (entry as { detail?: { kind?: number } }).detail?.kind === constants.NODE_PERFORMANCE_GC_MAJOR;
 
-/** A retained small buffer keeps its whole pool alive. Node.js 24 and newer default to pools of 64 KiB. */
+/** A retained small buffer keeps its whole pool alive. Node.js defaults to pools of 64 KiB. */
 const bufferPoolBytes = 8192;
 
 /** Caps the young generation through its growth factor, because its maximum size is fixed when the process starts. */

@@ -11,8 +11,8 @@ type Environment = Readonly<Record<string, string | undefined>>;
 
 export type SystemMemory = {
   readonly machineBytes: number;
-  /** The limit of the container or cgroup. Without one this is 0, undefined or huge, depending on the Node.js version. */
-  readonly limitBytes: number | undefined;
+  /** The limit of the container or cgroup. Without one this is 0 or huge. */
+  readonly limitBytes: number;
   /** The lowest limit of the cgroup and those above it. */
   readonly lowestLimitBytes?: number;
 };

@@ -51,7 +51,7 @@ test('under a memory limit the cache grows with the limit, and its policies take
 });
 
 /** The value cache, the block cache and a write buffer, in MiB. */
-function sizesOn(machineGibibytes: number, limitBytes: number | undefined, processes = 1, stated?: string) {
+function sizesOn(machineGibibytes: number, limitBytes: number, processes = 1, stated?: string) {
   const system = { machineBytes: machineGibibytes * gibibyte, limitBytes };
   const machine = machineMemory({ processes }, { RINGRAFT_AVAILABLE_MEMORY: stated }, system);
   const { store, engine, guardLimits } = memoryPlan({ engine: {} }, undefined, machine);
@@ -68,12 +68,12 @@ const sizesWith1GiB = [32 + 0.2 * 512, 8 + 0.05 * 512, 16 + 0.04 * 512].map(Math
 const sizesWith4GiB = [32 + 0.2 * (4096 - 512), 8 + 0.05 * (4096 - 512), 64].map(Math.round);
 
 test('defaults follow the limit of the container, or else a quarter of the machine, divided among the processes', (t) => {
-  for (const noLimit of [undefined, 0, 2 ** 64]) t.deepEqual(sizesOn(16, noLimit), sizesWith4GiB);
+  for (const noLimit of [0, 2 ** 64]) t.deepEqual(sizesOn(16, noLimit), sizesWith4GiB);
   t.deepEqual(sizesOn(64, 4 * gibibyte), sizesWith4GiB);
   t.deepEqual(sizesOn(64, 4 * gibibyte, 4), sizesWith1GiB);
-  t.deepEqual(sizesOn(1024, undefined), maxSizes);
+  t.deepEqual(sizesOn(1024, 0), maxSizes);
   t.deepEqual(sizesOn(64, 512 * mebibyte), minSizes);
-  t.deepEqual(sizesOn(2, undefined), minSizes);
+  t.deepEqual(sizesOn(2, 0), minSizes);
 });
 
 test('the limit of a cgroup further up is shared, so it counts as the size of the machine', (t) => {
@@ -104,10 +104,10 @@ test("the engine's sizes grow only with the memory that a configured cache leave
 });
 
 test('the environment may state the available memory, up to what there is', (t) => {
-  t.deepEqual(sizesOn(64, undefined, 1, '512MiB'), minSizes);
-  t.deepEqual(sizesOn(4, undefined, 1, '1TiB'), sizesWith4GiB);
-  t.deepEqual(sizesOn(16, undefined, 1, ''), sizesWith4GiB);
-  t.throws(() => sizesOn(16, undefined, 1, 'plenty'), { code: 'CONFIG', message: /RINGRAFT_AVAILABLE_MEMORY/ });
+  t.deepEqual(sizesOn(64, 0, 1, '512MiB'), minSizes);
+  t.deepEqual(sizesOn(4, 0, 1, '1TiB'), sizesWith4GiB);
+  t.deepEqual(sizesOn(16, 0, 1, ''), sizesWith4GiB);
+  t.throws(() => sizesOn(16, 0, 1, 'plenty'), { code: 'CONFIG', message: /RINGRAFT_AVAILABLE_MEMORY/ });
 });
 
 test('a large write buffer is lowered to a quarter of the disk reserve', (t) => {

@@ -42,8 +42,7 @@ export class ExampleWorkspace {
   constructor(private readonly root: string) {
     this.binDirectory = join(root, 'bin');
     this.directory = join(root, 'demo');
-    for (const name of ['bin', 'demo', 'sources', 'home', 'node_modules'])
-      mkdirSync(join(root, name));
+    for (const name of ['bin', 'demo', 'sources', 'home', 'node_modules']) mkdirSync(join(root, name));
     for (const [name, path] of Object.entries({ kvctl: kvctlPath, kvd: kvdPath })) {
       const file = join(this.binDirectory, name);
       writeFileSync(file, `#!/bin/sh\nexec '${process.execPath}' '${path}' "$@"\n`);

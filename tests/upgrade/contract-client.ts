@@ -103,7 +103,7 @@ export class ContractClient {
     const responses: string[] = [];
     let usesSession = this.hasSessions;
     let wasAlwaysRefused = true;
-    for (const deadlineMs = Date.now() + contract.maxResendSpanMs; Date.now() < deadlineMs; ) {
+    for (const deadlineMs = Date.now() + contract.maxResendSpanMs; Date.now() < deadlineMs;) {
       const session = `${this.id} ${Math.min(...this.openSequences)} ${sequence}`;
       const response = await attempt(this.nats, form(key, usesSession ? { session } : { requestId }));
       const isRefused = usesSession && isSessionRefusal(response?.error);

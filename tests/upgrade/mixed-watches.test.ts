@@ -38,7 +38,7 @@ for (const release of releases.filter(({ level }) => supports(level, 'watches'))
 
     async function valuesAfter(bucket: string, node: string, firstToken: string): Promise<Record<string, string>> {
       const values: Record<string, string> = {};
-      for (let since = firstToken; Object.keys(values).length < keys.length; ) {
+      for (let since = firstToken; Object.keys(values).length < keys.length;) {
         const page = await nextPage(bucket, node, since);
         for (const { key, value } of page.events) values[key] = value;
         since = page.since;

@@ -56,7 +56,7 @@ export async function findClusters(
   const requiredName = clusterName === everyCluster ? undefined : clusterName;
   if (bus.placer) bus.placer.cluster ??= requiredName;
   const deadlineMs = clock.nowMs() + timeoutMs;
-  for (let noRespondersCount = 0; ; ) {
+  for (let noRespondersCount = 0; ;) {
     checkOpen();
     const remainingMs = deadlineMs - clock.nowMs();
     const responses = await queryNodes(bus, clock, Math.min(attemptTimeoutMs, remainingMs), clusterName);

@@ -258,7 +258,7 @@ export class OrderedFollower {
 
   private async dropVersionsGoneAtSource({ revisions, upTo, isLast }: SourceOutlinePage): Promise<void> {
     const endRevision = Math.min(upTo, this.progress.ordered.copiedUpTo);
-    for (let after = this.progress.ordered.comparedUpTo as number; after < endRevision; ) {
+    for (let after = this.progress.ordered.comparedUpTo as number; after < endRevision;) {
       const localPage = await this.deps.localOutline(after);
       const unlistedVersions = localPage.versions.filter(
         ({ revision }) => revision <= endRevision && !revisions.has(revision),

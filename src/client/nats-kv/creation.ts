@@ -143,7 +143,7 @@ export async function createBucket(cluster: KvClusterClient, name: string, optio
   const replication = needsReplicationFactor ? await cluster.fetchReplicationFactor(kvctlCommand) : 1;
   const groups = optionalSettingGroups.filter((group) => group[0] !== 'markerTTL' || requested.ordered === undefined);
   const warnings: string[] = [];
-  for (let command = createCommandOf(name, requested, replication); ; ) {
+  for (let command = createCommandOf(name, requested, replication); ;) {
     try {
       await cluster.runCommand(command, kvctlCommand);
       break;

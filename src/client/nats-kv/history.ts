@@ -11,7 +11,7 @@ export async function fetchVersions(
   maxRevision?: number,
 ): Promise<readonly StoredKvEntry[]> {
   let versions: readonly KvChange[] = [];
-  for (let pageRevision = maxRevision, hasMore = true; hasMore; ) {
+  for (let pageRevision = maxRevision, hasMore = true; hasMore;) {
     const options = { [requestHeaders.atRevision]: pageRevision };
     const { data, headers } = await sendRequest({ operation: 'history', key: rawKey, options });
     const page = JSON.parse(textOf(data)) as readonly KvChange[];

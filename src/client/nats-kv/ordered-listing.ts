@@ -12,7 +12,7 @@ async function* iteratePages(
   requests: WatchRequests,
   signal: AbortSignal,
 ): AsyncGenerator<Required<Pick<KvWatchPage, 'sequence'>> & KvWatchPage> {
-  for (let since: string | undefined, failures = 0; ; ) {
+  for (let since: string | undefined, failures = 0; ;) {
     const page: KvWatchPage | undefined = await resultUnlessAborted(
       fetchPageWithRetry(requests, since, false, signal),
       signal,

@@ -43,7 +43,7 @@ export class MessageSearch {
     const selection = filter === undefined ? allKeysSelection : narrowSelectionOf(filter);
     const isSelected = (key: string): boolean => filter === undefined || (filter.matches(key) && !hasLineBreak(key));
     const after = Math.min(initialQuery.after ?? 0, 2 ** 48);
-    for (let query = { ...retainedVersionsQuery, ...initialQuery, after }; ; ) {
+    for (let query = { ...retainedVersionsQuery, ...initialQuery, after }; ;) {
       if (this.deps.clock.nowMs() >= this.deadlineMs)
         throw new RingraftError(
           'TIMEOUT',
@@ -106,7 +106,7 @@ export class MessageSearch {
     let high = (await this.newestRevision()) + 1;
     let foundRevision = high;
     // Times never decrease. Every message below `low` is older, and none lies between `high` and `foundRevision`.
-    for (let low = 1; low < high; ) {
+    for (let low = 1; low < high;) {
       const middle = Math.floor((low + high) / 2);
       const version = await this.firstMatch(undefined, middle, true);
       if (version !== undefined && version.writtenAtMs < timeMs) low = version.revision + 1;

@@ -120,7 +120,7 @@ export async function* pagesWithoutValues(
   initialQuery: Partial<typeof retainedVersionsQuery> = {},
 ): AsyncGenerator<VersionPage> {
   let query = { ...retainedVersionsQuery, withoutValues: true, ...initialQuery };
-  for (let lastRevision: number | undefined; lastRevision === undefined || query.after < lastRevision; ) {
+  for (let lastRevision: number | undefined; lastRevision === undefined || query.after < lastRevision;) {
     const page = await reads.read(bucket, selection, query, readTimeoutMs);
     if (page.isDiverged) throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
     lastRevision ??= page.head.revision;

@@ -11,8 +11,7 @@ type JsonPathStep = string | number | typeof everyElement;
 
 /** `part` counts from 0. */
 export type IndexSource =
-  | { readonly type: 'value'; readonly steps: readonly JsonPathStep[] }
-  | { readonly type: 'key'; readonly part: number };
+  { readonly type: 'value'; readonly steps: readonly JsonPathStep[] } | { readonly type: 'key'; readonly part: number };
 
 const maxIndexPathBytes = 200;
 
@@ -36,7 +35,7 @@ export function parseIndexSource(text: string): IndexSource {
   if (part !== undefined) return { type: 'key', part: Number(part) - 1 };
   if (!text.startsWith('$')) throw invalidPathError(text, sourceFormsHint);
   const steps: JsonPathStep[] = [];
-  for (stepPattern.lastIndex = 1; stepPattern.lastIndex < text.length; ) {
+  for (stepPattern.lastIndex = 1; stepPattern.lastIndex < text.length;) {
     const offset = stepPattern.lastIndex;
     const match = stepPattern.exec(text);
     if (match === null) throw invalidPathError(text, `syntax error after ${text.slice(0, offset)}; ${sourceFormsHint}`);

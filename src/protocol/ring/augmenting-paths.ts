@@ -194,7 +194,7 @@ export class AugmentingPaths {
 
   private tracePath(endNode: number): readonly PathStep[] {
     const steps: PathStep[] = [];
-    for (let to = endNode; ; ) {
+    for (let to = endNode; ;) {
       const [shard, from] = [this.movedShardByNode[to] as number, this.predecessorNode[to] as number];
       if (shard === noIndex) break;
       steps.push({ shard, from, to });

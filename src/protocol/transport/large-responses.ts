@@ -180,7 +180,7 @@ export class LargeResponsePacer {
   }
 
   private sendWaiting(): void {
-    for (let hasSentAny = true; hasSentAny; ) {
+    for (let hasSentAny = true; hasSentAny;) {
       hasSentAny = false;
       for (const recipient of [...this.recipients.values()]) {
         if (recipient.queue.length === 0 || !this.hasCapacityFor(recipient)) continue;

@@ -103,12 +103,12 @@ export class KeyPageCursor {
 /** The keys of a page, as views. */
 export function keysOfPage(page: Buffer, isRestore: boolean): Buffer[] {
   const keys: Buffer[] = [];
-  for (const cursor = new KeyPageCursor(page, isRestore); cursor.next(); ) keys.push(cursor.key);
+  for (const cursor = new KeyPageCursor(page, isRestore); cursor.next();) keys.push(cursor.key);
   return keys;
 }
 
 export function countPageRecords(page: Buffer, isRestore: boolean): number {
   let count = 0;
-  for (const cursor = new KeyPageCursor(page, isRestore); cursor.next(); ) count++;
+  for (const cursor = new KeyPageCursor(page, isRestore); cursor.next();) count++;
   return count;
 }

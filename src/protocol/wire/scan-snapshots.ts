@@ -23,9 +23,7 @@ export type CapturedShards = {
 };
 
 export type ScanSnapshotAnswer =
-  | { readonly led: readonly LedShard[] }
-  | { readonly captured: CapturedShards }
-  | { readonly done: true };
+  { readonly led: readonly LedShard[] } | { readonly captured: CapturedShards } | { readonly done: true };
 
 /** An id lists the nodes that have the parts, so that any node can serve the next page of an API scan. */
 export const snapshotIdOf = (randomPart: string, nodes: readonly string[]): string => [randomPart, ...nodes].join('.');

@@ -38,7 +38,7 @@ export class ValueChunk {
 
   /** Copies the key and the value. `storedBytes` is the value as it is written to the file, possibly compressed. */
   add(key: Buffer, storedBytes: Buffer, isCompressed: boolean, checksum: number): ChunkValue {
-    for (let offset = 0; offset < storedBytes.length; ) {
+    for (let offset = 0; offset < storedBytes.length;) {
       let block = this.blocks.at(-1);
       if (block === undefined || this.usedBytes === block.length) {
         block = this.pool.acquire();

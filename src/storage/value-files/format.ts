@@ -90,7 +90,7 @@ export function decodeChunkHeader(header: Buffer, chunkOffset: number): readonly
   if (header.length !== headerBytesOf(header) || crc32(header.subarray(8)) !== header.readUInt32BE(4)) return undefined;
   const values: ValueLocation[] = [];
   let offset = chunkOffset + header.length;
-  for (let cursor = chunkHeaderBytes; cursor < header.length; ) {
+  for (let cursor = chunkHeaderBytes; cursor < header.length;) {
     const bytes = header.readUInt32BE(cursor);
     const end = cursor + directoryEntryHeaderBytes + header.readUInt32BE(cursor + 4);
     values.push({ key: header.subarray(cursor + directoryEntryHeaderBytes, end), offset, bytes });
@@ -142,7 +142,7 @@ export function encodeFileRecord({ bytes, samples }: FileRecord): Buffer {
 export function decodeFileRecord(record: Buffer | undefined): FileRecord | undefined {
   if (record === undefined || record.length < recordHeaderBytes || record[0] !== recordVersion) return undefined;
   const samples: ValueSample[] = [];
-  for (let cursor = recordHeaderBytes; cursor < record.length; ) {
+  for (let cursor = recordHeaderBytes; cursor < record.length;) {
     const keyOffset = cursor + sampleHeaderBytes;
     if (keyOffset >= record.length) return undefined;
     const key = record.subarray(keyOffset, keyOffset + record.readUInt32BE(cursor + 8));

@@ -121,7 +121,7 @@ export class ValueMover {
 
   /** Yields values in file order. All live values are included, and dead ones may be. */
   private async *valuesIn(file: ValueFileInfo, pause: Pause): AsyncGenerator<readonly ValueLocation[]> {
-    for (let offset = 0; offset < file.bytes; ) {
+    for (let offset = 0; offset < file.bytes;) {
       const values = await this.chunkAt(file, offset);
       const lastValue = values?.at(-1);
       if (values === undefined || lastValue === undefined) {

@@ -132,7 +132,7 @@ async function fillWithZeros(path: string, sizeBytes: number): Promise<void> {
   const file = await open(path, 'wx');
   try {
     const zeros = Buffer.alloc(Math.min(zeroChunkBytes, sizeBytes));
-    for (let offset = 0; offset < sizeBytes; ) {
+    for (let offset = 0; offset < sizeBytes;) {
       // The write that fills the disk may be short without failing. The next one fails.
       offset += (await file.write(zeros, 0, Math.min(zeros.length, sizeBytes - offset), offset)).bytesWritten;
     }

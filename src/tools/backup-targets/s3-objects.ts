@@ -96,7 +96,7 @@ export class S3Objects {
     const requestInfo = { displayPath: this.urlOf(prefix), verb: 'listed' } as const;
     const sizes = new Map<string, number | undefined>();
     const seenTokens = new Set<string>();
-    for (let token: string | undefined; ; ) {
+    for (let token: string | undefined; ;) {
       const input = { Bucket: this.bucket, Prefix: prefix, EncodingType: 'url', ContinuationToken: token } as const;
       const { response, output } = await this.requests.send(requestInfo, () => new ListObjectsV2Command(input));
       if (output === undefined || !isListing(response)) throw s3Error(requestInfo, notS3Message);

@@ -285,7 +285,7 @@ class Importer {
   private async send({ records, keyless }: Batch, earlierBatchesDone: Promise<unknown>): Promise<void> {
     const { ifAbsent = false, onStored } = this.options;
     for (const record of keyless) this.rejectRecord(emptyKeyRecord(record));
-    for (let pendingByKey = [...records.values()]; pendingByKey.length > 0; ) {
+    for (let pendingByKey = [...records.values()]; pendingByKey.length > 0;) {
       const attemptedRecords = pendingByKey.map(
         (sameKeyRecords) => (ifAbsent ? sameKeyRecords.shift() : sameKeyRecords.pop()) as ImportedRecord,
       );

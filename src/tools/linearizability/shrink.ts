@@ -103,9 +103,9 @@ function removeInChunks<State, Operation extends TimedOperation>(
   fails: FailsPredicate<Operation>,
 ): readonly Operation[] {
   let remaining = [...operations].sort((a, b) => a.invoked - b.invoked);
-  for (let chunkSize = Math.ceil(remaining.length / 2); ; ) {
+  for (let chunkSize = Math.ceil(remaining.length / 2); ;) {
     const previousLength = remaining.length;
-    for (let start = 0; start < remaining.length; ) {
+    for (let start = 0; start < remaining.length;) {
       const chunk = Array.from(
         { length: Math.min(chunkSize, remaining.length - start) },
         (_, offset) => start + offset,

@@ -116,7 +116,7 @@ function closeWindow<State, Operation extends TimedOperation>(
         remaining.has(write) || write === operation || write.invoked > operation.completed;
       return writers.writersOf(readFact).every(isWithin);
     });
-  for (let previousSize = -1; previousSize !== remaining.size; ) {
+  for (let previousSize = -1; previousSize !== remaining.size;) {
     previousSize = remaining.size;
     for (const operation of remaining) if (!mayStay(operation)) remaining.delete(operation);
   }

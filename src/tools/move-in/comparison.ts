@@ -77,7 +77,7 @@ export class VersionComparison {
 
   /** Undefined if the comparison ended early. */
   async run(): Promise<VersionComparisonResult | undefined> {
-    for (let after = 0; after < this.lastRevision; ) {
+    for (let after = 0; after < this.lastRevision;) {
       const page = await this.deps.buckets.readTarget(after);
       const { versions, upTo } = page;
       // If the source's clock is ahead, a copied marker removes a value that has not expired by the cluster's clock.

@@ -31,7 +31,7 @@ async function collectVersions(
   const versionsByKey = new Map(Array.from(keys, (key): [string, SourceVersion[]] => [key, []]));
   const names = [...versionsByKey.keys()];
   let bytes = 0;
-  for (let after = 0; after < lastRevision; ) {
+  for (let after = 0; after < lastRevision;) {
     const { versions, upTo } = await buckets.readSource(after);
     after = upTo;
     for (const version of versions) {

@@ -15,7 +15,7 @@ export async function pollUntil<T>(
   throwIfFailed = () => {},
 ): Promise<T> {
   const startedMs = systemClock.nowMs();
-  for (let reason = ''; ; ) {
+  for (let reason = ''; ;) {
     throwIfFailed();
     try {
       const result = await poll();

@@ -43,7 +43,7 @@ const stepSeconds = 5;
 /** The rate rises while V8 compiles within the quota. The capacity is the mean of two periods after that. */
 async function measureCapacity(load: OfferedLoad, periodSeconds: number): Promise<number> {
   await load.runClosedLoop(periodSeconds);
-  for (let previous = await load.runClosedLoop(periodSeconds); ; ) {
+  for (let previous = await load.runClosedLoop(periodSeconds); ;) {
     const rate = await load.runClosedLoop(periodSeconds);
     if (rate <= 1.1 * previous) return (previous + rate) / 2;
     previous = rate;

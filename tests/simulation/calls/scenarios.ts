@@ -31,7 +31,7 @@ export function sendBurst({ context, startCalls }: CallsStage): void {
 
 async function runLoad(stage: CallsStage, forMs: number, burstCount: number): Promise<void> {
   const { world } = stage.context;
-  for (const endMs = world.nowMs + forMs; world.nowMs < endMs; ) {
+  for (const endMs = world.nowMs + forMs; world.nowMs < endMs;) {
     sendBurst(stage);
     await world.sleep(world.fraction() * world.pick([3, (4 * forMs) / burstCount]));
   }

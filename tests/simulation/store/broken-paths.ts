@@ -28,7 +28,7 @@ export function drawServerFaults(world: SimWorld, untilMs: number, allowedKinds:
   const kinds = allowedKinds.filter(isServerFault);
   const draw = () => drawFaults(world, { untilMs, nodes: 3, maxFaults: 1, kinds });
   const faults = draw().map((fault): SimFault => ({ ...fault, atMs: untilMs, forMs: 0, isLasting: true }));
-  for (let atMs = world.between(200, 2000); atMs + minFaultMs < untilMs; ) {
+  for (let atMs = world.between(200, 2000); atMs + minFaultMs < untilMs;) {
     const forMs = world.between(minFaultMs, Math.min(5000, untilMs - atMs));
     for (const fault of draw()) faults.push({ ...fault, atMs, forMs });
     atMs += forMs + routeReconnectMs + world.between(1, 2000);

@@ -47,7 +47,7 @@ export async function scanIgnoringSplits(
       withOver: false,
       level: ConsistencyLevel.One,
     };
-    for (let bounds = { gte: emptyBytes, lt: emptyBytes }; ; ) {
+    for (let bounds = { gte: emptyBytes, lt: emptyBytes }; ;) {
       const { pairs, more, resumeAfter, notLed } = await pageOf(
         node,
         { ...scanTarget, ...scanOptions, ...bounds },

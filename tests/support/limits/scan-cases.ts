@@ -104,7 +104,7 @@ export const scanCases: LimitCases = {
       await putNumbered(p, 2);
       const request: PlainRequestArgs = [p.subject('scan'), { snapshot: true, limit: 1, timeoutMs: hangTimeoutMs }];
       const ids: string[] = [];
-      for (const max = p.documented(4); ids.length < max; ) {
+      for (const max = p.documented(4); ids.length < max;) {
         // On a slow machine the limit on pauses may come first.
         const { body, error } = await p.node.request(...request);
         if (error?.message.startsWith(errorTexts.snapshotNotTaken) !== true)

@@ -26,7 +26,7 @@ function zipfian({ keys, requests, seed }: CacheLoadSize, exponent: number): Key
   return new Uint32Array(requests).map(() => {
     const drawnWeight = (random.nextU32() / 2 ** 32) * sum;
     let low = 0;
-    for (let high = keys - 1; low < high; ) {
+    for (let high = keys - 1; low < high;) {
       const middle = (low + high) >>> 1;
       if ((cumulativeWeights[middle] as number) < drawnWeight) low = middle + 1;
       else high = middle;

@@ -127,7 +127,7 @@ t.test('the exports and the members of a bucket are those of @nats-io/kv', async
 async function watch(kv: KV, options: KvWatchOptions = {}): Promise<(...expected: string[]) => Promise<void>> {
   const entries = (await kv.watch(options))[Symbol.asyncIterator]();
   return async (...expected) => {
-    for (const missing = new Set(expected); missing.size > 0; ) {
+    for (const missing = new Set(expected); missing.size > 0;) {
       const { value } = await entries.next();
       missing.delete(`${value.operation} ${value.key} ${value.string()}`.trim());
     }

@@ -68,7 +68,7 @@ t.test('the client finds, counts and ranks, in both directions and in pages', as
   t.equal(await users.findRank({ age: {} }, 'eu.44', { reverse: true }), count - 1 - place);
   t.equal(await users.findRank({ age: { lt: 40 } }, 'eu.44'), undefined);
   const paged: string[] = [];
-  for (let after: string | undefined, isMore = true; isMore; ) {
+  for (let after: string | undefined, isMore = true; isMore;) {
     isMore = false;
     const onMore = (next: string) => {
       after = next;

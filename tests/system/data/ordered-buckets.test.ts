@@ -93,7 +93,7 @@ t.test('a watcher gets past several undecodable versions of one key', async (t) 
   for (const value of ['1', 'bad', 'worse', '4']) await plain.put('key', value);
   const typed = store.bucket('undecodable', { codec: json() });
   const seen: unknown[] = [];
-  for (let start: object = { afterRevision: 0 }; seen.length < 4; ) {
+  for (let start: object = { afterRevision: 0 }; seen.length < 4;) {
     const watch = typed.watch(start);
     try {
       while (seen.length < 4) seen.push(...(await next(watch, 1)));

@@ -51,7 +51,7 @@ t.test('a snapshot scan has the same total through every door while money moves'
   const sum = (values: readonly unknown[]): number => values.reduce<number>((all, value) => all + Number(value), 0);
   const inPages = async (): Promise<string[]> => {
     const values: string[] = [];
-    for (let next: object | undefined = { snapshot: true }; next !== undefined; ) {
+    for (let next: object | undefined = { snapshot: true }; next !== undefined;) {
       const body = JSON.stringify({ ...next, limit: 2, timeoutMs: 50_000 });
       const page: SnapshotPage = (await nats.request('kv.scan.bank', body, { timeout: 60_000 })).json();
       if (page.error?.message.startsWith(errorTexts.snapshotNotTaken)) continue;

@@ -187,7 +187,7 @@ t.test('a purge of one key makes the reader skip no message of another', async (
   for (const key of ['a', 'purged', 'b']) await source.put(key, 'x');
   await source.purge('purged');
   const sequences: number[] = [];
-  for (let after = 1; after < 5; ) {
+  for (let after = 1; after < 5;) {
     const { messages, upTo } = await stream.read(after, 50);
     sequences.push(...messages.map(({ sequence }) => sequence));
     after = upTo;

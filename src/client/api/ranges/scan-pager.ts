@@ -90,7 +90,7 @@ async function* scan(deps: ScanPagerDeps, options: ScanOptions): AsyncGenerator<
 }
 
 async function* iterateItems(pager: ScanPager): AsyncGenerator<ScanItem> {
-  for (let nextPage = pager.fetchNext(); nextPage !== undefined; ) {
+  for (let nextPage = pager.fetchNext(); nextPage !== undefined;) {
     const page = await nextPage;
     pager.reportLevel(page.level);
     nextPage = pager.fetchNext();

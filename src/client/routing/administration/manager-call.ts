@@ -33,8 +33,7 @@ export type ManagerCallDeps = {
 };
 
 type ManagerAttemptOutcome =
-  | { readonly answer: ManagerAnswer }
-  | { readonly error: unknown; readonly hadOrderId: boolean };
+  { readonly answer: ManagerAnswer } | { readonly error: unknown; readonly hadOrderId: boolean };
 
 const isQuery = ({ op }: ManagerRequest): boolean => managerEntryOf(op)?.isQuery === true;
 

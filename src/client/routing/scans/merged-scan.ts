@@ -33,7 +33,7 @@ export async function* mergedScan<T>(
   let isReady = false;
   let filledCount = 0;
   try {
-    for (let yieldedCount = 0; yieldedCount < limit; ) {
+    for (let yieldedCount = 0; yieldedCount < limit;) {
       // Sources are added only during a fill or by a prefetch, and a new source is not filled yet.
       if (!isReady || sources.length > filledCount) {
         await fillAll(sources);

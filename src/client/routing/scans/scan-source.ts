@@ -246,7 +246,7 @@ export class ScanSource {
   private async fetchPageWithin(part: ScanPart, limitMs: number): Promise<PageOutcome> {
     const { clock, random, progress, ignoresSplits, routes: routingTable } = this.context;
     const attempt = new PageAttempt(this.context, part, new PageDeadline(progress, limitMs));
-    for (let backOffs = 0; ; ) {
+    for (let backOffs = 0; ;) {
       // The map may change during a scan.
       this.context.checkHistory();
       attempt.routes = ignoresSplits

@@ -77,7 +77,7 @@ export class FairQueue<Item extends Linked<Item>> {
     this.last = undefined;
     this.length = 0;
     for (; flow !== undefined; flow = flow.next) {
-      for (let item: Item | undefined = flow.first; item !== undefined; ) {
+      for (let item: Item | undefined = flow.first; item !== undefined;) {
         const next: Item | undefined = item.next;
         if (matches(item)) removed.push(item);
         else this.push(flow.name, item);

@@ -71,7 +71,7 @@ export async function joinCluster({
   };
   const startedMs = clock.nowMs();
   try {
-    for (let nextLogMs = startedMs + firstLogDelayMs; outcome === undefined; ) {
+    for (let nextLogMs = startedMs + firstLogDelayMs; outcome === undefined;) {
       // The manager defers a name until gossip declares its node dead. If that node still runs, waiting is pointless.
       if (currentMap !== undefined) {
         await nameClaim.acquire(currentMap);

@@ -80,7 +80,7 @@ export class SubjectGate {
     if (bytes === undefined) this.save();
     if (!this.deps.detectsConflicts) for (const root of this.unservedRoots) this.begin(root);
     const undecidedRoots = () => this.unservedRoots.filter((root) => !this.withheld.has(root));
-    for (let queries = 0; undecidedRoots().length > 0 && !stopping.aborted; ) {
+    for (let queries = 0; undecidedRoots().length > 0 && !stopping.aborted;) {
       this.census.query();
       await pause(clock, firstQueryIntervalMs);
       if (bus.isConnected('client')) queries++;

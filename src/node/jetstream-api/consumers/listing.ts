@@ -80,7 +80,7 @@ export class Listing {
   /** Removes and returns the next entries, about one page with their values. */
   takePage(): readonly ConsumerEntry[] {
     const entries: ConsumerEntry[] = [];
-    for (let bytes = 0; bytes < pageBytes && this.queue.length > 0; ) {
+    for (let bytes = 0; bytes < pageBytes && this.queue.length > 0;) {
       const entry = this.queue.pop() as ConsumerEntry;
       entries.push(entry);
       bytes += bytesOf(entry) + (this.needsValues && entry.value === undefined ? entry.valueBytes : 0);

@@ -25,7 +25,7 @@ export const serveConsumerNames = (
 export async function fetchNamesFrom(inbox: Inbox, cluster: string, nodeId: NodeId, bucket: string): Promise<string[]> {
   const names: string[] = [];
   try {
-    for (let page: string[] | undefined; page === undefined || page.length === namesPerPage; ) {
+    for (let page: string[] | undefined; page === undefined || page.length === namesPerPage;) {
       const request = Buffer.from(`${bucket} ${names.at(-1) ?? ''}`);
       const { payload } = await inbox.request(consumerNamesSubject(cluster, nodeId), request, timeoutMs);
       page = JSON.parse(payload.toString()) as string[];

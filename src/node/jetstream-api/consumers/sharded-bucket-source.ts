@@ -58,7 +58,7 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
     const { start, startRevision } = this.settings;
     if (start === 'resumed') this.removals = this.deps.watches.listRetainedRemovals(this.bucket, this.selection);
     this.deadlineMs = this.deps.clock.nowMs() + maxListingMs;
-    for (let isCaughtUp = false; !isCaughtUp; ) {
+    for (let isCaughtUp = false; !isCaughtUp;) {
       const page = await this.retryUntilDeadline((remainingMs) => this.fetchPage(true, remainingMs));
       if (page.isReset) this.listing.clear();
       if (start !== 'nothing') for (const entry of this.selectedEntries(page.entries)) this.listing.setNewest(entry);
@@ -138,7 +138,7 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
 
   async hasMore(): Promise<boolean> {
     if (this.pending > 0 || this.removals !== undefined) return true;
-    for (let { resumeToken } = this; ; ) {
+    for (let { resumeToken } = this; ;) {
       const page = await this.fetchPage(true, maxListingMs, resumeToken);
       if (page.isReset || this.unseenChanges(page.entries).length > 0) return true;
       if (page.isCaughtUp) return false;

@@ -53,7 +53,7 @@ export async function scanKeys(
 ): Promise<readonly Buffer[]> {
   const keys: Buffer[] = [];
   const lt = upTo.length === 0 ? undefined : keyAfter(upTo);
-  for (let from = after; ; ) {
+  for (let from = after; ;) {
     const page = await scanKeyRange(store, bucketId, from, accept, { keys: 4096, bytes: 2 ** 20, keysOnly: true, lt });
     for (const { key } of page.pairs) keys.push(key);
     if (!page.more) return keys;

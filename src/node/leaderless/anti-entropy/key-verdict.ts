@@ -19,8 +19,7 @@ import { hashOfObject } from './key-digest.js';
  * contradict a majority of all replicas, and is empty if there is no majority.
  */
 export type KeyVerdict =
-  | { readonly state: 'equal' | 'open' }
-  | { readonly state: 'damaged'; readonly outliers: readonly NodeId[] };
+  { readonly state: 'equal' | 'open' } | { readonly state: 'damaged'; readonly outliers: readonly NodeId[] };
 
 const noKey = Buffer.alloc(0);
 const entryIdOf = ({ actor, number, kind, field, member }: CrdtEntry): string =>

@@ -84,7 +84,7 @@ export class RangeDigests {
     if (node === this.deps.preferenceList.nodeId) return this.localDigest(keyRange);
     const groups = allKeyGroups.map(() => ({ sum: 0n, hashes: new Map<string, bigint>() as KeyHashes }));
     let { upTo } = keyRange;
-    for (let remainingGroups = allKeyGroups; remainingGroups.length > 0; ) {
+    for (let remainingGroups = allKeyGroups; remainingGroups.length > 0;) {
       const peerDigest = await this.requestDigest(node, { ...keyRange, upTo }, remainingGroups);
       if (peerDigest === undefined || peerDigest.hashes.size === 0) return undefined;
       // The remaining groups must cover the same range as the first response.

@@ -71,7 +71,7 @@ export class Scrub {
     await this.chooseReferenceNode();
     let suspects: ObjectKey[] = [];
     for (const { id: bucketId } of buckets()) {
-      for (let after = emptyBytes; this.shouldContinue; ) {
+      for (let after = emptyBytes; this.shouldContinue;) {
         const comparison = await this.compareRange(bucketId, after);
         if (comparison === undefined) break;
         for (const key of comparison.differingKeySet) suspects.push({ bucketId, key: Buffer.from(key, 'latin1') });

@@ -131,7 +131,7 @@ export class SharedTombstoneCollector {
   private async scanForTombstones(bucketId: BucketId): Promise<void> {
     const { store, clock, localReplicas, preferenceList } = this.deps;
     const limits = { keys: pageKeys, bytes: pageBytes, keysOnly: false };
-    for (let after = emptyBytes; !this.isStopped; ) {
+    for (let after = emptyBytes; !this.isStopped;) {
       const page = await scanKeyRange(store, bucketId, after, () => true, limits);
       for (const { key, value } of page.pairs) {
         const objectKey = { bucketId, key: Buffer.from(key) };

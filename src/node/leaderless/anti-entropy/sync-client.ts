@@ -224,7 +224,7 @@ export class SyncClient {
     progress: FullSyncProgress,
   ): Promise<boolean> {
     for (const { id } of buckets) {
-      for (let after = emptyBytes; ; ) {
+      for (let after = emptyBytes; ;) {
         if (this.isStopped) return false;
         const nextAfter = await this.syncRange(node, replicas, id, after, progress);
         if (nextAfter === undefined) return false;

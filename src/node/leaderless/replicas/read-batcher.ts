@@ -45,7 +45,7 @@ export class ReadBatcher {
 
   private readBatch(): void {
     const keys: (readonly ObjectKey[])[] = [];
-    for (let remaining = this.maxKeys; remaining > 0 && keys.length < this.queuedReads.length; ) {
+    for (let remaining = this.maxKeys; remaining > 0 && keys.length < this.queuedReads.length;) {
       const readKeys = (this.queuedReads[keys.length] as QueuedRead).collectKeys(remaining);
       keys.push(readKeys);
       remaining -= readKeys.length;

@@ -273,7 +273,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     replica.dotKeyMap.maxRecentDots = Math.max(minRecentDots, Math.floor(totalRecentDots / arcs().shards.length));
     replica.dotKeyMap.onDot = (key) => this.onDot(shardId, key);
     if (record === undefined && appliedIndex > 0) replica.state.dotReferences.markIncomplete();
-    for (let from = 1; ; ) {
+    for (let from = 1; ;) {
       const records = await store.replicaRecords.readEvents(shardId, from, 64);
       for (const { index, bytes } of records) replica.restoreDotChunk(index, bytes);
       const lastRecord = records.at(-1);

@@ -145,7 +145,7 @@ export class SystemShard {
   }
 
   private async scan(records: Map<string, string>, from: Buffer = emptyKey, lt?: Buffer): Promise<void> {
-    for (let gte = from; ; ) {
+    for (let gte = from; ;) {
       const page = await new Promise<{ pairs: readonly ScanPair[]; more: boolean; resumeAfter: Buffer }>(
         (resolve, reject) => {
           const query = { gte, lt, reverse: false, keysOnly: false, limit: 10_000, maxBytes: pageBytes };

@@ -318,7 +318,7 @@ export class ShardQuotaEnforcer {
     const { shardId } = this.group;
     const bucketId = this.bucket.id;
     const victims: SizedKey[] = [];
-    for (let keyBytes = 0; keyBytes < maxEntryKeyBytes && this.needsSpace; ) {
+    for (let keyBytes = 0; keyBytes < maxEntryKeyBytes && this.needsSpace;) {
       if (evictionOrder.needsColdKeys && clock.nowMs() >= this.searchDueMs) {
         this.searchColdKeys(evictionOrder);
         break;

@@ -32,8 +32,7 @@ export type SnapshotBegin = {
   readonly arcEnd?: number;
 };
 export type SnapshotResponse =
-  | { readonly ack: number; readonly isBusy?: true; readonly work?: number }
-  | { readonly error: string };
+  { readonly ack: number; readonly isBusy?: true; readonly work?: number } | { readonly error: string };
 const snapshotKindHeader = 'Snap-Kind';
 const snapshotSequenceHeader = 'Snap-Seq';
 const snapshotChecksumHeader = 'Snap-Crc';

@@ -82,7 +82,7 @@ export class VersionRequests {
       throw new RingraftError('TOO_LARGE', `a key or filter can have at most ${maxPrefixBytes} bytes`);
     const deadlineMs = clock.nowMs() + timeoutMs;
     let wasBusy = false;
-    for (let failures = 0; ; ) {
+    for (let failures = 0; ;) {
       checkBucketWatchable(bucket);
       // The node that has the pin may be gone.
       const page = await this.tryRead(bucket, selection, failures < 2 ? query : { ...query, pinnedAt: undefined });

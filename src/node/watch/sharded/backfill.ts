@@ -111,7 +111,7 @@ export class Backfill {
     if (removals === undefined) return true;
     const { readAdmission } = this.cursor.query;
     let { shard: shardIndex, revision } = removals;
-    for (let pageCount = 0; shardIndex < this.cursor.shards.length; ) {
+    for (let pageCount = 0; shardIndex < this.cursor.shards.length;) {
       if (revision >= (targets[shardIndex] as number)) {
         revision = this.cursor.since[++shardIndex] ?? 0;
         continue;

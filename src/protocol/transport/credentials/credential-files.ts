@@ -83,7 +83,7 @@ export class TrustedCertificates {
 
   private issuersOf(leaf: X509Certificate): readonly X509Certificate[] {
     const issuers: X509Certificate[] = [];
-    for (let certificate = leaf; issuers.length < maxChainLength; ) {
+    for (let certificate = leaf; issuers.length < maxChainLength;) {
       const issuedCertificate = certificate;
       // A CA that was renewed with its key may be in the file twice.
       const [issuer] = this.certificates

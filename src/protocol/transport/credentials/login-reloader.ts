@@ -32,8 +32,7 @@ export type LoginReloaderDeps = {
 };
 
 type LoginTestOutcome =
-  | { readonly type: 'accepted' }
-  | { readonly type: 'refused' | 'unreachable'; readonly problem: string };
+  { readonly type: 'accepted' } | { readonly type: 'refused' | 'unreachable'; readonly problem: string };
 
 /** Logs in to each server, and disconnects again. Never rejects. */
 async function testLogin(options: NatsOptions, isLeaf: boolean): Promise<readonly LoginTestOutcome[]> {

@@ -59,7 +59,7 @@ async function callApi<ResponseBody>(
 
 /** Ends once it has caught up with the stream. */
 async function* messagesAfter(stream: JetStreamReader, startSequence: number): AsyncGenerator<StreamMessage> {
-  for (let afterSequence = startSequence; ; ) {
+  for (let afterSequence = startSequence; ;) {
     const { last_seq: lastSequence } = (await stream.info()).state;
     if (afterSequence >= lastSequence) return;
     const { messages, upTo } = await readNextPage(stream, afterSequence);
@@ -111,7 +111,7 @@ async function* lastMessages(
   const hasChanged = (currentState: typeof state): boolean =>
     currentState.last_seq !== state.last_seq || currentState.messages !== state.messages;
   let lastDelivery = { sequence: 0, streamSequence: 0, pending };
-  for (let previousSequence = -1; lastDelivery.pending > 0 && lastDelivery.sequence > previousSequence; ) {
+  for (let previousSequence = -1; lastDelivery.pending > 0 && lastDelivery.sequence > previousSequence;) {
     previousSequence = lastDelivery.sequence;
     const page = await requests.gather(pullSubject, pullRequest, timeoutMs, isLastOfPage);
     if (mayDeliverStaleValue && hasChanged((await stream.info()).state)) break;

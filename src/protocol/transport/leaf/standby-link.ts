@@ -168,7 +168,7 @@ export class StandbyLink {
 
   private async dialLoop(server: PooledServer): Promise<void> {
     let wastedLogins = 0;
-    for (let delayMs = retryBackoff.firstMs; !this.closeController.signal.aborted; ) {
+    for (let delayMs = retryBackoff.firstMs; !this.closeController.signal.aborted;) {
       const { signal } = this.retryController as AbortController;
       const canImprove = this.standbyFitnessAt(this.currentLink?.info) < standbyFitness.best;
       const link = canImprove ? await this.dial(server) : undefined;

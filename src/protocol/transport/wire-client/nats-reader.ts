@@ -158,7 +158,7 @@ export class NatsReader {
 
   /** Processes bytes that were read elsewhere, as they are with TLS. */
   push(bytes: Buffer): void {
-    for (let offset = 0; offset < bytes.length; ) {
+    for (let offset = 0; offset < bytes.length;) {
       const byteCount = bytes.copy(this.readBuffer, 0, offset);
       offset += byteCount;
       this.consume(byteCount);
@@ -170,7 +170,7 @@ export class NatsReader {
     // All payloads of one read share one copy, which begins with the first of them.
     let payloadCopy: Buffer | undefined;
     let copyStart = 0;
-    for (let offset = 0; offset < length && !this.isMalformed; ) {
+    for (let offset = 0; offset < length && !this.isMalformed;) {
       const lineFeedOffset = scanLine(bytes, offset, length);
       if (lineFeedOffset < 0) {
         if (length - offset > maxLineBytes) this.fail();

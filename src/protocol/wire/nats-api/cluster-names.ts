@@ -29,8 +29,7 @@ export const everyCluster = '*';
 export const clusterQueryOf = (cluster = ''): string => clusterQueryPrefix + cluster;
 
 export type DiscoveryQuery =
-  | { readonly type: 'plain' | 'pass' | 'census' }
-  | { readonly type: 'cluster'; readonly cluster: string };
+  { readonly type: 'plain' | 'pass' | 'census' } | { readonly type: 'cluster'; readonly cluster: string };
 
 export function parseDiscoveryQuery(payload: Buffer): DiscoveryQuery {
   const text = payload.toString();

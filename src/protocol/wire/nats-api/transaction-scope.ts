@@ -41,7 +41,7 @@ export const fitsScope = (tokens: readonly string[]): boolean =>
 /** The leading whole tokens of a key that a scope can name. */
 function leadingTokens(key: Buffer): readonly string[] {
   const tokens: string[] = [];
-  for (let start = 0; tokens.length < maxPrefixTokens; ) {
+  for (let start = 0; tokens.length < maxPrefixTokens;) {
     const dotIndex = key.indexOf('.', start);
     if (dotIndex < 0 || dotIndex >= maxPrefixBytes) break;
     const token = key.subarray(start, dotIndex);

@@ -377,7 +377,7 @@ export class Checkpoint {
 
   private async *pairsOf({ gte, lt }: EngineRange): AsyncGenerator<EnginePair> {
     const pairVerifier = new PairVerifier(this.deps.engine);
-    for (let startKey = gte; ; ) {
+    for (let startKey = gte; ;) {
       const pairs = await this.readPairs(startKey, lt);
       const lastPair = pairs.at(-1);
       if (lastPair === undefined) return;

@@ -33,7 +33,7 @@ export class KnownIndexes {
 
   /** Adds the indexes that are in the engine. */
   async discover(engine: Engine): Promise<void> {
-    for (let gte: Buffer = allSecondaryIndexKeys.gte; ; ) {
+    for (let gte: Buffer = allSecondaryIndexKeys.gte; ;) {
       const firstFieldKey = await firstKey(engine, { gte, lt: allSecondaryIndexKeys.lt, keysOnly: true });
       if (firstFieldKey === undefined) return;
       const index = indexOfSecondaryKey(firstFieldKey);

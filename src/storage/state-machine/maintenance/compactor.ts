@@ -292,7 +292,7 @@ const recordVersion = 1;
 function decodeSamples(record: Buffer): readonly DeletionSample[] {
   const samples: DeletionSample[] = [];
   if (record[0] !== recordVersion) return samples;
-  for (let offset = 1; offset + 5 < record.length; ) {
+  for (let offset = 1; offset + 5 < record.length;) {
     const end = offset + 5 + (record[offset + 4] as number);
     samples.push({ key: Buffer.from(record.subarray(offset + 5, end)), count: record.readUInt32BE(offset) });
     offset = end;

@@ -55,7 +55,7 @@ export class PinnedBucket {
 
   /** Yields the entries of the revision index in the range, which must end at the pin's head. They are not verified. */
   async *pages({ gte, lt }: EngineRange, perPage: number): AsyncGenerator<readonly EnginePair[]> {
-    for (let startKey = gte; ; ) {
+    for (let startKey = gte; ;) {
       const pairs = await this.withIterators(async ({ index }) => {
         const known =
           this.lastRead !== undefined && this.lastRead.startKey.compare(startKey) <= 0 ? this.lastRead.pairs : [];

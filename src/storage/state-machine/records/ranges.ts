@@ -107,7 +107,7 @@ const pagesPerIterator = 64;
  * the table files of its moment, however long the work takes.
  */
 async function* readLatestPages(engine: Engine, range: EngineRange): AsyncGenerator<readonly EnginePair[]> {
-  for (let gte: Buffer | undefined = range.gte; gte !== undefined; ) {
+  for (let gte: Buffer | undefined = range.gte; gte !== undefined;) {
     const pageStream = readPages(engine, { ...range, gte });
     gte = undefined;
     let pageCount = 0;
@@ -166,7 +166,7 @@ export async function clearRange(engine: Engine, range: EngineRange, options: Cl
  */
 export async function findBucketsWithData(engine: Engine, verifiesKeys: boolean): Promise<readonly BucketId[]> {
   const bucketIds: BucketId[] = [];
-  for (let nextBucketId = 1; nextBucketId <= lastBucketId; ) {
+  for (let nextBucketId = 1; nextBucketId <= lastBucketId;) {
     const { gte } = dataRange(nextBucketId as BucketId, 0, 1);
     const { lt } = dataRange(lastBucketId, 0, 2 ** 32);
     const foundKey = await firstKey(engine, { gte, lt, keysOnly: true });

@@ -49,8 +49,7 @@ export const transactionKeyRingPosition = (key: Buffer): number => key.readUInt3
 
 /** The decoded key of a transaction record. */
 export type TransactionRecordKey =
-  | { readonly lock: KeyName }
-  | { readonly attempt: Buffer; readonly isAborted: boolean };
+  { readonly lock: KeyName } | { readonly attempt: Buffer; readonly isAborted: boolean };
 
 export const decodeTransactionKey = (key: Buffer): TransactionRecordKey =>
   key[kindOffset] === lockKind

@@ -160,7 +160,7 @@ export function versionAt(
 ): { readonly header: VersionHeader; readonly value: Buffer } | undefined {
   const versions = encodedHistoryIn(stored);
   if (stored.revision === revision) return { header: readHeader(versions), value: valueIn(stored) };
-  for (let offset = headerBytes + traitBytesAt(versions, 0); offset < versions.length; ) {
+  for (let offset = headerBytes + traitBytesAt(versions, 0); offset < versions.length;) {
     const valueOffset = offset + olderVersionHeaderBytes + traitBytesAt(versions, offset + 6);
     const end = valueOffset + u32At(versions, valueOffset - 4);
     if (u48At(versions, offset) === revision)
@@ -175,7 +175,7 @@ export function* versionsOf(stored: StoredValue): Generator<Version> {
   const versions = encodedHistoryIn(stored);
   const newestVersion = readHeader(versions);
   yield { revision: stored.revision, ...newestVersion, value: valueIn(stored) };
-  for (let offset = headerBytes + traitBytesOf(newestVersion); offset < versions.length; ) {
+  for (let offset = headerBytes + traitBytesOf(newestVersion); offset < versions.length;) {
     const header = readHeader(versions, offset + 6);
     const valueOffset = offset + olderVersionHeaderBytes + traitBytesOf(header);
     const end = valueOffset + versions.readUInt32BE(valueOffset - 4);

@@ -40,7 +40,7 @@ export function encodePage(outcomes: readonly NumberedOutcome[]): Buffer {
 }
 
 export function findInPage(page: Buffer, sequence: number): Outcome | undefined {
-  for (let offset = 0; offset < page.length; ) {
+  for (let offset = 0; offset < page.length;) {
     const outcome = readSessionOutcome(page, offset);
     if (page.readUIntBE(offset, 6) === sequence) return outcome;
     offset += outcomeBytesOf(outcome);

@@ -103,7 +103,7 @@ export class OutcomeRecord {
  * does: after each entry if outcomes are durable, and otherwise after each session.
  */
 export function replayOutcomes(table: SessionTable, record: Buffer, hasDurableOutcomes: boolean): void {
-  for (let offset = 0; offset < record.length; ) offset = replayEntry(table, record, offset, hasDurableOutcomes);
+  for (let offset = 0; offset < record.length;) offset = replayEntry(table, record, offset, hasDurableOutcomes);
 }
 
 function replayEntry(table: SessionTable, bytes: Buffer, start: number, hasDurableOutcomes: boolean): number {

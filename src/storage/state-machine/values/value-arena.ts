@@ -429,7 +429,7 @@ export class ValueArena {
     this.isRecycling = true;
     // A second chance frees nothing of a large record's segment, so a cache of used ones would grow with every read.
     const wasWithinCapacity = partition.bytes - newSegment.bytes.length <= partition.capacity;
-    for (let remainingSegments = maxRecycledSegments; remainingSegments > 0 && partition.isOverfull; ) {
+    for (let remainingSegments = maxRecycledSegments; remainingSegments > 0 && partition.isOverfull;) {
       const segment = partition.oldestSegment;
       if (segment === undefined || segment === newSegment) break;
       const keepsUsed = wasWithinCapacity || !segment.isLarge;
@@ -449,7 +449,7 @@ export class ValueArena {
       return;
     }
     let moveBudgetBytes = segment.bytes.length / 2;
-    for (let offset = 0; offset < segment.usedBytes; ) {
+    for (let offset = 0; offset < segment.usedBytes;) {
       const wordOffset = offset >>> 2;
       const bytes = segment.recordBytes(wordOffset);
       const recordRef = referenceTo(segment.number, wordOffset);

@@ -38,8 +38,7 @@ export type PointReadKey = {
 };
 
 export type PointReadResult =
-  | { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number }
-  | undefined;
+  { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number } | undefined;
 
 /** The size of the negative cache. Each entry makes mutations a little slower. */
 const maxAbsentKeys = 1024;

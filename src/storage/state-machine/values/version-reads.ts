@@ -20,8 +20,7 @@ export type VersionSelection =
 const versionOverheadBytes = 32;
 
 type VersionReadResult =
-  | { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number }
-  | undefined;
+  { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number } | undefined;
 
 /**
  * Returns the value, or a list of versions in the format of `encodeVersions`. Undefined if there is no such value or

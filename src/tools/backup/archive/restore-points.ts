@@ -51,7 +51,7 @@ export function pointsBefore(
 ): readonly RestorePoint[] {
   const byTime = new Map(points.map((candidate) => [candidate.takenAtMs, candidate]));
   const olderPoints: RestorePoint[] = [];
-  for (let { afterMs } = point; afterMs !== backup.takenAtMs; ) {
+  for (let { afterMs } = point; afterMs !== backup.takenAtMs;) {
     const previousPoint = byTime.get(afterMs);
     if (previousPoint === undefined || previousPoint.afterMs >= afterMs) {
       const time = new Date(afterMs).toISOString();

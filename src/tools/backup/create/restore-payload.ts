@@ -10,7 +10,7 @@ const maxOverheadBytes = 256;
 /** Returns the `max_payload` for the keys of these lines that exceed `maxPayloadBytes`, or 0 if there are none. */
 export function payloadNeededToRestore(lines: Buffer, maxPayloadBytes: number): number {
   let neededBytes = 0;
-  for (let start = 0; lines.length - start + maxOverheadBytes > maxPayloadBytes && start < lines.length; ) {
+  for (let start = 0; lines.length - start + maxOverheadBytes > maxPayloadBytes && start < lines.length;) {
     const end = lines.indexOf('\n', start) + 1 || lines.length;
     if (end - start + maxOverheadBytes > maxPayloadBytes)
       neededBytes = Math.max(neededBytes, payloadNeededForLine(lines.toString('utf8', start, end)));

@@ -230,7 +230,7 @@ async function fetchChunk(
 /** Reads a whole stream into memory. Use it only for short streams. */
 export async function readAllLines<T>(stream: LineStream): Promise<readonly T[]> {
   const parsedLines: T[] = [];
-  for (let after: string | undefined; ; ) {
+  for (let after: string | undefined; ;) {
     const { lines, next } = await stream.read(after);
     for (const line of lines.toString().split('\n')) if (line !== '') parsedLines.push(JSON.parse(line) as T);
     if (next === undefined) return parsedLines;

@@ -83,7 +83,7 @@ export function restoredKey(line: BackupLine, floor: number, nowMs: number): Res
 }
 
 export function* parseLines(text: string, file: string): Generator<BackupLine> {
-  for (let lineStart = 0; lineStart < text.length; ) {
+  for (let lineStart = 0; lineStart < text.length;) {
     const end = text.indexOf('\n', lineStart);
     if (end < 0) throw new RingraftError('CORRUPT', `${file} is damaged (its last line is truncated)`);
     try {

@@ -32,7 +32,7 @@ export const isGeoJson = (head: string): boolean =>
 
 function objectsIn(head: string): readonly string[] {
   const objects: string[] = [];
-  for (let remainingText = head.trimStart(); remainingText.startsWith('{') && objects.length < maxSampledRows; ) {
+  for (let remainingText = head.trimStart(); remainingText.startsWith('{') && objects.length < maxSampledRows;) {
     const end = endOfObject(remainingText) + 1;
     objects.push(remainingText.slice(0, end));
     remainingText = remainingText.slice(end).trimStart();

@@ -34,7 +34,7 @@ export class ByteSource {
   }
 
   async skip(count: number): Promise<void> {
-    for (let remainingBytes = count; remainingBytes > 0; ) {
+    for (let remainingBytes = count; remainingBytes > 0;) {
       if (this.offset === this.buffer.length) await this.requireBytes(1);
       const stepBytes = Math.min(remainingBytes, this.buffer.length - this.offset);
       await this.read(stepBytes);

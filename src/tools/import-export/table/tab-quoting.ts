@@ -65,7 +65,7 @@ export function quotingEvidence(
   const source: TextSlice = { text, isLast: true };
   const evidence = { csv: 0, none: 0, either: 0, lines: 0 };
   let [styles, maxQuotedCells] = [earlierStyles, 0];
-  for (let offset = from; offset < Math.min(to, text.length); ) {
+  for (let offset = from; offset < Math.min(to, text.length);) {
     const literalRow = parseRowAt(source, offset, literalTabs) as SplitRow;
     let row = literalRow;
     if (text.slice(offset, literalRow.end).includes('"')) {

@@ -53,7 +53,7 @@ export function lineExtentAt({ text, isLast }: TextSlice, from: number, lineEnds
 /** Counts the matches of a global pattern without collecting them: a row can have millions. */
 function countMatches(text: string, pattern: RegExp): number {
   let count = 0;
-  for (pattern.lastIndex = 0; pattern.test(text); ) count++;
+  for (pattern.lastIndex = 0; pattern.test(text);) count++;
   return count;
 }
 
@@ -71,7 +71,7 @@ function addCell(cells: string[], cell: string): void {
 function cellsIn(line: string, delimiter: string): readonly string[] {
   if (line.length < maxCells) return line.split(delimiter);
   const cells: string[] = [];
-  for (let offset = 0; offset <= line.length; ) {
+  for (let offset = 0; offset <= line.length;) {
     const end = endOfCell(line, offset, delimiter);
     addCell(cells, line.slice(offset, end));
     offset = end + delimiter.length;

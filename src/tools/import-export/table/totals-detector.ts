@@ -78,7 +78,7 @@ export class TotalsDetector {
     if (textBelow.text.length - next > maxFooterLength || !beginsWithTotal(cells)) return false;
     if (!cells.some(isNumeric) || !this.alwaysFilledColumns?.some((index) => !isFilled(cells[index]))) return false;
     if (!cells.every((cell, index) => !isNumeric(cell) || this.isSumOfColumn(cell, index))) return false;
-    for (let [index, rows] = [next, 1]; index < textBelow.text.length; ) {
+    for (let [index, rows] = [next, 1]; index < textBelow.text.length;) {
       const row = parseRowAt(textBelow, index, dialect);
       if (row === undefined) return false;
       index = row.next;

@@ -24,7 +24,7 @@ export function encodeBatch(keys: readonly string[], value: Buffer): Buffer {
 }
 
 export function* decodePairs(batch: Buffer): Generator<readonly [key: Buffer, value: Buffer]> {
-  for (let offset = 0; offset < batch.length; ) {
+  for (let offset = 0; offset < batch.length;) {
     const valueOffset = offset + pairHeaderBytes + batch.readUInt16BE(offset);
     const end = valueOffset + batch.readUInt32BE(offset + 2);
     yield [batch.subarray(offset + pairHeaderBytes, valueOffset), batch.subarray(valueOffset, end)];

@@ -85,15 +85,7 @@ export type SoakVerdict = {
 };
 
 type FailureCode =
-  | 'PROBLEM'
-  | 'FAILED_CALLS'
-  | 'UNFINISHED'
-  | 'TOO_SHORT'
-  | 'NO_EXPIRY'
-  | 'RESTARTED'
-  | 'IDLE'
-  | 'UNMEASURED'
-  | 'GROWS';
+  'PROBLEM' | 'FAILED_CALLS' | 'UNFINISHED' | 'TOO_SHORT' | 'NO_EXPIRY' | 'RESTARTED' | 'IDLE' | 'UNMEASURED' | 'GROWS';
 type Failure = SoakVerdict['failures'][number];
 
 const within = <T extends SoakRecord>(records: readonly T[], { fromMinute, toMinute }: Window): readonly T[] =>

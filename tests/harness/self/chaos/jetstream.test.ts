@@ -21,7 +21,7 @@ function bucketWith(mishap: Mishap, { clock }: ChaosStore): JetStreamBucket {
       const isFirst = ++watches === 1;
       let isStopped = false;
       async function* events(): AsyncGenerator<KvEvent> {
-        for (let revision = fromRevision; !isStopped; ) {
+        for (let revision = fromRevision; !isStopped;) {
           const event = log[revision - 1];
           const happens = isFirst && revision === 20 ? mishap : undefined;
           if (happens === 'ends') throw new Error('unable to recreate the consumer at seq 20');

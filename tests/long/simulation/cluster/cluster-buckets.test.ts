@@ -210,7 +210,7 @@ test(
     s.cluster.network.intercept = ({ message, to }) => to !== deaf.id || !message.payload.includes('"buckets"');
     await create(s, 'fresh');
     // Wait until the client has learned of the bucket from some node.
-    for (let isKnown = false; !isKnown; ) {
+    for (let isKnown = false; !isKnown;) {
       const { map } = await s.wait(s.client.raw.map());
       isKnown = map.buckets.some(({ name }) => name === 'fresh');
     }

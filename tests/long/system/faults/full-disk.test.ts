@@ -117,7 +117,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
     await until('the engine has found the disk full', async () => {
       disk.removeFiller();
       disk.fill(15 * mebibyte);
-      for (let before = -1; values.size > before; ) {
+      for (let before = -1; values.size > before;) {
         before = values.size;
         await write(2, 1000);
       }

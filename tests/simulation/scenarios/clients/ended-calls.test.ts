@@ -278,7 +278,7 @@ for (const [login, grants] of Object.entries(logins)) {
   check('a node stops a count whose caller has given up', async (t, s, { store }) => {
     let running = 0;
     const findCount = async (_bucket: string, _where: object, options: { [timeLeft]: () => number }) => {
-      for (running++; options[timeLeft]() > 0; ) await pause(systemClock, 50);
+      for (running++; options[timeLeft]() > 0;) await pause(systemClock, 50);
       return running--;
     };
     setReadonly(await startNodeServices(s, s.node('n1')), 'findCount', findCount);

@@ -145,7 +145,7 @@ export class FinalChecks {
     const positions = (): string =>
       this.sites.map(({ cluster }) => cluster.map.shards.map(({ id }) => cluster.checks.committedIndex(id))).join();
     // Keys keep expiring, and each replica's engine shows an entry a little later.
-    for (let previousPositions = ''; previousPositions !== positions(); ) {
+    for (let previousPositions = ''; previousPositions !== positions();) {
       await this.untilClustersSettle();
       previousPositions = positions();
       await world.runUntil(world.nowMs + 2 * engineDelayMs);

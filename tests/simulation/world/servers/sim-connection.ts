@@ -53,7 +53,7 @@ export class SimConnection implements WatchedConnection, ServerClient {
   }
 
   async closeWhenSilent(): Promise<void> {
-    for (let silentPings = 0; !this.isClosed; ) {
+    for (let silentPings = 0; !this.isClosed;) {
       const { reads } = this;
       void this.flush();
       await pause(this.owner.process.clock, pingIntervalMs);

@@ -175,7 +175,7 @@ class Node {
   /** Reads all pages up to `caughtUp`, and returns them with the maximum that one page has read. */
   async catchUp(from?: string, prefix = '', options = {}) {
     const found = { since: from, events: [] as string[], records: 0, valueBytes: 0 };
-    for (let isCaughtUp = false; !isCaughtUp; ) {
+    for (let isCaughtUp = false; !isCaughtUp;) {
       Object.assign(this.counts, { records: 0, valueBytes: 0 });
       const page = await this.clock.until(this.request(found.since, prefix, options));
       ({ since: found.since, isCaughtUp } = page);

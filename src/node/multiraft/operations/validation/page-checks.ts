@@ -67,7 +67,7 @@ export function validatePageAgainstSettings(
   if (!acceptsKeyPages(bucket, false))
     return `bucket ${bucket.name} does not support bulk puts; write the keys one by one`;
   let longestValueBytes = 0;
-  for (const cursor = new KeyPageCursor(page, false); cursor.next(); )
+  for (const cursor = new KeyPageCursor(page, false); cursor.next();)
     longestValueBytes = Math.max(longestValueBytes, cursor.valueBytes);
   const isAboveLimit = bucket.maxValueBytes > 0 && longestValueBytes > bucket.maxValueBytes;
   return isAboveLimit

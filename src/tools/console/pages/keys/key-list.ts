@@ -16,8 +16,7 @@ export type ListedKey = KeyRow & {
  * that there are too many existing keys for a watch to send.
  */
 type LiveUpdateStatus =
-  | { readonly state: 'no' | 'starting' | 'live' | 'tooMany' }
-  | { readonly state: 'lost'; readonly reason: string };
+  { readonly state: 'no' | 'starting' | 'live' | 'tooMany' } | { readonly state: 'lost'; readonly reason: string };
 
 export type KeyList = PagedList<ListedKey> & {
   readonly liveStatus: LiveUpdateStatus;

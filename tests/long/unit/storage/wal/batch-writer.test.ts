@@ -35,7 +35,7 @@ function recordsOf({ chunks }: SealedBatch): DecodedRecord[] {
   const bytes = Buffer.concat(chunks);
   const header = decodeBatchHeader(bytes, 0);
   const records: DecodedRecord[] = [];
-  for (let at = batchHeaderBytes; at < bytes.length; ) {
+  for (let at = batchHeaderBytes; at < bytes.length;) {
     const decoded = decodeRecord(bytes, at, bytes.length, recordCrcSeed(header?.number ?? 0));
     if (decoded === undefined) throw new Error(`no record at ${at} of ${bytes.length}`);
     records.push(decoded.record);

@@ -18,7 +18,7 @@ async function waitsMsWith(inFlightCounts: readonly number[]): Promise<number[]>
     const calledMs = clock.nowMs();
     batcher.gatheredCount++;
     sends.schedule(batcher);
-    for (await clock.advance(0); batcher.gatheredCount > 0; ) await clock.advance(1);
+    for (await clock.advance(0); batcher.gatheredCount > 0;) await clock.advance(1);
     waitsMs.push(clock.nowMs() - calledMs);
   }
   return waitsMs;

@@ -80,7 +80,7 @@ test('a scan that may be stale stays linearizable when its page times out while 
 test('a slow scan ends after two seconds with a place to resume from', async (t) => {
   const { request, clock } = await slowFixture();
   const found: string[] = [];
-  for (let page: Page = { items: [], more: true }; page.more; ) {
+  for (let page: Page = { items: [], more: true }; page.more;) {
     const startedMs = clock.nowMs();
     page = JSON.parse((await request('kv.scan.default', { after: page.resumeAfter, timeoutMs: 60_000 })).body);
     t.true(clock.nowMs() - startedMs <= 2000);

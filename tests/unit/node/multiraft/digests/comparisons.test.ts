@@ -85,7 +85,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false, i
   } as unknown as ComparisonsDeps;
   const comparisons = new ReplicaComparisons(deps);
   const run = async (ms: number, stepMs: number): Promise<void> => {
-    for (const endMs = clock.nowMs() + ms; clock.nowMs() < endMs; ) {
+    for (const endMs = clock.nowMs() + ms; clock.nowMs() < endMs;) {
       comparisons.onTick(clock.nowMs());
       await clock.advance(stepMs);
     }

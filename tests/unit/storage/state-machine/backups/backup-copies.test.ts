@@ -45,7 +45,7 @@ async function linesOf(
   decided: readonly DecidedAttempt[] = [],
 ): Promise<readonly Record<string, unknown>[]> {
   const lines: string[] = [];
-  for (let after: string | undefined; ; ) {
+  for (let after: string | undefined; ;) {
     const piece = await store.checkpoints.read(cut, testShard, { part, after, decided }, maxBytes);
     if (piece === undefined) throw new Error('there is no copy');
     lines.push(...piece.lines.toString().split('\n').slice(0, -1));

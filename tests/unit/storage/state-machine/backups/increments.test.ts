@@ -254,7 +254,7 @@ class Run {
     const decided = [...this.attempts].filter(([, { isDecided }]) => isDecided);
     const branches = decided.map(([id]): DecidedAttempt => [Buffer.from(id).toString('base64'), Branch.Then]);
     const found: BackupLine[] = [];
-    for (let after: string | undefined; ; ) {
+    for (let after: string | undefined; ;) {
       const request = { part, after, decided: branches, since, whole };
       const piece = await this.fixture.store.checkpoints.read(cut, testShard, request, this.pick([1, 100, 100_000]));
       if (piece === undefined) throw new Error('there is no copy');

@@ -112,7 +112,7 @@ test('a pinned replay takes each record from memory, the engine or the pin', asy
   await fixture.sync();
   await fixture.restart();
   const lengths: number[] = [];
-  for (let after = 0; after < 3001; ) {
+  for (let after = 0; after < 3001;) {
     const query = { ...retainedVersionsQuery, pin: 'pin', after };
     const page = await reads.read(bucket, { prefix: emptyBytes, isExact: false }, query, 0);
     for (const { value } of page.versions) lengths.push(value.length);

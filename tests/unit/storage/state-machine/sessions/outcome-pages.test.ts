@@ -190,7 +190,7 @@ async function outcomesOf(log: readonly EntrySpec[], seed: number, isDisturbed: 
   const isSplit = (spec: EntrySpec | undefined): boolean => spec?.commands[0]?.kind === CommandKind.Split;
   const outcomes: string[] = [];
   let id = testShard;
-  for (let index = 0; index < log.length; ) {
+  for (let index = 0; index < log.length;) {
     const entries: RaftEntry[] = [];
     do entries.push(entryAt(index + 1, log[index++] as EntrySpec));
     while (index < log.length && !isSplit(log[index - 1]) && !isSplit(log[index]) && randomBetween(random, 0, 3) > 0);

@@ -102,7 +102,7 @@ test('a client whose session was evicted from memory gets its first results, and
 /** Advances session time, which grows by at most 10 s per entry. */
 async function pass(fixture: StoreFixture, fromMs: number, ms: number): Promise<number> {
   let timeMs = fromMs;
-  for (const endMs = fromMs + ms; timeMs < endMs; ) {
+  for (const endMs = fromMs + ms; timeMs < endMs;) {
     timeMs += 10_000;
     await fixture.apply({ featureLevel, timeMs, commands: [{ key: 'clock', value: 'x' }] });
   }

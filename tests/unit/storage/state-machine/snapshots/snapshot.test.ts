@@ -382,7 +382,7 @@ test('a snapshot tells how much of it has been read', async (t) => {
   const source = await large();
   const { bytes } = await snapshotBytes(source);
   const snapshot = await source.store.createSnapshot(testShard);
-  for (let read = 0; read < bytes.length; ) {
+  for (let read = 0; read < bytes.length;) {
     read += ((await snapshot.nextChunk(20_000)) as Buffer).length;
     t.true(
       Math.abs((snapshot.progress as number) - read / bytes.length) < 0.05,

@@ -32,7 +32,7 @@ const popular = entries[40] as Buffer;
 
 async function allPlaces(engine: Engine, changes: IndexChanges, query: Omit<EntryQuery, 'gte'>): Promise<string[]> {
   const places: string[] = [];
-  for (let gte = emptyBytes; ; ) {
+  for (let gte = emptyBytes; ;) {
     const { pairs, more, resumeAfter } = await new Promise<Page>((resolve, reject) =>
       findEntries({ engine } as Parts, [changes], { ...query, gte }, (error, page) =>
         error ? reject(error) : resolve(page),

@@ -187,7 +187,7 @@ for (const reverse of [false, true]) {
     ) => {
       const pairs: ScanPageResult['pairs'][number][] = [];
       let bounds: Bounds = { gte: emptyBytes };
-      for (let more = true; more; ) {
+      for (let more = true; more;) {
         read.entries = 0;
         const found = await page({
           ...bounds,

@@ -152,7 +152,7 @@ test('paging visits every key, whatever bytes it has', async (t) => {
           await client.put('default', key, '');
         const argv = ['scan', '-k', '-n', '5', '-o', 'json', '--key-encoding', encoding, ...(reverse ? ['-r'] : [])];
         const seen: Buffer[] = [];
-        for (let after: string[] | undefined = []; after !== undefined; ) {
+        for (let after: string[] | undefined = []; after !== undefined;) {
           const { code, out, err } = await kvctl([...argv, ...after], { client });
           t.is(code, 0, err);
           for (const { key, keyB64 } of JSON.parse(out.toString()) as { key?: string; keyB64?: string }[]) {

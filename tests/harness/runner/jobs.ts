@@ -100,7 +100,7 @@ const lowestPriority = 19;
 
 /** `niceness` lowers the priority of the suite's processes. */
 export function suiteJob(name: string, paths: readonly string[], niceness = 0): TestJob {
-  const ava = join(root, 'node_modules', 'ava', 'entrypoints', 'cli.mjs');
+  const ava = join(root, 'node_modules', '.bin', 'ava');
   return async (onFile) => {
     const output = new AvaOutput(paths);
     const env = isLongTest(name) ? process.env : withoutExtraCertificates(process.env);

@@ -4,8 +4,8 @@
 // its own, which takes minutes for this project.
 import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { SyntaxKind } from 'typescript/unstable/ast';
-import { API, TypeFlags } from 'typescript/unstable/sync';
+import { SyntaxKind } from 'typescript/ast';
+import { API, TypeFlags } from 'typescript/sync';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 
@@ -75,9 +75,9 @@ function promiseTest(checker) {
 export function floatingPromises(configPath) {
   const api = new API({ cwd: dirname(configPath) });
   try {
-    const { rootFiles, program, checker } = api.updateSnapshot({ openProjects: [configPath] }).getProject(configPath);
+    const { program, checker } = api.createSnapshot({ openProjects: [configPath] }).getConfiguredProject(configPath);
     const holdsPromise = promiseTest(checker);
-    return rootFiles.flatMap((path) => {
+    return program.getRootFileNames().flatMap((path) => {
       const file = program.getSourceFile(path);
       const values = droppedValuesIn(file);
       const types = checker.getTypeAtLocation(values);

@@ -7,7 +7,7 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { API, type Project, SymbolFlags, type Symbol as TypeSymbol } from 'typescript/unstable/sync';
+import { API, type Project, SymbolFlags, type Symbol as TypeSymbol } from 'typescript/sync';
 import { packageRoot } from '../../../src/base/index.js';
 import { TypeComparison } from './type-comparison.js';
 
@@ -78,7 +78,7 @@ export function compareDeclarations(pairs: readonly DeclarationPair[]): readonly
     const typeRoots = [join(packageRoot(), 'node_modules', '@types')];
     const compilerOptions = { strict: true, module: 'nodenext', lib: ['esnext'], types: ['node'], typeRoots };
     const config = write('tsconfig.json', JSON.stringify({ compilerOptions }));
-    const project = api.updateSnapshot({ openProjects: [config] }).getProject(config) as Project;
+    const project = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config) as Project;
     return writtenPairs.map(({ released, present, values }) => comparePair(project, released, present, values));
   } finally {
     api.close();

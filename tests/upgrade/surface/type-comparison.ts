@@ -4,7 +4,7 @@
  * Additions are no breaks: members of results, optional members and parameters, overloads, and further variants of a union such as
  * a new error code.
  */
-import { ModifierFlags, type ParameterDeclaration } from 'typescript/unstable/ast';
+import { ModifierFlags, type ParameterDeclaration } from 'typescript/ast';
 import {
   type Checker,
   type NodeHandle,
@@ -15,7 +15,7 @@ import {
   TypeFlags,
   type Symbol as TypeSymbol,
   type UnionOrIntersectionType,
-} from 'typescript/unstable/sync';
+} from 'typescript/sync';
 
 /**
  * The direction in which values of a type flow. `unknown` is for an exported type by itself; the functions that use it
@@ -72,8 +72,8 @@ function operandsOf(type: Type): readonly Type[] | undefined {
 
 /** Each declaration of a tuple with labels is a type of its own. */
 const areTuplesAlike = (one: Type, other: Type): boolean =>
-  one.isTupleType() &&
-  other.isTupleType() &&
+  one.isTupleTypeTarget() &&
+  other.isTupleTypeTarget() &&
   one.readonly === other.readonly &&
   String(one.elementFlags) === String(other.elementFlags);
 

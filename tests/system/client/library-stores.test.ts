@@ -1,6 +1,6 @@
 /**
- * Goal: the stores for Keyv and express-session serve those libraries with an application's login. Method: Keyv 5, and an Express
- * application with cookies, on a secured cluster. (Keyv's own suite and Keyv 6: tests/long/system/packaging/keyv-suite.test.ts.)
+ * Goal: the stores for Keyv and express-session serve those libraries with an application's login. Method: Keyv 5 and 6, and an
+ * Express application with cookies, on a secured cluster. (Keyv's own suite: tests/long/system/packaging/keyv-suite.test.ts.)
  */
 import { once } from 'node:events';
 import { type AddressInfo, createConnection, createServer, type Socket } from 'node:net';
@@ -8,7 +8,8 @@ import { pipeline } from 'node:stream';
 import { promisify } from 'node:util';
 import express from 'express';
 import session, { type SessionData } from 'express-session';
-import { Keyv } from 'keyv-5';
+import { Keyv as Keyv6 } from 'keyv';
+import { Keyv as Keyv5 } from 'keyv-5';
 import t, { type Test } from '#tap';
 import { RingraftStore, type RingraftStoreOptions } from '../../../src/client/express-session/index.js';
 import { KeyvRingraft } from '../../../src/client/keyv/index.js';
@@ -49,65 +50,103 @@ async function hoursOf(key: string, bucket = 'plain'): Promise<number | undefine
   return expiresAtMs && Math.round((expiresAtMs - Date.now()) / hourMs);
 }
 
-async function entriesOf(keyv: Keyv): Promise<Record<string, unknown>> {
+async function entriesOf(keyv: Keyv5 | Keyv6): Promise<Record<string, unknown>> {
   const entries: Record<string, unknown> = {};
   for await (const [key, value] of keyv.iterator?.(undefined) ?? []) entries[key] = value;
   return entries;
 }
 
-const keyvOf = (namespace: string, place: object = { bucket: 'plain' }): Keyv =>
-  new Keyv({ store: new KeyvRingraft(client, place), namespace, throwOnErrors: true });
+const keyvVersions = [
+  {
+    version: 5,
+    create: (store: KeyvRingraft, namespace: string) => new Keyv5({ store, namespace, throwOnErrors: true }),
+    createQuiet: (store: KeyvRingraft) => new Keyv5(store),
+    storedTtlKey: 'keyv:ttl:ttl:key',
+    deleteResults: [true, false],
+  },
+  {
+    version: 6,
+    // Keyv 6 throws every error that has no listener.
+    create: (store: KeyvRingraft, namespace: string) => new Keyv6(store, { namespace }),
+    createQuiet: (store: KeyvRingraft) => new Keyv6(store),
+    storedTtlKey: 'keyv:ttl:key',
+    deleteResults: [
+      [true, true],
+      [false, true],
+    ],
+  },
+];
 
-for (const place of places) {
-  t.test(`Keyv stores any key in bucket ${place.bucket}, and clears only its namespace`, async (t) => {
-    const [keyv, nested, unnamed] = [keyvOf('a', place), keyvOf('a:b c', place), keyvOf('', place)];
-    await Promise.all([nested.set('key', 'nested'), unnamed.set('key', 'unnamed')]);
-    const entries = oddKeys.map((key, value) => ({ key, value }));
-    t.same(await keyv.setMany(entries), Array(oddKeys.length).fill(true));
-    t.strictSame(await keyv.get([...oddKeys, 'missing']), [...oddKeys.keys(), undefined]);
-    t.same(await entriesOf(keyv), Object.fromEntries(entries.map(({ key, value }) => [key, value])));
-    t.same(await keyv.hasMany(['*', 'missing']), [true, false]);
-    t.strictSame([await keyv.deleteMany(['*', '>']), await keyv.deleteMany(['*', 'a b'])], [true, false]);
-    await unnamed.clear();
-    t.same([await unnamed.has('key'), await keyv.has('{tag}')], [false, true]);
+for (const { version, create, createQuiet, storedTtlKey, deleteResults } of keyvVersions) {
+  const keyvOf = (namespace: string, place: object = { bucket: 'plain' }) =>
+    create(new KeyvRingraft(client, place), namespace) as Keyv6;
+
+  for (const place of places) {
+    t.test(`Keyv ${version} stores any key in bucket ${place.bucket}, and clears only its namespace`, async (t) => {
+      const [keyv, nested, unnamed] = [keyvOf('a', place), keyvOf('a:b c', place), keyvOf('', place)];
+      await Promise.all([nested.set('key', 'nested'), unnamed.set('key', 'unnamed')]);
+      const entries = oddKeys.map((key, value) => ({ key, value }));
+      t.same(await keyv.setMany(entries), Array(oddKeys.length).fill(true));
+      t.strictSame(await keyv.get([...oddKeys, 'missing']), [...oddKeys.keys(), undefined]);
+      t.same(await entriesOf(keyv), Object.fromEntries(entries.map(({ key, value }) => [key, value])));
+      t.same(await keyv.hasMany(['*', 'missing']), [true, false]);
+      t.strictSame([await keyv.deleteMany(['*', '>']), await keyv.deleteMany(['*', 'a b'])], deleteResults);
+      await unnamed.clear();
+      t.same([await unnamed.has('key'), await keyv.has('{tag}')], [false, true]);
+      await keyv.clear();
+      t.same([await entriesOf(keyv), await nested.get('key')], [{}, 'nested']);
+      await nested.clear();
+    });
+  }
+
+  t.test(`Keyv ${version} clears more keys than fit into one batch`, async (t) => {
+    const keyv = keyvOf('many');
+    await keyv.setMany(Array.from({ length: 1100 }, (_, value) => ({ key: String(value), value })));
     await keyv.clear();
-    t.same([await entriesOf(keyv), await nested.get('key')], [{}, 'nested']);
+    t.equal(await admin.bucket('plain').count({ prefix: 'keyv:many:' }), 0);
+  });
+
+  t.test(`Keyv ${version}'s TTL in milliseconds is the key's TTL`, async (t) => {
+    const keyv = keyvOf('ttl');
+    const hoursAfterSet = async (ttl?: number) => {
+      await keyv.set('key', 'value', ttl);
+      return hoursOf(storedTtlKey);
+    };
+    t.equal(await hoursAfterSet(2 * hourMs + 0.5), 2);
+    t.equal(await hoursAfterSet(Number.MAX_SAFE_INTEGER), 10 * 366 * 24);
+    t.equal(await hoursAfterSet(), undefined);
+    await keyv.set('key', 'value', -1);
+    await keyv.setMany([{ key: 'brief', value: 1, ttl: 0.2 }]);
+    await until('the key has expired', async () => !(await keyv.has('brief')));
+    t.equal(await keyv.has('key'), false);
+  });
+
+  t.test(`Keyv ${version} emits each failure once, and the adapter recovers from it`, async (t) => {
+    const bucket = `late-${version}`;
+    const keyv = createQuiet(new KeyvRingraft(Promise.resolve(admin), { bucket })) as Keyv6;
+    const codes: string[] = [];
+    keyv.on('error', ({ code }) => codes.push(code));
+    t.strictSame([await keyv.get('key'), await keyv.set('key', 1)], [undefined, false]);
+    t.same(codes, ['NOT_FOUND', 'NOT_FOUND']);
+    await admin.ensureBucket(bucket);
+    t.equal(await keyv.set('key', 1), true);
+  });
+
+  t.test(`Keyv ${version}'s disconnect leaves the program's store open`, async (t) => {
+    const borrowing = keyvOf('borrowing');
+    await borrowing.get('key');
+    await borrowing.disconnect();
+    t.equal(client.state, 'connected');
   });
 }
 
-t.test('Keyv clears more keys than fit into one batch', async (t) => {
-  const keyv = keyvOf('many');
-  await keyv.setMany(Array.from({ length: 1100 }, (_, value) => ({ key: String(value), value })));
-  await keyv.clear();
-  t.equal(await admin.bucket('plain').count({ prefix: 'keyv:many:' }), 0);
-});
-
-t.test("Keyv's TTL in milliseconds is the key's TTL", async (t) => {
-  const keyv = keyvOf('ttl');
-  const hoursAfterSet = async (ttl?: number) => {
-    await keyv.set('key', 'value', ttl);
-    return hoursOf('keyv:ttl:ttl:key');
-  };
-  t.equal(await hoursAfterSet(2 * hourMs + 0.5), 2);
-  t.equal(await hoursAfterSet(Number.MAX_SAFE_INTEGER), 10 * 366 * 24);
-  t.equal(await hoursAfterSet(), undefined);
-  await keyv.set('key', 'value', -1);
-  await keyv.setMany([{ key: 'brief', value: 1, ttl: 0.2 }]);
-  await until('the key has expired', async () => !(await keyv.has('brief')));
-  t.equal(await keyv.has('key'), false);
-});
-
-t.test("disconnect waits for writes, and closes only the adapter's own connection", async (t) => {
+t.test('disconnect waits for writes', async (t) => {
   const adapter = new KeyvRingraft(login, { bucket: 'plain' });
   const written = adapter.set('last', 'word');
   await adapter.disconnect();
   t.equal(await written, true);
   t.equal(await adapter.get('last'), 'word', 'a later call connects again');
   await adapter.disconnect();
-  const borrowing = keyvOf('borrowing');
-  await borrowing.get('key');
-  await borrowing.disconnect();
-  t.equal(client.state, 'connected');
 });
 
 t.test('with failFast, calls wait only for the first attempt to connect', async (t) => {
@@ -147,16 +186,6 @@ t.test('with failFast, calls wait only for the first attempt to connect', async 
   options.servers = servers;
   await until('the adapter has connected in the background', () => adapter.set('key', 'value'));
   await adapter.disconnect();
-});
-
-t.test('Keyv emits each failure once, and the adapter recovers from it', async (t) => {
-  const keyv = new Keyv(new KeyvRingraft(Promise.resolve(admin), { bucket: 'late' }));
-  const codes: string[] = [];
-  keyv.on('error', ({ code }) => codes.push(code));
-  t.strictSame([await keyv.get('key'), await keyv.set('key', 1)], [undefined, false]);
-  t.same(codes, ['NOT_FOUND', 'NOT_FOUND']);
-  await admin.ensureBucket('late');
-  t.equal(await keyv.set('key', 1), true);
 });
 
 t.test('both stores refuse a leaderless bucket, with either login', async (t) => {

@@ -42,7 +42,7 @@ type SameAsNats = Pick<
 >;
 
 const makers: Readonly<Record<string, () => Promise<AnyKv>>> = {
-  '@nats-io/kv over JetStream': () => new NatsKvm(current).create('checks', { history: 5 }),
+  '@nats-io/kv over JetStream': () => new NatsKvm(jetstream(current)).create('checks', { history: 5 }),
   'ringraft/kv and nats 2': () => new Kvm(old).create('checks-old', { history: 5 }),
   'ringraft/kv and @nats-io/transport-node 3': () => new Kvm(current).create('checks-new', { history: 5 }),
 };

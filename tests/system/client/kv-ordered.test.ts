@@ -3,6 +3,7 @@
  * Method: one program runs with `@nats-io/kv` over real JetStream and with `ringraft/kv` over a real node, and all that it
  * sees is compared. The rest checks what JetStream has no counterpart for.
  */
+import { jetstream } from '@nats-io/jetstream';
 import { Kvm as NatsKvm } from '@nats-io/kv';
 import { connect, headers } from '@nats-io/transport-node';
 import t from '#tap';
@@ -84,7 +85,7 @@ t.test('a program sees the same as with JetStream', async (t) => {
   const startedMs = Date.now();
   const seen = await program(kv);
   const { counts, ...expected } = await program(
-    (await new NatsKvm(theirs).create('same', { history: 3, timeout })) as never,
+    (await new NatsKvm(jetstream(theirs)).create('same', { history: 3, timeout })) as never,
   );
   // `purgeDeletes` of `@nats-io/kv` also removes x.b, which was written again after its deletion.
   t.same(counts, [9, 2, 7, 6, 3]);

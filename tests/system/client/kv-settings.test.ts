@@ -25,7 +25,7 @@ t.teardown(() => nats.close());
 // The client would refuse metadata and compression because of the version of nats-server, which only carries them here.
 Reflect.get(nats, 'features').update('2.11.0');
 const timeout = 60_000;
-const apis = { own: new Kvm(nats), jetstream: new theirs.Kvm(nats) };
+const apis = { own: new Kvm(nats), jetstream: new theirs.Kvm(jetstream(nats)) };
 const kvm = apis.own;
 
 const picked = (from: object, like: object): object =>

@@ -2,6 +2,7 @@
  * An open loop of writes at each door of each nats-server, and a JetStream watcher at each server. These clients stay at
  * their servers, and two more know all servers. Only the TypeScript clients retry, as they do for any program.
  */
+import { jetstream } from '@nats-io/jetstream';
 import { Kvm, KvWatchInclude } from '@nats-io/kv';
 import { connect, type NatsConnection } from '@nats-io/transport-node';
 import { messageOf } from '../../../../src/base/index.js';
@@ -36,7 +37,7 @@ class Watcher {
 
   static async start(connection: NatsConnection): Promise<Watcher> {
     const watcher = new Watcher();
-    const kv = await new Kvm(connection).open(orderedBucket);
+    const kv = await new Kvm(jetstream(connection)).open(orderedBucket);
     const entries = await kv.watch({ include: KvWatchInclude.UpdatesOnly });
     watcher.stop = () => entries.stop();
     void watcher.follow(entries);

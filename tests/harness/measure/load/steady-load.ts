@@ -3,7 +3,7 @@
  * in which an operation starts when it is due. A closed loop would hide an outage (coordinated omission).
  */
 
-import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
+import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { isRingraftError, messageOf, systemClock, systemRandom } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import type { OperationFailure } from '../../../../src/tools/load-generator/index.js';
@@ -38,7 +38,7 @@ export class LoadPhase {
   private readonly startedMs = performance.now();
   private endedMs: number | undefined;
   /** The event loop delay of this process, which limits the accuracy of all latencies. */
-  private readonly eventLoopDelay: IntervalHistogram = monitorEventLoopDelay({ resolution: 5 });
+  private readonly eventLoopDelay = monitorEventLoopDelay({ resolution: 5 });
 
   constructor(readonly name: string) {
     this.eventLoopDelay.enable();

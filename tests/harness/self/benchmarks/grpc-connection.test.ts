@@ -2,7 +2,7 @@
  * Goal: the etcd client's own HTTP/2 code interoperates with another implementation. Method: a gRPC server on
  * node:http2 (nghttp2), which closes a connection that violates the protocol.
  */
-import { createServer, type Http2Server, type ServerHttp2Stream } from 'node:http2';
+import { createServer, type Http2Server, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import test, { type ExecutionContext } from '#ava';
 import { GrpcConnection, RequestHeaders } from '../../benchmarks/index.js';
@@ -33,7 +33,7 @@ async function connected(
 }> {
   const seen: Record<string, unknown>[] = [];
   const server = createServer({ settings });
-  server.on('stream', (stream, headers) => {
+  server.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
     seen.push({ ...headers });
     const chunks: Buffer[] = [];
     stream.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -81,7 +81,7 @@ test('messages larger than the flow-control windows arrive complete, in both dir
 test('a stream exchanges messages until it is closed, while unary calls continue', async (t) => {
   const server = createServer({ settings: { initialWindowSize: 20_000 } });
   const closed = new Promise<number>((resolve) => {
-    server.on('stream', (stream, headers) => {
+    server.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
       stream.on('error', () => {});
       stream.respond({ ':status': 200, 'content-type': 'application/grpc' });
       if (headers[':path'] !== '/stream') {

@@ -35,8 +35,6 @@ import type {
   SnapshotMetadata,
 } from './types.js';
 
-export type { ConfigurationRefusal, ProposalRefusal, ProposedEntry } from './replication/proposals.js';
-
 export type BacklogState = Pick<Readonly<FollowerBacklog>, 'baseIndex' | 'lastIndex' | 'bytes'>;
 
 /** `isActive` means that the member responded recently. */

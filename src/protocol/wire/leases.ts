@@ -2,8 +2,6 @@
 import { type LeaseDetails, typedMessages } from '../proto/index.js';
 import { decode, encode } from './codecs/message-codec.js';
 
-export type { LeaseDetails };
-
 export const minLeaseTtlMs = 1000;
 /** The maximum lease TTL. It bounds how long a crashed client can block other clients before its lease expires. */
 export const maxLeaseTtlMs = 86_400_000;

@@ -123,6 +123,7 @@ export class DistinctKeyCounter {
       assert(bytesRead === block.byteLength, 'the file of hashes is shorter than what was written');
       return { run, block };
     });
+    // biome-ignore lint/complexity/useMathMinMax: Math.min throws on a bigint.
     const upperBound = blocks.map(({ block }) => block.at(-1) as bigint).reduce((a, b) => (a < b ? a : b));
     let length = 0;
     for (const { run, block } of blocks) {

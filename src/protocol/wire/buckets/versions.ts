@@ -2,7 +2,7 @@
 import { type StoredVersion, type StoredVersionList, typedMessages } from '../../proto/index.js';
 import { decode, encode } from '../codecs/message-codec.js';
 
-export { Mark, type StoredVersion, type StoredVersionList } from '../../proto/index.js';
+export { Mark, type StoredVersion } from '../../proto/index.js';
 
 /** What a version in an ordered bucket keeps of the headers of its write. Feature `versionTraits`. */
 export type VersionTraits = Pick<StoredVersion, 'isCreate' | 'ownTtlMs'>;

@@ -68,6 +68,7 @@ function rangesOf({ index, entries, gte }: EntryQuery): readonly StringKeyRange[
   for (const start of entries.map((entry) => indexPrefix + bytesToMapKey(entry)).sort()) {
     const lt = afterPrefix(start);
     if (start === indexPrefix || lt <= lowerBound) continue;
+    // biome-ignore lint/complexity/useMathMinMax: these are strings.
     ranges.push({ gte: start < lowerBound ? lowerBound : start, lt });
     lowerBound = lt;
   }

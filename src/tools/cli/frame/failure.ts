@@ -1,7 +1,6 @@
 /** Turns the failure of a command into an error message and an exit code. */
 import { isDiskFullError, isRingraftError, messageOf, type RingraftError } from '../../../base/index.js';
 import { requestOptions } from '../../../protocol/operations/index.js';
-import { isNoResponders } from '../../../protocol/transport/index.js';
 import { parseMissingClusterPart } from '../../../protocol/wire/index.js';
 import { bucketOperations } from '../../security/index.js';
 import { escapeKeepingLines, exitCodeOf, exitCodes, type Io, json } from '../../terminal/index.js';
@@ -26,7 +25,8 @@ const anyMapSubject = /^_kv\.[^.]+\.map$/;
 function adviceFor(error: RingraftError): string {
   if (deniedBucketOf(error) === 'default') return '; to use another bucket, pass -b NAME';
   if (error.fields.isApplication === true) return '; an administrator can create it with `kvctl bucket create`';
-  if (isNoResponders(error.cause) && anyMapSubject.test(String(error.fields.subject)))
+  const hasNoResponders = isRingraftError(error.cause, 'UNREACHABLE') && error.cause.fields.noResponders === true;
+  if (hasNoResponders && anyMapSubject.test(String(error.fields.subject)))
     return '. Check that kvd is running and uses this NATS server and account';
   const missingKind = error.fields.missing ?? parseMissingClusterPart(error.message);
   return missingKind === 'bucket' || missingKind === 'node' || missingKind === 'shard'

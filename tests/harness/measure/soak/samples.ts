@@ -47,7 +47,7 @@ export type SoakRound = {
   readonly checkedOperations: number;
 };
 
-export type SoakProblem = { readonly type: 'problem'; readonly minute: number; readonly text: string };
+type SoakProblem = { readonly type: 'problem'; readonly minute: number; readonly text: string };
 
 export type SoakRecord =
   | SoakSample

@@ -289,7 +289,7 @@ for (const { name, make } of fixtures) {
       const key = fc.constantFrom('a', 'b', 'c', '\x00', '\xff', 'ab');
       const change = fc.tuple(key, fc.option(fc.constantFrom('', '1', '2'), { nil: undefined }));
       const model = new Map<string, string>();
-      const property = fc.asyncProperty(fc.array(change, { maxLength: 8 }), fc.boolean(), async (changes, sync) => {
+      const property = fc.property(fc.array(change, { maxLength: 8 }), fc.boolean(), async (changes, sync) => {
         await writeChanges(engine, changes, sync);
         for (const [name, value] of changes) {
           if (value === undefined) model.delete(name);

@@ -11,6 +11,8 @@ export * from 'fast-check';
 export * as fc from './fast-check.js';
 
 library.configureGlobal({ seed: testSeed });
+// The message of a failure includes the predicate's error, which would otherwise be only its `cause`.
+library.installGlobalPlugin(library.defaultReporter({ includeErrorInReport: true }));
 
 /** The library's default. */
 const defaultRuns = 100;
@@ -21,12 +23,14 @@ type SampledParameters<Ts> = library.Parameters<Ts> & {
   readonly sampleRuns?: number;
 };
 
-export function assert<Ts>(property: library.IAsyncProperty<Ts>, parameters?: SampledParameters<Ts>): Promise<void>;
-export function assert<Ts>(property: library.IProperty<Ts>, parameters?: SampledParameters<Ts>): void;
-export function assert<Ts>(property: library.IRawProperty<Ts>, parameters: SampledParameters<Ts> = {}): unknown {
+export function assert<Ts>(property: library.Property<Ts>, parameters: SampledParameters<Ts> = {}): Promise<void> {
   const { numRuns = defaultRuns, examples = [], sampleRuns } = parameters;
   return library.assert(property, {
     ...parameters,
     numRuns: examples.length + sampled(numRuns - examples.length, sampleRuns),
   });
 }
+
+/** By default, the library hardly ever nests JSON more than three levels deep. */
+export const jsonValue = (): library.Arbitrary<library.JsonValue> => library.jsonValue({ depthSize: 'large' });
+export const json = (): library.Arbitrary<string> => library.json({ depthSize: 'large' });

@@ -4,6 +4,7 @@
  */
 import { spawnSync } from 'node:child_process';
 import test from '#ava';
+import { fc } from '../../support/fast-check.js';
 import { parseSeed } from '../../support/seed.js';
 
 const module = JSON.stringify(new URL('../../support/fast-check.js', import.meta.url).href);
@@ -16,19 +17,28 @@ const run = (program: string, variables: NodeJS.ProcessEnv) =>
 
 /** Returns what fast-check draws in a new process, and the other output of that process. */
 const draw = (value: string | undefined) =>
-  run(`const { fc } = await import(${module}); console.log(fc.sample(fc.integer(), 8).join());`, { TEST_SEED: value });
+  run(`const { fc } = await import(${module}); console.log((await fc.sample(fc.integer(), { numRuns: 8 })).join());`, {
+    TEST_SEED: value,
+  });
 
 test('a property runs its examples and a tenth of its cases, or all with TEST_FULL=1', (t) => {
   const program = `
     const { fc } = await import(${module});
     for (const parameters of [undefined, { numRuns: 2 }, { numRuns: 52, examples: [[1], [2]] }, { sampleRuns: 40 }]) {
       let runs = 0;
-      fc.assert(fc.property(fc.nat(), () => void runs++), parameters);
+      await fc.assert(fc.property(fc.nat(), () => void runs++), parameters);
       process.stdout.write(runs + ' ');
     }`;
   t.is(run(program, { TEST_FULL: undefined }).stdout, '10 2 7 40 ');
   t.is(run(program, { TEST_FULL: '1' }).stdout, '100 2 52 100 ');
   t.regex(run(program, { TEST_FULL: 'yes' }).stderr, /TEST_FULL must be 0 or 1, not "yes"/);
+});
+
+test("a failed property rejects with its seed and the predicate's error", async (t) => {
+  const property = fc.property(fc.nat(), () => {
+    throw new Error('the reason');
+  });
+  await t.throwsAsync(fc.assert(property), { message: /seed: \d+.*the reason/s });
 });
 
 test('an invalid seed is refused', (t) => {

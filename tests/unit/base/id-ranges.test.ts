@@ -5,8 +5,8 @@ import { fc } from '../../support/fast-check.js';
 const some = fc.uniqueArray(fc.nat(30));
 const inOrder = (ids: Iterable<number>): number[] => [...ids].sort((a, b) => a - b);
 
-test('id ranges contain the same ids as a set, in the minimum number of ranges', (t) => {
-  fc.assert(
+test('id ranges contain the same ids as a set, in the minimum number of ranges', async (t) => {
+  await fc.assert(
     fc.property(some, some, (ids, others) => {
       const [set, known] = [new Set(ids), new Set(others)];
       let ranges = new IdRanges<number>();

@@ -2,8 +2,8 @@ import test from '#ava';
 import { compactTimestampOf, FixedLatencyHistogram, latencyBoundsMs } from '../../../src/base/index.js';
 import { fc } from '../../support/fast-check.js';
 
-test('a latency is counted under the first bound that it does not exceed', (t) => {
-  fc.assert(
+test('a latency is counted under the first bound that it does not exceed', async (t) => {
+  await fc.assert(
     fc.property(fc.double({ min: 0, max: 40_000, noNaN: true }), fc.nat(2 ** 40), (tookMs, sinceMs) => {
       const latencies = new FixedLatencyHistogram();
       latencies.record(compactTimestampOf(sinceMs), compactTimestampOf(sinceMs + tookMs));

@@ -6,7 +6,7 @@ import test from '#ava';
 import { lowerBound } from '../../../src/base/index.js';
 import { fc } from '../../support/fast-check.js';
 
-test('lowerBound finds the first element that is not below the bound', (t) => {
+test('lowerBound finds the first element that is not below the bound', async (t) => {
   const number = fc.integer({ min: 0, max: 20 });
   const parameters = fc.property(fc.array(number), fc.integer({ min: -1, max: 21 }), (numbers, bound) => {
     const sorted = numbers.sort((a, b) => a - b);
@@ -14,5 +14,5 @@ test('lowerBound finds the first element that is not below the bound', (t) => {
     const expected = fromFront === -1 ? sorted.length : fromFront;
     return lowerBound(sorted, (element) => element < bound) === expected;
   });
-  t.notThrows(() => fc.assert(parameters));
+  await t.notThrowsAsync(fc.assert(parameters));
 });

@@ -15,8 +15,8 @@ const nodes = fc.dictionary(fc.integer({ min: 1, max: 0xffff_ffff }).map(String)
 });
 const epochs = fc.integer({ min: 1, max: 2 ** 48 - 1 });
 
-test('a configuration round-trips, with or without nodes and an epoch', (t) => {
-  fc.assert(
+test('a configuration round-trips, with or without nodes and an epoch', async (t) => {
+  await fc.assert(
     fc.property(lists, fc.option(nodes), fc.option(epochs), (members, where, epoch) => {
       const configuration: Configuration = {
         ...members,

@@ -194,9 +194,9 @@ class TwoLogs {
   }
 }
 
-test('a packed log equals a plain log in terms, slices, sizes, compaction and conflicts', (t) => {
+test('a packed log equals a plain log in terms, slices, sizes, compaction and conflicts', async (t) => {
   let packed = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 20, maxLength: 60 }), (steps) => {
       const logs = new TwoLogs();
       for (const taken of steps) {
@@ -262,8 +262,8 @@ const calls = fc.oneof(
   fc.array(callWith(fc.constantFrom(7, 27)), { minLength: 50, maxLength: 300 }),
 );
 
-test('the ring holds the records that were not dropped, in order, and reuses its memory', (t) => {
-  fc.assert(
+test('the ring holds the records that were not dropped, in order, and reuses its memory', async (t) => {
+  await fc.assert(
     fc.property(calls, (all) => {
       const ring = new PackedEntries();
       const expected: RaftEntry[] = [];

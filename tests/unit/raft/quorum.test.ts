@@ -50,9 +50,9 @@ const configurations: fc.Arbitrary<Configuration> = fc.record({
 
 const parameters = { numRuns: 2000 };
 
-test('the index a quorum has reached is the one the oracle finds among all subsets', (t) => {
+test('the index a quorum has reached is the one the oracle finds among all subsets', async (t) => {
   const indexes = fc.array(fc.integer({ min: 0, max: 9 }), { minLength: 7, maxLength: 7 });
-  fc.assert(
+  await fc.assert(
     fc.property(configurations, indexes, (configuration, values) => {
       const reached = (id: ReplicaId): number => values[id - 1] as number;
       t.is(highestReachedByQuorum(configuration, reached), oracleReached(configuration, reached));
@@ -61,9 +61,9 @@ test('the index a quorum has reached is the one the oracle finds among all subse
   );
 });
 
-test('votes are won, lost or pending as the oracle computes', (t) => {
+test('votes are won, lost or pending as the oracle computes', async (t) => {
   const ballots = fc.array(fc.constantFrom(true, false, undefined), { minLength: 7, maxLength: 7 });
-  fc.assert(
+  await fc.assert(
     fc.property(configurations, ballots, (configuration, responses) => {
       const votes = new Map<ReplicaId, boolean>();
       for (const [at, response] of responses.entries())
@@ -74,8 +74,8 @@ test('votes are won, lost or pending as the oracle computes', (t) => {
   );
 });
 
-test('two quorums of one configuration share a replica, and so do those of two that follow each other', (t) => {
-  fc.assert(
+test('two quorums of one configuration share a replica, and so do those of two that follow each other', async (t) => {
+  await fc.assert(
     fc.property(configurations, (configuration) => {
       const before: Configuration = { ...configuration, voters: configuration.outgoing, outgoing: [] };
       const after: Configuration = { ...configuration, outgoing: [] };

@@ -92,9 +92,9 @@ function perform(cluster: Cluster, one: Event): void {
   }
 }
 
-test('the five safety properties hold under any schedule, and the group recovers', (t) => {
+test('the five safety properties hold under any schedule, and the group recovers', async (t) => {
   const schedule = fc.tuple(fc.integer({ min: 1, max: 2 ** 31 }), fc.array(event, { minLength: 10, maxLength: 60 }));
-  fc.assert(
+  await fc.assert(
     fc.property(schedule, ([seed, events]) => {
       const cluster = new Cluster(5, seed);
       cluster.faults = { drop: 0.05, double: 0.05, reorder: 0.1 };

@@ -198,7 +198,7 @@ function reckoned(operations: readonly RecordedOperation[], fromMs: number, toMs
   };
 }
 
-test('the incremental metrics equal the reference on random operations', (t) => {
+test('the incremental metrics equal the reference on random operations', async (t) => {
   const isSame = (operations: RecordedOperation[], fromMs: number, lasts: number) => {
     const toMs = fromMs + lasts;
     const { failOverMs, recoveryMs, longestShardMs, longestMs } = only(operations, fault(fromMs, toMs));
@@ -210,5 +210,5 @@ test('the incremental metrics equal the reference on random operations', (t) => 
     fc.integer({ min: 1, max: 200 }),
     isSame,
   );
-  t.notThrows(() => fc.assert(property, { numRuns: 500 }));
+  await t.notThrowsAsync(fc.assert(property, { numRuns: 500 }));
 });

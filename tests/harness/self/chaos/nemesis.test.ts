@@ -14,8 +14,8 @@ import type { NemesisOptions } from '../../chaos/nemesis.js';
 
 const nodes = ['n1', 'n2', 'n3', 'n4', 'n5'];
 
-test('each fault kind is drawn once per round', (t) => {
-  fc.assert(
+test('each fault kind is drawn once per round', async (t) => {
+  await fc.assert(
     fc.property(fc.nat(), (seed) => {
       const deck = new FaultDeck(seededRandom(seed), faultKinds);
       for (let round = 0; round < 3; round++) {
@@ -28,8 +28,8 @@ test('each fault kind is drawn once per round', (t) => {
   t.pass();
 });
 
-test('a drawn fault names distinct existing nodes, and is the same for the same seed', (t) => {
-  fc.assert(
+test('a drawn fault names distinct existing nodes, and is the same for the same seed', async (t) => {
+  await fc.assert(
     fc.property(fc.nat(), fc.constantFrom(...faultKinds), (seed, kind) => {
       const spec = drawFault(seededRandom(seed), kind, nodes);
       const named = nodesOf(spec);

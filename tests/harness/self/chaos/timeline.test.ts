@@ -78,7 +78,7 @@ const anyHistory = fc.uniqueArray(anyOperation, {
   selector: (one) => JSON.stringify(one),
 });
 
-test('the timeline and its page are well-formed for any history', (t) => {
+test('the timeline and its page are well-formed for any history', async (t) => {
   const isWhole = (operations: RecordedOperation[], what: string) => {
     const violation = of(operations, what);
     const svg = renderTimeline(violation, [fault(100, 900, what), fault(-5, Number.POSITIVE_INFINITY, '<&>')]);
@@ -86,12 +86,12 @@ test('the timeline and its page are well-formed for any history', (t) => {
     const [, body] = renderViolationPage(violation, svg).split('<body>');
     t.true(isWellFormed(`${body}`.replace('</body>\n</html>\n', '')));
   };
-  t.notThrows(() =>
+  await t.notThrowsAsync(
     fc.assert(fc.property(anyHistory, fc.string({ unit: 'binary', maxLength: 200 }), isWhole), { numRuns: 100 }),
   );
 });
 
-test('every operation has a bar and a label, and no two labels overlap', (t) => {
+test('every operation has a bar and a label, and no two labels overlap', async (t) => {
   const isClear = (operations: RecordedOperation[]) => {
     const svg = renderTimeline(of(operations), []);
     const labels = textsOf(svg).filter(({ text }) => /^(read|put|append|delete)/.test(text) && text.includes(': '));
@@ -105,10 +105,10 @@ test('every operation has a bar and a label, and no two labels overlap', (t) => 
       }
     }
   };
-  t.notThrows(() => fc.assert(fc.property(anyHistory, isClear), { numRuns: 100 }));
+  await t.notThrowsAsync(fc.assert(fc.property(anyHistory, isClear), { numRuns: 100 }));
 });
 
-test('later timestamps are always visibly further right', (t) => {
+test('later timestamps are always visibly further right', async (t) => {
   const span = fc
     .tuple(fc.integer({ min: 0, max: 1_000_000 }), fc.integer({ min: 0, max: 1000 }))
     .map(([fromMs, lasts]) => ({ fromMs, toMs: fromMs + lasts }));
@@ -119,7 +119,7 @@ test('later timestamps are always visibly further right', (t) => {
     t.true(places.every((place, at) => at === 0 || place >= (places[at - 1] as number) + 10));
     t.is(places.at(-1), axis.width);
   };
-  t.notThrows(() => fc.assert(fc.property(fc.array(span, { minLength: 1, maxLength: 30 }), isMonotone)));
+  await t.notThrowsAsync(fc.assert(fc.property(fc.array(span, { minLength: 1, maxLength: 30 }), isMonotone)));
 });
 
 test('an idle minute is shortened and labelled, a fault is a labelled band, and an unknown outcome is dashed', (t) => {

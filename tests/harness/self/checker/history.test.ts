@@ -6,11 +6,11 @@ import { fc } from '../../../support/fast-check.js';
 import { anyHistory, put, span, unknown } from '../../../support/oracles/histories.js';
 import { decodeHistory, encodeHistory } from '../../../support/oracles/history-text.js';
 
-test('a history reads back as it was written', (t) => {
+test('a history reads back as it was written', async (t) => {
   const isSame = (history: OperationRecord[]) => {
     t.deepEqual(decodeHistory(encodeHistory(history)), history);
   };
-  t.notThrows(() => fc.assert(fc.property(anyHistory(10), isSame), { numRuns: 200 }));
+  await t.notThrowsAsync(fc.assert(fc.property(anyHistory(10), isSame), { numRuns: 200 }));
 });
 
 test('a record is always one line, whatever it contains', (t) => {

@@ -37,29 +37,29 @@ const recorded = fc
     fc.constantFrom({}, { values: 3 }).map((values) => recordedHistory({ ...workload, ...values })),
   );
 
-test('the history of a real register is accepted', (t) => {
+test('the history of a real register is accepted', async (t) => {
   const accepts = (history: OperationRecord[]) => checkHistory(history).ok === true;
-  t.notThrows(() => fc.assert(fc.property(recorded, accepts), { numRuns: 2000 }));
+  await t.notThrowsAsync(fc.assert(fc.property(recorded, accepts), { numRuns: 2000 }));
 });
 
-test('the verdict matches brute force, with and without footprints', (t) => {
+test('the verdict matches brute force, with and without footprints', async (t) => {
   const verdicts = { good: 0, bad: 0 };
   const agrees = (history: OperationRecord[]) => {
     const isGood = isLinearizableByBruteForce(history);
     verdicts[isGood ? 'good' : 'bad']++;
     return checkHistory(history).ok === isGood && checkHistory(history, { model: plain }).ok === isGood;
   };
-  t.notThrows(() => fc.assert(fc.property(anyHistory(6), agrees), { numRuns: 6000 }));
+  await t.notThrowsAsync(fc.assert(fc.property(anyHistory(6), agrees), { numRuns: 6000 }));
   t.true(verdicts.good > sampled(1000) && verdicts.bad > sampled(1000), JSON.stringify(verdicts));
 });
 
-test('the verdict is the same with and without footprints, on histories of 14 operations', (t) => {
+test('the verdict is the same with and without footprints, on histories of 14 operations', async (t) => {
   const agrees = (history: OperationRecord[]) =>
     checkHistory(history).ok === checkHistory(history, { model: plain }).ok;
-  t.notThrows(() => fc.assert(fc.property(anyHistory(14), agrees), { numRuns: 4000 }));
+  await t.notThrowsAsync(fc.assert(fc.property(anyHistory(14), agrees), { numRuns: 4000 }));
 });
 
-test('a read of a value that was overwritten before it began is rejected', (t) => {
+test('a read of a value that was overwritten before it began is rejected', async (t) => {
   let mutated = 0;
   const rejects = (from: number) => {
     const random = seededRandom(from);
@@ -69,11 +69,11 @@ test('a read of a value that was overwritten before it began is rejected', (t) =
     mutated++;
     return checkHistory(mutant).ok === false;
   };
-  t.notThrows(() => fc.assert(fc.property(seed, rejects), { numRuns: 1000 }));
+  await t.notThrowsAsync(fc.assert(fc.property(seed, rejects), { numRuns: 1000 }));
   t.true(mutated > sampled(800), `${mutated}`);
 });
 
-test('a reported counterexample also fails, and is a subset of the history', (t) => {
+test('a reported counterexample also fails, and is a subset of the history', async (t) => {
   let failures = 0;
   const isWitness = (history: OperationRecord[]) => {
     const result = checkHistory(history);
@@ -83,11 +83,11 @@ test('a reported counterexample also fails, and is a subset of the history', (t)
     const isPart = [...operations, ...longestPrefix].every((each) => history.includes(each));
     return isPart && !isLinearizableByBruteForce(operations) && longestPrefix.length <= operations.length;
   };
-  t.notThrows(() => fc.assert(fc.property(anyHistory(6), isWitness), { numRuns: 2000 }));
+  await t.notThrowsAsync(fc.assert(fc.property(anyHistory(6), isWitness), { numRuns: 2000 }));
   t.true(failures > sampled(500), `${failures}`);
 });
 
-test('removing operations together with all that may have observed them keeps a valid history valid', (t) => {
+test('removing operations together with all that may have observed them keeps a valid history valid', async (t) => {
   const { footprint } = registerModel;
   if (footprint === undefined) return t.fail();
   const keepsGood = (history: OperationRecord[], picks: number[]) => {
@@ -97,41 +97,41 @@ test('removing operations together with all that may have observed them keeps a 
     return isLinearizableByBruteForce(history.filter((_, at) => !gone.has(at)));
   };
   const picks = fc.array(fc.nat(5), { minLength: 1, maxLength: 2 });
-  t.notThrows(() => fc.assert(fc.property(anyHistory(6), picks, keepsGood), { numRuns: 6000 }));
+  await t.notThrowsAsync(fc.assert(fc.property(anyHistory(6), picks, keepsGood), { numRuns: 6000 }));
 });
 
-test('a window fails only if the whole history does', (t) => {
+test('a window fails only if the whole history does', async (t) => {
   let failures = 0;
   const isFair = (history: OperationRecord[]) => {
     if (findFailingWindow(history, registerModel) === undefined) return true;
     failures++;
     return checkHistory(history, { model: plain }).ok === false;
   };
-  t.notThrows(() => fc.assert(fc.property(anyHistory(24), isFair), { numRuns: 3000 }));
+  await t.notThrowsAsync(fc.assert(fc.property(anyHistory(24), isFair), { numRuns: 3000 }));
   t.true(failures > sampled(500), `${failures}`);
 });
 
-test("no window of a real register's history fails", (t) => {
+test("no window of a real register's history fails", async (t) => {
   const isFair = (history: OperationRecord[]) =>
     findFailingWindow(
       history.filter(({ key }) => key === 'k0'),
       registerModel,
     ) === undefined;
-  t.notThrows(() => fc.assert(fc.property(recorded, isFair), { numRuns: 2000 }));
+  await t.notThrowsAsync(fc.assert(fc.property(recorded, isFair), { numRuns: 2000 }));
 });
 
-test('writes with an unknown outcome that no operation can have observed make no difference', (t) => {
+test('writes with an unknown outcome that no operation can have observed make no difference', async (t) => {
   let removed = 0;
   const isSame = (history: OperationRecord[]) => {
     const seen = withoutUnobserved(history, registerModel);
     removed += history.length - seen.length;
     return isLinearizableByBruteForce(history) === isLinearizableByBruteForce(seen);
   };
-  t.notThrows(() => fc.assert(fc.property(anyHistory(6), isSame), { numRuns: 3000 }));
+  await t.notThrowsAsync(fc.assert(fc.property(anyHistory(6), isSame), { numRuns: 3000 }));
   t.true(removed > sampled(300), `${removed}`);
 });
 
-test('the linearization respects real time and the register model', (t) => {
+test('the linearization respects real time and the register model', async (t) => {
   const isOrder = (history: OperationRecord[]) => {
     const { verdict, longestOrder } = search(history, registerModel, 100_000);
     // Run sequentially in the order found, these operations allow no other order.
@@ -147,7 +147,7 @@ test('the linearization respects real time and the register model', (t) => {
     const isWhole = completed.every((each) => longestOrder.includes(each)) || verdict === 'impossible';
     return respectsTime && isWhole && isLinearizableByBruteForce(inTurn);
   };
-  t.notThrows(() => fc.assert(fc.property(anyHistory(6), isOrder), { numRuns: 2000 }));
+  await t.notThrowsAsync(fc.assert(fc.property(anyHistory(6), isOrder), { numRuns: 2000 }));
 });
 
 /**

@@ -23,18 +23,18 @@ import {
 } from '../../../support/oracles/transaction-histories.js';
 import { sampled } from '../../../support/sampled.js';
 
-test('the verdict matches brute force', (t) => {
+test('the verdict matches brute force', async (t) => {
   const verdicts = { good: 0, bad: 0 };
   const agrees = (history: HistoryRecord[]) => {
     const isGood = isSerializableByBruteForce(history as Parameters<typeof isSerializableByBruteForce>[0]);
     verdicts[isGood ? 'good' : 'bad']++;
     return checkHistory(history).ok === isGood;
   };
-  t.notThrows(() => fc.assert(fc.property(anyTransactions(6), agrees), { numRuns: 5000, sampleRuns: 1000 }));
+  await t.notThrowsAsync(fc.assert(fc.property(anyTransactions(6), agrees), { numRuns: 5000, sampleRuns: 1000 }));
   t.true(verdicts.good > sampled(1000) && verdicts.bad > sampled(1000), JSON.stringify(verdicts));
 });
 
-test('a reported counterexample also fails, and is a subset of the history', (t) => {
+test('a reported counterexample also fails, and is a subset of the history', async (t) => {
   let failures = 0;
   const isWitness = (history: HistoryRecord[]) => {
     const result = checkHistory(history);
@@ -43,17 +43,17 @@ test('a reported counterexample also fails, and is a subset of the history', (t)
     const isPart = [...result.operations, ...result.longestPrefix].every((each) => history.includes(each));
     return isPart && !isSerializableByBruteForce(result.operations as Parameters<typeof isSerializableByBruteForce>[0]);
   };
-  t.notThrows(() => fc.assert(fc.property(anyTransactions(6), isWitness), { numRuns: 3000 }));
+  await t.notThrowsAsync(fc.assert(fc.property(anyTransactions(6), isWitness), { numRuns: 3000 }));
   t.true(failures > sampled(500), `${failures}`);
 });
 
-test('one key gets the same verdict with and without a transaction beside it', (t) => {
+test('one key gets the same verdict with and without a transaction beside it', async (t) => {
   const beside = timedCall(0, 1, readOf({ k: null, other: null }));
   const agrees = (history: OperationRecord[]) => {
     const later = history.map((each) => ({ ...each, invoked: each.invoked + 2, completed: each.completed + 2 }));
     return checkHistory(later).ok === checkHistory<unknown, HistoryRecord>([beside, ...later]).ok;
   };
-  t.notThrows(() => fc.assert(fc.property(single.anyHistory(10), agrees), { numRuns: 3000 }));
+  await t.notThrowsAsync(fc.assert(fc.property(single.anyHistory(10), agrees), { numRuns: 3000 }));
 });
 
 const accountsOf = (seed: number, operations: number, unknownEvery: number) =>

@@ -71,7 +71,7 @@ test('a time with a space and no zone is local, unless daylight saving skips or 
   });
 });
 
-test('every time that kvctl prints is read back, and as an upper bound includes the moment it was printed for', (t) => {
+test('every time that kvctl prints is read back, and as an upper bound includes the moment it was printed for', async (t) => {
   const clocksGoBack = {
     UTC: morning,
     'Europe/Berlin': Date.UTC(2026, 9, 25, 1),
@@ -80,13 +80,15 @@ test('every time that kvctl prints is read back, and as an upper bound includes 
   };
   for (const [zone, changeMs] of Object.entries(clocksGoBack)) {
     const near = fc.integer({ min: changeMs - 7_200_000, max: changeMs + 7_200_000 });
-    const property = fc.property(fc.oneof(near, fc.integer({ min: 1e12, max: 4e12 })), (atMs) => {
-      const secondMs = atMs - (atMs % 1000);
-      t.is(read(formatTime(atMs)), secondMs);
-      t.is(parseUpperBoundTime(formatTime(atMs), '--at'), secondMs + 999);
-      t.is(parseUpperBoundTime(new Date(atMs).toISOString(), '--at'), atMs);
-    });
-    inZone(zone, () => fc.assert(property));
+    const property = fc.property(fc.oneof(near, fc.integer({ min: 1e12, max: 4e12 })), (atMs) =>
+      inZone(zone, () => {
+        const secondMs = atMs - (atMs % 1000);
+        t.is(read(formatTime(atMs)), secondMs);
+        t.is(parseUpperBoundTime(formatTime(atMs), '--at'), secondMs + 999);
+        t.is(parseUpperBoundTime(new Date(atMs).toISOString(), '--at'), atMs);
+      }),
+    );
+    await fc.assert(property);
   }
   t.is(parseUpperBoundTime('2026-12-18T10-15-00Z', '--at'), morning + 999);
   t.is(parseUpperBoundTime('2026-12-18T10:15:00Z', '--at'), morning);

@@ -91,12 +91,12 @@ test('sizes are parsed in every unit, and formatted so that they parse again', (
   t.deepEqual(['5M', '5.0 MB/s', '5MB/S'].map(parseByteRate), [5e6, 5e6, 5e6]);
 });
 
-test('a value formatted for input parses back to the same value', (t) => {
+test('a value formatted for input parses back to the same value', async (t) => {
   // Round values as well as arbitrary ones, in every order of magnitude.
   const values = fc
     .tuple(fc.integer({ min: 1, max: 4096 }), fc.constantFrom(7, 60, 1000, 1024), fc.nat(4))
     .map(([factor, base, power]) => factor * base ** power);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(values, fc.integer({ min: 1, max: 2 ** 40 })), (value) => {
       t.is(parseCount(formatCount(value), 'n'), value);
       // These two round, so reading gives a value within half of the last digit, or one unit of an age.

@@ -43,7 +43,7 @@ const payload = fc.oneof(
 test('any response ends a call with a result or a RingraftError', async (t) => {
   const responses = fc.array(fc.tuple(payload, fc.oneof(headers, fc.constant<BusHeaders>(protobuf))), { minLength: 1 });
   await fc.assert(
-    fc.asyncProperty(responses, async (said) => {
+    fc.property(responses, async (said) => {
       const clock = new VirtualClock();
       const bus = new LocalBus(clock);
       const client = connectRequests(bus, { prefix: 'kv', clock, random: seededRandom(1), timeoutMs: 100 });

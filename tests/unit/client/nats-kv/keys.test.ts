@@ -16,8 +16,8 @@ const filters = fc.array(filter, { minLength: 1, maxLength: 3 });
 
 const same = (text: string): string => text;
 
-test('keys match as subjects do, and have the prefix that is sent to the node', (t) => {
-  fc.assert(
+test('keys match as subjects do, and have the prefix that is sent to the node', async (t) => {
+  await fc.assert(
     fc.property(key, filters, (key, filters) => {
       const found = keyFilter(filters, same);
       const isMeant = filters.some((each) => matches(each.split('.'), key.split('.')));
@@ -32,10 +32,10 @@ test('keys match as subjects do, and have the prefix that is sent to the node', 
   );
 });
 
-test('a codec leaves wildcards and dots as they are', (t) => {
+test('a codec leaves wildcards and dots as they are', async (t) => {
   const { encode, decode } = Base64KeyCodec();
   t.is(encode('two words.*.>'), 'dHdvIHdvcmRz.*.>');
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.string({ minLength: 1 }).filter((text) => /^[^.*>\u0100-\uffff]+$/.test(text))),
       (tokens) => {

@@ -114,7 +114,7 @@ test('any message to a public subject gets one response: a success or a typed er
   let errors = 0;
   let successes = 0;
   await fc.assert(
-    fc.asyncProperty(sent, async (message) => {
+    fc.property(sent, async (message) => {
       const responses = await responseTo(fixture, message);
       if (responses.length !== 1) throw new Error(`${responses.length} answers to ${message.subject}`);
       const [response] = responses;

@@ -203,7 +203,7 @@ test('any JSON request gets a response, the node keeps running, and the map stay
     )
     .map(([op, fields]) => ({ ...fields, op }));
   await fc.assert(
-    fc.asyncProperty(request, async (each) => {
+    fc.property(request, async (each) => {
       const response = await sendRequest(each);
       t.is(typeof response, 'object');
       if ('error' in response) t.regex(response.error.code, /^(BAD_REQUEST|NOT_FOUND|WRONG_SHARD|CONFLICT|BUSY)$/);

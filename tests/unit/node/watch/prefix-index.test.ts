@@ -6,7 +6,7 @@ import { fc } from '../../../support/fast-check.js';
 const letters = fc.string({ unit: fc.constantFrom('a', 'b', 'ä'), maxLength: 4 });
 const selection = fc.record({ prefix: letters, isExact: fc.boolean() });
 
-test('a key finds every matching watch, also after others have been removed', (t) => {
+test('a key finds every matching watch, also after others have been removed', async (t) => {
   let found = 0;
   const property = fc.property(fc.array(selection, { maxLength: 30 }), fc.array(letters), (selections, keys) => {
     const waiting = new PrefixIndex<number>();
@@ -21,6 +21,6 @@ test('a key finds every matching watch, also after others have been removed', (t
       found += given.length;
     }
   });
-  fc.assert(property, { sampleRuns: 100 });
+  await fc.assert(property, { sampleRuns: 100 });
   t.true(found > 100);
 });

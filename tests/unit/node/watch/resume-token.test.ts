@@ -48,8 +48,8 @@ const shown = (one: ResumePosition | undefined): string =>
     one?.backfillProgress?.lastKey,
   ]);
 
-test('a position round-trips through its token', (t) => {
-  t.notThrows(() =>
+test('a position round-trips through its token', async (t) => {
+  await t.notThrowsAsync(
     fc.assert(
       fc.property(place, ({ ahead, ...rest }) => {
         const whole: ResumePosition = { ...rest, ahead: ahead?.map((more, at) => (rest.since[at] as number) + more) };
@@ -61,11 +61,11 @@ test('a position round-trips through its token', (t) => {
   );
 });
 
-test('any malformed token is BAD_REQUEST', (t) => {
+test('any malformed token is BAD_REQUEST', async (t) => {
   for (const text of ['', 'a b', 'Ä', 'AQ', 'AQEB', 'AwAA', `${encodeToken(ofNothing)}AA`]) {
     t.throws(() => decodeToken(text), { code: 'BAD_REQUEST', message: /^invalid resume token: / }, text);
   }
-  t.notThrows(() =>
+  await t.notThrowsAsync(
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
         try {

@@ -37,8 +37,8 @@ const anyScalar = fc.oneof(
   anyText,
 );
 
-test('entries sort like their values, and none is a prefix of another', (t) => {
-  fc.assert(
+test('entries sort like their values, and none is a prefix of another', async (t) => {
+  await fc.assert(
     fc.property(anyScalar, anyScalar, (one, other) => {
       const [first, second] = [entryOf(one), entryOf(other)];
       t.true(Buffer.compare(first, second) === compared(one, other));
@@ -48,7 +48,7 @@ test('entries sort like their values, and none is a prefix of another', (t) => {
   t.pass();
 });
 
-test('an interval has the entries that meet its conditions, and no others', (t) => {
+test('an interval has the entries that meet its conditions, and no others', async (t) => {
   const meets: Readonly<Record<string, (value: Scalar, operand: Scalar) => boolean>> = {
     eq: (value, operand) => compared(value, operand) === 0,
     gt: (value, operand) => compared(value, operand) > 0,
@@ -57,7 +57,7 @@ test('an interval has the entries that meet its conditions, and no others', (t) 
     lte: (value, operand) => compared(value, operand) <= 0,
   };
   const isAlike = (one: Scalar, other: Scalar) => typeof one === typeof other && (one === null) === (other === null);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom(...Object.keys(meets)), anyScalar, anyScalar, (name, operand, value) => {
       const places = rangeForConditions({ [name]: operand } as IndexConditions);
       const entry = entryOf(value);

@@ -62,7 +62,7 @@ const clusters = (maxHosts: number, maxShards: number): fc.Arbitrary<Cluster> =>
       regions: fc.integer({ min: 1, max: 4 }),
       replication: fc.constantFrom(1, 3, 3, 5, 5),
       count: fc.integer({ min: 1, max: maxShards }),
-      picks: fc.infiniteStream(fc.nat(1000)),
+      picks: fc.iterator(fc.nat(1000), { minLength: Infinity }),
     })
     .map(({ hosts, regions, replication, count, picks }) => {
       const nodes = hosts.flatMap(([region, zone, size, weight], host) =>
@@ -83,8 +83,8 @@ const clusters = (maxHosts: number, maxShards: number): fc.Arbitrary<Cluster> =>
       return nodes.length >= replication && nodes.length <= 10 && (count('host') < nodes.length || count('region') > 1);
     });
 
-test('a set of nodes is admitted if and only if none is spread more evenly', (t) => {
-  fc.assert(
+test('a set of nodes is admitted if and only if none is spread more evenly', async (t) => {
+  await fc.assert(
     fc.property(clusters(6, 1), ({ nodes, replication }) => {
       const spread = new DomainSpread(nodes, replication);
       const admitted = setsOf(nodes, replication).filter((set) => {
@@ -100,8 +100,8 @@ test('a set of nodes is admitted if and only if none is spread more evenly', (t)
   );
 });
 
-test('a fresh cluster and a plan from any placement are evenly spread; the plan is within its bounds, and stable', (t) => {
-  fc.assert(
+test('a fresh cluster and a plan from any placement are evenly spread; the plan is within its bounds, and stable', async (t) => {
+  await fc.assert(
     fc.property(clusters(7, 40), ({ nodes, replication, shards }) => {
       const best = new Set(bestSets(nodes, replication).map(nameOf));
       const fresh = placeShards(shards, nodes, replication).replicas;
@@ -147,8 +147,8 @@ function fewestMoves({ nodes, replication, shards }: Cluster, { replicasPerNode 
   return Math.min(...within.map(({ moves }) => moves));
 }
 
-test('no placement within the rules moves fewer replicas than the plan', (t) => {
-  fc.assert(
+test('no placement within the rules moves fewer replicas than the plan', async (t) => {
+  await fc.assert(
     fc.property(clusters(4, 5), (cluster) => {
       const plan = planPlacement(cluster.shards, cluster.nodes, cluster.replication);
       t.is(plan.moves.filter(({ to }) => to !== null).length, fewestMoves(cluster, plan));

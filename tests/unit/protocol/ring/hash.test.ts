@@ -48,8 +48,8 @@ test('golden positions', (t) => {
   for (const [key, position] of Object.entries(golden)) t.is(ringHash(Buffer.from(key)), position, key);
 });
 
-test('the hash is xxHash32 with seed 0 for any bytes', (t) => {
-  fc.assert(
+test('the hash is xxHash32 with seed 0 for any bytes', async (t) => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
       const key = Buffer.from(bytes);
       t.is(ringHash(key), xxh32(placementBytes(key)));
@@ -69,8 +69,8 @@ test('keys with the same hash tag share their position; an empty or unclosed tag
   t.is(ringHash(Buffer.from('{user1}/name')), ringHash(Buffer.from('user1')));
 });
 
-test('arcs cover the ring without gap or overlap, as equal as can be', (t) => {
-  fc.assert(
+test('arcs cover the ring without gap or overlap, as equal as can be', async (t) => {
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 4096 }), (count) => {
       const arcs = equalArcs(count);
       t.is(arcs.length, count);
@@ -89,9 +89,9 @@ test('arcs cover the ring without gap or overlap, as equal as can be', (t) => {
   );
 });
 
-test('every position is found in the one arc that holds it', (t) => {
+test('every position is found in the one arc that holds it', async (t) => {
   const position = fc.oneof(fc.integer({ min: 0, max: ringSize - 1 }), fc.constantFrom(0, ringSize - 1));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 300 }), position, fc.nat(), (count, anywhere, pick) => {
       const arcs = equalArcs(count);
       const starts = arcs.map(({ start }) => start);

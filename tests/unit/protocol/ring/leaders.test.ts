@@ -40,8 +40,8 @@ const preferringFirst = (shards: readonly PlacedShard[], leaders: ReadonlyMap<nu
     return { ...shard, replicas: [leader, ...shard.replicas.filter((id) => id !== leader)] };
   });
 
-test('nodes of the same weight lead within one of the same number of shards', (t) => {
-  fc.assert(
+test('nodes of the same weight lead within one of the same number of shards', async (t) => {
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 512 }), fc.integer({ min: 3, max: 9 }), (count, nodeCount) => {
       const nodes = nodesOf(Array.from({ length: nodeCount }, () => 1));
       const shards = planned(count, nodes, 3);
@@ -53,9 +53,9 @@ test('nodes of the same weight lead within one of the same number of shards', (t
   );
 });
 
-test('spreading is idempotent, and the order of the input does not matter', (t) => {
+test('spreading is idempotent, and the order of the input does not matter', async (t) => {
   const weights = fc.array(fc.integer({ min: 1, max: 4 }), { minLength: 3, maxLength: 9 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 256 }), weights, (count, given) => {
       const nodes = nodesOf(given);
       const shards = planned(count, nodes, 3);
@@ -67,10 +67,10 @@ test('spreading is idempotent, and the order of the input does not matter', (t) 
   );
 });
 
-test('no spread within one of even changes fewer leaders', (t) => {
+test('no spread within one of even changes fewer leaders', async (t) => {
   const weights = fc.array(fc.integer({ min: 1, max: 4 }), { minLength: 2, maxLength: 4 });
   const picks = fc.array(fc.nat(), { minLength: 5, maxLength: 5 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 5 }), weights, picks, (count, given, pick) => {
       const nodes = nodesOf(given);
       const shards = planned(count, nodes, Math.min(3, nodes.length)).map((shard, at) => {
@@ -108,9 +108,9 @@ test('a leader whose node is gone goes to another replica', (t) => {
   }
 });
 
-test('with leader zones each shard is led in the first that has a replica, evenly there; others elsewhere', (t) => {
+test('with leader zones each shard is led in the first that has a replica, evenly there; others elsewhere', async (t) => {
   const zones = ['a', 'b', 'c', 'd', 'e'];
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.integer({ min: 1, max: 200 }),
       fc.array(fc.tuple(fc.nat({ max: 4 }), fc.integer({ min: 1, max: 4 })), { minLength: 3, maxLength: 12 }),

@@ -35,7 +35,7 @@ const clusters: fc.Arbitrary<Cluster> = fc
     count: fc.integer({ min: 1, max: 40 }),
     max: fc.integer({ min: 0, max: 5 }),
     skew: fc.boolean(),
-    picks: fc.infiniteStream(fc.nat({ max: 1000 })),
+    picks: fc.iterator(fc.nat({ max: 1000 }), { minLength: Infinity }),
   })
   .map(({ made, zoneCount, replication, count, max, skew, picks }) => {
     const nodes = made.map(([zone, weight], at) => ({ id: nodeId(`n${at}`), zone: `z${zone % zoneCount}`, weight }));
@@ -51,9 +51,9 @@ const clusters: fc.Arbitrary<Cluster> = fc
     return { nodes, replication: Math.min(replication, nodes.length), shards };
   });
 
-test('a plan from any placement is within its bounds, and moves as few replicas as the exact one', (t) => {
+test('a plan from any placement is within its bounds, and moves as few replicas as the exact one', async (t) => {
   let kept = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(clusters, (cluster) => {
       const { nodes, replication, shards } = cluster;
       const plan = planPlacement(shards, nodes, replication);
@@ -84,9 +84,9 @@ const breach = (loads: readonly number[], limits: readonly NodeLimits[]): number
     return sum + Math.max(0, load - maxReplicas, minReplicas - load) ** 2;
   }, 0);
 
-test('leaders are as balanced as the exact ones, and change as rarely where they can be even', (t) => {
+test('leaders are as balanced as the exact ones, and change as rarely where they can be even', async (t) => {
   let even = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(clusters, ({ nodes, shards: given }) => {
       const ids = nodes.map(({ id }) => id);
       const shards = given.filter(({ replicas }) => replicas.some((id) => ids.includes(id)));

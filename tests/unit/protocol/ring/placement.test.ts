@@ -19,8 +19,8 @@ const clusters = fc
   })
   .map(({ shards, replication, zones, weights }) => ({ shards, replication, nodes: nodesOf(zones, weights) }));
 
-test('replicas of a shard are on distinct nodes, and in as many zones as there can be', (t) => {
-  fc.assert(
+test('replicas of a shard are on distinct nodes, and in as many zones as there can be', async (t) => {
+  await fc.assert(
     fc.property(clusters, ({ shards, replication, nodes }) => {
       const zoneOf = new Map(nodes.map(({ id, zone }) => [id, zone]));
       const possible = Math.min(replication, new Set(zoneOf.values()).size);
@@ -32,8 +32,8 @@ test('replicas of a shard are on distinct nodes, and in as many zones as there c
   );
 });
 
-test('the same nodes give the same placement', (t) => {
-  fc.assert(
+test('the same nodes give the same placement', async (t) => {
+  await fc.assert(
     fc.property(clusters, ({ shards, replication, nodes }) => {
       const arcs = equalArcs(shards);
       t.deepEqual(placeShards(arcs, nodes, replication), placeShards(arcs, [...nodes], replication));

@@ -93,8 +93,8 @@ function breaches(
   return found;
 }
 
-test('a plan from nothing, and from a fresh placement, keeps distinct nodes, zones and bounds', (t) => {
-  fc.assert(
+test('a plan from nothing, and from a fresh placement, keeps distinct nodes, zones and bounds', async (t) => {
+  await fc.assert(
     fc.property(clusters, (cluster) => {
       const { shards, nodes, replication } = cluster;
       for (const current of [empty(shards), placed(cluster)]) {
@@ -106,8 +106,8 @@ test('a plan from nothing, and from a fresh placement, keeps distinct nodes, zon
   );
 });
 
-test('planning again from the target moves nothing', (t) => {
-  fc.assert(
+test('planning again from the target moves nothing', async (t) => {
+  await fc.assert(
     fc.property(clusters, (cluster) => {
       const { nodes, replication } = cluster;
       const plan = planPlacement(placed(cluster), nodes, replication);
@@ -117,27 +117,31 @@ test('planning again from the target moves nothing', (t) => {
   );
 });
 
-test('the order of nodes and shards does not matter', (t) => {
-  fc.assert(
-    fc.property(clustersOf(128, 9), fc.infiniteStream(fc.nat()), ({ shards, nodes, replication }, keys) => {
-      const shuffled = <T>(items: readonly T[]): T[] =>
-        items
-          .map((item) => [keys.next().value as number, item] as const)
-          .sort((a, b) => a[0] - b[0])
-          .map(([, item]) => item);
-      const plan = planPlacement(empty(shards), nodes, replication);
-      t.deepEqual(planPlacement(shuffled(empty(shards)), shuffled(nodes), replication), plan);
-      const fewer = nodes.slice(0, Math.max(replication, nodes.length - 1));
-      const next = planPlacement(plan.target, fewer, replication);
-      t.deepEqual(planPlacement(shuffled(plan.target), shuffled(fewer), replication), next);
-    }),
+test('the order of nodes and shards does not matter', async (t) => {
+  await fc.assert(
+    fc.property(
+      clustersOf(128, 9),
+      fc.iterator(fc.nat(), { minLength: Infinity }),
+      ({ shards, nodes, replication }, keys) => {
+        const shuffled = <T>(items: readonly T[]): T[] =>
+          items
+            .map((item) => [keys.next().value as number, item] as const)
+            .sort((a, b) => a[0] - b[0])
+            .map(([, item]) => item);
+        const plan = planPlacement(empty(shards), nodes, replication);
+        t.deepEqual(planPlacement(shuffled(empty(shards)), shuffled(nodes), replication), plan);
+        const fewer = nodes.slice(0, Math.max(replication, nodes.length - 1));
+        const next = planPlacement(plan.target, fewer, replication);
+        t.deepEqual(planPlacement(shuffled(plan.target), shuffled(fewer), replication), next);
+      },
+    ),
     { numRuns: 40 },
   );
 });
 
-test('adding a node moves at most 1.1 times its share, whatever joined and left before', (t) => {
+test('adding a node moves at most 1.1 times its share, whatever joined and left before', async (t) => {
   let worst = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(clustersOf(512, 9, 2), fc.array(fc.nat(), { maxLength: 4 }), ({ shards, nodes, replication }, gone) => {
       let members: readonly PlacementNode[] = nodes.slice(0, Math.min(replication, nodes.length - 1));
       const copies = Math.min(replication, members.length);
@@ -221,9 +225,9 @@ function canAllStay(
   );
 }
 
-test('removing a node moves only its replicas, and those that the bounds force', (t) => {
+test('removing a node moves only its replicas, and those that the bounds force', async (t) => {
   let worst = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(clustersOf(512, 9, 2), fc.nat(), ({ shards, nodes, replication }, pick) => {
       let current = planPlacement(empty(shards), nodes, replication).target;
       let members: readonly PlacementNode[] = nodes;
@@ -280,8 +284,8 @@ function fewestMoves(
   return search(0);
 }
 
-test('no placement within the rules needs fewer moves, however bad the starting placement', (t) => {
-  fc.assert(
+test('no placement within the rules needs fewer moves, however bad the starting placement', async (t) => {
+  await fc.assert(
     fc.property(clustersOf(4, 4), fc.array(fc.nat(), { minLength: 20, maxLength: 20 }), (cluster, picks) => {
       const { shards, nodes, replication } = cluster;
       const known = [...nodes.map(({ id }) => id), nodeId('gone')];
@@ -327,8 +331,8 @@ test('a move keeps the zone where it can, and the preferred leader where its rep
   }
 });
 
-test('pinned shards stay as they are, even on a node that leaves, and count as load', (t) => {
-  fc.assert(
+test('pinned shards stay as they are, even on a node that leaves, and count as load', async (t) => {
+  await fc.assert(
     fc.property(
       clustersOf(128, 9, 2),
       fc.array(fc.nat(), { maxLength: 40 }),

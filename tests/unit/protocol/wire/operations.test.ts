@@ -79,8 +79,8 @@ function sameFields(actual: unknown, sent: unknown): unknown {
 }
 
 for (const [name, { encode, decode, values }] of Object.entries(codecs)) {
-  test(`${name} round-trips`, (t) => {
-    fc.assert(
+  test(`${name} round-trips`, async (t) => {
+    await fc.assert(
       fc.property(values, (value) => {
         const back = sameFields(decode(encode(value as never)), value);
         // Ava's own comparison takes long over large values.
@@ -90,8 +90,8 @@ for (const [name, { encode, decode, values }] of Object.entries(codecs)) {
     );
   });
 
-  test(`${name} cut off or changed is read or BAD_REQUEST, nothing else`, (t) => {
-    fc.assert(
+  test(`${name} cut off or changed is read or BAD_REQUEST, nothing else`, async (t) => {
+    await fc.assert(
       fc.property(values, fc.nat(), fc.nat({ max: 255 }), (value, pick, byte) => {
         const payload = encode(value as never);
         const at = pick % (payload.length + 1);

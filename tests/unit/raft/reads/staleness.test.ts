@@ -47,7 +47,7 @@ test('rounds of another term are ignored, and the state is bounded', (t) => {
   t.true(JSON.stringify(freshness).length < 10_000);
 });
 
-test('pruning rounds as the applied index advances does not change the result', (t) => {
+test('pruning rounds as the applied index advances does not change the result', async (t) => {
   const step = fc.record({
     applied: fc.nat(3),
     commits: fc.nat(3),
@@ -79,5 +79,5 @@ test('pruning rounds as the applied index advances does not change the result', 
       t.is(freshness.maxStalenessMs(applied, nowMs), newest === undefined ? undefined : nowMs - newest.sinceMs);
     });
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });

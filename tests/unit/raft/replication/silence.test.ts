@@ -70,8 +70,8 @@ const steps = fc
 
 for (const timing of timings) {
   const { heartbeatIntervalMs, voteHoldMs } = timing;
-  test(`every member gets a message before its promise not to vote ends: ${heartbeatIntervalMs} of ${voteHoldMs} ms`, (t) => {
-    fc.assert(
+  test(`every member gets a message before its promise not to vote ends: ${heartbeatIntervalMs} of ${voteHoldMs} ms`, async (t) => {
+    await fc.assert(
       fc.property(steps, (drawn) => silenceOf(timing, drawn).longestMs < voteHoldMs),
       { numRuns: 300 },
     );

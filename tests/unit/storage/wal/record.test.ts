@@ -52,9 +52,9 @@ test('every kind of record reads back as it was written', (t) => {
   );
 });
 
-test('hard states and entries of any size read back as they were written', (t) => {
+test('hard states and entries of any size read back as they were written', async (t) => {
   const entry = fc.record({ term: u48, type: fc.constantFrom(...Object.values(EntryType)), data: fc.uint8Array() });
-  fc.assert(
+  await fc.assert(
     fc.property(
       shard,
       u48,

@@ -209,19 +209,15 @@ class Run {
 test('random damage never breaks the rules of create, prune, ls and restore', async (t) => {
   useSyncGzip(t);
   const seen = new Set<string>();
-  const property = fc.asyncProperty(
-    fc.nat(1),
-    fc.array(anyStep, { minLength: 8, maxLength: 16 }),
-    async (key, steps) => {
-      const run = new Run(key, seen);
-      for (const step of steps) {
-        await run.take(step);
-        await run.checkListing();
-        await run.checkLatest();
-      }
-    },
-  );
-  await fc.assert(property, { numRuns: 40, sampleRuns: 20, includeErrorInReport: true });
+  const property = fc.property(fc.nat(1), fc.array(anyStep, { minLength: 8, maxLength: 16 }), async (key, steps) => {
+    const run = new Run(key, seen);
+    for (const step of steps) {
+      await run.take(step);
+      await run.checkListing();
+      await run.checkLatest();
+    }
+  });
+  await fc.assert(property, { numRuns: 40, sampleRuns: 20 });
   t.log([...seen].sort().join(', '));
   for (const expected of ['ok', 'damaged', 'full after damage', 'pruned']) t.true(seen.has(expected), expected);
 });

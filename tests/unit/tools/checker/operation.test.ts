@@ -40,7 +40,7 @@ test('calls with different request ids or none stay separate, in call order', (t
   t.deepEqual(mergeRetries(all), inCallOrder(all));
 });
 
-test('the highest rank completed before a given time matches a linear search', (t) => {
+test('the highest rank completed before a given time matches a linear search', async (t) => {
   const ranked = fc
     .tuple(fc.integer({ min: 0, max: 30 }), fc.integer({ min: 0, max: 9 }))
     .map(([endMs, rank]) => ({ rank, operation: attempt(0, endMs, okOutcome()) }));
@@ -49,5 +49,5 @@ test('the highest rank completed before a given time matches a linear search', (
     const greatest = before.length === 0 ? undefined : Math.max(...before.map(({ rank }) => rank));
     t.is(new CompletedMaximum(sources).maxBefore(stampMs)?.rank, greatest);
   };
-  t.notThrows(() => fc.assert(fc.property(fc.array(ranked), fc.integer({ min: 0, max: 31 }), isGreatest)));
+  await t.notThrowsAsync(fc.assert(fc.property(fc.array(ranked), fc.integer({ min: 0, max: 31 }), isGreatest)));
 });

@@ -35,14 +35,14 @@ const checkSymmetric = (t: ExecutionContext, plan: FaultPlan, hosts: readonly st
   for (const [a, b] of pairsOf(hosts)) t.is(isCut(plan, a, b), isCut(plan, b, a), `${a} ${b}`);
 };
 
-test('a split cuts exactly the pairs of different groups, both ways and once', (t) => {
+test('a split cuts exactly the pairs of different groups, both ways and once', async (t) => {
   const groupings = hostLists(2).chain((hosts) =>
     fc.tuple(
       fc.constant(hosts),
       fc.array(fc.integer({ min: 0, max: 3 }), { minLength: hosts.length, maxLength: hosts.length }),
     ),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(groupings, ([hosts, groupOf]) => {
       const groups = [0, 1, 2, 3].map((group) => hosts.filter((_, at) => groupOf[at] === group));
       fc.pre(groups.filter(({ length }) => length > 0).length >= 2);
@@ -56,8 +56,8 @@ test('a split cuts exactly the pairs of different groups, both ways and once', (
   );
 });
 
-test('an isolated host sees no other, and the rest see each other', (t) => {
-  fc.assert(
+test('an isolated host sees no other, and the rest see each other', async (t) => {
+  await fc.assert(
     fc.property(hostLists(2), fc.nat(), (hosts, pick) => {
       const alone = hosts[pick % hosts.length] as string;
       const plan = isolate(hosts, alone);
@@ -69,8 +69,8 @@ test('an isolated host sees no other, and the rest see each other', (t) => {
   );
 });
 
-test('the bridge sees all, the halves see themselves and it and differ by one host at most', (t) => {
-  fc.assert(
+test('the bridge sees all, the halves see themselves and it and differ by one host at most', async (t) => {
+  await fc.assert(
     fc.property(hostLists(3), fc.nat(), (hosts, pick) => {
       const middle = hosts[pick % hosts.length] as string;
       const plan = bridge(hosts, middle);
@@ -91,8 +91,8 @@ test('the bridge sees all, the halves see themselves and it and differ by one ho
   );
 });
 
-test('in a ring of majorities every host sees a majority, and no two see the same', (t) => {
-  fc.assert(
+test('in a ring of majorities every host sees a majority, and no two see the same', async (t) => {
+  await fc.assert(
     fc.property(hostLists(3, 40), (hosts) => {
       const plan = majoritiesRing(hosts);
       checkSymmetric(t, plan, hosts);

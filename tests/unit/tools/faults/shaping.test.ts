@@ -22,8 +22,8 @@ const effect: fc.Arbitrary<LinkEffect> = fc.record(
 const sum = (numbers: readonly (number | undefined)[]): number =>
   numbers.reduce<number>((total, each) => total + (each ?? 0), 0);
 
-test('any cut wins, delays and jitters add, delivery probabilities multiply, and the lowest rate counts', (t) => {
-  fc.assert(
+test('any cut wins, delays and jitters add, delivery probabilities multiply, and the lowest rate counts', async (t) => {
+  await fc.assert(
     fc.property(fc.array(effect, { maxLength: 6 }), (effects) => {
       const shape = combineEffects(effects);
       t.is(
@@ -42,8 +42,8 @@ test('any cut wins, delays and jitters add, delivery probabilities multiply, and
   );
 });
 
-test('the order of faults does not matter but for rounding, and no fault is no effect', (t) => {
-  fc.assert(
+test('the order of faults does not matter but for rounding, and no fault is no effect', async (t) => {
+  await fc.assert(
     fc.property(fc.array(effect, { maxLength: 6 }), (effects) => {
       const [one, other] = [combineEffects(effects), combineEffects([...effects].reverse())];
       t.deepEqual({ ...one, lossShare: 0 }, { ...other, lossShare: 0 });

@@ -158,7 +158,7 @@ test('whatever a table holds, each of its lines is stored or put aside', async (
     const all = JSON.stringify(stored);
     for (const [at, line] of lines.entries()) t.not(putAside.includes(line), all.includes(`<${at}>`), line);
   };
-  await fc.assert(fc.asyncProperty(fc.array(tail, { maxLength: 6 }), check), { numRuns: 40 });
+  await fc.assert(fc.property(fc.array(tail, { maxLength: 6 }), check), { numRuns: 40 });
 });
 
 test('the file of rows put aside is imported with the same options once it is repaired', async (t) => {
@@ -277,7 +277,7 @@ test('different keys are counted exactly when only a few of them fit in memory',
     t.is(keys.failure, undefined);
     keys.close();
   };
-  await fc.assert(fc.asyncProperty(fc.array(fc.nat(300), { maxLength: 600, size: 'max' }), check), { numRuns: 30 });
+  await fc.assert(fc.property(fc.array(fc.nat(300), { maxLength: 600, size: 'max' }), check), { numRuns: 30 });
 });
 
 test('without a temporary directory the count of keys goes on, and says that it may be too high', async (t) => {

@@ -79,7 +79,7 @@ for (const format of ['ndjson', 'csv', 'tsv'] as const) {
     const text = fc.string({ maxLength: 20, unit: 'grapheme' }).map((each) => Buffer.from(each));
     const record = fc.tuple(fc.oneof(bytes, text), fc.oneof(bytes, text));
     await fc.assert(
-      fc.asyncProperty(fc.array(record, { minLength: 1, maxLength: 20 }), async (records) => {
+      fc.property(fc.array(record, { minLength: 1, maxLength: 20 }), async (records) => {
         t.deepEqual(await readBack(exported(records, format), format), records);
       }),
     );

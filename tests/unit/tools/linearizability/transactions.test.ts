@@ -141,11 +141,11 @@ test('only keys that transactions connect are checked together', (t) => {
   t.is(result.ok === false ? result.key : undefined, 'a,b,c');
 });
 
-test('a history with transactions reads back as it was written', (t) => {
+test('a history with transactions reads back as it was written', async (t) => {
   const isSame = (history: HistoryRecord[]) => {
     t.deepEqual(decodeHistory(encodeHistory(history)), history);
   };
-  t.notThrows(() => fc.assert(fc.property(anyTransactions(5), isSame), { numRuns: 200 }));
+  await t.notThrowsAsync(fc.assert(fc.property(anyTransactions(5), isSame), { numRuns: 200 }));
 });
 
 test('a malformed transaction record is rejected', (t) => {

@@ -7,7 +7,7 @@ const soon = (): Promise<void> => new Promise((resolve) => setImmediate(resolve)
 
 test('pieces cover all numbers once, within the concurrency limit', async (t) => {
   await fc.assert(
-    fc.asyncProperty(fc.nat(200), fc.integer({ min: 1, max: 30 }), fc.integer({ min: 1, max: 9 }), async (...args) => {
+    fc.property(fc.nat(200), fc.integer({ min: 1, max: 30 }), fc.integer({ min: 1, max: 9 }), async (...args) => {
       const [count, perChunk, concurrency] = args;
       const seen: number[] = [];
       let underWay = 0;

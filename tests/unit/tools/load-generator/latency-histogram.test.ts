@@ -7,8 +7,8 @@ import test from '#ava';
 import { bucketOf, LatencyHistogram, upperBoundOf } from '../../../../src/tools/load-generator/index.js';
 import { fc } from '../../../support/fast-check.js';
 
-test('a bucket holds values that differ by at most 1.6 %, and its longest is among them', (t) => {
-  fc.assert(
+test('a bucket holds values that differ by at most 1.6 %, and its longest is among them', async (t) => {
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: 2 ** 36 }), (micros) => {
       const longest = upperBoundOf(bucketOf(micros));
       return bucketOf(longest) === bucketOf(micros) && Math.abs(longest - micros) <= Math.max(0.5, micros * 0.008);
@@ -17,8 +17,8 @@ test('a bucket holds values that differ by at most 1.6 %, and its longest is amo
   for (let power = 0; power <= 36; power++) t.true(bucketOf(2 ** power) > bucketOf(2 ** power - 1), `2^${power}`);
 });
 
-test('the error is a thousandth at most, up to the longest latency that is a whole number', (t) => {
-  fc.assert(
+test('the error is a thousandth at most, up to the longest latency that is a whole number', async (t) => {
+  await fc.assert(
     fc.property(fc.maxSafeNat(), (micros) => {
       const longest = upperBoundOf(bucketOf(micros));
       return longest >= micros && longest - micros <= micros / 1000 && bucketOf(longest) === bucketOf(micros);
@@ -27,8 +27,8 @@ test('the error is a thousandth at most, up to the longest latency that is a who
   for (let power = 0; power <= 52; power++) t.is(bucketOf(2 ** power), bucketOf(2 ** power - 1) + 1, `2^${power}`);
 });
 
-test('percentiles are those of the values, also when they were recorded in two processes', (t) => {
-  fc.assert(
+test('percentiles are those of the values, also when they were recorded in two processes', async (t) => {
+  await fc.assert(
     fc.property(
       fc.array(fc.integer({ min: 1, max: 10_000_000 }), { minLength: 1, maxLength: 300 }),
       fc.nat(300),
@@ -47,9 +47,9 @@ test('percentiles are those of the values, also when they were recorded in two p
   t.is(new LatencyHistogram().percentile(99), 0);
 });
 
-test('it agrees with the HDR histogram of Node, which produced the released figures', (t) => {
+test('it agrees with the HDR histogram of Node, which produced the released figures', async (t) => {
   const micros = fc.oneof(fc.integer({ min: 1, max: 5000 }), fc.integer({ min: 1, max: 3_600_000_000 }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(micros, { minLength: 1000, maxLength: 1000 }), (values) => {
       const [ours, theirs] = [
         new LatencyHistogram(),

@@ -16,11 +16,11 @@ test('operation k is due at start + k / rate', (t) => {
   t.is(schedule.operationCount, 4, 'what would be due at the end is not');
 });
 
-test('what is due is exactly what has a due time that is past, at any rate and time', (t) => {
+test('what is due is exactly what has a due time that is past, at any rate and time', async (t) => {
   const startMs = fc.double({ min: 0, max: 1e7, noNaN: true });
   const perSecond = fc.integer({ min: 1, max: 1_000_000 });
   const elapsedMs = fc.double({ min: 0, max: 3_600_000, noNaN: true });
-  fc.assert(
+  await fc.assert(
     fc.property(startMs, perSecond, elapsedMs, (start, rate, elapsed) => {
       const nowMs = start + elapsed;
       const schedule = new Schedule(start, start + 2 * 3_600_000, rate);

@@ -130,12 +130,12 @@ test('key operations are those of the service that can have the key in the subje
   t.deepEqual([...keyOperations].sort(), [...new Set([...names, 'watch'])].sort());
 });
 
-test('no application reaches a bucket or a key it was not given', (t) => {
+test('no application reaches a bucket or a key it was not given', async (t) => {
   const name = fc.stringMatching(/^[a-z0-9][a-z0-9_-]{0,5}$/);
   const key = fc.stringMatching(/^[A-Za-z0-9/=_-]{1,5}$/);
   const grant = fc.tuple(name, fc.array(key, { maxLength: 2 })).map(([bucket, tokens]) => [bucket, ...tokens]);
   const asked = fc.tuple(name, name, fc.array(key, { maxLength: 4 }));
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(grant, { minLength: 1, maxLength: 3 }),
       asked,

@@ -218,7 +218,7 @@ const isOfReading = (permission: string, { subjectPrefix }: Roots): boolean =>
 
 test('what an application may publish reaches only its grants, and a permission to read never writes', async (t) => {
   const reached = new Set<string>();
-  const property = fc.asyncProperty(
+  const property = fc.property(
     anyRoots,
     anyGrants,
     anyTokens,
@@ -249,7 +249,7 @@ test('what an application may publish reaches only its grants, and a permission 
     [roots, [parseGrant('orders.web.>')], ['webshop', '>'], 'orders'],
     [roots, ['orders.web.>', 'kv'].map(parseGrant), ['webshop', 'web'], 'orders'],
   ];
-  await fc.assert(property, { numRuns: 16, sampleRuns: 1, examples, includeErrorInReport: true });
+  await fc.assert(property, { numRuns: 16, sampleRuns: 1, examples });
   const methods = 'batch bucketNamed count delete find findCount findRank get put run scan transact watch';
   t.is([...reached].sort().join(' '), methods, 'the requests got through the parsers');
 });
@@ -264,7 +264,7 @@ test('an application with a whole bucket may use every endpoint on it', (t) => {
   );
 });
 
-test('an application receives the announcements of its grants, and no others', (t) => {
+test('an application receives the announcements of its grants, and no others', async (t) => {
   const anyKey = fc.array(oneOf([...keyTokens, '', ' ', '*', '>']), { minLength: 1, maxLength: 4 });
   let received = 0;
   const property = fc.property(anyRoots, anyGrants, anyKey, (roots, grants, tokens) => {
@@ -277,11 +277,11 @@ test('an application receives the announcements of its grants, and no others', (
       t.true(isGranted(grants, { bucket, key }), subject);
     }
   });
-  fc.assert(property, { sampleRuns: 100 });
+  await fc.assert(property, { sampleRuns: 100 });
   t.true(received > 0);
 });
 
-test('only nodes receive requests, and only nodes send responses, announcements and messages between nodes', (t) => {
+test('only nodes receive requests, and only nodes send responses, announcements and messages between nodes', async (t) => {
   const property = fc.property(anyRoots, anyGrants, anyTokens, (roots, grants, tail) => {
     const { cluster, subjectPrefix } = roots;
     const relay = relaySubject(cluster, nodeId('n1'));
@@ -312,5 +312,5 @@ test('only nodes receive requests, and only nodes send responses, announcements 
       );
     }
   });
-  fc.assert(property, { numRuns: 20, includeErrorInReport: true });
+  await fc.assert(property, { numRuns: 20 });
 });

@@ -35,7 +35,7 @@ test('the limits are those of docs/security.md, and bound the number of permissi
   );
 });
 
-test('the subject for any keys parses back, fits into a control line, and matches the permission for their prefix', (t) => {
+test('the subject for any keys parses back, fits into a control line, and matches the permission for their prefix', async (t) => {
   const token = fc.oneof(fc.constantFrom('', '*', '>', '+', 'a b', 'ü', '\ufffd', 'x'.repeat(90)), fc.string());
   const tail = fc.array(token, { maxLength: 12 }).map((tokens) => tokens.join('.'));
   const names = [...'abcdefghij'].map((letter) => letter.repeat(63));
@@ -49,7 +49,7 @@ test('the subject for any keys parses back, fits into a control line, and matche
     const subject = formatScope(scope.slice(0, 9)).split('.');
     t.true(granted.some((permission) => matches(permission.split('.'), subject)));
   });
-  fc.assert(property, { numRuns: 50 });
+  await fc.assert(property, { numRuns: 50 });
 });
 
 test('a malformed subject is refused', (t) => {

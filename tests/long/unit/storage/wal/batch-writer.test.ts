@@ -61,8 +61,8 @@ const write = fc.record({
   hardState: fc.option(hardState, { nil: undefined }),
 });
 
-test('records of any size read back, batch after batch in the same buffer', (t) => {
-  fc.assert(
+test('records of any size read back, batch after batch in the same buffer', async (t) => {
+  await fc.assert(
     fc.property(
       fc.array(fc.array(write, { minLength: 1, maxLength: 12 }), { minLength: 1, maxLength: 5 }),
       (batches) => {

@@ -14,7 +14,7 @@ function tableAfter(lastId: number): RequestIdTable<string> {
   return table;
 }
 
-test('a table behaves like a map with sequentially allocated keys', (t) => {
+test('a table behaves like a map with sequentially allocated keys', async (t) => {
   const step = fc.oneof(
     { weight: 3, arbitrary: fc.constant({ kind: 'add' as const }) },
     { weight: 2, arbitrary: fc.record({ kind: fc.constant('delete' as const), at: fc.nat() }) },
@@ -41,7 +41,7 @@ test('a table behaves like a map with sequentially allocated keys', (t) => {
     for (const number of deleted) if (!model.has(number) && table.get(number) !== undefined) return false;
     return [...model].every(([number, item]) => table.get(number) === item);
   });
-  t.notThrows(() => fc.assert(property));
+  await t.notThrowsAsync(fc.assert(property));
 });
 
 test('a long-lived entry does not block additions, and is found among thousands', (t) => {

@@ -10,9 +10,9 @@ import { startFixture } from '../../../../support/fakes/client-fixture.js';
 import { refusal, type ScriptVerdict } from '../../../../support/fakes/fake-cluster.js';
 import { fc } from '../../../../support/fast-check.js';
 
-test('ackedBelow is the lowest unsettled sequence of the shard, whatever the order of responses', (t) => {
+test('ackedBelow is the lowest unsettled sequence of the shard, whatever the order of responses', async (t) => {
   const step = fc.record({ shard: fc.integer({ min: 1, max: 3 }), settle: fc.boolean(), pick: fc.nat() });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 400 }), (steps) => {
       const window = new SequenceWindow();
       const open = new Map([1, 2, 3].map((shard) => [shard, [] as number[]]));
@@ -92,7 +92,7 @@ test('retried writes take effect once, and no batch carries a sequence below its
     { minLength: 1, maxLength: 60 },
   );
   await fc.assert(
-    fc.asyncProperty(verdicts, fc.integer({ min: 1, max: 1_000_000 }), async (script, clientSeed) => {
+    fc.property(verdicts, fc.integer({ min: 1, max: 1_000_000 }), async (script, clientSeed) => {
       const { clock, cluster, client } = await startFixture({ seed: clientSeed, timeoutMs: 20_000, maxInFlight: 7 });
       let at = 0;
       cluster.script = ({ requestId }): ScriptVerdict => {

@@ -138,7 +138,7 @@ for (const form of Object.keys(forms)) {
     const key = fc.array(part, { minLength: 1, maxLength: 4 }).map((parts) => Buffer.from(parts.join('')));
     const keys = fc.uniqueArray(key, { minLength: 1, maxLength: 12, selector: base64 });
     await fc.assert(
-      fc.asyncProperty(keys, async (some) => {
+      fc.property(keys, async (some) => {
         const fixture = await startServiceFixture();
         await store(fixture, some);
         return (await pageThrough(fixture, form, 1, some.length)).join() === inOrder(some).join();

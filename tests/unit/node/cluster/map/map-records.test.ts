@@ -101,8 +101,8 @@ function recordsOf(chunks: readonly (readonly SystemRecord[])[]): Map<string, st
   return records;
 }
 
-test('any map round-trips through its records, in whatever portions it was written', (t) => {
-  fc.assert(
+test('any map round-trips through its records, in whatever portions it was written', async (t) => {
+  await fc.assert(
     fc.property(maps, fc.integer({ min: 1, max: 60 }), (map, perEntry) => {
       const chunks = foundingRecords(map, founded(map.epoch), perEntry);
       t.true(chunks.every((chunk) => chunk.length <= Math.max(2, perEntry)));
@@ -113,8 +113,8 @@ test('any map round-trips through its records, in whatever portions it was writt
   t.pass();
 });
 
-test('a change written over the records of a map gives the records of the next map', (t) => {
-  fc.assert(
+test('a change written over the records of a map gives the records of the next map', async (t) => {
+  await fc.assert(
     fc.property(maps, maps, (before, other) => {
       // The other map supplies new entries for the shards that both have, together with its nodes.
       const had = new Map(before.shards.map((shard) => [shard.id, shard]));

@@ -159,7 +159,7 @@ test('leaders are spread evenly over nodes that are up, and a spread map stays a
     t.deepEqual(replicaNodesOf(shard).toSorted(), [n1, n2, n3], 'only the order changes');
 });
 
-test('for any nodes that join and leave, the plan is feasible, complete, and takes no more steps than one plan', (t) => {
+test('for any nodes that join and leave, the plan is feasible, complete, and takes no more steps than one plan', async (t) => {
   const conditions = fc.constantFrom<MapNode['condition']>('up', 'up', 'up', 'draining', 'drained', 'down');
   const cluster = fc.record({
     shards: fc.integer({ min: 1, max: 24 }),
@@ -167,7 +167,7 @@ test('for any nodes that join and leave, the plan is feasible, complete, and tak
     zones: fc.array(fc.constantFrom('a', 'b', 'c'), { minLength: 6, maxLength: 6 }),
     newcomer: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(cluster, ({ shards, states, zones, newcomer }) => {
       const names = [n1, n2, n3, n4, n5];
       const nodes = names.map((id, at) =>

@@ -128,7 +128,7 @@ test('malformed messages are counted, logged once per period, and change nothing
   await clock.advance(10);
   const before = detector.members();
   await fc.assert(
-    fc.asyncProperty(fc.oneof(fc.uint8Array({ maxLength: 200 }), fc.json().map(Buffer.from)), async (bytes) => {
+    fc.property(fc.oneof(fc.uint8Array({ maxLength: 200 }), fc.json().map(Buffer.from)), async (bytes) => {
       bus.publish('raft', subject, Buffer.from(bytes));
       bus.publish('raft', gossipAllSubject('test'), Buffer.from(bytes));
       await clock.advance(1);
@@ -168,7 +168,7 @@ test('well-formed false messages stop no node: it stays alive in its incarnation
   const { clock, bus, detector } = setUp();
   let understood = 0;
   await fc.assert(
-    fc.asyncProperty(fc.array(hostileMessage, { minLength: 1, maxLength: 10 }), async (messages) => {
+    fc.property(fc.array(hostileMessage, { minLength: 1, maxLength: 10 }), async (messages) => {
       for (const message of messages) {
         const payload = Buffer.from(JSON.stringify(message));
         if (decodeMessage(payload) !== undefined) understood++;

@@ -48,8 +48,8 @@ const anyRecord: fc.Arbitrary<MemberRecord> = fc
 
 const isBelow = (a: MemberRecord, b: MemberRecord): boolean => mergeRecords(b, a) === b;
 
-test('merging is commutative, associative and idempotent', (t) => {
-  fc.assert(
+test('merging is commutative, associative and idempotent', async (t) => {
+  await fc.assert(
     fc.property(anyRecord, anyRecord, anyRecord, (a, b, c) => {
       t.deepEqual(mergeRecords(a, b), mergeRecords(b, a));
       t.deepEqual(mergeRecords(mergeRecords(a, b), c), mergeRecords(a, mergeRecords(b, c)));
@@ -59,8 +59,8 @@ test('merging is commutative, associative and idempotent', (t) => {
   );
 });
 
-test('merging is monotone, and never below either side', (t) => {
-  fc.assert(
+test('merging is monotone, and never below either side', async (t) => {
+  await fc.assert(
     fc.property(anyRecord, anyRecord, anyRecord, (a, b, c) => {
       const joined = mergeRecords(a, b);
       t.true(isBelow(a, joined) && isBelow(b, joined));
@@ -71,8 +71,8 @@ test('merging is monotone, and never below either side', (t) => {
   );
 });
 
-test('what a roster knows of a member only grows, whatever comes in', (t) => {
-  fc.assert(
+test('what a roster knows of a member only grows, whatever comes in', async (t) => {
+  await fc.assert(
     fc.property(fc.array(anyRecord, { maxLength: 30 }), (news) => {
       const roster = new Roster(newGossipCounters());
       let known: MemberRecord | undefined;
@@ -148,9 +148,9 @@ test('an update is gossiped a fixed number of times, the least sent and the newe
   t.deepEqual(queue.inSendOrder(), [b, c, a], 'new news of it starts over');
 });
 
-test('every member is probed once a round, newcomers within the round', (t) => {
+test('every member is probed once a round, newcomers within the round', async (t) => {
   const names = namesOf(20);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(), fc.nat(20), (seed, after) => {
       const order = new ProbeOrder(seededRandom(seed));
       const next = (): NodeId | undefined =>
@@ -183,8 +183,8 @@ test('every member is probed once a round, newcomers within the round', (t) => {
   );
 });
 
-test('a random pick returns distinct members, and all of them if enough are requested', (t) => {
-  fc.assert(
+test('a random pick returns distinct members, and all of them if enough are requested', async (t) => {
+  await fc.assert(
     fc.property(fc.nat(), fc.nat(12), (seed, count) => {
       const chosen = pickSome(seededRandom(seed), namesOf(8), count);
       t.is(new Set(chosen).size, Math.min(8, count));

@@ -91,8 +91,8 @@ const shownBy = ({ object }: State): string =>
     .join(' ');
 
 for (const merge of mergeKinds) {
-  test(`${merge}: merging is commutative, associative and idempotent`, (t) => {
-    fc.assert(
+  test(`${merge}: merging is commutative, associative and idempotent`, async (t) => {
+    await fc.assert(
       fc.property(steps, (all) => {
         const [a, b, c] = statesAfter(merge, all);
         t.is(shownBy(both(a, b)), shownBy(both(b, a)));
@@ -137,8 +137,8 @@ function checkDamage(
 
 const damage = fc.integer({ min: 0, max: 0x7fff_ffff });
 
-test('objects round-trip, and truncated ones are refused', (t) => {
-  fc.assert(
+test('objects round-trip, and truncated ones are refused', async (t) => {
+  await fc.assert(
     fc.property(states, damage, ({ object }, change) => {
       const bytes = encodeObject({ entries: object.entries, context: object.context });
       const { entries, context } = decodeObject(bytes);
@@ -148,8 +148,8 @@ test('objects round-trip, and truncated ones are refused', (t) => {
   );
 });
 
-test('update batches, clocks and response contexts round-trip, and truncated ones are refused', (t) => {
-  fc.assert(
+test('update batches, clocks and response contexts round-trip, and truncated ones are refused', async (t) => {
+  await fc.assert(
     fc.property(states, damage, ({ object, seen: seenDots }, change) => {
       const dots = object.entries.flatMap(({ actor, number }) => [actor, number]);
       const parcel: UpdateBatch = {
@@ -198,13 +198,13 @@ test('many dots of one actor take two bytes each in an update batch, whatever co
   sizeWith([actor, 9, actor, 4, other, 4, other, 5, actor, 10, actor, 10]);
 });
 
-test('the work of decoding is bounded by the size of the input', (t) => {
+test('the work of decoding is bounded by the size of the input', async (t) => {
   const readers = [
     decodeObject,
     (from: Buffer) => readUpdateBatch(new ByteReader(from)),
     (from: Buffer) => NodeClock.read(new ByteReader(from)),
   ];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (some) => {
       for (const read of readers) {
         try {

@@ -84,7 +84,7 @@ const partsOf = (field: string, ...kinds: OperationKind[]) =>
     return part(kind, field, values.slice(0, count));
   });
 
-test('edits of a map leave what the same changes leave one by one', (t) => {
+test('edits of a map leave what the same changes leave one by one', async (t) => {
   const parts = fc.tuple(
     partsOf('name', Put),
     partsOf('visits', Increment, Increment),
@@ -95,7 +95,7 @@ test('edits of a map leave what the same changes leave one by one', (t) => {
     parts.chain((all) => fc.shuffledSubarray(all)),
     { maxLength: 8 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(edits, (all) => {
       const [together, apart] = [new Key('map'), new Key('map')];
       for (const edit of all) {

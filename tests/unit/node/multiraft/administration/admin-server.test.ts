@@ -110,7 +110,7 @@ test('any JSON request gets a response', async (t) => {
     fc.dictionary(names, fc.jsonValue()),
   );
   await fc.assert(
-    fc.asyncProperty(request, async ([op, fields]) => {
+    fc.property(request, async ([op, fields]) => {
       t.is(typeof (await codeOf({ ...fields, op })), 'string');
     }),
     { numRuns: 300 },

@@ -16,7 +16,7 @@ const write = fc.record({
   isItsOwn: fc.boolean(),
 });
 
-test('each client has one session in an entry, with its highest ackedBelow; each command names its own session', (t) => {
+test('each client has one session in an entry, with its highest ackedBelow; each command names its own session', async (t) => {
   const property = fc.property(fc.array(write, { minLength: 1, maxLength: 40 }), (writes) => {
     const builder = new CommandBuilder(1_000_000);
     const acked = new Map<string, number>();
@@ -43,7 +43,7 @@ test('each client has one session in an entry, with its highest ackedBelow; each
       writes.map(({ client, sequence }) => (sequence > 0 ? client : undefined)),
     );
   });
-  fc.assert(property, { numRuns: 200 });
+  await fc.assert(property, { numRuns: 200 });
 });
 
 test("an entry is cut before a key's batch, and a batch is cut only if it alone exceeds an entry", (t) => {

@@ -48,7 +48,7 @@ const operations = {
   'INFO {"max_payload": 9} \r\n': ['INFO', '{"max_payload": 9}'],
 };
 
-test('the events do not depend on how the stream is split, and payloads stay intact', (t) => {
+test('the events do not depend on how the stream is split, and payloads stay intact', async (t) => {
   const anyFrame = fc.oneof(anyMessage, fc.constantFrom(...(Object.keys(operations) as (keyof typeof operations)[])));
   const anyGap = fc.constantFrom(' ', '\t', '  ');
   const anyFrames = fc.array(anyFrame, { maxLength: 8 });
@@ -63,7 +63,7 @@ test('the events do not depend on how the stream is split, and payloads stay int
     const sent = frames.map((one) => (typeof one === 'string' ? operations[one] : { ...one, noResponders: false }));
     assertSameBytes(t, eventsOf(Buffer.concat(stream), reads, isPushed), sent);
   });
-  fc.assert(property, { numRuns: 100 });
+  await fc.assert(property, { numRuns: 100 });
 });
 
 const messageIn = (text: string): BusMessage => eventsOf(Buffer.from(text, 'latin1'), [1000])[0] as BusMessage;
@@ -85,7 +85,7 @@ test('a malformed control line ends the stream', (t) => {
   t.deepEqual(eventsOf(Buffer.alloc(2 << 20, 'I'), [65_536]), ['malformed']);
 });
 
-test('headers are parsed as the library parses them, and rejected where it rejects them', (t) => {
+test('headers are parsed as the library parses them, and rejected where it rejects them', async (t) => {
   const parts = ['A', 'b', 'constructor', ':', ': ', ' ', '\t', 'ü', '\r', '\n', '\r\n', '\r\n', '\r\nA:', '\r\nB: '];
   const outcomes = new Set<boolean>();
   const property = fc.property(fc.array(fc.constantFrom(...parts), { maxLength: 10 }), (drawn) => {
@@ -99,7 +99,7 @@ test('headers are parsed as the library parses them, and rejected where it rejec
     outcomes.add(expected === undefined);
     t.deepEqual(parseHeaders(block), expected, JSON.stringify(block));
   });
-  fc.assert(property, { numRuns: 2000 });
+  await fc.assert(property, { numRuns: 2000 });
   t.is(outcomes.size, 2);
 });
 
@@ -145,7 +145,7 @@ test('what is published reaches the socket unchanged, even if the socket accepts
     { weight: 4, arbitrary: fc.tuple(anyMessage, fc.constantFrom(1, 1, 40)) },
     { weight: 2, arbitrary: fc.constantFrom('block', 'unblock', 'turn', 'turn') },
   );
-  const property = fc.asyncProperty(fc.array(anyStep, { maxLength: 14 }), async (steps) => {
+  const property = fc.property(fc.array(anyStep, { maxLength: 14 }), async (steps) => {
     const socket = new LateSocket();
     const writer = new NatsWriter(socket as unknown as SocketOutput);
     const expected: Buffer[] = [];

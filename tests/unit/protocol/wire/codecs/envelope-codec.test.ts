@@ -12,8 +12,8 @@ import { envelopeItem } from '../../../../support/wire/wire-arbitraries.js';
 const node = nodeId('n1');
 const incarnation = fc.integer({ min: 0, max: 0xffff_ffff });
 
-test('every message round-trips, together with its neighbours', (t) => {
-  fc.assert(
+test('every message round-trips, together with its neighbours', async (t) => {
+  await fc.assert(
     fc.property(fc.array(envelopeItem, { maxLength: 5 }), incarnation, incarnation, (items, from, to) => {
       const back = decodeEnvelope(encodeEnvelope(node, from, to, items));
       const untold = { diskWriteMs: 0, diskState: 0, logMark: 0, heardLogMark: 0, earlierLogMark: 0 };
@@ -33,9 +33,9 @@ test('every message round-trips, together with its neighbours', (t) => {
   );
 });
 
-test('the bound on the size that an item adds holds', (t) => {
+test('the bound on the size that an item adds holds', async (t) => {
   const empty = encodeEnvelope(node, 0, 0, []).length;
-  fc.assert(
+  await fc.assert(
     fc.property(envelopeItem, (one) => {
       if (one.message.type === 'SnapshotRequest') return;
       t.true(encodeEnvelope(node, 0, 0, [one]).length - empty <= envelopeItemBytes(one));
@@ -107,9 +107,9 @@ const refusal = (payload: Buffer): string | undefined => {
   }
 };
 
-test('an envelope that is truncated, has a changed byte, or is spliced from two halves is refused', (t) => {
+test('an envelope that is truncated, has a changed byte, or is spliced from two halves is refused', async (t) => {
   const some = fc.array(envelopeItem, { minLength: 1, maxLength: 3 });
-  fc.assert(
+  await fc.assert(
     fc.property(some, some, fc.nat(), fc.integer({ min: 1, max: 255 }), (items, others, pick, flip) => {
       const bytes = encodeEnvelope(node, 1, 2, items);
       const other = encodeEnvelope(node, 1, 2, others);
@@ -126,8 +126,8 @@ test('an envelope that is truncated, has a changed byte, or is spliced from two 
   t.is(refusal(Buffer.alloc(0)), 'BAD_REQUEST');
 });
 
-test('arbitrary bytes with a valid checksum decode or are BAD_REQUEST, nothing else', (t) => {
-  fc.assert(
+test('arbitrary bytes with a valid checksum decode or are BAD_REQUEST, nothing else', async (t) => {
+  await fc.assert(
     fc.property(
       fc.array(envelopeItem, { minLength: 1, maxLength: 3 }),
       fc.nat(),

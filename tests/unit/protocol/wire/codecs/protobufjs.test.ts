@@ -177,8 +177,8 @@ function damaged(payload: Buffer, { pick, byte, how }: Damage): Buffer {
 for (const [name, one] of Object.entries(cases)) {
   const { ours, reference } = one;
 
-  test(`${name}: the same bytes as protobufjs, and back`, (t) => {
-    fc.assert(
+  test(`${name}: the same bytes as protobufjs, and back`, async (t) => {
+    await fc.assert(
       fc.property(one.messages, (message) => {
         const bytes = ours.encode(message as never);
         t.true(bytes.equals(reference.encode(message as never)));
@@ -189,9 +189,9 @@ for (const [name, one] of Object.entries(cases)) {
     );
   });
 
-  test(`${name}: damaged bytes decode as in protobufjs, or both refuse them`, (t) => {
+  test(`${name}: damaged bytes decode as in protobufjs, or both refuse them`, async (t) => {
     let [read, refused] = [0, 0];
-    fc.assert(
+    await fc.assert(
       fc.property(one.messages, fc.array(damage, { minLength: 1, maxLength: 3 }), (message, damages) => {
         const payload = one.framed(damages.reduce(damaged, ours.encode(message as never)));
         const found = byOurs(one, payload);
@@ -204,9 +204,9 @@ for (const [name, one] of Object.entries(cases)) {
     t.true(Math.min(read, refused) > sampled(50, 2), `${read} read, ${refused} refused`);
   });
 
-  test(`${name}: arbitrary fields decode as in protobufjs, or both refuse them`, (t) => {
+  test(`${name}: arbitrary fields decode as in protobufjs, or both refuse them`, async (t) => {
     let [read, refused] = [0, 0];
-    fc.assert(
+    await fc.assert(
       fc.property(fields, (bytes) => {
         const payload = one.framed(bytes);
         const found = byOurs(one, payload);
@@ -219,9 +219,9 @@ for (const [name, one] of Object.entries(cases)) {
     t.true(Math.min(read, refused) > sampled(50, 2), `${read} read, ${refused} refused`);
   });
 
-  test(`${name}: fields of a later version are skipped, wherever they are`, (t) => {
+  test(`${name}: fields of a later version are skipped, wherever they are`, async (t) => {
     const unknown = Buffer.concat([tagOf(200, 0), varintOf(7), tagOf(201, 2), sized(Buffer.from('later'))]);
-    fc.assert(
+    await fc.assert(
       fc.property(one.messages, (message) => {
         const bytes = ours.encode(message as never);
         isSame(t, ours.decode(one.framed(Buffer.concat([unknown, bytes]))), message);
@@ -261,8 +261,8 @@ for (const [name, one] of Object.entries(cases)) {
   });
 }
 
-test('a failover number that is appended to a batch of commands gives the same bytes as protobufjs', (t) => {
-  fc.assert(
+test('a failover number that is appended to a batch of commands gives the same bytes as protobufjs', async (t) => {
+  await fc.assert(
     fc.property(commandBatch, fc.integer({ min: 1, max: 2 ** 32 - 1 }), (batch, failoverNumber) => {
       const bytes = wire.withFailoverNumber(wire.encodeCommandBatch(batch), failoverNumber);
       t.true(bytes.equals(commandBatchReference.encode({ ...batch, failoverNumber })));

@@ -48,13 +48,13 @@ test('a key that fits no subject is announced for the bucket, and is only in the
   t.deepEqual(told(bytes), { subject: 'kv-changed.orders', body: { op: 'put', keyB64: 'Yf8=', revision: 7 } });
 });
 
-test('whatever the key, the subject is one that NATS passes on unchanged, and the body has the key', (t) => {
+test('whatever the key, the subject is one that NATS passes on unchanged, and the body has the key', async (t) => {
   const dotted = fc.string({ unit: fc.constantFrom('a', '.', ' ', '*', '>', '\n', 'é'), maxLength: 6 });
   const key = fc.oneof(
     fc.uint8Array({ maxLength: 8 }).map((bytes) => Buffer.from(bytes)),
     fc.oneof(dotted, fc.string({ unit: 'binary' })).map((text) => Buffer.from(text)),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(key, (bytes) => {
       const { subject, body } = told(bytes);
       t.true(

@@ -19,7 +19,7 @@ const step = fc.record({
 
 const [even, odd] = [bucketId(7), bucketId(8)];
 
-test('the ring returns all changes after a revision in order, or none if some are lost', (t) => {
+test('the ring returns all changes after a revision in order, or none if some are lost', async (t) => {
   let known = 0;
   let forgotten = 0;
   const property = fc.property(fc.array(step, { minLength: 40, maxLength: 200, size: 'max' }), (steps) => {
@@ -61,7 +61,7 @@ test('the ring returns all changes after a revision in order, or none if some ar
       if (JSON.stringify(keys) !== JSON.stringify(wanted)) throw new Error(`${JSON.stringify(keys)} of one bucket`);
     }
   });
-  fc.assert(property, { numRuns: 200 });
+  await fc.assert(property, { numRuns: 200 });
   t.true(known > sampled(1000) && forgotten > sampled(100), `${known} answers, ${forgotten} times forgotten`);
 });
 

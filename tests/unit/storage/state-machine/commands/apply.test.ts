@@ -138,7 +138,7 @@ const entrySpec = fc.record({
 });
 
 test('two stores agree on outcomes and on every byte, however the log is split, whatever is cached', async (t) => {
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(entrySpec, { minLength: 1, maxLength: 25 }),
     fc.array(fc.record({ size: fc.integer({ min: 1, max: 6 }), pause: fc.boolean() }), { minLength: 1 }),
     async (specs, splits) => {

@@ -84,7 +84,7 @@ const spec = (key: string, more: Partial<CommandSpec>): CommandSpec => ({ key, m
 
 test('any commands leave the versions that a list would have', async (t) => {
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { maxLength: 40, size: 'max' }), async (steps) => {
+    fc.property(fc.array(step, { maxLength: 40, size: 'max' }), async (steps) => {
       const fixture = await StoreFixture.start();
       const oracle = new Oracle(3);
       const apply = (key: string, more: Partial<CommandSpec>) =>

@@ -30,9 +30,9 @@ function treeOf(some: readonly Item[], leaves = 64): MerkleTree {
 /** The hashes of the leaves. */
 const leavesOf = (tree: MerkleTree): readonly string[] => tree.encode().toString('hex').match(/.{16}/g) ?? [];
 
-test('trees of the same records are equal, whatever the order of insertions and removals', (t) => {
-  fc.assert(
-    fc.property(items, fc.infiniteStream(fc.nat()), items, (some, order, passing) => {
+test('trees of the same records are equal, whatever the order of insertions and removals', async (t) => {
+  await fc.assert(
+    fc.property(items, fc.iterator(fc.nat(), { minLength: Infinity }), items, (some, order, passing) => {
       const keys = new Map(some.map((item) => [item, order.next().value as number]));
       const shuffled = some.toSorted((one, other) => (keys.get(one) as number) - (keys.get(other) as number));
       const tree = treeOf(some);
@@ -43,8 +43,8 @@ test('trees of the same records are equal, whatever the order of insertions and 
   t.pass();
 });
 
-test('one missing, extra or changed record changes exactly its leaf and the root', (t) => {
-  fc.assert(
+test('one missing, extra or changed record changes exactly its leaf and the root', async (t) => {
+  await fc.assert(
     fc.property(items, fc.nat(), fc.constantFrom('missing', 'another', 'additional'), (some, place, what) => {
       const changed = some[place % some.length] as Item;
       const others = some.filter((item) => item !== changed);

@@ -247,7 +247,7 @@ test('a read finds the newest value however the shares change', async (t) => {
     fc.record({ kind: fc.constant('share' as const), a: fc.constantFrom(0, 0.3), b: fc.constantFrom(0, 0.3, 0.6) }),
     fc.record({ kind: fc.constant('sync' as const) }),
   );
-  const run = fc.asyncProperty(fc.array(step, { maxLength: 40 }), async (steps) => {
+  const run = fc.property(fc.array(step, { maxLength: 40 }), async (steps) => {
     const store = await StoreFixture.start({ cacheBytes: 10_000 });
     const model = new Map<string, string | undefined>();
     for (const each of steps) {

@@ -14,8 +14,8 @@ for (const [hashes, hash] of [
   ['differ', undefined],
   ['meet', (_: BucketId, key: Buffer) => key.length % 2],
 ] as const) {
-  test(`a key map holds the keys that were set and not deleted, when hashes ${hashes}`, (t) => {
-    fc.assert(
+  test(`a key map holds the keys that were set and not deleted, when hashes ${hashes}`, async (t) => {
+    await fc.assert(
       fc.property(fc.array(step, { size: 'medium' }), (steps) => {
         const map = new KeyMap<number>(hash);
         const names = new Map<string, number>();

@@ -135,7 +135,7 @@ const step = fc.oneof(
 );
 
 test('a retry within one slot gets the first result, across restarts and snapshots', async (t) => {
-  const property = fc.asyncProperty(fc.array(step, { minLength: 20, maxLength: 120 }), async (steps) => {
+  const property = fc.property(fc.array(step, { minLength: 20, maxLength: 120 }), async (steps) => {
     const fixture = await StoreFixture.start({ sessions });
     const first = new Map<string, { readonly outcome: unknown; askedMs: number }>();
     let nowMs = 1000;

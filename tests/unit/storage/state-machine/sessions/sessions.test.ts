@@ -72,7 +72,7 @@ const step = fc.record({
   sequences: fc.uniqueArray(fc.integer({ min: 1, max: 9 }), { maxLength: 5 }),
 });
 
-test('a table that is decoded, or replayed from records of any size, behaves exactly like the original', (t) => {
+test('a table that is decoded, or replayed from records of any size, behaves exactly like the original', async (t) => {
   const property = fc.property(
     fc.array(step, { maxLength: 30 }),
     fc.nat(30),
@@ -111,7 +111,7 @@ test('a table that is decoded, or replayed from records of any size, behaves exa
       replay();
     },
   );
-  fc.assert(property, { numRuns: 150 });
+  await fc.assert(property, { numRuns: 150 });
 });
 
 /** The reference model: a map keyed by sequence, in arrival order. */
@@ -138,7 +138,7 @@ class PlainSession {
   }
 }
 
-test('a session behaves like a map of all its sequences, whatever their order', (t) => {
+test('a session behaves like a map of all its sequences, whatever their order', async (t) => {
   const write = fc.record({ sequence: fc.integer({ min: 1, max: 14 }), ackedBelow: fc.nat(12) });
   const property = fc.property(fc.array(write, { maxLength: 40 }), (writes) => {
     const table = new SessionTable(limits);
@@ -154,7 +154,7 @@ test('a session behaves like a map of all its sequences, whatever their order', 
       plain.remember(sequence, outcome(at));
     }
   });
-  fc.assert(property, { numRuns: 150 });
+  await fc.assert(property, { numRuns: 150 });
 });
 
 test('the size of the values follows outcomes that are replaced, acknowledged, parked and decoded', (t) => {

@@ -22,9 +22,9 @@ test('log time holds still for a timestamp slightly behind, and goes back for on
   t.is(shard.toLogTimeExpiry(101_007), 101_007);
 });
 
-test('session time never falls, and no entry adds more than 10 s to it', (t) => {
+test('session time never falls, and no entry adds more than 10 s to it', async (t) => {
   const stamps = fc.array(fc.integer({ min: 0, max: 4 * hourMs }), { minLength: 1, maxLength: 50 });
-  t.notThrows(() =>
+  await t.notThrowsAsync(
     fc.assert(
       fc.property(stamps, (all) => {
         const shard = newShard();

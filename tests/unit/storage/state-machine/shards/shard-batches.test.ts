@@ -210,7 +210,7 @@ async function checkCrash(
 for (const cacheBytes of [100_000, 0]) {
   test(`after a crash every shard is as it was after one entry of its log (cache of ${cacheBytes} bytes)`, async (t) => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.tuple(shardLog, shardLog, shardLog),
         fc.array(step, { minLength: 10, maxLength: 60 }),
         fc.integer({ min: 0, max: 6 }),
@@ -237,7 +237,7 @@ test('a digest covers the state at exactly the entry that requests it, despite c
     ...shards.map(() => fc.array(fc.array(keySpec, { maxLength: 4 }), { minLength: 8, maxLength: 30 })),
   );
   await fc.assert(
-    fc.asyncProperty(logs, fc.array(step, { maxLength: 60 }), async (specs, steps) => {
+    fc.property(logs, fc.array(step, { maxLength: 60 }), async (specs, steps) => {
       const places = specs.map(({ length }) => Math.floor(length / 2));
       const entries = shards.map((id, at) => {
         const log = (specs[at] ?? []).toSpliced(places[at] ?? 0, 0, [digestSpec]);

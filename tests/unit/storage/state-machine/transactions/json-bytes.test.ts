@@ -4,13 +4,13 @@ import { bytesField } from '../../../../../src/node/api/responses/response.js';
 import { jsonBytesOf } from '../../../../../src/storage/state-machine/transactions/json-bytes.js';
 import { fc } from '../../../../support/fast-check.js';
 
-test('the size of a value in JSON is that of its escaped text, or of its base64', (t) => {
+test('the size of a value in JSON is that of its escaped text, or of its base64', async (t) => {
   const values = fc.oneof(
     fc.uint8Array().map((bytes) => Buffer.from(bytes)),
     fc.uint8Array({ max: 127 }).map((bytes) => Buffer.from(bytes)),
     fc.string({ unit: 'binary' }).map((text) => Buffer.from(text)),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(values, (value) => {
       const [written] = Object.values(bytesField('value', value));
       t.is(jsonBytesOf(value), Buffer.byteLength(JSON.stringify(written)) - 2);

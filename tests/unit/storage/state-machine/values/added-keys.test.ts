@@ -12,8 +12,8 @@ const bucket = 7 as BucketId;
 const key = fc.uint8Array({ minLength: 1, maxLength: 2 }).map((bytes) => Buffer.from(bytes).toString('latin1'));
 const lists = fc.array(fc.array(key, { maxLength: 12 }), { maxLength: 3 });
 
-test('a cursor returns each key of the range once, in byte order or in reverse', (t) => {
-  fc.assert(
+test('a cursor returns each key of the range once, in byte order or in reverse', async (t) => {
+  await fc.assert(
     fc.property(lists, key, fc.option(key, { nil: undefined }), fc.boolean(), (keys, first, end, reverse) => {
       const sources = keys.map((some) => {
         const added = new UnindexedKeys();

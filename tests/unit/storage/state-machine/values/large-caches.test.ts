@@ -61,7 +61,7 @@ test('more segments than 32 bits of a reference can name are found, moved and fo
   t.deepEqual([written, table.size, table.bytes], [80_000, 0, 0]);
 });
 
-test('with any cache size, shares, policies and values, written data stay readable and the cache within its size', (t) => {
+test('with any cache size, shares, policies and values, written data stay readable and the cache within its size', async (t) => {
   const cacheBytes = fc.oneof(fc.nat(5000), fc.nat(8 * mebibyte), fc.constantFrom(2 ** 31, 2 ** 35, 2 ** 53 - 1));
   const valueBytes = fc.oneof(fc.nat(100), fc.nat(40_000), fc.nat(900_000));
   const policy = fc.option(fc.constantFrom(...evictionPolicies), { nil: undefined });
@@ -81,7 +81,7 @@ test('with any cache size, shares, policies and values, written data stay readab
       t.true(table.bytes <= size, `${table.bytes} bytes`);
     }
   });
-  fc.assert(property, { numRuns: 40 });
+  await fc.assert(property, { numRuns: 40 });
 });
 
 test('a cache of 32 GiB puts small values into shared segments, and their keys into many small tables', (t) => {

@@ -214,7 +214,7 @@ const step = fc.oneof(
 );
 
 for (const cacheBytes of [0, 700, 4000, 1_000_000]) {
-  test(`the table holds only the newest values, and every unflushed one (${cacheBytes} bytes)`, (t) => {
+  test(`the table holds only the newest values, and every unflushed one (${cacheBytes} bytes)`, async (t) => {
     const property = fc.property(fc.array(step, { minLength: 20, maxLength: 400 }), (steps) => {
       const model = new Model(t, cacheBytes);
       for (const each of steps) {
@@ -234,7 +234,7 @@ for (const cacheBytes of [0, 700, 4000, 1_000_000]) {
       model.end();
       for (const bucket of [one, bucketId(2)]) for (let at = 0; at < 30; at++) model.read(bucket, String(at));
     });
-    fc.assert(property, { numRuns: 150 });
+    await fc.assert(property, { numRuns: 150 });
   });
 }
 

@@ -55,7 +55,7 @@ test('a put stores its value, fails, or says that the value is empty', async (t)
   );
   const value = fc.tuple(fc.constantFrom('-', '--', ''), fc.array(piece, { minLength: 1, maxLength: 3 }));
   await fc.assert(
-    fc.asyncProperty(value, async ([dashes, chunks]) => {
+    fc.property(value, async ([dashes, chunks]) => {
       const [client, text] = [new FakeClient(), dashes + chunks.join('')];
       const { code, err } = await kvctl(['put', 'k', text], { client });
       t.true(code !== 0 || client.valueOf('k')?.toString() === text || /value is empty/.test(err), text);

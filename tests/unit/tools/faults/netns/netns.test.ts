@@ -243,8 +243,8 @@ test('where iptables is not installed nothing is planned, and the error says wha
   t.regex((error as Error).message, /apt-get install iptables/);
 });
 
-test('names are short enough and addresses distinct, inside the network', (t) => {
-  fc.assert(
+test('names are short enough and addresses distinct, inside the network', async (t) => {
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 63 }), fc.nat(), (count, seed) => {
       const nodes = Array.from({ length: count }, (_, at) => `n${at + 1}`);
       const made = planNetns(nodes, [], seededRandom(seed));

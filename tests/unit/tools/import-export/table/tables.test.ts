@@ -241,9 +241,9 @@ test('tabs: in a file, quoting that shows late applies from the first row', asyn
   }
 });
 
-test('what a CSV library writes is split into the same cells, wherever the text is cut', (t) => {
+test('what a CSV library writes is split into the same cells, wherever the text is cut', async (t) => {
   const cell = fc.string({ unit: fc.constantFrom('a', '"', ',', '\n', '\r\n', ' ', '\t'), maxLength: 5 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(cell, { minLength: 2, maxLength: 4 }), fc.constantFrom(',', '\t'), (cells, delimiter) => {
       const text = `${stringify([cells], { delimiter, quoted_match: /[\r\n]/, eof: false })}\r\n`;
       const dialect = { delimiter, quoting: 'csv' } as const;
@@ -256,7 +256,7 @@ test('what a CSV library writes is split into the same cells, wherever the text 
   );
 });
 
-test('an export quotes as other writers of CSV and JSON do', (t) => {
+test('an export quotes as other writers of CSV and JSON do', async (t) => {
   const text = fc.string({ unit: fc.constantFrom(...'a ,;\t"\\\r\n\0\x7f\u00e9\ufffd\ufeff') });
   const options = {
     withRevisions: false,
@@ -264,7 +264,7 @@ test('an export quotes as other writers of CSV and JSON do', (t) => {
     isBare: true,
     ...({ keyEncoding: 'utf8', valueEncoding: 'utf8' } as const),
   };
-  fc.assert(
+  await fc.assert(
     fc.property(text, text, (key, value) => {
       const record = { key: Buffer.from(key), value: Buffer.from(value), revision: 1 };
       const as = (format: 'csv' | 'tsv' | 'ndjson') =>

@@ -142,29 +142,23 @@ test('paging visits every key, whatever bytes it has', async (t) => {
   ];
   const keys = fc.uniqueArray(fc.uint8Array({ minLength: 1, maxLength: 6 }), { maxLength: 8, selector: String });
   await fc.assert(
-    fc.asyncProperty(
-      keys,
-      fc.boolean(),
-      fc.constantFrom('utf8', 'hex', 'base64'),
-      async (random, reverse, encoding) => {
-        const client = new FakeClient();
-        for (const key of [...special.map((text) => Buffer.from(text)), ...random])
-          await client.put('default', key, '');
-        const argv = ['scan', '-k', '-n', '5', '-o', 'json', '--key-encoding', encoding, ...(reverse ? ['-r'] : [])];
-        const seen: Buffer[] = [];
-        for (let after: string[] | undefined = []; after !== undefined;) {
-          const { code, out, err } = await kvctl([...argv, ...after], { client });
-          t.is(code, 0, err);
-          for (const { key, keyB64 } of JSON.parse(out.toString()) as { key?: string; keyB64?: string }[]) {
-            seen.push(key === undefined ? Buffer.from(keyB64 ?? '', 'base64') : Buffer.from(key));
-          }
-          const hint = /more keys: (.*)\n$/.exec(err)?.[1];
-          after = hint === undefined ? undefined : wordsOf(hint);
+    fc.property(keys, fc.boolean(), fc.constantFrom('utf8', 'hex', 'base64'), async (random, reverse, encoding) => {
+      const client = new FakeClient();
+      for (const key of [...special.map((text) => Buffer.from(text)), ...random]) await client.put('default', key, '');
+      const argv = ['scan', '-k', '-n', '5', '-o', 'json', '--key-encoding', encoding, ...(reverse ? ['-r'] : [])];
+      const seen: Buffer[] = [];
+      for (let after: string[] | undefined = []; after !== undefined;) {
+        const { code, out, err } = await kvctl([...argv, ...after], { client });
+        t.is(code, 0, err);
+        for (const { key, keyB64 } of JSON.parse(out.toString()) as { key?: string; keyB64?: string }[]) {
+          seen.push(key === undefined ? Buffer.from(keyB64 ?? '', 'base64') : Buffer.from(key));
         }
-        const all = [...client.entries.keys()].map((name) => Buffer.from(name, 'latin1')).sort(Buffer.compare);
-        t.deepEqual(seen, reverse ? all.reverse() : all);
-      },
-    ),
+        const hint = /more keys: (.*)\n$/.exec(err)?.[1];
+        after = hint === undefined ? undefined : wordsOf(hint);
+      }
+      const all = [...client.entries.keys()].map((name) => Buffer.from(name, 'latin1')).sort(Buffer.compare);
+      t.deepEqual(seen, reverse ? all.reverse() : all);
+    }),
     { numRuns: 5 },
   );
 });

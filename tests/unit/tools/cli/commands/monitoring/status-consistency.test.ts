@@ -63,7 +63,7 @@ async function run(client: FakeClient, line: string) {
 test('no part of the status contradicts another', async (t) => {
   const state = fc.oneof({ weight: 2, arbitrary: fc.constant('ok') }, fc.constantFrom(...faults));
   const states = fc.constantFrom(1, 3, 5).chain((length) => fc.array(state, { minLength: length, maxLength: length }));
-  const property = fc.asyncProperty(states, fc.constantFrom('idle', 'drained', 'receiving'), async (drawn, spare) => {
+  const property = fc.property(states, fc.constantFrom('idle', 'drained', 'receiving'), async (drawn, spare) => {
     const client = clusterOf(drawn, spare);
     const { code, text } = await run(client, 'status');
     const checked = await run(client, 'status --check -o json');

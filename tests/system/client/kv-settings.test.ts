@@ -25,7 +25,7 @@ t.teardown(() => nats.close());
 // The client would refuse metadata and compression because of the version of nats-server, which only carries them here.
 Reflect.get(nats, 'features').update('2.11.0');
 const timeout = 60_000;
-const apis = { own: new Kvm(nats), jetstream: new theirs.Kvm(nats) };
+const apis = { own: new Kvm(nats), jetstream: new theirs.Kvm(jetstream(nats)) };
 const kvm = apis.own;
 
 const picked = (from: object, like: object): object =>
@@ -127,7 +127,7 @@ t.test('the exports and the members of a bucket are those of @nats-io/kv', async
 async function watch(kv: KV, options: KvWatchOptions = {}): Promise<(...expected: string[]) => Promise<void>> {
   const entries = (await kv.watch(options))[Symbol.asyncIterator]();
   return async (...expected) => {
-    for (const missing = new Set(expected); missing.size > 0; ) {
+    for (const missing = new Set(expected); missing.size > 0;) {
       const { value } = await entries.next();
       missing.delete(`${value.operation} ${value.key} ${value.string()}`.trim());
     }

@@ -35,7 +35,7 @@ function recordsOf({ chunks }: SealedBatch): DecodedRecord[] {
   const bytes = Buffer.concat(chunks);
   const header = decodeBatchHeader(bytes, 0);
   const records: DecodedRecord[] = [];
-  for (let at = batchHeaderBytes; at < bytes.length; ) {
+  for (let at = batchHeaderBytes; at < bytes.length;) {
     const decoded = decodeRecord(bytes, at, bytes.length, recordCrcSeed(header?.number ?? 0));
     if (decoded === undefined) throw new Error(`no record at ${at} of ${bytes.length}`);
     records.push(decoded.record);
@@ -61,8 +61,8 @@ const write = fc.record({
   hardState: fc.option(hardState, { nil: undefined }),
 });
 
-test('records of any size read back, batch after batch in the same buffer', (t) => {
-  fc.assert(
+test('records of any size read back, batch after batch in the same buffer', async (t) => {
+  await fc.assert(
     fc.property(
       fc.array(fc.array(write, { minLength: 1, maxLength: 12 }), { minLength: 1, maxLength: 5 }),
       (batches) => {

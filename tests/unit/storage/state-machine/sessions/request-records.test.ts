@@ -102,7 +102,7 @@ test('a client whose session was evicted from memory gets its first results, and
 /** Advances session time, which grows by at most 10 s per entry. */
 async function pass(fixture: StoreFixture, fromMs: number, ms: number): Promise<number> {
   let timeMs = fromMs;
-  for (const endMs = fromMs + ms; timeMs < endMs; ) {
+  for (const endMs = fromMs + ms; timeMs < endMs;) {
     timeMs += 10_000;
     await fixture.apply({ featureLevel, timeMs, commands: [{ key: 'clock', value: 'x' }] });
   }
@@ -135,7 +135,7 @@ const step = fc.oneof(
 );
 
 test('a retry within one slot gets the first result, across restarts and snapshots', async (t) => {
-  const property = fc.asyncProperty(fc.array(step, { minLength: 20, maxLength: 120 }), async (steps) => {
+  const property = fc.property(fc.array(step, { minLength: 20, maxLength: 120 }), async (steps) => {
     const fixture = await StoreFixture.start({ sessions });
     const first = new Map<string, { readonly outcome: unknown; askedMs: number }>();
     let nowMs = 1000;

@@ -135,3 +135,16 @@ test('require and import share one copy of the library, and an uncaught error pr
   const { stderr } = spawnSync(process.execPath, ['-e', program], { cwd: packageRoot(), encoding: 'utf8' });
   t.regex(stderr, /^\t+throw new RingraftError\("BAD_REQUEST", .*\);$/m);
 });
+
+test('on an older Node.js, kvctl and kvd refuse to start, and the library warns', (t) => {
+  const pretendOld = "--import=data:text/javascript,Object.defineProperty(process.versions,'node',{value:'24.1.0'})";
+  const run = (...args: string[]) => spawnSync(process.execPath, [pretendOld, ...args], { encoding: 'utf8' });
+  const problem = /Ringraft requires Node\.js 26 or newer, and this is 24\.1\.0/;
+  for (const program of ['kvctl.js', 'kvd.js']) {
+    const { status, stderr } = run(join(directory, program), '--version');
+    t.is(status, 2, program);
+    t.regex(stderr, problem);
+  }
+  const library = JSON.stringify(join(directory, '..', 'lib', 'index.js'));
+  t.regex(run('-e', `require(${library}).connect('none://').catch(() => {})`).stderr, problem);
+});

@@ -8,6 +8,7 @@ import {
   knownOptions,
   optionKinds,
   RingraftError,
+  setTimeout,
   systemClock,
   warnOfError,
 } from '../../base/index.js';
@@ -20,6 +21,8 @@ export type KeyvRingraftOptions = {
   /** What all stored keys begin with, before the namespace. Default: `keyv:`. */
   readonly prefix?: string | undefined;
 };
+
+const retryDelayMs = 1000;
 
 const acceptedOptions = knownOptions({ bucket: optionKinds.text, prefix: optionKinds.text });
 
@@ -151,6 +154,7 @@ export class KeyvRingraft extends EventEmitter {
           connection.store ??= await this.connectStore();
         } catch (error) {
           connection.failure = error;
+          if (this.failsFast) setTimeout(() => this.retry(connection), retryDelayMs).unref();
           throw error;
         }
         await checkBucket(connection.store, this.bucket, this.prefix, 'Keyv');
@@ -160,13 +164,15 @@ export class KeyvRingraft extends EventEmitter {
     return connection;
   }
 
+  private retry(connection: KeyvRingraft['connection']): void {
+    if (connection === this.connection) this.track(connection.open()).catch(() => {});
+  }
+
   private run<T>(work: (space: KeySpace) => Promise<T>, namespace = this.namespace ?? ''): Promise<T> {
     const prefix = `${this.prefix}${escapeNamespace(namespace)}:`;
     const { open, store, failure } = this.connection;
     if (!this.failsFast || store !== undefined || failure === undefined)
       return this.track(open().then((opened) => work(new KeySpace(opened, this.bucket, prefix))));
-    const attempt = open();
-    if (!this.pendingCalls.has(attempt)) this.track(attempt).catch(() => {});
     // A program that retried an immediate refusal would never let the attempt proceed.
     return new Promise((_resolve, reject) => systemClock.defer(() => reject(failure)));
   }

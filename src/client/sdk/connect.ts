@@ -11,6 +11,7 @@ import {
   isLoopbackAddress,
   isRingraftError,
   knownOptions,
+  nodeVersionProblem,
   type OptionKind,
   type OptionsOf,
   optionKinds,
@@ -19,6 +20,7 @@ import {
   RingraftError,
   systemClock,
   systemRandom,
+  warnOnce,
   withDeadline,
 } from '../../base/index.js';
 import type { ClientConfig } from '../../protocol/config/index.js';
@@ -124,6 +126,9 @@ export function connect(options?: StoreOptions): Promise<Store>;
  */
 export function connect(url: string | URL | readonly (string | URL)[], options?: StoreOptions): Promise<Store>;
 export async function connect(urlOrOptions: unknown = {}, maybeOptions?: StoreOptions): Promise<Store> {
+  // It is only a warning, because other runtimes report the version of Node.js that they imitate.
+  const versionProblem = nodeVersionProblem();
+  if (versionProblem !== undefined) warnOnce(versionProblem);
   const { connection, ...options } = parseConnectArguments(urlOrOptions, maybeOptions);
   if (connection !== undefined) return connectOverExisting(connection, options);
   const target = await resolveTarget(options);

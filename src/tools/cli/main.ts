@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isatty } from 'node:tty';
-import { packageRoot } from '../../base/index.js';
+import { nodeVersionProblem, packageRoot } from '../../base/index.js';
 import {
   checkPublicSubjects,
   connect,
@@ -36,6 +36,11 @@ const setHeapGrowth = (percent: number): void =>
 const largeBufferHeapGrowthPercent = 400;
 
 export async function main(): Promise<void> {
+  const versionProblem = nodeVersionProblem();
+  if (versionProblem !== undefined) {
+    process.stderr.write(`kvctl: ${versionProblem}\n`);
+    process.exit(exitCodes.usage);
+  }
   const interrupt = new AbortController();
   let isInterruptTimeoutDisabled = false;
   let interruptedMs = 0;

@@ -184,6 +184,8 @@ t.test('with failFast, calls wait only for the first attempt to connect', async 
   options.servers = 'none://';
   await t.rejects(adapter.has('key'));
   options.servers = servers;
+  attempts = 0;
+  await until('the adapter tries again without a call', () => attempts > 0);
   await until('the adapter has connected in the background', () => adapter.set('key', 'value'));
   await adapter.disconnect();
 });

@@ -266,10 +266,11 @@ test('a restart of the server blames no setting, unless it has changed one', asy
   t.teardown(() => link.close());
   const untilWorking = () => until('the link works', () => link.problem === undefined);
   const restartWith = async (config: string): Promise<void> => {
+    const wasDown = link.isDown;
     await server.stop();
     await until('both connections are lost', () => link.problem !== undefined && !bus.isConnected('client'));
     t.is(timers.size, 0);
-    t.false(link.isDown);
+    t.is(link.isDown, wasDown, 'a restart alone does not put the link down');
     server.reload(config);
     await server.start();
   };
@@ -281,6 +282,7 @@ test('a restart of the server blames no setting, unless it has changed one', asy
 
   await restartWith(configWith(ownLogin));
   await until('the login is named', () => /leafnodes\.authorization/.test(link.problem ?? ''));
+  t.true(link.isDown);
   await restartWith(configWith(''));
   await untilWorking();
 

@@ -181,9 +181,11 @@ t.test('with failFast, calls wait only for the first attempt to connect', async 
   t.equal(await adapter.has('refused'), false, 'the first call after disconnect waits');
   await adapter.disconnect();
 
-  options.servers = 'none://';
+  serve = (socket) => socket.destroy();
+  options.timeout = '1s';
   await t.rejects(adapter.has('key'));
-  options.servers = servers;
+  options.timeout = login.timeout;
+  serve = forward;
   attempts = 0;
   await until('the adapter tries again without a call', () => attempts > 0);
   await until('the adapter has connected in the background', () => adapter.set('key', 'value'));

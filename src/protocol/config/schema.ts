@@ -288,10 +288,7 @@ export const baseConfigSchema = z.strictObject({
     .default('.ringraft/data')
     .describe('Parent of the data directories; each node uses <dataDirectory>/<node id>'),
   processes: z
-    .union(
-      [z.int().min(1, invalidProcessesMessage).max(maxProcesses, invalidProcessesMessage), z.literal('cores')],
-      invalidProcessesMessage,
-    )
+    .union([z.int(invalidProcessesMessage).min(1).max(maxProcesses), z.literal('cores')], invalidProcessesMessage)
     .default(1)
     .describe('Number of nodes that one kvd runs, each in its own process; "cores" means one per core'),
   memory: z

@@ -89,7 +89,7 @@ export class KeptLease {
     /** The program gets the lease of a lock only when this wait has ended. Until then, the waiter replaces a lost lease. */
     private readonly lockWait?: LockWait,
   ) {
-    checkBeforeUse(this.signal, this.markLostIfOver);
+    checkBeforeUse(this.abortController.signal, this.markLostIfOver);
     this.restartTimers();
     deps.lifetime?.addCloseListener(this.onClose);
   }
@@ -166,6 +166,8 @@ export class KeptLease {
 
   /** Aborted when the lease may have expired, but not by `release`. The reason is an error that says why. */
   get signal(): AbortSignal {
+    // `AbortSignal.any` bypasses the signal's getters, so it depends on this check.
+    this.markLostIfOver();
     return this.abortController.signal;
   }
 

@@ -254,7 +254,7 @@ export function storeDoor(role: 'administrator' | 'application', store: Store, r
     names,
     unsupportedOptions: { count: ['limit'] },
     // The model has no labels. tests/system/jetstream/default-domain.test.ts checks them.
-    adapterNames: (op) => (op.endsWith('Bucket') ? ['description', 'metadata'] : []),
+    adapterNames: (op) => (op.endsWith('Bucket') ? ['description', 'metadata', 'kind'] : []),
     ignoredOptions: (op) =>
       op === 'findCount' ? ['reverse'] : /^(transact|(txn|transact)\.(get|del))$/.test(op) ? ['ttlMs'] : [],
     omittedFields: (op) => (queryOps.includes(op) ? ['more', 'consistency'] : []),

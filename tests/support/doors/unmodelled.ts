@@ -22,19 +22,19 @@ export const watchFields = [
 export const watchHeaders = ['Kv-Filter', 'Kv-Exact', 'Kv-Since', 'Kv-Timeout', 'Kv-Fresh', 'Kv-Beat', 'Kv-Describe'];
 
 const loginOptions = 'user password token credentialsFile nkeySeedFile credentials nkeySeed inboxPrefix tls';
-const lockOptions = 'ttl wait signal';
+const lockOptions = 'ttl wait signal holder';
 const kvBucketOptions =
   'timeout codec bindOnly streamName history ttl maxValueSize replicas description metadata storage compression allow_direct markerTTL ' +
-  'max_bytes placement republish mirror sources maxBucketSize placementCluster backingStore ordered';
+  'max_bytes placement republish mirror sources maxBucketSize placementCluster backingStore kind ordered';
 
 /** The options of each call. An empty string means that it has none, and refuses an object in their place. */
 export const optionsOutsideModel = {
-  connect: `servers config connection cluster maxInFlight name traceparent timeout ${loginOptions}`,
+  connect: `servers config connection cluster failFast maxInFlight name traceparent timeout ${loginOptions}`,
   connectNats: `servers name connectTimeoutMs ${loginOptions}`,
   connectClient: 'cluster timeoutMs maxInFlight traceparent clock random ownsBus door node',
   'store.bucket': 'codec keys',
   'store.ensureBucket':
-    'mode defaultLevel ttl maxValueBytes cacheShare cacheEvict maxBytes evict history ordered markerTtlMs announce ' +
+    'kind mode defaultLevel ttl maxValueBytes cacheShare cacheEvict maxBytes evict history ordered markerTtlMs announce ' +
     'description metadata merge writeQuorum readQuorum strict indexes',
   'an index of store.ensureBucket': 'name on unique',
   'bucket.findOne': 'timeout signal prefix available consistency reverse',

@@ -86,7 +86,7 @@ const showsLoss: Readonly<Record<string, (signal: AbortSignal, held: Held | Kept
   aborted: (signal) => signal.aborted,
   reason: (signal) => isRingraftError(signal.reason, 'LEASE_OVER'),
   throwIfAborted: throwsIfAborted,
-  'AbortSignal.any': (signal) => AbortSignal.any([signal]).aborted,
+  'AbortSignal.any': (_, held) => AbortSignal.any([held.signal]).aborted,
   isHeld: (_, held) => !held.isHeld,
 };
 

@@ -95,7 +95,7 @@ async function record(argv: readonly string[]) {
   const [out, err] = [new PassThrough().resume(), new PassThrough()];
   const io = { out, err, in: Readable.from([]), env: {}, signal: new AbortController().signal };
   const code = await run(argv, io, { version: '9.9.9' } as CliDependencies, catalogue);
-  return { code, calls, err: String(err.read() ?? '') };
+  return { code, calls, err: String(err.read(err.readableLength) ?? '') };
 }
 
 const commandWords = [...new Set(targets.flatMap(({ names }) => names))];

@@ -87,7 +87,7 @@ test('JSON on a terminal still has the exact value, and a pipe has the exact byt
 function terminal(): { readonly out: Io['out']; readonly shown: () => string } {
   const stream = Object.assign(new PassThrough(), { isTTY: true });
   const { out } = withGuardedTerminals({ out: stream, err: stream } as unknown as Io);
-  return { out, shown: () => String(stream.read()) };
+  return { out, shown: () => String(stream.read(stream.readableLength)) };
 }
 
 test("kvctl's own colours pass, nest, and take no width in a table", (t) => {

@@ -22,7 +22,7 @@ test('the progress of an import shows sizes with units, as a line and as a bar',
 test('other units are counted', (t) => {
   const err = new PassThrough();
   startProgress({ err }, 'loading', 2500, 'keys').advance(2500);
-  t.regex(String(err.read()), /^loading 100 % {2}2,500 keys {2}[\d,]+\/s\n$/);
+  t.regex(String(err.read(err.readableLength)), /^loading 100 % {2}2,500 keys {2}[\d,]+\/s\n$/);
 });
 
 test('a refused import shows no progress, and a missing bucket is not blamed on a row', (t) =>

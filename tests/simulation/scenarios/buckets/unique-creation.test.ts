@@ -44,6 +44,8 @@ import {
 const oneNode = { founders: 1, replication: 1, shards: 2 };
 const threeNodes = { shards: 3, seeds: [1] };
 const twins = ['anna', 'ben'];
+/** A patch lasts until its test ends, so each seed must wrap the original and not the previous seed's patch. */
+const { advance } = UniqueCheck.prototype;
 
 const untilChecking = (s: ClusterScenario) =>
   s.until(() => indexOf(s.map)?.unique === 'checking', 10_000, 'the check has begun');
@@ -108,7 +110,6 @@ test.serial(
   'a released instance that starts while another compares the values gets NOT_UNIQUE too',
   clusterScenario({ ...oneNode, seeds: [1] }, async (t, s) => {
     await startWithUsers(s, twins);
-    const { advance } = UniqueCheck.prototype;
     t.teardown(() => Object.assign(UniqueCheck.prototype, { advance }));
     // As in a large bucket.
     UniqueCheck.prototype.advance = async function (this: UniqueCheck, client) {
@@ -228,7 +229,6 @@ test.serial(
   'an instance does not get the duplicates of a check that began before its call',
   clusterScenario(oneNode, async (t, s) => {
     await startWithUsers(s, twins);
-    const { advance } = UniqueCheck.prototype;
     t.teardown(() => Object.assign(UniqueCheck.prototype, { advance }));
     let hasCompared = false;
     UniqueCheck.prototype.advance = async function (this: UniqueCheck, client) {
@@ -335,7 +335,6 @@ test.serial(
     await s.start();
     const users = Array.from({ length: 20 }, (_, n) => [`u${n}`, JSON.stringify({ email: n })] as const);
     await s.wait(s.client.raw.putMany(command.name, users));
-    const { advance } = UniqueCheck.prototype;
     t.teardown(() => Object.assign(UniqueCheck.prototype, { advance }));
     UniqueCheck.prototype.advance = function (this: UniqueCheck, client) {
       const slowClient: IndexClient = Object.create(client);

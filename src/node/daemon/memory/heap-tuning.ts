@@ -43,9 +43,12 @@ const isMajorCollection = (entry: PerformanceEntry): boolean =>
 const bufferPoolBytes = 8192;
 
 /** Caps the young generation through its growth factor, because its maximum size is fixed when the process starts. */
-function capYoungGeneration(maxBytes: number): void {
+function capYoungGeneration({ maxYoungGenerationBytes }: HeapLimits): void {
+  if (maxYoungGenerationBytes === undefined) return;
   const youngSpace = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
-  const canDouble = 2 * (youngSpace?.space_size ?? 0) <= maxBytes;
+  // The generation has two semi-spaces of this capacity. `space_size` counts only the pages that are already in use.
+  const semiSpaceBytes = (youngSpace?.space_used_size ?? 0) + (youngSpace?.space_available_size ?? 0);
+  const canDouble = 2 * (2 * semiSpaceBytes) <= maxYoungGenerationBytes;
   setFlagsFromString(`--semi-space-growth-factor=${canDouble ? 2 : 1}`);
 }
 
@@ -76,13 +79,20 @@ export function youngBufferCollector(): (payloadBytes: number) => void {
   };
 }
 
-/** The gauge of this process's memory for `MemoryGuard`. */
+/**
+ * By default, V8 keeps the pages that a collection frees in a pool for several seconds, where they stay resident. With
+ * these flags, it returns large pages to the system at once, and the others at the next full collection.
+ */
+const promptPageReleaseFlags = '--no-large-page-pool --memory-pool-timeout=0';
+
+/** The gauge of this process's memory for `MemoryGuard`. Also makes its collections return memory to the system. */
 export function processMemoryGauge(logger: Logger): MemoryGauge {
   if (process.platform === 'linux' && process.env.MALLOC_MMAP_THRESHOLD_ === undefined)
     logger.warn(
       {},
       'MALLOC_MMAP_THRESHOLD_ is not set: the C library keeps freed memory, and the memory limit may be exceeded (docs/performance.md)',
     );
+  setFlagsFromString(promptPageReleaseFlags);
   const collect = exposeGarbageCollector();
   return {
     residentBytes: () => process.memoryUsage.rss(),
@@ -104,7 +114,6 @@ export function nextHeadroomBytes({ headroomBytes, largeValueHeadroomBytes = hea
 
 /** Must be called once, before the heap grows. */
 export function keepHeapSmall(limits: HeapLimits): void {
-  const { maxYoungGenerationBytes } = limits;
   Buffer.poolSize = bufferPoolBytes;
   const adjustHeapGrowth = (): void => {
     setFlagsFromString(
@@ -112,9 +121,10 @@ export function keepHeapSmall(limits: HeapLimits): void {
     );
   };
   adjustHeapGrowth();
+  capYoungGeneration(limits);
   new PerformanceObserver((list) => {
     uncollectedBytes = 0;
     if (list.getEntries().some(isMajorCollection)) adjustHeapGrowth();
-    if (maxYoungGenerationBytes !== undefined) capYoungGeneration(maxYoungGenerationBytes);
+    capYoungGeneration(limits);
   }).observe({ entryTypes: ['gc'] });
 }

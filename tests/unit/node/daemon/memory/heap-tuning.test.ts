@@ -1,4 +1,8 @@
-/** Goal: a node's heap may grow by half of its live size plus some headroom, and never by more than four times. */
+/**
+ * Goal: a node's heap may grow by half of its live size plus some headroom, and never by more than four times. Under a
+ * memory limit, V8 keeps to the young generation's cap and returns freed pages. Method: V8 is observed in a new process.
+ */
+import { execFileSync } from 'node:child_process';
 import test from '#ava';
 import {
   heapGrowthPercent,
@@ -29,3 +33,42 @@ test('large values raise the headroom for one full collection, unless the node h
   onPayload(8 * mib);
   t.is(nextHeadroomBytes(limited), 20 * mib);
 });
+
+/** Runs a function body that has the module as `tuning`, and returns its result in MiB. */
+function mebibytesFrom(body: string): number {
+  const url = new URL('../../../../../src/node/daemon/memory/heap-tuning.js', import.meta.url);
+  const script = `import * as tuning from '${url}'; console.log(await (async () => { ${body} })());`;
+  return Number(execFileSync(process.execPath, ['--input-type=module', '-e', script], { encoding: 'utf8' })) / mib;
+}
+
+test('the young generation stays within its cap while objects survive', (t) => {
+  const youngMebibytes = mebibytesFrom(`
+    tuning.keepHeapSmall({ headroomBytes: ${8 * mib}, maxYoungGenerationBytes: ${8 * mib} });
+    const survivors = [];
+    let maxBytes = 0;
+    for (let turn = 0; turn < 400; turn++) {
+      for (let count = 0; count < 3000; count++) survivors[(3000 * turn + count) % 200_000] = { turn, count };
+      await new Promise(setImmediate);
+      const youngSpace = v8.getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
+      maxBytes = Math.max(maxBytes, youngSpace.space_size);
+    }
+    return maxBytes;`);
+  t.true(youngMebibytes > 4 && youngMebibytes <= 8, `${youngMebibytes} MiB`);
+});
+
+for (const [kind, arrayBytes, collections] of [
+  ['small', 8192, 2],
+  ['large', mib, 1],
+] as const) {
+  test(`the gauge's collections return the pages of ${kind} objects to the system`, (t) => {
+    const returnedMebibytes = mebibytesFrom(`
+      const gauge = tuning.processMemoryGauge({ warn() {} });
+      const arrays = [];
+      while (arrays.length < ${(32 * mib) / arrayBytes}) arrays.push(new Array(${arrayBytes / 8}).fill(0));
+      const fullBytes = gauge.residentBytes();
+      arrays.length = 0;
+      for (let count = 0; count < ${collections}; count++) gauge.collectAll();
+      return fullBytes - gauge.residentBytes();`);
+    t.true(returnedMebibytes > 24, `${returnedMebibytes} of 32 MiB`);
+  });
+}

@@ -7,7 +7,8 @@
  * Invariants:
  * 1. Memory does not count as full while the resident size is below the mark.
  * 2. Nor does it while the node holds no more than it does when idle. Resident memory beyond that is free memory kept
- *    by the C library, which the next writes reuse. It might never be returned to the system.
+ *    by the C library, which the next writes reuse. It might never be returned to the system. While the resident size
+ *    grows, garbage is still collected, because buffers cannot reuse the free pages of V8's heap.
  * 3. However full memory is, replicas accept small appends and an occasional large one, because deletes must get
  *    through the log.
  * 4. Full collections take at most a fifth of the time, or half of it close to the limit.
@@ -75,9 +76,11 @@ const checkIntervalMs = 25;
 /** Memory is also checked whenever this many bytes of writes and entries have arrived. */
 const checkEveryBytes = 1024 * 1024;
 /** The pause after a full collection, as a multiple of its duration. */
-const gcPauseFactors = { full: 4, tight: 1 };
+const gcPauseFactors = { aboveMark: 4, nearLimit: 1 };
 /** The pause between full collections while memory stays full and its usage does not change. */
 const idleGcIntervalMs = 1000;
+/** The growth of the resident size that causes a full collection, as a fraction of the memory above the mark. */
+const gcGrowthFraction = 1 / 4;
 const maxSmallAppendBytes = 16 * 1024;
 const largeAppendIntervalMs = 250;
 /**
@@ -96,6 +99,8 @@ export class MemoryGuard implements MemoryAdmission {
   private bytesSinceCheck = 0;
   /** The last full collection: when it ended, how long it took, and the memory still held after it. */
   private lastFullGc = { atMs: Number.NEGATIVE_INFINITY, durationMs: 0, heldBytes: 0 };
+  /** The lowest resident size since the last full collection. */
+  private minResidentBytes = 0;
   private lastLargeAppendMs = Number.NEGATIVE_INFINITY;
   private lastWarningMs = Number.NEGATIVE_INFINITY;
   private refusedWrites = 0;
@@ -219,33 +224,47 @@ export class MemoryGuard implements MemoryAdmission {
     const hasReceivedMuch = this.bytesSinceCheck >= checkEveryBytes;
     this.bytesSinceCheck = 0;
     this.unappliedBytes = undefined;
-    this.pressure = this.currentPressure();
-    if (this.pressure === 'roomy') return;
-    if (this.isFullGcDue(this.pressure)) {
+    const residentBytes = gauge.residentBytes();
+    this.minResidentBytes = Math.min(this.minResidentBytes, residentBytes);
+    this.pressure = this.pressureAt(residentBytes);
+    const isGrowing = this.isGrowingAboveMark(residentBytes);
+    if (this.pressure === 'roomy' && !isGrowing) return;
+    if (this.isFullGcDue(residentBytes, isGrowing)) {
       const startMs = clock.nowMs();
       gauge.collectAll();
       const atMs = clock.nowMs();
       this.lastFullGc = { atMs, durationMs: atMs - startMs, heldBytes: gauge.allocatedBytes() };
+      this.minResidentBytes = gauge.residentBytes();
     } else if (hasReceivedMuch) gauge.collectYoung();
-    this.pressure = this.currentPressure();
+    this.pressure = this.pressureAt(gauge.residentBytes());
   }
 
-  private currentPressure(): MemoryPressure {
+  private isGrowingAboveMark(residentBytes: number): boolean {
+    const { highWaterBytes, boundBytes } = this.limits;
+    const grownBytes = residentBytes - this.minResidentBytes;
+    return residentBytes >= highWaterBytes && grownBytes >= gcGrowthFraction * (boundBytes - highWaterBytes);
+  }
+
+  private pressureAt(residentBytes: number): MemoryPressure {
     const { gauge } = this.deps;
-    const { highWaterBytes, boundBytes, idleBytes } = this.limits;
-    const residentBytes = gauge.residentBytes();
+    const { highWaterBytes, idleBytes } = this.limits;
     if (residentBytes < highWaterBytes) return 'roomy';
     // The cache's overhead is allowed for, because refusing writes does not reduce it.
     const overheadBytes = this.backlog?.store.cacheOverheadBytes ?? 0;
     if (gauge.allocatedBytes() + this.engineExcessBytes <= idleBytes + overheadBytes) return 'roomy';
-    return residentBytes < (highWaterBytes + boundBytes) / 2 ? 'full' : 'tight';
+    return this.isNearLimit(residentBytes) ? 'tight' : 'full';
   }
 
-  private isFullGcDue(pressure: 'full' | 'tight'): boolean {
+  private isNearLimit(residentBytes: number): boolean {
+    return residentBytes >= (this.limits.highWaterBytes + this.limits.boundBytes) / 2;
+  }
+
+  private isFullGcDue(residentBytes: number, isGrowing: boolean): boolean {
     const { clock, gauge } = this.deps;
     const { atMs, durationMs, heldBytes } = this.lastFullGc;
-    const hasChanged = Math.abs(gauge.allocatedBytes() - heldBytes) >= checkEveryBytes;
-    return clock.nowMs() - atMs >= Math.max(gcPauseFactors[pressure] * durationMs, hasChanged ? 0 : idleGcIntervalMs);
+    const hasChanged = isGrowing || Math.abs(gauge.allocatedBytes() - heldBytes) >= checkEveryBytes;
+    const pauseFactor = this.isNearLimit(residentBytes) ? gcPauseFactors.nearLimit : gcPauseFactors.aboveMark;
+    return clock.nowMs() - atMs >= Math.max(pauseFactor * durationMs, hasChanged ? 0 : idleGcIntervalMs);
   }
 
   private warnAtLimit(): void {

@@ -63,6 +63,19 @@ test('writes are refused at the limit, and accepted again although the C library
   t.is(guard.writeRefusalReason(10, 0), undefined);
 });
 
+test('resident memory that grows above the mark is collected, however little the node holds', async (t) => {
+  const { clock, guard, set, collections } = fixture();
+  await set({ resident: 215 });
+  await clock.advance(3000);
+  t.is(collections.count, 1, 'memory that a collection does not return is not collected again');
+  await set({ resident: 201 });
+  await set({ resident: 214 });
+  t.is(collections.count, 1);
+  await set({ resident: 215 });
+  t.is(collections.count, 2, 'growth counts from the lowest size since the last collection');
+  t.is(guard.writeRefusalReason(10, 0), undefined);
+});
+
 test('the slots and policies of a full cache do not keep writes out', async (t) => {
   const { guard, set } = fixture();
   const store = { pendingWriteBytes: 0, cacheOverheadBytes: 30 * mebibyte };

@@ -11,6 +11,7 @@
  * 4. The operations on one key take effect in the order of the request.
  * 5. Text that was read becomes base64 only in place of an error, and only in space that no other result needs.
  */
+import { isUtf8 } from 'node:buffer';
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { isBucketGone, type Settled } from '../../../client/core/index.js';
 import type { OperationSink } from '../../../client/routing/index.js';
@@ -51,9 +52,15 @@ const returnsOldValue = (item: ParsedOperation | RingraftError): boolean =>
 
 const readsValues = ({ method: { name } }: ParsedOperation): boolean => name === 'get' || name === 'history';
 
-/** The size of the values that were read, which is a lower bound on their encoded size. */
-const valueBytesOf = ({ value, versions = [] }: ResponseFields): number =>
-  versions.reduce((sum, version) => sum + version.value.length, value?.length ?? 0);
+/**
+ * A lower bound on the encoded size of the values that were read. It allows for base64, because encoding a round of
+ * large values that do not fit would fill the heap with garbage within one turn of the event loop.
+ */
+function minValueBytesOf({ value, versions = [] }: ResponseFields, form: WireForm): number {
+  const minBytesOf = (bytes: Buffer): number =>
+    form === 'protobuf' || isUtf8(bytes) ? bytes.length : Math.ceil((4 * bytes.length) / 3);
+  return versions.reduce((sum, version) => sum + minBytesOf(version.value), value ? minBytesOf(value) : 0);
+}
 
 export const resultTooLargeError = new RingraftError(
   'TOO_LARGE',
@@ -239,7 +246,7 @@ export class BatchRun {
     if (isRingraftError(outcome) && (isRingraftError(item) || !item.operation.isRead))
       this.context.onLostWrite?.(outcome);
     if (returnsOldValue(item)) this.freeBytes += this.bytesPerOldValue;
-    const valueBytes = isRingraftError(outcome) ? 0 : valueBytesOf(outcome);
+    const valueBytes = isRingraftError(outcome) ? 0 : minValueBytesOf(outcome, this.form);
     const fullForm = valueBytes - maxShortOutcomeBytes > this.freeBytes ? undefined : this.encode(outcome);
     const extraBytes = Math.max(0, (fullForm?.length ?? valueBytes) - maxShortOutcomeBytes);
     if (fullForm !== undefined && extraBytes <= this.freeBytes) {
@@ -263,7 +270,7 @@ export class BatchRun {
     const isValueRead =
       isRead &&
       !isRingraftError(outcome) &&
-      (outcome.value !== undefined || valueBytesOf(outcome) > this.freeBytes + maxShortOutcomeBytes);
+      (outcome.value !== undefined || minValueBytesOf(outcome, this.form) > this.freeBytes + maxShortOutcomeBytes);
     const maxTextBytes = isRead ? Number.POSITIVE_INFINITY : this.freeBytes + maxShortOutcomeBytes;
     const shortForm = isValueRead ? undefined : this.encode(outcome, true, maxTextBytes);
     if (shortForm !== undefined && shortForm.length - maxShortOutcomeBytes <= this.freeBytes) return shortForm;
@@ -275,7 +282,7 @@ export class BatchRun {
 
   private keepAsBase64(position: number, outcome: ResponseFields): void {
     const maxBytes = Math.min(this.freeBytes, this.context.maxPayloadBytes - this.base64ReadBytes);
-    if (valueBytesOf(outcome) > maxBytes) return;
+    if (minValueBytesOf(outcome, this.form) > maxBytes) return;
     const chunk = this.encode(outcome, false, 0);
     if (chunk.length > maxBytes) return;
     this.base64Reads.set(position, chunk);

@@ -1,0 +1,110 @@
+/**
+ * Goal: consumers of `@nats-io/jetstream` deliver an entry whose revision is not above the previous one, as the entries of
+ * a sharded bucket and those after a restore may be.
+ * Open fault: from 3.5 on, its ordered pull consumer drops such a message and recreates the consumer, which sends it again.
+ * Method: a real cluster, in which nothing fails. Each reader ends with its expected values, or with its third reset.
+ */
+import { join } from 'node:path';
+import { type ConsumerMessages, jetstream } from '@nats-io/jetstream';
+import { jetstream as jetstream34 } from '@nats-io/jetstream-3.4';
+import { connect } from '@nats-io/transport-node';
+import type { ExecutionContext } from 'ava';
+import test from '#ava';
+import { failsWith } from '../../support/expected-failure.js';
+import { startRingraft } from '../../support/jetstream-comparison/servers.js';
+import { until } from '../../support/until.js';
+
+const timeout = 60_000;
+const maxResets = 3;
+
+const teardowns = new AsyncDisposableStack();
+const { cluster, manager, url } = await startRingraft({ teardown: (end) => teardowns.defer(end) });
+const store = await cluster.client(timeout);
+const nats = await connect({ servers: url });
+teardowns.defer(() => nats.close());
+test.after.always(() => teardowns.disposeAsync());
+
+const { consumers } = jetstream(nats, { timeout });
+type OpenReader = (stream: string) => Promise<ConsumerMessages>;
+
+const openOrderedPull: OpenReader = async (stream) => (await consumers.get(stream)).consume();
+
+const workingReaders: Readonly<Record<string, OpenReader>> = {
+  'an ordered pull consumer of 3.4': async (stream) =>
+    (await (await jetstream34(nats as never, { timeout }).consumers.get(stream)).consume()) as never,
+  'an ordered push consumer': async (stream) => (await consumers.getPushConsumer(stream)).consume(),
+  'a named pull consumer': async (stream) => {
+    await manager.consumers.add(stream, { name: 'named', ack_policy: 'none', inactive_threshold: 600e9 });
+    return (await consumers.get(stream, 'named')).consume();
+  },
+};
+
+async function kvctl(...args: string[]): Promise<void> {
+  const { code, stderr } = await cluster.kvctl(args);
+  if (code !== 0) throw new Error(stderr);
+}
+
+let bucketCount = 0;
+
+/** Creates a bucket, and a reader whose `gets` rejects once it has recreated its consumer too often. */
+async function readNewBucket(open: OpenReader, ...flags: string[]) {
+  const bucket = `bucket-${++bucketCount}`;
+  await kvctl('bucket', 'create', bucket, ...flags);
+  const messages = await open(`KV_${bucket}`);
+  const values: string[] = [];
+  let resets = 0;
+  void (async () => {
+    for await (const { type } of messages.status()) if (type === 'ordered_consumer_recreated') resets++;
+  })();
+  void (async () => {
+    for await (const message of messages) values.push(message.string());
+  })();
+  const gets = async (value: string): Promise<void> => {
+    await until(`the reader gets ${value}`, () => values.includes(value) || resets >= maxResets);
+    if (!values.includes(value)) throw new Error(`the consumer is recreated instead of delivering ${value}`);
+  };
+  return { bucket, values, gets, [Symbol.dispose]: () => messages.stop() };
+}
+
+const followsShardedBucket = (open: OpenReader) => async (t: ExecutionContext) => {
+  using reader = await readNewBucket(open);
+  const written: string[] = [];
+  for (let previous = 0, hasFallen = false; !hasFallen;) {
+    const key = `key-${written.length}`;
+    const { revision } = await store.put(reader.bucket, key, key);
+    written.push(key);
+    hasFallen = revision <= previous;
+    previous = revision;
+    await reader.gets(key);
+  }
+  t.deepEqual(reader.values, written);
+};
+
+const followsRestore = (open: OpenReader) => async (t: ExecutionContext) => {
+  using reader = await readNewBucket(open, '--ordered');
+  const { bucket } = reader;
+  const directory = join(cluster.directory, bucket);
+  await store.put(bucket, 'a', 'saved');
+  await kvctl('backup', 'create', directory, '--bucket', bucket);
+  await store.put(bucket, 'a', 'lost');
+  await reader.gets('lost');
+  await kvctl('backup', 'restore', directory, bucket, '--replace');
+  await store.put(bucket, 'b', 'later');
+  await reader.gets('later');
+  t.deepEqual(reader.values, ['saved', 'lost', 'saved', 'later']);
+};
+
+for (const [reader, open] of Object.entries(workingReaders)) {
+  test.serial(`${reader} follows a sharded bucket`, followsShardedBucket(open));
+  test.serial(`${reader} follows an ordered bucket through a restore`, followsRestore(open));
+}
+
+test.serial.failing(
+  'an ordered pull consumer follows a sharded bucket',
+  failsWith(/^the consumer is recreated instead of delivering key-[1-9]/, followsShardedBucket(openOrderedPull)),
+);
+
+test.serial.failing(
+  'an ordered pull consumer follows an ordered bucket through a restore',
+  failsWith(/^the consumer is recreated instead of delivering later/, followsRestore(openOrderedPull)),
+);

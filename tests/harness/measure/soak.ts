@@ -89,7 +89,10 @@ class SoakRun {
     const archive = new Archive(join(directory, 'archive'), targetArgs, Math.max(1000, Math.round(roundMs / 6)));
     this.cleanups.push(() => archive.process.stop());
     const applicationArgs = [cluster.configPathOf(applicationLogin) as string, applicationsBucket, String(seed)];
-    const applications = fork(new URL('./soak/applications.js', import.meta.url), [...applicationArgs, ...servers]);
+    // V8 would resize the young generation by tens of mebibytes, which resident memory cannot tell from a leak.
+    const execArgv = ['--min-semi-space-size=4', '--max-semi-space-size=4'];
+    const applicationsPath = new URL('./soak/applications.js', import.meta.url);
+    const applications = fork(applicationsPath, [...applicationArgs, ...servers], { execArgv });
     this.cleanups.push(() => applications.kill('SIGKILL'));
     await once(applications, 'message', { signal: AbortSignal.timeout(limitsOf(speed).recoveryMs) });
     const rounds = new Rounds({ cluster, admin, seed, speed, roundMs, signal, log, onProblem });

@@ -164,6 +164,7 @@ test("the live list follows a user's open orders", async () => {
   const lines = createInterface(events)[Symbol.asyncIterator]();
   const nextList = async (): Promise<unknown> => {
     const { value } = await lines.next();
+    assert.ok(value !== undefined, 'the stream has ended');
     return value === '' ? nextList() : JSON.parse(value.replace('data: ', ''));
   };
   assert.deepEqual(await nextList(), [first]);

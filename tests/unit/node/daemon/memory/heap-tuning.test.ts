@@ -38,7 +38,9 @@ test('large values raise the headroom for one full collection, unless the node h
 function mebibytesFrom(body: string): number {
   const url = new URL('../../../../../src/node/daemon/memory/heap-tuning.js', import.meta.url);
   const script = `import * as tuning from '${url}'; console.log(await (async () => { ${body} })());`;
-  return Number(execFileSync(process.execPath, ['--input-type=module', '-e', script], { encoding: 'utf8' })) / mib;
+  // Background threads return pages later, and the young generation may overflow for as long as incremental marking takes.
+  const flags = ['--expose-gc', '--single-threaded', '--no-incremental-marking', '--input-type=module'];
+  return Number(execFileSync(process.execPath, [...flags, '-e', script], { encoding: 'utf8' })) / mib;
 }
 
 test('the young generation stays within its cap while objects survive', (t) => {
@@ -48,6 +50,8 @@ test('the young generation stays within its cap while objects survive', (t) => {
     let maxBytes = 0;
     for (let turn = 0; turn < 400; turn++) {
       for (let count = 0; count < 3000; count++) survivors[(3000 * turn + count) % 200_000] = { turn, count };
+      // A full collection releases the unused semi-space, after which the generation looks half as large.
+      if (turn % 100 === 99) gc();
       await new Promise(setImmediate);
       const youngSpace = v8.getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
       maxBytes = Math.max(maxBytes, youngSpace.space_size);

@@ -335,7 +335,7 @@ t.test('ordered consumers miss nothing while nodes and the nats-server go', asyn
   const stops: (() => unknown)[] = [];
   for (const bucket of buckets) {
     for (const [client, open] of Object.entries(orderedConsumers)) {
-      // This client requires rising revisions. That open fault is in falling-sequences.test.ts.
+      // This client requires rising revisions. That open fault is in tests/conformance/jetstream-falling-sequences.test.ts.
       if (bucket === 'sharded' && client === '@nats-io/jetstream') continue;
       const [consumed, fetched]: [string[], string[]] = [[], []];
       readers.push(

@@ -5,26 +5,35 @@
  * Method: a real cluster, in which nothing fails. Each reader ends with its expected values, or with its third reset.
  */
 import { join } from 'node:path';
-import { type ConsumerMessages, jetstream } from '@nats-io/jetstream';
+import { type ConsumerMessages, type Consumers, jetstream } from '@nats-io/jetstream';
 import { jetstream as jetstream34 } from '@nats-io/jetstream-3.4';
-import { connect } from '@nats-io/transport-node';
+import { connect, type NatsConnection } from '@nats-io/transport-node';
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
-import { failsWith } from '../../support/expected-failure.js';
-import { startRingraft } from '../../support/jetstream-comparison/servers.js';
-import { until } from '../../support/until.js';
+import { failsWith } from '../support/expected-failure.js';
+import { startRingraft } from '../support/jetstream-comparison/servers.js';
+import { until } from '../support/until.js';
 
 const timeout = 60_000;
 const maxResets = 3;
 
 const teardowns = new AsyncDisposableStack();
-const { cluster, manager, url } = await startRingraft({ teardown: (end) => teardowns.defer(end) });
-const store = await cluster.client(timeout);
-const nats = await connect({ servers: url });
-teardowns.defer(() => nats.close());
+let cluster: Awaited<ReturnType<typeof startRingraft>>['cluster'];
+let manager: Awaited<ReturnType<typeof startRingraft>>['manager'];
+let store: Awaited<ReturnType<typeof cluster.client>>;
+let nats: NatsConnection;
+let consumers: Consumers;
+
+test.before(async () => {
+  const server = await startRingraft({ teardown: (end) => teardowns.defer(end) });
+  ({ cluster, manager } = server);
+  store = await cluster.client(timeout);
+  nats = await connect({ servers: server.url });
+  teardowns.defer(() => nats.close());
+  ({ consumers } = jetstream(nats, { timeout }));
+});
 test.after.always(() => teardowns.disposeAsync());
 
-const { consumers } = jetstream(nats, { timeout });
 type OpenReader = (stream: string) => Promise<ConsumerMessages>;
 
 const openOrderedPull: OpenReader = async (stream) => (await consumers.get(stream)).consume();

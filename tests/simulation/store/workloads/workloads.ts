@@ -206,6 +206,8 @@ export class StoreWorkloads implements Workload {
 
   stop(): void {
     this.run.isLoadRunning = false;
+    // Small pages slow a listing down a thousandfold, so they end like any other fault before the checks of liveness.
+    for (const site of this.sites) site.hasSmallPages = false;
   }
 
   async check(): Promise<void> {

@@ -46,6 +46,12 @@ const momentOf = ({ firstHead, wallMs }: VersionPage): ListingMoment => ({
 
 const isLastPage = ({ upTo, head }: VersionPage): boolean => upTo >= head.revision;
 
+/** A page without entries either has no selected version, or only versions that JetStream clients do not see. */
+const slowSearchRemedyOf = ({ versions }: VersionPage): string =>
+  versions.some(({ mark }) => mark === Mark.Hidden)
+    ? 'many keys have just expired, so retry later'
+    : 'use a filter that does not begin with a wildcard';
+
 const queryOf = ({ start, startRevision, isHeadersOnly }: ConsumerSettings): VersionQuery => ({
   ...retainedVersionsQuery,
   isNewestOnly: start === 'newest',
@@ -149,10 +155,7 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
     try {
       while (!isLastPage(page) && entries.length === 0) {
         if (clock.nowMs() >= deadlineMs)
-          throw new RingraftError(
-            'TIMEOUT',
-            'timed out searching for a matching key; use a filter that does not begin with a wildcard',
-          );
+          throw new RingraftError('TIMEOUT', `timed out searching for a matching key; ${slowSearchRemedyOf(page)}`);
         page = await this.read(query, deadlineMs);
         if (page.isDiverged) throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
         query = { ...query, ...positionAfter(page) };

@@ -8,15 +8,15 @@ import { ConsumerMemoryBudget } from '../../../../../src/node/jetstream-api/cons
 import { ListingStarts } from '../../../../../src/node/jetstream-api/consumers/listing-starts.js';
 import { OrderedBucketSource } from '../../../../../src/node/jetstream-api/consumers/ordered-bucket-source.js';
 import { parseConsumerSettings } from '../../../../../src/node/jetstream-api/consumers/settings.js';
-import { CommandKind } from '../../../../../src/protocol/wire/index.js';
+import { CommandKind, Mark } from '../../../../../src/protocol/wire/index.js';
 import { numberedKeys, type OrderedLeader, orderedLeader } from '../../../../support/storage/ordered-leader.js';
 import { until } from '../../../../support/until.js';
 
-function openerOf({ reads, bucket }: OrderedLeader, warn = (): void => {}) {
+function openerOf({ reads, bucket }: OrderedLeader, warn = (): void => {}, nowMs = (): number => 0) {
   let inboxCount = 0;
   const deps = {
-    // A clock that stands still, so that no count is cut short on a slow machine.
-    clock: { nowMs: () => 0 },
+    // By default the clock stands still, so that no count is cut short on a slow machine.
+    clock: { nowMs },
     logger: { warn },
     bus: { newInbox: () => `pin${++inboxCount}` },
     featureLevel: () => levelFor('pinnedListings'),
@@ -151,4 +151,18 @@ test('the listings of a node send their leader two reads at a time', async (t) =
   leader.takeWork();
   await Promise.all(sources.map((source) => source.next()));
   t.is(leader.takeWork().maxRunning, 2);
+});
+
+test('a search for the first entry that runs out of time names its cause', async (t) => {
+  const leader = await orderedLeader();
+  let nowMs = 0;
+  leader.onRead(async () => {
+    nowMs += 5000;
+  });
+  const open = openerOf(leader, undefined, () => nowMs);
+  const manyKeys = numberedKeys(9000);
+  await leader.write(manyKeys, { value: 'v' });
+  await t.throwsAsync(open('*.absent'), { code: 'TIMEOUT', message: /use a filter/ });
+  await leader.write(manyKeys, { kind: CommandKind.Delete, value: String.fromCharCode(Mark.Hidden) });
+  await t.throwsAsync(open(), { code: 'TIMEOUT', message: /many keys have just expired/ });
 });

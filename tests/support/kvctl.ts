@@ -11,6 +11,7 @@ import {
   connect,
   connectForChanges,
   findClusterNames,
+  findRunningFounders,
   findServingClusterIds,
   openJetStream,
   readChanges,
@@ -64,6 +65,7 @@ const thisBuild =
       readJetStream,
       openJetStream,
       findClusterNames,
+      findRunningFounders,
       findServingClusters: findServingClusterIds,
       checkPublicSubjects,
     });

@@ -16,6 +16,7 @@ import {
   tlsServersOf,
 } from '../../protocol/transport/index.js';
 import {
+  adminSubject,
   clusterIdOf,
   establishedMapOf,
   everyCluster,
@@ -88,6 +89,23 @@ export async function connect(request: ConnectRequest): Promise<RingraftClient> 
 export async function findServingClusterIds(request: ConnectRequest, waitMs: number): Promise<readonly string[]> {
   const bus = await connectNats(natsOptions(request), ['client']);
   return discoverClusterIds(bus, systemClock, request.cluster, waitMs).finally(() => bus.close());
+}
+
+/** Returns those of the founding nodes that run. Until all of them do, they serve no map, and respond only to this request. */
+export async function findRunningFounders(
+  request: ConnectRequest,
+  founders: readonly NodeId[],
+): Promise<readonly NodeId[]> {
+  const bus = await connectNats(natsOptions(request), ['client']);
+  const ask = (founder: NodeId): Promise<NodeId[]> =>
+    gather(bus, systemClock, {
+      subject: adminSubject(request.cluster, founder),
+      payload: Buffer.from('{"op":"founding"}'),
+      timeoutMs: request.timeoutMs,
+      parse: parseNodeResponse,
+      waitMsAfter: () => 0,
+    }).then(([response]) => (response?.founding === undefined ? [] : [founder]));
+  return (await Promise.all(founders.map(ask)).finally(() => bus.close())).flat();
 }
 
 export async function checkPublicSubjects(

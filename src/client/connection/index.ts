@@ -16,6 +16,7 @@ export {
   connect,
   connectForChanges,
   findClusterNames,
+  findRunningFounders,
   findServingClusterIds,
   openJetStream,
   type ReadChangesOptions,

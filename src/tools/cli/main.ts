@@ -8,6 +8,7 @@ import {
   connect,
   connectForChanges,
   findClusterNames,
+  findRunningFounders,
   findServingClusterIds,
   openJetStream,
   readChanges,
@@ -89,6 +90,7 @@ export async function main(): Promise<void> {
     readJetStream,
     openJetStream,
     findClusterNames,
+    findRunningFounders,
     findServingClusters: findServingClusterIds,
     checkPublicSubjects,
   };

@@ -30,8 +30,10 @@ function file(name: string, text: string): string {
   return join(root, name);
 }
 
+const run = (...args: string[]) => kvctl(['--state-dir', join(root, 'state'), '--timeout', '60s', ...args]);
+
 async function mustRun(...args: string[]): Promise<string> {
-  const { code, stdout, stderr } = await kvctl(['--state-dir', join(root, 'state'), '--timeout', '60s', ...args]);
+  const { code, stdout, stderr } = await run(...args);
   if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: ${stdout}${stderr}`);
   return stdout.toString();
 }
@@ -81,12 +83,26 @@ const additions = {
     .replace(/tls \{.*\}/, tls)
     .replace('authorization {', 'authorization { timeout: 60,'),
 };
-await server.stop();
-server.reload(serverConfig(additions));
-await server.start();
 
-const nodes = ['n1', 'n2', 'n3'].map((id) => new InProcessNode(['--config', configOf('cluster'), '--node', id], {}));
+const startNode = (id: string) => new InProcessNode(['--config', configOf('cluster'), '--node', id], {});
+
+const nodes: InProcessNode[] = [];
 t.teardown(() => Promise.all(nodes.map((node) => node.stop())));
+
+t.test('kvctl names the founding node that the others wait for', async (t) => {
+  await server.stop();
+  server.reload(serverConfig(additions));
+  await server.start();
+  nodes.push(startNode('n1'), startNode('n2'));
+  await until('both wait', () => nodes.every(({ log }) => log.join('').includes('"missing":["n3"]')));
+  const stderr = /^kvctl: UNREACHABLE: .*Running: n1, n2\. Waiting for: n3\. [^.]*\n$/;
+  for (const command of [['status'], ['cluster', 'status'], ['node', 'ready']])
+    t.match(await run('--config', configOf('admin'), ...command), {
+      code: 1,
+      stderr,
+    });
+  nodes.push(startNode('n3'));
+});
 
 async function connectAs(login: ConnectionOptions) {
   const connection = await connectNats({ servers: server.url, tls: { caFile }, timeout, ...login });

@@ -1,6 +1,7 @@
 /** The context passed to every command: the resolved global options, the printer and the connection to the cluster. */
 import {
   type Clock,
+  copyOfError,
   isRingraftError,
   pauseUnlessAborted,
   RemoteClock,
@@ -14,6 +15,7 @@ import type {
   ChangesConnection,
   ConnectRequest,
   checkPublicSubjects,
+  findRunningFounders,
   JetStreamEntry,
   JetStreamStream,
   ReadChangesOptions,
@@ -69,6 +71,7 @@ export type CliDependencies = {
   connectApplication?(request: ConnectRequest): Promise<ApplicationConnection>;
   findServingClusters?(request: ConnectRequest, waitMs: number): Promise<readonly string[]>;
   checkPublicSubjects?: typeof checkPublicSubjects;
+  findRunningFounders?: typeof findRunningFounders;
   /** The names of the clusters on the servers, at least one. Without it, a command needs the cluster's name. */
   findClusterNames?(request: Omit<ConnectRequest, 'cluster'>): Promise<readonly string[]>;
   /** Reads every key of a JetStream key-value bucket. */
@@ -354,8 +357,27 @@ export class Context {
       this.client ??= await this.dependencies.connect(await this.connectRequest());
       return this.client;
     } catch (error) {
-      if (!this.isAdminDenied(error)) throw error;
+      if (!this.isAdminDenied(error)) throw await this.withMissingFounders(error);
       throw withAdviceIfDenied(error, "this needs an administrator's login, such as -c admin.config.json");
+    }
+  }
+
+  /** If no node listens because the cluster waits for founding nodes, names them. Only a configuration file has their ids. */
+  private async withMissingFounders(error: unknown): Promise<unknown> {
+    if (!isRingraftError(error, 'UNREACHABLE') || !isRingraftError(error.cause)) return error;
+    if (error.cause.fields.noResponders !== true) return error;
+    try {
+      const { cluster, nodes } = this.requireConfig();
+      if (error.fields.subject !== mapSubject(cluster)) return error;
+      const founders = nodes.map(({ id }) => id);
+      const running = (await this.dependencies.findRunningFounders?.(await this.connectRequest(), founders)) ?? [];
+      const missingFounders = founders.filter((id) => !running.includes(id));
+      if (running.length === 0 || missingFounders.length === 0) return error;
+      const message = `cluster ${cluster} starts only when all its founding nodes run. Running: ${running.join(', ')}. Waiting for: ${missingFounders.join(', ')}. Start kvd for each, with this NATS server and account`;
+      return copyOfError(error, { message, fields: { ...error.fields, missingFounders } });
+    } catch (lookupError) {
+      if (!isRingraftError(lookupError)) throw lookupError;
+      return error;
     }
   }
 

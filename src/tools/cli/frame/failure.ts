@@ -1,7 +1,7 @@
 /** Turns the failure of a command into an error message and an exit code. */
 import { isDiskFullError, isRingraftError, messageOf, type RingraftError } from '../../../base/index.js';
 import { requestOptions } from '../../../protocol/operations/index.js';
-import { parseMissingClusterPart } from '../../../protocol/wire/index.js';
+import { discoverySubject, parseMissingClusterPart } from '../../../protocol/wire/index.js';
 import { bucketOperations } from '../../security/index.js';
 import { escapeKeepingLines, exitCodeOf, exitCodes, type Io, json } from '../../terminal/index.js';
 
@@ -18,6 +18,8 @@ export const unknownOutcomePrefix = 'outcome unknown (it may have taken effect, 
 /** Every running node of a cluster listens on it. */
 const anyMapSubject = /^_kv\.[^.]+\.map$/;
 
+const foundingNote = 'A new cluster starts only when all its founding nodes run; their logs name the missing ones';
+
 /**
  * For an unknown bucket, node or shard, suggests the command that lists the existing ones. An application that is denied
  * the bucket `default` has probably not named its own.
@@ -25,9 +27,11 @@ const anyMapSubject = /^_kv\.[^.]+\.map$/;
 function adviceFor(error: RingraftError): string {
   if (deniedBucketOf(error) === 'default') return '; to use another bucket, pass -b NAME';
   if (error.fields.isApplication === true) return '; an administrator can create it with `kvctl bucket create`';
+  if (error.fields.missingFounders !== undefined) return '';
+  if (error.code === 'UNREACHABLE' && error.fields.subject === discoverySubject) return `. ${foundingNote}`;
   const hasNoResponders = isRingraftError(error.cause, 'UNREACHABLE') && error.cause.fields.noResponders === true;
   if (hasNoResponders && anyMapSubject.test(String(error.fields.subject)))
-    return '. Check that kvd is running and uses this NATS server and account';
+    return `. Check that kvd is running and uses this NATS server and account. ${foundingNote}`;
   const missingKind = error.fields.missing ?? parseMissingClusterPart(error.message);
   return missingKind === 'bucket' || missingKind === 'node' || missingKind === 'shard'
     ? `; \`kvctl ${missingKind} ls\` lists the ${missingKind}s`

@@ -2,6 +2,7 @@
 import test from '#ava';
 import { type ErrorCode, notInClusterError, RingraftError } from '../../../../../src/base/index.js';
 import { requestOptions } from '../../../../../src/protocol/operations/index.js';
+import { discoverySubject } from '../../../../../src/protocol/wire/index.js';
 import { aBucket, aClusterMap } from '../../../../support/builders/maps.js';
 import { FakeClient, fakeServerEnv, kvctl } from '../../../../support/fakes/fake-client.js';
 
@@ -110,7 +111,8 @@ test('if no node listens, the message says what to check', async (t) => {
     client.failure = new RingraftError('UNREACHABLE', 'any text', { cause, fields: { subject } });
     return (await kvctl(['get', 'k'], { client })).err;
   };
-  t.regex(await errorOutputFor('_kv.test.map'), /any text\. Check that kvd is running/);
+  t.regex(await errorOutputFor('_kv.test.map'), /any text\. Check that kvd is running.*founding nodes/);
+  t.regex(await errorOutputFor(discoverySubject), /any text\. A new cluster .*founding nodes/);
   t.notRegex(await errorOutputFor('_kv.test.admin.map'), /Check/);
 });
 

@@ -145,7 +145,10 @@ testDialling('user, password and token in a URL are used, and appear in no messa
     const bus = await connectBus({ servers: [`nats://${access}@${place}`], ...patient }, ['client']);
     await bus.close();
   }
-  const refused = { code: 'DENIED', message: `NATS at nats://${place} refused the log-in: Authorization Violation` };
+  const refused = {
+    code: 'DENIED',
+    message: `NATS at nats://${place} refused the log-in: Authorization Violation. Check that the server's configuration has this login (for generated logins: it includes the generated file, and lists the user in the account), and that the server has reloaded it`,
+  };
   for (const access of ['kv:secret', 'secret']) {
     await t.throwsAsync(connectBus({ servers: [`nats://${access}@${place}`], ...patient }, ['client']), refused);
   }

@@ -86,6 +86,15 @@ const additions = {
 
 const startNode = (id: string) => new InProcessNode(['--config', configOf('cluster'), '--node', id], {});
 
+t.test('before NATS has the logins, kvctl and kvd say what to check', async (t) => {
+  const advice = /Authorization Violation\. Check that .*includes the generated file.*in the account.*reloaded/;
+  t.match(await run('--config', configOf('admin'), 'status'), { code: 7, stderr: advice });
+  const node = startNode('n1');
+  await until('the node is refused', () => node.log.join('').includes('Authorization Violation'));
+  await node.stop();
+  t.match(node.log.join(''), advice);
+});
+
 const nodes: InProcessNode[] = [];
 t.teardown(() => Promise.all(nodes.map((node) => node.stop())));
 

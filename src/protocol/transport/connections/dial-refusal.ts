@@ -16,6 +16,8 @@ export type DialRefusal = {
   readonly isReasonLost?: true;
   /** The cause is a setting, a limit or a credential. It is reported, and retried less often. */
   readonly isPersistent?: true;
+  /** The server does not accept the login, or requires one, and no reason is known. */
+  readonly isUnauthorized?: boolean;
   /** No known CA has signed the server's certificate. Waiting for the server to start cannot change that. */
   readonly isUnknownCa?: true;
   /** The server may expect the other order of greeting and TLS handshake. */
@@ -98,7 +100,14 @@ export function explainDialFailure(progress: DialProgress, cause: Error | undefi
   if (serverError !== undefined) {
     const isLoginError = isLoginRefusal(serverError);
     const messageTemplate = `NATS at PLACES refused the ${isLoginError ? 'log-in' : 'connection'}: ${serverError}`;
-    return { code: isLoginError ? 'DENIED' : 'UNREACHABLE', messageTemplate, cause, isPersistent: true };
+    const isUnauthorized = /authorization violation/i.test(serverError);
+    return {
+      code: isLoginError ? 'DENIED' : 'UNREACHABLE',
+      messageTemplate,
+      cause,
+      isPersistent: true,
+      ...(isUnauthorized && { isUnauthorized }),
+    };
   }
   if (!hasConnected) return unreachableRefusal(noServerMessage, cause);
   if (cause instanceof NotNatsError)

@@ -135,6 +135,7 @@ async function withExpiryDetails(
   return {
     ...refusal,
     isPersistent: true,
+    isUnauthorized: false,
     messageTemplate: `${refusal.messageTemplate.trimEnd()} (${expiredMessages.join('; ')})`,
   };
 }

@@ -12,6 +12,7 @@
  */
 import { setMaxListeners } from 'node:events';
 import {
+  copyOfError,
   isError,
   isRingraftError,
   pauseUnlessAborted,
@@ -27,6 +28,7 @@ import {
   type Dial,
   type DialAttempt,
   type DialSettings,
+  hasCredentials,
   isConnection,
   type ServerFilter,
 } from '../connections/nats-dial.js';
@@ -83,6 +85,23 @@ const mergeRefusals = (refusals: ReadonlyMap<PooledServer, DialRefusal>): Ringra
   });
 };
 
+/** NATS gives the same error for a missing, a wrong and an unknown login. */
+function withLoginAdvice(
+  error: RingraftError,
+  refusals: ReadonlyMap<PooledServer, DialRefusal>,
+  options: NatsOptions,
+): RingraftError {
+  const servers = [...refusals].filter(([, { isUnauthorized }]) => isUnauthorized).map(([server]) => server);
+  if (servers.length === 0) return error;
+  // With `verify_and_map`, the client certificate is the login.
+  const hasLogin = [options, ...servers].some(hasCredentials) || Boolean(options.tls?.cert || options.tls?.certFile);
+  if (!hasLogin)
+    return copyOfError(error, { message: `${error.message}. No login was given`, fields: { isLoginMissing: true } });
+  const advice =
+    "Check that the server's configuration has this login (for generated logins: it includes the generated file, and lists the user in the account), and that the server has reloaded it";
+  return copyOfError(error, { message: `${error.message}. ${advice}` });
+}
+
 export const attemptTimeoutMsOf = ({ connectTimeoutMs }: NatsOptions): number =>
   Math.min(connectTimeoutMs ?? defaultConnectTimeoutMs, maxAttemptMs);
 
@@ -128,7 +147,7 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
       if (this.isClosed) throw new RingraftError('CLOSED', 'the connection to NATS was closed');
       const error = mergeRefusals(refusals);
       const isFinal = error.code === 'DENIED' || [...refusals.values()].every(({ isUnknownCa }) => isUnknownCa);
-      if (isFinal || systemClock.nowMs() >= deadlineMs) throw error;
+      if (isFinal || systemClock.nowMs() >= deadlineMs) throw withLoginAdvice(error, refusals, this.options);
       await this.pause(retryMs);
     }
   }

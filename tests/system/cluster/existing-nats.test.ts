@@ -95,6 +95,21 @@ t.test('before NATS has the logins, kvctl and kvd say what to check', async (t) 
   t.match(node.log.join(''), advice);
 });
 
+t.test('kvctl suggests --cluster only if NATS denies the discovery', async (t) => {
+  const user = (name: string, permissions: object) => ({ user: name, password: name, permissions });
+  const users = [user('mute', { publish: { deny: '>' } }), user('deaf', { subscribe: { deny: '>' } })];
+  const plainServer = await startNatsServer(`authorization { timeout: 60, users: ${JSON.stringify(users)} }`);
+  t.teardown(() => plainServer.stop());
+  // The project's own cluster.config.json would name the cluster.
+  const projectDirectory = process.cwd();
+  process.chdir(root);
+  t.teardown(() => process.chdir(projectDirectory));
+  const statusAs = (login: string) => run('--server', `nats://${login}127.0.0.1:${plainServer.port}`, 'status');
+  t.match(await statusAs(''), { code: 7, stderr: /Violation\. No login was given; pass -c FILE [^;]*$/ });
+  for (const login of ['mute:wrong@', 'deaf:deaf@']) t.notMatch((await statusAs(login)).stderr, /--cluster|No login/);
+  t.match((await statusAs('mute:mute@')).stderr, /name the cluster with --cluster/);
+});
+
 const nodes: InProcessNode[] = [];
 t.teardown(() => Promise.all(nodes.map((node) => node.stop())));
 

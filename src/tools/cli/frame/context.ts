@@ -24,7 +24,7 @@ import type {
 } from '../../../client/connection/index.js';
 import type { KeyClient, RingraftClient } from '../../../client/core/index.js';
 import { type ClusterConfig, loadClientConfig, loadConfig } from '../../../protocol/config/index.js';
-import { mapSubject } from '../../../protocol/wire/index.js';
+import { discoverySubject, mapSubject } from '../../../protocol/wire/index.js';
 import {
   type LocalProcesses,
   type LocalState,
@@ -301,7 +301,9 @@ export class Context {
     const ownClusterName = this.ownClusterName;
     const names = await this.dependencies.findClusterNames?.(request).catch((error: unknown) => {
       if (ownClusterName !== undefined) return undefined;
-      throw isRingraftError(error) ? withAdviceIfDenied(error, 'name the cluster with --cluster') : error;
+      // The name only saves the discovery. It does not help against a refused login or a denied inbox.
+      const isAboutDiscovery = isRingraftError(error) && error.fields.subject === discoverySubject;
+      throw isAboutDiscovery ? withAdviceIfDenied(error, 'name the cluster with --cluster') : error;
     });
     if (names !== undefined && names.length > 1 && !names.some((name) => name === ownClusterName)) {
       throw new RingraftError('CONFIG', `found several clusters: ${names.join(', ')}. Choose one with --cluster`);

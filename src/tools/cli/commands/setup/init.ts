@@ -16,10 +16,13 @@ import {
   createSecureDirectory,
   fileNames,
   grantText,
+  isGranted,
   parseApplications,
+  readSecurityState,
   refreshSecureDirectory,
   type SecureChange,
   type SecuredDirectory,
+  type SecurityState,
   type UserName,
   usersFileOf,
 } from '../../../security/index.js';
@@ -321,6 +324,20 @@ async function initForExistingNats(
   context.io.err.write(created.remarks);
 }
 
+function warnOfLostGrants(context: Context, { applications }: SecurityState, { add }: SecureChange): void {
+  for (const { name, grants } of add) {
+    const previousGrants = applications.find((application) => application.name === name)?.grants ?? [];
+    const lost = previousGrants.filter((grant) => !isGranted(grant, grants));
+    if (lost.length === 0) continue;
+    const [noun, pronoun] = lost.length === 1 ? ['grant', 'it'] : ['grants', 'them'];
+    const allGrants = [...lost, ...grants.filter((grant) => !isGranted(grant, lost))];
+    const value = shellQuote(`${name}:${allGrants.map(grantText).join(',')}`);
+    context.warn(
+      `warning: ${name} loses its ${noun} ${lost.map(grantText).join(', ')}, because --add-app replaces all grants of an application. To keep ${pronoun}, run the command again with --add-app ${value}`,
+    );
+  }
+}
+
 async function initSecureDirectory(context: Context, args: InitArgs, directory: string): Promise<void> {
   if (args.account !== undefined) return initForExistingNats(context, args, directory, args.account);
   const bucketOption = findBucketOption(args);
@@ -349,6 +366,7 @@ async function initSecureDirectory(context: Context, args: InitArgs, directory: 
     return;
   }
   refuseCreationOptions(args);
+  const previousState = readSecurityState(directory);
   const secured = await changeSecureDirectory(directory, change, context.clock.wallMs());
   const buckets = loadConfig(join(directory, fileNames.nodes)).buckets.map(({ name }) => name);
   for (const { bucket } of change.add.flatMap(({ grants }) => grants)) {
@@ -364,6 +382,7 @@ async function initSecureDirectory(context: Context, args: InitArgs, directory: 
   const instructions = reloadInstructions(context, secured);
   const notes = [...instructions.notes, ...remainingAccessNotes(secured, change)];
   await printSecuredDirectory(context, secured, { ...instructions, notes });
+  warnOfLostGrants(context, previousState, change);
 }
 
 const initArgs = {

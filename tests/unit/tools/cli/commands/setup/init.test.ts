@@ -498,6 +498,17 @@ test('the nodes need a restart if an application keeps its login and loses keys'
   t.false((await init('--remove-app', 'shop')).needsNodeRestart);
 });
 
+test('--add-app names the grants that an application loses, and the option that keeps them', async (t) => {
+  const { run, init } = place(t);
+  await init('--app', 'web:orders,users.eu.>');
+  t.regex(
+    (await run('--add-app', 'web:carts')).err,
+    /web loses its grants orders, users\.eu\.>, .* --add-app 'web:orders,users\.eu\.>,carts'\n$/,
+  );
+  t.regex((await run('--add-app', 'web:carts.eu.>')).err, /loses its grant carts, .* --add-app '?web:carts'?\n$/);
+  t.notRegex((await run('--add-app', 'web:carts,orders', '--add-app', 'shop:users')).err, /loses/);
+});
+
 test('a change says which old key or certificate stays valid', async (t) => {
   const { run, init } = place(t);
   await init('--app', 'shop:orders');

@@ -229,12 +229,14 @@ async function createSecuredCluster(
 
 /** The file names only the founding nodes. A local cluster may have gained and lost members since. */
 function commandsForNodes(context: Context, { secured, isLocalCluster }: CreatedDirectory): readonly string[] {
-  const { directory } = secured;
+  const { directory, state } = secured;
+  // For an existing NATS, the commands are those of docs/existing-nats.md.
+  const isExistingNats = state.account !== undefined;
   const { cluster, nodes } = loadConfig(join(directory, fileNames.nodes));
   const { added = [], removed = [] } = isLocalCluster ? readMembership(context.stateDirectory) : {};
   const founders = nodes.filter(({ id }) => !removed.includes(id) && !added.some((node) => node.id === id));
   const nodeOptions = [
-    ...founders.map(({ id }) => `--node ${id}`),
+    ...founders.map(({ id }) => `--node ${id}${isExistingNats ? ` --data /var/lib/ringraft/${id}` : ''}`),
     ...added.map(
       ({ id, zone, weight }) =>
         `--node ${id} --join --cluster ${cluster} --zone ${shellQuote(zone)} --weight ${weight}`,
@@ -243,7 +245,7 @@ function commandsForNodes(context: Context, { secured, isLocalCluster }: Created
   const quotedPath = (name: string): string => shellQuote(join(directory, name));
   return [
     ...nodeOptions.map((options) => `kvd --config ${quotedPath(fileNames.nodes)} ${options}`),
-    `kvctl -c ${quotedPath('admin.config.json')} cluster status`,
+    `kvctl -c ${quotedPath('admin.config.json')} ${isExistingNats ? 'status --verbose' : 'cluster status'}`,
   ];
 }
 

@@ -60,8 +60,11 @@ test('--account names the commands that start the nodes, in comments', async (t)
   const { out } = await kvctl(['init', '-c', config, '--secure', directory, ...existingNats]);
   t.deepEqual(
     out.toString().match(/^.*kvd --config.*$/gm),
-    ['n1', 'n2', 'n3'].map((id) => `#   kvd --config ${path('cluster.config.json')} --node ${id}`),
+    ['n1', 'n2', 'n3'].map(
+      (id) => `#   kvd --config ${path('cluster.config.json')} --node ${id} --data /var/lib/ringraft/${id}`,
+    ),
   );
+  t.true(out.includes(`#   kvctl -c ${path('admin.config.json')} status --verbose\n`));
 });
 
 test('--account derives the leafnode ports, and uses TLS only if a URL or --ca asks for it', async (t) => {

@@ -23,6 +23,7 @@ import { StandbyLink } from '../../src/protocol/transport/leaf/standby-link.js';
 import { openWire } from '../../src/protocol/transport/wire-client/wire-dial.js';
 import { createAuthority, issueServerCertificate } from '../../src/tools/security/certificates.js';
 import { inboxPrefixOf, nodePermissions } from '../../src/tools/security/permissions.js';
+import { freePort } from '../support/free-port.js';
 import { leafListen, startNatsServer } from '../support/nats/nats-server.js';
 import { hasNatsVersion, natsVersion } from '../support/nats/nats-version.js';
 import { silentLogger } from '../support/silent-logger.js';
@@ -127,6 +128,13 @@ for (const [name, setup, problem] of links.filter(([, { since = '2.9.0' }]) => h
     t.is(link.isDown, problem !== undefined);
   });
 }
+
+test('without a leafnode port, the link says how to open one', async (t) => {
+  const { nats, bus } = await start(t, {});
+  const link = new LeafLink({ ...nats, servers: [`nats://127.0.0.1:${await freePort()}`] }, bus, () => {});
+  t.teardown(() => link.close());
+  t.regex(link.problem ?? '', /add `leafnodes \{ port: .*restart.*jetstreamLeafServers/);
+});
 
 async function startStandby(t: Ending, setup: Setup, subjects: readonly string[]) {
   const started = await start(t, setup);

@@ -125,7 +125,7 @@ export class LeafLink implements LeafPort {
 
   private get notConnectedMessage(): string {
     const servers = this.options.servers.map((server) => parseNatsAddress(server).shown);
-    return `no leaf connection to NATS at ${servers.join(', ')} (${portAdvice})`;
+    return `no leaf connection to NATS at ${servers.join(', ')} (if nats-server has no leafnode port, add \`leafnodes { port: PORT }\` with a login as in docs/existing-nats.md, and restart it; ${portAdvice})`;
   }
 
   private setProblem(problem: string | undefined): void {

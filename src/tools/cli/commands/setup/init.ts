@@ -16,10 +16,13 @@ import {
   createSecureDirectory,
   fileNames,
   grantText,
+  isGranted,
   parseApplications,
+  readSecurityState,
   refreshSecureDirectory,
   type SecureChange,
   type SecuredDirectory,
+  type SecurityState,
   type UserName,
   usersFileOf,
 } from '../../../security/index.js';
@@ -226,12 +229,14 @@ async function createSecuredCluster(
 
 /** The file names only the founding nodes. A local cluster may have gained and lost members since. */
 function commandsForNodes(context: Context, { secured, isLocalCluster }: CreatedDirectory): readonly string[] {
-  const { directory } = secured;
+  const { directory, state } = secured;
+  // For an existing NATS, the commands are those of docs/existing-nats.md.
+  const isExistingNats = state.account !== undefined;
   const { cluster, nodes } = loadConfig(join(directory, fileNames.nodes));
   const { added = [], removed = [] } = isLocalCluster ? readMembership(context.stateDirectory) : {};
   const founders = nodes.filter(({ id }) => !removed.includes(id) && !added.some((node) => node.id === id));
   const nodeOptions = [
-    ...founders.map(({ id }) => `--node ${id}`),
+    ...founders.map(({ id }) => `--node ${id}${isExistingNats ? ` --data /var/lib/ringraft/${id}` : ''}`),
     ...added.map(
       ({ id, zone, weight }) =>
         `--node ${id} --join --cluster ${cluster} --zone ${shellQuote(zone)} --weight ${weight}`,
@@ -240,7 +245,7 @@ function commandsForNodes(context: Context, { secured, isLocalCluster }: Created
   const quotedPath = (name: string): string => shellQuote(join(directory, name));
   return [
     ...nodeOptions.map((options) => `kvd --config ${quotedPath(fileNames.nodes)} ${options}`),
-    `kvctl -c ${quotedPath('admin.config.json')} cluster status`,
+    `kvctl -c ${quotedPath('admin.config.json')} ${isExistingNats ? 'status --verbose' : 'cluster status'}`,
   ];
 }
 
@@ -321,6 +326,20 @@ async function initForExistingNats(
   context.io.err.write(created.remarks);
 }
 
+function warnOfLostGrants(context: Context, { applications }: SecurityState, { add }: SecureChange): void {
+  for (const { name, grants } of add) {
+    const previousGrants = applications.find((application) => application.name === name)?.grants ?? [];
+    const lost = previousGrants.filter((grant) => !isGranted(grant, grants));
+    if (lost.length === 0) continue;
+    const [noun, pronoun] = lost.length === 1 ? ['grant', 'it'] : ['grants', 'them'];
+    const allGrants = [...lost, ...grants.filter((grant) => !isGranted(grant, lost))];
+    const value = shellQuote(`${name}:${allGrants.map(grantText).join(',')}`);
+    context.warn(
+      `warning: ${name} loses its ${noun} ${lost.map(grantText).join(', ')}, because --add-app replaces all grants of an application. To keep ${pronoun}, run the command again with --add-app ${value}`,
+    );
+  }
+}
+
 async function initSecureDirectory(context: Context, args: InitArgs, directory: string): Promise<void> {
   if (args.account !== undefined) return initForExistingNats(context, args, directory, args.account);
   const bucketOption = findBucketOption(args);
@@ -349,6 +368,7 @@ async function initSecureDirectory(context: Context, args: InitArgs, directory: 
     return;
   }
   refuseCreationOptions(args);
+  const previousState = readSecurityState(directory);
   const secured = await changeSecureDirectory(directory, change, context.clock.wallMs());
   const buckets = loadConfig(join(directory, fileNames.nodes)).buckets.map(({ name }) => name);
   for (const { bucket } of change.add.flatMap(({ grants }) => grants)) {
@@ -364,6 +384,7 @@ async function initSecureDirectory(context: Context, args: InitArgs, directory: 
   const instructions = reloadInstructions(context, secured);
   const notes = [...instructions.notes, ...remainingAccessNotes(secured, change)];
   await printSecuredDirectory(context, secured, { ...instructions, notes });
+  warnOfLostGrants(context, previousState, change);
 }
 
 const initArgs = {

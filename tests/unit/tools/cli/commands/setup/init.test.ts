@@ -60,8 +60,11 @@ test('--account names the commands that start the nodes, in comments', async (t)
   const { out } = await kvctl(['init', '-c', config, '--secure', directory, ...existingNats]);
   t.deepEqual(
     out.toString().match(/^.*kvd --config.*$/gm),
-    ['n1', 'n2', 'n3'].map((id) => `#   kvd --config ${path('cluster.config.json')} --node ${id}`),
+    ['n1', 'n2', 'n3'].map(
+      (id) => `#   kvd --config ${path('cluster.config.json')} --node ${id} --data /var/lib/ringraft/${id}`,
+    ),
   );
+  t.true(out.includes(`#   kvctl -c ${path('admin.config.json')} status --verbose\n`));
 });
 
 test('--account derives the leafnode ports, and uses TLS only if a URL or --ca asks for it', async (t) => {
@@ -496,6 +499,17 @@ test('the nodes need a restart if an application keeps its login and loses keys'
     t.like(await init('--add-app', `shop:${grants}`), { needsRestart: false, needsNodeRestart }, grants);
   }
   t.false((await init('--remove-app', 'shop')).needsNodeRestart);
+});
+
+test('--add-app names the grants that an application loses, and the option that keeps them', async (t) => {
+  const { run, init } = place(t);
+  await init('--app', 'web:orders,users.eu.>');
+  t.regex(
+    (await run('--add-app', 'web:carts')).err,
+    /web loses its grants orders, users\.eu\.>, .* --add-app 'web:orders,users\.eu\.>,carts'\n$/,
+  );
+  t.regex((await run('--add-app', 'web:carts.eu.>')).err, /loses its grant carts, .* --add-app '?web:carts'?\n$/);
+  t.notRegex((await run('--add-app', 'web:carts,orders', '--add-app', 'shop:users')).err, /loses/);
 });
 
 test('a change says which old key or certificate stays valid', async (t) => {

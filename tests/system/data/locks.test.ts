@@ -163,6 +163,10 @@ t.test('kvctl shows which lease holds a lock, and leads there from the likely gu
     stderr: /To list locks, run `kvctl lease ls`/,
   });
   t.match(await cluster.kvctl(['lease', 'revoke', 'ls']), { code: 2, stderr: /`kvctl lease ls` shows the names/ });
+  t.match(await cluster.kvctl(['-b', 'default', 'lock', 'ls', '--wait', '0']), {
+    stderr: /`kvctl lease ls -b default`/,
+  });
+  t.match(await cluster.kvctl(['-b', 'default', 'lease', 'revoke', 'ls']), { stderr: /`kvctl lease ls -b default`/ });
   const next = bucketAt(1).lock('ls', { holder: 'mailer' });
   const listing = await until('a holder and a waiter are listed', async () => {
     const text = await cluster.output('lease', 'ls');

@@ -119,10 +119,9 @@ async function withTagAdvice(context: Context, name: Buffer, ttl: string, error:
   const bucket = (await lookUpBucket(context, context.args.bucket, name).catch(() => undefined))?.bucket;
   if (bucket === undefined || bucket.ordered === true || bucket.merging !== undefined) return error;
   const taggedName = context.keyText(Buffer.concat([Buffer.from('{'), name, Buffer.from('}')]));
-  const bucketOption = context.isOnCommandLine('bucket') ? ` -b ${bucket.name}` : '';
   const problem =
     'a lease name must contain a hash tag in braces, and the keys attached to the lease must have the same tag';
-  const command = `kvctl lease grant ${shellQuote(taggedName)} ${shellQuote(ttl)}${bucketOption}`;
+  const command = `kvctl lease grant ${shellQuote(taggedName)} ${shellQuote(ttl)}${context.typedBucketOption}`;
   return new RingraftError('BAD_REQUEST', `${problem}. For example: ${command}`, { cause: error });
 }
 
@@ -175,7 +174,7 @@ const revoke = defineCommand({
       .revoke(context.args.bucket, name, { timeoutMs: context.timeoutMs })
       .catch((error: unknown) => {
         if (!isRefusedWithoutTag(error, name)) throw error;
-        const advice = '`kvctl lease ls` shows the names, and which lease holds a lock';
+        const advice = `\`kvctl lease ls${context.typedBucketOption}\` shows the names, and which lease holds a lock`;
         throw new RingraftError('BAD_REQUEST', `${error.message}. ${advice}`, { fields: error.fields, cause: error });
       });
     await context.print({ ...keyFields(name), found, revision }, '');

@@ -120,6 +120,11 @@ export class Context {
     return this.args.isOnCommandLine(option);
   }
 
+  /** ` -b NAME` if the user typed it, for a suggested command that must act on the same bucket. */
+  get typedBucketOption(): string {
+    return this.isOnCommandLine('bucket') ? ` -b ${this.args.bucket}` : '';
+  }
+
   /**
    * For commands that apply to all buckets. `--bucket` causes only a warning, because a shell alias may pass it to
    * every command.

@@ -84,6 +84,7 @@ test('scan prints each sibling, and says that there are several', async (t) => {
   const raw = await kvctl(['scan', '-o', 'raw'], { client });
   t.is(raw.out.toString(), 'cart\tpears\ncart\tplums\none\tfigs\n');
   t.is(raw.err, '1 key has siblings (concurrent values); `kvctl get KEY` shows how to resolve them\n');
+  t.regex((await kvctl(['scan', '-b', 'carts'], { client })).err, /`kvctl get KEY -b carts`/);
   const table = await kvctl(['scan'], { client });
   t.is(
     table.out.toString(),

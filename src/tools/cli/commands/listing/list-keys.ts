@@ -100,7 +100,7 @@ export async function listKeys(
   if (keysWithSiblings > 0) {
     const verb = keysWithSiblings === 1 ? 'has' : 'have';
     context.remark(
-      `${pluralize(keysWithSiblings, 'key')} ${verb} siblings (concurrent values); \`kvctl get KEY\` shows how to resolve them\n`,
+      `${pluralize(keysWithSiblings, 'key')} ${verb} siblings (concurrent values); \`kvctl get KEY${context.typedBucketOption}\` shows how to resolve them\n`,
     );
   }
   // The hint would lead a reader who has lost a snapshot to continue at another moment.

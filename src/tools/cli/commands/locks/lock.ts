@@ -29,7 +29,9 @@ export const lock = defineCommand({
   epilogue: 'To list locks, use `kvctl lease ls` or the console. To free one by force, use `kvctl lease revoke`.',
   async run(context, args) {
     if (args.words.length === 0 && (args.name === 'ls' || args.name === 'list'))
-      context.warn(`this takes a lock named ${args.name}. To list locks, run \`kvctl lease ls\``);
+      context.warn(
+        `this takes a lock named ${args.name}. To list locks, run \`kvctl lease ls${context.typedBucketOption}\``,
+      );
     const acquisition = take(await lockDeps(context, args.name), args.name, parseLockOptions(context, args));
     const heldLock = await withWaitNotice(context, { name: args.name, kind: 'lock' }, acquisition);
     try {

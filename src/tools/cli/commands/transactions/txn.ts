@@ -58,7 +58,7 @@ async function printResult(
   );
   if (context.io.out.isTTY === true && results.some(lacksRevision))
     context.remark(
-      'REVISION is - for a write outside the shard that decided the transaction. `kvctl get KEY -o json` shows it\n',
+      `REVISION is - for a write outside the shard that decided the transaction. \`kvctl get KEY${context.typedBucketOption} -o json\` shows it\n`,
     );
 }
 

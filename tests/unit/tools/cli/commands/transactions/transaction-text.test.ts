@@ -253,5 +253,7 @@ test('a terminal is told why a write has no revision', async (t) => {
     return (await kvctl(['txn'], { client, isTTY, input: [key('put a 1')] })).err;
   };
   t.regex(await errorOutput(undefined, true), /^REVISION is - for a write outside the shard that decided/);
+  const inBucket = await kvctl(['txn', '-b', 'shop'], { client, isTTY: true, input: [key('put a 1')] });
+  t.regex(inBucket.err, /`kvctl get KEY -b shop -o json`/);
   t.deepEqual([await errorOutput(7, true), await errorOutput(undefined, false)], ['', '']);
 });

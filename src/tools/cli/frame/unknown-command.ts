@@ -68,6 +68,8 @@ export const foreignCommandEquivalents: Readonly<Record<string, string>> = {
   'snapshot restore': 'backup restore',
   start: 'up',
   stop: 'down',
+  uncordon: 'node recommission',
+  undrain: 'node recommission',
   unlink: 'del',
   update: 'cas KEY VALUE --revision N',
   user: 'init --secure DIRECTORY',
@@ -79,6 +81,8 @@ export const foreignCommandEquivalents: Readonly<Record<string, string>> = {
   'node remove': 'node decommission',
   'node rm': 'node decommission',
   'node status': 'node ls',
+  'node uncordon': 'node recommission',
+  'node undrain': 'node recommission',
   'shard status': 'shard ls',
 };
 

@@ -57,7 +57,7 @@ export function createIndex(map: ClusterMap, command: IndexCommand<'createIndex'
   if (existingIndex?.on === command.on)
     return draftIndexUpdate(bucket, existingIndex, asDeclared(map, bucket, existingIndex, command));
   if (existingIndex !== undefined) {
-    const message = `bucket ${bucket.name} already has an index ${existingIndex.name} on ${existingIndex.on}. Drop it first, or choose another name`;
+    const message = `bucket ${bucket.name} already has an index ${existingIndex.name} on ${existingIndex.on}. Drop it first with \`kvctl bucket index ${bucket.name} ${existingIndex.name} --drop\`, or choose another name`;
     throw new RingraftError('CONFLICT', message);
   }
   checkFeatureLevel(map, 'indexes', 'indexes');

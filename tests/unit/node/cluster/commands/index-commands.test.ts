@@ -46,7 +46,11 @@ test('an invalid index definition is refused', (t) => {
   refused(() => createIndex(map, create('email', '$.email', 'nowhere')), 'NOT_FOUND', /no bucket "nowhere"/);
   refused(() => createIndex(map, create('e=1', '$.email')), 'BAD_REQUEST', /invalid index name "e=1"/);
   refused(() => createIndex(map, create('email', 'email')), 'BAD_REQUEST', /invalid index path/);
-  refused(() => createIndex(first, create('email', '$.mail')), 'CONFLICT', /index email on \$\.email/);
+  refused(
+    () => createIndex(first, create('email', '$.mail')),
+    'CONFLICT',
+    /index email on \$\.email.*`kvctl bucket index users email --drop`/,
+  );
   refused(() => createIndex({ ...map, level: 6 }, create('email', '$.email')), 'BAD_REQUEST', /feature level 7/);
   refused(() => dropIndex(first, drop('mail')), 'NOT_FOUND', /its indexes are: email/);
   let full = map;

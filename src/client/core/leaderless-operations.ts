@@ -44,8 +44,9 @@ function checkMergeKind(
     return;
   }
   const suggestedMethod = isMap ? 'put with a field' : isRead ? 'get' : writeMethodNamesFor(kind);
+  const counterAdvice = name === 'incr' ? '. A leaderless counter requires a bucket created with --merge counter' : '';
   throw badRequest(
-    `cannot use ${name} in leaderless bucket ${bucket}, which has the merge type ${kind}; use ${suggestedMethod}`,
+    `cannot use ${name} in leaderless bucket ${bucket}, which has the merge type ${kind}; use ${suggestedMethod}${counterAdvice}`,
   );
 }
 

@@ -129,3 +129,9 @@ test('misspelt and inapplicable options are refused', async (t) => {
   t.regex(await refusal('kv.put.default.k', { 'Kv-Context': 'MQ' }), /leaderless/);
   t.regex(await refusal('kv.add.default.k', {}), /leaderless/);
 });
+
+test('incr in a bucket of siblings is refused with the merge type that counts', async (t) => {
+  const { request } = await start();
+  const { body } = await request('kv.incr.siblings', { key: 'k' });
+  t.regex(body, /use put or touch.*--merge counter/);
+});

@@ -106,12 +106,10 @@ function selectBuckets({ newestLayer: { manifest } }: BackupChain, { bucket }: R
   const selectedBuckets = manifest.buckets.filter(({ name }) =>
     bucket === undefined ? isUserBucket(name) : name === bucket,
   );
-  if (selectedBuckets.length === 0)
-    throw new RingraftError(
-      'NOT_FOUND',
-      `backup ${manifest.id} has no bucket ${bucket}. \`kvctl backup ls -o json\` lists the buckets of each backup`,
-    );
-  return selectedBuckets;
+  if (selectedBuckets.length > 0) return selectedBuckets;
+  const names = manifest.buckets.map(({ name }) => name).filter(isUserBucket);
+  const problem = names.length === 0 ? 'no buckets' : `no bucket ${bucket}; its buckets are: ${names.join(', ')}`;
+  throw new RingraftError('NOT_FOUND', `backup ${manifest.id} has ${problem}`);
 }
 
 /** Makes the checks that precede a restore, and changes nothing. */

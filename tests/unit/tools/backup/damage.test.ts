@@ -315,3 +315,13 @@ test('a chain ends after 30 increments', async (t) => {
   const { cluster, store } = await backupsOf(t, `F${'i'.repeat(30)}`, 1);
   t.is((await cluster.create(store)).fullBecause, 'the last full backup already has 30 increments');
 });
+
+test('a restore of a bucket that the backup lacks names the buckets that it has', async (t) => {
+  const { store, at } = await backupsOf(t, 'F');
+  const deps = { client: {} as RingraftClient, signal: new AbortController().signal };
+  const options = { bucket: 'typo', newBucketName: undefined, prefix: undefined, shouldReplace: false };
+  await t.throwsAsync(planRestore(deps, await findChainAt(store), options), {
+    code: 'NOT_FOUND',
+    message: `backup ${at(0).id} has no bucket typo; its buckets are: ${at(0).buckets[0]?.name}`,
+  });
+});

@@ -1,5 +1,6 @@
 /** Messages about backups that cannot be restored. */
 
+import { existsSync } from 'node:fs';
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { type BackupProblem, Catalog, type FoundChain, pointsIn } from '../../../backup/index.js';
 import { NotEncryptedError, type Storage, WrongKeyError } from '../../../backup-targets/index.js';
@@ -22,6 +23,12 @@ export function warnOfSkippedBackups(io: Io, { skippedIds, backupId }: FoundChai
       `kvctl: using backup ${backupId}, because the newer backup ${id} is not finished (it has no manifest)\n`,
     );
   }
+}
+
+/** A storage lists a missing directory as empty, so its callers cannot report a mistyped path. */
+export function throwIfDirectoryIsMissing(error: unknown, directory: string): void {
+  if (!isRingraftError(error, 'NOT_FOUND') || directory.includes('://') || existsSync(directory)) return;
+  throw new RingraftError('NOT_FOUND', `no backup found: the directory ${directory} does not exist`, { cause: error });
 }
 
 export const notRestorableAdvice =

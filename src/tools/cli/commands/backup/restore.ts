@@ -30,6 +30,7 @@ import { severalClustersMessage } from './backup-clusters.js';
 import { backupIdArgs, fileProgress, openBackupStorage } from './backup-options.js';
 import {
   nothingRestoredAdvice,
+  throwIfDirectoryIsMissing,
   warnOfSkippedBackups,
   withDamageAdvice,
   withOlderBackupAdvice,
@@ -239,6 +240,7 @@ export const restore = defineCommand({
       context.warn(severalClustersMessage(clusterChoice, 'Using the last of these'));
     const { excludedIds } = clusterChoice;
     const chain = await findChain(store, id, atMs, excludedIds).catch(async (error: unknown) => {
+      throwIfDirectoryIsMissing(error, args.directory);
       throw id === undefined
         ? await withOlderBackupAdvice(error, store, atMs, excludedIds)
         : withDamageAdvice(error, nothingRestoredAdvice);

@@ -7,7 +7,12 @@ import { exitCodes } from '../../../terminal/index.js';
 import { defineCommand } from '../../frame/command.js';
 import { severalClustersMessage } from './backup-clusters.js';
 import { backupIdArgs, fileProgress, openBackupStorage } from './backup-options.js';
-import { notRestorableAdvice, warnOfSkippedBackups, withDamageAdvice } from './backup-problems.js';
+import {
+  notRestorableAdvice,
+  throwIfDirectoryIsMissing,
+  warnOfSkippedBackups,
+  withDamageAdvice,
+} from './backup-problems.js';
 import { warnOfLevelOne } from './level-one-backup.js';
 
 export const verify = defineCommand({
@@ -27,6 +32,7 @@ export const verify = defineCommand({
       io.err.write(`kvctl: ${severalClustersMessage(clusterChoice, 'Verifying only the last of these')}\n`);
     }
     const throwWithAdvice = (error: unknown): never => {
+      throwIfDirectoryIsMissing(error, args.directory);
       throw withDamageAdvice(error, notRestorableAdvice);
     };
     const chain = await findChain(store, backupId, undefined, clusterChoice.excludedIds).catch(throwWithAdvice);

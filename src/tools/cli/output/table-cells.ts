@@ -10,10 +10,14 @@ function truncate(text: string, length = maxCellLength): string {
   return `${text.slice(0, length - 1).replace(/[\ud800-\udbff]$/, '')}…`;
 }
 
-export function formatValueCell(value: Buffer): string {
+function singleLineOf(value: Buffer): string {
   const text = isUtf8(value) ? value.toString() : `0x${value.toString('hex')}`;
-  return truncate(text.replace(/\s+/g, ' '));
+  return text.replace(/\s+/g, ' ');
 }
+
+export const formatValueCell = (value: Buffer): string => truncate(singleLineOf(value));
+
+export const isTruncatedInCell = (value: Buffer): boolean => singleLineOf(value).length > maxCellLength;
 
 /** Leaderless buckets have no revisions and report 0. */
 export const formatRevisionCell = ({ revision }: { readonly revision: number }): string | number =>

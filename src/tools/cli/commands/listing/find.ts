@@ -169,6 +169,7 @@ async function printItems(context: Context, items: AsyncIterable<FoundItem>, key
   } finally {
     await writes.add(isComplete ? printer.end() : printer.abort());
     await writes.flush();
+    printer.remark?.();
   }
 }
 

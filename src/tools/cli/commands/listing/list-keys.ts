@@ -40,6 +40,7 @@ async function printItems(
   ): Promise<PrintOutcome> => {
     await writes.add(remainingText);
     await writes.flush();
+    printer.remark?.();
     return { count, keysWithSiblings, ...outcome };
   };
   try {

@@ -5,7 +5,7 @@ import type { Context } from '../../frame/context.js';
 import type { OutputFormat } from '../../frame/global-options.js';
 import { keyFields, valueFields } from '../../options/key-options.js';
 import { siblingFields } from '../../options/leaderless-options.js';
-import { formatKeyCell, formatRevisionCell, formatValueCell } from '../../output/table-cells.js';
+import { formatKeyCell, formatRevisionCell, formatValueCell, isTruncatedInCell } from '../../output/table-cells.js';
 
 export type ItemPrinter = {
   /** Adds an item and returns the text that can be printed now. */
@@ -14,6 +14,8 @@ export type ItemPrinter = {
   end(): string;
   /** Returns the remaining text when the scan was interrupted or failed. */
   abort(): string;
+  /** Says on standard error what the output has left out. Call it after the remaining text is written. */
+  remark?(): void;
 };
 
 function rawPrinter(context: Context, keysOnly: boolean): ItemPrinter {
@@ -45,6 +47,7 @@ function tablePrinter(context: Context, keysOnly: boolean): ItemPrinter {
   const columns = [{ name: 'KEY' }, { name: 'REVISION', right: true }, ...(keysOnly ? [] : [{ name: 'VALUE' }])];
   const table = new StreamingTable(columns, colorsFor(out, env));
   let isEmpty = true;
+  let hasTruncated = false;
   const end = (): string => (isEmpty ? '' : table.end());
   return {
     add(item) {
@@ -52,10 +55,14 @@ function tablePrinter(context: Context, keysOnly: boolean): ItemPrinter {
       const leadingCells = [formatKeyCell(context, item.key), formatRevisionCell(item)];
       if (keysOnly) return table.add(leadingCells);
       const { value, siblings = [value] } = item;
+      hasTruncated ||= siblings.some(isTruncatedInCell);
       return siblings.map((sibling) => table.add([...leadingCells, formatValueCell(sibling)])).join('');
     },
     end,
     abort: end,
+    remark() {
+      if (hasTruncated) context.remark('long values are truncated; -o raw or -o json prints them in full\n');
+    },
   };
 }
 

@@ -48,3 +48,18 @@ test('an index needs a path, and a dropped one has none', async (t) => {
     t.regex(err, /a path is required|--drop cannot be combined with a path/);
   }
 });
+
+test('a table that truncates values says once how to get them in full', async (t) => {
+  const client = await started();
+  await client.put('users', 'short', 'and so on…');
+  const commands = [['find', 'n'], ['scan']];
+  const run = (...args: string[]) => kvctl([...args, '-b', 'users'], { client });
+  for (const command of commands) t.is((await run(...command)).err, '');
+  for (const key of ['d', 'e']) await client.put('users', key, 'x'.repeat(61));
+  for (const command of commands) {
+    const { out, err } = await run(...command);
+    t.regex(out.toString(), / x{59}…\n/);
+    t.is(err, 'long values are truncated; -o raw or -o json prints them in full\n');
+    for (const options of [['-o', 'raw'], ['-o', 'json'], ['-k']]) t.is((await run(...command, ...options)).err, '');
+  }
+});

@@ -114,7 +114,7 @@ test('a page says how to continue when there is more, and only then', async (t) 
   const page = await kvctl(['scan', '-n', '1', '-k', '-o', 'raw'], { client: await filled() });
   t.is(page.out.toString(), 'a/1\n');
   t.is(page.err, 'there are more keys: --after a/1\n');
-  t.is((await kvctl(['scan', '-n', '4'], { client: await filled() })).err, '');
+  t.is((await kvctl(['scan', '-n', '4', '-k'], { client: await filled() })).err, '');
 });
 
 /** Splits the options into words as a shell does. */

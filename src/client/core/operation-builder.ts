@@ -48,7 +48,10 @@ export function toBytes(input: Key, argumentName: string): Buffer {
     return bytes;
   }
   if (ArrayBuffer.isView(input)) return asBuffer(input);
-  throw new RingraftError('BAD_REQUEST', `the ${argumentName} must be a string or bytes, not ${describeValue(input)}`);
+  const problem = `the ${argumentName} must be a string or bytes, not ${describeValue(input)}`;
+  const isCodecMissing = argumentName === 'value' && input !== undefined;
+  const advice = isCodecMissing ? '. To store JSON, use store.bucket(name, { codec: json() })' : '';
+  throw new RingraftError('BAD_REQUEST', problem + advice);
 }
 
 export function keyBytes(key: Key): Buffer {

@@ -209,3 +209,11 @@ test('a codec that uses `this` encodes the changes of an edit, the bounds of a s
   await bucket.put('k', 'new', { ifValue: 'old' });
   t.deepEqual(sent, [[{ op: 'add', members: ['#a'] }], '#p', '#old']);
 });
+
+test('an object for a bucket without a codec is refused with the codec that stores it', async (t) => {
+  const { store } = await startStore();
+  await t.throwsAsync(store.bucket('default').put('k', wrong({ a: 1 })), {
+    code: 'BAD_REQUEST',
+    message: /^the value must be a string or bytes, not an object.*codec: json\(\)/,
+  });
+});

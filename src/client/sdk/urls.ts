@@ -48,9 +48,9 @@ export function serversOfUrls(input: string | URL | readonly unknown[]): string[
       throw new RingraftError('BAD_REQUEST', `${urlLabel} must have the scheme nats:// or tls://`);
     if (text.trim() === '' || hostAndPortPattern.test(addressOf(text))) return text;
     const form = 'nats://[user:password@]host[:port], without a path or query';
-    throw new RingraftError(
-      'BAD_REQUEST',
-      `${urlLabel} must have the form ${form}; pass options as the second argument`,
-    );
+    const advice = text.endsWith('.json')
+      ? 'to use a config file, call connect({ config: path })'
+      : 'pass options as the second argument';
+    throw new RingraftError('BAD_REQUEST', `${urlLabel} must have the form ${form}; ${advice}`);
   });
 }

@@ -217,3 +217,7 @@ test('an object for a bucket without a codec is refused with the codec that stor
     message: /^the value must be a string or bytes, not an object.*codec: json\(\)/,
   });
 });
+
+test('the path of a config file in place of a URL is refused with the option that takes it', async (t) => {
+  await t.throwsAsync(connect('logins/app-web.config.json'), { code: 'BAD_REQUEST', message: /\{ config: / });
+});

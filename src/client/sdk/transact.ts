@@ -128,6 +128,7 @@ class TransactCall<T> {
         throw contentionError(
           'other writes kept changing what the transaction reads',
           lostRun && run.keyChangedSince(lostRun),
+          '. Writes inside the function must go through its argument, as in t.put',
         );
       lostRun = run;
       firstLossMs ??= clock.nowMs();
@@ -240,8 +241,8 @@ const earlyRefusalCodes: readonly string[] = ['BAD_REQUEST', 'TOO_LARGE', 'NOT_F
 export const mayBeRefusedBeforeShard = (error: unknown): error is RingraftError =>
   isRingraftError(error) && error.happened === 'no' && earlyRefusalCodes.includes(error.code);
 
-function contentionError(cause: string, target: BucketAndKey | undefined): RingraftError {
-  const message = `${cause} until its timeout; nothing was changed. Retry, raise the timeout, or change counters with incr`;
+function contentionError(cause: string, target: BucketAndKey | undefined, advice = ''): RingraftError {
+  const message = `${cause} until its timeout; nothing was changed. Retry, raise the timeout, or change counters with incr${advice}`;
   return withErrorContext(new RingraftError('CONFLICT', message, { fields: { isContention: true } }), { ...target });
 }
 

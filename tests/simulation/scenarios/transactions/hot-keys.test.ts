@@ -309,6 +309,8 @@ testShop('a call that keeps losing to other writes says so, and may be retried',
     t.like(error, contention);
     t.regex(String(error?.message), /other writes kept changing.*Retry/);
   }
+  const bypassing = await s.wait(failureOf(shop.count(['hot'], { timeout: 500 }, interfere)), 500);
+  t.regex(String(bypassing?.message), /must go through its argument/);
   const condition = shop.transact(async (tx) => tx.put(stock, 'hot', 0, { ifAbsent: true }));
   t.like(await s.wait(failureOf(condition)), { code: 'CONFLICT', mayRetry: false });
 });

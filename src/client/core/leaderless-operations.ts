@@ -44,7 +44,7 @@ function checkMergeKind(
     return;
   }
   const suggestedMethod = isMap ? 'put with a field' : isRead ? 'get' : writeMethodNamesFor(kind);
-  const counterAdvice = name === 'incr' ? '. A leaderless counter requires a bucket created with --merge counter' : '';
+  const counterAdvice = name === 'incr' ? '. A leaderless counter requires a bucket with the merge type counter' : '';
   throw badRequest(
     `cannot use ${name} in leaderless bucket ${bucket}, which has the merge type ${kind}; use ${suggestedMethod}${counterAdvice}`,
   );

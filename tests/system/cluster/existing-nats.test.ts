@@ -105,7 +105,7 @@ t.test('kvctl suggests --cluster only if NATS denies the discovery', async (t) =
   process.chdir(root);
   t.teardown(() => process.chdir(projectDirectory));
   const statusAs = (login: string) => run('--server', `nats://${login}127.0.0.1:${plainServer.port}`, 'status');
-  t.match(await statusAs(''), { code: 7, stderr: /Violation\. No login was given; pass -c FILE [^;]*$/ });
+  t.match(await statusAs(''), { code: 7, stderr: /Violation\. No login was given; put one into the URL, [^;]*$/ });
   for (const login of ['mute:wrong@', 'deaf:deaf@']) t.notMatch((await statusAs(login)).stderr, /--cluster|No login/);
   t.match((await statusAs('mute:mute@')).stderr, /name the cluster with --cluster/);
 });
@@ -119,7 +119,7 @@ t.test('kvctl names the founding node that the others wait for', async (t) => {
   await server.start();
   nodes.push(startNode('n1'), startNode('n2'));
   await until('both wait', () => nodes.every(({ log }) => log.join('').includes('"missing":["n3"]')));
-  const stderr = /^kvctl: UNREACHABLE: .*Running: n1, n2\. Waiting for: n3\. [^.]*\n$/;
+  const stderr = /^kvctl: UNREACHABLE: .*Running: n1, n2\. Not running: n3\. A new cluster .*an existing one [^.]*\n$/;
   for (const command of [['status'], ['cluster', 'status'], ['node', 'ready']])
     t.match(await run('--config', configOf('admin'), ...command), {
       code: 1,

@@ -46,9 +46,9 @@ const momentOf = ({ firstHead, wallMs }: VersionPage): ListingMoment => ({
 
 const isLastPage = ({ upTo, head }: VersionPage): boolean => upTo >= head.revision;
 
-/** A page without entries either has no selected version, or only versions that JetStream clients do not see. */
-const slowSearchRemedyOf = ({ versions }: VersionPage): string =>
-  versions.some(({ mark }) => mark === Mark.Hidden)
+/** A page without entries either has no selected version, or only those of expired keys. */
+const slowSearchRemedyOf = ({ versions, wallMs }: VersionPage, bucket: OrderedBucket): string =>
+  versions.some((version) => !isVisibleAsMessage(version, bucket, wallMs))
     ? 'many keys have just expired, so retry later'
     : 'use a filter that does not begin with a wildcard';
 
@@ -155,7 +155,10 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
     try {
       while (!isLastPage(page) && entries.length === 0) {
         if (clock.nowMs() >= deadlineMs)
-          throw new RingraftError('TIMEOUT', `timed out searching for a matching key; ${slowSearchRemedyOf(page)}`);
+          throw new RingraftError(
+            'TIMEOUT',
+            `timed out searching for a matching key; ${slowSearchRemedyOf(page, this.bucket)}`,
+          );
         page = await this.read(query, deadlineMs);
         if (page.isDiverged) throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
         query = { ...query, ...positionAfter(page) };

@@ -26,7 +26,7 @@ const foundingNote = 'A new cluster starts only when all its founding nodes run;
  */
 function adviceFor(error: RingraftError): string {
   if (deniedBucketOf(error) === 'default') return '; to use another bucket, pass -b NAME';
-  if (error.fields.isLoginMissing === true) return '; pass -c FILE with a login for this server';
+  if (error.fields.isLoginMissing === true) return '; put one into the URL, or into the file that you pass with -c';
   if (error.fields.isApplication === true) return '; an administrator can create it with `kvctl bucket create`';
   if (error.fields.missingFounders !== undefined) return '';
   if (error.code === 'UNREACHABLE' && error.fields.subject === discoverySubject) return `. ${foundingNote}`;

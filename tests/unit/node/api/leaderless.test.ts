@@ -133,5 +133,5 @@ test('misspelt and inapplicable options are refused', async (t) => {
 test('incr in a bucket of siblings is refused with the merge type that counts', async (t) => {
   const { request } = await start();
   const { body } = await request('kv.incr.siblings', { key: 'k' });
-  t.regex(body, /use put or touch.*--merge counter/);
+  t.regex(body, /use put or touch.*with the merge type counter/);
 });

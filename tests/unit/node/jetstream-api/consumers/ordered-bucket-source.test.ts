@@ -161,8 +161,11 @@ test('a search for the first entry that runs out of time names its cause', async
   });
   const open = openerOf(leader, undefined, () => nowMs);
   const manyKeys = numberedKeys(9000);
-  await leader.write(manyKeys, { value: 'v' });
+  await leader.write(manyKeys, { value: 'v', expiresAtMs: 1500 });
   await t.throwsAsync(open('*.absent'), { code: 'TIMEOUT', message: /use a filter/ });
+  const expired = { code: 'TIMEOUT', message: /many keys have just expired/ };
+  leader.setWallMs(2000);
+  await t.throwsAsync(open(), expired);
   await leader.write(manyKeys, { kind: CommandKind.Delete, value: String.fromCharCode(Mark.Hidden) });
-  await t.throwsAsync(open(), { code: 'TIMEOUT', message: /many keys have just expired/ });
+  await t.throwsAsync(open(), expired);
 });

@@ -119,8 +119,15 @@ export type NodeFinding =
   | FindingOf<'deadButAnswering', 'warning', NodeField>;
 
 export type RecoveryFinding =
-  /** At least half of the replicas of these shards are on nodes that do not respond or have no usable replica. */
-  | FindingOf<'majorityLost', 'problem', { shards: readonly ShardId[]; silent: readonly NodeId[] }>
+  /**
+   * At least half of the replicas of these shards are on the `needed` nodes. A forced recovery must name all `silent`
+   * ones, which do not respond or have no usable replica.
+   */
+  | FindingOf<
+      'majorityLost',
+      'problem',
+      { shards: readonly ShardId[]; silent: readonly NodeId[]; needed: readonly NodeId[] }
+    >
   /** A forced recovery found no replica of these shards. */
   | FindingOf<'rangesLost', 'problem', { shards: readonly ShardId[] }>
   /** Shards that a forced recovery restarted get no further replicas until there are `replication` nodes. */

@@ -10,11 +10,14 @@ import { hasLostAllReplicas } from './replicas.js';
 /** Finds shards that have lost their majority to `silent`: the nodes that do not respond or have no usable replica. */
 export function checkLostMajorities(health: ClusterHealth, silent: readonly NodeId[]): readonly RecoveryFinding[] {
   const unknownShards = shardsInUnknownState(health);
-  const shards = health.allShards
+  const lostShards = health.allShards
     .filter(({ state, excluded }) => state === 'noMajority' && excluded.some(({ node }) => silent.includes(node)))
-    .map(({ shard }) => shard.id)
-    .filter((id) => !unknownShards.includes(id));
-  return shards.length === 0 ? [] : [{ type: 'majorityLost', severity: 'problem', shards, silent }];
+    .filter(({ shard }) => !unknownShards.includes(shard.id));
+  if (lostShards.length === 0) return [];
+  const needed = silent.filter((id) => lostShards.some(({ excluded }) => excluded.some(({ node }) => node === id)));
+  return [
+    { type: 'majorityLost', severity: 'problem', shards: lostShards.map(({ shard }) => shard.id), silent, needed },
+  ];
 }
 
 export function checkPostRecoveryState(map: ClusterMap, wallMs: number): readonly RecoveryFinding[] {

@@ -98,7 +98,7 @@ export function findingText(finding: HealthFinding): string {
     case 'majorityLost': {
       const nodes = finding.silent.join(',');
       const verb = finding.shards.length === 1 ? 'has' : 'have';
-      return `${shardsText(finding.shards)} ${verb} no majority without ${finding.silent.join(', ')}. Start these nodes with their data. If the data is lost or rolled back, stop them and run \`kvctl cluster recover --lost ${nodes}\``;
+      return `${shardsText(finding.shards)} ${verb} no majority without ${finding.needed.join(', ')}. Start these nodes with their data. If the data is lost or rolled back, stop them and run \`kvctl cluster recover --lost ${nodes}\``;
     }
     case 'rangesLost':
       return `no replica of shard ${formatShortList(finding.shards)} survived, so these keys are unavailable. Run \`kvctl cluster recover --empty --yes\` to continue without them, then restore them from a backup`;

@@ -4,6 +4,7 @@ import test from '#ava';
 import { nodeId, shardId } from '../../../../src/base/index.js';
 import { parseNodeMetadata } from '../../../../src/node/cluster/swim/message.js';
 import { ClusterHealth } from '../../../../src/protocol/health/index.js';
+import { findingText } from '../../../../src/tools/cli/diagnostics/findings.js';
 import {
   checkLostMajorities,
   checkManagerView,
@@ -123,7 +124,8 @@ test('a majority is lost where half of the voters are silent, even if a quiescen
     [n2, n3, n4],
   ];
   const shards = homes.map((nodes, at) => aMapShard({ id: shardId(at + 1), arcStart: at, arcEnd: at + 1 }, nodes));
-  const map = aClusterMap([n1, n2, n3, n4], shards);
+  const withoutReplicas = nodeId('n5');
+  const map = aClusterMap([n1, n2, n3, n4, withoutReplicas], shards);
   const without = (silent: readonly (typeof n1)[]) => {
     const nodes = map.nodes.map(({ id }) => {
       if (silent.includes(id)) return { id, state: 'down', status: undefined } as const;
@@ -134,7 +136,8 @@ test('a majority is lost where half of the voters are silent, even if a quiescen
     return checkLostMajorities(new ClusterHealth(map, nodes), silent);
   };
   t.deepEqual(without([n2]), []);
-  t.deepEqual(without([n2, n3]), [
-    { type: 'majorityLost', severity: 'problem', shards: [0, 1, 3].map(shardId), silent: [n2, n3] },
-  ]);
+  const advice = without([n2, n3, withoutReplicas]).map(findingText).join();
+  t.regex(advice, /no majority without n2, n3\. Start .* --lost n2,n3,n5`$/);
+  const lost = { type: 'majorityLost', severity: 'problem', shards: [0, 1, 3].map(shardId) };
+  t.deepEqual(without([n2, n3]), [{ ...lost, silent: [n2, n3], needed: [n2, n3] }]);
 });

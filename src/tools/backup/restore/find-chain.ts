@@ -3,7 +3,6 @@
  * from storage such as S3 is slow.
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
-import { shellQuote } from '../../../base/text/index.js';
 import type { Storage } from '../../backup-targets/index.js';
 import { pointsIn } from '../archive/restore-points.js';
 import { type BackupChain, openChain, openPoint } from '../chain.js';
@@ -73,7 +72,7 @@ export async function findChainAt(
   const unfinishedText = skippedIds.size === 0 ? '' : `; not finished: ${[...skippedIds].join(', ')}`;
   throw new RingraftError(
     'NOT_FOUND',
-    `no backup found${timeText}${unfinishedText}. Check the directory with \`kvctl backup ls ${shellQuote(store.displayPath)}\``,
+    `no backup found${timeText}${unfinishedText}. Check the directory ${store.displayPath} with \`kvctl backup ls\``,
   );
 }
 

@@ -38,7 +38,7 @@ test('a directory without backups is named, and so is the fact that it does not 
     t.like(await run(missing, '--id', 'first'), expected);
     t.like(await run(empty), {
       code: 3,
-      err: `kvctl: NOT_FOUND: no backup found. Check the directory with \`kvctl backup ls ${empty}/\`\n`,
+      err: `kvctl: NOT_FOUND: no backup found. Check the directory ${empty}/ with \`kvctl backup ls\`\n`,
     });
   }
 });

@@ -136,12 +136,13 @@ export class SplitReplicas implements SplitListener {
 
   /**
    * Called before a replica is removed. For each of its committed but unapplied splits, logs a replica of the new child
-   * shard, because that child shard counts on this node's vote. The caller commits the log.
+   * shard, because that child shard counts on this node's vote. The caller commits the log. The splits in a snapshot that is
+   * being installed have no entries, and `prepareSnapshot` has logged their replicas.
    */
   persistPendingChildVoters(group: RaftGroup): void {
     const { localMap, store } = this.deps;
     const { raft, shardId } = group;
-    if (localMap.childShardsOf(shardId).length === 0) return;
+    if (localMap.childShardsOf(shardId).length === 0 || raft.isInstallingSnapshot) return;
     let { voters } = store.positionOf(shardId).configuration;
     for (const entry of raft.unappliedEntries.filter(({ index }) => index <= raft.commitIndex)) {
       if (entry.type === EntryType.Configuration) ({ voters } = decodeConfiguration(entry.data));

@@ -44,6 +44,8 @@ const sharesRevisions = ({ bucket }: BucketEra, { bucket: earlierBucket }: Bucke
 
 export const lockPartsFor = ({ keyClient, watcher, clock, random }: ClientProgram, bucket: string): LockDeps => ({
   ...lockDepsOf(bucket, keyClient, watcher),
+  // The real host name and pid would count against quotas, and give each process another run.
+  defaultHolder: 'simulated host',
   clock,
   random,
 });

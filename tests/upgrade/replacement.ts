@@ -40,8 +40,6 @@ export const untilHealthy = (cluster: TestCluster, build: Build): Promise<void> 
 /** Returns the exit code of the replaced process. */
 export async function replaceNode(cluster: TestCluster, id: string, build: Build): Promise<number | null> {
   const code = await cluster.signal(id, 'SIGTERM');
-  // The new process replaces the log that says why.
-  if (code !== 0) process.stderr.write(`${id} exited with ${code}:\n${cluster.logOf(id).slice(-3000)}\n`);
   cluster.kvd = build.kvd;
   cluster.startNode(id);
   // A manager that has not noticed the node's absence reports a healthy cluster before the new process runs.

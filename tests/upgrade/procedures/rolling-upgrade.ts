@@ -68,7 +68,9 @@ export async function upgradeUnderLoad(t: Test, release: Release): Promise<void>
   if (!losesRequests) {
     const receiver = await packLeaders('the leaders are packed');
     await load.runStep('the leading node restarts', async () => {
-      t.equal(await replaceNode(cluster, receiver, present), 0, 'the leading node restarts');
+      const { log } = cluster.nodeOf(receiver);
+      const code = await replaceNode(cluster, receiver, present);
+      t.equal(code, 0, 'the leading node restarts', { log: log.join('').slice(-3000) });
       await untilOneReceiver(cluster, client);
     });
   }

@@ -324,16 +324,9 @@ export class Replicas {
   }
 
   private replace(group: RaftGroup, reason: string | undefined, successor?: ReplicaId): void {
-    const { shardId, replicaId } = group;
     this.retireReplica(group);
-    this.removingShards.add(shardId);
-    commitLog(this.deps.wal).then(
-      () => {
-        this.removingShards.delete(shardId);
-        this.repair.add({ shardId, replicaId, reason }, successor);
-      },
-      (error: unknown) => this.deps.groups.fail(error),
-    );
+    this.removingShards.add(group.shardId);
+    this.rebuildRemoved([group], reason, successor).catch((error: unknown) => this.deps.groups.fail(error));
   }
 
   /**
@@ -345,19 +338,28 @@ export class Replicas {
     isLostChildShard: (id: ReplicaId) => boolean,
     reason: DamagedReplica['reason'],
   ): Promise<void> {
-    const { wal, clock, groups } = this.deps;
     for (const group of suspectGroups) {
       this.deactivate(group);
       this.removingShards.add(group.shardId);
     }
     this.splitReplicas.dropDormant(isLostChildShard);
+    await this.rebuildRemoved(suspectGroups, reason);
+  }
+
+  /** Makes the removal of these replicas durable, and then requests new ones. */
+  private async rebuildRemoved(
+    removedGroups: readonly RaftGroup[],
+    reason: DamagedReplica['reason'],
+    successor?: ReplicaId,
+  ): Promise<void> {
+    const { wal, clock, groups } = this.deps;
     await commitLog(wal);
     // The new replica clears the state, so a running snapshot installation must finish first.
-    while (suspectGroups.some(({ isInstallingSnapshot }) => isInstallingSnapshot) && !groups.hasNodeEnded)
+    while (removedGroups.some(({ isInstallingSnapshot }) => isInstallingSnapshot) && !groups.hasNodeEnded)
       await pause(clock, installPollMs);
-    for (const { shardId, replicaId } of suspectGroups) {
+    for (const { shardId, replicaId } of removedGroups) {
       this.removingShards.delete(shardId);
-      this.repair.add({ shardId, replicaId, reason });
+      this.repair.add({ shardId, replicaId, reason }, successor);
     }
   }
 

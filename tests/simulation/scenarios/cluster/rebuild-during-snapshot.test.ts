@@ -1,33 +1,51 @@
-/** Goal: an operator can rebuild a replica of a split shard at any moment. Method: a simulated scenario (`cluster-scenario.ts`). */
+/** Goal: an operator can rebuild a replica that installs a snapshot. Method: simulated scenarios (`cluster-scenario.ts`). */
 import test from '#ava';
-import { shardId } from '../../../../src/base/index.js';
+import { pause, shardId, systemShardId } from '../../../../src/base/index.js';
 import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
+import { setReadonly } from '../../../support/patching.js';
 import { retentionLimits, trimLimits } from '../../world/retention.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import { rebuild } from '../disks/older-disk-scenarios.js';
 
-const parent = shardId(1);
+const first = shardId(1);
+const options = {
+  shards: 1,
+  limits: { ...retentionLimits(0), ...trimLimits(2000) },
+  management: { downAfterMs: 600_000 },
+};
 
-test(
-  'a replica of a split shard is rebuilt while it installs a snapshot',
-  clusterScenario(
-    { shards: 1, limits: { ...retentionLimits(0), ...trimLimits(2000) }, management: { downAfterMs: 600_000 } },
-    async (t, s) => {
+for (const isSplit of [false, true]) {
+  test(
+    `a replica of ${isSplit ? 'a split' : 'an unsplit'} shard is rebuilt only after its slow snapshot is installed`,
+    clusterScenario(options, async (t, s) => {
       await s.start();
-      const late = s.node(replicaNodesOf(s.cluster.shardOf(parent))[2]);
+      const late = s.node(replicaNodesOf(s.cluster.shardOf(first))[2]);
       late.crash(false);
-      await s.manage({ op: 'split', shard: parent, at: 2 ** 31 });
-      await s.until(() => s.changesOf('splitDone').length === 1, 10_000, 'the split is done');
+      if (isSplit) {
+        await s.manage({ op: 'split', shard: first, at: 2 ** 31 });
+        await s.until(() => s.changesOf('splitDone').length === 1, 10_000, 'the split is done');
+      }
       await s.fill(60, 2000);
       await s.runFor(2000);
       late.start();
-      const replica = () => [...(late.host?.replicas() ?? [])].find((group) => group.shardId === parent);
-      await s.until(() => replica()?.raft.isInstallingSnapshot === true, 10_000, 'the snapshot is accepted');
-      const discardedId = replica()?.replicaId;
-      rebuild(s, late, parent);
+      await s.until(() => late.store !== undefined, 10_000, 'the state is open');
+      const { store, process } = late;
+      const install = store.installSnapshot.bind(store);
+      let isHeld = true;
+      setReadonly(store, 'installSnapshot', async (id, ...rest) => {
+        while (isHeld && id !== systemShardId) await pause(process.clock, 10);
+        return install(id, ...rest);
+      });
+      const replica = () => [...(late.host?.replicas() ?? [])].find((group) => group.shardId === first);
+      await s.until(() => replica()?.isInstallingSnapshot === true, 10_000, 'the installation begins');
+      const discardedId = replica().replicaId;
+      rebuild(s, late, first);
+      await s.runFor(3000);
+      t.is(replica()?.replicaId, undefined, 'the installation would overwrite the state of a new replica');
+      isHeld = false;
       await s.untilSettled('the replica is rebuilt');
-      t.not(replica()?.replicaId ?? discardedId, discardedId);
+      t.not(replica().replicaId, discardedId);
       await s.expectFilled(t, 60, 2000);
-    },
-  ),
-);
+    }),
+  );
+}

@@ -315,7 +315,7 @@ for (const type of engineTypes) {
       await second.close();
     }));
 
-  test(`${type}: a batch and an iterator that outlive the engine fail, and the process lives`, (t) =>
+  test(`${type}: a batch, an iterator and a lookup that outlive the engine fail, and the process lives`, (t) =>
     inDirectory('engine', async (directory) => {
       const engine = openEngine(type, directory);
       await engine.open();
@@ -325,6 +325,7 @@ for (const type of engineTypes) {
       const iterator = engine.iterate(fullKeyRange);
       await engine.close();
       t.true((await new Promise((resolve) => batch.write(true, resolve))) instanceof Error);
+      t.true((await new Promise((resolve) => engine.getMany([Buffer.from('a')], resolve))) instanceof Error);
       iterator.seek(Buffer.from('a'));
       await t.throwsAsync(nextPairs(iterator, 1));
       await new Promise<void>((resolve) => iterator.close(resolve));

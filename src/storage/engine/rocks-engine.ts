@@ -259,7 +259,9 @@ class RocksEngine implements Engine {
   }
 
   getMany(keys: readonly Buffer[], callback: EngineCallback<readonly (Buffer | undefined)[]>): void {
-    this.db.internals.getMany(keys, this.cacheAdmission.admits(keys), callback);
+    // A scan can outlive the engine. It continues in a callback, where an exception would end the process.
+    if (this.database === undefined) setImmediate(callback, notOpenError(), []);
+    else this.database.internals.getMany(keys, this.cacheAdmission.admits(keys), callback);
   }
 
   batch(): EngineBatch {

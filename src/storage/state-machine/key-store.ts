@@ -356,6 +356,7 @@ export abstract class KeyStore {
 
   /** Stops background work, and makes everything applied durable. The engine stays open. */
   close(): Promise<void> {
+    this.damagedShards.stopReporting();
     return this.backgroundTasks.stop();
   }
 

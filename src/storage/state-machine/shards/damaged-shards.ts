@@ -41,6 +41,12 @@ export class DamagedShards {
     this.onDamaged(shardId, reason);
   }
 
+  /** Called when the store closes. Reads that outlive it fail only because the engine is closed. */
+  stopReporting(): void {
+    this.onDamaged = () => {};
+    this.onDamagedIndex = () => {};
+  }
+
   entries(): Iterable<readonly [ShardId, string]> {
     return this.reasons;
   }

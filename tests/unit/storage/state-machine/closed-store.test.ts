@@ -11,8 +11,11 @@ test('a scan that fails after the store has closed is not reported as damage', a
   await fixture.apply({ commands: [{ key: 'a', value: '1' }] });
   await store.close();
   const iterate = engine.iterate.bind(engine);
-  engine.iterate = (range) =>
-    Object.assign(iterate(range), { next: (_, callback) => callback(new Error('the engine is not open'), []) });
+  engine.iterate = (range) => {
+    const iterator = iterate(range);
+    iterator.next = (_, callback) => callback(new Error('the engine is not open'), []);
+    return iterator;
+  };
   await t.throwsAsync(fixture.scan());
   t.deepEqual(reports, []);
 });

@@ -47,6 +47,7 @@ import {
 } from '../../terminal/index.js';
 import type { Arguments } from './arguments.js';
 import { ClusterSelection, type ConnectionTarget } from './cluster-selection.js';
+import { isClusterSilent } from './failure.js';
 import { defaultTimeout, type globalOptions } from './global-options.js';
 
 /** The global options, and what else the frame knows about the command line. */
@@ -371,8 +372,7 @@ export class Context {
 
   /** If no node listens because the cluster waits for founding nodes, names them. Only a configuration file has their ids. */
   private async withMissingFounders(error: unknown): Promise<unknown> {
-    if (!isRingraftError(error, 'UNREACHABLE') || !isRingraftError(error.cause)) return error;
-    if (error.cause.fields.noResponders !== true) return error;
+    if (!isClusterSilent(error)) return error;
     try {
       const { cluster, nodes } = this.requireConfig();
       if (error.fields.subject !== mapSubject(cluster)) return error;

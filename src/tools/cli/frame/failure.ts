@@ -18,6 +18,13 @@ export const unknownOutcomePrefix = 'outcome unknown (it may have taken effect, 
 /** Every running node of a cluster listens on it. */
 const anyMapSubject = /^_kv\.[^.]+\.map$/;
 
+/** Whether NATS has reported that no node of the cluster listens. */
+export const isClusterSilent = (error: unknown): error is RingraftError =>
+  isRingraftError(error) &&
+  isRingraftError(error.cause, 'UNREACHABLE') &&
+  error.cause.fields.noResponders === true &&
+  anyMapSubject.test(String(error.fields.subject));
+
 const foundingNote = 'A new cluster starts only when all its founding nodes run; their logs name the missing ones';
 
 /**
@@ -30,8 +37,7 @@ function adviceFor(error: RingraftError): string {
   if (error.fields.isApplication === true) return '; an administrator can create it with `kvctl bucket create`';
   if (error.fields.missingFounders !== undefined) return '';
   if (error.code === 'UNREACHABLE' && error.fields.subject === discoverySubject) return `. ${foundingNote}`;
-  const hasNoResponders = isRingraftError(error.cause, 'UNREACHABLE') && error.cause.fields.noResponders === true;
-  if (hasNoResponders && anyMapSubject.test(String(error.fields.subject)))
+  if (isClusterSilent(error))
     return `. Check that kvd is running and uses this NATS server and account. ${foundingNote}`;
   const missingKind = error.fields.missing ?? parseMissingClusterPart(error.message);
   return missingKind === 'bucket' || missingKind === 'node' || missingKind === 'shard'

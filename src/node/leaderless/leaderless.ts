@@ -250,7 +250,7 @@ export class LeaderlessService {
     this.watchedReplicas = new WatchedReplicas(context);
     this.backupReader = new BackupReader(context);
     this.siteTombstones = siteTombstones;
-    this.components = [peers, clockPoll, journal, clockExchange, ...repairTasks, replicaSplitter, fence];
+    this.components = [peers, clockPoll, journal, clockExchange, ...repairTasks, replicaSplitter, fence, localReplicas];
     this.counterSources = [
       handoffBacklog,
       peers,

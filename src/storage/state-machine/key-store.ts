@@ -356,8 +356,10 @@ export abstract class KeyStore {
 
   /** Stops background work, and makes everything applied durable. The engine stays open. */
   close(): Promise<void> {
-    this.damagedShards.stopReporting();
-    return this.backgroundTasks.stop();
+    return this.backgroundTasks.stop().finally(() => {
+      this.writePipeline.close();
+      this.damagedShards.stopReporting();
+    });
   }
 
   protected syncApplied(): Promise<void> {

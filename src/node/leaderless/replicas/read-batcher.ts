@@ -26,6 +26,7 @@ export class ReadBatcher {
   private maxKeys = 2 * minCallKeys;
   private queuedReads: QueuedRead[] = [];
   private isScheduled = false;
+  private isStopped = false;
 
   constructor(private readonly deps: { readonly clock: Clock; readonly store: Pick<LeaderlessStore, 'getMany'> }) {}
 
@@ -35,6 +36,11 @@ export class ReadBatcher {
     if (this.isScheduled) return;
     this.isScheduled = true;
     this.deps.clock.defer(() => this.readBatch());
+  }
+
+  /** Abandons all reads, because the tasks that wait for them would write to a log that is about to close. */
+  stop(): void {
+    this.isStopped = true;
   }
 
   private adaptBatchSize(values: readonly PointReadResult[]): void {
@@ -52,6 +58,7 @@ export class ReadBatcher {
     }
     const reads = this.queuedReads.splice(0, keys.length);
     this.deps.store.getMany(keys.flat(), 0, (_, values) => {
+      if (this.isStopped) return;
       this.adaptBatchSize(values);
       if (this.queuedReads.length > 0) this.readBatch();
       else this.isScheduled = false;

@@ -89,6 +89,10 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     };
   }
 
+  stop(): void {
+    this.readBatcher.stop();
+  }
+
   [Symbol.iterator](): Iterator<StoredReplica> {
     return this.openReplicas.values();
   }

@@ -296,6 +296,11 @@ export class WritePipeline {
     this.writeNext();
   }
 
+  /** Starts no further write, because the engine is about to close. What is applied afterwards is replayed from the log. */
+  close(): void {
+    this.failure ??= new RingraftError('CLOSED', 'the store is closed');
+  }
+
   private runBetweenActions(): void {
     for (const action of this.betweenWriteActions.splice(0)) action();
   }

@@ -289,8 +289,7 @@ async function openStorage(
   const nodeMetadata = new NodeMetadata(engine, clock);
   stopSteps.push(async () => {
     try {
-      await leaderlessStore.close();
-      await store.close();
+      await leaderlessStore.close().finally(() => store.close());
     } catch (error) {
       if (!isDiskFullError(error)) throw error;
       logger.warn(

@@ -425,8 +425,7 @@ export class SimNode {
     this.engine?.stopWaiting();
     await this.services?.stop(() => cluster.stop(), isRestart);
     try {
-      await leaderlessStore?.close();
-      await store?.close();
+      await leaderlessStore?.close().finally(() => store?.close());
     } catch (error) {
       if (!isRingraftError(error, 'DISK_FULL')) throw error;
     }

@@ -77,6 +77,10 @@ export class SnapshotReceiver {
 
   stop(): void {
     this.isStopped = true;
+    // Node.js ends the process if an open file is garbage-collected, as it would be after a restart within the process.
+    void this.stepQueue.then(() =>
+      Promise.allSettled(this.incomingTransfers.values().map(({ sink }) => sink.abandon())),
+    );
   }
 
   /** Returns the shard's staged snapshot, which the caller then owns. */

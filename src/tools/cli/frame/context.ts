@@ -372,7 +372,7 @@ export class Context {
 
   /** If no node listens because the cluster waits for founding nodes, names them. Only a configuration file has their ids. */
   private async withMissingFounders(error: unknown): Promise<unknown> {
-    if (!isClusterSilent(error)) return error;
+    if (!isRingraftError(error, 'UNREACHABLE') || !isClusterSilent(error)) return error;
     try {
       const { cluster, nodes } = this.requireConfig();
       if (error.fields.subject !== mapSubject(cluster)) return error;

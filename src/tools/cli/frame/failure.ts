@@ -19,8 +19,7 @@ export const unknownOutcomePrefix = 'outcome unknown (it may have taken effect, 
 const anyMapSubject = /^_kv\.[^.]+\.map$/;
 
 /** Whether NATS has reported that no node of the cluster listens. */
-export const isClusterSilent = (error: unknown): error is RingraftError =>
-  isRingraftError(error) &&
+export const isClusterSilent = (error: RingraftError): boolean =>
   isRingraftError(error.cause, 'UNREACHABLE') &&
   error.cause.fields.noResponders === true &&
   anyMapSubject.test(String(error.fields.subject));

@@ -1,16 +1,28 @@
-/** Creates a consumer with a bare request. */
+/** Creates consumers. A listing can exceed the node's time limit on a starved machine, and is then repeated. */
 import type { NatsConnection } from 'nats';
+import { messageOf } from '../../../src/base/index.js';
 import { hangGuardMs } from '../hang-guard.js';
 
 type CreateResponse = { name: string; num_pending: number; error?: { description: string } };
 
 const maxAttempts = 3;
 
-/** Repeats a listing that exceeds the node's time limit, as it can on a starved machine. Other errors are returned. */
+/** With a bare request. Other errors are returned. */
 export async function createConsumer(nats: NatsConnection, subject: string, config: object): Promise<CreateResponse> {
   for (let attempts = 1; ; attempts++) {
     const response = await nats.request(subject, JSON.stringify({ config }), { timeout: hangGuardMs });
     const created = response.json<CreateResponse>();
     if (attempts === maxAttempts || !/TIMEOUT|within \d+ ms/.test(created.error?.description ?? '')) return created;
+  }
+}
+
+/** With a call of a client library, such as `history`. Other errors are thrown, and so is the client's own timeout. */
+export async function openListing<T>(open: () => Promise<T>): Promise<T> {
+  for (let attempts = 1; ; attempts++) {
+    try {
+      return await open();
+    } catch (error) {
+      if (attempts === maxAttempts || !/not listed within \d+ ms/.test(messageOf(error))) throw error;
+    }
   }
 }

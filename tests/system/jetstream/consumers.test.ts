@@ -12,7 +12,7 @@ import { pageBytes } from '../../../src/node/jetstream-api/consumers/entries.js'
 import { readyCluster } from '../../support/cluster.js';
 import { collect } from '../../support/collect.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
-import { createConsumer } from '../../support/jetstream-comparison/create-consumer.js';
+import { createConsumer, openListing } from '../../support/jetstream-comparison/create-consumer.js';
 import { leafListen } from '../../support/nats/nats-server.js';
 import { until } from '../../support/until.js';
 import { logLines } from '../../support/wordings.js';
@@ -113,7 +113,8 @@ t.test('a listing of many windows is whole', async (t) => {
     largeKeys.map((key) => [key, filled(key)] as const),
   );
   for (const [client, open] of Object.entries(openers)) {
-    const entries = await collect((await open('large')).history());
+    const kv = await open('large');
+    const entries = await collect(openListing(() => kv.history()));
     t.equal(new Set(entries.map(({ key }) => key)).size, largeKeys.length, client);
     t.ok(entries.every((entry, at) => entry.string() === filled(entry.key) && entry.delta === entries.length - 1 - at));
   }

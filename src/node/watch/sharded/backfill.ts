@@ -300,6 +300,15 @@ export class Backfill {
     return true;
   }
 
+  /** Whether a scanned key that is gone has expired. Before its time, either it was deleted or its leader's clock is ahead. */
+  private async hasExpired(key: Buffer, revision: number, expiresAtMs: number): Promise<boolean> {
+    const { deps, feed, shards } = this.cursor;
+    if (expiresAtMs <= deps.clock.wallMs()) return true;
+    const shardIndex = this.shardIndexOf(key);
+    await this.cursor.syncWithLeaders([shardIndex]);
+    return !feed.hasLaterChange(shards[shardIndex] as ShardFeed, key, revision);
+  }
+
   /** Sends an expiry for a key that was written after the watcher's position and has expired since. */
   private addExpiryEvent(key: Buffer, revision: number): boolean {
     const change = { kind: KeyChange.Expire, bucketId: this.cursor.query.bucket.id, key, revision };
@@ -318,7 +327,8 @@ export class Backfill {
     this.adaptBatchSize(values);
     for (const [index, { key, revision, expiresAtMs = 0, lease }] of items.entries()) {
       const current = values[index];
-      if (current === undefined && expiresAtMs > 0 && !this.addExpiryEvent(key, revision)) return false;
+      const isExpired = current === undefined && expiresAtMs > 0 && (await this.hasExpired(key, revision, expiresAtMs));
+      if (isExpired && !this.addExpiryEvent(key, revision)) return false;
       if (current === undefined || !this.isInBackfill(current.revision, this.shardIndexOf(key))) continue;
       if (!this.addScannedKey({ key, ...current, ...(lease && { lease }) })) return false;
     }

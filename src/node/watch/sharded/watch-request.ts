@@ -397,9 +397,11 @@ export class WatchRequest {
     if (!(await this.tryReadValue(change))) return 'later';
     const stored = await this.cursor.deps.watch.read(change.key, change.revision);
     if (stored === undefined) {
-      // The key has expired, or was deleted. A deletion is sent later, and the watcher is not caught up until then.
+      // The key has expired, or was deleted. A removal that has a revision is sent later, and the watcher is not caught up until then.
       if ((await this.cursor.syncWithLeaders([shardIndex])).length > 0) return 'later';
-      return change.expiresAtMs > 0 ? add({ ...change, kind: KeyChange.Expire }) : 'added';
+      const shard = this.cursor.shards[shardIndex] as ShardFeed;
+      const isExpired = change.expiresAtMs > 0 && !this.cursor.feed.hasLaterChange(shard, change.key, change.revision);
+      return isExpired ? add({ ...change, kind: KeyChange.Expire }) : 'added';
     }
     // If the key has changed again, the newer value is not sent out of order: it follows with its own change.
     if (stored.revision === change.revision) return add({ ...change, ...stored });

@@ -4,7 +4,10 @@
  */
 import test from '#ava';
 import { decodeToken } from '../../../../../src/node/watch/resume-token.js';
+import { initHash } from '../../../../../src/protocol/ring/index.js';
 import { Shards } from './two-shards.js';
+
+await initHash();
 
 test('a watcher has not caught up between the put of a long value that it never got and its delete', async (t) => {
   const shards = new Shards();
@@ -31,3 +34,44 @@ test('a backfill from revision 0 has the deletes, since its watcher may have a p
   shards.forgottenUpTo = 2;
   t.like((await shards.watch(since)).events, [{ op: 'del', revision: 2 }]);
 });
+
+const fates = {
+  deleted: { remove: (shards: Shards) => shards.deleteUnannounced(1, 2), expected: ['del 2'] },
+  "expired by its leader's clock": { remove: (shards: Shards) => shards.expired.add('1'), expected: ['expire 1'] },
+};
+
+/** Watches until the watcher has caught up. */
+async function eventsSince(shards: Shards, since: string): Promise<string[]> {
+  const { events, isCaughtUp, since: next } = await shards.watch(since);
+  const names = events.map(({ op, revision }) => `${op} ${revision}`);
+  return isCaughtUp ? names : [...names, ...(await eventsSince(shards, next))];
+}
+
+for (const [fate, { remove, expected }] of Object.entries(fates)) {
+  test(`a long value with a TTL that is ${fate} before it is read gives that one event`, async (t) => {
+    const shards = new Shards();
+    t.teardown(() => shards.watches.stop());
+    const { since } = await shards.watch(undefined);
+    shards.put(1, 1, true, '1', shards.clock.wallMs() + 60_000);
+    await shards.clock.advance(10);
+    remove(shards);
+    t.deepEqual(await eventsSince(shards, since), expected);
+  });
+
+  test(`a key with a TTL that is ${fate} just after a backfill's scan gives that one event`, async (t) => {
+    const earlier = new Shards();
+    earlier.put(2, 1);
+    const { since } = await earlier.watch(undefined);
+    const shards = new Shards();
+    t.teardown(() => shards.watches.stop());
+    const expiresAtMs = shards.clock.wallMs() + 60_000;
+    shards.put(2, 1);
+    shards.put(1, 1, false, '1', expiresAtMs);
+    shards.forgottenUpTo = 1;
+    shards.scan = async function* () {
+      remove(shards);
+      yield { key: Buffer.from('1'), value: Buffer.alloc(0), revision: 1, expiresAtMs };
+    };
+    t.deepEqual(await eventsSince(shards, since), expected);
+  });
+}

@@ -6,6 +6,7 @@ import {
   RingraftError,
   type ShardId,
 } from '../../../../../src/base/index.js';
+import type { ScanItem } from '../../../../../src/client/core/index.js';
 import {
   type EventSink,
   type PageFormat,
@@ -60,6 +61,9 @@ export class Shards {
   readonly silent = new Set<number>();
   /** Reads of these keys get no response, including reads that are already pending. */
   readonly lost = new Set<string>();
+  /** Reads do not find these keys, although no change has removed them yet. */
+  readonly expired = new Set<string>();
+  scan: () => AsyncGenerator<ScanItem> = async function* () {};
   private readonly changes = new Map<number, ShardChange[]>([1, 2].map((shard) => [shard, []]));
   private waiting: (() => boolean)[] = [];
 
@@ -87,16 +91,16 @@ export class Shards {
         if (isSilent()) return [{ ok: false, error: new RingraftError('TIMEOUT', 'no answer') }];
         const changes = this.changes.get(shard) as ShardChange[];
         const { kind, revision, value } = changes.findLast((change) => String(change.key) === key) as ShardChange;
-        if (kind === KeyChange.Delete) return [{ ok: true, result: undefined }];
+        if (kind === KeyChange.Delete || this.expired.has(key)) return [{ ok: true, result: undefined }];
         return [{ ok: true, result: { value, revision, consistency: 'linearizable', maybeStale: false } }];
       },
-      scan: async function* () {},
+      scan: () => this.scan(),
     },
   });
 
-  put(shard: number, revision: number, isLong = false, key = `${shard}`): void {
+  put(shard: number, revision: number, isLong = false, key = `${shard}`, expiresAtMs = 0): void {
     const value = Buffer.from(isLong ? 'long' : 'short');
-    const change = { revision, kind: KeyChange.Put, bucketId: 1, key: Buffer.from(key), value, expiresAtMs: 0 };
+    const change = { revision, kind: KeyChange.Put, bucketId: 1, key: Buffer.from(key), value, expiresAtMs };
     this.changes.get(shard)?.push({ ...change, lacksValue: isLong });
     this.waiting = this.waiting.filter((isDone) => !isDone());
   }

@@ -305,8 +305,11 @@ export class Backfill {
     const { deps, feed, shards } = this.cursor;
     if (expiresAtMs <= deps.clock.wallMs()) return true;
     const shardIndex = this.shardIndexOf(key);
-    await this.cursor.syncWithLeaders([shardIndex]);
-    return !feed.hasLaterChange(shards[shardIndex] as ShardFeed, key, revision);
+    const isRemoved = (): boolean => feed.hasLaterChange(shards[shardIndex] as ShardFeed, key, revision);
+    if (isRemoved()) return false;
+    if ((await this.cursor.syncWithLeaders([shardIndex])).length > 0)
+      throw new RingraftError('NO_LEADER', 'a shard leader did not respond to a request for changes; retry the watch');
+    return !isRemoved();
   }
 
   /** Sends an expiry for a key that was written after the watcher's position and has expired since. */

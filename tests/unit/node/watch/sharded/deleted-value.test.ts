@@ -5,6 +5,7 @@
 import test from '#ava';
 import { decodeToken } from '../../../../../src/node/watch/resume-token.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
+import { failsWith } from '../../../../support/expected-failure.js';
 import { Shards } from './two-shards.js';
 
 await initHash();
@@ -47,6 +48,23 @@ async function eventsSince(shards: Shards, since: string): Promise<string[]> {
   return isCaughtUp ? names : [...names, ...(await eventsSince(shards, next))];
 }
 
+/** A watcher that needs a backfill, whose one key is removed between the scan and the read of its value. */
+async function removedAfterScan(remove: (shards: Shards) => void) {
+  const earlier = new Shards();
+  earlier.put(2, 1);
+  const { since } = await earlier.watch(undefined);
+  const shards = new Shards();
+  const expiresAtMs = shards.clock.wallMs() + 60_000;
+  shards.put(2, 1);
+  shards.put(1, 1, false, '1', expiresAtMs);
+  shards.forgottenUpTo = 1;
+  shards.scan = async function* () {
+    remove(shards);
+    yield { key: Buffer.from('1'), value: Buffer.alloc(0), revision: 1, expiresAtMs };
+  };
+  return { shards, since };
+}
+
 for (const [fate, { remove, expected }] of Object.entries(fates)) {
   test(`a long value with a TTL that is ${fate} before it is read gives that one event`, async (t) => {
     const shards = new Shards();
@@ -59,19 +77,33 @@ for (const [fate, { remove, expected }] of Object.entries(fates)) {
   });
 
   test(`a key with a TTL that is ${fate} just after a backfill's scan gives that one event`, async (t) => {
-    const earlier = new Shards();
-    earlier.put(2, 1);
-    const { since } = await earlier.watch(undefined);
-    const shards = new Shards();
+    const { shards, since } = await removedAfterScan(remove);
     t.teardown(() => shards.watches.stop());
-    const expiresAtMs = shards.clock.wallMs() + 60_000;
-    shards.put(2, 1);
-    shards.put(1, 1, false, '1', expiresAtMs);
-    shards.forgottenUpTo = 1;
-    shards.scan = async function* () {
-      remove(shards);
-      yield { key: Buffer.from('1'), value: Buffer.alloc(0), revision: 1, expiresAtMs };
-    };
     t.deepEqual(await eventsSince(shards, since), expected);
   });
 }
+
+test('a backfill guesses no expiry while the leader is unconfirmed', async (t) => {
+  const { shards, since } = await removedAfterScan(fates.deleted.remove);
+  t.teardown(() => shards.watches.stop());
+  const { scan } = shards;
+  shards.scan = () => {
+    shards.isDeposed = true;
+    return scan();
+  };
+  t.deepEqual((await shards.watch(since, { timeoutMs: 3000 })).events, []);
+});
+
+test.failing(
+  'a delete that the node no longer has in memory gives no expiry',
+  failsWith(/expire 1/, async (t) => {
+    const shards = new Shards();
+    t.teardown(() => shards.watches.stop());
+    const { since } = await shards.watch(undefined);
+    shards.put(1, 1, true, '1', shards.clock.wallMs() + 60_000);
+    await shards.clock.advance(10);
+    shards.deleteUnannounced(1, 2);
+    shards.forgottenUpTo = 2;
+    t.deepEqual(await eventsSince(shards, since), ['del 2']);
+  }),
+);

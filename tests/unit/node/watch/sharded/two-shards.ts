@@ -113,6 +113,8 @@ export class Shards {
 
   /** Whether leaders are unable to confirm their leadership. */
   isStuck = false;
+  /** Whether leaders that try to confirm their leadership find that they have lost it. */
+  isDeposed = false;
   /** Of the changes up to this revision, the leaders have only the removals. */
   forgottenUpTo = 0;
 
@@ -123,7 +125,7 @@ export class Shards {
       query.type === 'changes' ? query : { shards: [query.shardId], since: [query.since], waitMs: 0, isFresh: false };
     if (isFresh && this.isStuck) return;
     const respond = (isOver: boolean): boolean => {
-      const notLed = shards.filter((shard) => this.silent.has(shard));
+      const notLed = shards.filter((shard) => this.silent.has(shard) || (isFresh && this.isDeposed));
       const told = shards.flatMap((shard, at) => {
         const all = this.changes.get(shard) as ShardChange[];
         const later = since[at] === 0 ? [] : all.filter(({ revision }) => revision >= (since[at] as number));

@@ -9,6 +9,7 @@ import { constants, type PerformanceEntry, PerformanceObserver } from 'node:perf
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { Logger } from '../../../base/index.js';
+import { mallocTrimmer } from './malloc-trim.js';
 import type { MemoryGauge } from './memory-guard.js';
 
 export type HeapLimits = {
@@ -94,6 +95,7 @@ export function processMemoryGauge(logger: Logger): MemoryGauge {
     );
   setFlagsFromString(promptPageReleaseFlags);
   const collect = exposeGarbageCollector();
+  const trim = mallocTrimmer();
   return {
     residentBytes: () => process.memoryUsage.rss(),
     allocatedBytes() {
@@ -101,7 +103,10 @@ export function processMemoryGauge(logger: Logger): MemoryGauge {
       return used_heap_size + external_memory;
     },
     collectYoung: () => collect({ type: 'minor' }),
-    collectAll: () => collect(),
+    collectAll() {
+      collect();
+      trim();
+    },
   };
 }
 

@@ -2,7 +2,9 @@
  * Goal: a node's heap may grow by half of its live size plus some headroom, and never by more than four times. Under a
  * memory limit, V8 keeps to the young generation's cap and returns freed pages. Method: V8 is observed in a new process.
  */
-import { execFileSync } from 'node:child_process';
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { builtinModules } from 'node:module';
 import test from '#ava';
 import {
   heapGrowthPercent,
@@ -35,12 +37,14 @@ test('large values raise the headroom for one full collection, unless the node h
 });
 
 /** Runs a function body that has the module as `tuning`, and returns its result in MiB. */
-function mebibytesFrom(body: string): number {
+function mebibytesFrom(body: string, nodeFlags: readonly string[] = []): number {
   const url = new URL('../../../../../src/node/daemon/memory/heap-tuning.js', import.meta.url);
   const script = `import * as tuning from '${url}'; console.log(await (async () => { ${body} })());`;
   // Background threads return pages later, and the young generation may overflow for as long as incremental marking takes.
   const flags = ['--expose-gc', '--single-threaded', '--no-incremental-marking', '--input-type=module'];
-  return Number(execFileSync(process.execPath, [...flags, '-e', script], { encoding: 'utf8' })) / mib;
+  const { stdout, stderr } = spawnSync(process.execPath, [...flags, ...nodeFlags, '-e', script], { encoding: 'utf8' });
+  assert.equal(stderr, '');
+  return Number(stdout) / mib;
 }
 
 test('the young generation stays within its cap while objects survive', (t) => {
@@ -76,3 +80,22 @@ for (const [kind, arrayBytes, collections] of [
     t.true(returnedMebibytes > 24, `${returnedMebibytes} of 32 MiB`);
   });
 }
+
+/** Frees 32 MiB of socket-sized buffers below one that stays alive. */
+const freeBuffers = `
+  const gauge = tuning.processMemoryGauge({ warn() {} });
+  const buffers = [];
+  while (buffers.length <= 512) buffers.push(Buffer.alloc(65_536, 1));
+  const fullBytes = gauge.residentBytes();
+  buffers.splice(0, 512);
+  gauge.collectAll();
+  return fullBytes - gauge.residentBytes() + buffers.length;`;
+const { header } = process.report.getReport() as { header: { glibcVersionRuntime?: string } };
+const canTrim = header.glibcVersionRuntime !== undefined && builtinModules.includes('node:ffi');
+const testWithTrim = canTrim ? test : test.skip;
+
+testWithTrim("the gauge's collections return the memory that glibc keeps, and work without FFI", (t) => {
+  const returnedMebibytes = mebibytesFrom(freeBuffers);
+  t.true(returnedMebibytes > 24, `${returnedMebibytes} of 32 MiB`);
+  t.true(mebibytesFrom(freeBuffers, ['--no-experimental-ffi']) < 8);
+});

@@ -235,7 +235,7 @@ export class MemoryGuard implements MemoryAdmission {
       const atMs = clock.nowMs();
       this.lastFullGc = { atMs, durationMs: atMs - startMs, heldBytes: gauge.allocatedBytes() };
       this.minResidentBytes = gauge.residentBytes();
-    } else if (hasReceivedMuch) gauge.collectYoung();
+    } else if (hasReceivedMuch || isGrowing) gauge.collectYoung();
     this.pressure = this.pressureAt(gauge.residentBytes());
   }
 

@@ -19,13 +19,14 @@ const idleStore = { pendingWriteBytes: 0, cacheOverheadBytes: 0 };
 function fixture() {
   const clock = new VirtualClock();
   const mebibytes = { resident: 100, alive: 50, garbage: 0 };
-  const collections = { count: 0 };
+  const collections = { count: 0, youngCount: 0, durationMs: 0 };
   const gauge = {
     residentBytes: () => mebibytes.resident * mebibyte,
     allocatedBytes: () => (mebibytes.alive + mebibytes.garbage) * mebibyte,
-    collectYoung: () => {},
+    collectYoung: () => void collections.youngCount++,
     collectAll() {
       collections.count++;
+      clock.skip(collections.durationMs);
       mebibytes.garbage = 0;
     },
   };
@@ -74,6 +75,17 @@ test('resident memory that grows above the mark is collected, however little the
   await set({ resident: 215 });
   t.is(collections.count, 2, 'growth counts from the lowest size since the last collection');
   t.is(guard.writeRefusalReason(10, 0), undefined);
+});
+
+test('growth during the pause after a full collection gets minor ones, although no write arrives', async (t) => {
+  const { clock, set, collections } = fixture();
+  collections.durationMs = 100;
+  await set({ resident: 205 });
+  await clock.advance(collections.durationMs);
+  await set({ resident: 218 });
+  t.like(collections, { count: 1, youngCount: 0 });
+  await set({ resident: 219 });
+  t.like(collections, { count: 1, youngCount: 1 });
 });
 
 test('the slots and policies of a full cache do not keep writes out', async (t) => {

@@ -105,6 +105,8 @@ export function processMemoryGauge(logger: Logger): MemoryGauge {
     collectYoung: () => collect({ type: 'minor' }),
     collectAll() {
       collect();
+      // V8 frees the dead buffers on another thread. The next collection waits for that.
+      collect({ type: 'minor' });
       trim();
     },
   };

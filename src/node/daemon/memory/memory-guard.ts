@@ -7,8 +7,8 @@
  * Invariants:
  * 1. Memory does not count as full while the resident size is below the mark.
  * 2. Nor does it while the node holds no more than it does when idle. Resident memory beyond that is free memory kept
- *    by the C library, which the next writes reuse. It might never be returned to the system. While the resident size
- *    grows, garbage is still collected, because buffers cannot reuse the free pages of V8's heap.
+ *    by V8 or the C library, and some of it is never returned to the system. Large buffers cannot reuse it, so garbage
+ *    is still collected while the resident size grows.
  * 3. However full memory is, replicas accept small appends and an occasional large one, because deletes must get
  *    through the log.
  * 4. Full collections take at most a fifth of the time, or half of it close to the limit.

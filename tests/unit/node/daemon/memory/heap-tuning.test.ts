@@ -36,14 +36,16 @@ test('large values raise the headroom for one full collection, unless the node h
   t.is(nextHeadroomBytes(limited), 20 * mib);
 });
 
+/** Background threads return pages later, and the young generation may overflow for as long as incremental marking takes. */
+const foregroundOnly = ['--single-threaded', '--no-incremental-marking'];
+
 /** Runs a function body that has the module as `tuning`, and returns its result in MiB. */
-function mebibytesFrom(body: string, nodeFlags: readonly string[] = []): number {
+function mebibytesFrom(body: string, flags = foregroundOnly): number {
   const url = new URL('../../../../../src/node/daemon/memory/heap-tuning.js', import.meta.url);
   const script = `import * as tuning from '${url}'; console.log(await (async () => { ${body} })());`;
-  // Background threads return pages later, and the young generation may overflow for as long as incremental marking takes.
-  const flags = ['--expose-gc', '--single-threaded', '--no-incremental-marking', '--input-type=module'];
-  const { stdout, stderr } = spawnSync(process.execPath, [...flags, ...nodeFlags, '-e', script], { encoding: 'utf8' });
-  assert.equal(stderr, '');
+  const args = [...flags, '--expose-gc', '--input-type=module', '-e', script];
+  const { status, stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+  assert.deepEqual({ status, stderr }, { status: 0, stderr: '' });
   return Number(stdout) / mib;
 }
 
@@ -81,6 +83,19 @@ for (const [kind, arrayBytes, collections] of [
   });
 }
 
+test('the buffers that a full collection frees no longer count as allocated', (t) => {
+  const freedMebibytes = mebibytesFrom(
+    `const gauge = tuning.processMemoryGauge({ warn() {} });
+    const buffers = Array.from({ length: 512 }, () => Buffer.alloc(65_536, 1));
+    const fullBytes = gauge.allocatedBytes();
+    buffers.length = 0;
+    gauge.collectAll();
+    return fullBytes - gauge.allocatedBytes();`,
+    [],
+  );
+  t.true(freedMebibytes > 24, `${freedMebibytes} of 32 MiB`);
+});
+
 /** Frees 32 MiB of socket-sized buffers below one that stays alive. */
 const freeBuffers = `
   const gauge = tuning.processMemoryGauge({ warn() {} });
@@ -95,7 +110,7 @@ const canTrim = header.glibcVersionRuntime !== undefined && builtinModules.inclu
 const testWithTrim = canTrim ? test : test.skip;
 
 testWithTrim("the gauge's collections return the memory that glibc keeps, and work without FFI", (t) => {
-  const returnedMebibytes = mebibytesFrom(freeBuffers);
+  const returnedMebibytes = mebibytesFrom(freeBuffers, []);
   t.true(returnedMebibytes > 24, `${returnedMebibytes} of 32 MiB`);
   t.true(mebibytesFrom(freeBuffers, ['--no-experimental-ffi']) < 8);
 });

@@ -45,10 +45,11 @@ export const loadCases: LimitCases = {
     title: 'a full set ignores new subjects until one leaves',
   },
   'queued API requests': {
-    // Headers fill the queue with few bytes on the wire. nats-server would drop a paused node before large values did.
+    // The queue holds 40 MiB, but nats-server stalls the sender once 32 MiB wait for the paused node. Headers make up the
+    // difference. With headers alone, a slow node would read for so long that nats-server drops it.
     run(p) {
-      const headers = Object.fromEntries(times(100, (at) => [`h${at}`, 'v']));
-      return p.floodWithPuts(12_000, headers, /^too many requests are waiting/);
+      const headers = Object.fromEntries(times(70, (at) => [`h${at}`, 'v']));
+      return p.floodWithPuts(5000, Buffer.alloc(4800, 'v'), headers, /^too many requests are waiting/);
     },
   },
   'wait in the queue': {

@@ -100,16 +100,27 @@ export class LimitProbe {
     }
   }
 
-  /** Puts `count` new keys at once. Exactly those that were not refused must exist afterwards. */
-  async floodWithPuts(count: number, extraHeaders: Record<string, string>, message: RegExp): Promise<void> {
+  /**
+   * Puts `count` new keys at once. Exactly those that were not refused must exist afterwards. Large batches of reads go
+   * first and keep the node busy, because it could otherwise complete the puts as fast as it reads them.
+   */
+  async floodWithPuts(
+    count: number,
+    value: Buffer,
+    extraHeaders: Record<string, string>,
+    message: RegExp,
+  ): Promise<void> {
     const headers = { ...extraHeaders, 'Kv-Timeout': `${hangTimeoutMs}` };
+    const reads = { ops: times(1000, () => ({ op: 'get', key: 'k' })), timeoutMs: hangTimeoutMs };
+    const batches = times(100, (): PlainRequestArgs => [this.subject('batch'), reads]);
     const responses: PlainResponse[] = [];
     await this.floodUntilCounted(async () => {
       const puts = times(
         count,
-        (at): PlainRequestArgs => [this.subject('put', `${responses.length + at}`), 'v', headers],
+        (at): PlainRequestArgs => [this.subject('put', `${responses.length + at}`), value, headers],
       );
-      responses.push(...(await Promise.all(await this.node.sendTogether(puts))));
+      const allResponses = await Promise.all(await this.node.sendTogether([...batches, ...puts]));
+      responses.push(...allResponses.slice(batches.length));
     });
     this.checkBusy(responses, message);
     const writtenKeys = responses.flatMap(({ error }, at) => (error === undefined ? [`${at}`] : []));

@@ -13,7 +13,7 @@
 /** The rules of the first release. A map or a log entry that names no level has this one. */
 export const firstFeatureLevel = 1;
 /** The highest level that this version supports. */
-export const newestFeatureLevel = 18;
+export const newestFeatureLevel = 19;
 /**
  * The environment variable that lowers the highest level a kvd supports. Released versions ignore it, whereas they
  * refuse an unknown flag or `KVD_` variable.

@@ -8,7 +8,7 @@ import { newestFeatureLevel, packageRoot, supports } from '../../src/base/index.
 import { buildRelease } from './release-builder.js';
 
 export type Release = {
-  readonly version: '0.1' | '0.2' | '0.3' | '0.4' | '0.5';
+  readonly version: '0.1' | '0.2' | '0.3' | '0.4' | '0.5' | '0.6';
   readonly commit: string;
   /** The highest feature level that its nodes support. */
   readonly level: number;
@@ -21,6 +21,7 @@ export const releases = [
   { version: '0.3', commit: '3ce372737c6cd8be8ad296daab79b616cbc637cb', level: 15 },
   { version: '0.4', commit: '444c5e0a39a914ffc2e9ef647ed241c4ee601dae', level: 16 },
   { version: '0.5', commit: '661b94250cff785b39f6b4831e4c0ba2cca4b389', level: 17 },
+  { version: '0.6', commit: '1aea0462695a6f0ea136d4a205675e0a49ba3de5', level: 18 },
 ] as const satisfies readonly Release[];
 
 /** CI upgrades this release node by node. For the earlier ones, the long tier does that. */

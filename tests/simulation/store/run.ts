@@ -12,8 +12,8 @@ export const setBucket = 'tags';
 
 export const isUsedByWorkloads = ({ bucket }: BucketEra): boolean => /^[ab](-copy)?$/.test(bucket.name);
 
-/** The feature levels of releases 0.2 to 0.5. */
-const releasedLevels = [14, 15, 16, 17];
+/** The feature levels of releases 0.2 to 0.6. */
+const releasedLevels = [14, 15, 16, 17, 18];
 
 export class StoreRun {
   /** The feature level at which the clusters are founded. */

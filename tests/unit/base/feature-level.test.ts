@@ -30,7 +30,7 @@ function tableOf(heading: string): readonly (readonly string[])[] {
     .map((row) => cellsOf(row).slice(1));
 }
 
-/** Levels 1 to 17. A new release adds its level; no line is ever edited. */
+/** Levels 1 to 18. A new release adds its level; no line is ever edited. */
 const released = [
   '',
   'levelInRecords valueChecksums durableOutcomes',
@@ -54,6 +54,7 @@ const released = [
   'scopedSubjects writeStamps packedLeaders receivers callOrder branchDigests pinnedListings versionTraits ' +
     'declaredBuckets',
   'jointQuorums applicationSessions passGrace stalledDisks cutOffLeaders sparseKeepalives',
+  'startIds outcomePages sessionEpochs transactionSessions requestAnchors uniqueChecks',
 ];
 
 test('released levels keep the features that they had at their release', (t) => {

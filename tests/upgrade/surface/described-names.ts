@@ -39,7 +39,7 @@ function sourcesOf({ root }: Build, extension: string): SurfaceNames {
   return productFiles.map((name) => read(root, 'src', name));
 }
 
-/** A release's declarations are kept as it shipped them: each entry point's file in `dist/lib` of its commit, compressed with gzip. */
+/** A release's declarations are kept as it shipped them: each entry point's file for `require` in `dist/lib` of its commit, compressed with gzip. */
 function declarationsOf({ name, root }: Build, path: string): string {
   if (name === 'present') return read(root, path);
   const kept = join(packageRoot(), 'tests', 'upgrade', 'surface', 'released', name, `${basename(path)}.gz`);

@@ -186,6 +186,8 @@ export const featureLevels = {
   requestAnchors: 18,
   /** The manager checks the existing values of a unique index, and the map names the check that is due. */
   uniqueChecks: 18,
+  /** A read-modify-write keeps the key's lease and its own TTL, and a stored value records whether its TTL is its own. */
+  keptLifetimes: 19,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -17,7 +17,7 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { build as transpile } from 'esbuild';
@@ -27,9 +27,9 @@ import type { Release } from './releases.js';
 
 const lockPollMs = 200;
 
-/** The statement of the releases' `scripts/build-proto.mjs` that writes the types of the messages. */
+/** The statement of the releases' `build-proto.mjs` that writes the types of the messages. */
 const messageTypes = /^ *execFileSync\(.*'pbts'.*$/gm;
-/** The statements of the releases' `scripts/bundle.mjs` that make the console, the S3 client and the bills of materials. */
+/** The statements of the releases' `bundle.mjs` that make the console, the S3 client and the bills of materials. */
 const unusedBundles = /^(await bundlePages\(\);|await bundle\('s3',[\s\S]*?^\}\);|writeSboms\(\);)$/gm;
 
 /** Where the releases whose RocksDB needs a repair load its native code from. */
@@ -84,7 +84,9 @@ async function compile(directory: string): Promise<void> {
 }
 
 async function runScriptWithout(directory: string, name: string, statements: RegExp): Promise<void> {
-  const script = join(directory, 'scripts', name);
+  // Up to release 0.5, the scripts of the build lie directly in `scripts`.
+  const scripts = join(directory, 'scripts', 'build');
+  const script = join(existsSync(scripts) ? scripts : dirname(scripts), name);
   writeFileSync(script, readFileSync(script, 'utf8').replaceAll(statements, ''));
   await run(directory, process.execPath, [script]);
 }

@@ -3,7 +3,7 @@
  * one that loads. Also creates its adapter.
  */
 import { readdir } from 'node:fs/promises';
-import { assertNever, detectEngineType, type EngineType, isFileLimitError, RingraftError } from '../../base/index.js';
+import { assertNever, detectEngineType, type EngineType, RingraftError } from '../../base/index.js';
 import { classicEngine } from './classic-engine.js';
 import type { Engine, EngineMemory } from './engine.js';
 import { rocksdbLoadFailure } from './rocks-binding.js';
@@ -35,8 +35,6 @@ export async function chooseEngine(
   if (type === 'classic-level') return { type };
   const rocksdbLoadError = await rocksdbLoadFailure();
   if (rocksdbLoadError === undefined) return { type: 'rocksdb' };
-  // The fallback would be permanent, although RocksDB loads once the limit is raised.
-  if (isFileLimitError(rocksdbLoadError)) throw new Error('cannot load RocksDB: too many open files');
   if (type === undefined) return { type: 'classic-level', rocksdbLoadError };
   const reason = configuredType === undefined ? `${paths[0]} was written by RocksDB` : 'engine.type is rocksdb';
   throw new RingraftError(

@@ -26,6 +26,14 @@ function chosenWithoutRocksdb(
   return JSON.parse(execFileSync(process.execPath, ['--input-type=module', '-e', program], { env, encoding: 'utf8' }));
 }
 
+/** Returns the chosen engine, or the error's message, in a process that first runs `setUp`. */
+function chosenAfter(setUp: string, path: string): string {
+  const program = `import { chooseEngine } from ${JSON.stringify(engineModule)};
+    ${setUp};
+    process.stdout.write(await chooseEngine(undefined, [${JSON.stringify(path)}]).then(({ type }) => type, String));`;
+  return execFileSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8' });
+}
+
 async function written(directory: string, type: EngineType): Promise<string> {
   const path = join(directory, type);
   const engine = openEngine(type, path);
@@ -67,4 +75,30 @@ test('if RocksDB is required and does not load, that is an error without a fallb
     const path = await written(directory, 'rocksdb');
     t.regex(String(chosenWithoutRocksdb(undefined, path)), /was written by RocksDB, which cannot be loaded/);
     t.regex(String(chosenWithoutRocksdb('rocksdb', join(directory, 'new'))), /^engine\.type is rocksdb, which cannot/);
+  }));
+
+test('a module in NODE_OPTIONS does not affect the choice', (t) =>
+  inDirectory('choice', async (directory) => {
+    const agent = join(directory, 'agent.cjs');
+    writeFileSync(agent, "throw new Error('the port is in use');");
+    const setUp = `process.env.NODE_OPTIONS = ${JSON.stringify(`--require ${agent}`)}`;
+    t.is(chosenAfter(setUp, join(directory, 'new')), 'rocksdb');
+  }));
+
+test('a probe that fails for another reason than the build chooses no engine, and one that crashes chooses LevelDB', (t) =>
+  inDirectory('choice', async (directory) => {
+    const program = join(directory, 'node');
+    const chosenWith = (script: string): string => {
+      writeFileSync(program, `#!/bin/sh\nulimit -c 0\n${script}\n`, { mode: 0o755 });
+      return chosenAfter(`process.execPath = ${JSON.stringify(program)}`, join(directory, 'new'));
+    };
+    for (const script of [
+      'exit 9',
+      'kill -ABRT $$',
+      'echo loading; kill -KILL $$',
+      'echo loading; echo "cannot open shared object file: Too many open files"; exit 1',
+      'echo loading; echo "failed to map segment from shared object"; exit 1',
+    ])
+      t.regex(chosenWith(script), /^Error: cannot test whether RocksDB loads: /, script);
+    t.is(chosenWith('echo loading; kill -ABRT $$'), 'classic-level');
   }));

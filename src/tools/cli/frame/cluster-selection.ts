@@ -1,7 +1,7 @@
 /** Selects the cluster of a command from its options, its environment and the local cluster's files. */
 import { existsSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
-import { RingraftError } from '../../../base/index.js';
+import { hasTlsScheme, parseNatsAddress, RingraftError } from '../../../base/index.js';
 import type { ConnectRequest } from '../../../client/connection/index.js';
 import { type ClientConfig, loadClientConfig } from '../../../protocol/config/index.js';
 import {
@@ -27,6 +27,22 @@ type ClusterSelectionOptions = { readonly [Name in 'server' | 'cluster' | 'confi
 
 /** The servers to connect to. `cluster` is undefined if the servers must be asked for the name. */
 export type ConnectionTarget = Pick<ConnectRequest, 'config' | 'servers'> & { readonly cluster: string | undefined };
+
+/** Whether `nats` lists the server, and asks for no more encryption than the URL does. */
+function listsServer(nats: ClientConfig['nats'], url: string): boolean {
+  const hostOf = (host: string): string => host.toLowerCase().replace(/^localhost$/, '127.0.0.1');
+  const named = parseNatsAddress(url);
+  return nats.servers
+    .map(parseNatsAddress)
+    .filter((listed) => nats.tls !== undefined || hasTlsScheme(named) || !hasTlsScheme(listed))
+    .some(({ host, port }) => hostOf(host) === hostOf(named.host) && port === named.port);
+}
+
+/** TLS stays required, because the URL may have a login of its own. */
+function withoutLogin({ nats: { servers, inboxPrefix, tls }, ...config }: ClientConfig): ClientConfig {
+  const { certFile: _certFile, keyFile: _keyFile, ...serverTrust } = tls ?? {};
+  return { ...config, nats: { servers, inboxPrefix, ...(tls && { tls: serverTrust }) } };
+}
 
 export class ClusterSelection {
   private cachedStateSearch: StateSearch | undefined;
@@ -149,19 +165,19 @@ export class ClusterSelection {
   }
 
   /**
-   * Resolves the target for explicitly named servers. A configuration file found in the working directory may supply
-   * the cluster name and the credentials, but never the servers: the user did not choose that file, and its default
-   * server may belong to an unrelated system.
+   * Resolves the target for explicitly named servers. The user did not choose a configuration file that was found in the
+   * working directory. So it supplies the cluster's name, but never the servers, and its login only for its own servers.
    */
   private targetForServers(servers: readonly string[], localState: LocalState | undefined): ConnectionTarget {
-    const hasConfigFile = this.args.config !== undefined || existsSync(this.configPath);
-    const config = hasConfigFile ? loadClientConfig(this.configPath) : undefined;
+    const isNamed = this.args.config !== undefined;
+    const file = isNamed || existsSync(this.configPath) ? loadClientConfig(this.configPath) : undefined;
+    const config = file && (isNamed || servers.every((url) => listsServer(file.nats, url)) ? file : withoutLogin(file));
     const cluster = this.args.cluster ?? config?.cluster;
     if (localState === undefined || !servers.every((url) => serverUrlsOf(localState).includes(url))) {
       return { config, servers, cluster };
     }
     // The administrator's login goes only to the running local cluster, and never replaces a login of the user's choice.
-    const hasLogin = this.args.config !== undefined || config?.nats.tls !== undefined;
+    const hasLogin = isNamed || (config === file && config?.nats.tls !== undefined);
     const login = hasLogin || !localState.brokers.some(this.isRunning) ? undefined : localAdminConfig(localState);
     return { config: login ?? config, servers, cluster: cluster ?? localState.cluster };
   }

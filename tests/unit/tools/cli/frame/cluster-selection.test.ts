@@ -168,6 +168,37 @@ test('a named configuration selects the servers; one found in the directory give
     t.like(lying.requests[0], { cluster: 'demo', servers: ['nats://a:1'] });
   }));
 
+test.serial('the login of a file that was found goes only to its own servers', (t) =>
+  inDirectory('found', async (directory) => {
+    const { cwd } = process;
+    process.cwd = () => directory;
+    try {
+      const login = { user: 'shop', password: 'secret', credentialsFile: join(directory, 'shop.creds') };
+      const nats = { servers: ['nats://localhost', 'tls://b:2'], ...login };
+      writeFileSync(join(directory, 'cluster.config.json'), JSON.stringify({ cluster: 'shop', nats }));
+      for (const [servers, isSent] of [
+        ['nats://127.0.0.1:4222,tls://B:2', true],
+        ['nats://localhost:4223', false],
+        ['nats://localhost,nats://other', false],
+        ['nats://b:2', false],
+      ] as const) {
+        const sentLogin = async (args: readonly string[], NATS_URL = '') => {
+          const { requests, err } = await kvctl(['put', 'k', 'v', ...args], { env: { NATS_URL } });
+          t.is(requests[0]?.cluster, 'shop', err);
+          const { user, password, credentialsFile } = requests[0]?.config?.nats ?? {};
+          return [user, password, credentialsFile].filter(Boolean);
+        };
+        const expected = isSent ? Object.values(login) : [];
+        t.deepEqual(await sentLogin(['--server', servers]), expected, servers);
+        t.deepEqual(await sentLogin([], servers), expected, servers);
+        t.deepEqual(await sentLogin(['-c', 'cluster.config.json'], servers), Object.values(login), servers);
+      }
+    } finally {
+      process.cwd = cwd;
+    }
+  }),
+);
+
 test('commands that need no cluster work without one', (t) =>
   inDirectory('nowhere', async (directory) => {
     for (const argv of [

@@ -31,7 +31,8 @@ const loopbackHosts = ['127.0.0.1', 'localhost'];
 
 const isLoopbackHost = (host: string): boolean => host === 'localhost' || host === '::1' || /^127\./.test(host);
 
-const listenAddressOf = ({ hosts, port }: ServerState): string =>
+/** nats-server listens on loopback, unless the user has named another host. */
+export const listenAddressOf = ({ hosts, port }: Pick<ServerState, 'hosts' | 'port'>): string =>
   `${hosts.every(isLoopbackHost) ? '127.0.0.1' : '0.0.0.0'}:${port}`;
 
 const serverUrls = ({ hosts, port }: ServerState): readonly string[] =>

@@ -17,6 +17,7 @@ import {
   fileNames,
   grantText,
   isGranted,
+  listenAddressOf,
   parseApplications,
   readSecurityState,
   refreshSecureDirectory,
@@ -53,15 +54,15 @@ const secureChangeOptions = ['addApp', 'removeApp', 'rotateKey', 'renewCertifica
 const findGiven = (args: InitArgs, keys: readonly (keyof typeof initArgs)[]) =>
   keys.find((key) => [args[key]].flat().some((value) => value !== undefined));
 
-const leafnodeConfig = (port: number): string => `leafnodes {
-  port: ${port}
+const leafnodeConfig = (address: string): string => `leafnodes {
+  listen: "${address}"
   # If you add logins to this server, set the nodes' login here too. Before nats-server 2.12, this port stays open otherwise.
   # ${leafAuthorization}
 }
 `;
 
 /** Returns the path if it wrote the file. The cluster does not need the file, so a failure is only a warning. */
-function writeServerConfig({ configPath, io }: Context, port: number, leafSettings: string): string | undefined {
+function writeServerConfig({ configPath, io }: Context, address: string, leafSettings: string): string | undefined {
   const path = join(dirname(configPath), fileNames.server);
   if (existsSync(path)) {
     io.err.write(`${path} already exists, and was not changed\n`);
@@ -71,7 +72,7 @@ function writeServerConfig({ configPath, io }: Context, port: number, leafSettin
       );
     return undefined;
   }
-  const text = `# Written by kvctl init, for servers that you start yourself.\nport: ${port}\n${leafSettings}\n${maxPayloadConfig}\n${pingConfig}`;
+  const text = `# Written by kvctl init, for servers that you start yourself.\nlisten: "${address}"\n${leafSettings}\n${maxPayloadConfig}\n${pingConfig}`;
   try {
     writeFileSync(path, text, { flag: 'wx' });
   } catch (error) {
@@ -106,8 +107,9 @@ async function writePlainConfig(context: Context, args: InitArgs): Promise<void>
   prepareStateDirectory(context.stateDirectory);
   const next = ['kvctl up'];
   const leafSettings =
-    (leafPort ? leafnodeConfig(leafPort) : '') + (starterConfig.jetstreamDefault ? defaultDomainSetting() : '');
-  const serverConfig = writeServerConfig(context, portOf(args.port), leafSettings);
+    (leafPort ? leafnodeConfig(listenAddressOf({ hosts, port: leafPort })) : '') +
+    (starterConfig.jetstreamDefault ? defaultDomainSetting() : '');
+  const serverConfig = writeServerConfig(context, listenAddressOf({ hosts, port: portOf(args.port) }), leafSettings);
   io.err.write(plainJetStreamNote(starterConfig));
   await context.print(
     { config: configPath, serverConfig, next },
@@ -396,7 +398,10 @@ const initArgs = {
     repeats: true,
   }),
   buckets: optionalFlag('With --no-buckets, the buckets of --app are only granted, and you create them later'),
-  host: listOption('Host name or address of nats-server (repeatable) [default: this machine]', { repeats: true }),
+  host: listOption(
+    'Host name or address of nats-server (repeatable) [default: 127.0.0.1, which other machines cannot reach]',
+    { repeats: true },
+  ),
   port: option(`Port of nats-server [default: ${defaultPort}]`),
   account: option('Add the logins to this account of an existing NATS, whose URLs --server lists', {
     ignoresEnvironment: true,

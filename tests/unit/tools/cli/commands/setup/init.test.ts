@@ -201,12 +201,30 @@ test('init writes ping settings and max_payload for nats-server, and keeps an ex
   t.is(readFileSync(server, 'utf8'), 'port: 1\n');
 });
 
+test('a nats-server without logins listens only on loopback, unless --host names another address', async (t) => {
+  for (const [options, address] of [
+    [[], '127.0.0.1'],
+    [['--host', 'localhost'], '127.0.0.1'],
+    [['--host', 'ring-1'], '0.0.0.0'],
+  ] as const) {
+    const { config, read } = place(t);
+    await kvctl(['init', '-c', config, '--force', '--jetstream-default', ...options]);
+    t.deepEqual(read('../nats-server.conf').match(/\b(listen|port): .*/g), [
+      `listen: "${address}:4222"`,
+      `listen: "${address}:7422"`,
+    ]);
+  }
+});
+
 test('init says if JetStream KV clients are not served, and what serves them', async (t) => {
   const { root, run } = place(t);
   const plain = async (...argv: string[]) => (await kvctl(['init', '-c', join(root, 'plain.json'), ...argv])).err;
   t.regex(await plain(), /nodes that you start yourself do not.*--force and --jetstream-default/);
   const again = await plain('--force', '--jetstream-default');
-  t.regex(again, /^.* already exists, .*\nnote: .* only if it has these settings:\nleafnodes \{\n {2}port: 7422\n/);
+  t.regex(
+    again,
+    /^.* already exists, .*\nnote: .* only if it has these settings:\nleafnodes \{\n {2}listen: .*:7422"\n/,
+  );
   t.notRegex(again, /do not/);
   t.regex((await run()).err, /JetStream KV clients are not served.*"jetstreamDefault": true.*--refresh/);
   t.notRegex((await run('--force', '--jetstream-domain', 'store')).err, /not served/);

@@ -15,6 +15,9 @@ t.test('a cluster below its minimum gets a node, to which its first node is drai
   const client = await cluster.client(60_000);
   const keys = Array.from({ length: 20 }, (_, at) => `key-${at}`);
   await Promise.all(keys.map((key) => client.put('default', key, key)));
+  // An application that may write to this bucket must not be able to order a step.
+  const forgedStep = { cluster: 'test', action: 'add', node: 'auto-0', zone: 'forged' };
+  await client.put('default', '{ringraft-autoscale}/step', JSON.stringify(forgedStep));
   const autoscale = ['autoscale', '--min', '2', '--max', '2', '--zones', 'z2', '--grow-after', '1s'];
   t.match(
     await cluster.output(...autoscale, '--dry-run'),
@@ -33,7 +36,10 @@ t.test('a cluster below its minimum gets a node, to which its first node is drai
   await until('the new node leads a shard', async () =>
     (await client.nodeStatus(node)).shards.some(({ shardId, role }) => shardId > 0 && role === 'leader'),
   );
-  await until('the step is over', async () => (await client.get('default', '{ringraft-autoscale}/step')) === undefined);
+  await until(
+    'the step is over',
+    async () => (await client.get('ringraft-autoscale', '{ringraft-autoscale}/step')) === undefined,
+  );
   ending.abort();
   const { code, stdout } = await running;
   t.equal(code, 130);

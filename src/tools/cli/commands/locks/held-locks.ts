@@ -39,18 +39,18 @@ export function parseLockOptions(context: Context, args: Arguments<typeof lockOp
   return { ttlMs: args.ttl ?? defaultTtlMs, waitMs: args.wait, holder: args.holder, signal: context.signal };
 }
 
-export async function lockDeps(context: Context, name: string): Promise<LockDeps> {
+export async function lockDeps(context: Context, name: string, bucket = context.args.bucket): Promise<LockDeps> {
   const client = await context.connectKeyClient();
   // After a forced recovery no lock is granted for up to a day. Warn, so that the command does not hang silently.
-  const bucketLookup = await lookUpBucket(context, context.args.bucket, Buffer.from(name)).catch(() => undefined);
+  const bucketLookup = await lookUpBucket(context, bucket, Buffer.from(name)).catch(() => undefined);
   if (bucketLookup?.areLocksHeld === true) context.io.err.write(`kvctl: ${locksSuspendedMessage}\n`);
   return {
     clock: context.clock,
     random: systemRandom,
     keyClient: client,
-    bucket: context.args.bucket,
+    bucket,
     defaultHolder: processHolderName(),
-    watchChanges: (watched, signal) => context.watchChanges(watched, undefined, signal),
+    watchChanges: (watched, signal) => context.watchBucket({ ...watched, bucket }, signal),
   };
 }
 

@@ -2,7 +2,14 @@
 
 import { failoverCodes, hasCode, isNodeId, isRingraftError, RingraftError } from '../../../../base/index.js';
 import { formatTime, parseCount, parseZone } from '../../../../base/text/index.js';
-import { fetchBucket, fetchMap, runAdminCommand } from '../../../../client/admin/index.js';
+import {
+  createBucketIfMissing,
+  fetchBucket,
+  fetchMap,
+  hasBucket,
+  runAdminCommand,
+} from '../../../../client/admin/index.js';
+import { CallDeadline } from '../../../../client/core/index.js';
 import { type Held, lock } from '../../../../client/locks/index.js';
 import { shortfallText } from '../../../../protocol/health/index.js';
 import {
@@ -26,6 +33,7 @@ import { lockDeps, releaseQuietly } from '../locks/held-locks.js';
 import { clusterLoadPoller, parseLoadTargets, targetOptions } from './load-targets.js';
 import { runMachineCommand } from './machine-command.js';
 
+const ownBucket = 'ringraft-autoscale';
 const lockName = '{ringraft-autoscale}';
 const stepKey = `${lockName}/step`;
 const lockTtlMs = 15_000;
@@ -36,6 +44,10 @@ const maxPrefixLength = 40;
 type ScalingCommands = Readonly<Record<'add' | 'remove', string>>;
 
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+
+/** A client that may write to this bucket can make the autoscaler run its commands. */
+const stateBucketOf = (context: Context): string =>
+  context.isOnCommandLine('bucket') ? context.args.bucket : ownBucket;
 
 function parseNamePrefix(prefix: string): string {
   if (isNodeId(prefix) && prefix.length <= maxPrefixLength) return prefix;
@@ -64,7 +76,7 @@ function parseScalingCommands(args: AutoscaleArgs): ScalingCommands {
   );
 }
 
-/** Rejects a cluster, policy or bucket that autoscaling cannot work with, before anything changes. */
+/** Rejects a cluster or policy that autoscaling cannot work with, before anything changes. */
 async function checkAutoscaleSupported(
   context: Context,
   observation: AutoscaleObservation,
@@ -77,8 +89,18 @@ async function checkAutoscaleSupported(
   const { nodes } = await fetchMap(client, context.timeoutMs);
   if (nodes.some(({ region }) => region !== undefined))
     throw badRequest('autoscale does not support clusters with regions. Add and remove nodes manually');
-  const { bucket } = await fetchBucket(client, context.cluster, context.args.bucket, context.timeoutMs);
-  const { name, mode, ttlMs, maxBytes } = bucket;
+}
+
+/** Creates the autoscaler's own bucket if it is missing, and rejects a bucket that could lose the state. */
+async function prepareStateBucket(context: Context): Promise<void> {
+  const { clock, timeoutMs } = context;
+  const client = await context.connect();
+  const name = stateBucketOf(context);
+  const { bucket } =
+    name === ownBucket
+      ? await createBucketIfMissing(client, name, {}, new CallDeadline(clock, timeoutMs))
+      : await fetchBucket(client, context.cluster, name, timeoutMs);
+  const { mode, ttlMs, maxBytes } = bucket;
   if (mode === 'leaderless' || ttlMs > 0 || maxBytes !== undefined)
     throw badRequest(
       `autoscale cannot store its state in bucket ${name}, which is leaderless or has a TTL or size limit. Choose another with --bucket`,
@@ -86,7 +108,7 @@ async function checkAutoscaleSupported(
 }
 
 async function loadStoredStep(context: Context, policy: AutoscalePolicy): Promise<AutoscaleStep | undefined> {
-  const entry = await (await context.connect()).get(context.args.bucket, stepKey, { consistency: 'linearizable' });
+  const entry = await (await context.connect()).get(stateBucketOf(context), stepKey, { consistency: 'linearizable' });
   if (entry === undefined) return undefined;
   try {
     const storedStep = JSON.parse(entry.value.toString());
@@ -103,7 +125,8 @@ async function printNextStep(
   policy: AutoscalePolicy,
 ): Promise<void> {
   const advice = scalingAdviceFor(observation, policy.targets);
-  const stepInProgress = await loadStoredStep(context, policy);
+  const hasState = hasBucket(stateBucketOf(context))(await fetchMap(await context.connect(), context.timeoutMs));
+  const stepInProgress = hasState ? await loadStoredStep(context, policy) : undefined;
   const { step, why } =
     stepInProgress === undefined
       ? nextStep(observation, policy, advice)
@@ -127,7 +150,7 @@ async function autoscalerDeps(
   heldLock: Held,
 ): Promise<AutoscalerDeps> {
   const { clock, cluster, timeoutMs } = context;
-  const { bucket } = context.args;
+  const bucket = stateBucketOf(context);
   const client = await context.connect();
   const signal = AbortSignal.any([context.signal, heldLock.signal]);
   return {
@@ -163,7 +186,10 @@ async function acquireLock(context: Context): Promise<Held | undefined> {
   try {
     while (!signal.aborted) {
       try {
-        return await lock(await lockDeps(context, lockName), lockName, { ttlMs: lockTtlMs, signal });
+        return await lock(await lockDeps(context, lockName, stateBucketOf(context)), lockName, {
+          ttlMs: lockTtlMs,
+          signal,
+        });
       } catch (error) {
         if (!signal.aborted && !hasCode(error, failoverCodes) && !isRingraftError(error, 'LEASE_OVER')) throw error;
         await context.pause(retryMs);
@@ -225,8 +251,13 @@ export const autoscale = defineCommand({
     context.runAsService();
     const policy = parseAutoscalePolicy(args);
     const commands = args.dryRun ? undefined : parseScalingCommands(args);
+    if (stateBucketOf(context) === 'default')
+      throw badRequest(
+        `autoscale cannot keep its state in bucket default, which applications may write. Omit --bucket to use ${ownBucket}`,
+      );
     const observation = await clusterLoadPoller(await context.connect(), context.timeoutMs)();
     await checkAutoscaleSupported(context, observation, policy);
+    if (commands !== undefined || stateBucketOf(context) !== ownBucket) await prepareStateBucket(context);
     if (commands === undefined) {
       await printNextStep(context, observation, policy);
       return exitCodes.ok;

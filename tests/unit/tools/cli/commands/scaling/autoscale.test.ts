@@ -45,6 +45,7 @@ test('autoscale refuses what cannot work', async (t) => {
     ['--min 3 --max 9', /--add and --remove/],
     ['--min 5 --max 4 --dry-run', /--max .* at least 5/],
     ['--min 2 --max 4 --dry-run', /--min must be at least 3/],
+    ['--min 3 --max 4 --dry-run --bucket default', /Omit --bucket to use ringraft-autoscale/],
     ['--min 3 --max 4 --dry-run --prefix a;b', /--prefix/],
     ['--min 3 --max 4 --dry-run --zones a,$b', /--zones/],
     ['--min 3 --max 4 --dry-run --target-cpu 101', /at most 100/],

@@ -8,6 +8,9 @@ import { isatty } from 'node:tty';
 
 process.on('SIGHUP', () => {});
 
+// The storage engines create their files with the process's umask.
+process.umask(0o077);
+
 // At exit Node.js restores the terminal's settings, and aborts if the terminal is gone. It skips closed descriptors.
 const terminalDescriptors = [0, 1, 2].filter(isatty);
 process.on('exit', () => {

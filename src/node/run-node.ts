@@ -31,6 +31,7 @@ import {
   MemoryGuard,
   type MemoryPlan,
   machineMemory,
+  makeDirectoryPrivate,
   measureSpace,
   memoryPlan,
   type NodeHealthSource,
@@ -182,6 +183,7 @@ async function prepareProcess(
   const directoryLevel = await retryWhileDiskIsFull(claim, { clock, logger, directory, stopping });
   if (directoryLevel === undefined) return undefined;
   checkMaxFeatureLevel(flags.maxLevel, directoryLevel.current);
+  await makeDirectoryPrivate(directory);
   const memoryBudget = withinDiskReserve(
     launchContext.memoryBudget,
     await diskReserveBytes(directory, config.disk.reserveBytes),

@@ -20,6 +20,8 @@ export type BrokerOptions = {
   readonly routePort: number;
   /** The `host:port` at which this broker reaches each later host in the list: a proxy, or that host's own address. */
   readonly routes: readonly string[];
+  /** If set, the route port admits only servers with this password. */
+  readonly routePassword?: string | undefined;
   /** A client that reads nothing for this long is dropped as a slow consumer. */
   readonly writeDeadlineMs: number;
   /** A client with more pending bytes than this is dropped as a slow consumer. */
@@ -38,7 +40,10 @@ const deadAddress = '127.0.0.1:1';
 /** Returns the text of the configuration file for `nats-server -c`. */
 export function brokerConfig(options: BrokerOptions): string {
   const { name, clusterName, host, clientPort, routePort, routes, writeDeadlineMs, maxPendingBytes } = options;
-  const { pingIntervalMs = 1000, pingsOutMax = 2 } = options;
+  const { pingIntervalMs = 1000, pingsOutMax = 2, routePassword } = options;
+  const login = routePassword === undefined ? '' : `route:${routePassword}@`;
+  const authorization =
+    routePassword === undefined ? '' : `  authorization { user: route, password: "${routePassword}" }\n`;
   return `server_name: "${name}"
 listen: "${host}:${clientPort}"
 ping_interval: "${pingIntervalMs}ms"
@@ -50,7 +55,7 @@ ${maxPayloadConfig}cluster {
   listen: "${host}:${routePort}"
   advertise: "${deadAddress}"
   no_advertise: true
-  routes: [${routes.map((route) => `"nats://${route}"`).join(', ')}]
+${authorization}  routes: [${routes.map((route) => `"nats://${login}${route}"`).join(', ')}]
 }
 `;
 }

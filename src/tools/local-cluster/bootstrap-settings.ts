@@ -25,8 +25,6 @@ export type BootstrappedCluster = {
   readonly config: ClusterConfig;
   /** The original configuration file if it still exists, otherwise the effective one. */
   readonly source: string;
-  /** The directory with the cluster's keys and certificates. Undefined if the cluster is not secured. */
-  readonly secureDirectory: string | undefined;
   readonly said: Origin['said'] | undefined;
   readonly members: readonly string[];
   /** The storage engine of the nodes. */
@@ -58,6 +56,16 @@ function engineOf(directory: string, members: readonly string[]): string {
   return detectedEngines.find((engine) => engine !== undefined) ?? 'rocksdb';
 }
 
+/** The directory with the keys of the last start, even if its data is gone. Damaged files must not prevent a new cluster. */
+export function lastSecureDirectory(directory: string): string | undefined {
+  try {
+    const { nkeySeedFile } = loadConfig(effectiveConfigPathOf(directory)).nats;
+    return nkeySeedFile && dirname(nkeySeedFile);
+  } catch {
+    return undefined;
+  }
+}
+
 /**
  * Returns undefined if the directory has no cluster data. `defaultConfigPath` is the configuration file to assume if none was
  * recorded.
@@ -67,13 +75,11 @@ export function readBootstrappedCluster(directory: string, defaultConfigPath: st
   if (!hasData(directory) || !existsSync(path)) return undefined;
   const config = loadConfig(path);
   const origin = readOrigin(directory);
-  const { nkeySeedFile } = config.nats;
   const members = memberNodeIds(directory, path);
   return {
     stateDirectory: directory,
     config,
     source: [origin?.source ?? defaultConfigPath].find(existsSync) ?? path,
-    secureDirectory: nkeySeedFile === undefined ? undefined : dirname(nkeySeedFile),
     said: origin?.said,
     members,
     engine: config.engine.type ?? engineOf(directory, members),

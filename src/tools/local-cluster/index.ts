@@ -6,6 +6,7 @@ export {
   type BootstrappedCluster,
   checkConfigMatchesCluster,
   checkShardAndNodeCounts,
+  lastSecureDirectory,
   readBootstrappedCluster,
 } from './bootstrap-settings.js';
 export { reloadChangedBrokers } from './broker-reload.js';

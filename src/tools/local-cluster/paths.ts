@@ -1,5 +1,5 @@
 /** The paths of a local cluster's files, which are all in one directory. */
-import { existsSync, readFileSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { keepOutOfGit } from '../../base/index.js';
 
@@ -18,6 +18,17 @@ const gitIgnoreEntries = [
 
 /** Creates the state directory if necessary, and keeps its content out of git. */
 export const prepareStateDirectory = (directory: string): void => keepOutOfGit(directory, gitIgnoreEntries);
+
+/** The state directory itself may be the user's own, so only the entries with data or passwords are private. */
+export function makePrivateDirectory(path: string): void {
+  mkdirSync(path, { recursive: true });
+  chmodSync(path, 0o700);
+}
+
+export function writePrivateFile(path: string, text: string): void {
+  if (existsSync(path)) chmodSync(path, 0o600);
+  writeFileSync(path, text, { mode: 0o600 });
+}
 
 /**
  * The effective configuration that the nodes run with. It remains after they stop, and shows that there is a cluster to

@@ -6,7 +6,7 @@
  * 1. Every started process is recorded in `cluster.json` before anything waits for it.
  * 2. A process is signalled only if its id has not been reused.
  */
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { RingraftError, readTextFile } from '../../base/index.js';
 import { type ClusterConfig, loadConfig, servesJetStream } from '../../protocol/config/index.js';
@@ -17,7 +17,7 @@ import { startBroker, waitUntilAccepting, waitUntilOwnsPort, withPortsFile } fro
 import { removeMembership } from './membership.js';
 import { findNatsServer } from './nats-server.js';
 import { isClusterRunning, memberNodeIds, startNode } from './nodes.js';
-import { effectiveConfigPathOf } from './paths.js';
+import { effectiveConfigPathOf, makePrivateDirectory, writePrivateFile } from './paths.js';
 import { isPaused } from './process-info.js';
 import { type LocalSystem, realSystem, waitUntilStopped } from './processes.js';
 import { planSingleBroker } from './single-broker.js';
@@ -110,7 +110,8 @@ function writeEffectiveConfig(
     input.replication = options.nodes < 3 ? 1 : 3;
   }
   const path = effectiveConfigPathOf(stateDirectory);
-  writeFileSync(path, `${JSON.stringify(input, null, 2)}\n`);
+  // The user's file may have passwords, such as those of `remotes`.
+  writePrivateFile(path, `${JSON.stringify(input, null, 2)}\n`);
   return { path, config: loadConfig(path) };
 }
 
@@ -137,6 +138,7 @@ export async function startLocalCluster(
     removeMembership(stateDirectory);
     removeOrigin(stateDirectory);
   }
+  makePrivateDirectory(join(stateDirectory, 'data'));
   mkdirSync(join(stateDirectory, 'logs'), { recursive: true });
   const { secureDirectory, preferredPorts } = options;
   const natsServer = findNatsServer(env);

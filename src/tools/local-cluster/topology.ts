@@ -3,6 +3,7 @@
  * machine behaves like a network of several. The links run through proxies in the fault server, a separate process, or
  * through network namespaces that it controls.
  */
+import { randomUUID } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import {
@@ -32,7 +33,7 @@ import { fileNames, leafBlockAt } from '../security/index.js';
 import type { PreferredPorts } from './address.js';
 import { type BrokerPlan, leafPortConfig } from './broker-cluster.js';
 import { natsServerVersion } from './nats-server.js';
-import { logPathOf, logTail } from './paths.js';
+import { logPathOf, logTail, writePrivateFile } from './paths.js';
 import { choosePorts } from './ports.js';
 import { type LocalSystem, startCommand, waitUntilStopped } from './processes.js';
 import type { Backend, LocalState, LocalTopology } from './state.js';
@@ -96,6 +97,8 @@ export async function planTopology(
   const login = secureDirectory && nodeLoginIn(secureDirectory);
   writeFileSync(configPath, `${JSON.stringify({ ...config, login }, null, 2)}\n`);
   const pings = postponesRoutePings(natsServerVersion(natsServer)) ? frequentPings : {};
+  // A server that joins as a route bypasses all logins.
+  const routePassword = secureDirectory && randomUUID();
   const brokers = hosts.map((host) => {
     const name = brokerOf(host.node);
     const path = join(directory, `${name}.conf`);
@@ -108,11 +111,12 @@ export async function planTopology(
       clientPort,
       routePort,
       routes,
+      routePassword,
       ...limits,
       ...pings,
     });
     const leaf = leafPortConfig(host.leafPort, address);
-    writeFileSync(
+    writePrivateFile(
       path,
       secureDirectory === undefined ? text + leaf.text : securedBrokerConfig(text, host, directory, secureDirectory),
     );
@@ -139,7 +143,7 @@ function nodeLoginIn(secureDirectory: string): object {
   return { tls, nkeySeedFile, inboxPrefix };
 }
 
-/** Adds TLS and the users to the configuration of a broker in `directory`. The routes between brokers stay open. */
+/** Adds TLS and the users to the configuration of a broker in `directory`. */
 function securedBrokerConfig(
   text: string,
   { address, leafPort }: Host,

@@ -3,8 +3,8 @@
  * is secured. Method: real processes. A free port stands in for 4222.
  */
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { createConnection, createServer } from 'node:net';
 import { join } from 'node:path';
 import { connect, nkeyAuthenticator } from 'nats';
 import t from '#tap';
@@ -102,17 +102,22 @@ t.test('a cluster that is secured keeps its name, data, ports, large values and 
       await connection.close();
     }
     await kvctl('down');
-    const open = await kvctl('up', '-c', 'keys/cluster.config.json', '--state-dir', '.ringraft');
-    t.match(open.err, 'warning: with --config, the cluster is not secured');
+    t.equal((await kvctl('up', '-c', 'keys/cluster.config.json', '--state-dir', '.ringraft')).out, url);
   }),
 );
 
 t.test('a secured cluster can be partitioned, and keeps the port of each server', (t) =>
-  inProject(async ({ kvctl, ports, defaultPort }) => {
+  inProject(async ({ cwd, kvctl, ports, defaultPort }) => {
     await kvctl('init', '--secure', 'keys', '--port', String(defaultPort));
     await kvctl('up', '--secure', 'keys', '--topology', 'clustered', '--shards', '1');
     const before = ports();
     t.equal(before[0]?.[0], defaultPort);
+    const brokerConfig = join(cwd, '.ringraft', 'brokers', 'nats-n1.conf');
+    t.equal(statSync(brokerConfig).mode & 0o777, 0o600);
+    const routePort = /^cluster \{\n.*\n {2}listen: ".*:(\d+)"/m.exec(readFileSync(brokerConfig, 'utf8'))?.[1];
+    const route = createConnection(Number(routePort), '127.0.0.1');
+    const [greeting] = await once(route, 'data').finally(() => route.destroy());
+    t.match(String(greeting), '"auth_required":true', 'a route needs a login');
     await kvctl('-c', 'keys/admin.config.json', 'put', 'k', 'v');
     t.match((await kvctl('fault', 'isolate', 'n3', '--detach')).out, /^seen: .*nats-n3 -> nats-n1/m);
     await kvctl('fault', 'heal');

@@ -2,7 +2,7 @@
  * Goal: a local cluster is secured by following the printed advice, and never loses its security unnoticed. Method:
  * real processes on free ports.
  */
-import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, chmodSync, existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { systemClock } from '../../../src/base/index.js';
@@ -54,12 +54,36 @@ t.test('the advice and the logins of a secured local cluster lead to that cluste
     t.notOk(existsSync(join(keys, '.ringraft')));
 
     await kvctl('down');
-    t.match(
-      (await kvctl('up', '--fresh', ...smallClusterArgs)).err,
-      `warning: the new cluster is NOT secured, unlike the previous one. To keep security, run \`kvctl down && kvctl up --fresh --secure ${keys}\`\n`,
-    );
+    await kvctl('up', '--fresh', '--shards', '1');
+    t.equal(readState(state)?.secureDirectory, keys, 'a new cluster stays secured');
+    await t.rejects(kvctl('up', '--no-secure'), /exit code 4/);
     await kvctl('down');
-    t.notMatch((await kvctl('up', '--fresh', '--secure', keys, '--shards', '1')).err, 'warning:');
+    await kvctl('up', '--no-secure');
+    t.match(readState(state), { secureDirectory: undefined, brokers: [{ url: /^nats:/ }] });
+  }),
+);
+
+t.test('a secured cluster stays secured with --config, and other users cannot read its files', (t) =>
+  inProject(async ({ cwd, kvctl }) => {
+    const state = join(cwd, '.ringraft');
+    const config = { cluster: 'shop', shards: 1, replication: 1, nodes: [{ id: 'n1' }] };
+    for (const name of ['shop.json', 'other.json']) writeFileSync(join(cwd, name), JSON.stringify(config));
+    const privatePaths = ['data', 'data/n1', 'cluster.config.json'].map((name) => join(state, name));
+    const modes = () => privatePaths.map((path) => statSync(path).mode & 0o777);
+    await kvctl('up', '-c', 'shop.json');
+    t.same(modes(), [0o700, 0o700, 0o600]);
+    await kvctl('init', '--secure', 'keys');
+    await kvctl('down');
+    await kvctl('up', '--secure', 'keys');
+    await kvctl('down');
+
+    const refusal = /exit code 4\n.*add --no-secure/;
+    await t.rejects(kvctl('up', '-c', 'other.json'), refusal);
+    await t.rejects(kvctl('up', '--fresh', '-c', 'shop.json'), refusal);
+    await t.rejects(kvctl('up', '--fresh', '--cluster', 'other'), refusal);
+    for (const path of privatePaths) chmodSync(path, 0o755);
+    t.match((await kvctl('up', '-c', 'shop.json')).out, /^tls:/);
+    t.same(modes(), [0o700, 0o700, 0o600]);
   }),
 );
 

@@ -151,7 +151,7 @@ function parseIdentity(path: string, text: string): IdentityRecord {
 
 const identityFileIn = (directory: string): IdentityFile => ({
   async read() {
-    await mkdir(directory, { recursive: true });
+    await mkdir(directory, { recursive: true, mode: 0o700 });
     return readFile(join(directory, fileName), 'utf8').catch((error: NodeJS.ErrnoException) => {
       if (error.code === 'ENOENT') return undefined;
       throw error;

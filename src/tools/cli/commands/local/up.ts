@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { isRingraftError, messageOf, pause, RingraftError } from '../../../../base/index.js';
-import { parseCount, pluralize, shellQuote } from '../../../../base/text/index.js';
+import { parseCount, pluralize } from '../../../../base/text/index.js';
 import { loadConfig } from '../../../../protocol/config/index.js';
 import {
   type Backend,
@@ -19,9 +19,9 @@ import {
   findNatsServer,
   installNatsServer,
   isClusterRunning,
-  isSecuredDirectory,
   type LocalProcess,
   type LocalState,
+  lastSecureDirectory,
   prepareStateDirectory,
   readAddress,
   readBootstrappedCluster,
@@ -47,6 +47,7 @@ import { engineLine } from '../../output/engine-lines.js';
 import { writeInitialConfig } from '../setup/initial-config.js';
 import { localJetStreamSettings, securedJetStreamNote } from '../setup/jetstream-access.js';
 import { addressNotes, configuredPortOf, defaultPortOf, preferredPorts } from './local-address.js';
+import { chooseSecureDirectory, type SecurityRequest } from './local-security.js';
 
 /** Progress is shown only after this delay, which a normal start does not reach. */
 const progressDelayMs = 3000;
@@ -65,24 +66,20 @@ function parsePort(text: string): number {
 const topologies = ['single', 'clustered'] as const;
 
 /** The requested options. A field is undefined if its option was not given. */
-type UpOptions = {
+type UpOptions = SecurityRequest & {
   readonly port: number | undefined;
   readonly nodes: number | undefined;
   readonly shards: number | undefined;
   readonly fresh: boolean;
-  readonly config: string | undefined;
-  readonly secureDirectory: string | undefined;
   readonly topology: (typeof topologies)[number] | undefined;
   readonly backend: Backend | undefined;
   /** The port that a new cluster tries first, or 0. */
   readonly firstPort: number;
-  /** The configuration file to use if it exists and no other is named. */
-  readonly defaultConfig: string;
 };
 
 function parseUpOptions(context: Context, args: UpArgs): Omit<UpOptions, 'defaultConfig'> {
-  const secureOption = args.secure;
-  if (secureOption !== undefined && context.args.config !== undefined) {
+  const { secure } = args;
+  if (secure && context.args.config !== undefined) {
     throw new RingraftError(
       'BAD_REQUEST',
       '--secure cannot be combined with --config, because the directory has its own configuration',
@@ -92,7 +89,7 @@ function parseUpOptions(context: Context, args: UpArgs): Omit<UpOptions, 'defaul
   if (topology !== 'clustered' && backend === 'netns') {
     throw new RingraftError('BAD_REQUEST', '--backend requires --topology clustered');
   }
-  if (backend === 'netns' && secureOption !== undefined) throw netnsSecurityError();
+  if (backend === 'netns' && secure) throw netnsSecurityError();
   return {
     port: args.port,
     firstPort: defaultPortOf(context),
@@ -100,7 +97,7 @@ function parseUpOptions(context: Context, args: UpArgs): Omit<UpOptions, 'defaul
     shards: args.shards,
     fresh: args.fresh,
     config: context.args.config === undefined ? undefined : context.configPath,
-    secureDirectory: secureOption === undefined ? undefined : resolve(secureOption),
+    secure,
     topology,
     backend,
   };
@@ -114,17 +111,8 @@ function refuseExistingNats(directory: string): void {
   if (!existsSync(join(directory, fileNames.accountUsers)) || existsSync(join(directory, fileNames.server))) return;
   throw new RingraftError(
     'BAD_REQUEST',
-    `${directory} has the logins for an existing NATS, so it cannot run a local cluster. Start each node with kvd`,
+    `${directory} has the logins for an existing NATS, so it cannot secure a local cluster. Start each node with kvd, or use --no-secure`,
   );
-}
-
-/** Returns the directory with the keys of the last cluster. Damaged files must not prevent a new cluster. */
-function lastSecureDirectory({ stateDirectory, configPath }: Context): string | undefined {
-  try {
-    return readBootstrappedCluster(stateDirectory, configPath)?.secureDirectory;
-  } catch {
-    return undefined;
-  }
 }
 
 /** A login of a secured local cluster in `--config` selects that cluster. It does not describe a new one. */
@@ -133,7 +121,9 @@ function contextOfLogin(baseContext: Context, args: UpArgs): Context | undefined
   if (config === undefined || stateDir !== undefined || args.fresh || existsSync(baseContext.ownStateDirectory))
     return undefined;
   const plainContext = baseContext.withoutConfig();
-  return lastSecureDirectory(plainContext) === dirname(baseContext.configPath) ? plainContext : undefined;
+  return lastSecureDirectory(plainContext.stateDirectory) === dirname(baseContext.configPath)
+    ? plainContext
+    : undefined;
 }
 
 /**
@@ -163,8 +153,8 @@ function checkMatchesRunning(
       `a local cluster is already running ${detail}. Stop it first with \`kvctl down\``,
     );
   };
-  const { port, secureDirectory, topology, backend = 'proxy', fresh, config } = requested;
-  if (secureDirectory !== undefined && state.secureDirectory !== secureDirectory) {
+  const { port, secure, topology, backend = 'proxy', fresh, config } = requested;
+  if (secure !== undefined && (state.secureDirectory ?? false) !== secure) {
     throwConflict(
       state.secureDirectory === undefined ? 'without security' : `with the keys in ${state.secureDirectory}`,
     );
@@ -260,8 +250,7 @@ function startOptions(
   requested: UpOptions,
 ): StartOptions {
   const { topology, backend = 'proxy', port = 0, nodes, shards, config, defaultConfig } = requested;
-  const secureDirectory =
-    requested.secureDirectory ?? (config === undefined ? bootstrapped?.secureDirectory : undefined);
+  const secureDirectory = chooseSecureDirectory(context, requested, bootstrapped?.source);
   if (backend === 'netns' && secureDirectory !== undefined) throw netnsSecurityError();
   const isSecured = secureDirectory !== undefined;
   if (isSecured) refuseExistingNats(secureDirectory);
@@ -305,21 +294,6 @@ async function cleanUpFailedStart(context: Context, isBootstrapped: boolean): Pr
   );
 }
 
-/** Returns a warning if the cluster will be less protected than the user may expect. */
-function securityWarning(options: StartOptions, lastKeysDirectory: string | undefined): string | undefined {
-  const { secureDirectory, stateDirectory, configPath, backend, fresh } = options;
-  if (secureDirectory !== undefined) {
-    return backend && 'the routes between the nats-servers need no login, so use --topology clustered only for tests';
-  }
-  const keysDirectory = isSecuredDirectory(dirname(configPath)) ? dirname(configPath) : lastKeysDirectory;
-  if (keysDirectory === undefined) return undefined;
-  const restartCommand = (upCommand: string): string =>
-    commandLineFor(stateDirectory, 'down', `${upCommand} --secure ${shellQuote(keysDirectory)}`);
-  return fresh && lastKeysDirectory !== undefined
-    ? `the new cluster is NOT secured, unlike the previous one. To keep security, run \`${restartCommand('up --fresh')}\``
-    : `with --config, the cluster is not secured. To secure it, run \`${restartCommand('up')}\``;
-}
-
 /** Starts the processes at the cluster's last address if that is free, and saves the address. */
 async function startAtAddress(context: Context, options: StartOptions, { port, firstPort }: UpOptions) {
   const { stateDirectory, secureDirectory } = options;
@@ -352,10 +326,7 @@ async function startAllProcesses(
   if (args.installNats) await installNatsServer(process.env, (text) => context.io.err.write(`${text}\n`));
   // This precedes everything that is started or written.
   requireNatsServer(context);
-  const lastKeysDirectory = lastSecureDirectory(context);
   const options = startOptions(context, bootstrapped, requested);
-  const warning = securityWarning(options, lastKeysDirectory);
-  if (warning !== undefined) context.io.err.write(`warning: ${warning}\n`);
   try {
     const { state, notes } = await startAtAddress(context, options, requested);
     for (const note of notes) context.io.err.write(`note: ${note}\n`);
@@ -401,7 +372,10 @@ const upArgs = {
   }),
   nodes: option('Number of nodes, overriding the configuration', { parse: countFrom(1) }),
   shards: option('Number of shards, overriding the configuration', { parse: countFrom(1) }),
-  secure: option('Use the keys and permissions that `kvctl init --secure` wrote to this directory'),
+  secure: option(
+    'Use the keys and permissions that `kvctl init --secure` wrote to this directory; --no-secure uses none [default: those of the last start]',
+    { isNegatable: true, parse: (text) => text !== 'false' && resolve(text) },
+  ),
   topology: choice('One shared nats-server, or one per node so that `kvctl fault` can partition them', topologies, {
     defaultDescription: '"single"',
   }),
@@ -409,7 +383,7 @@ const upArgs = {
     defaultDescription: '"proxy"',
   }),
   installNats: flag('Install nats-server first if it is missing (apt, brew)'),
-  fresh: flag('Delete the data of the previous cluster first; the new one is secured only with --secure'),
+  fresh: flag('Delete the data of the previous cluster first'),
   foreground: flag('Run in the foreground, and stop the cluster at Ctrl-C'),
 };
 

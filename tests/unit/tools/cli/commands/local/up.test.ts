@@ -196,7 +196,7 @@ test('the bootstrap options of a cluster are recovered from its own configuratio
     recordAdded(directory, { id: 'n4', zone: 'z4', weight: 1 });
     const found = readBootstrappedCluster(directory, 'usual.json');
     if (found === undefined) throw new Error('nothing was found');
-    t.like(found, { source, secureDirectory: undefined, members: ['n1', 'n2', 'n3', 'n4'] });
+    t.like(found, { source, members: ['n1', 'n2', 'n3', 'n4'] });
     t.like(found.config, { shards: 4, replication: 3 });
     t.is(
       refusal(() => checkConfigMatchesCluster(found, source, true)),

@@ -188,6 +188,8 @@ export const featureLevels = {
   uniqueChecks: 18,
   /** A read-modify-write keeps the key's lease and its own TTL, and a stored value records whether its TTL is its own. */
   keptLifetimes: 19,
+  /** Nodes gossip the id of their machine, and the manager gives the nodes of one machine the same host. */
+  detectedHosts: 19,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

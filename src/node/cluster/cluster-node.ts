@@ -8,11 +8,13 @@ import {
   newestFeatureLevel,
   type Random,
   randomBetween,
+  supports,
   type Timer,
 } from '../../base/index.js';
 import { connectNodeClient } from '../../client/routing/index.js';
 import {
   type ClusterMap,
+  featureLevelOf,
   type ManagerRequest,
   type MapShard,
   managerSubject,
@@ -75,6 +77,8 @@ export type NodeOrigin =
 export type ClusterNodeOptions = Omit<HostOptions, 'incarnation' | 'canBootstrap'> &
   StrayOptions & {
     readonly origin: NodeOrigin;
+    /** Equal for the nodes of one machine. */
+    readonly machineId?: string | undefined;
     readonly gossip?: Partial<FailureDetectorOptions>;
   };
 
@@ -373,6 +377,7 @@ export class ClusterNode {
     const diskRoom = this.deps.diskSpace?.state;
     const diskSpareBytes = this.deps.diskSpace?.spareBytes;
     const differingShards = groups.filter(({ digestDifference }) => digestDifference !== undefined).length;
+    const machineId = supports(featureLevelOf(map), 'detectedHosts') ? options.machineId : undefined;
     this.failureDetector.setMetadata({
       version: options.version,
       zone: ownNode?.zone ?? '',
@@ -385,6 +390,7 @@ export class ClusterNode {
       ...(diskSpareBytes === undefined ? {} : { diskSpareBytes }),
       ...(host.leaderlessReplicaCount === 0 ? {} : { leaderlessCopies: host.leaderlessReplicaCount }),
       ...(differingShards === 0 ? {} : { differingShards }),
+      ...(machineId === undefined ? {} : { machineId }),
       mapEpoch: map.epoch,
       startedAtMs: host.startedAtMs,
     });

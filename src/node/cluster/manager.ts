@@ -27,6 +27,7 @@ import { isMissingIdentities } from './map/identities.js';
 import { type ChangeDraft, MapKeeper, type MapKeeperDeps, maxShardsPerChange } from './map/map-keeper.js';
 import { validateMapSize } from './map/map-size.js';
 import type { NodeWatch } from './node-watch.js';
+import { draftDetectedHosts } from './placement/detected-hosts.js';
 import { draftFinishedHandoffs, type FindHandedOff, shardsAwaitingHandoff } from './placement/handoffs.js';
 import { MoveQueue } from './placement/move-queue.js';
 import { MoveTargets } from './placement/move-targets.js';
@@ -175,6 +176,7 @@ export class Manager {
     if (this.stopped) return;
     if (isMissingIdentities(this.map)) await this.mapKeeper.change(draftMissingIdentities);
     await this.mapKeeper.change((map) => this.draftNodeConditions(map));
+    await this.mapKeeper.change((map) => draftDetectedHosts(map, (node) => this.machineIdOf(node)));
     await this.mapKeeper.change((map) => this.draftFinishedMoves(map));
     if (shardsAwaitingHandoff(this.map).length > 0) await this.finishHandoffs();
     await this.mapKeeper.change((map) => this.draftDrainedNodes(map));
@@ -234,6 +236,11 @@ export class Manager {
       }
     }
     return nodes.length === 0 ? undefined : { kind: 'nodeChanged', summary: summary.join('; '), nodes };
+  }
+
+  private machineIdOf(node: NodeId): string | undefined {
+    const { state, metadata } = this.deps.nodeWatch.livenessOf(node);
+    return state === 'alive' ? metadata?.machineId : undefined;
   }
 
   private draftFinishedMoves(map: ClusterMap): ChangeDraft | undefined {

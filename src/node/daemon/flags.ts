@@ -45,7 +45,7 @@ Usage: kvd --node ID [options]
   --join              join an existing cluster; needs its name and NATS, but no configuration file
   --cluster NAME      name of the cluster to join (or KVD_CLUSTER)
   --zone ZONE         this node's zone; replicas are spread over zones           [default: default]
-  --host HOST         the machine that it shares with other nodes                [default: not shared]
+  --host HOST         the machine that it shares with other nodes                [default: detected]
   --region REGION     the data centre that its zone is in                        [default: none]
   --weight W          share of replicas in proportion to other nodes             [default: 1]
   --config FILE       configuration file            [default: cluster.config.json, or KVD_CONFIG; none with --join]

@@ -78,7 +78,7 @@ const node = z.strictObject({
     .describe('Rack or availability zone of the node; the replicas of a shard are spread over zones'),
   host: subjectTokenSchema
     .exactOptional()
-    .describe('The machine that the node shares with other nodes; unset if it has its own'),
+    .describe('The machine that the node shares with other nodes; detected if unset'),
   region: subjectTokenSchema
     .exactOptional()
     .describe('The data centre that the zone is in; unset in a single-region cluster'),

@@ -145,6 +145,8 @@ export class SimNode {
   highestLevel = newestFeatureLevel;
   /** `kvd --replace-cluster`, for the next incarnation. */
   replacedClusters: readonly string[] = [];
+  /** The machine that the next incarnation reports. By default it reports none. */
+  machineId: string | undefined;
   /** Whether the node may exit with this error, at its start or later. It then stays down. */
   mayExitWith: (error: unknown) => boolean = () => false;
 
@@ -404,6 +406,7 @@ export class SimNode {
       origin: managed.originOf(this.id),
       gossip: managed.gossip,
       hostname: this.name,
+      machineId: this.machineId,
       replaces: this.replacedClusters,
     };
     const nameClaim = new NameClaim({ ...deps, ...options, location: { host: this.name, pid: processStats.pid } });

@@ -190,13 +190,14 @@ export function setNodeAttributes(
   checkName('zone', zone);
   checkWeight(weight);
   const location = validatedLocation(map, host, region);
-  const { host: hostBefore, region: regionBefore, ...otherFields } = node;
+  const { host: hostBefore, region: regionBefore, isHostDetected, ...otherFields } = node;
+  const staysDetected = isHostDetected && command.host === undefined;
   const isSameLocation = zone === node.zone && location.host === hostBefore && location.region === regionBefore;
-  if (isSameLocation && weight === node.weight) return undefined;
+  if (isSameLocation && weight === node.weight && (staysDetected || !isHostDetected)) return undefined;
   return {
     kind: 'nodeChanged',
     summary: `${node.id} has zone ${zone} and weight ${weight}${formatLocation(location)}`,
-    nodes: [{ ...otherFields, zone, weight, ...location }],
+    nodes: [{ ...otherFields, zone, weight, ...location, ...(staysDetected && { isHostDetected }) }],
   };
 }
 

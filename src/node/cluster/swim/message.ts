@@ -103,13 +103,14 @@ export function parseNodeMetadata(value: unknown): NodeFacts | undefined {
   if (!(diskFreeBytes === null || isNonNegative(diskFreeBytes))) return undefined;
   if (!(diskUsedBytes === null || isNonNegative(diskUsedBytes))) return undefined;
   const facts = { version, zone, weight, groups, leaders, diskFreeBytes, diskUsedBytes, mapEpoch, startedAtMs };
-  const { diskRoom, leaderlessCopies, differingShards, diskSpareBytes } = value;
+  const { diskRoom, leaderlessCopies, differingShards, diskSpareBytes, machineId } = value;
   return {
     ...facts,
     ...(isOneOf(['nearlyFull', 'full'], diskRoom) ? { diskRoom } : {}),
     ...(isCount(leaderlessCopies) ? { leaderlessCopies } : {}),
     ...(isCount(differingShards) ? { differingShards } : {}),
     ...(isNonNegative(diskSpareBytes) ? { diskSpareBytes } : {}),
+    ...(isText(machineId) ? { machineId } : {}),
   };
 }
 

@@ -25,6 +25,8 @@ export type MapNode = {
   readonly condition: NodeCondition;
   /** The machine that the node shares with other nodes; absent: it has its own machine. */
   readonly host?: string;
+  /** The manager has derived `host` from the machines that the nodes report, and keeps it current. */
+  readonly isHostDetected?: true;
   /**
    * The data centre of the node's zone; absent: the cluster has only one. Regions take effect once every node names
    * one.

@@ -33,6 +33,8 @@ export type NodeFacts = {
   readonly leaderlessCopies?: number;
   /** The number of shards that the node leads whose replicas have diverged; absent: none is known. */
   readonly differingShards?: number;
+  /** Equal for the nodes that now run on one machine. From feature level 19. */
+  readonly machineId?: string;
   readonly mapEpoch: number;
   readonly startedAtMs: number;
 };

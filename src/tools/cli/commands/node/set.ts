@@ -14,7 +14,7 @@ export const set = defineCommand({
     weight: option('Weight of the node, which sets its share of replicas (normally 1)', { parse: parseWeight }),
     zone: option('Zone of the node; the replicas of a shard are spread over zones', { parse: parseZone }),
     // Two names are joined into one that is refused, so that neither is dropped silently.
-    host: option("Machine that the node shares with other nodes; '' for a dedicated one", {
+    host: option("Machine that the node shares with other nodes; '' to have it detected", {
       repeats: true,
       parse: (text, label) => text && parseZone(text, label, 'host'),
     }),

@@ -1,17 +1,28 @@
-/** The keys on which a write was given up while it could still take effect. The next write of such a key needs a fence. */
-import { warnOnce } from '../../../base/index.js';
+/**
+ * The keys on which a write was given up while it could still take effect. The next write of such a key needs a fence.
+ * Memory is bounded: the oldest keys are reduced to a bit each, which can cause a needless fence but never omits one.
+ */
+import { crc32 } from 'node:zlib';
 import { accessesOf, type Call, type KeyAccess, keyIdOfAccess } from './call.js';
 
 const maxAbandonedKeys = 100_000;
+const overflowBytes = 2 ** 20;
 
 const writtenKeys = (call: Call): string[] =>
   accessesOf(call)
     .filter(({ isWrite }) => isWrite)
     .map(keyIdOfAccess);
 
+function overflowBitOf(key: string): readonly [index: number, mask: number] {
+  const hash = crc32(key);
+  return [(hash >>> 3) % overflowBytes, 1 << (hash & 7)];
+}
+
 export class AbandonedWrites {
   /** The highest abandoned sequence of each key, oldest first. */
   private readonly abandonedSequenceByKey = new Map<string, number>();
+  /** A bit for the hash of each key that has left the map without a fence. Allocated when the map first overflows. */
+  private overflow: Uint8Array | undefined;
 
   add(call: Call): void {
     const { abandonedSequenceByKey } = this;
@@ -21,21 +32,20 @@ export class AbandonedWrites {
       abandonedSequenceByKey.set(key, sequence);
     }
     if (abandonedSequenceByKey.size <= maxAbandonedKeys) return;
-    warnOnce(
-      `writes to more than ${maxAbandonedKeys} keys have an unknown outcome, so the oldest of them could still overwrite a later write to the same key; check the cluster's health`,
-    );
-    for (const key of [...abandonedSequenceByKey.keys()].slice(0, maxAbandonedKeys / 10))
+    this.overflow ??= new Uint8Array(overflowBytes);
+    for (const key of abandonedSequenceByKey.keys().take(maxAbandonedKeys / 10)) {
+      const [index, mask] = overflowBitOf(key);
+      this.overflow[index] = (this.overflow[index] ?? 0) | mask;
       abandonedSequenceByKey.delete(key);
+    }
   }
 
   has(access: KeyAccess): boolean {
-    return this.abandonedSequenceByKey.size > 0 && this.abandonedSequenceByKey.has(keyIdOfAccess(access));
+    return !this.isEmpty && this.hasKey(keyIdOfAccess(access));
   }
 
   hasAbandonedWriteOnKeys(call: Call): boolean {
-    return (
-      this.abandonedSequenceByKey.size > 0 && writtenKeys(call).some((key) => this.abandonedSequenceByKey.has(key))
-    );
+    return !this.isEmpty && writtenKeys(call).some((key) => this.hasKey(key));
   }
 
   /** Notes that a call with `needsFence` has succeeded. */
@@ -43,5 +53,16 @@ export class AbandonedWrites {
     for (const key of writtenKeys(call)) {
       if ((this.abandonedSequenceByKey.get(key) ?? 0) < call.sequence) this.abandonedSequenceByKey.delete(key);
     }
+  }
+
+  private get isEmpty(): boolean {
+    return this.abandonedSequenceByKey.size === 0 && this.overflow === undefined;
+  }
+
+  private hasKey(key: string): boolean {
+    if (this.abandonedSequenceByKey.has(key)) return true;
+    if (this.overflow === undefined) return false;
+    const [index, mask] = overflowBitOf(key);
+    return ((this.overflow[index] ?? 0) & mask) !== 0;
   }
 }

@@ -1,5 +1,5 @@
 /** One bucket with the `KV` interface of `@nats-io/kv`. */
-import { describeValue, emptyBytes, guardCallback, shareAcrossCopies, warnOnce } from '../../base/index.js';
+import { describeValue, emptyBytes, guardCallback, shareAcrossCopies } from '../../base/index.js';
 import {
   hasWildcards,
   type KeyFilter,
@@ -44,22 +44,25 @@ export type KvBucketDeps = {
 
 const revisionOf = ({ headers }: KvResponse): number => Number(headers.get(responseHeaders.revision));
 
-function parseTtlMs(ttl: string): number {
-  const ms = ttlMsOf(ttl);
-  if (ms !== undefined && ms > 0) return Math.ceil(ms);
+function invalidTtlError(ttl: unknown): Error {
   const formatted = typeof ttl === 'string' ? JSON.stringify(ttl) : describeValue(ttl);
-  throw badRequestError(
+  return badRequestError(
     `invalid TTL: ${formatted}; use a positive duration such as 90s or 1h30m, or a number of seconds`,
   );
+}
+
+function parseTtlMs(ttl: string): number {
+  const ms = ttlMsOf(ttl);
+  if (ms === undefined || ms <= 0) throw invalidTtlError(ttl);
+  return Math.ceil(ms);
 }
 
 /** Undefined for a purge without a TTL. With 0, its marker stays for the bucket's marker TTL. */
 function parseMarkerTtlMs(ttl: string | undefined): number | undefined {
   if (!ttl || ttl === 'never') return undefined;
   const ms = ttlMsOf(ttl);
-  if (ms !== undefined) return Math.min(Math.max(Math.ceil(ms), 0), maxTtlMs);
-  warnOnce(`purge ignores its ttl, which must be a duration such as 90s, not ${describeValue(ttl)}`);
-  return undefined;
+  if (ms === undefined) throw invalidTtlError(ttl);
+  return Math.min(Math.max(Math.ceil(ms), 0), maxTtlMs);
 }
 
 /** For options where 0 and null mean absent. */

@@ -9,6 +9,7 @@ import {
   oneOf,
   optionKinds,
   optionsIgnoredBy,
+  refusedOption,
 } from '../../base/index.js';
 import { type OptionValues, writeFlagOptions } from '../../protocol/operations/index.js';
 import {
@@ -59,7 +60,11 @@ export const optionsIgnoredByGet = [...deadlineOptionNames, ...readLevelOptions,
 
 export const acceptedTransactionOptions = {
   run: knownOptions(runOptionKinds),
-  transact: knownOptions({ ...runOptionKinds, ...optionsIgnoredBy('store.transact', [...readLevelOptions, 'ttl']) }),
+  transact: knownOptions({
+    ...runOptionKinds,
+    ...optionsIgnoredBy('store.transact', readLevelOptions),
+    ttl: refusedOption('must be set on each write, as in t.put(bucket, key, value, { ttl })'),
+  }),
   when: knownOptions({ ...ignoredComparisonFields, key: unused, ...requirementKinds }),
   /** For `put`, `incr` and `append`. */
   write: knownOptions({ ...singleKeyOptions, ...writeOptionKinds }),

@@ -371,6 +371,7 @@ testBothTransports(
       [/invalid duration: undefined/, () => begin().touch('k', wrong(undefined))],
       [/operation 2: by must be an integer/, () => begin().incr('k', 1.5).run()],
       [/did you mean requestId/, () => inFunction(() => {}, { requestID: 'r' })],
+      [/ttl must be set on each write/, () => inFunction(() => {}, { ttl: '1h' })],
       [/did you mean ifAbsent/, () => inFunction((tx) => tx.put(bucket, 'k', 1, wrong({ ifabsent: true })))],
       [/option revision$/, () => inFunction((tx) => tx.get(bucket, 'k', ...wrong<[]>([{ revision: 3 }])))],
       [/requires a bucket/, () => inFunction((tx) => tx.delete(wrong(bucketName), 'k'))],
@@ -402,8 +403,7 @@ testBothTransports(
 
 testBothTransports('shared options and earlier results are accepted', async (t, { bucket, keys, transact, values }) => {
   const shared = { ttl: '1h', timeout: '5s', ifAbsent: false };
-  const { ifAbsent: _, ...ofCall } = shared;
-  await transact(async (tx) => ['a', 'b', 'c'].map((key) => tx.put(bucket, key, 1, shared)), ofCall);
+  await transact(async (tx) => ['a', 'b', 'c'].map((key) => tx.put(bucket, key, 1, shared)), { timeout: '5s' });
   const facts = { ...(await bucket.exists('a')) };
   t.truthy(facts.expiresAtMs);
   const run = () => bucket.transaction().when('a', facts).touch('a', 'forever', shared).delete('b', shared).run();

@@ -159,7 +159,8 @@ test('one object of options serves several calls, which warn about what they ign
   const write = { previousSeq: 4, timeout: 100, ttl: 'soon' };
   await kv.delete('k', write);
   t.deepEqual(sent.at(-1)?.headers, { 'Kv-Expected-Revision': '4' });
-  await kv.purge('k', write);
+  await t.throwsAsync(kv.purge('k', write), { message: /invalid TTL: "soon"/ });
+  await kv.purge('k', { ...write, ttl: undefined });
   t.deepEqual(sent.at(-1)?.headers, { 'Kv-Expected-Revision': '4', 'Kv-Purge': 'true' });
   const watch = { key: 'k', include: 'history' };
   for await (const entry of await kv.history(watch)) await kv.get(entry.key, entry);
@@ -169,7 +170,6 @@ test('one object of options serves several calls, which warn about what they ign
     'Kvm ignores the unknown option name',
     'streamName is ignored',
     'timeout is ignored by delete',
-    'purge ignores its ttl',
     'history ignores the unknown option include',
   ]) {
     t.truthy(await warningWith(text), text);

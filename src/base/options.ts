@@ -6,6 +6,9 @@ import { RingraftError } from './errors.js';
 import { resemblesKnownName, unknownNameMessage } from './name-suggestions.js';
 import { warnOnce } from './warnings.js';
 
+/** A write has at most one `condition`. A `context` is the causal context of a leaderless write. */
+export type Restriction = 'condition' | 'context' | 'selection' | 'bound';
+
 export type OptionKind<Value = unknown> = {
   /** The expected type in words, for error messages. */
   readonly is: string;
@@ -20,8 +23,8 @@ export type OptionKind<Value = unknown> = {
   readonly isUnused?: boolean;
   /** Why an unused option is ignored, if the caller should be warned. */
   readonly warning?: string;
-  /** What an explicit `undefined` means, if the caller should be warned of it. */
-  readonly meaningOfUndefined?: string;
+  /** How the option restricts its call, so that the call would do more without it. */
+  readonly restriction?: Restriction;
   /** Never set. It carries the type of the value for `OptionsOf`. */
   readonly type?: Value;
 };
@@ -150,33 +153,46 @@ export const orNull = <Value>(kind: OptionKind<Value>): OptionKind<Value> => ({
   accepts: (value) => value === null || kind.accepts(value),
 });
 
-/**
- * For an option that restricts a call, so that an accidental `undefined` makes the call do more. It still counts as
- * absent, but causes a warning unless another option with the same `meaningOfUndefined` is set.
- */
-export const warningIfUndefined = <Value>(
-  kind: OptionKind<Value>,
-  meaningOfUndefined: 'no condition' | 'all keys',
-): OptionKind<Value> => ({ ...kind, meaningOfUndefined });
+/** For an option without which a call does more. It must have a value if it is named. */
+export const restricting = <Value>(kind: OptionKind<Value>, restriction: Restriction): OptionKind<Value> => ({
+  ...kind,
+  restriction,
+});
 
-function warnOfUndefined(
+const adviceByRestriction: Readonly<Record<Restriction, string>> = {
+  condition: 'Use revision 0 for a key that must not exist, or leave it out to write without a condition',
+  context: 'Use an empty context for a key that was not found, or leave it out to replace all values',
+  selection: 'Leave it out to select everything',
+  bound: 'Leave it out for a range without bounds',
+};
+
+/**
+ * For an option that is named but undefined or null: returns an error if the call would do more for that reason. It does
+ * not if it has another condition, or its range has the other bound.
+ */
+export function validateMissingRestriction(
   name: string,
-  meaning: string,
   options: Readonly<Record<string, unknown>>,
   { kinds, noun }: KnownOptions,
-): void {
-  for (const otherName in options) {
-    const value = options[otherName];
-    const kind = kinds.get(otherName);
-    const isSet = kind?.is === optionKinds.flag.is ? value === true : value !== undefined;
-    if (isSet && kind?.meaningOfUndefined === meaning) return;
+): RingraftError | undefined {
+  const restriction = kinds.get(name)?.restriction;
+  if (restriction === undefined) return undefined;
+  const missing = options[name];
+  if (restriction === 'condition' || restriction === 'bound') {
+    for (const otherName in options) {
+      const [value, kind] = [options[otherName], kinds.get(otherName)];
+      const isSet = kind?.is === optionKinds.flag.is ? value === true : value !== missing;
+      if (isSet && kind?.restriction === restriction) return undefined;
+    }
   }
-  warnOnce(`the ${noun} ${name} is undefined, which means "${meaning}". Omit it if that is intended`);
+  const message = `the ${noun} ${name} is ${missing}. ${adviceByRestriction[restriction]}`;
+  return new RingraftError('BAD_REQUEST', message, { fields: { [noun]: name } });
 }
 
 /**
  * Returns an error for the first mistake in `options`, or undefined if there is none. An undefined value counts as
- * absent. This runs for every operation that has options, so it allocates nothing when they are valid.
+ * absent, unless that widens the call. This runs for every operation that has options, so it allocates nothing when they
+ * are valid.
  */
 export function validateOptions(options: unknown, spec: KnownOptions): RingraftError | undefined {
   if (!isRecord(options)) {
@@ -187,7 +203,8 @@ export function validateOptions(options: unknown, spec: KnownOptions): RingraftE
     const value = options[name];
     const kind = kinds.get(name);
     if (value === undefined) {
-      if (kind?.meaningOfUndefined !== undefined) warnOfUndefined(name, kind.meaningOfUndefined, options, spec);
+      const error = kind?.restriction && validateMissingRestriction(name, options, spec);
+      if (error !== undefined) return error;
       continue;
     }
     if (kind?.accepts(value)) {

@@ -83,6 +83,8 @@ export function leaderlessOperation(
   const { kind, isRead } = method;
   const { strict, context, consistency } = options;
   const field = options.field === undefined ? emptyBytes : toBytes(options.field, 'field');
+  if (options.field !== undefined && field.length === 0)
+    throw badRequest('field must not be empty. Leave it out to select the whole key');
   checkMergeKind(method, bucket, field);
   if (isRead && (consistency === 'linearizable' || consistency === 'lease'))
     throw unsupportedConsistencyError(bucket, consistency);

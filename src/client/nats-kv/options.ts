@@ -18,7 +18,7 @@ import {
   orNull,
   parseMessageTtl,
   refusedOption,
-  warningIfUndefined,
+  restricting,
 } from '../../base/index.js';
 import { isCodecs, type KvCodecs } from './codecs.js';
 import { JetStreamApiError } from './errors.js';
@@ -127,7 +127,7 @@ const legacyBucketOptions = { maxBucketSize: byteLimit, placementCluster: text, 
 
 const putOptions = {
   /** The key must have this revision. 0: it must not exist. */
-  previousSeq: warningIfUndefined(revision, 'no condition'),
+  previousSeq: restricting(revision, 'condition'),
   /** The timeout in milliseconds. */
   timeout,
 };
@@ -139,7 +139,7 @@ const getOptions = {
 
 const deleteOptions = {
   /** The key must have this revision. 0 is no condition, as in `@nats-io/kv`. */
-  previousSeq: warningIfUndefined(orNull(revision), 'no condition'),
+  previousSeq: restricting(revision, 'condition'),
 };
 
 const purgeOptions = {
@@ -150,12 +150,12 @@ const purgeOptions = {
 
 const purgeBucketOptions = {
   /** The subject of the keys to purge, such as `$KV.orders.eu.>`. */
-  filter: warningIfUndefined(optionKinds.text, 'all keys'),
+  filter: restricting(optionKinds.text, 'selection'),
 };
 
 const historyOptions = {
   /** The keys to include. `*` matches one token and `>` all remaining tokens. */
-  key: warningIfUndefined(filter, 'all keys'),
+  key: restricting(filter, 'selection'),
   /** Omits the values. */
   headers_only: flag,
 };
@@ -236,7 +236,7 @@ export const defaultBucketOpts = (): Partial<KvOptions> => ({
   codec: NoopKvCodecs(),
 });
 
-/** What each call takes: every option may be absent or `undefined`. */
+/** What each call takes: every option may be absent. `previousSeq`, `key` and `filter` must not be `undefined`. */
 export type OptionsOfCall = {
   readonly Kvm: OptionsOf<typeof kvmOptions>;
   readonly bucket: OptionsOf<typeof bucketOptions & typeof legacyBucketOptions & typeof ringraftBucketOptions>;

@@ -36,9 +36,9 @@ export function combineWrites(earlierWrite: BufferedWrite, write: BufferedWrite)
   return {
     bucket,
     key,
-    ifAbsent,
-    ifRevision,
-    ifValue,
+    ...(ifAbsent !== undefined && { ifAbsent }),
+    ...(ifRevision !== undefined && { ifRevision }),
+    ...(ifValue !== undefined && { ifValue }),
     ...effectOf(earlierWrite, write),
     ...ttlOf(earlierWrite, write),
   };

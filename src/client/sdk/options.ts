@@ -15,8 +15,8 @@ import {
   optionKind,
   optionKinds,
   RingraftError,
+  restricting,
   tryParseDuration,
-  warningIfUndefined,
 } from '../../base/index.js';
 import type { OperationName } from '../../protocol/operations/index.js';
 import {
@@ -99,9 +99,9 @@ const getOptionKinds = optionKindsFor('exists', stalenessOptionKinds);
 const versionOptionKinds = optionKindsFor('get', stalenessOptionKinds);
 
 export const conditionOptionKinds = {
-  ifAbsent: warningIfUndefined(flag, 'no condition'),
-  ifRevision: warningIfUndefined(number, 'no condition'),
-  ifValue: warningIfUndefined(bucketValue, 'no condition'),
+  ifAbsent: restricting(flag, 'condition'),
+  ifRevision: restricting(number, 'condition'),
+  ifValue: restricting(bucketValue, 'condition'),
 };
 
 export const ttlOptionKinds = {
@@ -117,7 +117,10 @@ const attachOptionKinds = {
   lease,
 };
 
-const leaderlessOptionKinds: Pick<typeof getOptionKinds, 'field' | 'strict'> = { field: textOrBytes, strict: flag };
+const leaderlessOptionKinds: Pick<typeof getOptionKinds, 'field' | 'strict'> = {
+  field: restricting(textOrBytes, 'selection'),
+  strict: flag,
+};
 
 const ownUpdateOptionKinds = {
   ...callOptionKinds,
@@ -133,9 +136,12 @@ const ownUpdateOptionKinds = {
 
 const updateOptionKinds = Object.assign({}, ownUpdateOptionKinds, leaderlessOptionKinds, sdkWriteFlagKinds('put'));
 
+const selectingKey = restricting(bucketKey, 'selection');
+const boundKey = restricting(bucketKey, 'bound');
+
 const selectionOptionKinds = {
   ...callOptionKinds,
-  prefix: bucketKey,
+  prefix: selectingKey,
   available: flag,
   consistency: oneOf(['linearizable', 'one']),
 };
@@ -144,9 +150,9 @@ const rangeOptionKinds = {
   ...selectionOptionKinds,
   ...filterOptionKinds,
   /** The lower bound of the keys, inclusive. */
-  gte: bucketKey,
+  gte: boundKey,
   /** The upper bound of the keys, exclusive. */
-  lt: bucketKey,
+  lt: boundKey,
   /**
    * Reads all keys as of one moment between the call and the first result. It pauses the cluster's writes briefly, and
    * fails with SNAPSHOT_LOST rather than mix two moments.
@@ -212,15 +218,12 @@ const changeOptionKinds = optionKindsFor('remove', {});
 
 const onDecodeError = callbackOption<(error: RingraftError) => unknown>();
 
-const watchedKey = warningIfUndefined(bucketKey, 'all keys');
-const watchFilterKinds: typeof filterOptionKinds = { filter: warningIfUndefined(filterOptionKinds.filter, 'all keys') };
-
 const watchOptionKinds = {
   /** Watches the keys with this prefix. Default: the whole bucket. */
-  prefix: watchedKey,
-  ...watchFilterKinds,
+  prefix: selectingKey,
+  ...filterOptionKinds,
   /** Watches only this key. */
-  key: watchedKey,
+  key: selectingKey,
   /** Resume at the `since` of an earlier watch of the same keys. Without it the existing entries come first. */
   since: text,
   /** Ordered buckets: begin with the change that follows this revision, instead of the existing entries. */
@@ -236,8 +239,8 @@ const watchOptionKinds = {
 
 const replicaOptionKinds = <Change>() => ({
   /** Copies the keys with this prefix. Default: the whole bucket. */
-  prefix: watchedKey,
-  ...watchFilterKinds,
+  prefix: selectingKey,
+  ...filterOptionKinds,
   /** Called for each change once the copy has it, and first for the existing entries. */
   onChange: callbackOption<(change: Change) => void>(),
   /** Called instead of `onChange` for a key or value that its codec cannot decode. Iterating the copy then skips that entry. */

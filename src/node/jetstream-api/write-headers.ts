@@ -59,7 +59,8 @@ function conditionsOf({
   [headerNames.messageId]: id,
 }: BusHeaders): WriteOptions {
   return {
-    ...(lastSequence && {
+    // nats-server ignores an empty sequence, and would write without the condition.
+    ...(lastSequence !== undefined && {
       ifRevision: /^\d+$/.test(lastSequence) ? Math.min(Number(lastSequence), impossibleRevision) : impossibleRevision,
     }),
     ...(id && { requestId: shortenRequestId(id) }),

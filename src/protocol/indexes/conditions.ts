@@ -2,7 +2,7 @@
  * Secondary index query conditions: their object form, their text form, and the range of index keys (`IndexKeyRange`) that
  * they select.
  */
-import { describeValue, isRecord, RingraftError, warnOnce, withOwnProperties } from '../../base/index.js';
+import { describeValue, isRecord, RingraftError, withOwnProperties } from '../../base/index.js';
 import {
   encodeRangeOperand,
   fullIndexRange,
@@ -32,6 +32,8 @@ export type IndexSelection = { readonly index: string; readonly conditions: Inde
 
 const conditionNames = ['eq', 'gt', 'gte', 'lt', 'lte', 'prefix'] as const;
 type ConditionName = (typeof conditionNames)[number];
+
+const isBound = (name: string): boolean => name !== 'eq' && name !== 'prefix';
 
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
@@ -103,8 +105,8 @@ function jsonFormOf(operand: unknown): unknown {
 }
 
 /**
- * Validates the conditions and drops undefined ones. Only a literal `{}` and a range without bounds match everything: an
- * undefined value or an opaque object has no conditions either, and must not match every key.
+ * Validates the conditions. One bound of a range may be undefined. Only a literal `{}` matches everything: an undefined
+ * value or an opaque object has no conditions either, and must not match every key.
  */
 function parseConditions(index: string, condition: unknown): IndexConditions {
   const operatorEntries = isRecord(condition) ? Object.entries(withOwnProperties(condition)) : [];
@@ -114,19 +116,14 @@ function parseConditions(index: string, condition: unknown): IndexConditions {
       `the operator of an index condition must be one of ${conditionNames.join(', ')}, not ${unknownOperator === undefined ? 'a list' : JSON.stringify(unknownOperator[0])}`,
     );
   }
-  const definedEntries = operatorEntries
-    .filter(([, operand]) => operand !== undefined)
-    .map(([name, operand]) => [name, jsonFormOf(operand)]);
-  if (definedEntries.length > 0 || (operatorEntries.length === 0 && isObjectLiteral(condition)))
-    return Object.fromEntries(definedEntries);
-  const description =
-    operatorEntries.length > 0
-      ? `${operatorEntries.map(([name]) => name).join(' and ')} undefined`
-      : describeValue(condition);
-  if (operatorEntries.length > 0 && operatorEntries.every(([name]) => name !== 'eq')) {
-    warnOnce(`a find with ${description} matches everything in the index ${index}`);
-    return {};
-  }
+  const definedEntries = operatorEntries.filter(([, operand]) => operand !== undefined);
+  const hasBound = definedEntries.some(([name]) => isBound(name));
+  const missingNames = operatorEntries
+    .filter(([name, operand]) => operand === undefined && !(hasBound && isBound(name)))
+    .map(([name]) => name);
+  if (operatorEntries.length > 0 ? missingNames.length === 0 : isObjectLiteral(condition))
+    return Object.fromEntries(definedEntries.map(([name, operand]) => [name, jsonFormOf(operand)]));
+  const description = missingNames.length > 0 ? `${missingNames.join(' and ')} undefined` : describeValue(condition);
   throw badRequest(
     `invalid condition for index ${index}: ${description}; give a string, a number, true, false or null, or {} to match everything`,
   );
@@ -152,6 +149,8 @@ function parseEquality(operand: string): IndexConditions {
   const separatorIndex = operand.indexOf('..');
   if (separatorIndex >= 0) {
     const [low, high] = [operand.slice(0, separatorIndex), operand.slice(separatorIndex + 2)];
+    if (low === '' && high === '')
+      throw badRequest('the range .. has no bound. Give only the name of the index to match everything');
     return { ...(low === '' ? {} : { gte: parseScalar(low) }), ...(high === '' ? {} : { lte: parseScalar(high) }) };
   }
   return operand.endsWith('*') ? { prefix: operand.slice(0, -1) } : { eq: parseScalar(operand) };
@@ -171,20 +170,8 @@ const parserByOperator: ReadonlyMap<string, (operand: string) => IndexConditions
  */
 const conditionPattern = /^(.*?)(===?|=>|=<(?=[\d\s-])|<>|!==?|[<>]=?|=)(.*)$/s;
 
-/** Matches what may be a mistyped operator or a forgotten operand, but also a comparison with text such as `>65`, or with empty text. */
-const ambiguousPattern = /^([^\s<>=!]+)(=(?=>|<[\d\s-]|==|=$)|[<>]=?$)(.*)$/s;
-
-/**
- * Parses a condition such as `points>=100`. An index name alone matches everything in the index. A doubtful condition
- * is read literally if there is a way to `warn`, and refused otherwise.
- */
-export function parseCondition(text: string, warn?: (message: string) => void): IndexSelection {
-  const [, name = '', operator = '', literal = ''] = ambiguousPattern.exec(text) ?? [];
-  const parseLiterally = parserByOperator.get(operator);
-  if (parseLiterally !== undefined && warn !== undefined) {
-    warn(`${text} is read as the operator ${operator} and the text ${JSON.stringify(literal)}`);
-    return { index: name, conditions: parseLiterally(literal) };
-  }
+/** Parses a condition such as `points>=100`. An index name alone matches everything in the index. */
+export function parseCondition(text: string): IndexSelection {
   const [, indexText, operatorText = '', operandText = ''] = conditionPattern.exec(text) ?? [];
   if (indexText === undefined) return { index: text, conditions: {} };
   const index = indexText.trimEnd();

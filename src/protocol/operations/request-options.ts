@@ -6,7 +6,7 @@
  * The name of a row is the option's name in the direct client. The comment on a row is what an editor shows to a user of
  * either client. Help texts and error messages list the options in the order of the rows.
  */
-import type { Feature } from '../../base/index.js';
+import type { Feature, Restriction } from '../../base/index.js';
 import { type PublicSingleKeyRequest, requestHeaders, type WriteFlags } from '../wire/index.js';
 import { type CatalogueEntry, type OperationName, operations } from './catalogue.js';
 
@@ -55,6 +55,8 @@ type RequestOptionRow = {
   readonly acceptsNull?: true;
   /** A write may have at most one condition. */
   readonly isCondition?: true;
+  /** Without the option the operation does more, so it must not be named and left without a value. */
+  readonly restriction?: Restriction;
   /** A read ignores this option of `writes`, because that weakens no guarantee. */
   readonly isIgnoredByReads?: true;
   readonly isLeaderlessOnly?: true;
@@ -84,6 +86,7 @@ const writeFlag = <const Scope extends readonly OperationName[]>(row: WriteFlagR
 const condition = {
   operations: 'writes',
   isCondition: true,
+  restriction: 'condition',
   leaderlessRefusal: 'is no condition of a leaderless bucket: give the context of a read',
 } as const;
 const noVersionsRefusal = 'is not for a leaderless bucket: it keeps no older versions';
@@ -96,7 +99,6 @@ export const requestOptionTable = {
     type: 'flag',
     field: 'ifAbsent',
     flag: { name: 'absent', help: 'Write only if the key does not exist' },
-    acceptsNull: true,
   }),
   /** Writes only if the key has this revision; 0: only if it does not exist. */
   ifRevision: option({
@@ -279,6 +281,7 @@ export const requestOptionTable = {
       name: 'context',
       help: 'Leaderless: causal context from a read; replaces only the values that the read returned',
     },
+    restriction: 'context',
     isIgnoredByReads: true,
     isLeaderlessOnly: true,
   }),

@@ -21,6 +21,7 @@ import {
   findExplicitOptions,
   overriddenSelectorWarnings,
   refuseDroppedOptionValues,
+  refuseEmptySelectors,
   refuseSentenceAsOption,
 } from './frame/explicit-options.js';
 import { reportFailure, UsageError } from './frame/failure.js';
@@ -195,6 +196,7 @@ function checkArguments(
   checkSwitches(declared, maskedArgv, parsed);
   const explicit = findExplicitOptions(declared, maskedArgv);
   refuseDroppedOptionValues(explicit, masked);
+  refuseEmptySelectors(declared, explicit, parsed);
   if (takesData) refuseSentenceAsOption(declared, maskedArgv, parsed);
   const [program] = declared.filter(({ gives }) => gives === 'program').flatMap(({ name }) => parsed[name] as string[]);
   const warnings = [

@@ -53,13 +53,10 @@ export const keyClientChecks: Readonly<Record<string, KeyClientCheck>> = {
   },
 
   async 'null is as good as no option'(client, bucket, root) {
-    const nullOptions = { consistency: null, available: null, timeoutMs: null, ifAbsent: null } as object;
+    const nullOptions = { consistency: null, available: null, timeoutMs: null } as object;
     await client.put(bucket, `${root}k`, 'v', nullOptions);
-    const { ifAbsent: _, ...nullReadOptions } = nullOptions as { readonly ifAbsent: null };
-    assert.equal((await client.get(bucket, `${root}k`, nullReadOptions))?.value.toString(), 'v');
-    assert.deepEqual(await keysOf(client.scan(bucket, { prefix: Buffer.from(root), ...nullReadOptions })), [
-      `${root}k`,
-    ]);
+    assert.equal((await client.get(bucket, `${root}k`, nullOptions))?.value.toString(), 'v');
+    assert.deepEqual(await keysOf(client.scan(bucket, { prefix: Buffer.from(root), ...nullOptions })), [`${root}k`]);
   },
 
   async 'an empty value is a value, and any byte may stand in one'(client, bucket, root) {

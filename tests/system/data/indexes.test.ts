@@ -189,8 +189,7 @@ t.test('both clients find, count and rank alike, with every option', async (t) =
     const shared = { consistency: 'lease', reverse: null, requestId: 'a' } as never;
     t.equal(await client.findCount('users', { region: { gte: 'us', lte: undefined } } as never, shared), count / 2);
     t.same(await found({ age: new Date() } as never), []);
-    t.same(await found({ age: { gte: undefined } } as never), all);
-    for (const age of [undefined, new Date(Number.NaN), { eq: undefined }]) {
+    for (const age of [undefined, new Date(Number.NaN), { eq: undefined }, { gte: undefined }]) {
       await t.rejects(found({ age } as never), { code: 'BAD_REQUEST' });
     }
   }

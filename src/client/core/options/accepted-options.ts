@@ -95,7 +95,11 @@ function kindOfOption(
   }
   if (optionSpec.refusedBy?.includes(name)) return refusedOption('means nothing to a deletion');
   if (bucketType === 'leaderless' && optionSpec.leaderlessRefusal !== undefined)
-    return { ...refusedOption(optionSpec.leaderlessRefusal), accepts: (value) => isFalseFlag(optionSpec, value) };
+    return {
+      ...refusedOption(optionSpec.leaderlessRefusal),
+      ...(optionSpec.restriction && { restriction: optionSpec.restriction }),
+      accepts: (value) => isFalseFlag(optionSpec, value),
+    };
   return clientOptionKinds[optionSpec.name];
 }
 

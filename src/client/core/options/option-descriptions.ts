@@ -13,6 +13,7 @@ import {
   optionKinds,
   orNull,
   type Random,
+  restricting,
 } from '../../../base/index.js';
 import type { LocalChannel } from '../../../protocol/transport/index.js';
 import type { TraceSource } from '../trace-source.js';
@@ -27,17 +28,20 @@ export const filterOptionKinds = {
    * Selects the keys that match a pattern such as `orders.*.open`, or one of several. As in NATS subjects, `*` is one
    * token between dots and a final `>` is all the rest. The nodes apply it to the stored bytes of the keys.
    */
-  filter: optionKind<string | readonly string[]>(
-    'a pattern such as orders.*.open, or a list of them',
-    (value) => text.accepts(value) || (Array.isArray(value) && value.every(text.accepts)),
+  filter: restricting(
+    optionKind<string | readonly string[]>(
+      'a pattern such as orders.*.open, or a list of them',
+      (value) => text.accepts(value) || (Array.isArray(value) && value.every(text.accepts)),
+    ),
+    'selection',
   ),
 };
 
 export const scanOptionKinds = {
-  prefix: bytes,
+  prefix: restricting(bytes, 'selection'),
   ...filterOptionKinds,
-  gte: bytes,
-  lt: bytes,
+  gte: restricting(bytes, 'bound'),
+  lt: restricting(bytes, 'bound'),
   reverse: orNull(flag),
   keysOnly: orNull(flag),
   /** The maximum number of items. Default: no limit. */

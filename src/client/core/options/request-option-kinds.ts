@@ -4,7 +4,7 @@
  * The types select from `RequestOptionKinds` with `Pick`, and are combined by intersection. An object spread would lose
  * the comments of the rows in the package's declarations.
  */
-import { type OptionKind, oneOf, optionKinds, orNull } from '../../../base/index.js';
+import { type OptionKind, oneOf, optionKinds, orNull, restricting } from '../../../base/index.js';
 import {
   type OperationName,
   type OptionNameOf,
@@ -41,7 +41,8 @@ export type OptionKindsOf<Name extends OperationName> = Pick<RequestOptionKinds,
 export type WriteFlagKindsOf<Name extends OperationName> = Pick<RequestOptionKinds, OptionNameOf<Name, 'writeFlag'>>;
 
 /** The SDK accepts no null. */
-const sdkKindOf = ({ type }: RequestOption): OptionKind => kindsByType[type];
+const sdkKindOf = ({ type, restriction }: RequestOption): OptionKind =>
+  restriction === undefined ? kindsByType[type] : restricting<unknown>(kindsByType[type], restriction);
 const clientKindOf = (optionSpec: RequestOption): OptionKind =>
   optionSpec.acceptsNull ? orNull(sdkKindOf(optionSpec)) : sdkKindOf(optionSpec);
 

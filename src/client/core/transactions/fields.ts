@@ -18,6 +18,7 @@ import {
   orNull,
   RingraftError,
   refusedOption,
+  restricting,
 } from '../../../base/index.js';
 import type { OperationName } from '../../../protocol/operations/index.js';
 import { clientWriteFlagKinds, type WriteFlagKindsOf } from '../options/request-option-kinds.js';
@@ -57,7 +58,11 @@ export const comparisonFields = {
  * At most one per write. If it fails in the branch that is taken, the transaction fails with CONFLICT and changes
  * nothing.
  */
-const conditionFields = { ifAbsent: orNull(flag), ifRevision: revision, ifValue: textOrBytes };
+const conditionFields = {
+  ifAbsent: restricting(flag, 'condition'),
+  ifRevision: restricting(revision, 'condition'),
+  ifValue: restricting(textOrBytes, 'condition'),
+};
 const writeFields = { ...keyFields, ...conditionFields, ttlMs: integerKind('a positive integer (milliseconds)', 1) };
 
 /** The fields of a write, its flags, and `argumentFields`. The intersection keeps the comments of the flags. */
@@ -133,6 +138,7 @@ const knownRequestFields = fields({
   requestId: refusedOption('must be in the options, not in the request'),
   ...optionsIgnoredBy('a transaction, unless it is in the options', ['timeoutMs']),
   ...requestFields,
+  if: restricting(list, 'condition'),
 });
 const knownComparisonFields = fields({ ...ignoredComparisonFields, ...comparisonFields });
 const knownReceiptFields = fields(receiptFields);

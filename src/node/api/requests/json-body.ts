@@ -1,6 +1,13 @@
-/** Reads the fields of a JSON request body. A field that is null counts as absent, whatever its name. */
+/** Reads the fields of a JSON request body. A field that is null counts as absent, unless that widens the request. */
 import { isUtf8 } from 'node:buffer';
-import { isRecord } from '../../../base/index.js';
+import {
+  describeAllAs,
+  isRecord,
+  knownOptions,
+  optionKinds,
+  restricting,
+  validateMissingRestriction,
+} from '../../../base/index.js';
 import { checkEditItems } from '../../../protocol/wire/index.js';
 import { badRequest, checkedInteger, fromBase64, parsedJson, quoted, type RequestFieldReader } from './fields.js';
 
@@ -15,6 +22,19 @@ function requireValidUnicode(text: string, name: string): string {
   if (!/^\P{Surrogate}*$/u.test(text)) throw badRequest(`"${name}" is not valid Unicode: it has an unpaired surrogate`);
   return text;
 }
+
+const { anything, flag } = optionKinds;
+
+const restrictingFields = knownOptions(
+  {
+    ifAbsent: restricting(flag, 'condition'),
+    ...describeAllAs(['expectedRevision', 'expectedValue', 'expectedValueB64'], restricting(anything, 'condition')),
+    context: restricting(anything, 'context'),
+    ...describeAllAs(['prefix', 'prefixB64', 'filter', 'field', 'fieldB64'], restricting(anything, 'selection')),
+    ...describeAllAs(['gte', 'gteB64', 'lt', 'ltB64'], restricting(anything, 'bound')),
+  },
+  'field',
+);
 
 export class JsonBody implements RequestFieldReader {
   private readonly consumedFieldNames = new Set<string>();
@@ -44,7 +64,11 @@ export class JsonBody implements RequestFieldReader {
 
   private readField(name: string): unknown {
     this.consumedFieldNames.add(name);
-    return Object.hasOwn(this.fields, name) ? (this.fields[name] ?? undefined) : undefined;
+    const value = Object.hasOwn(this.fields, name) ? this.fields[name] : undefined;
+    if (value !== null) return value;
+    const error = validateMissingRestriction(name, this.fields, restrictingFields);
+    if (error !== undefined) throw error;
+    return undefined;
   }
 
   string(name: string): string | undefined {
@@ -67,8 +91,12 @@ export class JsonBody implements RequestFieldReader {
 
   /** Accepts `name` (text) or `nameB64` (base64), but not both. */
   bytes(name: string): Buffer | undefined {
-    const text = this.string(name);
-    const base64 = this.string(`${name}B64`);
+    const base64Name = `${name}B64`;
+    // One form may be null if the other has the value.
+    const read = (own: string, other: string): string | undefined =>
+      this.fields[own] === null && this.fields[other] != null ? undefined : this.string(own);
+    const text = read(name, base64Name);
+    const base64 = read(base64Name, name);
     if (text !== undefined && base64 !== undefined) throw badRequest(`"${name}" cannot be combined with "${name}B64"`);
     if (base64 === undefined) return text === undefined ? undefined : Buffer.from(text);
     return fromBase64(base64, `"${name}B64"`);
@@ -99,16 +127,14 @@ export class JsonBody implements RequestFieldReader {
     return value.map((item: unknown) => () => JsonBody.of(item, `an item of "${name}"`));
   }
 
-  private firstUnreadField(): string | undefined {
-    return Object.keys(this.fields).find((name) => !this.consumedFieldNames.has(name) && this.fields[name] !== null);
-  }
-
   hasUnreadFields(): boolean {
-    return this.firstUnreadField() !== undefined;
+    return Object.keys(this.fields).some((name) => !this.consumedFieldNames.has(name));
   }
 
   finish(): void {
-    const name = this.firstUnreadField();
+    const name = Object.keys(this.fields).find(
+      (name) => !this.consumedFieldNames.has(name) && this.fields[name] !== null,
+    );
     if (name === undefined) return;
     throw badRequest(`unknown field ${quoted(name)}; valid fields: ${[...this.consumedFieldNames].join(', ')}`);
   }

@@ -51,6 +51,13 @@ const fieldsWithoutZero = new Set([
 /** The empty key is a bound like any other. */
 const boundFields = ['lt', 'after'];
 
+/** Whether the field restricts this request, so that ignoring an empty header would widen it. */
+function isRestriction({ operation, findBucket }: RequestParts, field: string): boolean {
+  if (field === 'filter') return operation.readsRange === true || operation.isLongPoll === true;
+  if (field === 'expectedRevision') return !operation.isRead;
+  return (field === 'field' || (field === 'context' && !operation.isRead)) && findBucket()?.merging !== undefined;
+}
+
 /** Whether a read in a bucket with leaders has the result of a linearizable one, and cannot fall back to a replica. */
 function isLinearizable({ operation, body, headers = {}, findBucket }: RequestParts): boolean {
   const bucket = findBucket();
@@ -91,7 +98,7 @@ export function isRedundantHeader(request: RequestParts, header: string, text: s
   const { name, isRead } = request.operation;
   const field = fieldsByHeader.get(header);
   if (field === undefined) return isRead || text === '';
-  if (text === '') return !boundFields.includes(field);
+  if (text === '') return !boundFields.includes(field) && !isRestriction(request, field);
   if ((text === '0' && fieldsWithoutZero.has(field)) || (isRead && fieldsIgnoredByReads.has(field))) return true;
   if (readOptionFields.has(field)) return isReadOptionRedundant(request, field, text);
   switch (field) {

@@ -180,7 +180,7 @@ const clockJump = defineFault({
 const heal = defineCommand({
   name: 'heal',
   describe: 'Remove one fault or all faults; restarts processes and restores links',
-  args: { id: optionalOperand('Fault id from `kvctl fault ls` [default: all faults]') },
+  args: { id: optionalOperand('Fault id from `kvctl fault ls` [default: all faults]', { selects: true }) },
   async run(context, args) {
     const faultTarget = faultTargetOf(context);
     const { id } = args;

@@ -27,8 +27,13 @@ type ArgumentRules = {
   readonly ignoresInvalidVariable?: boolean;
   /** Repeated values, or those that the function accepts, are joined with commas. Otherwise the last one wins. */
   readonly repeats?: true | ((text: string) => boolean);
-  /** The option selects what the command acts on. A second value causes a warning, as the user may expect both to apply. */
+  /**
+   * The argument selects what the command acts on. An empty value is refused, because it may come from an unset shell
+   * variable. A second value causes a warning, as the user may expect both to apply.
+   */
   readonly selects?: boolean;
+  /** The empty text is a value of this selector like any other, such as the name of a column. */
+  readonly mayBeEmpty?: boolean;
   /** A second value is refused with this advice. */
   readonly repetitionAdvice?: string;
   /** The argument gives the value to store, or a program with its arguments. Either is easily mistaken for an option. */

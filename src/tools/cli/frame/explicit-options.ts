@@ -72,3 +72,18 @@ export function refuseDroppedOptionValues(explicitOptions: readonly ExplicitOpti
     }
   }
 }
+
+/** Throws a UsageError for a selector that is empty on the command line, as in `--prefix "$UNSET"`. */
+export function refuseEmptySelectors(
+  declared: readonly NamedArgument[],
+  explicitOptions: readonly ExplicitOption[],
+  parsed: ParsedWords,
+): void {
+  for (const argument of declared) {
+    const { name, selects, mayBeEmpty } = argument;
+    if (!selects || mayBeEmpty || parsed[name] !== '') continue;
+    if (isOperand(argument)) throw new UsageError(`the ${name} must not be empty. Give a value, or leave it out`);
+    if (explicitOptions.some((option) => option.argument === argument))
+      throw new UsageError(`--${name} must not be empty. Give a value, or leave the option out`);
+  }
+}

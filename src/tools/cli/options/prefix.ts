@@ -7,7 +7,7 @@ export const prefixOption = option('Only keys with this prefix', { alias: 'p', s
 
 /** The operand's name is in capitals because yargs merges an operand with an option of the same name. */
 export const prefixArgs = {
-  PREFIX: optionalOperand('Key prefix [default: all keys]'),
+  PREFIX: optionalOperand('Key prefix [default: all keys]', { selects: true }),
   prefix: { ...prefixOption, describe: 'Key prefix, as an option' },
 };
 

@@ -1,7 +1,7 @@
 /** The key range and pagination options of scans. */
 
 import { isUtf8 } from 'node:buffer';
-import { keyAfter } from '../../../base/index.js';
+import { keyAfter, RingraftError } from '../../../base/index.js';
 import { decodeText, encodings, shellQuote } from '../../../base/text/index.js';
 import type { ScanOptions } from '../../../client/core/index.js';
 import { type Arguments, choice, option } from '../frame/arguments.js';
@@ -24,11 +24,15 @@ type KeyPaging = Partial<Pick<Arguments<typeof pagingOptions>, 'after' | 'afterE
 };
 
 /**
- * Returns the range `[start, end)`. An empty option counts as absent, so that a script can pass an empty `--after` for
- * the first page.
+ * Returns the range `[start, end)`. A script may pass an empty `--after` for the first page, and one empty bound of two.
  */
 export function parseKeyRange(context: Context, args: Arguments<typeof rangeOptions> & KeyPaging): ScanKeyRange {
   const { start, end, after } = args;
+  if (!start && !end && (args.isOnCommandLine('start') || args.isOnCommandLine('end')))
+    throw new RingraftError(
+      'BAD_REQUEST',
+      'the range has only empty bounds. Leave --start and --end out to select all keys',
+    );
   const gte = start ? context.parseKey(start) : undefined;
   const lt = end ? context.parseKey(end) : undefined;
   if (!after) return keyRange(gte, lt);

@@ -140,7 +140,7 @@ test('undefined is absent, and loosely typed arguments with one meaning are hono
   const labels = { description: 'd', metadata: { a: 'b' }, storage: 'memory', streamName: 'KV_b', ttl: undefined };
   const kv = await kvm.create('b', labels);
   for (const [method, args, subject, headers] of [
-    ['put', ['k', 'v', { previousSeq: undefined, other: undefined }], 'kv.put.b.k', {}],
+    ['put', ['k', 'v', { timeout: undefined, other: undefined }], 'kv.put.b.k', {}],
     ['put', [17, '', { previousSeq: 0 }], 'kv.put.b.17', { 'Kv-Expected-Revision': '0' }],
     ['update', ['k', 'v', '12'], 'kv.put.b.k', { 'Kv-Expected-Revision': '12' }],
     ['delete', ['k', { previousSeq: 0 }], 'kv.del.b.k', {}],

@@ -10,7 +10,6 @@ import {
   rangeForConditions,
 } from '../../../../src/protocol/indexes/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { warningWith } from '../../../support/warnings.js';
 
 type Scalar = null | boolean | number | string;
 const wholeValue = [parseIndexSource('$')];
@@ -122,8 +121,7 @@ test('conditions from programs are validated field by field', (t) => {
 
 test('an operator of another query language is understood or refused, and never read as the start of a string', (t) => {
   for (const text of ['age==30', 'age = 30', 'age == 30']) t.deepEqual(parseCondition(text), parseCondition('age=30'));
-  const doubtful = ['age=>65', 'age=<18', 'age==', 'age>'].map((text) => parseCondition(text, () => {}).conditions);
-  t.deepEqual(doubtful, [{ eq: '>65' }, { eq: '<18' }, { eq: '=' }, { gt: '' }]);
+  t.throws(() => parseCondition('age=..'), { code: 'BAD_REQUEST' });
   t.deepEqual(parseCondition('tag=<b>').conditions, { eq: '<b>' });
   t.deepEqual(parseCondition('tag="=x"').conditions, { eq: '=x' });
   for (const text of ['age<>18', 'age!=18', 'age=>18', 'age=<18', 'age===18', 'age>=', 'age<']) {
@@ -136,9 +134,9 @@ test('a Date is searched for as JSON stores it', (t) => {
   t.deepEqual(parseWhere({ at: { gte: new Date(0) } }).conditions, { gte: '1970-01-01T00:00:00.000Z' });
 });
 
-test('a range whose bounds are all undefined matches everything, with a warning', async (t) => {
-  t.deepEqual(parseWhere({ age: { gte: undefined, lte: undefined } }).conditions, {});
-  t.truthy(await warningWith('gte and lte undefined matches everything in the index age'));
+test('an undefined operand is refused, unless it is one bound of two', (t) => {
+  for (const age of [{ gte: undefined }, { gte: undefined, lte: undefined }, { prefix: undefined, gte: 'a' }])
+    t.throws(() => parseWhere({ age }), { code: 'BAD_REQUEST' }, Object.keys(age).join());
 });
 
 test('an undefined or opaque value does not match everything', (t) => {

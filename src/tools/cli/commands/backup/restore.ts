@@ -186,7 +186,7 @@ export const restore = defineCommand({
   describe: 'Restore all buckets or one bucket from a backup; a bucket becomes visible only when it is complete',
   args: {
     ...backupIdArgs,
-    name: optionalOperand('Restore only this bucket [default: all]'),
+    name: optionalOperand('Restore only this bucket [default: all]', { selects: true }),
     at: option(
       'Restore the last point at or before this time, and print which: 2026-12-18T10:15:00Z, or a time from `backup ls`',
       { selects: true },

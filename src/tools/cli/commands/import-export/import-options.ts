@@ -23,8 +23,12 @@ const formatArgs = {
   format: choice('Input format [default: detected from the content and the file name]', importFormats),
   key: option('Column (name or number) or field that holds the key, or several, such as year,title', {
     selects: true,
+    mayBeEmpty: true,
   }),
-  value: option('Column or field that holds the value [default with --key: the whole row as JSON]', { selects: true }),
+  value: option('Column or field that holds the value [default with --key: the whole row as JSON]', {
+    selects: true,
+    mayBeEmpty: true,
+  }),
 };
 
 /** How the text of a table or JSON file is read. */

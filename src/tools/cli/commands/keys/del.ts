@@ -64,12 +64,6 @@ async function runPrefixDelete(context: Context, args: DelArgs, prefix: string):
   if (args.purge) {
     throw new RingraftError('BAD_REQUEST', prefixConflictMessage('--purge'));
   }
-  if (prefix === '') {
-    throw new RingraftError(
-      'BAD_REQUEST',
-      '--prefix must not be empty, because it would match every key. Nothing was deleted',
-    );
-  }
   const options = await parseWriteOptions(context, args, context.parseKey(prefix));
   return deleteWithPrefix(context, prefix, {
     isConfirmed: args.yes,

@@ -18,8 +18,8 @@ import { itemPrinter } from './scan-output.js';
 type ParsedFindQuery = { readonly where: Where; readonly selection: IndexSelection };
 
 /** Parses the conditions. All must refer to the same index, because the results come in that index's order. */
-function parseQuery(context: Context, args: FindArgs): ParsedFindQuery {
-  const selections = args.conditions.map((text) => parseCondition(text, (message) => context.warn(message)));
+function parseQuery(args: FindArgs): ParsedFindQuery {
+  const selections = args.conditions.map((text) => parseCondition(text));
   const [firstSelection, ...otherSelections] = selections as [IndexSelection, ...IndexSelection[]];
   const otherIndexSelection = otherSelections.find(({ index }) => index !== firstSelection.index);
   if (otherIndexSelection !== undefined) {
@@ -84,7 +84,7 @@ export const find = defineCommand({
   ],
   explainFailure: withReadAdvice,
   async run(context, args) {
-    const query = parseQuery(context, args);
+    const query = parseQuery(args);
     return runQuery(context, args, query).catch(async (error: unknown) => {
       throw await withIndexAdvice(context, args, query.selection.index, error);
     });

@@ -52,11 +52,13 @@ type TransactionItemSchema = {
   readonly jsonNameOf: (field: string) => string;
 };
 
+const isBytes = (kind: OptionDescription[string]): boolean => kind.is === optionKinds.textOrBytes.is;
+
 function itemSchemaOf(description: OptionDescription, jsonNameOf: (field: string) => string): TransactionItemSchema {
   const fields = Object.entries(description).flatMap(([field, kind]) => {
     const name = jsonNameOf(field);
-    return kind === optionKinds.textOrBytes
-      ? [name, `${name}B64`].map((fieldName) => [fieldName, unicodeTextKind])
+    return isBytes(kind)
+      ? [name, `${name}B64`].map((fieldName) => [fieldName, { ...kind, ...unicodeTextKind }])
       : [[name, kind]];
   });
   return { description, jsonNameOf, knownFields: knownOptions(Object.fromEntries(fields), 'field') };
@@ -95,9 +97,9 @@ function parseItem(
   ignorableFields: readonly string[],
   warn: WarningSink,
 ): JsonObject {
-  const isUsed = ([name]: readonly [string, unknown]): boolean => {
+  const isUsed = ([name, value]: readonly [string, unknown]): boolean => {
     const field = name.replace(/^(key|value)B64$/, '$1');
-    if (field in description || !ignorableFields.includes(field)) return true;
+    if (value === undefined || field in description || !ignorableFields.includes(field)) return true;
     warn(`the field ${name} has no effect`);
     return false;
   };
@@ -105,7 +107,7 @@ function parseItem(
   checkedOptions(fields, knownFields);
   const entries = Object.entries(description).map(([field, kind]) => {
     const name = jsonNameOf(field);
-    return [field, kind === optionKinds.textOrBytes ? parseBytesField(fields, name) : fields[name]] as const;
+    return [field, isBytes(kind) ? parseBytesField(fields, name) : fields[name]] as const;
   });
   return Object.fromEntries(entries.filter(([, value]) => value !== undefined));
 }
@@ -131,7 +133,8 @@ function parseItemList(
 ): readonly JsonObject[] {
   return ((body[name] ?? []) as readonly unknown[]).map((item, index) => {
     try {
-      if (isRecord(item)) return parse(item, (message) => warn(`item ${index + 1} of "${name}": ${message}`));
+      if (isRecord(item))
+        return parse(withNullAsUndefined(item), (message) => warn(`item ${index + 1} of "${name}": ${message}`));
       throw badRequest(`must be an object, not ${describeValue(item)}`, name);
     } catch (error) {
       if (!(error instanceof RingraftError)) throw error;
@@ -140,14 +143,13 @@ function parseItemList(
   });
 }
 
-/** A reviver for `JSON.parse`. A field that is null counts as absent. */
-function dropNullField(this: unknown, name: string, value: unknown): unknown {
-  return value === null && name !== '' && !Array.isArray(this) ? undefined : value;
-}
+/** A field that is null counts as absent. It keeps its name, so that a condition without a value is refused. */
+const withNullAsUndefined = (fields: JsonObject): JsonObject =>
+  Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, value ?? undefined]));
 
 function parseJsonBody(text: string): JsonObject {
   try {
-    return JSON.parse(text, dropNullField) as JsonObject;
+    return JSON.parse(text) as JsonObject;
   } catch (cause) {
     throw new RingraftError('BAD_REQUEST', `the transaction is not valid JSON: ${messageOf(cause)}`, { cause });
   }
@@ -160,7 +162,8 @@ export function parseJsonTransaction(
   readonly request: TransactionRequest;
   readonly requestId: string | undefined;
 } {
-  const body = checkedOptions(parseJsonBody(text), transactionSchema);
+  const json = parseJsonBody(text);
+  const body = checkedOptions(isRecord(json) ? withNullAsUndefined(json) : json, transactionSchema);
   const duplicateField = findDuplicateField(text);
   if (duplicateField !== undefined)
     throw badRequest(`the field ${JSON.stringify(duplicateField)} is given twice`, duplicateField);

@@ -128,7 +128,7 @@ test('conditions hold for every kind of write', async (t) => {
 
 test('options that are undefined, or that request less than is guaranteed anyway, change nothing', async (t) => {
   const { clock, client } = await startFixture();
-  const shared = { timeoutMs: 1000, consistency: 'lease', requestId: 'a', ifRevision: undefined, ttl: undefined };
+  const shared = { timeoutMs: 1000, consistency: 'lease', requestId: 'a', ttlMs: undefined, ttl: undefined };
   for (const [name, call] of Object.entries({ ...writes, ...reads, ...scans })) {
     await t.notThrowsAsync(clock.until(call(client, { ...shared, requestId: name } as never)), name);
   }

@@ -167,7 +167,8 @@ const allWith = (text: string, names: readonly string[]): Headers =>
   Object.fromEntries(names.map((name) => [name.startsWith('Kv-') ? name : `Kv-${name}`, text]));
 
 test('beside a body, headers that ask for nothing change nothing', async (t) => {
-  const options = [...headersByField.values()].filter((name) => name !== 'Kv-Lt' && name !== 'Kv-After');
+  const neverIgnored = ['Kv-Lt', 'Kv-After', 'Kv-Filter', 'Kv-Expected-Revision'];
+  const options = [...headersByField.values()].filter((name) => !neverIgnored.includes(name));
   const rows: Headers[] = [
     allWith('', [...options, 'Expected-Revison']),
     allWith('0', ['Ttl', 'Timeout', 'Limit', 'At-Revision', 'Lease-Revision', 'Read-Quorum', 'Write-Quorum']),
@@ -192,7 +193,7 @@ test('beside a body, headers that ask for nothing change nothing', async (t) => 
 test('a field counts beside a header that asks for nothing', async (t) => {
   const body = { ...put, ttlMs: 5000, expectedRevision: 3 };
   t.deepEqual(
-    await operationsFor('kv.put.default', body, { 'Kv-Ttl': '0', 'Kv-Expected-Revision': '' }),
+    await operationsFor('kv.put.default', body, { 'Kv-Ttl': '0', 'Kv-Request-Id': '' }),
     await operationsFor('kv.put.default', body),
   );
   t.deepEqual(
@@ -407,8 +408,34 @@ test('a rollup of the key is accepted only if the bucket keeps no history', asyn
   t.like(errorOf(await request('kv.put.sessions.k', 'v', { 'Nats-Rollup': 'sub' })), refused);
 });
 
-test('null in JSON means that the field is absent', async (t) => {
-  const nulls = { ttlMs: null, expectedRevision: null, expectedValue: null, ifAbsent: null, requestId: null };
+test('a condition or a selection that is null or an empty header is refused', async (t) => {
+  const { request, cluster, client, clock } = await startServiceFixture({ hasMap: true });
+  new FakeLeaderless(cluster);
+  await clock.until(client.put('siblings', 'k', 'v'));
+  const rows: readonly (readonly [string, object | string, Headers?])[] = [
+    ...['expectedRevision', 'expectedValue', 'expectedValueB64', 'ifAbsent'].flatMap((name) => [
+      ['kv.put.default', { ...put, [name]: null }] as const,
+      ['kv.txn.default', { ['then' as string]: [{ op: 'put', ...put, [name]: null }] }] as const,
+    ]),
+    ...['prefix', 'prefixB64', 'filter', 'gte', 'lt'].map((name) => ['kv.scan.default', { [name]: null }] as const),
+    ['kv.count.default', { gte: null, lt: null }],
+    ['kv.del.siblings', { key: 'k', field: null }],
+    ['kv.del.siblings', { key: 'k', field: '' }],
+    ['kv.put.siblings', { ...put, context: null }],
+    ['kv.put.default', put, { 'Kv-Expected-Revision': '' }],
+    ['kv.put.default.k', 'v', { 'Kv-Expected-Revision': '' }],
+    ['kv.scan.default', {}, { 'Kv-Filter': '' }],
+    ['kv.del.siblings', { key: 'k' }, { 'Kv-Field': '' }],
+    ['kv.del.siblings.k', '', { 'Kv-Field': '' }],
+  ];
+  for (const [subject, body, headers] of rows)
+    t.like(errorOf(await request(subject, body, headers)), refused, JSON.stringify([subject, body, headers]));
+  t.is(errorOf(await request('kv.put.default', { ...put, expectedRevision: null, ifAbsent: true })), undefined);
+  t.is(errorOf(await request('kv.scan.default', { prefix: 'a', prefixB64: null })), undefined);
+});
+
+test('any other null in JSON means that the field is absent', async (t) => {
+  const nulls = { ttlMs: null, requestId: null };
   const withNulls = { ...put, ...nulls, keyB64: null, by: null };
   const expected = await operationsFor('kv.put.default', put);
   t.deepEqual(await operationsFor('kv.put.default', withNulls), expected);
@@ -417,7 +444,7 @@ test('null in JSON means that the field is absent', async (t) => {
     expected,
   );
   const { request } = await startServiceFixture();
-  t.is(errorOf(await request('kv.scan.default', { prefix: null, after: null, limit: null })), undefined);
+  t.is(errorOf(await request('kv.scan.default', { gte: 'a', lt: null, after: null, limit: null })), undefined);
   t.is(errorOf(await request('kv.put.default', { ...put, ttlMs: null }, { 'Kv-Ttl': '1000' })), undefined);
   t.like(errorOf(await request('kv.put.default', { key: 'k', value: null })), refused);
   t.like(errorOf(await request('kv.cas.default', withNulls)), refused);

@@ -99,7 +99,6 @@ test('a doubtful line does what it did in release 0.2, with a warning', async (t
     ['del -yp a --prefix=b', { code: 0, stored: 'a=old' }, /--prefix is given more than once/],
     ['put k --from-file x --fromFile /dev/null', { code: 0, stored: 'a=old b=old k=' }, /--from-file is given more/],
     ['find age --count --rank a', { code: 0 }, /--rank has no effect/],
-    ['find age=>65', { code: 0 }, /the operator = and the text ">65"/],
     ['elect primary --wait 5s', { code: 3 }, /--wait has no effect without a value/],
   ] as const) {
     const result = await ran(line, ['a', 'b']);

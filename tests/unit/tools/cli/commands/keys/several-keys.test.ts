@@ -132,6 +132,25 @@ test('del --prefix prompts on a terminal, and takes anything but yes for no', as
   }
 });
 
+test('an empty selector, as from an unset variable, is refused', async (t) => {
+  const client = await filled('a', 'b');
+  for (const argv of [
+    ['scan', '--prefix', ''],
+    ['scan', '--prefix='],
+    ['scan', ''],
+    ['scan', '--start', '', '--end', ''],
+    ['count', '-p', ''],
+    ['count', '--filter', ''],
+    ['export', '--prefix', ''],
+    ['watch', '--prefix', ''],
+    ['find', 'age>='],
+    ['del', 'a', '--field', ''],
+  ]) {
+    t.is((await kvctl(argv, { client })).code, 2, argv.join(' '));
+  }
+  t.is((await kvctl(['scan', '--start', '', '--end', 'b', '--after', ''], { client })).code, 0);
+});
+
 test('del removes nothing that was not named', async (t) => {
   const client = await filled('a', 'b');
   for (const argv of [

@@ -109,9 +109,16 @@ test('JSON fields that cannot change their part are ignored with a warning', (t)
   ]);
 });
 
-test('null in a JSON field means that the field is absent', (t) => {
+test('a condition that is null is refused', (t) => {
+  for (const name of ['expectedRevision', 'expectedValue', 'ifAbsent']) {
+    const text = `{"then":[{"op":"put","key":"a","value":"1","${name}":null}]}`;
+    t.throws(() => parseJsonTransaction(text, (message) => t.fail(message)), { code: 'BAD_REQUEST' });
+  }
+});
+
+test('null in any other JSON field means that the field is absent', (t) => {
   const { request } = parseJsonTransaction(
-    '{"if":[{"key":"a","bucket":null,"is":null,"revision":0,"number":null}],"then":[{"op":"put","key":"a","value":"1","ttlMs":null,"expectedRevision":null,"expectedValue":null}],"timeoutMs":null}',
+    '{"if":[{"key":"a","bucket":null,"is":null,"revision":0,"number":null}],"then":[{"op":"put","key":"a","value":"1","ttlMs":null}],"timeoutMs":null}',
     (message) => t.fail(message),
   );
   t.deepEqual(request, {

@@ -15,6 +15,7 @@ export class LostWriteLog {
   constructor(
     private readonly clock: Clock,
     private readonly logger: Logger | undefined,
+    private readonly prefix: string,
   ) {}
 
   record(subject: string, reason: string): void {
@@ -30,10 +31,22 @@ export class LostWriteLog {
     if (this.lastUnloggedFailure === undefined) return;
     const { subject, reason } = this.lastUnloggedFailure;
     this.lastUnloggedFailure = undefined;
+    // The rest of the subject is a key, and the reason may quote a key or a value.
+    const code = /^[A-Z_]+(?=:)/.exec(reason)?.[0];
     this.logger?.warn(
-      { subject: subject.slice(0, maxLoggedLength), reason: reason.slice(0, maxLoggedLength), total: this.total },
+      { subject: this.withoutKey(subject).slice(0, maxLoggedLength), code, total: this.total },
       'a write without a usable reply subject has failed: send writes as requests to learn their outcome',
     );
+    this.logger?.debug(
+      { subject: subject.slice(0, maxLoggedLength), reason: reason.slice(0, maxLoggedLength) },
+      'the latest write that has failed without a usable reply subject',
+    );
+  }
+
+  /** Returns `PREFIX.OPERATION.BUCKET`, or `$KV.BUCKET` for a JetStream write. */
+  private withoutKey(subject: string): string {
+    const prefixTokens = subject.startsWith(`${this.prefix}.`) ? this.prefix.split('.').length : 0;
+    return subject.split('.', prefixTokens + 2).join('.');
   }
 
   private logAndPause(): void {

@@ -132,7 +132,7 @@ export class Responder {
       { ...smallBodyLimits, maxRequests: maxSequenceGets },
       this.queueBudget,
     );
-    this.lostWrites = new LostWriteLog(clock, logger);
+    this.lostWrites = new LostWriteLog(clock, logger, prefix);
     this.largeResponses = new LargeResponsePacer(bus, clock, undefined, limitsWithBuffer(limits.maxBytes));
     this.reservedPrefixes = [`${prefix}.`, `${announcementRoot(prefix)}.`, '_kv.', '$'];
   }

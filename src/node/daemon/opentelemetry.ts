@@ -116,7 +116,8 @@ export function createSpanRecorder(settings: SpanExportSettings, { logger, nodeI
     const attributes = { 'db.system.name': 'ringraft', 'db.operation.name': name, 'db.namespace': bucket };
     const options = { kind: SpanKind.SERVER, startTime: beganAtMs, attributes };
     const span = tracer.startSpan(`${name} ${bucket}`.trim(), options, callerContext);
-    if (error !== undefined) span.setStatus({ code: SpanStatusCode.ERROR, message: error });
+    // Only the error's code is exported, because its message may quote a key or a value.
+    if (error !== undefined) span.setStatus({ code: SpanStatusCode.ERROR, message: error.replace(/:.*/s, '') });
     span.end(beganAtMs + tookMs);
   };
   return { recordSpan, shutDown: (): Promise<void> => provider.shutdown() };

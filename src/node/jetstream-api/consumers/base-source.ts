@@ -58,12 +58,14 @@ export abstract class BaseSource<Bucket extends MapBucket> {
     if (!this.settings.filter.matches(key)) return false;
     const reason = undeliverableReason(key, this.deps.bus);
     if (reason === undefined) return true;
-    const fields = { bucket: this.bucket.name, key: key.slice(0, 200) };
-    if (!this.hasWarnedOfSkippedKey)
-      this.deps.logger.warn(
-        fields,
-        `a JetStream consumer skips a key with ${reason}: rename the key, or read it through the NATS API`,
-      );
+    if (this.hasWarnedOfSkippedKey) return false;
+    const { logger } = this.deps;
+    const bucket = this.bucket.name;
+    logger.warn(
+      { bucket },
+      `a JetStream consumer skips a key with ${reason}: rename the key, or read it through the NATS API`,
+    );
+    logger.debug({ bucket, key: key.slice(0, 200) }, 'the key that a JetStream consumer skips');
     this.hasWarnedOfSkippedKey = true;
     return false;
   }

@@ -91,7 +91,7 @@ test.serial('by default spans are JSON, and a login in the URL is sent as a head
     'db.operation.name': 'put',
     'db.namespace': 'cities',
   });
-  t.like(spans[1], { status: { code: 2, message: 'CONFLICT: it was another' } });
+  t.like(spans[1], { status: { code: 2, message: 'CONFLICT' } });
 });
 
 test.serial('the variables for traces take precedence, and the resource follows its variables', async (t) => {

@@ -114,12 +114,12 @@ test('every failed write without a usable reply subject is counted, and logged a
   }
   t.is(warnings.length, 1);
   await clock.advance(5000);
-  t.like(warnings[1], { total: failures.length }, 'the next line needs no further failure');
+  t.like(warnings[1], { subject: '$KV.default', total: failures.length }, 'the next line needs no further failure');
   publish('kv.incr.default.k', 'no number');
   await clock.advance(1);
   t.is(warnings.length, 2);
   await clock.until(service.stop());
-  t.like(warnings[2], { subject: 'kv.incr.default.k', total: failures.length + 1 });
+  t.deepEqual(warnings[2], { subject: 'kv.incr.default', code: 'BAD_REQUEST', total: failures.length + 1 }, 'no key');
 });
 
 test('the first requests of new watches are queued, and delay neither other watches nor those of one key', async (t) => {

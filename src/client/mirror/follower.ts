@@ -10,8 +10,8 @@
  *    one of two concurrent followers gives up.
  * 4. No key goes back to an older value. The next follower tells the source how far the last one got, and receives
  *    nothing older.
- * 5. Nothing from another history of the source is written until an operator asks for it. The progress always has a
- *    token of the history that the mirror holds.
+ * 5. Nothing from another history of the source, or from a bucket that has replaced it, is written until an operator
+ *    asks for it. The progress always has a token of the history that the mirror holds.
  */
 import { bytesToMapKey, highest, isRingraftError, type Random, randomId } from '../../base/index.js';
 import type { BucketRules, ResetReason } from '../../protocol/wire/index.js';
@@ -223,9 +223,9 @@ export class MirrorFollower {
     }
   }
 
-  /** Whether the mirror must keep its data rather than follow this page. */
+  /** Whether the mirror may hold the last copy of the data, and must keep it rather than follow this page. */
   isSourceDiverged({ resetReason }: MirroredPage): boolean {
-    return resetReason === 'diverged';
+    return resetReason === 'diverged' || resetReason === 'replaced';
   }
 
   /**

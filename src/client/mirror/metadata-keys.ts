@@ -30,6 +30,6 @@ export async function fetchMirrorStatus(
 
 /** The message for a divergence: its cause, and the two ways to resolve it. */
 export const divergedMessage = ({ name, mirror }: MirroredBucket): string =>
-  `bucket ${mirror.bucket} of ${mirror.from} has diverged: its history differs from what was mirrored, for example after a rollback or in a new cluster. ` +
+  `bucket ${mirror.bucket} of ${mirror.from} has diverged: its history differs from the mirror's, for example because it was created again or restored, or after a rollback or a forced recovery. ` +
   `The mirror has stopped and keeps its data. "kvctl mirror promote ${name} --force" turns it into an independent bucket; ` +
   `"kvctl mirror resync ${name}" replaces its data with the source's current data`;

@@ -5,7 +5,7 @@
  * 1. Versions are written in the log entry that records them in the progress, on condition that neither the progress nor
  *    the bucket's newest revision has changed. So one of two concurrent followers gives up, and no version arrives twice.
  * 2. The progress has a token of the history that the mirror holds. Nothing from another history is written to this
- *    bucket: the follower stops, or has the bucket replaced.
+ *    bucket: the follower stops, and has the bucket replaced only if an operator asks for it.
  * 3. A version that the source has removed without a marker is found by a comparison of both lists of versions. It is
  *    dropped only once the mirror has everything that the source had when it was listed. So a key that was merely written
  *    again never disappears.
@@ -164,15 +164,14 @@ export class OrderedFollower {
   private async applyPage(page: DescribedPage, source: OrderedMirrorSource): Promise<void> {
     const { onRules, onPage, notOrderedError } = this.deps;
     const { sequence, rules, resetReason, isReset, isLeaderUnreachable } = page;
-    if (resetReason === 'diverged') {
-      await this.write({ ...this.progress, isDiverged: true });
-      throw new MirrorDivergedError();
-    }
+    if (resetReason === 'diverged') await this.stopAsDiverged();
     if (sequence === undefined) {
       if (isLeaderUnreachable === true) return;
       throw notOrderedError();
     }
-    if (isReset || this.progress.isResyncAsked) await this.requestBucketReplacement();
+    // A watch of versions never expires, so the source bucket has been replaced.
+    if (isReset) await this.stopAsDiverged();
+    if (this.progress.isResyncAsked) await this.requestBucketReplacement();
     if (rules !== undefined) await onRules(rules, this.progress.ordered.copiedUpTo === 0);
     await this.copyPage(page, sequence);
     if (page.isCaughtUp) await this.advanceComparison(page, source);
@@ -183,6 +182,11 @@ export class OrderedFollower {
       changes: this.changes,
       compared: this.compared,
     });
+  }
+
+  private async stopAsDiverged(): Promise<never> {
+    await this.write({ ...this.progress, isDiverged: true });
+    throw new MirrorDivergedError();
   }
 
   /** Called only after a page has shown that the source is there to be copied. */
@@ -310,7 +314,7 @@ export class OrderedFollower {
       try {
         const outcome = await attemptWrite();
         // A forced recovery of this cluster has moved the bucket's sequence past the source's.
-        if (outcome === 'outdated') return await this.requestBucketReplacement();
+        if (outcome === 'outdated') return await this.stopAsDiverged();
         this.revision = outcome === 'superseded' ? await this.revisionOfOwnWriteOrThrow(progress.writer) : outcome;
         this.progress = progress;
         return;

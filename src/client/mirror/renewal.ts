@@ -1,5 +1,5 @@
 /**
- * Replaces an ordered mirror with an empty bucket, when its source has another sequence of revisions. A sequence cannot
+ * Replaces an ordered mirror with an empty bucket, when an operator has asked for a resync. A sequence of revisions cannot
  * go back, so the mirror cannot copy in place. Watchers and backups see a bucket that was replaced.
  *
  * The manager gives the new bucket the settings of the old one. What it cannot carry over goes through a record in

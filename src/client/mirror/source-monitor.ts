@@ -61,8 +61,8 @@ export class SourceMonitor {
 
   /**
    * Rejects if the mirror must not follow a reset of its source. A source that was recreated as a mirror of this bucket
-   * is empty, and would empty this bucket too. So if the source is itself a mirror, this waits briefly for it to
-   * identify its own source, which it never does if that one runs release 0.2.
+   * is empty, and a resync would empty this bucket too. So if the source is itself a mirror, this waits briefly for it
+   * to identify its own source, which it never does if that one runs release 0.2.
    */
   async checkReset(): Promise<void> {
     const { clock, signal } = this.deps;

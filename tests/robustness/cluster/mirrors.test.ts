@@ -147,6 +147,7 @@ t.test('a bucket follows neither itself, nor its own mirror, nor as a third site
   await oslo.output('bucket', 'rm', 'carts', '--yes');
   t.equal((await create(oslo, 'carts', paris, '--merge', 'set')).code, 0, 'a lost site is filled again');
   await untilKeys('carts', 'anna');
+  t.ok((await target.get('carts', 'anna'))?.maybeStale, 'a local quorum may lack the writes of the other site');
 });
 
 t.test('a mirror keeps its data when its source diverges, until a resync or a promotion', async (t) => {
@@ -164,13 +165,16 @@ t.test('a mirror keeps its data when its source diverges, until a resync or a pr
   await untilMirror(oslo, 'orders', ({ state }) => state === 'fails');
   t.same(await keysOf(target, 'orders'), ['old'], 'a missing source deletes nothing');
   await paris.output('bucket', 'create', 'orders');
+  const hasDiverged = ({ problem = '' }) => /diverged.*mirror promote.*mirror resync/.test(problem);
+  await untilMirror(oslo, 'orders', hasDiverged);
+  t.same(await keysOf(target, 'orders'), ['old'], 'nor does one that is created again');
   await source.put('orders', 'replaced', '1');
+  await oslo.output('mirror', 'resync', 'orders', '--yes');
   await untilKeys('orders', 'replaced');
 
   link.partition();
   link.forwardTo(rome.nats.url);
   link.heal();
-  const hasDiverged = ({ problem = '' }) => /diverged.*mirror promote.*mirror resync/.test(problem);
   for (const name of names) await untilMirror(oslo, name, hasDiverged);
   link.partition();
   await oslo.signal('n1', 'SIGKILL');

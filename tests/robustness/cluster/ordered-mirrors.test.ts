@@ -172,7 +172,7 @@ t.test('a mirror resumes after a crash, and drops what its source has purged', a
   await untilMirror(oslo.cluster, 'stock', isFollowing);
 });
 
-t.test('a mirror starts over for a new source bucket, and after a divergence only with a resync', async (t) => {
+t.test('a mirror starts over for a new source bucket or after a divergence only with a resync', async (t) => {
   for (const name of ['orders', 'bills']) {
     await paris.cluster.output('bucket', 'create', name, '--ordered', '--history', '2');
     for (const key of ['old', 'older']) await paris.store.put(name, key, '{"seat":1}');
@@ -187,6 +187,9 @@ t.test('a mirror starts over for a new source bucket, and after a divergence onl
   await paris.cluster.output('bucket', 'rm', 'orders', '--yes');
   await paris.cluster.output('bucket', 'create', 'orders', '--ordered');
   await paris.store.put('orders', 'new', '{"seat":1}');
+  await untilMirror(oslo.cluster, 'orders', ({ problem = '' }) => /diverged/.test(problem));
+  t.same((await oslo.versions('orders')).map(brief), ['1 put old', '2 put older']);
+  await oslo.cluster.output('mirror', 'resync', 'orders', '--yes');
   t.same(await untilAlike('orders'), ['1 put new']);
   const { history, indexes } = await oslo.bucket('orders');
   t.same(

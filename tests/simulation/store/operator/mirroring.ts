@@ -3,10 +3,10 @@
  *
  * 1. A mirror holds only values that its source had.
  * 2. When it reports that it is complete up to a time, it is.
- * 3. It never discards the last copy of a value that its source lost in a rollback or with its cluster. Only `resync`
- *    allows that.
+ * 3. It never discards the last copy of a value that its source lost in a rollback, with its bucket or with its cluster.
+ *    Only `resync` allows that.
  * 4. An ordered mirror that is complete has had every version that its source retains, and a promotion continues the sequence.
- * 5. An ordered mirror is not emptied while its source has had only one sequence, whatever happens to its own shards.
+ * 5. An ordered mirror is emptied only after a `resync`, whatever happens to its source or its own shards.
  */
 import { RingraftError } from '../../../../src/base/index.js';
 import { fetchBucket } from '../../../../src/client/admin/index.js';
@@ -173,8 +173,8 @@ export class Mirroring {
     this.lastMirroredMs = version.appliedMs;
     const lastChangedEra = this.lastChangedEra ?? era;
     this.lastChangedEra = era;
-    if (lastChangedEra !== era && !this.maySourceBeReplaced)
-      throw new Violation('mirror', 'it was emptied, although its source has had only one sequence');
+    if (lastChangedEra !== era && this.resyncAllowedAtMs === Number.NEGATIVE_INFINITY)
+      throw new Violation('mirror', 'it was emptied without a resync');
     for (const key of lastChangedEra === era ? [] : lastChangedEra.oracle.liveKeys)
       this.checkLoss(key, lastChangedEra.oracle.newestVersion(key), undefined);
     if (bucket === era.oracle) this.checkChange(era, key, version);
@@ -198,9 +198,9 @@ export class Mirroring {
     const { value: oldValue } = before;
     if (oldValue === undefined || !oldValue.startsWith('{"id"') || isLeased(key) || mayHaveExpired(site, before))
       return;
-    const lastTimelineIndex = source.timelines.findLastIndex(({ values }) => values.has(oldValue));
+    const sourceVersions = source.eras.currentOf(bucketName)?.oracle.versionsOf(key) ?? [];
     if (
-      lastTimelineIndex === source.timelines.length - 1 ||
+      (source.timelines.at(-1)?.values.has(oldValue) && sourceVersions.some(({ value }) => value === oldValue)) ||
       this.completeUpToMs <= this.resyncAllowedAtMs ||
       !this.hasLineageProtection ||
       this.mayHaveDiverged
@@ -212,8 +212,7 @@ export class Mirroring {
 
   private checkCompleteness(mirror: BucketEra, { wholeMs: completeUpToMs, isCopying, isDiverged }: MirrorStatus): void {
     const { source, site } = this;
-    if (isDiverged && source.timelines.length === 1)
-      throw new Violation('mirror', 'an intact source is called diverged');
+    if (isDiverged && !this.maySourceBeReplaced) throw new Violation('mirror', 'an intact source is called diverged');
     if (isCopying || completeUpToMs === 0 || completeUpToMs === this.reportedMs) return;
     this.reportedMs = completeUpToMs;
     const fromMs = site.hasClockJumped ? site.world.nowMs - settleMs : completeUpToMs - wallStartMs;
@@ -258,10 +257,7 @@ function rulesOf({ ttlMs, history, maxBytes, evict, indexes = [] }: MapBucket): 
   });
 }
 
-/**
- * Whether the key changed from one value to the other in some timeline, or the operator removed its bucket, even after
- * a rollback.
- */
+/** Whether the key changed from one value to the other in some timeline. */
 function wasFollowedBy(
   timelines: readonly Timeline[],
   key: string,
@@ -274,13 +270,6 @@ function wasFollowedBy(
     const versions = bucket.versionsOf(key);
     const index = versions.findIndex(({ value }) => value === oldValue);
     if (index < 0) return false;
-    // Timelines share the settings of their common past.
-    if (
-      sameNameBuckets.some(
-        ({ isRemoved, settingsHistory }) => isRemoved && settingsHistory[0] === bucket.settingsHistory[0],
-      )
-    )
-      return true;
     return versions
       .slice(index)
       .some(

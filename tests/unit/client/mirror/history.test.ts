@@ -120,9 +120,16 @@ async function follow(
   }
 }
 
-for (const reason of ['expired', 'replaced']) {
-  test(`a reset for the reason ${reason} is followed`, async (t) => {
-    const target = new Target(['old'], { since: reason, omitsLeased: true });
+test('a reset because the token has expired is followed', async (t) => {
+  const target = new Target(['old'], { since: 'expired', omitsLeased: true });
+  t.deepEqual([await follow(target, 'first', ['new']), target.listed], ['follows', 'new']);
+});
+
+for (const token of ['since', 'anchor', 'told']) {
+  test(`a new source bucket stops a mirror that has only the token ${token}, until a resync`, async (t) => {
+    const target = new Target(['old'], { [token]: 'replaced', omitsLeased: true });
+    t.deepEqual([await follow(target, 'first', []), target.listed], ['diverged', 'old']);
+    await requestResync(target);
     t.deepEqual([await follow(target, 'first', ['new']), target.listed], ['follows', 'new']);
   });
 }

@@ -99,17 +99,12 @@ function echoMetadataOf(
   return { [echoMetadataKey]: encodeEchoedSettings(config) };
 }
 
-/** Only an ordered bucket has markers, and a quota that is not divided among shards. */
-const needsOrderedBucket = ({ ordered, markerTTL = 0, max_bytes = -1 }: Partial<KvBucketSettings>): boolean =>
-  ordered ?? (markerTTL > 0 || max_bytes > 0);
-
 function createCommandOf(
   name: string,
   requested: Partial<KvBucketSettings>,
   replication: number,
 ): Extract<KvBucketCommand, { readonly op: 'createBucket' }> {
-  const { history, ttl, maxValueSize = -1, max_bytes = -1, markerTTL = 0, description } = requested;
-  const ordered = needsOrderedBucket(requested);
+  const { ordered = true, history, ttl, maxValueSize = -1, max_bytes = -1, markerTTL = 0, description } = requested;
   const metadata = { ...requested.metadata, ...echoMetadataOf(requested, ordered, replication) };
   return {
     op: 'createBucket',
@@ -129,7 +124,7 @@ function createCommandOf(
  * Earlier releases created a bucket without these settings. So if the cluster cannot store them, because of their size or
  * its feature level, they are given up group by group.
  */
-const optionalSettingGroups = [settingsWithoutEffect, ['description', 'metadata'], ['markerTTL']] as const;
+const optionalSettingGroups = [settingsWithoutEffect, ['description', 'metadata']] as const;
 
 /** Rejects with CONFLICT as its cause if the bucket exists. */
 export async function createBucket(cluster: KvClusterClient, name: string, options: BucketOptions): Promise<void> {
@@ -137,11 +132,11 @@ export async function createBucket(cluster: KvClusterClient, name: string, optio
   if (unsupportedOption !== undefined)
     throw badRequestError(`Ringraft does not support the bucket option ${unsupportedOption}`, unsupportedOption);
   const requested = requestedSettings(options);
-  const kvctlCommand = bucketCreateCommand(name, createCommandOf(name, { ordered: true, ...requested }, 1));
+  const kvctlCommand = bucketCreateCommand(name, createCommandOf(name, requested, 1));
   const { replicas = 1, markerTTL = 0, storage, compression } = requested;
   const needsReplicationFactor = requested.replicas !== undefined || storage === 'memory' || compression === true;
   const replication = needsReplicationFactor ? await cluster.fetchReplicationFactor(kvctlCommand) : 1;
-  const groups = optionalSettingGroups.filter((group) => group[0] !== 'markerTTL' || requested.ordered === undefined);
+  const groups = [...optionalSettingGroups];
   const warnings: string[] = [];
   for (let command = createCommandOf(name, requested, replication); ;) {
     try {

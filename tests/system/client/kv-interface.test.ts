@@ -43,7 +43,7 @@ type SameAsNats = Pick<
 
 const makers: Readonly<Record<string, () => Promise<AnyKv>>> = {
   '@nats-io/kv over JetStream': () => new NatsKvm(jetstream(current)).create('checks', { history: 5 }),
-  'ringraft/kv and nats 2': () => new Kvm(old).create('checks-old', { history: 5 }),
+  'ringraft/kv, sharded, and nats 2': () => new Kvm(old).create('checks-old', { history: 5, kind: 'sharded' }),
   'ringraft/kv and @nats-io/transport-node 3': () => new Kvm(current).create('checks-new', { history: 5 }),
 };
 
@@ -57,10 +57,11 @@ for (const [who, make] of Object.entries(makers)) {
 const kvm = new Kvm(current);
 const timeout = 60_000;
 
-t.test('kind names the kind of a new bucket', async (t) => {
-  const kv = await kvm.create('of-kind', { kind: 'ordered', timeout });
+t.test('a new bucket has one sequence of revisions and markers, as in JetStream', async (t) => {
+  const kv = await kvm.create('of-kind', { timeout });
+  t.same([await kv.put('a', '1'), await kv.put('b', '1'), await kv.put('c', '1')], [1, 2, 3]);
   await kv.delete('a');
-  t.equal((await kv.get('a'))?.operation, 'DEL');
+  t.match(await kv.get('a'), { operation: 'DEL', revision: 4 });
   await kv.destroy();
   await t.rejects(kvm.create('other', { kind: 'sharded', ordered: true }), { cause: { fields: { option: 'kind' } } });
 });
@@ -85,7 +86,7 @@ t.test("a timeout is the NATS client's own error, and its cause says whether the
 
 t.test('Kvm takes a JetStream client, a bucket may have capitals, and purgeDeletes has nothing to do', async (t) => {
   for (const js of [old.jetstream(), jetstream(current)]) {
-    const kv = await new Kvm(js).create('_Shelf');
+    const kv = await new Kvm(js).create('_Shelf', { kind: 'sharded' });
     await kv.put('top', 'books');
     t.same(await kv.purgeDeletes(), { success: true, purged: 0 });
     t.equal((await kv.get('top'))?.string(), 'books');
@@ -117,7 +118,8 @@ t.test('a bucket is created with the requested settings, opened if it exists, li
 });
 
 t.test('a listing can have more buckets than the nodes admit concurrent counts', async (t) => {
-  const many = await Promise.all(Array.from({ length: 16 }, (_, at) => kvm.create(`many-${at}`, { timeout })));
+  const options = { kind: 'sharded', timeout } as const;
+  const many = await Promise.all(Array.from({ length: 16 }, (_, at) => kvm.create(`many-${at}`, options)));
   const listed = await kvm.list().next();
   t.equal(listed.filter(({ bucket }) => bucket.startsWith('many-')).length, many.length);
   await Promise.all(many.map((kv) => kv.destroy()));
@@ -143,7 +145,7 @@ t.test('a value has the TTL that it is created with', async (t) => {
 });
 
 t.test('several filters are one request', async (t) => {
-  const kv: SameAsNats = await kvm.create('filters');
+  const kv: SameAsNats = await kvm.create('filters', { kind: 'sharded' });
   for (const key of ['a', 'a.b', 'a.x.c', 'b.b']) await kv.put(key, key);
   t.same(await collect(kv.keys(['a.x.*', 'b.b'])), ['a.x.c', 'b.b']);
   t.same(await collect(kv.keys(['a', 'a.*'])), ['a', 'a.b']);
@@ -196,7 +198,7 @@ t.test('codecs allow keys with any characters', async (t) => {
 });
 
 t.test('many keys arrive page by page, and the caller can stop early', async (t) => {
-  const kv = await kvm.create('many');
+  const kv = await kvm.create('many', { kind: 'sharded' });
   const count = 2100;
   const ops = Array.from({ length: 1000 }, (_, at) => ({ op: 'put', value: 'x', key: `k.${at}`, timeoutMs: 60_000 }));
   for (let first = 0; first < count; first += 1000) {

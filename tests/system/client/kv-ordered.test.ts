@@ -111,9 +111,9 @@ t.test('a watch that resumes beyond the newest revision begins with the next, as
   t.same((await upTo(2)).map(brief), ['2 PUT a 2']);
 });
 
-t.test('settings and labels are kept, and a bucket is sharded unless asked', async (t) => {
+t.test('settings and labels are kept, and a bucket is sharded on request', async (t) => {
   const labels = { description: 'for the shop', metadata: { team: 'a' } };
-  const sharded = await kvm.create('sharded', { ...labels, timeout });
+  const sharded = await kvm.create('sharded', { ...labels, kind: 'sharded', timeout });
   t.match(await sharded.status(), { ...labels, ordered: false, values: 0, max_bytes: -1 });
   await t.rejects(kvm.create('sharded', { ordered: true }), { code: 10003, message: /exists and is not ordered/ });
   await t.rejects(sharded.watch({ resumeFromRevision: 1 }), { code: 10003, message: /is not ordered/ });

@@ -54,7 +54,7 @@ for (const [api, manager] of Object.entries(apis)) {
       t.same([own.placement, own.republish], [other.placement, other.republish]);
       const { config } = own.streamInfo;
       t.has({ compression: 'none', subject_delete_marker_ttl: 0, ...other.streamInfo.config }, config, name);
-      t.equal(own.ordered, api === 'jetstream' || kind === 'quota' || kind === 'markers');
+      t.ok(own.ordered, name);
     }
   });
 }
@@ -93,7 +93,7 @@ t.test('an existing bucket is opened unchanged, with a warning about the setting
 });
 
 t.test('the status of a sharded bucket counts its values and their bytes', async (t) => {
-  const kv = await kvm.create('counted', { timeout });
+  const kv = await kvm.create('counted', { kind: 'sharded', timeout });
   t.has(await kv.status(), { values: 0, size: 0 });
   await Promise.all([...'abcdef'].map((key) => kv.put(key, '123456789')));
   await Promise.all([kv.delete('a'), kv.put('b', 'x'.repeat(99_999))]);

@@ -120,7 +120,12 @@ function buildResponsePath(context: FullContext) {
     () => clock.wallMs(),
   );
   const operationMetrics = new OperationMetrics(context);
-  const responder = new OperationResponder({ outbox, options, operationMetrics });
+  const responder = new OperationResponder({
+    outbox,
+    options,
+    operationMetrics,
+    isMirror: (bucketId) => localMap.bucket(bucketId)?.mirror !== undefined,
+  });
   return { largeResponses, outbox, operationMetrics, responder };
 }
 

@@ -69,8 +69,9 @@ async function readAtomically(reader: TogetherReader, keys: readonly Key[]): Pro
   return results.map(toEntry);
 }
 
-export function toEntry({ value, revision = 0, expiresAtMs }: TransactionOutcome): OptionalEntry {
+export function toEntry(outcome: TransactionOutcome): OptionalEntry {
+  const { value, revision = 0, expiresAtMs, maybeStale = false } = outcome;
   if (value === undefined) return undefined;
-  const entry = { value, revision, consistency: 'linearizable', maybeStale: false } as const;
+  const entry = { value, revision, consistency: maybeStale ? 'one' : 'linearizable', maybeStale } as const;
   return expiresAtMs === undefined ? entry : { ...entry, expiresAtMs };
 }

@@ -57,13 +57,21 @@ export function keyTransactionOf(
 
 /** If the condition has failed, this is the state of the key. */
 export function keyResultOf({ results }: TransactionResult): OperationResult {
-  const { found, revision = 0, expiresAtMs = 0, number, bytes } = results.at(-1) as TransactionOutcome;
+  const {
+    found,
+    revision = 0,
+    expiresAtMs = 0,
+    number,
+    bytes,
+    maybeStale = false,
+  } = results.at(-1) as TransactionOutcome;
   return Object.assign(blankResult(), {
     found,
     revision,
     expiresAtMs,
     value: results[0]?.value ?? emptyBytes,
     number: number ?? bytes ?? 0,
-    servedLevel: ConsistencyLevel.Linearizable,
+    servedLevel: maybeStale ? ConsistencyLevel.One : ConsistencyLevel.Linearizable,
+    maybeStale,
   });
 }

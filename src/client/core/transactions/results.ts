@@ -64,6 +64,7 @@ export function outcomeOf(
   if (revision) outcome.revision = revision;
   if (expiresAtMs) outcome.expiresAtMs = expiresAtMs;
   if (number != null) outcome[operation.op === 'append' ? 'bytes' : 'number'] = number;
+  if (response.stale === true) outcome.maybeStale = true;
   return outcome;
 }
 

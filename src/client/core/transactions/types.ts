@@ -76,6 +76,8 @@ export type TransactionOutcome = {
   readonly number?: number;
   /** The length of the value after an `append`. */
   readonly bytes?: number;
+  /** Present if a `get` read a mirror, which may lag behind its source. */
+  readonly maybeStale?: true;
 };
 
 export type TransactionResult = {

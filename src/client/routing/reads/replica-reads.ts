@@ -373,8 +373,8 @@ export class ReplicaReads {
       const verdict = evaluateQuorum(responses);
       if (verdict.isProven) {
         // Modify it in place: a copy would lose the default fields, which a decoded message inherits from its
-        // prototype.
-        verdict.newest.maybeStale = false;
+        // prototype. A mirror responds with level `one`, and its replicas prove nothing about its source.
+        verdict.newest.maybeStale = verdict.newest.servedLevel === ConsistencyLevel.One;
         this.settle(liveRead, verdict.newest);
         return;
       }

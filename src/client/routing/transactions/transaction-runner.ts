@@ -111,7 +111,17 @@ export class TransactionRunner {
       response = earlierResponse ?? deadline.rethrowWithCallTimeout(error);
     }
     checkRecordedScope(response, allowedScope);
-    return transactionResultOf(throwIfRefused(response), call, digests);
+    const result = transactionResultOf(throwIfRefused(response), call, digests);
+    return run.bucketNames.some(this.isMirror) ? this.withMirrorReadsMarked(result) : result;
+  }
+
+  private readonly isMirror = (name: string): boolean => this.deps.buckets.known(name)?.mirror !== undefined;
+
+  private withMirrorReadsMarked(result: TransactionResult): TransactionResult {
+    const results = result.results.map((outcome) =>
+      outcome.op === 'get' && this.isMirror(outcome.bucket) ? { ...outcome, maybeStale: true as const } : outcome,
+    );
+    return { ...result, results };
   }
 
   /** Resolves the request in the buckets that have its names now. */

@@ -48,8 +48,9 @@ const toResponseFields = ({
   number,
   bytes,
   expiresAtMs,
+  maybeStale: stale,
 }: TransactionOutcome): ResponseFields =>
-  omitUndefined<ResponseFields>({ key, value, number, bytes, found, revision, expiresAtMs });
+  omitUndefined<ResponseFields>({ key, value, number, bytes, found, revision, expiresAtMs, stale });
 
 const asJson = (succeeded: boolean, results: readonly object[]): Buffer =>
   Buffer.from(JSON.stringify({ succeeded, results }));

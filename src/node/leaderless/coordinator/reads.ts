@@ -431,7 +431,8 @@ export class ReadCoordinator {
     result.found = kind === OperationKind.Contains ? isContained : isFound;
     result.value = kind === OperationKind.Get ? view.value : emptyBytes;
     result.expiresAtMs = view.expiresAtMs;
-    result.maybeStale = !isOverlapping;
+    // A quorum counts only this site's replicas, which may lack the writes of the other site.
+    result.maybeStale = !isOverlapping || bucket.mirror !== undefined;
     if (pendingRead.quorum === 1) result.servedLevel = ConsistencyLevel.One;
     return result;
   }

@@ -4,9 +4,10 @@
  * Invariant: an accepted operation is answered exactly once, or it is a duplicate of one that is. It is in flight until
  * then.
  */
-import type { NodeId } from '../../../base/index.js';
+import type { BucketId, NodeId } from '../../../base/index.js';
 import type { ReplyTo } from '../../../protocol/transport/index.js';
 import {
+  ConsistencyLevel,
   defaultMaxValueBytes,
   isExistingLeaseOperation,
   isReadKind,
@@ -35,9 +36,17 @@ const returnsValues = ({ maxOldValueBytes, clientId }: Operation): boolean =>
 export const writtenBytesOf = ({ kind, key, value, expectedValue }: Operation): number =>
   isReadKind(kind) || isExistingLeaseOperation(kind) ? 0 : key.length + value.length + expectedValue.length;
 
+/** A mirror may lag behind its source, as a single replica may behind its leader, and by an unknown time. */
+function markAsMirrored(result: OperationResult): void {
+  result.servedLevel = ConsistencyLevel.One;
+  result.maybeStale = true;
+  result.ageMs = 0;
+}
+
 export type OperationResponderDeps = {
   readonly outbox: ResultOutbox;
   readonly options: Pick<HostOptions, 'nodeId'>;
+  readonly isMirror?: (bucketId: BucketId) => boolean;
   /** See `OperationMetrics`. */
   readonly operationMetrics: { record(pendingOp: PendingNodeOperation, result: OperationResult): void; flush(): void };
 };
@@ -99,8 +108,10 @@ export class OperationResponder {
     this.endInflight(pendingOp);
     if (returnsValues(pendingOp.operation) && result.code === okCode)
       this.expectedReturnedBytes = Math.max(result.value.length, this.expectedReturnedBytes >> 1);
-    const { outbox, operationMetrics } = this.deps;
+    const { outbox, operationMetrics, isMirror } = this.deps;
     operationMetrics.record(pendingOp, result);
+    const isRead = result.servedLevel !== ConsistencyLevel.Default;
+    if (isRead && isMirror?.(pendingOp.operation.bucketId) === true) markAsMirrored(result);
     if (shouldSendNow) {
       outbox.sendNow(pendingOp.replyTo, result);
       operationMetrics.flush();

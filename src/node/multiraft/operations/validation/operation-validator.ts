@@ -263,6 +263,10 @@ export class OperationValidator {
     ) {
       return errorResult(requestId, 'BAD_REQUEST', readOnlyMirrorMessage(bucket));
     }
+    if (bucket.mirror !== undefined && operation.maxStalenessMs > 0) {
+      const message = `bucket ${bucket.name} is a mirror, whose reads cannot tell how far they lag behind the source; read without a maximum staleness, and check the lag with kvctl mirror status`;
+      return errorResult(requestId, 'BAD_REQUEST', message);
+    }
     if (!isLeaderlessOnlyKind(kind) && merging.length === 0) return undefined;
     return errorResult(
       requestId,

@@ -1,6 +1,7 @@
 /** Finds the messages of an ordered bucket by their time, or by a filter with wildcards. */
 import { RingraftError } from '../../base/index.js';
 import {
+  isHiddenLockChange,
   type KeyFilter,
   type OrderedKeyVersion,
   positionAfter,
@@ -53,7 +54,9 @@ export class MessageSearch {
       // A first page diverges only if it begins beyond the newest revision.
       if (page.isDiverged && query.after === after) return;
       if (page.isDiverged) throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
-      const versions = visibleMessagesIn(page, this.bucket).filter(({ key }) => isSelected(key.toString()));
+      const versions = visibleMessagesIn(page, this.bucket).filter(
+        (version) => isSelected(version.key.toString()) && !isHiddenLockChange(selection.prefix, version),
+      );
       yield { ...page, versions };
       if (page.upTo >= page.head.revision) return;
       // A search for one message begins with the smallest page.

@@ -1,7 +1,7 @@
 /** Lists the removals that the shards still remember, for a watcher that has no resume token but may have old keys. */
 import { type BucketId, RingraftError, type ShardId } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
-import { changeNames } from '../../protocol/wire/index.js';
+import { changeNames, isHiddenLockChange } from '../../protocol/wire/index.js';
 import type { ChangeRequests } from './change-requests.js';
 import type { LeaderResolver } from './leader-resolver.js';
 import { isSelected, type KeySelection } from './prefix-index.js';
@@ -52,7 +52,7 @@ export class RetainedRemovals {
     if (isLastPage) this.shards.shift();
     this.since = isLastPage || page.isForgotten ? 0 : page.revision + 1;
     return page.changes
-      .filter(({ key }) => isSelected(this.selection, key))
+      .filter((change) => isSelected(this.selection, change.key) && !isHiddenLockChange(this.selection.prefix, change))
       .map(({ kind, key, revision }) => ({ op: changeNames[kind], key, revision, expiresAtMs: 0 }));
   }
 

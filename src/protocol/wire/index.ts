@@ -43,6 +43,7 @@ export * from './key-change.js';
 export * from './key-filters.js';
 export * from './key-pages.js';
 export * from './leases.js';
+export * from './lock-keys.js';
 export * from './mirrors/copy-steps.js';
 export * from './mirrors/mirror-sources.js';
 export * from './mirrors/mirrors.js';

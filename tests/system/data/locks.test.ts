@@ -8,8 +8,9 @@ import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
-import { connect } from '../../../src/client/sdk/index.js';
+import { connect, type WatchEvent } from '../../../src/client/sdk/index.js';
 import { kvctlPath, TestCluster } from '../../support/cluster.js';
+import { collect } from '../../support/collect.js';
 import { until } from '../../support/until.js';
 
 const cluster = await TestCluster.start({ inProcess: true, shards: 2 });
@@ -224,3 +225,67 @@ t.test('kvctl ends the command when the lock is lost, and passes signals on', as
   told.child.kill('SIGTERM');
   t.equal(await told.ended, 9);
 });
+
+/** The changes of a watch until it has shown the put of `lastKey`, which is in the shard of all others. */
+async function changesOf(watch: AsyncIterable<WatchEvent<Buffer>>, lastKey: string): Promise<readonly string[]> {
+  const changes: string[] = [];
+  for await (const event of watch) {
+    if (!('key' in event)) continue;
+    if (event.key === lastKey) break;
+    changes.push(`${event.type} ${event.key}`);
+  }
+  return changes;
+}
+
+for (const kind of ['sharded', 'ordered']) {
+  t.test(`only a prefix that names a lock shows its keys: ${kind} bucket`, async (t) => {
+    await cluster.output('bucket', 'create', kind, '--kind', kind, '--history', '3');
+    await cluster.output('bucket', 'index', kind, 'holder', '$.lockHolder');
+    const bucket = applications.bucket(kind);
+    const live = bucket.watch();
+    await live.next();
+    const { since } = live;
+    const liveChanges = changesOf(live, '{t}/end');
+    // One of the user's keys lacks only the ID of a lock's key, and the other only the lease.
+    const [leased, namesake, leader] = ['{t}/door/lock/front', '{t}/gate/lock/q0123456789abcdef', '{t}/primary/leader'];
+    const lease = await bucket.lease('{t}/lease', { ttl: '10m' });
+    await bucket.put(leased, '{}', { lease });
+    await bucket.put(namesake, '{"lockHolder":"h"}');
+    const options = { ttl: '10m', holder: 'h' } as const;
+    const holds = [
+      await bucket.lock('{t}/job', options),
+      await bucket.semaphore('{t}/pool', 2, options),
+      await bucket.elect('{t}/primary', 'me', options),
+    ];
+
+    const ownKeys = [leased, namesake, leader];
+    for (const view of [bucket, administrators.bucket(kind)]) {
+      t.same(await collect(view.keys()), ownKeys);
+      t.same(await collect(view.keys({ prefix: '{t}/', snapshot: true })), ownKeys);
+      t.same(await collect(view.keys({ reverse: true, limit: 2 })), [leader, namesake]);
+      t.same([await view.count(), await view.count({ prefix: '{t}/job' })], [3, 0]);
+      t.equal(await view.count({ prefix: '{t}/job/' }), 2);
+      t.equal(await view.findCount({ holder: 'h' }), 1);
+      t.equal(await view.findCount({ holder: 'h' }, { prefix: '{t}/job/' }), 1);
+    }
+    t.match(await cluster.output('-b', kind, 'lease', 'ls', '-o', 'json'), /"holder": ?"h"/);
+    const listing = bucket.watch();
+    for (const _ of ownKeys) t.match((await listing.next()).value, { key: /front$|gate|leader$/ });
+    t.match((await listing.next()).value, { type: 'caughtUp' });
+    await listing.return();
+
+    for (const held of holds) await held.release();
+    await until('the leader is gone', async () => (await bucket.get(leader)) === undefined);
+    await bucket.delete(namesake);
+    await bucket.put('{t}/end', '');
+    const ownChanges = [...ownKeys.map((key) => `put ${key}`), `expire ${leader}`, `delete ${namesake}`];
+    t.same(await liveChanges, ownChanges);
+    const resumedChanges = await changesOf(bucket.watch({ since }), '{t}/end');
+    t.same(
+      resumedChanges.filter((change) => !ownChanges.includes(change)),
+      [],
+    );
+    t.ok(resumedChanges.includes(`delete ${namesake}`));
+    await lease.release();
+  });
+}

@@ -9,6 +9,8 @@ import { connect, createInbox, type KV, type Msg } from 'nats';
 import t from '#tap';
 import { Kvm as OwnKvm } from '../../../src/client/nats-kv/index.js';
 import { orderedCallsOf } from '../../../src/client/routing/index.js';
+import { connect as connectStore } from '../../../src/client/sdk/index.js';
+import { collect } from '../../support/collect.js';
 import { createConsumer } from '../../support/jetstream-comparison/create-consumer.js';
 import { startRingraft } from '../../support/jetstream-comparison/servers.js';
 import { until } from '../../support/until.js';
@@ -167,6 +169,21 @@ const openers = {
   'nats 2': (name: string) => nats.jetstream({ timeout: 60_000 }).views.kv(name, { bindOnly: true }),
   '@nats-io/kv 3': async (name: string) => (await new Kvm(manager.jetstream()).open(name)) as unknown as KV,
 };
+
+for (const kind of ['sharded', 'ordered']) {
+  t.test(`${kind}: no listing has the keys of a lock`, async (t) => {
+    const name = `locked-${kind}`;
+    await createBucket(name, kind, 3);
+    await store.put(name, 'a', '1');
+    await using locker = await connectStore({ servers: [url], timeout: 60_000 });
+    await (await locker.bucket(name).lock('done')).release();
+    await locker.bucket(name).semaphore('pool', 2, { ttl: '10m' });
+    for (const kv of [await new Kvm(manager.jetstream()).open(name), await new OwnKvm(nats).open(name)]) {
+      t.same(await collect(kv.keys()), ['a']);
+      t.match(await collect<object>(kv.history()), { length: 1, 0: { key: 'a' } });
+    }
+  });
+}
 
 /** A copy of the bucket, kept by a watch. */
 async function copyOf(kv: KV, options: object = {}) {

@@ -50,11 +50,10 @@ import { type LevelWait, featureLevelError as lacksFeature } from '../cluster-ma
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import type { LinkBacklog } from '../links/link-backlog.js';
 import type { NodeReachability } from '../links/node-reachability.js';
-import { mergedScan } from './merged-scan.js';
+import { maxPageItems, mergedScan } from './merged-scan.js';
 import { ScanProgress } from './scan-progress.js';
 import { type Snapshots, snapshotUnsupportedError } from './snapshots.js';
 
-const pageItems = 5000;
 const pageBytes = 256 * 1024;
 /** The share of the timeout in which a refused snapshot is retried. The rest is for the last attempt and the first page. */
 const snapshotRetryFraction = 0.8;
@@ -233,7 +232,8 @@ export class BucketScans {
     const { onLevel = () => {} } = options;
     const timeoutMs = options.timeoutMs ?? this.deps.timeoutMs;
     const stallTimeoutMs = options.stallTimeoutMs ?? timeoutMs;
-    onLevel(isLevelOne ? 'one' : 'linearizable');
+    // A mirror may lag behind its source, as a single replica may behind its leader.
+    onLevel(isLevelOne || bucket.mirror !== undefined ? 'one' : 'linearizable');
     // Index positions do not show where the keys are on the ring.
     const ringKey =
       query === undefined ? commonRingKey(bounds) : ringTag === undefined ? undefined : orderedPrefix(ringTag);
@@ -263,7 +263,8 @@ export class BucketScans {
         withOver: options.withOver ?? false,
         withMemberExpiries: isLeaderless && options.withExpiry === true,
         withSizes: options[withSizes] === true,
-        pageItems: Math.min(limit, pageItems),
+        hidesLockKeys: replicas === undefined,
+        pageItems: Math.min(limit, maxPageItems),
         pageBytes,
         isBulk: options[inBulk] === true && supports(featureLevelOf(routes.map), 'bulkScans'),
         progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs, remainingMs: options[timeLeft] }),

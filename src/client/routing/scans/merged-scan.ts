@@ -3,10 +3,20 @@
  * ordered index over all its replicas. If each node were asked only for the shards it leads, each would walk all keys
  * of the range to return its share.
  */
-import { ConsistencyLevel, type ScanPair } from '../../../protocol/wire/index.js';
+import { prefixEnd, userKeyOf } from '../../../base/index.js';
+import { ConsistencyLevel, lockPrefixOf, type ScanPair } from '../../../protocol/wire/index.js';
 import type { ScanBounds } from '../../core/index.js';
 import type { NodeShards } from '../cluster-map/routing-table.js';
 import { type ScanContext, type ScanPart, ScanSource, type SourceItem } from './scan-source.js';
+
+export const maxPageItems = 5000;
+
+function isHiddenLockKey({ key, lease }: ScanPair, { gte, lt }: ScanBounds): boolean {
+  const prefix = lease == null ? undefined : lockPrefixOf(userKeyOf(key));
+  if (prefix === undefined) return false;
+  const storedPrefix = key.subarray(0, key.length - userKeyOf(key).length + prefix.length);
+  return lt === undefined || gte.compare(storedPrefix) < 0 || lt.compare(prefixEnd(storedPrefix) as Buffer) > 0;
+}
 
 /**
  * Yields at most `limit` items in the byte order of keys. Each page is linearizable by itself, and a key written during the
@@ -32,6 +42,7 @@ export async function* mergedScan<T>(
   else for (const { link, routes } of coveringNodes(context)) addSource({ routes, bounds, replica: link });
   let isReady = false;
   let filledCount = 0;
+  let hiddenCount = 0;
   try {
     for (let yieldedCount = 0; yieldedCount < limit;) {
       // Sources are added only during a fill or by a prefetch, and a new source is not filled yet.
@@ -46,7 +57,10 @@ export async function* mergedScan<T>(
       if (limit - yieldedCount > context.pageItems) source.prefetch();
       isReady = source.peek() !== undefined;
       if (item.isPositionMarker === true) context.onProgress?.(item.key);
-      else {
+      else if (context.hidesLockKeys === true && isHiddenLockKey(item, bounds)) {
+        context.pageItems = Math.min(context.pageItems + 1, maxPageItems);
+        if (++hiddenCount % maxPageItems === 0) context.onProgress?.(item.key);
+      } else {
         yieldedCount++;
         yield convert(item);
       }

@@ -68,8 +68,10 @@ export type ScanContext = {
   readonly withMemberExpiries?: boolean;
   readonly withSizes?: boolean;
   readonly isBulk?: boolean;
-  /** The maximum number of items in one page. */
-  readonly pageItems: number;
+  /** Leaves out the keys of locks that the range does not name. */
+  readonly hidesLockKeys?: boolean;
+  /** The maximum number of items in one page. It grows with the hidden keys, which take places in the pages. */
+  pageItems: number;
   readonly pageBytes: number;
   readonly progress: ScanProgress;
   readonly inbox: Inbox;

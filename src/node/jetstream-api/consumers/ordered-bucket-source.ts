@@ -15,6 +15,7 @@ import { isRingraftError, RingraftError, supports } from '../../../base/index.js
 import {
   changeNames,
   hasWildcards,
+  isHiddenLockChange,
   KeyChange,
   Mark,
   positionAfter,
@@ -219,6 +220,7 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
       const { kind, revision, valueBytes, writtenAtMs } = version;
       const isLive = revision > retainedUpTo;
       if (isLive ? version.mark === Mark.Hidden : !isVisibleAsMessage(version, bucket, listedAtMs)) continue;
+      if (isHiddenLockChange(this.selection.prefix, version)) continue;
       const key = version.key.toString();
       // `purgeDeletes` sends the key of each listed marker as a filter, which would also purge the keys that match it.
       const isPast = !isLive && (version.isSuperseded || kind !== KeyChange.Put);

@@ -13,6 +13,7 @@ import { type Clock, RingraftError } from '../../../base/index.js';
 import {
   changeNames,
   hasUpdates,
+  isHiddenLockChange,
   isValueOmitted,
   KeyChange,
   markerNames,
@@ -212,7 +213,7 @@ export class OrderedRequest {
 
   /** Adds the page's events, as many as fit. Returns whether the watcher has caught up. */
   private addEvents(page: VersionPage): boolean {
-    const { events, versions } = this.query;
+    const { events, versions, selection, isStrict } = this.query;
     const isFirstPage = this.position.retainedUpTo === this.listingQuery.retainedUpTo;
     const retainedUpTo = isFirstPage ? page.firstHead : this.position.retainedUpTo;
     let after = page.upTo;
@@ -220,6 +221,8 @@ export class OrderedRequest {
       const { revision, kind, expiresAtMs } = version;
       const isRemoved = kind !== KeyChange.Put || (expiresAtMs > 0 && expiresAtMs <= page.wallMs);
       if (isRemoved && this.isListing && revision <= retainedUpTo && versions === undefined) continue;
+      // A mirror needs every revision, or it would take the gaps for lost markers.
+      if (isStrict !== true && isHiddenLockChange(selection.prefix, version)) continue;
       if (events.add(versions ? versionEventOf(version, versions === 'outline') : eventOf(version))) continue;
       after = revision - 1;
       break;

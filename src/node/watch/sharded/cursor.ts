@@ -5,7 +5,12 @@
 import { type Clock, type NodeId, RingraftError, type ShardId } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import type { ChangesQuery, ResetReason, ShardChanges } from '../../../protocol/wire/index.js';
+import {
+  type ChangesQuery,
+  isHiddenLockChange,
+  type ResetReason,
+  type ShardChanges,
+} from '../../../protocol/wire/index.js';
 import type { ChangeRingEntry } from '../../../storage/state-machine/index.js';
 import type { ChangeRequests } from '../change-requests.js';
 import type { LeaderResolver } from '../leader-resolver.js';
@@ -306,7 +311,8 @@ export class WatchCursor {
   }
 
   addChangeEvent(change: ChangeRingEntry): boolean {
-    return this.query.events.add(eventOf(change));
+    const { selection, events } = this.query;
+    return isHiddenLockChange(selection.prefix, change) || events.add(eventOf(change));
   }
 
   buildResult(isCaughtUp: boolean): WatchResult {

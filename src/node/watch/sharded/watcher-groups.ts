@@ -10,7 +10,7 @@
  */
 import { append, type BucketId, type Clock, type RingraftError } from '../../../base/index.js';
 import { minLargeResponseBytes } from '../../../protocol/transport/index.js';
-import { changeNames, KeyChange } from '../../../protocol/wire/index.js';
+import { changeNames, isHiddenLockChange, KeyChange, lockPrefixOf } from '../../../protocol/wire/index.js';
 import type { ChangeRingEntry } from '../../../storage/state-machine/index.js';
 import type { LeaderResolver } from '../leader-resolver.js';
 import type { PageServer } from '../page-server.js';
@@ -125,7 +125,9 @@ export class WatcherGroups {
   }
 
   onChange(shard: ShardFeed, change: ChangeRingEntry): void {
+    const mayBeHidden = lockPrefixOf(change.key) !== undefined;
     for (const group of this.groups.matching(change.key)) {
+      if (mayBeHidden && isHiddenLockChange(group.selection.prefix, change)) continue;
       const wake = this.wake(group);
       if (!wake.positions.has(shard)) wake.positions.set(shard, change.revision - 1);
       wake.bytes += eventBytesOf(change);

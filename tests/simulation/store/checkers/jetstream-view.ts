@@ -12,7 +12,7 @@ import { KeyChange, Mark } from '../../../../src/protocol/wire/index.js';
 import { type BucketOracle, describeVersion } from '../oracle/oracle.js';
 import type { SequenceEntry } from '../oracle/sequence.js';
 import type { StreamEntry } from '../workloads/jetstream-client.js';
-import type { KeyFilterCase } from '../workloads/keys.js';
+import { isLockKey, type KeyFilterCase } from '../workloads/keys.js';
 import { type CallWindow, type CheckedCall, mayHaveExpired, validateListing, validateValue } from './reads.js';
 
 function operationOf({ kind, mark }: SequenceEntry): string {
@@ -171,6 +171,7 @@ export class JetStreamView {
     const { site } = this.call;
     const missedEntry = oracle.sequence.retained.find(({ key, revision, mark, expiresAtMs, writtenAtMs }) => {
       if (revision > upTo || this.revisions.has(revision) || !this.selects(key) || mark >= Mark.Transient) return false;
+      if (isLockKey(key)) return false;
       const expiryTimesMs = [expiresAtMs, ...oracle.settingsHistory.map(({ ttlMs }) => ttlMs && writtenAtMs + ttlMs)];
       if (expiryTimesMs.some((expiryMs) => expiryMs > 0 && expiryMs <= site.expiredUpToMs)) return false;
       return revision > (this.listedUpTo ?? 0) || oracle.newestVersion(key).revision === revision;

@@ -4,10 +4,14 @@ import { Violation } from '../../checkers/raft-checks.js';
 import type { BucketEra } from '../oracle/eras.js';
 import { type BucketOracle, describeVersion, formatValue, type OracleVersion } from '../oracle/oracle.js';
 import type { SimSite } from '../site.js';
+import { isLockKey } from '../workloads/keys.js';
 
 /** Reads hide a key as soon as its TTL is over; the state machine removes it later. */
 export const mayHaveExpired = (site: SimSite, { expiresAtMs }: OracleVersion): boolean =>
   expiresAtMs > 0 && expiresAtMs <= site.expiredUpToMs;
+
+/** A lock's keys are hidden while they are on their leases, which those from release 0.2 or in a mirror may not be. */
+export const hidesLockKeys = (site: SimSite): boolean => site.source === undefined && !site.beganWithoutLineage;
 
 export type VersionSelector = (key: string, value: string) => boolean;
 
@@ -23,6 +27,7 @@ export function validateValue(
   actual: string | undefined,
   selects: VersionSelector = () => true,
 ): string | undefined {
+  if (isLockKey(key)) return actual !== undefined && hidesLockKeys(site) ? `${key} belongs to a lock` : undefined;
   const versions = oracle.versionsSince(key, fromMs);
   const explains = (version: OracleVersion): boolean =>
     version.value === undefined || !selects(key, version.value)

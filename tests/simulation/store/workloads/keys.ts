@@ -10,6 +10,9 @@ export const coldKey = (program: ClientProgram): string => `kept-${program.betwe
 /** Workloads give a `{tag}` to leased keys and to no others. */
 export const isLeased = (key: string): boolean => key.startsWith('{');
 
+/** The keys in the queue of the workloads' lock. */
+export const isLockKey = (key: string): boolean => key.startsWith('{job}/');
+
 export const isDeletable = (key: string): boolean => /^(hot|member)-/.test(key);
 
 /** These keys compete for a few unique values. */

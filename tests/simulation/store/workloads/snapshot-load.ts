@@ -17,6 +17,7 @@ import { type CallWindow, CheckedCall } from '../checkers/reads.js';
 import { describeVersion, formatValue, type OracleVersion } from '../oracle/oracle.js';
 import { type ClientProgram, ignoreClientError } from '../program.js';
 import { fieldOf, type StoreRun } from '../run.js';
+import { isLockKey } from './keys.js';
 import type { WriteLoad } from './write-load.js';
 
 /** What a scan has shown, and the world time and the latest possibly passed expiry at its first result. */
@@ -126,11 +127,13 @@ export class SnapshotLoad {
     { site, oracle, fromMs }: CallWindow,
     { items, firstResultMs, expiredUpToMs }: ScanObservation,
   ): string | undefined {
-    const histories = [...new Set([...items.keys(), ...oracle.keys.keys()])].map((key) => ({
-      key,
-      scannedValue: items.get(key)?.value.toString(),
-      versions: oracle.versionsSince(key, fromMs),
-    }));
+    const histories = [...new Set([...items.keys(), ...oracle.keys.keys().filter((key) => !isLockKey(key))])].map(
+      (key) => ({
+        key,
+        scannedValue: items.get(key)?.value.toString(),
+        versions: oracle.versionsSince(key, fromMs),
+      }),
+    );
     const matches = ({ value, expiresAtMs }: OracleVersion, scannedValue: string | undefined): boolean =>
       scannedValue === undefined
         ? value === undefined || (expiresAtMs > 0 && expiresAtMs <= expiredUpToMs)

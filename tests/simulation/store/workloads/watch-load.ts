@@ -10,12 +10,12 @@
  */
 import { pause } from '../../../../src/base/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
-import { CheckedCall, validateListing } from '../checkers/reads.js';
+import { CheckedCall, hidesLockKeys, validateListing } from '../checkers/reads.js';
 import { WatchOrderCheck, type WatchPage } from '../checkers/watch-order.js';
 import { formatValue } from '../oracle/oracle.js';
 import { type ClientProgram, ignoreClientError } from '../program.js';
 import type { StoreRun } from '../run.js';
-import { filters, type KeyFilterCase } from './keys.js';
+import { filters, isLockKey, type KeyFilterCase } from './keys.js';
 
 export class StoreWatchLoad {
   private readonly localCopy = new Map<string, string>();
@@ -43,7 +43,7 @@ export class StoreWatchLoad {
     this.prefix = program.pick(['', '', 'k', 'hot-1']);
     const isFiltered = run.has('filter') && this.prefix === '' && program.between(0, 2) > 0;
     this.filter = isFiltered ? program.pick(filters) : undefined;
-    this.orderCheck = new WatchOrderCheck(this.selects);
+    this.orderCheck = new WatchOrderCheck((key) => this.selects(key) && !isLockKey(key));
     void program.repeat(
       () => !this.isStopped,
       100,
@@ -178,6 +178,9 @@ export class StoreWatchLoad {
     const text = op === 'put' ? value?.toString() : undefined;
     this.counts.events++;
     if (!this.selects(key)) this.fail(`${op} ${key} is not among the watched keys`);
+    // Only the operator deletes a ticket key.
+    if (isLockKey(key) && hidesLockKeys(this.program.site) && !(op === 'del' && key.includes('/lock/')))
+      this.fail(`${op} ${key} belongs to a lock`);
     if (text !== undefined && !this.program.site.timelines.some(({ values }) => values.has(text)))
       this.fail(`no client wrote ${formatValue(text)} to ${key}`);
     const lastRevision = this.revisions.get(key) ?? 0;

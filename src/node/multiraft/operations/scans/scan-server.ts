@@ -26,6 +26,7 @@ import {
   decodeScanRequest,
   emptyScanPage,
   encodeScanPage,
+  lockPrefixOf,
   parseFilterField,
   responseTooLargeAdvice,
   type ScanRequest,
@@ -336,7 +337,13 @@ export class ScanServer {
     const { store, clock, localMap, groups } = this.deps;
     const prefix = request.query?.prefix ?? emptyBytes;
     const filter = parseFilterField(request);
+    const leaseLookup = this.leaseLookupFor(confirmedReplicas, request);
+    // The client leaves a lock's keys out of a scan, but the results of an index query show no lease, or only a count.
+    const isHiddenLockKey = (key: Buffer): boolean =>
+      (lockPrefixOf(userKeyOf(key))?.length ?? 0) > userKeyOf(prefix).length &&
+      leaseLookup.attachmentOf?.(key) !== undefined;
     const isRequestedKey = (key: Buffer): boolean =>
+      (indexQuery === undefined || !isHiddenLockKey(key)) &&
       (filter === undefined || filter.matches(userKeyOf(key))) &&
       (prefix.length === 0 || prefix.equals(key.subarray(0, prefix.length))) &&
       confirmedReplicas.has(localMap.shardAt(ringHash(key)));
@@ -360,11 +367,7 @@ export class ScanServer {
     if (!isIndexComplete()) respond({ ...basePage, notLed: request.shards });
     else if (indexQuery === undefined) {
       const lt = request.lt.length === 0 ? undefined : request.lt;
-      store.scan(
-        request.bucketId,
-        { ...pageOptions, gte: request.gte, lt, ...this.leaseLookupFor(confirmedReplicas, request) },
-        onPageRead,
-      );
+      store.scan(request.bucketId, { ...pageOptions, gte: request.gte, lt, ...leaseLookup }, onPageRead);
     } else {
       const shardIds = sourceGroups.map(({ shardId }) => shardId);
       store.find(shardIds, { ...pageOptions, ...this.indexQueries.queryParametersOf(request, indexQuery) }, onPageRead);

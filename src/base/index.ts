@@ -6,6 +6,7 @@ export { findDuplicateField } from './duplicate-field.js';
 export * from './durations.js';
 export * from './engine-types.js';
 export * from './errors.js';
+export * from './exact-json.js';
 export * from './feature-level.js';
 export * from './files/file-errors.js';
 export * from './files/git-ignore.js';

@@ -1,8 +1,15 @@
 /** Codecs convert a program's values, and keys, to and from bytes. */
 import { isUtf8 } from 'node:buffer';
-import { describeValue, isRingraftError, messageOf, RingraftError, toJsonBytes } from '../../base/index.js';
+import {
+  describeValue,
+  isRingraftError,
+  messageOf,
+  parseExactJson,
+  RingraftError,
+  stringifyExactJson,
+  toJsonBytes,
+} from '../../base/index.js';
 import { type Change, captureBytes, checkList, type Key } from '../core/index.js';
-import { warnOfEmptiedObjects } from './emptied-objects.js';
 
 export type Codec<Read, Write = Read> = {
   readonly encode: (value: Write) => string | Uint8Array;
@@ -35,26 +42,18 @@ export const text: Codec<string> = {
 
 /**
  * The JSON codec. It does not check that a stored value is a `T`. If other programs write to the bucket, use your own
- * validating codec. A value that JSON turns into `{}`, such as a `Map` or a promise, causes a warning.
+ * validating codec. A value that JSON cannot hold, such as a `Map` or `NaN`, is refused with BAD_REQUEST. An integer outside
+ * the safe range of a number is read as a `bigint`.
  */
 export function json<T>(): Codec<T> {
   return jsonCodec as Codec<T>;
 }
 
 const jsonCodec: Codec<unknown> = {
-  encode(value) {
-    // JSON.stringify would store null.
-    if (typeof value === 'number' && !Number.isFinite(value))
-      throw new RingraftError('BAD_REQUEST', `cannot encode ${value} as JSON`);
-    const jsonText = JSON.stringify(value) as string | undefined;
-    if (jsonText === undefined)
-      throw new RingraftError('BAD_REQUEST', `cannot encode a value of type ${typeof value} as JSON`);
-    if (jsonText.includes('{}')) warnOfEmptiedObjects(value, jsonText.length);
-    return jsonText;
-  },
+  encode: stringifyExactJson,
   decode(value) {
     try {
-      return JSON.parse(value.toString());
+      return parseExactJson(value.toString());
     } catch (cause) {
       throw new RingraftError('BAD_REQUEST', 'the value is not valid JSON', { cause });
     }

@@ -29,10 +29,17 @@ const acceptedOptions = knownOptions({ bucket: optionKinds.text, prefix: optionK
 /** Without a colon, no namespace is the beginning of another's keys. */
 const escapeNamespace = (namespace: string): string => escapeKey(namespace).replaceAll(':', '%3a');
 
-/** Give each `Keyv` its own adapter, because it sets the adapter's namespace. Adapters may share one store. */
+const sharedAdapterError = (): RingraftError =>
+  new RingraftError(
+    'BAD_REQUEST',
+    'a KeyvRingraft cannot serve Keyvs with different namespaces. Give each its own: new Keyv(new KeyvRingraft(store), { namespace })',
+  );
+
+/**
+ * Keyv sets the namespace on its adapter, and no call says which Keyv makes it. So an adapter refuses a second Keyv with
+ * another namespace. Adapters may share one store.
+ */
 export class KeyvRingraft extends EventEmitter {
-  /** Keyv sets it. */
-  namespace?: string;
   /** Keyv 5 offers `iterator` only if the dialect is that of one of its own adapters. The name has no other effect. */
   readonly opts: { dialect: string } = { dialect: 'etcd' };
 
@@ -44,6 +51,12 @@ export class KeyvRingraft extends EventEmitter {
   private readonly pendingCalls = new Set<Promise<unknown>>();
   private connection: { readonly open: () => Promise<Store>; store?: Store; failure?: unknown };
   private isKeyv6 = false;
+  private currentNamespace: string | undefined;
+  /** The error listeners when the namespace was last set. Keyv 5 adds one just before it sets the namespace. */
+  private listenerCountAtNamespace = Number.POSITIVE_INFINITY;
+  private hasSeveralKeyvs = false;
+  /** A second Keyv 6 has set no namespace, and would use that of the first. */
+  private hasUnnamedKeyv = false;
 
   /**
    * Takes a store, which stays the program's, or what `connect` takes. The adapter then connects at its first call,
@@ -68,11 +81,28 @@ export class KeyvRingraft extends EventEmitter {
     this.connection = this.createConnection();
   }
 
+  /** Keyv sets it. */
+  get namespace(): string {
+    // Keyv's type of an adapter has an optional string, which an accessor cannot express.
+    return this.currentNamespace as string;
+  }
+
+  set namespace(namespace: string | undefined) {
+    const listenerCount = this.listenerCount('error');
+    this.hasSeveralKeyvs ||= listenerCount > this.listenerCountAtNamespace;
+    this.listenerCountAtNamespace = listenerCount;
+    this.hasUnnamedKeyv = false;
+    if (this.hasSeveralKeyvs && namespace !== this.currentNamespace) throw sharedAdapterError();
+    this.currentNamespace = namespace;
+  }
+
   /**
-   * Only Keyv 6 reads this property, and the two versions expect different results of `deleteMany`.
+   * Only Keyv 6 reads this property, once when it takes the adapter. The two versions expect different results of `deleteMany`.
    * @internal
    */
   get capabilities(): undefined {
+    this.hasSeveralKeyvs ||= this.isKeyv6;
+    this.hasUnnamedKeyv = this.isKeyv6 && this.currentNamespace !== undefined;
     this.isKeyv6 = true;
     return undefined;
   }
@@ -127,7 +157,7 @@ export class KeyvRingraft extends EventEmitter {
     await this.run((space) => space.clear());
   }
 
-  async *iterator<Value = string>(namespace = this.namespace): AsyncGenerator<[string, Value], void> {
+  async *iterator<Value = string>(namespace = this.currentNamespace): AsyncGenerator<[string, Value], void> {
     const entries = await this.run(async (space) => space.entries(), namespace);
     for await (const { key, value } of entries) yield [key, value as Value];
   }
@@ -168,7 +198,8 @@ export class KeyvRingraft extends EventEmitter {
     if (connection === this.connection) this.track(connection.open()).catch(() => {});
   }
 
-  private run<T>(work: (space: KeySpace) => Promise<T>, namespace = this.namespace ?? ''): Promise<T> {
+  private run<T>(work: (space: KeySpace) => Promise<T>, namespace = this.currentNamespace ?? ''): Promise<T> {
+    if (this.hasUnnamedKeyv) return Promise.reject(sharedAdapterError());
     const prefix = `${this.prefix}${escapeNamespace(namespace)}:`;
     const { open, store, failure } = this.connection;
     if (!this.failsFast || store !== undefined || failure === undefined)

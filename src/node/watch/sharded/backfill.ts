@@ -14,9 +14,10 @@ import { KeyChange, type ShardChange } from '../../../protocol/wire/index.js';
 import type { ChangeRingEntry } from '../../../storage/state-machine/index.js';
 import { isSelected } from '../prefix-index.js';
 import { backfillReadKind, maxRecordsPerPage, minReadTimeoutMs } from '../read-admission.js';
-import type { BackfillProgress } from '../resume-token.js';
+import type { BackfillProgress, Revisions } from '../resume-token.js';
 import { type ShardFeed, toChangeRingEntry } from './bucket-feed.js';
 import type { WatchCursor } from './cursor.js';
+import { isRemovedAfter } from './missing-keys.js';
 import type { FoundValue } from './shared-values.js';
 
 /** Exactly one page of the client's scan, so that the scan prefetches no page that the response has no space for. */
@@ -49,7 +50,12 @@ const throwScanBudgetStop = (key: Buffer): never => {
   throw new ScanBudgetStop(key);
 };
 
+const silentLeaderError = (): RingraftError =>
+  new RingraftError('NO_LEADER', 'a shard leader did not respond to a request for removed keys; retry the watch');
+
 export class Backfill {
+  /** The feed's revisions when the current scan began. A key that the scan finds can only have been removed after them. */
+  private revisionsBeforeScan: Revisions = [];
   private indexByShard: ReadonlyMap<number, number> | undefined;
   private valuesPerRead = 1;
   private largestValueBytes = 1;
@@ -119,11 +125,7 @@ export class Backfill {
       this.cursor.setBackfillProgress({ ...backfillProgress, removals: { shard: shardIndex, revision } });
       if (pageCount++ > 0 && readAdmission.isBudgetSpent()) return readAdmission.recordTruncation();
       const removalsPage = await this.cursor.fetchRemovalsAfter(this.cursor.shards[shardIndex] as ShardFeed, revision);
-      if (removalsPage === undefined)
-        throw new RingraftError(
-          'NO_LEADER',
-          'a shard leader did not respond to a request for deleted keys; retry the watch',
-        );
+      if (removalsPage === undefined) throw silentLeaderError();
       if (removalsPage.isForgotten) {
         this.restartAsListing(targets);
         return true;
@@ -262,6 +264,7 @@ export class Backfill {
     let lastKey: Buffer | undefined;
     let processUntilMs: number | undefined;
     let isTruncated = false;
+    this.revisionsBeforeScan = this.cursor.shards.map(({ revision }) => revision);
     for await (const item of this.cursor.query.selection.filter === undefined ? this.scan() : this.scanFiltered()) {
       processUntilMs ??= clock.nowMs() + minScanProcessingMs;
       lastKey = item.key;
@@ -300,16 +303,21 @@ export class Backfill {
     return true;
   }
 
-  /** Whether a scanned key that is gone has expired. Before its time, either it was deleted or its leader's clock is ahead. */
-  private async hasExpired(key: Buffer, revision: number, expiresAtMs: number): Promise<boolean> {
-    const { deps, feed, shards } = this.cursor;
-    if (expiresAtMs <= deps.clock.wallMs()) return true;
-    const shardIndex = this.shardIndexOf(key);
-    const isRemoved = (): boolean => feed.hasLaterChange(shards[shardIndex] as ShardFeed, key, revision);
-    if (isRemoved()) return false;
-    if ((await this.cursor.syncWithLeaders([shardIndex])).length > 0)
-      throw new RingraftError('NO_LEADER', 'a shard leader did not respond to a request for changes; retry the watch');
-    return !isRemoved();
+  /** Of the scanned keys that a read has not found, those that have expired. */
+  private async expiredAmong(missingItems: readonly ScanItem[]): Promise<ReadonlySet<ScanItem>> {
+    const expiredItems = new Set<ScanItem>();
+    const candidates = missingItems.filter(({ expiresAtMs = 0 }) => expiresAtMs > 0);
+    if (candidates.length === 0) return expiredItems;
+    const shardIndexes = new Set(candidates.map(({ key }) => this.shardIndexOf(key)));
+    if ((await this.cursor.syncWithLeaders([...shardIndexes])).length > 0) throw silentLeaderError();
+    for (const item of candidates) {
+      const shardIndex = this.shardIndexOf(item.key);
+      const seenAtRevision = Math.max(item.revision, this.revisionsBeforeScan[shardIndex] as number);
+      const isRemoved = await isRemovedAfter(this.cursor, shardIndex, item.key, seenAtRevision);
+      if (isRemoved === undefined) throw silentLeaderError();
+      if (!isRemoved) expiredItems.add(item);
+    }
+    return expiredItems;
   }
 
   /** Sends an expiry for a key that was written after the watcher's position and has expired since. */
@@ -328,10 +336,11 @@ export class Backfill {
     if (items.length === 0) return true;
     const values = await this.cursor.deps.watch.readValues(items.map(({ key }) => key));
     this.adaptBatchSize(values);
-    for (const [index, { key, revision, expiresAtMs = 0, lease }] of items.entries()) {
+    const expiredItems = await this.expiredAmong(items.filter((_, index) => values[index] === undefined));
+    for (const [index, item] of items.entries()) {
+      const { key, revision, lease } = item;
       const current = values[index];
-      const isExpired = current === undefined && expiresAtMs > 0 && (await this.hasExpired(key, revision, expiresAtMs));
-      if (isExpired && !this.addExpiryEvent(key, revision)) return false;
+      if (expiredItems.has(item) && !this.addExpiryEvent(key, revision)) return false;
       if (current === undefined || !this.isInBackfill(current.revision, this.shardIndexOf(key))) continue;
       if (!this.addScannedKey({ key, ...current, ...(lease && { lease }) })) return false;
     }

@@ -133,12 +133,6 @@ export class BucketFeed {
     return changesAfter(shard.recentChanges, revision);
   }
 
-  /** Whether a change of the key after `revision` is in memory. */
-  hasLaterChange({ recentChanges }: ShardFeed, key: Buffer, revision: number): boolean {
-    const changes = changesAfter(recentChanges, Math.max(revision, recentChanges.afterRevision)) ?? [];
-    return changes.some((change) => change.key.equals(key));
-  }
-
   /**
    * Asks the leaders to confirm their leadership and send all changes up to now. Returns the shards for which that
    * failed: the leader was not confirmed, or the changes did not fit into one response.

@@ -18,6 +18,7 @@ import type { WatchResult } from '../response-format.js';
 import { Backfill } from './backfill.js';
 import { type ShardFeed, toChangeRingEntry } from './bucket-feed.js';
 import { type CursorQuery, WatchCursor, type WatchRequestDeps } from './cursor.js';
+import { isRemovedAfter } from './missing-keys.js';
 import { eventBytesOf, lacksValue, newestOfEachKey } from './watcher-groups.js';
 
 /** How long a response with events is held back so that it can also report `isCaughtUp`. */
@@ -399,9 +400,10 @@ export class WatchRequest {
     if (stored === undefined) {
       // The key has expired, or was deleted. A removal that has a revision is sent later, and the watcher is not caught up until then.
       if ((await this.cursor.syncWithLeaders([shardIndex])).length > 0) return 'later';
-      const shard = this.cursor.shards[shardIndex] as ShardFeed;
-      const isExpired = change.expiresAtMs > 0 && !this.cursor.feed.hasLaterChange(shard, change.key, change.revision);
-      return isExpired ? add({ ...change, kind: KeyChange.Expire }) : 'added';
+      if (change.expiresAtMs === 0) return 'added';
+      const isRemoved = await isRemovedAfter(this.cursor, shardIndex, change.key, change.revision);
+      if (isRemoved === undefined) return 'later';
+      return isRemoved ? 'added' : add({ ...change, kind: KeyChange.Expire });
     }
     // If the key has changed again, the newer value is not sent out of order: it follows with its own change.
     if (stored.revision === change.revision) return add({ ...change, ...stored });

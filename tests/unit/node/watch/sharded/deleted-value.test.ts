@@ -5,7 +5,6 @@
 import test from '#ava';
 import { decodeToken } from '../../../../../src/node/watch/resume-token.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
-import { failsWith } from '../../../../support/expected-failure.js';
 import { Shards } from './two-shards.js';
 
 await initHash();
@@ -49,12 +48,12 @@ async function eventsSince(shards: Shards, since: string): Promise<string[]> {
 }
 
 /** A watcher that needs a backfill, whose one key is removed between the scan and the read of its value. */
-async function removedAfterScan(remove: (shards: Shards) => void) {
+async function removedAfterScan(remove: (shards: Shards) => void, ttlMs = 60_000) {
   const earlier = new Shards();
   earlier.put(2, 1);
   const { since } = await earlier.watch(undefined);
   const shards = new Shards();
-  const expiresAtMs = shards.clock.wallMs() + 60_000;
+  const expiresAtMs = shards.clock.wallMs() + ttlMs;
   shards.put(2, 1);
   shards.put(1, 1, false, '1', expiresAtMs);
   shards.forgottenUpTo = 1;
@@ -94,16 +93,30 @@ test('a backfill guesses no expiry while the leader is unconfirmed', async (t) =
   t.deepEqual((await shards.watch(since, { timeoutMs: 3000 })).events, []);
 });
 
-test.failing(
-  'a delete that the node no longer has in memory gives no expiry',
-  failsWith(/expire 1/, async (t) => {
+test('a key that is deleted just before its TTL ends during a backfill gives no expiry', async (t) => {
+  const { shards, since } = await removedAfterScan(fates.deleted.remove, 0);
+  t.teardown(() => shards.watches.stop());
+  t.deepEqual(await eventsSince(shards, since), ['del 2']);
+});
+
+const forgottenFates = {
+  'a delete that the node no longer has in memory gives no expiry': { key: '1', expected: ['del 2'] },
+  'an expiry is reported although the node no longer has the later changes': {
+    key: '1b',
+    expected: ['expire 1', 'del 2'],
+  },
+};
+
+for (const [title, { key, expected }] of Object.entries(forgottenFates)) {
+  test(title, async (t) => {
     const shards = new Shards();
     t.teardown(() => shards.watches.stop());
     const { since } = await shards.watch(undefined);
     shards.put(1, 1, true, '1', shards.clock.wallMs() + 60_000);
     await shards.clock.advance(10);
-    shards.deleteUnannounced(1, 2);
+    shards.expired.add('1');
+    shards.deleteUnannounced(1, 2, key);
     shards.forgottenUpTo = 2;
-    t.deepEqual(await eventsSince(shards, since), ['del 2']);
-  }),
-);
+    t.deepEqual(await eventsSince(shards, since), expected);
+  });
+}

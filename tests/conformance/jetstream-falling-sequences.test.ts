@@ -1,8 +1,8 @@
 /**
  * Goal: consumers of `@nats-io/jetstream` deliver an entry whose revision is not above the previous one, as the entries of
  * a sharded bucket and those after a restore may be.
- * Open fault: from 3.5 on, its ordered pull consumer drops such a message and recreates the consumer, which sends it again.
- * Method: a real cluster, in which nothing fails. Each reader ends with its expected values, or with its third reset.
+ * From 3.5 on, its ordered pull consumer drops such a message, and must end with an error instead of missing it.
+ * Method: a real cluster, in which nothing fails. Each reader ends with its expected values, with an error, or with its third reset.
  */
 import { join } from 'node:path';
 import { type ConsumerMessages, type Consumers, jetstream } from '@nats-io/jetstream';
@@ -10,7 +10,6 @@ import { jetstream as jetstream34 } from '@nats-io/jetstream-3.4';
 import { connect, type NatsConnection } from '@nats-io/transport-node';
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
-import { failsWith } from '../support/expected-failure.js';
 import { startRingraft } from '../support/jetstream-comparison/servers.js';
 import { until } from '../support/until.js';
 
@@ -55,22 +54,28 @@ async function kvctl(...args: string[]): Promise<void> {
 
 let bucketCount = 0;
 
-/** Creates a bucket, and a reader whose `gets` rejects once it has recreated its consumer too often. */
+/** Creates a bucket, and a reader whose `gets` rejects once it has failed, or recreated its consumer too often. */
 async function readNewBucket(open: OpenReader, ...flags: string[]) {
   const bucket = `bucket-${++bucketCount}`;
   await kvctl('bucket', 'create', bucket, ...flags);
   const messages = await open(`KV_${bucket}`);
   const values: string[] = [];
   let resets = 0;
+  let failure: unknown;
   void (async () => {
     for await (const { type } of messages.status()) if (type === 'ordered_consumer_recreated') resets++;
   })();
   void (async () => {
     for await (const message of messages) values.push(message.string());
-  })();
+  })().catch((error: unknown) => {
+    failure = error;
+  });
   const gets = async (value: string): Promise<void> => {
-    await until(`the reader gets ${value}`, () => values.includes(value) || resets >= maxResets);
-    if (!values.includes(value)) throw new Error(`the consumer is recreated instead of delivering ${value}`);
+    await until(
+      `the reader gets ${value}`,
+      () => values.includes(value) || failure !== undefined || resets >= maxResets,
+    );
+    if (!values.includes(value)) throw failure ?? new Error(`the consumer is recreated instead of delivering ${value}`);
   };
   return { bucket, values, gets, [Symbol.dispose]: () => messages.stop() };
 }
@@ -108,12 +113,28 @@ for (const [reader, open] of Object.entries(workingReaders)) {
   test.serial(`${reader} follows an ordered bucket through a restore`, followsRestore(open));
 }
 
-test.serial.failing(
-  'an ordered pull consumer follows a sharded bucket',
-  failsWith(/^the consumer is recreated instead of delivering key-[1-9]/, followsShardedBucket(openOrderedPull)),
-);
+const refusal = { code: 400, message: /requires rising sequences.*getPushConsumer/i };
 
-test.serial.failing(
-  'an ordered pull consumer follows an ordered bucket through a restore',
-  failsWith(/^the consumer is recreated instead of delivering later/, followsRestore(openOrderedPull)),
-);
+test.serial('an ordered pull consumer is refused where the revisions of a sharded bucket fall', async (t) => {
+  await t.throwsAsync(followsShardedBucket(openOrderedPull)(t), refusal);
+});
+
+test.serial('an ordered pull consumer is refused after a restore, and works when it is opened again', async (t) => {
+  await t.throwsAsync(followsRestore(openOrderedPull)(t), refusal);
+  const consumer = await consumers.get(`KV_bucket-${bucketCount}`);
+  const messages = await Array.fromAsync(await consumer.fetch({ max_messages: 2, expires: timeout }));
+  t.deepEqual(
+    messages.map((message) => message.string()),
+    ['saved', 'later'],
+  );
+});
+
+test.serial('a fetch of an ordered pull consumer is refused too, and so is the next one', async (t) => {
+  await kvctl('bucket', 'create', 'fetched');
+  const { revision } = await store.put('fetched', 'key', 'v');
+  const consumer = await consumers.get('KV_fetched', { opt_start_seq: revision + 1 });
+  const fetchAll = async () => Array.fromAsync(await consumer.fetch({ max_messages: 1000, expires: timeout }));
+  await t.throwsAsync(fetchAll, refusal);
+  await until('the consumer is recreated', async () => (await consumer.info(true)).name.endsWith('_2'));
+  await t.throwsAsync(fetchAll, refusal);
+});

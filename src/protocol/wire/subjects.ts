@@ -58,6 +58,13 @@ export function inboxRootOf(replyTo: string): string {
   const tokens = replyTo.split('.');
   return loginPrefix ?? `${tokens.slice(0, Math.max(1, tokens.length - 2)).join('.')}.`;
 }
+/** Whether only an application's login of `kvctl init --secure` may subscribe to the subject. */
+export const isApplicationInbox = (subject: string): boolean => subject.startsWith('_INBOX.app.');
+/**
+ * NATS checks a watcher's permission only when the watcher publishes, because the changes go to its own inbox. So a node sends
+ * changes for at most this long after the watcher's last message.
+ */
+export const maxPermissionAgeMs = 30_000;
 export const mapSubject = (cluster: string): string => `_kv.${cluster}.map`;
 export const raftSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.raft.${node}`;
 /** The parts of a Raft envelope that is too large for one message. */

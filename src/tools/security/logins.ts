@@ -74,9 +74,16 @@ export type SecuredDirectory = {
    * permissions, and routes their certificate.
    */
   readonly restartReason: 'address' | 'leafLogin' | 'authority' | undefined;
-  /** The applications that keep a login but have lost keys. Their open watches last until the nodes restart. */
+} & Withdrawal;
+
+export type Withdrawal = {
+  /** The applications that keep a login but have lost keys. */
+  readonly usersWithLostKeys: readonly UserName[];
+  /** Those that keep other keys of the same bucket. NATS still lets them pull from their JetStream consumers of it. */
   readonly narrowedUsers: readonly UserName[];
 };
+
+export const noWithdrawal: Withdrawal = { usersWithLostKeys: [], narrowedUsers: [] };
 
 export const usersOf = ({ applications }: SecurityState): readonly UserName[] => [
   'node',
@@ -100,12 +107,18 @@ export function writeSeeds(
     if (!previousUsers.includes(user) || rotate.includes(user)) files.writeSecret(seedFileOf(user), `${newSeed()}\n`);
 }
 
-export const narrowedUsersOf = ({ applications }: SecurityState, { add }: SecureChange): readonly UserName[] =>
-  add
-    .filter(({ name, grants }) =>
-      applications.some((previous) => previous.name === name && previous.grants.some((old) => !isGranted(old, grants))),
-    )
-    .map(({ name }) => applicationUser(name));
+export function withdrawalOf({ applications }: SecurityState, { add }: SecureChange): Withdrawal {
+  const losses = add.flatMap(({ name, grants }) => {
+    const oldGrants = applications.find((previous) => previous.name === name)?.grants ?? [];
+    const lostGrants = oldGrants.filter((old) => !isGranted(old, grants));
+    const keepsBucket = lostGrants.some((lost) => grants.some(({ bucket }) => bucket === lost.bucket));
+    return lostGrants.length === 0 ? [] : { user: applicationUser(name), keepsBucket };
+  });
+  return {
+    usersWithLostKeys: losses.map(({ user }) => user),
+    narrowedUsers: losses.filter(({ keepsBucket }) => keepsBucket).map(({ user }) => user),
+  };
+}
 
 const noSuchUser = (directory: string, user: string): RingraftError =>
   new RingraftError('NOT_FOUND', `${directory} has no login ${user}`);

@@ -141,7 +141,7 @@ export const isMultiBucketTxnSubject = (subject: string, subjectPrefix: string):
 function jetStreamGrantSubjects({ bucket, keyTokens }: Grant): readonly string[] {
   const stream = `KV_${bucket}`;
   // These name no key. A pull consumer delivers only to the inboxes of the user that created it.
-  const consumerSubjects = ['INFO', 'DELETE', 'FLOW', 'MSG.NEXT'].map((verb) => `CONSUMER.${verb}.${stream}.>`);
+  const consumerSubjects = ['INFO', 'DELETE', 'MSG.NEXT'].map((verb) => `CONSUMER.${verb}.${stream}.>`);
   if (keyTokens === undefined) {
     return [
       'INFO',
@@ -153,6 +153,7 @@ function jetStreamGrantSubjects({ bucket, keyTokens }: Grant): readonly string[]
       ...['DELETE', 'PURGE'].map((verb) => `STREAM.${verb}.${stream}`),
       ...subjectAndDescendants(`CONSUMER.CREATE.${stream}`),
       `CONSUMER.DURABLE.CREATE.${stream}.>`,
+      `CONSUMER.FLOW.${stream}.>`,
       ...consumerSubjects,
     ];
   }
@@ -163,6 +164,9 @@ function jetStreamGrantSubjects({ bucket, keyTokens }: Grant): readonly string[]
     `DIRECT.GET.${stream}.${keys}`,
     keys,
     `CONSUMER.CREATE.${stream}.*.${keys}`,
+    // A push consumer goes on only after an answer that names its filter. Its search for the subscriber names none.
+    `CONSUMER.FLOW.${stream}.*.*.${keys}`,
+    `CONSUMER.FLOW.${stream}.*.*`,
     ...consumerSubjects,
   ];
 }

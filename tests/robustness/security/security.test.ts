@@ -142,7 +142,12 @@ t.test('clients of JetStream buckets have the same rights in the domain', async 
   await t.rejects(carts.get('office.1'), refused);
   await t.rejects(carts.put('office.1', 'x'), refused);
   const consume = (named: string, filter = named): Promise<Msg> => {
-    const config = { ack_policy: 'none', deliver_subject: '_INBOX.app.web.x', filter_subject: `$KV.carts.${filter}` };
+    const config = {
+      ack_policy: 'none',
+      deliver_subject: '_INBOX.app.web.x',
+      flow_control: true,
+      filter_subject: `$KV.carts.${filter}`,
+    };
     return sendRequest(
       web,
       `$JS.ringraft.API.CONSUMER.CREATE.KV_carts.name.$KV.carts.${named}`,

@@ -98,6 +98,12 @@ async function checkPermissions(t: Test, shop: NatsConnection, web: NatsConnecti
     await t.rejects(consumers.add('KV_carts', pulling(`$KV.carts.${key}`)), denied, `a pull consumer of ${key}`);
   }
   await t.rejects(consumers.add('KV_orders', pulling('$KV.orders.web.>')), denied, 'another bucket');
+  for (const filter of ['all', '$KV.carts.>', '$KV.carts.office.>'])
+    await t.rejects(
+      web.request(`$JS.FC.KV_carts.own.1.${filter}`, '', { timeout }),
+      denied,
+      `flow control of ${filter}`,
+    );
   const wider = JSON.stringify({ config: pulling('$KV.carts.>') });
   const response = await web.request('$JS.API.CONSUMER.CREATE.KV_carts.own.$KV.carts.web.>', wider, { timeout });
   t.match(response.json(), { error: { description: /did not match/ } }, 'a wider filter in the body');
@@ -112,12 +118,11 @@ async function checkPermissions(t: Test, shop: NatsConnection, web: NatsConnecti
   await t.resolves(shop.request(reply, '+ACK', { timeout }));
 
   const watcher = shop.subscribe('_INBOX.app.shop.watcher', { max: 1 });
-  const durable = JSON.stringify({
-    stream_name: 'KV_orders',
-    config: { durable_name: 'w', deliver_subject: watcher.getSubject() },
-  });
-  const createDurable = (nats: NatsConnection) =>
-    nats.request('$JS.API.CONSUMER.DURABLE.CREATE.KV_carts.w', durable, { timeout });
+  const createDurable = (nats: NatsConnection) => {
+    const config = { durable_name: 'w', deliver_subject: watcher.getSubject(), flow_control: true };
+    const body = JSON.stringify({ stream_name: 'KV_orders', config });
+    return nats.request('$JS.API.CONSUMER.DURABLE.CREATE.KV_carts.w', body, { timeout });
+  };
   await t.rejects(createDurable(web), denied, 'a durable consumer, whose subject has no filter');
   await createDurable(shop);
   t.match(await collect(watcher), [{ subject: '$KV.carts.office.a' }], 'the bucket of the subject, not of the body');

@@ -23,7 +23,7 @@ export type LongPollCall<T> = {
 };
 
 export type LongPollOptions = {
-  /** How long the node may hold the request. Default: one to two minutes. */
+  /** How long the node may hold the request. Default: 15 to 30 s. */
   readonly timeoutMs?: number | undefined;
   /** The node to address with the first attempt. Default: any. */
   readonly node?: string | undefined;

@@ -1,5 +1,5 @@
 /**
- * Long polls: requests that a node answers only when something has happened, which may take minutes. NATS does not
+ * Long polls: requests that a node answers only when something has happened, which may take half a minute. NATS does not
  * report that a node has died with such a request, so nodes send heartbeats. A request whose node is silent is sent
  * again to a live node.
  *
@@ -18,6 +18,7 @@ import { ackedStreamName } from '../../../protocol/transport/index.js';
 import {
   cancelIdHeader,
   errorHeaders,
+  maxPermissionAgeMs,
   parseStreamPosition,
   StreamReceiver,
   streamHeader,
@@ -42,7 +43,7 @@ const tickIntervalMs = 200;
  * Timeouts are aligned to multiples of this interval, one to two intervals ahead. So the requests of one process end
  * together, and their successors form one cohort, which needs only one heartbeat per node.
  */
-const timeoutAlignmentMs = 60_000;
+const timeoutAlignmentMs = maxPermissionAgeMs / 2;
 /** How late a response may be after its timeout. */
 const lateResponseGraceMs = 5000;
 /** The timeout when requests get lost and no heartbeat has ever arrived. */

@@ -8,6 +8,7 @@ import {
   encodePublicResponse,
   lineageHeader,
   maxHeaderTokenLength,
+  maxPermissionAgeMs,
   streamHeader,
   strictLineage,
   tokenBytesPerShard,
@@ -40,7 +41,6 @@ import { prepareDescribe } from './description.js';
 import { EncodedEventCache } from './encoded-event-cache.js';
 import { parseStreamOffer } from './watch-stream.js';
 
-const defaultTimeoutMs = 30_000;
 /** The minimum share of a message that is reserved for the resume token, which takes a few bytes per shard. */
 const minResumeTokenShare = 0.1;
 const maxHeartbeatSubjectLength = 200;
@@ -116,7 +116,7 @@ export function prepareWatch(
   const prefix = filter?.narrowPrefix(requestedPrefix) ?? requestedPrefix;
   const isExact = fields.boolean('exact') === true;
   const since = fields.string('since');
-  const timeoutMs = timeoutOf(fields) ?? defaultTimeoutMs;
+  const timeoutMs = Math.min(timeoutOf(fields) ?? maxPermissionAgeMs, maxPermissionAgeMs);
   const isFresh = fields.boolean('fresh') === true;
   const isFromNow = parseUpdatesOnly(headers, since);
   const versions = parseVersions(headers);

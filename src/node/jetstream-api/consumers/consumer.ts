@@ -105,8 +105,8 @@ export abstract class Consumer {
 
   /** JetStream's `ConsumerInfo`. */
   get info(): object {
-    const { name, config, startRevision } = this.settings;
-    const delivered = { consumer_seq: this.sequence, stream_seq: this.revision || Math.max(0, startRevision - 1) };
+    const { name, config } = this.settings;
+    const delivered = { consumer_seq: this.sequence, stream_seq: this.clientRevision };
     return {
       stream_name: this.stream,
       name,
@@ -129,6 +129,16 @@ export abstract class Consumer {
 
   protected get pending(): number {
     return this.page.length + this.unfetchedCount;
+  }
+
+  /** The last revision that the client has got, from this consumer or the one that it continues. */
+  private get clientRevision(): number {
+    return this.revision || Math.max(0, this.settings.startRevision - 1);
+  }
+
+  /** Unlike JetStream's sequences, revisions can fall: between the keys of a sharded bucket, and after a restore. */
+  protected get isNextRevisionFalling(): boolean {
+    return (this.page.at(-1) as ConsumerEntry).revision <= this.clientRevision;
   }
 
   protected get needsPage(): boolean {

@@ -1,5 +1,6 @@
 /** Parses a pull request (`CONSUMER.MSG.NEXT`), and checks it against the limits of its consumer. */
 import type { MessageStatus } from '../../../protocol/transport/index.js';
+import { isApplicationInbox, maxPermissionAgeMs } from '../../../protocol/wire/index.js';
 import { parseRequestBody, type RequestBody } from '../request-body.js';
 import { isLiteralSubject, minHeartbeatMs, nanosToMs, type PullSettings } from './settings.js';
 
@@ -52,7 +53,10 @@ function parse(text: string): PullRequest | MessageStatus {
   };
 }
 
-/** Returns the status of a refusal, with nats-server's text where it has one. */
+/**
+ * Returns the status of a refusal, with nats-server's text where it has one. An application's request expires early enough for
+ * NATS to check its permission again.
+ */
 export function parsePullRequest(replyTo: string, text: string, settings: PullSettings): PullRequest | MessageStatus {
   const { inboxPrefixes, maxBatch, maxExpiresMs, maxRequestBytes } = settings;
   if (!isLiteralSubject(replyTo)) return badPullStatus('the reply subject is too long or has wildcards');
@@ -64,5 +68,8 @@ export function parsePullRequest(replyTo: string, text: string, settings: PullSe
   if (request.batch > maxBatch) return limitExceeded(`Batch of ${maxBatch}`);
   if (request.expiresMs !== Infinity && request.expiresMs > maxExpiresMs)
     return limitExceeded(`Expires of ${maxExpiresMs}ms`);
-  return request.maxBytes > maxRequestBytes ? limitExceeded(`MaxBytes of ${maxRequestBytes}`) : request;
+  if (request.maxBytes > maxRequestBytes) return limitExceeded(`MaxBytes of ${maxRequestBytes}`);
+  const neverWaits = request.isNoWait && request.expiresMs === Infinity;
+  if (neverWaits || !isApplicationInbox(replyTo)) return request;
+  return { ...request, expiresMs: Math.min(request.expiresMs, maxPermissionAgeMs) };
 }

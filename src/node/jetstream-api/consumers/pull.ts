@@ -7,6 +7,7 @@
  * 2. A request that does not wait ends early only if a read that began after its arrival found nothing more, or failed.
  * 3. A short request does not expire empty while entries are pending and being read. The PHP client would take that for the
  *    end of the bucket, because JetStream has its messages at hand.
+ * 4. An ordered consumer whose client drops a message for its falling revision ends with an error at that client.
  */
 import { isRingraftError, type Timer } from '../../../base/index.js';
 import { formatHeaders, type MessageStatus } from '../../../protocol/transport/index.js';
@@ -14,6 +15,7 @@ import type { ConsumerSource } from './base-source.js';
 import {
   Consumer,
   type ConsumerDeps,
+  type ConsumerEndReason,
   type ConsumerMessage,
   clientGraceMs,
   consumerDeleted,
@@ -47,6 +49,12 @@ type WaitingPull = Pick<PullRequest, 'heartbeatMs' | 'isNoWait'> & {
 const maxTimerMs = 3_600_000;
 /** How often an overdue request checks whether it still waits for pending entries. */
 const overdueCheckMs = 20;
+
+/** The JavaScript clients end a read with an error only for status 400. */
+const fallingRevisionRefusal = statusMessage(
+  400,
+  'Bad Request - this ordered consumer requires rising sequences, but the bucket is sharded or was restored; use a KV watch, consumers.getPushConsumer or a named consumer, or after a restore open it again',
+);
 
 /**
  * Some clients subscribe once with a wildcard, and give each request its own last token. From 2.10 on, nats-server has one
@@ -82,6 +90,8 @@ export class PullConsumer extends Consumer {
   /** The reply subject that got the last message. */
   private lastReader: { readonly replyTo: string; readonly stopListening: () => void } | undefined;
   private stopListening = (): void => {};
+  /** Where the client of an ordered consumer listens once it has dropped a message with a falling revision. */
+  private successorInbox: string | undefined;
   private isCheckingCaughtUp = false;
   private isCaughtUpCheckDue = false;
 
@@ -238,6 +248,7 @@ export class PullConsumer extends Consumer {
       this.closeRequest(request, statusWithPending(409, 'Message Size Exceeds MaxBytes', request));
       return;
     }
+    if (this.isNextRevisionFalling && !this.admitFallingRevision(request)) return;
     if (!this.deliver(request.replyTo, message)) return;
     if (this.acks === undefined) this.endOnReaderReconnect(request.replyTo);
     request.messagesLeft--;
@@ -251,6 +262,23 @@ export class PullConsumer extends Consumer {
         request.bytesLeft > 0 ? statusWithPending(409, 'Batch Completed', request) : undefined,
       );
     else if (this.waitingRequests.size > 1 && this.waitingRequests.delete(request)) this.waitingRequests.add(request);
+  }
+
+  /**
+   * From 3.5 on, `@nats-io/jetstream` drops such a message, deletes its ordered consumer, and creates the next one, for ever. Earlier
+   * versions send the same requests and accept the message, so only that deletion tells them apart. The client then listens on the
+   * inbox with the next serial number. An import from another account hides the inbox, so there every version is refused.
+   */
+  private admitFallingRevision(request: WaitingPull): boolean {
+    const { orderedSerial } = this.pullSettings;
+    const { replyTo } = request;
+    if (orderedSerial === undefined) return true;
+    if (replyTo.startsWith('_R_.')) {
+      this.closeRequest(request, fallingRevisionRefusal);
+      return false;
+    }
+    if (replyTo.endsWith(`.${orderedSerial}`)) this.successorInbox = replyTo.replace(/\d+$/, String(orderedSerial + 1));
+    return true;
   }
 
   /**
@@ -298,7 +326,10 @@ export class PullConsumer extends Consumer {
   }
 
   /** Clients answer this status with a new consumer if theirs is ordered, whatever the reason. */
-  protected onEnded(): void {
+  protected onEnded(endReason: ConsumerEndReason): void {
+    const { payload, options } = fallingRevisionRefusal;
+    if (endReason === 'deleted' && this.successorInbox !== undefined)
+      this.deps.bus.publish('client', this.successorInbox, payload, options);
     for (const request of [...this.waitingRequests]) this.closeRequest(request, consumerDeleted);
     this.inactivityTimer?.cancel();
     this.stopListening();

@@ -1,9 +1,13 @@
 /**
  * A push consumer: it delivers to one subject, with heartbeats and flow control.
  *
- * Invariant: at most two windows of messages are unconfirmed by a client with flow control.
+ * Invariants, for a client with flow control:
+ * 1. At most two windows of messages are unconfirmed.
+ * 2. It gets no entry once its last answer is older than `maxPermissionAgeMs`. The answer's subject ends with the filter of the
+ *    consumer's creation, so NATS denies it to a login that has lost those keys.
  */
 import type { Timer } from '../../../base/index.js';
+import { maxPermissionAgeMs } from '../../../protocol/wire/index.js';
 import type { ConsumerSource } from './base-source.js';
 import {
   Consumer,
@@ -22,6 +26,8 @@ import { mayProbe, SubscriberProbe } from './subscriber-probe.js';
 const maxLastMessageBytes = 4096;
 /** A flow control request or its answer may be lost. */
 const flowControlRetryMs = 1000;
+/** A client that has not shown its permission for this long is made to create a new consumer, which NATS may then deny. */
+const maxPermissionWaitMs = 60_000;
 
 export class PushConsumer extends Consumer {
   private readonly hasListing: boolean;
@@ -31,6 +37,8 @@ export class PushConsumer extends Consumer {
   private pendingFlowSubject: string | undefined;
   /** When the consumer began to wait for that answer. Undefined while it does not wait. */
   private stalledSinceMs: number | undefined;
+  /** When the client created the consumer, or last answered flow control. */
+  private permittedAtMs: number;
   private hasSubscriber = false;
   /** Runs until the server announces a subscriber. */
   private probe: SubscriberProbe | undefined;
@@ -48,6 +56,7 @@ export class PushConsumer extends Consumer {
     super(deps, bucket, pushSettings, source);
     this.hasListing = source.pending > 0;
     this.lastSentMs = deps.clock.nowMs();
+    this.permittedAtMs = this.lastSentMs;
   }
 
   get isIdle(): boolean {
@@ -81,6 +90,15 @@ export class PushConsumer extends Consumer {
     return `${this.flowControlPrefix}${this.stream}.${this.pushSettings.name}.`;
   }
 
+  /** A client that acknowledges or names a durable consumer replaces none by itself, and would take a repeated message for a redelivery. */
+  private get canRestart(): boolean {
+    return this.acks === undefined && !this.pushSettings.hasDurableName;
+  }
+
+  private get isPermissionStale(): boolean {
+    return this.pushSettings.hasFlowControl && this.deps.clock.nowMs() - this.permittedAtMs >= maxPermissionAgeMs;
+  }
+
   private get isSubscriberReachable(): boolean {
     return this.deps.leaf.hasSubscriber(this.pushSettings.deliverSubject) || this.probe?.isReachable === true;
   }
@@ -105,6 +123,7 @@ export class PushConsumer extends Consumer {
     this.probe?.onReply(this.flowControlPrefix + subject);
     if (this.flowControlPrefix + subject !== this.pendingFlowSubject) return;
     this.pendingFlowSubject = undefined;
+    this.permittedAtMs = this.deps.clock.nowMs();
     this.wake();
   }
 
@@ -148,23 +167,35 @@ export class PushConsumer extends Consumer {
       if (!this.hasSubscriber) await this.waitUntil(() => this.hasSubscriber);
       else if (this.needsPage) await this.fetchPage();
       else if (this.isWindowFull) await this.advanceFlowWindow();
+      else if (this.isPermissionStale) await this.renewPermission();
       else this.deliverNext();
     }
   }
 
+  private requestFlowControl(): void {
+    this.pendingFlowSubject = `${this.replyPrefix}${this.sequence}.${this.pushSettings.permittedFilter ?? 'all'}`;
+    this.sendFlowControl();
+  }
+
+  private async waitForFlowControl(): Promise<void> {
+    this.stalledSinceMs = this.deps.clock.nowMs();
+    this.scheduleHeartbeat();
+    await this.waitUntil(() => this.pendingFlowSubject === undefined);
+    this.stalledSinceMs = undefined;
+  }
+
   private async advanceFlowWindow(): Promise<void> {
-    if (this.pendingFlowSubject !== undefined) {
-      this.stalledSinceMs = this.deps.clock.nowMs();
-      this.scheduleHeartbeat();
-      await this.waitUntil(() => this.pendingFlowSubject === undefined);
-      this.stalledSinceMs = undefined;
-    }
+    if (this.pendingFlowSubject !== undefined) await this.waitForFlowControl();
     if (this.hasEnded) return;
-    if (this.pushSettings.hasFlowControl) {
-      this.pendingFlowSubject = this.replyPrefix + this.sequence;
-      this.sendFlowControl();
-    }
+    if (this.pushSettings.hasFlowControl) this.requestFlowControl();
     await this.flushWindow();
+  }
+
+  private async renewPermission(): Promise<void> {
+    if (this.pendingFlowSubject === undefined) this.requestFlowControl();
+    const timer = this.canRestart ? this.deps.clock.after(maxPermissionWaitMs, () => this.end('lost')) : undefined;
+    await this.waitForFlowControl();
+    timer?.cancel();
   }
 
   private deliverNext(): void {
@@ -193,8 +224,7 @@ export class PushConsumer extends Consumer {
 
   protected onEnded(endReason: ConsumerEndReason): void {
     const { hasDurableName, name } = this.pushSettings;
-    // A client that acknowledges or names a durable consumer replaces none by itself, and would take a repeated message for a redelivery.
-    const canRestart = this.acks === undefined && !hasDurableName;
+    const { canRestart } = this;
     if (endReason === 'lost' && hasDurableName)
       this.deps.logger.warn(
         { stream: this.stream, consumer: name },

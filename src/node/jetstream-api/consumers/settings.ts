@@ -1,5 +1,11 @@
 /** Validates the request that creates a consumer. Every consumer is ephemeral, even one with a durable name. */
-import { combineFilters, inboxRootOf, type KeyFilter, validateSubjectSuffix } from '../../../protocol/wire/index.js';
+import {
+  combineFilters,
+  inboxRootOf,
+  isApplicationInbox,
+  type KeyFilter,
+  validateSubjectSuffix,
+} from '../../../protocol/wire/index.js';
 import { withLevels } from '../api-level.js';
 import {
   badRequest,
@@ -49,6 +55,8 @@ export type PushSettings = ConsumerSettings & {
   readonly type: 'push';
   readonly deliverSubject: string;
   readonly hasFlowControl: boolean;
+  /** The filter in the subject of its creation, which NATS has checked. Undefined if that subject was for the whole bucket. */
+  readonly permittedFilter: string | undefined;
   /** Its client counts on the server to keep it, and so never replaces it. */
   readonly hasDurableName: boolean;
   /** 0: no heartbeats. */
@@ -62,6 +70,8 @@ export type PullSettings = ConsumerSettings & {
    * But it lets only the user that created the consumer subscribe here.
    */
   readonly inboxPrefixes: readonly string[];
+  /** The number at the end of its name, if it has the settings with which the JavaScript clients create an ordered consumer. */
+  readonly orderedSerial: number | undefined;
   readonly maxWaiting: number;
   /** The limits of one request. Infinity if there is none. */
   readonly maxBatch: number;
@@ -264,9 +274,17 @@ function withAcks(commonSettings: ConsumerSettings, config: Config): ConsumerSet
   };
 }
 
-function pushSettingsOf(commonSettings: ConsumerSettings, config: Config): PushSettings | JetStreamRefusal {
+function pushSettingsOf(
+  commonSettings: ConsumerSettings,
+  config: Config,
+  permittedFilter: string | undefined,
+): PushSettings | JetStreamRefusal {
   const { deliver_subject: deliverSubject } = config;
   if (!isLiteralSubject(deliverSubject)) return badRequest('deliver_subject must be a valid subject without wildcards');
+  if (config.flow_control !== true && isApplicationInbox(deliverSubject))
+    return unsupportedCreateRefusal(
+      "with an application's login, a push consumer requires flow_control, by which it shows that it may still read the bucket; set flow_control and idle_heartbeat, or use a pull consumer",
+    );
   const heartbeatMs = nanosToMs(config.idle_heartbeat);
   if (heartbeatMs !== 0 && heartbeatMs < minHeartbeatMs)
     return badRequest(`idle_heartbeat must be at least ${minHeartbeatMs} ms`);
@@ -280,6 +298,7 @@ function pushSettingsOf(commonSettings: ConsumerSettings, config: Config): PushS
     heartbeatMs,
     inactiveMs,
     hasFlowControl: config.flow_control === true,
+    permittedFilter,
     hasDurableName: config.durable_name !== undefined,
   };
 }
@@ -307,9 +326,12 @@ function pullSettingsOf(
   const maxWaiting = Number(config.max_waiting) || defaultMaxWaiting;
   const settingsWithAcks = withAcks(commonSettings, config);
   if ('error' in settingsWithAcks) return settingsWithAcks;
+  const isOrdered = config.ack_policy === 'none' && config.max_deliver === 1 && config.mem_storage === true;
+  const serial = isOrdered ? /_(\d+)$/.exec(commonSettings.name)?.[1] : undefined;
   return {
     ...settingsWithAcks,
     type: 'pull',
+    orderedSerial: serial === undefined ? undefined : Number(serial),
     inboxPrefixes: inboxPrefixesOf(replyTo),
     maxWaiting,
     maxBatch: Number(config.max_batch) || Infinity,
@@ -356,6 +378,6 @@ export function parseConsumerSettings(
     config: { ...config, name },
   };
   return config.deliver_subject
-    ? pushSettingsOf(commonSettings, config)
+    ? pushSettingsOf(commonSettings, config, subjectFields.filter)
     : pullSettingsOf(commonSettings, config, subjectFields.replyTo);
 }

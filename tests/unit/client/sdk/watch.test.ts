@@ -38,11 +38,11 @@ test('a watch delivers the current state, a caught-up event, then each change, w
   keys.remove('a');
   await clock.advance(100);
   t.deepEqual(events.splice(0), ['a=1', 'caughtUp', 'b=3', 'delete a']);
-  await clock.advance(50_000);
+  await clock.advance(12_000);
   t.is(node.received.length, 3 + 1, 'the change of a came while the answer with b was on its way');
-  await clock.advance(600_000);
+  await clock.advance(300_000);
   t.deepEqual(events, [], 'to hear nothing is no event');
-  t.true(node.received.length < 20, 'a request waits for a minute at least');
+  t.true(node.received.length < 20, 'a request waits for as long as a node holds it');
 });
 
 test('caught-up watches of the same keys share one request, end independently and outlive their node', async (t) => {
@@ -165,7 +165,7 @@ test("requests are not repeated while the node's heartbeats arrive", async (t) =
   // One message in three is lost, and never two in a row.
   let beats = 0;
   bus.filter = ({ subject }) => !/\.b\d+$/.test(subject) || ++beats % 3 !== 0;
-  await clock.advance(50_000);
+  await clock.advance(25_000);
   t.is(node.received.length, 2);
   keys.put('a', '1');
   await clock.advance(100);

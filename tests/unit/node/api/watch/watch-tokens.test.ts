@@ -28,6 +28,13 @@ test('a watch skips the existing keys only if it asks to, and has no token', asy
   t.deepEqual(asked, [false, true]);
 });
 
+test('a request is held for at most 30 s, so that NATS checks its permission again', async (t) => {
+  const asked: number[] = [];
+  const { request } = await startServiceFixture({ onWatch: ({ timeoutMs }) => asked.push(timeoutMs) });
+  for (const body of [{ timeoutMs: 1000 }, {}, { timeoutMs: 600_000 }]) await request('kv.watch.default', body);
+  t.deepEqual(asked, [1000, 30_000, 30_000]);
+});
+
 test('a request with a beat, as from a released mirror, gets lineage only if it asks', async (t) => {
   t.deepEqual(await pagesFor('kv.watch.default', { beat: '_INBOX.b' }), [[false, undefined]]);
   t.deepEqual(await pagesFor('kv.watch.default', { beat: '_INBOX.b', lineage: true }), [[true, undefined]]);

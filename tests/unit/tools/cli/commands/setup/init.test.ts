@@ -504,13 +504,13 @@ test('without a leafnode port, a reload withdraws the key of the nodes', async (
   t.regex(rotated.notes.join(), /leafnode port of your own/);
 });
 
-test('the nodes need a restart if an application keeps its login and loses keys', async (t) => {
+test('the nodes need no restart unless an application loses only some keys of a bucket', async (t) => {
   const { init } = place(t);
   await init('--app', 'shop:orders.eu.de.>');
   for (const [grants, needsNodeRestart] of [
     ['orders.eu.>', false],
     ['orders,carts', false],
-    ['orders', true],
+    ['orders', false],
     ['orders.eu.>', true],
     ['orders.europe.>', true],
   ] as const) {

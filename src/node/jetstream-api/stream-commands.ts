@@ -76,6 +76,8 @@ export async function configureStream(
     if ('error' in plan) return plan;
     if ('unchangedBucket' in plan) return streamInfoOf(plan.unchangedBucket, map, deps);
     const { existingBucket, requested } = plan;
+    if (existingBucket !== undefined && requested.ttlMs !== existingBucket.ttlMs && (await hasKeys(deps, name)))
+      return unsupported(operation, changedTtlReason(name));
     const op = existingBucket === undefined ? 'createBucket' : 'configureBucket';
     let isConfigured = false;
     try {
@@ -96,6 +98,16 @@ export async function configureStream(
   }
   // A client would take a conflict for a failed compare-and-swap.
   throw new RingraftError('BUSY', `other clients keep creating and removing bucket ${name}; retry`);
+}
+
+/** In JetStream a new `max_age` applies to the stored messages too, whereas a key keeps the expiry time of its write. */
+const changedTtlReason = (name: string): string =>
+  `cannot change max_age, because the keys of bucket ${name} would keep their expiry times; run kvctl bucket config ${name} --ttl DURATION to change the TTL of later writes only`;
+
+async function hasKeys({ client }: JetStreamDeps, name: string): Promise<boolean> {
+  const options = { limit: 1, keysOnly: true, consistency: 'linearizable', timeoutMs: managerTimeoutMs } as const;
+  for await (const _ of client.scan(name, options)) return true;
+  return false;
 }
 
 function planStream(

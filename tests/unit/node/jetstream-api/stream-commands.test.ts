@@ -6,11 +6,17 @@ import { handleStreamInfo } from '../../../../src/node/jetstream-api/stream-info
 import type { JetStreamDeps } from '../../../../src/node/jetstream-api/streams.js';
 import { echoMetadataKey, encodeEchoedSettings, normalizeBucket } from '../../../../src/protocol/wire/index.js';
 
-function depsOf(settings: object = {}, managesBuckets = true, level = newestFeatureLevel): JetStreamDeps {
+function depsOf(
+  settings: object = {},
+  managesBuckets = true,
+  level = newestFeatureLevel,
+  keys: string[] = [],
+): JetStreamDeps {
   const bucket = { id: 2, name: 'b', ttlMs: 0, maxValueBytes: 0, ...settings };
   const client = {
     map: async () => ({ map: { level, buckets: [bucket], replication: 3 } }),
     bucketNamed: async () => normalizeBucket(bucket as never),
+    scan: () => keys,
     manage: async ({ op: _, ...changed }: { op: string }) => ({
       done: true,
       epoch: 1,
@@ -38,6 +44,21 @@ test('an update of a sharded bucket with too many replicas reports the real numb
   const update = (deps: JetStreamDeps) => configureStream(deps, 'STREAM.UPDATE', 'KV_b', { num_replicas: 5 });
   t.like(await update(depsOf()), { config: { num_replicas: 3 } });
   t.like(await update(depsOf({ ordered: true })), { error: { err_code: 10069 } });
+});
+
+test('max_age changes only while no key would keep the old one', async (t) => {
+  for (const [ttlMs, maxAge] of [
+    [1000, 0],
+    [1000, 5e9],
+    [5000, 1e9],
+    [0, 1e9],
+  ]) {
+    const update = (keys: string[], config: object = { max_age: maxAge }) =>
+      configureStream(depsOf({ ttlMs }, true, newestFeatureLevel, keys), 'STREAM.UPDATE', 'KV_b', { ...config });
+    t.regex(JSON.stringify(await update(['a'])), /"error".*cannot change max_age.*kvctl bucket config b --ttl/);
+    t.like(await update([]), { config: { max_age: maxAge } });
+    t.like(await update(['a'], { max_age: Number(ttlMs) * 1e6, max_msg_size: 9 }), { config: { max_msg_size: 9 } });
+  }
 });
 
 const errorOf = async (deps: JetStreamDeps, config: Record<string, unknown>): Promise<number | undefined> => {

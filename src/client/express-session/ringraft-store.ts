@@ -4,6 +4,7 @@
  * Invariants:
  * 1. A touch changes only the TTL, so it cannot bring back a destroyed session.
  * 2. A touch has no effect if another request has saved the session since this one read or saved it.
+ * 3. A session that was read or saved is saved again only if it still exists, so a slow request cannot undo a logout.
  */
 import { type SessionData, Store as SessionStore } from 'express-session';
 import {
@@ -48,6 +49,8 @@ const acceptedOptions = knownOptions({
   disableTouch: optionKinds.flag,
 });
 
+type Origin = { readonly key: string; readonly value: string; readonly revision: number };
+
 const defaultTtlSeconds = 86_400;
 
 /** Whether the condition of a write has held. */
@@ -61,13 +64,30 @@ async function succeeds(write: Promise<unknown>): Promise<boolean> {
   }
 }
 
+/** Overwrites a session unless it is gone. Returns the new revision, if any. */
+async function putIfExists(
+  keys: KeySpace['keys'],
+  { key, revision }: Origin,
+  value: string,
+  ttl: number,
+): Promise<number | undefined> {
+  try {
+    return (await keys.put(key, value, { ttl, ifRevision: revision })).revision;
+  } catch (error) {
+    if (!isRingraftError(error, 'CONFLICT')) throw error;
+  }
+  // Only a transaction, which costs more, has a condition that any revision meets.
+  const { results } = await keys.transaction().when(key, { revision: 0, is: '>' }).put(key, value, { ttl }).run();
+  return results[0]?.revision;
+}
+
 /** Each method calls its callback. Without one, its promise has the result or the error. */
 export class RingraftStore extends SessionStore {
   private readonly open: () => Promise<KeySpace>;
   private readonly ttl: NonNullable<RingraftStoreOptions['ttl']>;
   private readonly disableTouch: boolean;
   /** The entry that each session object was last read from or saved as. */
-  private readonly origins = new WeakMap<object, { readonly value: string; readonly revision: number }>();
+  private readonly origins = new WeakMap<object, Origin>();
 
   constructor(options: RingraftStoreOptions) {
     super();
@@ -96,13 +116,21 @@ export class RingraftStore extends SessionStore {
     });
   }
 
-  /** A session whose cookie has expired is destroyed. */
+  /** A session whose cookie has expired is destroyed. One that has ended since it was read stays ended. */
   set(id: string, session: SessionData, callback?: (error?: unknown) => void): Promise<void> {
     return this.run(callback, async ({ keys }) => {
       const ttlMs = this.ttlMsOf(session);
+      if (ttlMs <= 0) {
+        await keys.delete(id);
+        return;
+      }
       const value = JSON.stringify(session);
-      const { revision } = await (ttlMs <= 0 ? keys.delete(id) : keys.put(id, value, { ttl: ttlMs }));
-      this.origins.set(session, { value, revision });
+      const origin = this.origins.get(session);
+      const revision =
+        origin?.key === id
+          ? await putIfExists(keys, origin, value, ttlMs)
+          : (await keys.put(id, value, { ttl: ttlMs })).revision;
+      if (revision !== undefined) this.origins.set(session, { key: id, value, revision });
     });
   }
 
@@ -133,7 +161,11 @@ export class RingraftStore extends SessionStore {
   ): Promise<(SessionData & { id: string })[] | undefined> {
     return this.run(callback, async (space) => {
       const sessions: (SessionData & { id: string })[] = [];
-      for await (const entry of space.entries()) sessions.push({ ...this.sessionOf(entry), id: entry.key });
+      for await (const entry of space.entries()) {
+        const session = { ...this.sessionOf(entry), id: entry.key };
+        this.origins.set(session, entry);
+        sessions.push(session);
+      }
       return sessions;
     });
   }
@@ -147,7 +179,7 @@ export class RingraftStore extends SessionStore {
     return this.run(callback, (space) => space.clear());
   }
 
-  /** express-session copies what `get` returned into the object that it later passes to `touch`. */
+  /** express-session copies what `get` returned into the object that it later passes to `set` and `touch`. */
   override createSession(
     request: Parameters<SessionStore['createSession']>[0],
     data: SessionData,

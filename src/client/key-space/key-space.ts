@@ -1,7 +1,7 @@
 /** `KeySpace`: the keys of a bucket that have one prefix, with text as values. Any JavaScript string is a key. */
 import { isRingraftError, isThenable, optionKind, RingraftError } from '../../base/index.js';
 import { maxTtlMs } from '../../protocol/wire/index.js';
-import { type Bucket, type Store, text } from '../sdk/index.js';
+import { type Bucket, type ListedEntry, type Store, text } from '../sdk/index.js';
 
 const clearBatchSize = 500;
 
@@ -35,7 +35,10 @@ export const storedTtlMs = (ttlMs: number): number => Math.min(Math.ceil(ttlMs),
 
 export class KeySpace {
   /** Its keys lack the prefix. It cannot list them, because its listings are not limited to the prefix. */
-  readonly keys: Pick<Bucket<string>, 'get' | 'getMany' | 'exists' | 'put' | 'touch' | 'delete' | 'deleteMany'>;
+  readonly keys: Pick<
+    Bucket<string>,
+    'get' | 'getMany' | 'exists' | 'put' | 'touch' | 'delete' | 'deleteMany' | 'transaction'
+  >;
   private readonly bucket: Bucket<string>;
 
   constructor(store: Store, bucket: string, prefix: string) {
@@ -47,7 +50,7 @@ export class KeySpace {
     this.keys = this.bucket;
   }
 
-  entries(): AsyncIterable<{ readonly key: string; readonly value: string; readonly expiresAtMs?: number }> {
+  entries(): AsyncIterable<ListedEntry<string>> {
     return this.bucket.scan({ prefix: '', withExpiry: true });
   }
 

@@ -268,6 +268,25 @@ for (const place of places) {
 
 const sessionWith = (expires?: Date): SessionData => ({ cookie: { originalMaxAge: null, expires } });
 
+for (const place of places) {
+  t.test(`a late save in bucket ${place.bucket} replaces another save, and undoes no logout`, async (t) => {
+    const store = new RingraftStore({ client, ...place });
+    const load = promisify(store.load.bind(store)) as (id: string) => Promise<SessionData>;
+    const userOf = async (id: string) => ((await store.get(id)) as { user?: string } | null)?.user;
+    await store.set('late', sessionWith());
+    const [first, second, third] = await Promise.all([load('late'), load('late'), load('late')]);
+    await store.set('late', Object.assign(first, { user: 'anna' }));
+    await store.set('late', Object.assign(second, { user: 'bert' }));
+    t.equal(await userOf('late'), 'bert');
+    await store.destroy('late');
+    for (const session of [first, second, third]) await store.set('late', session);
+    t.equal(await store.get('late'), null);
+    await store.set('copy', first);
+    t.equal(await userOf('copy'), 'anna', 'under another id it is a new session');
+    await store.destroy('copy');
+  });
+}
+
 t.test('all, length and clear see the sessions of one prefix, whatever their ids', async (t) => {
   const store = new RingraftStore({ client: Promise.resolve(client), bucket: 'plain', prefix: 'listed:' });
   const neighbour = client.bucket('plain', { codec: text });

@@ -25,6 +25,7 @@ import {
   type Settled,
   scanOptions,
 } from '../core/index.js';
+import { LifetimeSupport } from './keys/lifetime-support.js';
 import { type FindQueryDeps, findCountOrRank, findPages } from './ranges/find.js';
 import { scanPages } from './ranges/scan-pager.js';
 import { ApiTransport, type ApiTransportDeps } from './transport.js';
@@ -40,6 +41,7 @@ export class RequestsClient extends CoreClient implements KeyClient {
   protected readonly calls: CallScheduler;
   private readonly transport: ApiTransport;
   private readonly snapshots: OpenSnapshots;
+  private readonly lifetimeSupport: LifetimeSupport;
   private closePromise: Promise<void> | undefined;
 
   constructor(private readonly deps: RequestsDeps) {
@@ -54,6 +56,12 @@ export class RequestsClient extends CoreClient implements KeyClient {
       onOverload: () => this.transport.exchange.reportOverload(),
     });
     this.snapshots = new OpenSnapshots(clock);
+    this.lifetimeSupport = new LifetimeSupport({ bus: deps.bus, clock, exchange: this.transport.exchange });
+  }
+
+  /** @internal */
+  protected override lifetimeFallback(bucket: string, key: Buffer): ReturnType<LifetimeSupport['fallbackOf']> {
+    return this.lifetimeSupport.fallbackOf(this.transport.targetOf(bucket), key, this.deps.timeoutMs);
   }
 
   /** @internal The `max_payload` of the NATS server. */

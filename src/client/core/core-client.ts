@@ -73,6 +73,15 @@ export type CoreSettings = {
   readonly findBulkError?: BulkErrorFinder;
 };
 
+/** @internal What a client must know of a bucket to keep a key's lifetime in a cluster that lacks the option for it. */
+export type LifetimeFallback = {
+  readonly bucketTtlMs: number;
+  readonly isOrdered: boolean;
+  readonly canKeepTtl: boolean;
+  /** The clock that expiry times refer to. */
+  readonly wallMs: () => number;
+};
+
 type Options = ReadOptions & WriteOptions & Abortable;
 
 function checkWellFormedNames({
@@ -121,6 +130,18 @@ export abstract class CoreClient extends ManyMethods {
     if (requestId === undefined || !(client instanceof CoreClient)) return error;
     return client.calls.repeatedWrites?.withUncertainOutcome(transactionIdempotencyKey(requestId), error) ?? error;
   }
+
+  /** @internal Undefined, at once or as the result, if the cluster takes `keepLifetime`. `key` is one that the login may read. */
+  static lifetimeFallbackOf(
+    client: object,
+    bucket: string,
+    key: Buffer,
+  ): Promise<LifetimeFallback | undefined> | undefined {
+    return client instanceof CoreClient ? client.lifetimeFallback?.(bucket, key) : undefined;
+  }
+
+  /** @internal */
+  protected lifetimeFallback?(bucket: string, key: Buffer): Promise<LifetimeFallback | undefined> | undefined;
 
   /** @internal From now on only earlier writes start, and calls on leases, which a store needs to clean up before `close`. */
   beginClose(): void {

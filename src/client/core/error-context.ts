@@ -92,9 +92,8 @@ function rethrowAsProgramError(error: unknown): never {
 }
 
 /** Wraps the function of an `update` or a `transact`, so that the call passes its errors on as they are. */
-const markingErrors =
-  (programFunction: (...args: unknown[]) => unknown) =>
-  (...args: unknown[]): unknown => {
+function markingErrors(programFunction: (...args: unknown[]) => unknown): typeof programFunction {
+  const wrapper = (...args: unknown[]): unknown => {
     try {
       const result = programFunction(...args);
       return isThenable(result) ? Promise.resolve(result).catch(rethrowAsProgramError) : result;
@@ -102,6 +101,9 @@ const markingErrors =
       return rethrowAsProgramError(error);
     }
   };
+  // `update` replaces siblings only for a function that declares a second parameter.
+  return programFunction.length < 2 ? wrapper : (value, siblings) => wrapper(value, siblings);
+}
 
 /**
  * Replaces methods by ones that reject with completed errors. `contextOf` is called only after a failure.

@@ -19,6 +19,7 @@ export { InFlightList, type InFlightListItem } from './collections/live-list.js'
 export { InFlightRequestList } from './collections/live-requests.js';
 export { RequestIdTable } from './collections/request-id-table.js';
 export { TimedSemaphore } from './collections/timed-semaphore.js';
+export type { LifetimeFallback } from './core-client.js';
 export {
   type Abortable,
   abortSignal,
@@ -36,6 +37,12 @@ export {
   withRefusal,
 } from './error-context.js';
 export { FailFast, startIfConnected } from './fail-fast.js';
+export {
+  type LifetimeOptions,
+  lifetimeOptions,
+  lifetimeOptionsInTransaction,
+  withKeptLifetime,
+} from './kept-lifetime.js';
 export { KeyCall, unorderedOption } from './key-call.js';
 export { leaderlessOperation, requiresLeaderlessError, unsupportedConsistencyError } from './leaderless-operations.js';
 export type { ManyKeys } from './many-methods.js';

@@ -2,13 +2,20 @@
  * What the direct client and a node's client have in common: the routing layer as the core's transport, scans, and
  * administration. A subclass decides when calls are dispatched.
  */
-import { checkedOptions, isRingraftError } from '../../base/index.js';
-import { type ClusterMap, type ClusterMapAnswer, clusterIdOf, type MapBucket } from '../../protocol/wire/index.js';
+import { checkedOptions, isRingraftError, supports } from '../../base/index.js';
+import {
+  type ClusterMap,
+  type ClusterMapAnswer,
+  clusterIdOf,
+  featureLevelOf,
+  type MapBucket,
+} from '../../protocol/wire/index.js';
 import type {
   BatchOperation,
   BatchResult,
   CaptureMode,
   ConnectOptions,
+  LifetimeFallback,
   ManyKeys,
   Method,
   ReadOptions,
@@ -224,6 +231,19 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   async bucketNamed(name: string): Promise<MapBucket> {
     this.checkOpen();
     return this.buckets.find(name);
+  }
+
+  /** @internal */
+  protected override lifetimeFallback(name: string): Promise<LifetimeFallback> | undefined {
+    const { routes, clock } = this.deps;
+    const level = featureLevelOf(routes.map);
+    if (supports(level, 'keptLifetimes')) return undefined;
+    return this.bucketNamed(name).then(({ ttlMs, ordered, merging }) => ({
+      bucketTtlMs: ttlMs,
+      isOrdered: ordered === true,
+      canKeepTtl: merging === undefined && supports(level, 'keptTtls'),
+      wallMs: () => clock.wallMs(),
+    }));
   }
 
   async map(timeoutMs = this.timeoutMs): Promise<ClusterMapAnswer> {

@@ -262,7 +262,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     return this.deps.keyClient.exists(this.name, this.keyBytes(key), readOptionsOf(options));
   }
 
-  /** Writes a value. It does not keep the key's earlier TTL, unless `keepTtl` is set. */
+  /** Writes a value. It replaces the whole entry, also its TTL and its lease. */
   put(key: Key, value: Write, options?: PutOptions<Write>): Promise<PutResult> {
     const keyCopy = copyIfBytes(key);
     const result = this.write(options, acceptedOptions.put, (clientOptions) =>
@@ -290,11 +290,12 @@ export class Bucket<Read, Write = Read, Key = string> {
 
   /**
    * Read-modify-write with optimistic concurrency: reads the value, calls `change`, and writes the result if the key is
-   * unchanged. On a conflict it retries until the timeout, so `change` may run several times. As with `put`, the
-   * earlier TTL is kept only with `keepTtl`. A store's updates and transactions of one key take turns.
+   * unchanged. On a conflict it retries until the timeout, so `change` may run several times. The key keeps its
+   * lease and its own TTL, and the bucket's TTL restarts. A store's updates and transactions of one key take turns.
    *
    * In a leaderless bucket, the write replaces the values that were read, and concurrent writes become siblings instead
-   * of conflicts. `siblings` is all values that were read; in any other bucket there is exactly one.
+   * of conflicts. `siblings` is all values that were read; in any other bucket there is exactly one. If there are several,
+   * `change` must declare its second parameter, or the call rejects with CONFLICT.
    */
   async update(
     key: Key,

@@ -33,14 +33,17 @@ export function incremented(key: Buffer, value: Buffer | undefined, by: number):
 
 export function combineWrites(earlierWrite: BufferedWrite, write: BufferedWrite): BufferedWrite {
   const { bucket, key, ifAbsent, ifRevision, ifValue } = earlierWrite;
+  const effect = effectOf(earlierWrite, write);
+  const keepsLifetime = effect.op === 'put' && changesOnlyValue(earlierWrite) && changesOnlyValue(write);
   return {
     bucket,
     key,
     ...(ifAbsent !== undefined && { ifAbsent }),
     ...(ifRevision !== undefined && { ifRevision }),
     ...(ifValue !== undefined && { ifValue }),
-    ...effectOf(earlierWrite, write),
+    ...effect,
     ...ttlOf(earlierWrite, write),
+    ...(keepsLifetime && { keepLifetime: true }),
   };
 }
 
@@ -52,8 +55,10 @@ function effectOf(earlierWrite: BufferedWrite, write: BufferedWrite): Effect {
   return { op: 'put', value: incremented(key, earlierWrite.op === 'put' ? earlierWrite.value : undefined, by) };
 }
 
-const keepsTtl = ({ op, ttlMs, keepTtl }: BufferedWrite): boolean =>
-  keepTtl === true || (op === 'incr' && ttlMs === undefined);
+const changesOnlyValue = ({ op, keepLifetime }: BufferedWrite): boolean => op === 'incr' || keepLifetime === true;
+
+const keepsTtl = (write: BufferedWrite): boolean =>
+  write.keepTtl === true || (changesOnlyValue(write) && write.ttlMs === undefined);
 
 /** A write that keeps the TTL keeps the one that the earlier write leaves. After a delete, the key is new. */
 function ttlOf(earlierWrite: BufferedWrite, write: BufferedWrite): Pick<WriteFields, 'ttlMs' | 'keepTtl'> {

@@ -134,7 +134,8 @@ const ownUpdateOptionKinds = {
   initial: bucketValue,
 };
 
-const updateOptionKinds = Object.assign({}, ownUpdateOptionKinds, leaderlessOptionKinds, sdkWriteFlagKinds('put'));
+/** Like `incr`, an update always keeps the key's lifetime. */
+const updateOptionKinds = Object.assign({}, ownUpdateOptionKinds, leaderlessOptionKinds, sdkWriteFlagKinds('incr'));
 
 const selectingKey = restricting(bucketKey, 'selection');
 const boundKey = restricting(bucketKey, 'bound');

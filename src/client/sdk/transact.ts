@@ -155,6 +155,8 @@ class TransactCall<T> {
       const run = this.userFunction(new Transacting(readWriteSet, this.deps.clusterIdentity));
       const timelyRun = this.deadline.waitFor(run, 'before its function returned', readErrorGraceMs);
       const result = await this.turn.endIfSlow(timelyRun, maxRerunMs(this.previousRunMs));
+      const resolving = readWriteSet.resolveLifetimes();
+      if (resolving !== undefined) await resolving;
       return readWriteSet.conflict === undefined ? { result } : { error: readWriteSet.conflict };
     } catch (error) {
       // The signal was aborted, or the cluster did not serve a read. Throw at once: the requests that settle a failed

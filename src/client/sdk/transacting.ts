@@ -2,16 +2,25 @@
  * The object that the function of `store.transact` gets. It records a run's reads and buffers its writes until the
  * commit.
  */
-import { bytesToMapKey, ConflictError, describeValue, RingraftError, refuseExtraOptions } from '../../base/index.js';
+import {
+  bytesToMapKey,
+  ConflictError,
+  describeValue,
+  isThenable,
+  RingraftError,
+  refuseExtraOptions,
+} from '../../base/index.js';
 import type {
   CallDeadline,
   ClusterIdentity,
   ErrorContext,
+  GetResult,
   KeyClient,
+  LifetimeOptions,
   TransactionRequest,
   TransactionWork,
 } from '../core/index.js';
-import { originOf, refuseOtherCluster, withErrorContext } from '../core/index.js';
+import { lifetimeOptionsInTransaction, originOf, refuseOtherCluster, withErrorContext } from '../core/index.js';
 import { type BufferedWrite, combineWrites, conditionHoldsAfter, incremented } from './buffered-writes.js';
 import type { BucketAndKey, KeyClaim } from './key-turns.js';
 import { timeoutAndSignalOf } from './options.js';
@@ -21,6 +30,7 @@ import {
   optionsIgnoredByGet,
   type TransactionConditions,
   type TransactionWriteOptions,
+  type WriteFields,
   writeFieldsOf,
 } from './transaction-options.js';
 
@@ -42,6 +52,10 @@ export class ReadWriteSet {
   conflict: ConflictError | undefined;
   hasEnded = false;
   private readonly reads = new Map<string, Promise<Buffer | undefined>>();
+  /** The keys that the function has asked for, also if its own write gave the value. */
+  private readonly requestedKeys = new Set<string>();
+  /** The entries that the completed reads have found; undefined for a missing key. */
+  private readonly entries = new Map<string, GetResult | undefined>();
   private readonly writesByKey = new Map<string, BufferedWrite>();
 
   constructor(
@@ -83,6 +97,7 @@ export class ReadWriteSet {
   async read(target: BucketAndKey): Promise<Buffer | undefined> {
     this.firstKey ??= target;
     const name = nameOf(target);
+    this.requestedKeys.add(name);
     const bufferedWrite = this.writesByKey.get(name);
     if (bufferedWrite?.op === 'put') return Buffer.from(bufferedWrite.value);
     if (bufferedWrite?.op === 'delete') return undefined;
@@ -99,12 +114,43 @@ export class ReadWriteSet {
       return this.deadline.rethrowWithCallTimeout(error);
     });
     if (!this.hasEnded) this.comparisons.push({ bucket, key, revision: entry?.revision ?? 0 });
+    this.entries.set(name, entry);
     return entry?.value;
   }
 
-  write(write: BufferedWrite): void {
-    this.firstKey ??= { bucket: write.bucket, key: write.key };
-    const name = nameOf(write);
+  /** Adapts the puts of keys that were read to what the cluster supports. Call it once, after the function has ended. */
+  resolveLifetimes(): Promise<unknown> | undefined {
+    const pendingOptions: Promise<void>[] = [];
+    for (const [name, write] of this.writesByKey) {
+      if (write.keepLifetime !== true || !this.entries.has(name)) continue;
+      const { bucket, key, ttlMs, keepTtl } = write;
+      const entry = this.entries.get(name);
+      const read = {
+        bucket,
+        key,
+        expiresAtMs: entry?.expiresAtMs,
+        hasTtlOption: ttlMs !== undefined || keepTtl === true,
+      };
+      const adapt = (options: LifetimeOptions): void => {
+        if (options.keepLifetime !== true)
+          this.writesByKey.set(name, { ...write, keepLifetime: undefined, ...(options as WriteFields) });
+      };
+      const options: LifetimeOptions | Promise<LifetimeOptions> =
+        entry === undefined ? {} : lifetimeOptionsInTransaction(this.client, read);
+      if (isThenable(options)) pendingOptions.push(options.then(adapt));
+      else adapt(options);
+    }
+    return pendingOptions.length === 0
+      ? undefined
+      : this.deadline.waitFor(Promise.all(pendingOptions), 'before its commit');
+  }
+
+  /** A put of a key that the function has read changes only the value. */
+  write(givenWrite: BufferedWrite): void {
+    this.firstKey ??= { bucket: givenWrite.bucket, key: givenWrite.key };
+    const name = nameOf(givenWrite);
+    const isModification = givenWrite.op === 'put' && this.requestedKeys.has(name);
+    const write = isModification ? Object.assign(givenWrite, { keepLifetime: true } as const) : givenWrite;
     const earlierWrite = this.writesByKey.get(name);
     if (earlierWrite === undefined) {
       this.writesByKey.set(name, write);
@@ -141,6 +187,7 @@ export class Transacting {
     return bytes === undefined ? undefined : value(key, bytes);
   }
 
+  /** If the function has read the key, only its value changes, as with `update`. Otherwise the put replaces its TTL and lease. */
   put<Read, Write, Key>(
     bucket: TransactedBucket<Read, Write, Key>,
     key: Key,

@@ -1,6 +1,7 @@
 /** `Bucket.update`: read-modify-write of one key, retried after a conflict. */
 import {
   type Clock,
+  ConflictError,
   checkArgument,
   checkedOptions,
   copyOfError,
@@ -10,7 +11,16 @@ import {
   RingraftError,
   systemRandom,
 } from '../../base/index.js';
-import { CallDeadline, type GetResult, type LookUpResult, type PutResult } from '../core/index.js';
+import {
+  CallDeadline,
+  type GetResult,
+  type KeyClient,
+  type LifetimeOptions,
+  type LookUpResult,
+  lifetimeOptions,
+  lifetimeOptionsInTransaction,
+  type PutResult,
+} from '../core/index.js';
 import type { Changed, Entry } from './entries.js';
 import type { IdempotentUpdate } from './idempotent-update.js';
 import { type BucketAndKey, KeyTurn } from './key-turns.js';
@@ -19,7 +29,7 @@ import { mayBeRefusedBeforeShard } from './transact.js';
 
 /** The bucket's operations on the key that is updated. */
 export type UpdateDeps<Read, Write, Key> = {
-  readonly client: object;
+  readonly client: Pick<KeyClient, 'scan'>;
   readonly target: BucketAndKey;
   readonly timeoutMs: number;
   readonly hasDefaultTimeout: boolean;
@@ -130,6 +140,7 @@ class UpdateCall<Read, Write, Key> {
     const change = this.change;
     const entry = item === undefined ? undefined : deps.decode(item);
     const value = entry === undefined ? requireInitial(this.key, this.options.initial) : entry.value;
+    if (entry?.siblings !== undefined && change.length < 2) throw siblingsError(entry.siblings.length);
     const result = change(value, entry?.siblings ?? [value]);
     if (!isThenable(result)) return result;
     return this.turn.endIfSlow(this.deadline.waitFor(result, 'before its function returned'), maxFunctionMs);
@@ -138,9 +149,26 @@ class UpdateCall<Read, Write, Key> {
   private async write(value: Write, { item, context }: LookUpResult): Promise<Changed<Write, Key>> {
     const { initial: _initial, requestId: _requestId, ...otherOptions } = this.options;
     const condition = item === undefined ? { ifAbsent: true } : { ifRevision: item.revision };
-    const options = { ...otherOptions, ...(context === undefined ? condition : { context }) };
+    const pendingLifetime = item === undefined ? newKeyLifetime : this.lifetimeOptionsFor(item);
+    const lifetime = isThenable(pendingLifetime)
+      ? await this.deadline.waitFor(pendingLifetime, 'before its write')
+      : pendingLifetime;
+    const options = {
+      ...otherOptions,
+      ...putOptionsOf(lifetime),
+      ...(context === undefined ? condition : { context }),
+    };
     if (this.idempotentUpdate !== undefined) return this.idempotentUpdate.write(value, options);
     return { key: this.key, value, ...(await this.deps.put(value, { ...options, ...this.deadline.nextStep() })) };
+  }
+
+  private lifetimeOptionsFor({ expiresAtMs }: GetResult): LifetimeOptions | Promise<LifetimeOptions> {
+    const { client, target } = this.deps;
+    const hasTtlOption = this.options.ttl !== undefined || this.options.keepTtl === true;
+    const read = { bucket: target.bucket, key: target.key, expiresAtMs, hasTtlOption };
+    return this.idempotentUpdate === undefined
+      ? lifetimeOptions(client, read, this.deadline.remainingMs)
+      : lifetimeOptionsInTransaction(client, read);
   }
 
   /** For the update's own steps. What `change` throws is passed on as it is. */
@@ -150,6 +178,20 @@ class UpdateCall<Read, Write, Key> {
       .catch((error: unknown) => Promise.reject(this.idempotentUpdate?.errorOf(error) ?? error));
   }
 }
+
+const newKeyLifetime: LifetimeOptions = {};
+
+function putOptionsOf({ ttlMs, lease, leaseRevision, ...flags }: LifetimeOptions): PutOptions<never> {
+  // The option takes a name of bytes too, although a lease of the SDK never has one.
+  const leaseOption = lease !== undefined && { lease: { name: lease as string, revision: leaseRevision ?? 0 } };
+  return { ...flags, ...leaseOption, ...(ttlMs !== undefined && { ttl: ttlMs }) };
+}
+
+const siblingsError = (count: number): ConflictError =>
+  new ConflictError(
+    `the key has ${count} siblings, and the function of update takes only one value; nothing was changed. Merge them, as in update(key, (value, siblings) => ...)`,
+    0,
+  );
 
 const contentionError = (lastConflict: RingraftError): RingraftError =>
   copyOfError(lastConflict, {

@@ -1,6 +1,7 @@
 /** A request with one operation on one key: how it is parsed, and how its result is encoded. */
-import { type Clock, emptyBytes, RingraftError, utf8Bytes } from '../../base/index.js';
+import { type Clock, emptyBytes, RingraftError, supports, utf8Bytes } from '../../base/index.js';
 import { noOptions } from '../../client/core/index.js';
+import { keepsLifetimesHeader } from '../../protocol/operations/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   callOrderHeader,
@@ -107,6 +108,7 @@ async function withBucketTraits(
     ...(ordered && { [orderedHeader]: 'true' }),
     ...(keepsOrder && { [keepsOrderHeader]: 'true' }),
     ...(keepsOrder && !sessionRefusal(bucket) && { [sessionsHeader]: 'true' }),
+    ...(supports(client.featureLevel, 'keptLifetimes') && { [keepsLifetimesHeader]: 'true' }),
   };
   return { payload, headers: { ...headers, ...traitHeaders } };
 }

@@ -1,5 +1,5 @@
 /** The catalogue of single-key operations, and the table of their options. */
 export * from './catalogue.js';
-export { unmetRequirementOf, usesLeases } from './level-requirements.js';
+export { keepsLifetimesHeader, unmetRequirementOf, usesLeases } from './level-requirements.js';
 export * from './request-options.js';
 export { withOperationTables } from './tables.js';

@@ -90,3 +90,6 @@ export function unmetRequirementOf(
   }
   return undefined;
 }
+
+/** In the raw response to `exists`: the cluster has the feature level for the option `keepLifetime`. */
+export const keepsLifetimesHeader = 'Ringraft-Keeps-Lifetimes';

@@ -66,7 +66,8 @@ type RequestOptionRow = {
   readonly leaderlessExplanation?: string;
 };
 
-type WriteFlagRow = Required<Pick<RequestOptionRow, 'field' | 'header' | 'flag' | 'feature' | 'leaderlessRefusal'>> & {
+type WriteFlagRow = Required<Pick<RequestOptionRow, 'field' | 'header' | 'flag' | 'feature'>> & {
+  readonly leaderlessRefusal?: string;
   readonly operations: readonly OperationName[];
   readonly wireField: keyof WriteFlags;
   /** What a node calls the flag when its feature level is too low: the subject of "requires feature level". */
@@ -236,6 +237,20 @@ export const requestOptionTable = {
     wireField: 'keepsTtl',
     action: 'keeping a TTL',
     wrongKindMessage: 'only a put, an increment or an append can keep a TTL',
+  }),
+  /**
+   * For `put`: changes only the value of an existing key, as `update` and `incr` do. The key keeps its lease and a TTL
+   * that it was given, and the bucket's TTL restarts. Needs feature level 19.
+   */
+  keepLifetime: writeFlag({
+    operations: ['put', 'cas'],
+    field: 'keepLifetime',
+    header: 'Kv-Keep-Lifetime',
+    flag: { name: 'keep-lifetime', help: 'Change only the value: an existing key keeps its lease and its own TTL' },
+    feature: 'keptLifetimes',
+    wireField: 'keepsLifetime',
+    action: "keeping a key's lifetime",
+    wrongKindMessage: "only a put has the option to keep a key's lifetime",
   }),
   /** For `delete`: also removes all versions of the key, even if the key is already deleted. */
   purge: option({

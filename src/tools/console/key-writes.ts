@@ -5,7 +5,7 @@
 import { assertNever, keyAfter, RingraftError } from '../../base/index.js';
 import { parseDuration } from '../../base/text/index.js';
 import { latestMap } from '../../client/admin/index.js';
-import type { RingraftClient, WriteOptions } from '../../client/core/index.js';
+import { type RingraftClient, type WriteOptions, withKeptLifetime } from '../../client/core/index.js';
 import type { ConsoleDeps } from './deps.js';
 import { invalidFieldError, requireTypedConfirmation } from './fields.js';
 import { keyDisplayName } from './key-display.js';
@@ -71,7 +71,10 @@ async function fetchLeaseOptions(
 async function writeOptionsOf(deps: ConsoleDeps, fields: WriteCommand, key: Buffer): Promise<WriteOptions> {
   const { clock, timeoutMs } = deps;
   const options = { ...(await writeConditionOf(deps, fields)), ...ttlOf(fields, clock.wallMs()), timeoutMs };
-  return { ...options, ...(await fetchLeaseOptions(deps, fields, key)) };
+  // A TTL that is given again would become the key's own, even if it was the bucket's.
+  const keepsExpiry = 'from' in fields ? !fields.ttl?.trim() : typeof fields.expiresAtMs === 'number';
+  const keepTtl = Boolean(fields.revision) && keepsExpiry;
+  return { ...options, keepTtl, ...(await fetchLeaseOptions(deps, fields, key)) };
 }
 
 const requestedKey = (fields: WriteCommand | ConsoleCommandFields['delete' | 'merge']): Buffer =>
@@ -117,11 +120,11 @@ export async function updateCrdt(
   return { id: key.toString('base64url') };
 }
 
-function applyCrdtOperation(
+async function applyCrdtOperation(
   client: RingraftClient,
   key: Buffer,
   fields: ConsoleCommandFields['merge'],
-  options: WriteOptions,
+  options: WriteOptions & { readonly timeoutMs: number },
 ): Promise<object> {
   const { bucket } = fields;
   switch (fields.op) {
@@ -131,7 +134,7 @@ function applyCrdtOperation(
     case 'remove':
       return client[fields.op](bucket, key, fields.member ?? Buffer.from(fields.memberBase64, 'base64'), options);
     case 'put':
-      return client.put(bucket, key, fields.text, options);
+      return client.put(bucket, key, fields.text, await withKeptLifetime(client, bucket, key, options));
     case 'drop':
       return client.delete(bucket, key, options);
     case 'enable':

@@ -54,6 +54,7 @@ const foreignOptions: readonly OptionName[] = [
   'ifValue',
   'ttlMs',
   'keepTtl',
+  'keepLifetime',
   'purge',
   'lease',
   'revision',

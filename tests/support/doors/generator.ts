@@ -48,6 +48,7 @@ const bucketsFor: Partial<Record<OptionName, readonly string[]>> = {
   purge: ['versions', 'orderedVersions'],
   revision: ['versions', 'orderedVersions'],
   keepTtl: ['limited', 'plain', 'ordered', 'users'],
+  keepLifetime: ['limited', 'plain', 'ordered', 'users'],
 };
 
 export const missingBucket = 'nowhere';

@@ -63,6 +63,7 @@ const flags: OptionNames = {
   ttlMs: 'ttl',
   filter: 'filter',
   keepTtl: 'keep-ttl',
+  keepLifetime: 'keep-lifetime',
   ifMissing: 'if-missing',
   requestId: 'request-id',
   timeoutMs: 'timeout',
@@ -357,8 +358,8 @@ const ignoredOptionsByOp: typeof ignoredListOptions = {
   ...ignoredListOptions,
   // These two options apply to the deletions, and a dry run or an unused prefix has none.
   deletePrefix: ['strict', 'writeQuorum'],
-  // `cas` has this flag, and an absent key has no TTL to keep.
-  putIfAbsent: ['keepTtl'],
+  // `cas` has these flags, and an absent key has no TTL to keep.
+  putIfAbsent: ['keepTtl', 'keepLifetime'],
 };
 
 /** A text without comparisons has no else part. */
@@ -373,5 +374,8 @@ function hasCommandLineForm({ op, options, mistake }: ModelCall): boolean {
   if (op === 'txn.when' || op === 'find.where') {
     return mistake?.type !== 'unknown' && (op === 'find.where' || operands.length === 1);
   }
-  return options.ifAbsent !== false && !(op.startsWith('txn.') && options.keepTtl === false);
+  return (
+    options.ifAbsent !== false &&
+    !(op.startsWith('txn.') && (options.keepTtl === false || options.keepLifetime === false))
+  );
 }

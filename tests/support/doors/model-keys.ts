@@ -5,6 +5,7 @@ import {
   isOrdered,
   liveKeys,
   type ModelBucket,
+  type ModelEntry,
   ModelRefusal,
   type ModelState,
   type ModelVersion,
@@ -77,6 +78,23 @@ function addVersion(
 export const isTooLong = ({ settings }: ModelBucket, value: string): boolean =>
   value.length > (settings.maxValueBytes || Number.POSITIVE_INFINITY);
 
+type Lifetime = Pick<ModelEntry, 'ttlMs' | 'hasOwnTtl' | 'lease'>;
+
+function lifetimeAfter(bucket: ModelBucket, op: string, options: ModelOptions, old: Lifetime | undefined): Lifetime {
+  const defaultTtlMs = op === 'touch' ? undefined : bucket.settings.ttlMs || undefined;
+  const requested = { ttlMs: options.ttlMs ?? defaultTtlMs, hasOwnTtl: options.ttlMs !== undefined };
+  if (old === undefined) return { ...requested, lease: options.lease };
+  const kept = { ttlMs: old.ttlMs, hasOwnTtl: old.hasOwnTtl === true };
+  if (!['incr', 'append', 'touch'].includes(op) && options.keepLifetime !== true) {
+    // A key that leaves its lease has only a TTL of its own to keep.
+    const hasLifetime = old.ttlMs !== undefined || old.lease === undefined || options.lease !== undefined;
+    return { ...(options.keepTtl === true && hasLifetime ? kept : requested), lease: options.lease };
+  }
+  const restarts = !kept.hasOwnTtl && old.lease === undefined && (old.ttlMs ?? Infinity) <= (defaultTtlMs ?? 0);
+  const isReplaced = options.keepTtl !== true && (op === 'touch' || requested.hasOwnTtl || restarts);
+  return { ...(isReplaced ? requested : kept), lease: options.lease ?? old.lease };
+}
+
 /** The effect of a write whose condition holds. `op` is without the prefix of a transaction. */
 export function applyWrite(
   state: ModelState,
@@ -85,30 +103,23 @@ export function applyWrite(
   { key, value, options }: ModelCall,
 ): CallOutcome {
   const oldVersion = currentVersionOf(bucket, key);
-  const { ttlMs: oldTtlMs, lease: oldLease } = (oldVersion && bucket.entries.get(key)) ?? {};
-  // A key that leaves its lease has only a TTL of its own to keep.
-  const hasLifetime = oldTtlMs !== undefined || oldLease === undefined || options.lease !== undefined;
-  const keepsTtl = options.keepTtl === true && oldVersion !== undefined && hasLifetime;
-  const newTtlMs = keepsTtl ? oldTtlMs : (options.ttlMs ?? (bucket.settings.ttlMs || undefined));
-  const keptTtlMs = newTtlMs ?? oldTtlMs;
-  const store = (newValue: string, ttlMs: number | undefined): number => {
+  const lifetime = lifetimeAfter(bucket, op, options, oldVersion && bucket.entries.get(key));
+  const store = (newValue: string): number => {
     refuseIf(isTooLong(bucket, newValue), 'TOO_LARGE');
-    return addVersion(state, bucket, key, 'put', newValue, { ttlMs, lease: options.lease });
+    return addVersion(state, bucket, key, 'put', newValue, lifetime);
   };
   switch (op) {
     case 'incr': {
       const number = numberIn(oldVersion?.value ?? '0') + (options.by ?? 1);
       refuseIf(Number.isNaN(number));
-      return { number, revision: store(String(number), keptTtlMs) };
+      return { number, revision: store(String(number)) };
     }
     case 'append': {
       const appendedValue = (oldVersion?.value ?? '') + value;
-      return { bytes: appendedValue.length, revision: store(appendedValue, keptTtlMs) };
+      return { bytes: appendedValue.length, revision: store(appendedValue) };
     }
     case 'touch':
-      return oldVersion === undefined
-        ? { found: false }
-        : { found: true, revision: store(oldVersion.value, options.ttlMs) };
+      return oldVersion === undefined ? { found: false } : { found: true, revision: store(oldVersion.value) };
     case 'getdel':
       if (oldVersion === undefined) return { found: false };
       refuseIf(oldVersion.value.length > (options.maxOldValueBytes ?? oldVersion.value.length), 'TOO_LARGE');
@@ -124,7 +135,7 @@ export function applyWrite(
         ? { found: false }
         : { found: true, revision: addVersion(state, bucket, key, 'del') };
     default:
-      return { revision: store(value, newTtlMs) };
+      return { revision: store(value) };
   }
 }
 

@@ -122,7 +122,10 @@ function write(
   skipIf(kind === 'siblings' && unseenItems.length > 0 && (ttlMs ?? cell.ttlMs) !== undefined);
   switch (op) {
     case 'put':
-      return [{ items: [...survivors, ...addedItems], ttlMs }, {}];
+      return [
+        { items: [...survivors, ...addedItems], ttlMs: ttlMs ?? (options.keepLifetime ? cell.ttlMs : undefined) },
+        {},
+      ];
     case 'touch':
       skipIf(cell.items.length > 1 || unseenItems.length > 0);
       return [{ items: cell.items.map((item) => ({ ...item, event })), ttlMs }, { found }];

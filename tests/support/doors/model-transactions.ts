@@ -83,9 +83,11 @@ export function runTransaction(state: ModelState, stateBefore: ModelState, { par
 export function runFunction(state: ModelState, { parts = [] }: ModelCall): CallOutcome {
   const read: (string | null)[] = [];
   for (const part of parts) checkCondition(bucketOf(state, part), part);
-  for (const part of parts) {
+  for (const [index, part] of parts.entries()) {
     const bucket = bucketOf(state, part);
-    if (isWrite(part)) applyWrite(state, bucket, verbOf(part), part);
+    const wasRead = parts.slice(0, index).some((other) => !isWrite(other) && nameOf(other) === nameOf(part));
+    const options = wasRead ? { ...part.options, keepLifetime: true } : part.options;
+    if (isWrite(part)) applyWrite(state, bucket, verbOf(part), { ...part, options });
     else read.push(currentVersionOf(bucket, part.key)?.value ?? null);
   }
   for (const part of parts) checkUnique(bucketOf(state, part));

@@ -131,7 +131,10 @@ function update(state: ModelState, { bucket: name, key, value: suffix, options }
   refuseIf(found.found === false && initial === undefined, 'NOT_FOUND');
   const value = `${found.value ?? initial}${suffix}`;
   const ttlOptions = { ...(ttlMs !== undefined && { ttlMs }), ...(keepTtl !== undefined && { keepTtl }) };
-  const writeTransition = step(state, callOf('put', name, key, value, { ...sharedOptions, ...ttlOptions }));
+  const writeTransition = step(
+    state,
+    callOf('put', name, key, value, { ...sharedOptions, ...ttlOptions, keepLifetime: true }),
+  );
   return writeTransition.outcome.error === undefined
     ? { ...writeTransition, outcome: { ...writeTransition.outcome, value } }
     : writeTransition;

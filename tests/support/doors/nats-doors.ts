@@ -111,6 +111,7 @@ const headerNames: OptionNames = {
   ifRevision: 'Kv-Expected-Revision',
   ttlMs: 'Kv-Ttl',
   keepTtl: 'Kv-Keep-Ttl',
+  keepLifetime: 'Kv-Keep-Lifetime',
   requestId: 'Kv-Request-Id',
   purge: 'Kv-Purge',
   lease: 'Kv-Lease',
@@ -249,7 +250,7 @@ function ignoredOptions(op: ModelOp): readonly OptionName[] {
 }
 
 const fieldNames: OptionNames = {
-  ...sameNames('keepTtl', 'filter'),
+  ...sameNames('keepTtl', 'keepLifetime', 'filter'),
   ...sameNames('ifAbsent', 'ttlMs', 'requestId', 'purge', 'lease', 'leaseRevision', 'by', ...readOptions, 'timeoutMs'),
   ...sameNames('field', 'strict', 'context', 'writeQuorum', 'prefix', 'gte', 'lt', 'reverse', 'limit', 'keysOnly'),
   snapshot: 'snapshot',

@@ -11,10 +11,12 @@ export type ModelVersion = {
   readonly purged?: true;
 };
 
-type ModelEntry = {
+export type ModelEntry = {
   /** The newest last. */
   readonly versions: readonly ModelVersion[];
   readonly ttlMs?: number | undefined;
+  /** A write has given the key its TTL. */
+  readonly hasOwnTtl?: boolean;
   readonly lease?: string | undefined;
 };
 

@@ -48,7 +48,7 @@ const commonNames: OptionNames = {
   ...sameNames('signal', 'initial', 'field', 'strict', 'context', 'writeQuorum', 'prefix', 'gte', 'lt', 'reverse'),
   ...sameNames('limit', 'withExpiry', 'onMore', 'mode', 'defaultLevel', 'maxValueBytes', 'cacheShare', 'cacheEvict'),
   ...sameNames('maxBytes', 'evict', 'history', 'ordered', 'markerTtlMs', 'announce', 'merge', 'unique'),
-  ...sameNames('filter', 'keepTtl', 'ifMissing'),
+  ...sameNames('filter', 'keepTtl', 'keepLifetime', 'ifMissing'),
   afterKey: 'after',
   snapshot: 'snapshot',
   ttlMs: 'ttl',

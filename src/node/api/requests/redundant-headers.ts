@@ -41,7 +41,7 @@ const fieldsOfOptions = (isIncluded: (option: RequestOption) => boolean): Readon
 const readOptionFields = fieldsOfOptions(({ operations }) => operations === 'reads');
 const fieldsIgnoredByReads = new Set([
   ...fieldsOfOptions(({ isIgnoredByReads }) => isIgnoredByReads === true),
-  ...['session', 'ttlMs', 'keepTtl', 'purge', 'lease', 'leaseRevision', 'by'],
+  ...['session', 'ttlMs', 'keepTtl', 'keepLifetime', 'purge', 'lease', 'leaseRevision', 'by'],
 ]);
 /** 0 is not a value of these fields. It is a condition as a revision, an amount in `by`, and a limit as a staleness. */
 const fieldsWithoutZero = new Set([
@@ -108,6 +108,8 @@ export function isRedundantHeader(request: RequestParts, header: string, text: s
       return deletes.includes(name);
     case 'keepTtl':
       return deletes.includes(name) || name === 'putIfAbsent';
+    case 'keepLifetime':
+      return [...deletes, 'putIfAbsent', 'incr', 'append'].includes(name);
     case 'purge':
       return deletes.includes(name) && request.findBucket()?.merging !== undefined;
     case 'strict':

@@ -315,6 +315,8 @@ export class WriteCoordinator {
       edits: clientRequest.edits,
       ttlStartMs,
       expiresAtMs: ttlMs > 0 ? ttlStartMs + ttlMs : 0,
+      isDefaultTtl: operation.ttlMs === 0,
+      keepsLifetime: operation.keepsLifetime === true,
       context,
       maxBytes: this.deps.peers.maxBytes / maxPartitionSides,
       evictsTombstones: this.evictsTombstones(),

@@ -2,7 +2,7 @@
  * Applies a write to a CRDT object, on the coordinator. A write gets one dot. It replaces the entries that the client
  * had seen: those in its causal context or, without one, all that this node has.
  */
-import { emptyBytes, highest } from '../../../base/index.js';
+import { emptyBytes } from '../../../base/index.js';
 import {
   type MergeKind,
   maxPayloadForLeaderlessKey,
@@ -15,7 +15,7 @@ import { actorNameOf, counterValueOf, findCount } from './counts.js';
 import { type CrdtObject, withoutSuperseded } from './crdt-object.js';
 import type { FieldEdit } from './edits.js';
 import { type CrdtEntry, compareEntries, EntryKind, entriesByField, startOfField } from './entry.js';
-import { isVisible } from './expiry.js';
+import { isVisible, lastExpiryMs } from './expiry.js';
 import { type CrdtRefusal, unsupportedWriteRefusal, validateFieldType, validateOperation } from './operation-rules.js';
 import { bytesOf, withTombstonesEvicted } from './tombstones.js';
 import { covers, type VersionVector, withDot } from './version-vector.js';
@@ -30,6 +30,10 @@ export type CrdtObjectChange = {
   /** For `Edit`: the time from which the TTLs of its parts count. */
   readonly ttlStartMs?: number;
   readonly expiresAtMs: number;
+  /** The write names no TTL, so `expiresAtMs` is the bucket's. */
+  readonly isDefaultTtl?: boolean;
+  /** For a put: it is a read-modify-write. */
+  readonly keepsLifetime?: boolean;
   /** What the client had seen; undefined means all local entries. */
   readonly context: CausalContext | undefined;
   /**
@@ -157,11 +161,12 @@ function applyEdits(write: CrdtWriteInputs, edits: readonly FieldEdit[]): CrdtCh
       const ttlMs = edit.ttlsMs?.get(member);
       return ttlMs === undefined ? change.expiresAtMs : (change.ttlStartMs ?? write.nowMs) + ttlMs;
     };
+    const isDefaultTtl = change.isDefaultTtl === true && edit.ttlsMs?.get('') === undefined;
     const fieldContext = clientContext && { ...clientContext, counts: clientCountsByField.get(field) ?? [] };
     const fieldWrite: CrdtWriteInputs = {
       ...write,
       localObject: { entries: fields.get(field) ?? [], context },
-      change: { ...change, kind, field, value, expiresAtMs: expiryOf(''), context: fieldContext },
+      change: { ...change, kind, field, value, expiresAtMs: expiryOf(''), isDefaultTtl, context: fieldContext },
     };
     const result =
       validateChange(fieldWrite) ??
@@ -201,9 +206,7 @@ function applyOperation(write: CrdtWriteInputs): CrdtChangeResult | CrdtRefusal 
   const { value, expiresAtMs } = change;
   switch (change.kind) {
     case OperationKind.Put:
-      if (mergeKind === 'siblings')
-        return replaceEntries(write, isLive, [newEntry(write, Value, { value, expiresAtMs })]);
-      return replaceEntries(write, isLiveInField, [newRegisterEntry(write, change.field, { value, expiresAtMs })]);
+      return put(write);
     case OperationKind.Delete:
       return remove(write);
     case OperationKind.Increment:
@@ -367,6 +370,32 @@ function remove(write: CrdtWriteInputs): CrdtChangeResult {
   );
 }
 
+/**
+ * The expiry time after a read-modify-write of these visible entries. An entry does not record whether its TTL is its
+ * own or the bucket's, so the later expiry counts.
+ */
+function expiryAfterModifying(entries: readonly CrdtEntry[], { expiresAtMs, isDefaultTtl }: CrdtObjectChange): number {
+  if (entries.length === 0 || (expiresAtMs > 0 && isDefaultTtl !== true)) return expiresAtMs;
+  const currentMs = lastExpiryMs(entries);
+  return currentMs === 0 ? 0 : Math.max(currentMs, expiresAtMs);
+}
+
+function put(write: CrdtWriteInputs): CrdtChangeResult | CrdtRefusal {
+  const { localObject, change, mergeKind, nowMs } = write;
+  const { value, field, context } = change;
+  let { expiresAtMs } = change;
+  if (change.keepsLifetime === true) {
+    const entries = localObject.entries.filter((entry) => isValue(entry, change));
+    const visibleEntries = entries.filter((entry) => isVisible(entry, nowMs));
+    if (visibleEntries.length === 0 && entries.some(({ actor, number }) => context?.dots.has(actor, number)))
+      return { code: 'CONFLICT', message: 'the value has expired since it was read; nothing was written' };
+    expiresAtMs = expiryAfterModifying(visibleEntries, change);
+  }
+  return mergeKind === 'siblings'
+    ? replaceEntries(write, isLive, [newEntry(write, Value, { value, expiresAtMs })])
+    : replaceEntries(write, isLiveInField, [newRegisterEntry(write, field, { value, expiresAtMs })]);
+}
+
 /** An increment adds to the current value and ignores the client's context. */
 function increment(write: CrdtWriteInputs): CrdtChangeResult | CrdtRefusal {
   const { localObject, change, dot, mergeKind, nowMs } = write;
@@ -384,8 +413,10 @@ function increment(write: CrdtWriteInputs): CrdtChangeResult | CrdtRefusal {
       message: `the increment would take the ${mergeKind === 'map' ? 'field' : 'counter'} outside the range from -2^53 to 2^53`,
     };
   }
-  // An increment without a TTL keeps the counter's expiry.
-  const expiresAtMs = change.expiresAtMs || highest([0, ...counts.map((count) => count.expiresAtMs)]);
+  // Counts may disagree until their replicas have merged, and a count without a TTL then takes that of the others.
+  const liveCounts = counts.filter(({ isDeleted }) => !isDeleted);
+  const expiringCounts = liveCounts.filter((count) => count.expiresAtMs > 0);
+  const expiresAtMs = expiryAfterModifying(expiringCounts.length > 0 ? expiringCounts : liveCounts, change);
   const timeUs = expiresAtMs > 0 ? dot.timeUs : 0;
   const entry = newEntry(write, Count, { count, edge: ownCount?.edge ?? dot.counter, expiresAtMs, timeUs });
   const withRenewedExpiry = (existingEntry: CrdtEntry): CrdtEntry =>
@@ -397,7 +428,7 @@ function increment(write: CrdtWriteInputs): CrdtChangeResult | CrdtRefusal {
     .map(withRenewedExpiry)
     .concat(entry);
   if (entries.length > 1) entries.sort(compareEntries);
-  const existed = counts.some(({ isDeleted }) => !isDeleted);
+  const existed = liveCounts.length > 0;
   return { object: withoutSuperseded({ entries, context: localObject.context }), existed, total };
 }
 

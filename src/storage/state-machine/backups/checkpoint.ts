@@ -38,6 +38,7 @@ import {
   decodeDecision,
   decodeKeyLock,
   type KeyName,
+  type KeyPlan,
   keyIdOf,
 } from '../../../protocol/wire/index.js';
 import type { Engine, EnginePair, EngineRange } from '../../engine/index.js';
@@ -118,8 +119,10 @@ type ScanRange = EngineRange & { readonly isOneKey?: boolean };
 type BucketFilter = (bucketId: BucketId) => boolean;
 /** Returns the line of a pair, if it has one that was not added to `lines` directly. */
 type LineFormatter = (pair: EnginePair, lines: LineBuffer) => Promise<string | undefined> | string | undefined;
-/** The names of the keys that the `settled` part reports, each with its number within its bucket, from 1. */
-type SettledKeyNumbers = ReadonlyMap<string, number>;
+/** `ordinal` is the key's number within its bucket, from 1. It has `leasedPlan` if the write keeps its lease. */
+type SettledKey = { readonly ordinal: number; readonly leasedPlan: KeyPlan | undefined };
+/** The keys that decided transactions have yet to write, by name. */
+type SettledKeys = ReadonlyMap<string, SettledKey>;
 type CheckpointLeases = {
   /** The names of the leases that have not ended, by the revision of their grant. */
   readonly names: ReadonlyMap<number, Buffer>;
@@ -413,7 +416,7 @@ export class Checkpoint {
   private async leaseOrLeasedKeyLine(
     [key, record]: EnginePair,
     { names }: CheckpointLeases,
-    settledKeys: SettledKeyNumbers,
+    settledKeys: SettledKeys,
     includesBucket: BucketFilter,
   ): Promise<string | undefined> {
     if (key[3] === SystemKind.Leases) {
@@ -422,24 +425,29 @@ export class Checkpoint {
     }
     const { leaseRevision, ...name } = decodeAttachedKey(key, record);
     if (!includesBucket(name.bucketId)) return undefined;
+    const settledKey = settledKeys.get(keyIdOf(name));
     // The transaction's write detaches the key from its lease.
-    if (settledKeys.has(keyIdOf(name))) return undefined;
+    if (settledKey !== undefined && settledKey.leasedPlan === undefined) return undefined;
     const lease = names.get(leaseRevision);
     if (lease === undefined) return undefined;
-    const stored = await this.readValue(name);
+    const previous = await this.readValue(name);
+    const stored = settledKey?.leasedPlan
+      ? layoutOf(name.key).settledValue(settledKey.leasedPlan, previous, this.deps.metadata, settledKey.ordinal)
+      : previous;
     return stored && this.lineOfKey(name, stored, { name: lease, isLegacy: name.isLegacy });
   }
 
-  private async readSettledKeys(branches: ReadonlyMap<string, number>): Promise<SettledKeyNumbers> {
-    const names = new Map<string, number>();
+  private async readSettledKeys(branches: ReadonlyMap<string, number>): Promise<SettledKeys> {
+    const names = new Map<string, SettledKey>();
     const counts = new Map<BucketId, number>();
     if (branches.size === 0) return names;
     for await (const pair of this.pairsOf(transactionRange(this.deps.arc))) {
-      const name = settledKeyOf(pair, branches)?.name;
-      if (name === undefined) continue;
+      const settledKey = settledKeyOf(pair, branches);
+      if (settledKey === undefined) continue;
+      const { name, plan } = settledKey;
       const ordinal = (counts.get(name.bucketId) ?? 0) + 1;
       counts.set(name.bucketId, ordinal);
-      names.set(keyIdOf(name), ordinal);
+      names.set(keyIdOf(name), { ordinal, leasedPlan: plan.keepsLease === true ? plan : undefined });
     }
     return names;
   }
@@ -447,15 +455,17 @@ export class Checkpoint {
   private async settledLine(
     pair: EnginePair,
     branches: ReadonlyMap<string, number>,
-    settledNumbers: SettledKeyNumbers,
+    settledKeys: SettledKeys,
     includesBucket: BucketFilter,
   ): Promise<string | undefined> {
     const settledKey = settledKeyOf(pair, branches);
     if (settledKey === undefined || !includesBucket(settledKey.name.bucketId)) return undefined;
     const { name, plan } = settledKey;
+    // Such a key follows its lease in the part `leases`.
+    if (plan.keepsLease === true) return undefined;
     const { metadata } = this.deps;
     const previous = await this.readValue(name);
-    const ordinal = settledNumbers.get(keyIdOf(name)) as number;
+    const { ordinal } = settledKeys.get(keyIdOf(name)) as SettledKey;
     const stored = layoutOf(name.key).settledValue(plan, previous, metadata, ordinal);
     return stored === undefined ? undefined : this.lineOfKey(name, stored);
   }

@@ -34,7 +34,8 @@ export type KeyWrite = Pick<
   | 'versionsTtlMs'
   | keyof WriteFlags
   | 'lease'
->;
+> &
+  Partial<Pick<LogCommand, 'condition' | 'expectedRevision'>>;
 
 /** The effect of a `KeyWrite`. */
 export type KeyEffect = (
@@ -57,23 +58,3 @@ export const refusedOutcome = (code: number, current: StoredValue | undefined): 
   revision: current?.revision ?? 0,
   found: current !== undefined,
 });
-
-/**
- * Whether the write leaves the key's expiry time as it is. A key that only its lease would have removed has no TTL to
- * keep once the write detaches it. It counts as new, so that it does not outlive its bucket's TTL.
- */
-function keepsExpiry(shard: ShardState, write: KeyWrite, current: StoredValue | undefined): current is StoredValue {
-  if (write.keepsTtl !== true || current === undefined) return false;
-  if (current.expiresAtMs > 0 || write.lease !== undefined) return true;
-  return shard.leases.attachmentOf(write.bucketId, write.key) === undefined;
-}
-
-/** The expiry time after a put. */
-export const expiryAfterPut = (shard: ShardState, write: KeyWrite, current: StoredValue | undefined): number =>
-  keepsExpiry(shard, write, current) ? current.expiresAtMs : shard.toLogTimeExpiry(write.expiresAtMs);
-
-/**
- * The expiry time after a partial update such as an append: the old value's TTL continues unless the command sets one.
- */
-export const expiryAfterUpdate = (shard: ShardState, write: KeyWrite, current: StoredValue | undefined): number =>
-  expiryAfterPut(shard, write, current) || (current?.expiresAtMs ?? 0);

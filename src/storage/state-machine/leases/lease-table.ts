@@ -3,8 +3,9 @@
  *
  * Invariants:
  * 1. Only log entries change this table, so all replicas agree. Lease expiry is timed by the leader alone.
- * 2. A key is attached to at most one lease, by the write of its current value. Any other write detaches it.
- * 3. Once an entry has ended a lease, no key can be attached to it. The lease stays until its last key is detached, but
+ * 2. A key is attached to at most one lease, under the revision of its current value. A write detaches it, unless
+ *    it is a read-modify-write.
+ * 3. Once an entry has ended a lease, no further key can be attached to it. The lease stays until its last key is detached, but
  *    its name is free at once.
  * 4. An orphan is a lease of a bucket that was replaced. It has no keys, and stays until it ends, because its holder
  *    may still rely on it.
@@ -231,18 +232,39 @@ export class LeaseTable implements Iterable<ShardLease> {
     if (attachment.isLegacy) this.legacyKeys.add(attachment);
   }
 
+  /** Detaches a key that was written with this revision. With `keepsLease` it stays with its lease, even an ended one. */
+  onRewritten(
+    records: RecordSink,
+    { bucketId, key, keepsLease }: Pick<AttachedKey, 'bucketId' | 'key'> & { readonly keepsLease?: boolean },
+    revision: number,
+  ): void {
+    if (keepsLease !== true) {
+      this.detach(records, bucketId, key);
+      return;
+    }
+    const oldAttachment = this.takeAttachment(records, bucketId, key);
+    if (oldAttachment === undefined) return;
+    const attachment = { ...oldAttachment, revision, isLegacy: false };
+    this.addAttachment(attachment);
+    records.put(this.attachmentRecordKey(attachment), encodeAttachedKey(attachment.lease, attachment));
+  }
+
   /** Detaches a key that was rewritten or removed from its lease, if it has one. */
   detach(records: RecordSink, bucketId: BucketId, key: Buffer): void {
+    const lease = this.takeAttachment(records, bucketId, key)?.lease;
+    if (lease?.isEnded === true && lease.keys.size === 0) this.remove(records, lease);
+  }
+
+  private takeAttachment(records: RecordSink, bucketId: BucketId, key: Buffer): Attachment | undefined {
     const name = bucketKeyString(bucketId, key);
     const attachment = this.attachments.get(name);
-    if (attachment === undefined) return;
-    const { lease } = attachment;
+    if (attachment === undefined) return undefined;
     this.attachments.delete(name);
     this.bytes -= bytesOfKey(attachment);
-    lease.keys.delete(attachment);
+    attachment.lease.keys.delete(attachment);
     this.legacyKeys.delete(attachment);
     records.delete(this.attachmentRecordKey(attachment));
-    if (lease.isEnded && lease.keys.size === 0) this.remove(records, lease);
+    return attachment;
   }
 
   /** Removes the leases and the leased keys of a removed bucket. */

@@ -24,6 +24,8 @@ const expiresFlag = 1;
 const checksumFlag = 2;
 /** Older versions follow the user's bytes (`versions.ts`). */
 const versionsFlag = 4;
+/** A write gave the key its TTL. Without this flag, the TTL may be the bucket's. */
+const ownTtlFlag = 8;
 const versionsLengthBytes = 4;
 const revisionOffset = 1;
 const expiryOffset = 7;
@@ -72,9 +74,10 @@ export function writeValue(
   value: Buffer,
   hasChecksum = false,
   versions: Buffer = emptyBytes,
+  isOwnTtl = false,
 ): void {
   const flags = flagsOf(expiresAtMs, hasChecksum, versions);
-  bytes[offset] = flags;
+  bytes[offset] = isOwnTtl ? flags | ownTtlFlag : flags;
   writeU48(bytes, revision, offset + revisionOffset);
   if (expiresAtMs > 0) writeU48(bytes, expiresAtMs, offset + expiryOffset);
   const valueOffset = offset + headerBytesOf(flags);
@@ -87,7 +90,8 @@ export function writeValue(
 /** Whether the bytes have the structure of a stored value. Damaged bytes may be anything. */
 export function isWellFormed(encoded: Buffer): boolean {
   const flags = encoded[0] ?? 0xff;
-  if (flags > (expiresFlag | checksumFlag | versionsFlag) || encoded.length < headerBytesOf(flags)) return false;
+  if (flags > (expiresFlag | checksumFlag | versionsFlag | ownTtlFlag)) return false;
+  if (encoded.length < headerBytesOf(flags)) return false;
   return encoded.length >= headerBytesOf(flags) + valueTrailerBytesAt(encoded, 0);
 }
 
@@ -112,6 +116,10 @@ export function encodedHistoryIn({ encoded }: StoredValue): Buffer {
 export const isLive = (stored: Pick<StoredValue, 'expiresAtMs'>, nowMs: number): boolean =>
   stored.expiresAtMs === 0 || stored.expiresAtMs > nowMs;
 
+/** Whether the value is known to have a TTL of its own. */
+export const hasOwnTtl = (stored: StoredValue): boolean =>
+  stored instanceof MetadataOnlyValue ? stored.hasOwnTtl : ((stored.encoded[0] as number) & ownTtlFlag) !== 0;
+
 /** The size of the user's bytes plus the history. */
 export const contentBytesOf = (stored: StoredValue): number =>
   stored instanceof MetadataOnlyValue ? stored.contentBytes : valueIn(stored).length + encodedHistoryIn(stored).length;
@@ -130,12 +138,14 @@ export const storedBytesOf = (stored: Partial<StoredValue>): number | undefined 
 export class MetadataOnlyValue implements StoredValue {
   readonly revision: number;
   readonly expiresAtMs: number;
+  readonly hasOwnTtl: boolean;
   readonly storedBytes: number;
   readonly contentBytes: number;
 
   constructor(fullValue: StoredValue) {
     this.revision = fullValue.revision;
     this.expiresAtMs = fullValue.expiresAtMs;
+    this.hasOwnTtl = hasOwnTtl(fullValue);
     this.storedBytes = fullValue.encoded.length;
     this.contentBytes = contentBytesOf(fullValue);
   }

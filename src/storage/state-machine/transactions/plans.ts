@@ -135,10 +135,11 @@ export function applyPlan(
   writer: KeyChangeSink,
   shard: ShardState,
   { bucketId, key }: KeyName,
-  { isRemoved, value, expiresAtMs, maxVersions }: KeyPlan,
+  { isRemoved, value, expiresAtMs, maxVersions, hasOwnTtl = false, keepsLease = false }: KeyPlan,
   previous: StoredValue | undefined,
 ): number {
-  if (!isRemoved) return writer.writerOf(key).put(shard, { bucketId, key, maxVersions }, expiresAtMs, value, previous);
+  const target = { bucketId, key, maxVersions, hasOwnTtl, keepsLease };
+  if (!isRemoved) return writer.writerOf(key).put(shard, target, expiresAtMs, value, previous);
   const command = internalCommand(CommandKind.Delete, bucketId, key, { maxVersions });
   return deleteKey(writer, shard, command, previous, liveValueOf(shard, previous)).revision;
 }

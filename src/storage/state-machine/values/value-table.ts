@@ -298,6 +298,7 @@ export class ValueTable {
     withChecksum = false,
     versions: Buffer = emptyBytes,
     replacedBytes = Number.POSITIVE_INFINITY,
+    hasOwnTtl = false,
   ): void {
     this.copyToBatchBeforeChange(recordRef);
     // The ordered index may have the head of the value that this one replaces.
@@ -312,7 +313,7 @@ export class ValueTable {
     );
     const segment = this.arena.segmentOf(newRef);
     const offset = segment.valueOffset(wordOffsetOf(newRef));
-    writeValue(segment.bytes, offset, revision, expiresAtMs, value, withChecksum, versions);
+    writeValue(segment.bytes, offset, revision, expiresAtMs, value, withChecksum, versions, hasOwnTtl);
     if (withChecksum)
       writeChecksum(
         segment.bytes,

@@ -72,6 +72,8 @@ export class BucketView {
   /** The writes of decided transactions, by key. Null is a deletion. */
   private readonly settledWrites = new Map<string, StoredValue | null>();
   private readonly settledKeys = new UnindexedKeys();
+  /** The revisions of the settled writes that keep their key's lease. */
+  private readonly leasedRevisions = new Map<string, number>();
   /** The heads in the current slice of the index, and the leases of the values that were read last. */
   private readonly heads = new Map<string, ValueHead>();
   private readonly leases = new Map<string, ViewedAttachment>();
@@ -126,6 +128,7 @@ export class BucketView {
         const settledValue = shardedLayout.settledValue({ ...plan, maxVersions: 1 }, undefined, shardTime, 1);
         this.settledWrites.set(bytesToMapKey(key), settledValue ?? null);
         this.settledKeys.add(this.bucketId, bytesToMapKey(key));
+        if (settledValue && plan.keepsLease) this.leasedRevisions.set(bytesToMapKey(key), settledValue.revision);
       }
     }
   }
@@ -218,17 +221,20 @@ export class BucketView {
       const settledWrite = this.settledWrites.size === 0 ? undefined : this.settledWrites.get(bytesToMapKey(key));
       const value = settledWrite === undefined ? record && decodeValue(record) : (settledWrite ?? undefined);
       values.push(value);
-      // The write of a transaction detaches its key from a lease.
-      if (settledWrite !== undefined) continue;
+      if (settledWrite !== undefined && !this.leasedRevisions.has(bytesToMapKey(key))) continue;
       const shard = this.shardAt(ringPositionOfDataKey(dataKey));
       // A damaged block may hide a key from an iterator.
-      if (value === undefined) await verifyScanMatchesLookup(this.deps.engine, dataKey);
-      else if (shard?.hasLeases === true) leaseCandidates.push({ key, revision: value.revision, shard });
+      if (record === undefined) await verifyScanMatchesLookup(this.deps.engine, dataKey);
+      else if (shard?.hasLeases === true) leaseCandidates.push({ key, revision: decodeValue(record).revision, shard });
     }
     this.leases.clear();
     await this.loadLeaseAttachments(leaseCandidates, false);
     for (const candidate of leaseCandidates)
       if (candidate.shard.hasLegacyLeases) await this.loadLeaseAttachments([candidate], true);
+    for (const [name, revision] of this.leasedRevisions) {
+      const attachment = this.leases.get(name);
+      if (attachment !== undefined) this.leases.set(name, { ...attachment, revision });
+    }
     return values;
   }
 

@@ -91,8 +91,11 @@ test.serial(
       const [single, combined] = [`single ${name}`, `combined ${name}`];
       if (exists) await Promise.all([single, combined].map((key) => bucket.put(key, 100, { ttl: hourMs })));
       const expected: unknown[] = [];
+      let keepLifetime = false;
       for (const [op, ...args] of sequence) {
-        const result = await (bucket as unknown as Methods)[op]?.(single, ...args);
+        keepLifetime ||= op === 'get';
+        const singleArgs = op === 'put' ? [args[0], { ...args[1], keepLifetime }] : args;
+        const result = await (bucket as unknown as Methods)[op]?.(single, ...singleArgs);
         expected.push(op === 'get' ? (result as { value: number } | undefined)?.value : undefined);
       }
       const actual = await store.transact((tx) =>

@@ -6,6 +6,7 @@
  * 3. A transaction is atomic, also over several buckets.
  * 4. A repeated request id gets its first response, for as long as nodes remember it.
  * 5. A key has the TTL of its write, or else that of its bucket. With `keepTtl`, an existing key keeps its expiry time.
+ *    With `keepLifetime`, it never expires sooner than before, and later only by its bucket's TTL.
  * 6. In an ordered bucket, a write gets a higher revision than every write that was committed before its request.
  */
 import { isRingraftError, messageOf, type RingraftError, supports } from '../../../../src/base/index.js';
@@ -225,6 +226,12 @@ export class WriteLoad {
         const before = oracle.versionBefore(key, revision);
         if (keepTtl === true && before.value !== undefined && before.expiresAtMs === version.expiresAtMs)
           return undefined;
+        if (options.keepLifetime === true && before.value !== undefined) {
+          if (before.expiresAtMs === version.expiresAtMs) return undefined;
+          const isLater = before.expiresAtMs > 0 && version.expiresAtMs > before.expiresAtMs;
+          if (!isLater && !mayHaveExpired(callWindow.site, before))
+            return `${key} was to keep the expiry time ${before.expiresAtMs}, and got ${version.expiresAtMs}`;
+        }
         return validateExpiry(callWindow, version, options.ttlMs);
       });
       return true;
@@ -256,7 +263,9 @@ export class WriteLoad {
   private async compareAndSwap(program: ClientProgram, call: CheckedCall): Promise<void> {
     const key = hotKey(program);
     const entry = await program.keyClient.get(call.bucket, key);
-    await this.put(program, call, key, this.run.newValue(), { ifRevision: entry?.revision ?? 0 });
+    const ifRevision = entry?.revision ?? 0;
+    const keepLifetime = supports(this.run.firstLevel, 'keptLifetimes') && ifRevision % 2 === 1;
+    await this.put(program, call, key, this.run.newValue(), { ifRevision, keepLifetime });
   }
 
   private async delete(program: ClientProgram, call: CheckedCall): Promise<void> {

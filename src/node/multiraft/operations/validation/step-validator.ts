@@ -208,6 +208,10 @@ export class TransactionStepValidator {
         isChanged = true;
       }
       const needsDefaultTtl = ttlMs === 0 && appliesDefaultTtl(kind) && bucket.ttlMs > 0;
+      if (needsDefaultTtl || (ttlMs > 0 && bucket.mirror !== undefined)) {
+        (stepOperation as MutableView<TransactionOperation>).isDefaultTtl = true;
+        isChanged = true;
+      }
       const needsBucketSettings = kind === OperationKind.Append || (bucket.history ?? 0) > 1;
       if (!needsDefaultTtl && !needsBucketSettings) continue;
       isChanged = true;

@@ -111,8 +111,10 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
     if (pageError !== undefined) convertToRefusal(operation, pageError);
     // This counts the operation's bytes, so its value must not change afterwards.
     responder.beginInflight(pendingOp);
-    if (operation.ttlMs === 0 && appliesDefaultTtl(operation.kind))
+    if (operation.ttlMs === 0 && appliesDefaultTtl(operation.kind)) {
       operation.ttlMs = this.leaseRules.defaultTtlMs(operation, bucket);
+      if (operation.ttlMs > 0) operation.isDefaultTtl = true;
+    }
     // A lease's TTL runs on the monotonic clock, so it needs no allowance for disagreeing wall clocks.
     if (operation.ttlMs > 0 && operation.kind !== OperationKind.GrantLease)
       operation.ttlMs += this.deps.clock.ttlSkewMarginMs;

@@ -1,7 +1,8 @@
 /** Increment: adds to a value that is a decimal integer. A missing key counts as 0. */
 import { codeNumber } from '../../../../protocol/wire/index.js';
 import { valueIn } from '../../records/stored-values.js';
-import { expiryAfterUpdate, type KeyEffect, refusedOutcome } from '../effect.js';
+import { type KeyEffect, refusedOutcome } from '../effect.js';
+import { putValue, targetOf } from '../lifetime.js';
 
 const badRequestCode = codeNumber('BAD_REQUEST');
 const integerPattern = /^-?\d{1,16}$/;
@@ -16,7 +17,7 @@ export function parseInteger(value: Buffer): number {
 export const increment: KeyEffect = (writer, shard, command, previous, current) => {
   const sum = (current === undefined ? 0 : parseInteger(valueIn(current))) + parseInteger(command.value);
   if (!Number.isSafeInteger(sum)) return refusedOutcome(badRequestCode, current);
-  const expiresAtMs = expiryAfterUpdate(shard, command, current);
-  const revision = writer.writerOf(command.key).put(shard, command, expiresAtMs, Buffer.from(String(sum)), previous);
+  const target = targetOf(shard, command, 'value', current);
+  const revision = putValue(writer, shard, target, Buffer.from(String(sum)), previous);
   return { code: 0, revision, found: true, number: sum };
 };

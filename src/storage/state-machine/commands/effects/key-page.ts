@@ -17,6 +17,7 @@ import { isOnArc } from '../../records/keys.js';
 import type { StoredValue } from '../../records/stored-values.js';
 import type { Outcome } from '../../sessions/outcome.js';
 import type { ShardState } from '../../shards/shard-state.js';
+import { targetOf } from '../lifetime.js';
 import type { KeyWriter } from '../writers/key-writer.js';
 
 const pageRefusedOutcome: Outcome = { code: codeNumber('CONFLICT'), revision: 0, found: false };
@@ -44,11 +45,11 @@ export function writePage(
   const isRestore = command.kind === CommandKind.RestorePage;
   const cursor = new KeyPageCursor(command.value, isRestore);
   const needsPrevious = shard.needsOldValue(bucketId);
-  const expiresAtMs = shard.toLogTimeExpiry(command.expiresAtMs);
+  const { expiresAtMs, hasOwnTtl = false } = targetOf(shard, command, 'entry', undefined);
   if (isRestore && minRevision > shard.revision) shard.revision = minRevision;
   for (const key of keys) {
     cursor.next();
-    const keyName = { bucketId, key };
+    const keyName = { bucketId, key, hasOwnTtl };
     const { value } = cursor;
     if (isRestore) {
       const version = { revision: cursor.revision, writtenAtMs: 0, kind: KeyChange.Put, value };

@@ -4,11 +4,14 @@ import { maxAttachedKeys } from '../../leases/lease-table.js';
 import type { StoredValue } from '../../records/stored-values.js';
 import type { Outcome } from '../../sessions/outcome.js';
 import type { ShardState } from '../../shards/shard-state.js';
-import { type CommandEffect, expiryAfterPut, type KeyEffect } from '../effect.js';
+import type { CommandEffect, KeyEffect, KeyWrite } from '../effect.js';
+import { putValue, targetOf, type WriteScope } from '../lifetime.js';
 import type { KeyWriter } from '../writers/key-writer.js';
 
 const leaseOverCode = codeNumber('LEASE_OVER');
 const tooLargeCode = codeNumber('TOO_LARGE');
+
+const scopeOf = ({ keepsLifetime }: KeyWrite): WriteScope => (keepsLifetime === true ? 'value' : 'entry');
 
 export const put: CommandEffect = (writer, shard, command, previous, current) =>
   command.lease === undefined
@@ -17,9 +20,13 @@ export const put: CommandEffect = (writer, shard, command, previous, current) =>
 
 /** A put without a lease. */
 export const plainPut: KeyEffect = (writer, shard, command, previous, current) => {
-  const revision = writer
-    .writerOf(command.key)
-    .put(shard, command, expiryAfterPut(shard, command, current), command.value, previous);
+  const revision = putValue(
+    writer,
+    shard,
+    targetOf(shard, command, scopeOf(command), current),
+    command.value,
+    previous,
+  );
   return { code: 0, revision, found: true };
 };
 
@@ -36,6 +43,7 @@ function putLeased(
   const lease = shard.leases.find(command.bucketId, name, leaseRevision);
   if (lease === undefined) return { code: leaseOverCode, revision: 0, found: false };
   if (shard.leases.keyCount >= maxAttachedKeys) return { code: tooLargeCode, revision: 0, found: false };
-  const expiresAtMs = expiryAfterPut(shard, command, current);
-  return { code: 0, revision: writer.putLeased(shard, command, lease, expiresAtMs, previous), found: true };
+  const target = targetOf(shard, command, scopeOf(command), current);
+  const revision = writer.putLeased(shard, target, lease, target.expiresAtMs, command.value, previous);
+  return { code: 0, revision, found: true };
 }

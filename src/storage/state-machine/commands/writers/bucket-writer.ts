@@ -1,12 +1,12 @@
 /** The changes of a key that mean something different in sharded and in ordered buckets. */
-import type { KeyName } from '../../../../protocol/wire/index.js';
+import type { KeyName, KeyPlan } from '../../../../protocol/wire/index.js';
 import type { VersionList } from '../../records/ordered-versions.js';
 import type { StoredValue } from '../../records/stored-values.js';
 import type { ShardState } from '../../shards/shard-state.js';
 import type { HistorySettings } from './key-history.js';
 
-/** The key of a command, and its history settings. */
-export type KeyTarget = KeyName & HistorySettings;
+/** The key of a command, its history settings, and what a new value records of its lifetime. */
+export type KeyTarget = KeyName & HistorySettings & Pick<KeyPlan, 'hasOwnTtl' | 'keepsLease'>;
 
 /** `previous` is the key's stored value. A method that returns a number returns the revision of its change, or 0. */
 export type BucketWriter = {

@@ -4,7 +4,7 @@
  */
 
 import { type BucketId, emptyBytes, isOrderedKey, supports, systemBucketId } from '../../../../base/index.js';
-import { type Barrier, KeyChange, type LogCommand } from '../../../../protocol/wire/index.js';
+import { type Barrier, KeyChange } from '../../../../protocol/wire/index.js';
 import type { ShardLease } from '../../leases/lease-records.js';
 import { SystemKind, systemKey } from '../../records/keys.js';
 import type { StoredValue } from '../../records/stored-values.js';
@@ -37,14 +37,15 @@ export class KeyWriter {
   /** A put that attaches the key to a lease. */
   putLeased(
     shard: ShardState,
-    command: LogCommand,
+    target: KeyTarget,
     lease: ShardLease,
     expiresAtMs: number,
+    value: Buffer,
     previous?: StoredValue,
   ): number {
-    const revision = this.writerOf(command.key).putLeased(shard, command, expiresAtMs, command.value, previous);
+    const revision = this.writerOf(target.key).putLeased(shard, target, expiresAtMs, value, previous);
     this.deps.changeRing.markLeased(shard);
-    this.attachToLease(shard, lease, command, revision);
+    this.attachToLease(shard, lease, target, revision);
     return revision;
   }
 

@@ -68,12 +68,13 @@ export class OrderedWriter implements BucketWriter {
     expiresAtMs: number,
     value: Buffer,
     previous?: StoredValue,
-    isLeased = false,
+    isLeased = target.keepsLease === true,
   ): number {
     const revision = shard.bucketHeads.mutableHeadOf(target).revision + 1;
     const isCreate = expectsNoKey(target) && lastRevisionOf(previous, shard.timeMs) === 0;
     const version = { revision, writtenAtMs: shard.timeMs, kind: KeyChange.Put, value, isCreate };
     this.appendVersion(shard, target, previous, version, expiresAtMs, isLeased);
+    if (target.keepsLease === true) this.deps.changeRing.markLeased(shard);
     return revision;
   }
 

@@ -29,8 +29,10 @@ class ChangeRecorder implements KeyChangeSink {
   }
 
   /** Returns 0, because the revision is assigned only when the change is made. */
-  private record({ maxVersions = 0 }: KeyTarget, isRemoved: boolean, value: Buffer, expiresAtMs: number): number {
-    this.plan = { isRemoved, value, expiresAtMs, maxVersions };
+  private record(target: KeyTarget, isRemoved: boolean, value: Buffer, expiresAtMs: number): number {
+    const { maxVersions = 0, hasOwnTtl = false, keepsLease = false } = target;
+    const plan = { isRemoved, value, expiresAtMs, maxVersions };
+    this.plan = hasOwnTtl || keepsLease ? { isRemoved, value, expiresAtMs, maxVersions, hasOwnTtl, keepsLease } : plan;
     return 0;
   }
 }

@@ -12,7 +12,7 @@ import { type IndexableValue, indexableValueOf } from '../../indexes/field-entri
 import { layoutOf } from '../../records/bucket-layouts.js';
 import { dataKey, expiryHintKey, placeholderValue } from '../../records/keys.js';
 import type { VersionList } from '../../records/ordered-versions.js';
-import { encodedHistoryIn, type StoredValue, storedBytesOf, valueIn } from '../../records/stored-values.js';
+import { encodedHistoryIn, hasOwnTtl, type StoredValue, storedBytesOf, valueIn } from '../../records/stored-values.js';
 import { encodeVersionList, removedKeyExpiryMs } from '../../records/versions.js';
 import type { LocalBuckets } from '../../shards/local-buckets.js';
 import type { ShardState } from '../../shards/shard-state.js';
@@ -57,6 +57,8 @@ export class RecordWriter {
     const pending = pipeline.pendingWritesOf(shard);
     const { values: pendingValues } = pending;
     const [versions, oldBytes] = [encodeVersionList(newVersions), previous && storedBytesOf(previous)];
+    // Only older versions were dropped.
+    const isSameValue = previous?.revision === revision;
     values.put(
       pendingValues,
       valueRef,
@@ -69,17 +71,17 @@ export class RecordWriter {
       shard.hasChecksums,
       versions,
       oldBytes,
+      isSameValue ? hasOwnTtl(previous) : target.hasOwnTtl,
     );
     buckets.onWritten(bucketId);
     if (isAdded) pipeline.recordAddedKey(bucketId, key);
     reader.invalidateReads(bucketId, key);
-    // Only older versions were dropped.
-    if (previous?.revision === revision) return;
+    if (isSameValue) return;
     if (previous !== undefined && previous.expiresAtMs > shard.timeMs)
       this.removeExpiryHint(shard, target, previous.expiresAtMs);
     if (expiresAtMs > 0)
       this.addExpiryHint(shard, target, expiresAtMs === removedKeyExpiryMs ? writtenAtMs : expiresAtMs);
-    if (shard.leases.keyCount > 0) shard.leases.detach(pending, bucketId, key);
+    if (shard.leases.keyCount > 0) shard.leases.onRewritten(pending, target, revision);
     if (!shard.hasIndexOf(bucketId)) return;
     this.updateIndexes(
       shard,

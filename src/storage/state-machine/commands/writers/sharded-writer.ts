@@ -57,6 +57,7 @@ export class ShardedWriter implements BucketWriter {
       hasChecksums,
       versions,
       oldBytes,
+      target.hasOwnTtl,
     );
     buckets.onWritten(bucketId);
     if (isAdded) pipeline.recordAddedKey(bucketId, key);
@@ -64,8 +65,9 @@ export class ShardedWriter implements BucketWriter {
       this.records.removeExpiryHint(shard, target, oldExpiresAtMs);
     if (expiresAtMs > 0) this.records.addExpiryHint(shard, target, expiresAtMs);
     reader.invalidateReads(bucketId, key);
-    if (shard.leases.keyCount > 0) shard.leases.detach(pending, bucketId, key);
+    if (shard.leases.keyCount > 0) shard.leases.onRewritten(pending, target, revision);
     changeRing.append(shard, KeyChange.Put, bucketId, key, value, expiresAtMs);
+    if (target.keepsLease === true) changeRing.markLeased(shard);
     if (shard.hasIndexOf(bucketId))
       this.records.updateIndexes(shard, target, previous as StoredValue | undefined, { value, expiresAtMs });
     return revision;

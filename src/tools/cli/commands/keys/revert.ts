@@ -2,7 +2,7 @@
 
 import { RingraftError } from '../../../../base/index.js';
 import { formatShortList, shellQuote } from '../../../../base/text/index.js';
-import type { HistoryResult } from '../../../../client/core/index.js';
+import { type HistoryResult, withKeptLifetime } from '../../../../client/core/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { operand } from '../../frame/arguments.js';
@@ -30,7 +30,7 @@ export const revert = defineCommand({
   describe: 'Restore an older value of a key: writes it as a new version, also if the key was deleted',
   takesData: true,
   args: {
-    ...requestFlags('put', { excludedOptions: ['requestId', 'lease'], needsLeader: true }),
+    ...requestFlags('put', { excludedOptions: ['requestId', 'lease', 'keepLifetime'], needsLeader: true }),
     key: operand('The key'),
     revision: operand('The revision to restore, as `kvctl history` lists it', { parse: countFrom(1) }),
   },
@@ -48,7 +48,8 @@ export const revert = defineCommand({
     if (history === undefined) return reportKeyNotFound(context, name);
     const oldVersion = history.versions.find((version) => version.revision === revision);
     if (oldVersion?.op !== 'put') throw notRevertibleError(history, revision, bucket, name);
-    await reportWritten(context, key, await client.put(bucket, key, oldVersion.value, options));
+    const putOptions = await withKeptLifetime(client, bucket, key, { ...options, timeoutMs });
+    await reportWritten(context, key, await client.put(bucket, key, oldVersion.value, putOptions));
     return exitCodes.ok;
   },
 });

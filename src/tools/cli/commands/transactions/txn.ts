@@ -81,7 +81,7 @@ the key does not exist.
 Operations, one per line:
   get KEY, put KEY VALUE, del KEY, incr KEY [BY], append KEY VALUE, touch KEY
   put, incr, append and touch accept --ttl, and touch without it removes the TTL. The first three \
-also accept --keep-ttl. Every write accepts --absent or --revision N.
+also accept --keep-ttl, and put --keep-lifetime. Every write accepts --absent or --revision N.
 
 A line that ends with --bucket NAME uses a key of that bucket, and one that begins with # is a \
 comment. Quote a key or value that contains spaces, or begins with a quote, a sign or two dashes: \

@@ -1,0 +1,93 @@
+/**
+ * The options with which a put changes only the value of a key that was read. The shard does that for `keepLifetime`.
+ * Until an upgrade has raised the feature level, the client comes as close as the older options allow.
+ */
+import { isRingraftError } from '../../base/index.js';
+import { placementBytes } from '../../protocol/ring/index.js';
+import type { KeyClient } from './client-interface.js';
+import { CoreClient, type LifetimeFallback } from './core-client.js';
+import { withLifetimes } from './scans/scan-hooks.js';
+import type { WriteOptions } from './types.js';
+
+export type LifetimeOptions = Pick<WriteOptions, 'keepLifetime' | 'keepTtl' | 'ttlMs' | 'lease' | 'leaseRevision'>;
+
+/** An existing key, as it was read. */
+type ReadKey = {
+  readonly expiresAtMs?: number | undefined;
+  readonly bucket: string;
+  readonly key: Buffer;
+  /** Whether the write has a TTL option of the caller's. */
+  readonly hasTtlOption: boolean;
+};
+
+const keepLifetime: LifetimeOptions = { keepLifetime: true };
+
+/** The older options cannot tell the key's own TTL from its bucket's, so the later expiry counts. */
+function ttlOptionsOf(
+  { expiresAtMs, hasTtlOption }: ReadKey,
+  { bucketTtlMs, canKeepTtl, wallMs }: LifetimeFallback,
+  isLeased: boolean,
+): LifetimeOptions {
+  if (hasTtlOption) return {};
+  if (expiresAtMs === undefined) return bucketTtlMs > 0 && canKeepTtl ? { keepTtl: true } : {};
+  const leftMs = Math.max(1, Math.ceil(expiresAtMs - wallMs()));
+  if (leftMs < bucketTtlMs && !isLeased) return {};
+  return canKeepTtl ? { keepTtl: true } : { ttlMs: leftMs };
+}
+
+/** Only a scan reports the lease of a key. A login may lack the right to scan it. */
+async function leaseOptionsOf(
+  client: Pick<KeyClient, 'scan'>,
+  { bucket, key }: ReadKey,
+  timeoutMs: number,
+): Promise<LifetimeOptions> {
+  const options = { prefix: key, limit: 1, keysOnly: true, withExpiry: true, [withLifetimes]: true, timeoutMs };
+  try {
+    for await (const { key: firstKey, lease } of client.scan(bucket, { ...options, consistency: 'linearizable' }))
+      if (lease !== undefined && firstKey.equals(key)) return { lease: lease.name, leaseRevision: lease.revision };
+  } catch (error) {
+    if (!isRingraftError(error, 'DENIED') && !isRingraftError(error, 'BAD_REQUEST')) throw error;
+  }
+  return {};
+}
+
+/** For a put in a transaction, which cannot name a lease. Hot path: it returns no promise once the cluster is known. */
+export function lifetimeOptionsInTransaction(
+  client: object,
+  read: ReadKey,
+): LifetimeOptions | Promise<LifetimeOptions> {
+  const pendingFallback = CoreClient.lifetimeFallbackOf(client, read.bucket, read.key);
+  return (
+    pendingFallback?.then((fallback) => (fallback ? ttlOptionsOf(read, fallback, false) : keepLifetime)) ?? keepLifetime
+  );
+}
+
+/** For a single put. Hot path: it returns no promise once the cluster is known. */
+export function lifetimeOptions(
+  client: Pick<KeyClient, 'scan'>,
+  read: ReadKey,
+  remainingMs: () => number,
+): LifetimeOptions | Promise<LifetimeOptions> {
+  const pendingOptions = CoreClient.lifetimeFallbackOf(client, read.bucket, read.key)?.then(async (fallback) => {
+    if (fallback === undefined) return keepLifetime;
+    const hasHashTag = placementBytes(read.key).length < read.key.length;
+    const mayBeLeased = fallback.canKeepTtl && (fallback.isOrdered || hasHashTag);
+    const leaseOptions = mayBeLeased ? await leaseOptionsOf(client, read, remainingMs()) : {};
+    return { ...leaseOptions, ...ttlOptionsOf(read, fallback, leaseOptions.lease !== undefined) };
+  });
+  return pendingOptions ?? keepLifetime;
+}
+
+/** Like `lifetimeOptions`, for a put whose caller has not read the key. Returns `options` with those added. */
+export async function withKeptLifetime(
+  client: Pick<KeyClient, 'exists' | 'scan'>,
+  bucket: string,
+  key: Buffer,
+  options: WriteOptions & { readonly timeoutMs: number },
+): Promise<WriteOptions> {
+  const { field, ttlMs, keepTtl, timeoutMs } = options;
+  const facts = await client.exists(bucket, key, { ...(field !== undefined && { field }), timeoutMs });
+  if (facts === undefined) return options;
+  const read = { ...facts, bucket, key, hasTtlOption: ttlMs !== undefined || keepTtl === true };
+  return { ...options, ...(await lifetimeOptions(client, read, () => timeoutMs)) };
+}

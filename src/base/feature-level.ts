@@ -190,6 +190,10 @@ export const featureLevels = {
   keptLifetimes: 19,
   /** Nodes gossip the id of their machine, and the manager gives the nodes of one machine the same host. */
   detectedHosts: 19,
+  /** The record of a request id names its key, and that of a transaction the key prefix that a retry's subject must allow. */
+  outcomeOwners: 19,
+  /** A write to an expired key needs a uniqueness check even if it has the key's former values. */
+  expiredUniqueValues: 19,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -3,8 +3,11 @@
  * (docs/internals/protocol.md, "Unique indexes"). Each value has a gate, an internal key that every writer of the value
  * also writes.
  *
- * Invariant: a value's gate is read before the value is looked up. A concurrent writer of the same value changes the
- * gate, so the comparison of the gate's revision fails and the check is repeated.
+ * Invariants:
+ * 1. A value's gate is read before the value is looked up. A concurrent writer of the same value changes the gate, so the
+ *    comparison of the gate's revision fails and the check is repeated.
+ * 2. A transaction that takes the value of an expired key requires that key to be absent, and removes it. No clock but
+ *    that of the key's shard therefore decides that the value is free.
  */
 import { type BucketId, bytesToMapKey, emptyBytes, RingraftError } from '../../../base/index.js';
 import {
@@ -63,7 +66,10 @@ type CheckedBranch = {
   readonly refusals: readonly OperationOutcome[];
 };
 
-/** `hasNewValues`: nothing is refused, and at least one of the values is not held by any key yet. */
+/** Keys by their `keyIdOf`. */
+type KeysById = ReadonlyMap<string, KeyName>;
+
+/** `hasNewValues`: nothing is refused, and at least one of the values is not held by any live key. */
 export type CheckedTransaction = RefusableTransaction & { readonly hasNewValues: boolean };
 
 /** `mayBeStale`: see `ValueQuery`. */
@@ -101,20 +107,27 @@ export class UniqueChecks {
   async withUniquenessChecks(
     transaction: RefusableTransaction,
     options: UniqueCheckOptions,
+    // Each operation can remove a value from at most one key. If more live keys hold the value than a branch has
+    // operations, it is a duplicate, so the look-up can stop there.
+    maxHolders = Math.max(transaction.thenDo.length, transaction.elseDo.length) + 1,
   ): Promise<CheckedTransaction> {
     const requiredComparisons: StepComparison[] = [];
     const { thenDo, elseDo } = transaction;
-    // Each operation can remove a value from at most one key. If more keys hold the value than a branch has operations,
-    // it is a duplicate, so the look-up can stop there.
-    const maxHolders = Math.max(thenDo.length, elseDo.length) + 1;
     const operationsWithValues = await Promise.all(
       [...thenDo, ...elseDo].map((operation) =>
         this.lookUpUniqueValues(operation, requiredComparisons, maxHolders, options),
       ),
     );
     const values = operationsWithValues.flatMap((item) => item.values);
-    const thenBranch = checkedBranch(operationsWithValues.slice(0, thenDo.length));
-    const elseBranch = checkedBranch(operationsWithValues.slice(thenDo.length));
+    const thenItems = operationsWithValues.slice(0, thenDo.length);
+    const elseItems = operationsWithValues.slice(thenDo.length);
+    const rivals = new Map([...rivalsOf(thenItems), ...rivalsOf(elseItems)]);
+    const expiredKeys = rivals.size === 0 ? rivals : await this.expiredAmong(rivals, options.timeoutMs);
+    if (expiredKeys.size > 0 && values.some(({ holders }) => holders.length >= maxHolders))
+      return this.withUniquenessChecks(transaction, options, 2 * maxHolders);
+    for (const name of expiredKeys.values()) requiredComparisons.push(requiredRevision(name, 0));
+    const thenBranch = checkedBranch(thenItems, expiredKeys);
+    const elseBranch = checkedBranch(elseItems, expiredKeys);
     return {
       ...transaction,
       comparisons: [...transaction.comparisons, ...requiredComparisons, ...gateComparisons(values)],
@@ -124,8 +137,17 @@ export class UniqueChecks {
       elseRefusals: [...(transaction.elseRefusals ?? []), ...elseBranch.refusals],
       hasNewValues:
         thenBranch.refusals.length + elseBranch.refusals.length === 0 &&
-        values.some(({ holders }) => holders.length === 0),
+        (expiredKeys.size > 0 || values.some(({ holders }) => holders.length === 0)),
     };
+  }
+
+  /** The keys that reads hide. They stay in an index until they are removed. */
+  private async expiredAmong(keys: KeysById, timeoutMs: number): Promise<KeysById> {
+    const reads = Array.from(keys.values(), ({ bucketId, key }) =>
+      this.deps.submit(readOperation(bucketId, key, { consistency: 'linearizable' }, OperationKind.Exists), timeoutMs),
+    );
+    const results = await Promise.all(reads);
+    return new Map([...keys].filter((_, index) => results[index]?.found === false));
   }
 
   /** Returns undefined if the key's bucket has no unique index in the cached map. */
@@ -217,9 +239,27 @@ function gateComparisons(values: readonly UniqueValue[]): readonly StepCompariso
   );
 }
 
-/** The operations of a branch, flagged as checked, followed by a put of the gate of each of their values. */
-function checkedBranch(branch: readonly OperationWithValues[]): CheckedBranch {
-  const isTaken = isTakenPredicate(branch);
+/** The keys that hold a value which the branch writes, except those that it overwrites or deletes. */
+function rivalsOf(branch: readonly OperationWithValues[]): KeysById {
+  const rivals = new Map<string, KeyName>();
+  for (const { operation, values } of branch) {
+    for (const key of values.flatMap(({ holders }) => holders)) {
+      const name = { bucketId: operation.bucketId, key };
+      rivals.set(keyIdOf(name), name);
+    }
+  }
+  if (rivals.size > 0)
+    for (const { operation } of branch) if (releasesValue(operation)) rivals.delete(keyIdOf(operation));
+  return rivals;
+}
+
+/**
+ * The operations of a branch, flagged as checked. They are followed by a put of the gate of each of their values, and by
+ * a delete of each expired key that has one of them.
+ */
+function checkedBranch(branch: readonly OperationWithValues[], expiredKeys: KeysById): CheckedBranch {
+  const rivals = rivalsOf(branch);
+  const isTaken = isTakenPredicate(branch, (keyId) => rivals.has(keyId) && !expiredKeys.has(keyId));
   const operations: TransactionOperation[] = [];
   const refusals: OperationOutcome[] = [];
   const gates = new Map<string, Buffer>();
@@ -235,19 +275,21 @@ function checkedBranch(branch: readonly OperationWithValues[]): CheckedBranch {
       for (const { gate } of values) gates.set(bytesToMapKey(gate), gate);
     }
   }
-  return { operations: [...operations, ...Array.from(gates.values(), gatePut)], refusals };
+  let place = maxItemsPerTransactionList;
+  for (const key of gates.values())
+    operations.push(addedWrite(OperationKind.Put, { bucketId: gatesBucketId, key }, gateValue, place++));
+  for (const [keyId, name] of expiredKeys)
+    if (rivals.has(keyId)) operations.push(addedWrite(OperationKind.Delete, name, emptyBytes, place++));
+  return { operations, refusals };
 }
 
 const nameOfValue = ({ index, entry }: UniqueValue): string => `${index.id} ${bytesToMapKey(entry)}`;
 
-/**
- * Returns a test of whether another key holds a value or gets it in the same branch. A key that the branch overwrites
- * or deletes releases its values.
- */
-function isTakenPredicate(branch: readonly OperationWithValues[]): (value: UniqueValue, name: KeyName) => boolean {
-  const releasedKeys = new Set(
-    branch.filter(({ operation }) => releasesValue(operation)).map((item) => keyIdOf(item.operation)),
-  );
+/** Returns a test of whether another key keeps a value or gets it in the same branch. */
+function isTakenPredicate(
+  branch: readonly OperationWithValues[],
+  keepsValues: (keyId: string) => boolean,
+): (value: UniqueValue, name: KeyName) => boolean {
   const seenValues = new Set<string>();
   // A branch writes each key once, so a value that occurs twice belongs to two keys.
   const repeatedValues = new Set<string>();
@@ -256,18 +298,23 @@ function isTakenPredicate(branch: readonly OperationWithValues[]): (value: Uniqu
       (seenValues.has(name) ? repeatedValues : seenValues).add(name);
   return (value, { bucketId }) =>
     (repeatedValues.size > 0 && repeatedValues.has(nameOfValue(value))) ||
-    value.holders.some((key) => !releasedKeys.has(keyIdOf({ bucketId, key })));
+    value.holders.some((key) => keepsValues(keyIdOf({ bucketId, key })));
 }
 
 const gateValue = Buffer.from([1]);
 
-const gatePut = (key: Buffer, index: number): TransactionOperation => ({
-  kind: OperationKind.Put,
-  bucketId: gatesBucketId,
+const addedWrite = (
+  kind: OperationKind,
+  { bucketId, key }: KeyName,
+  value: Buffer,
+  place: number,
+): TransactionOperation => ({
+  kind,
+  bucketId,
   key,
-  value: gateValue,
+  value,
   ttlMs: 0,
-  place: maxItemsPerTransactionList + index,
+  place,
   maxValueBytes: 0,
   maxVersions: 0,
 });

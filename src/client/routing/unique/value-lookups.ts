@@ -46,7 +46,7 @@ export type ValueHolders = {
   readonly entry: Buffer;
   readonly gate: Buffer;
   readonly gateRevision: number;
-  /** The keys that hold the value. An expired key counts until it is removed, because clocks differ. */
+  /** The keys that hold the value. They include expired keys that are not removed yet. */
   readonly holders: readonly Buffer[];
 };
 

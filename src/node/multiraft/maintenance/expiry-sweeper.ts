@@ -1,6 +1,7 @@
 /**
  * Reclaims the disk space of keys whose TTL has expired. Expired keys are already invisible to all reads, so this is
- * not urgent, except that the watchers of an ordered bucket wait for the marker.
+ * not urgent, except that the watchers of an ordered bucket wait for the marker. A write that needs a key's quota does
+ * not wait for it (`ExpiredSpace`).
  *
  * Invariants:
  * 1. Only a leader reclaims the keys of its shards, through a log command, so that every replica removes the same keys.
@@ -155,7 +156,7 @@ export class ExpirySweeper {
   }
 }
 
-const reclaimCommand = ({ bucketId, key, expiresAtMs }: ExpiredKey, bucket: MapBucket | undefined): LogCommand =>
+export const reclaimCommand = ({ bucketId, key, expiresAtMs }: ExpiredKey, bucket: MapBucket | undefined): LogCommand =>
   internalCommand(CommandKind.Reclaim, bucketId, key, {
     expiresAtMs,
     value: encodeMarkerTtl(bucket?.markerTtlMs),

@@ -120,7 +120,7 @@ export class BucketQuotas {
       const delayReason =
         enforcer === undefined
           ? 'the shard cannot check the quota of the bucket yet; retry shortly'
-          : enforcer.quotaDelayReason(bytes);
+          : enforcer.quotaDelayReason(operation.key, bytes);
       if (delayReason !== undefined) return delayReason;
     }
     return undefined;

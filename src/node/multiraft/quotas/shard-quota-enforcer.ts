@@ -11,6 +11,7 @@
  *    are applied.
  * 4. Without a policy no key is evicted, but the history of deleted keys is dropped for a write that fits without it.
  *    No listing shows those keys, so a user could not purge them by name.
+ * 5. Without a policy, no write is refused for the space of keys that had expired when it came.
  */
 
 import { bytesToMapKey, highest, orderedPrefix } from '../../../base/index.js';
@@ -27,6 +28,7 @@ import type { RaftGroup } from '../groups/group.js';
 import { proposeInternal } from '../groups/internal-proposals.js';
 import { encodeMarkerTtl } from '../map/version-retention.js';
 import { type QuotaAddition, versionOverheadOf } from './additions.js';
+import { ExpiredSpace } from './expired-space.js';
 
 /** The fraction by which a shard may exceed its share while evictions catch up. */
 const overshootFraction = 0.25;
@@ -66,6 +68,7 @@ class PendingUsage {
 export class ShardQuotaEnforcer {
   readonly term: number;
   private readonly firstIndex: number;
+  private readonly expiredSpace: ExpiredSpace;
   private evictionOrder: EvictionOrder | undefined;
   /**
    * Without an eviction policy, the deleted keys that still have versions. Undefined until a write needs their space.
@@ -95,6 +98,7 @@ export class ShardQuotaEnforcer {
   ) {
     this.term = group.raft.currentTerm;
     this.firstIndex = group.raft.lastIndex;
+    this.expiredSpace = new ExpiredSpace(deps, group, tally);
   }
 
   /** Updates the bucket's settings from the map, and the memory allowed for its eviction order. */
@@ -168,11 +172,13 @@ export class ShardQuotaEnforcer {
     return retainedBytes + bytes > this.shardQuotaBytes;
   }
 
-  /** Returns why a write that may add `bytes` should be retried later, if it should. */
-  quotaDelayReason(bytes: number): string | undefined {
+  /** Returns why a write of `key` that may add `bytes` should be retried later, if it should. */
+  quotaDelayReason(key: Buffer, bytes: number): string | undefined {
     const { name } = this.bucket;
     if (!this.isUsageKnown)
       return `the shard is still measuring the size of bucket ${name} for its quota; retry shortly`;
+    if (!this.hasEvictionPolicy && this.isFullFor(bytes) && this.expiredSpace.tryReclaim(this.bucket, key))
+      return `bucket ${name} is at its quota and is removing expired keys; retry shortly`;
     if (!this.hasEvictionPolicy)
       return this.tryDropDeletedHistory(bytes)
         ? `bucket ${name} is at its quota and is dropping the history of deleted keys; retry shortly`

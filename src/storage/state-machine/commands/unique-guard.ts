@@ -5,7 +5,7 @@
 import { emptyBytes, supports } from '../../../base/index.js';
 import type { KeyName, LogCommand, TransactionOperation } from '../../../protocol/wire/index.js';
 import { indexableValueOf } from '../indexes/field-entries.js';
-import type { StoredValue } from '../records/stored-values.js';
+import { isLive, type StoredValue } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
 import { definitionOf } from './command-kinds.js';
 
@@ -26,7 +26,7 @@ export function addsUncheckedUniqueValue(
  * NOT_UNIQUE, because release 0.2 takes any other error for success when it sends a single write as a transaction step.
  */
 export function isUncheckedUnique(
-  { uniqueFields, featureLevel }: ShardState,
+  { uniqueFields, featureLevel, timeMs }: ShardState,
   write: KeyName & Pick<TransactionOperation, 'isUnique' | 'checkedIndexes'>,
   previous: StoredValue | undefined,
   value: Buffer,
@@ -35,9 +35,12 @@ export function isUncheckedUnique(
   const { isUnique = false, checkedIndexes = emptyBytes } = write;
   if (!supports(featureLevel, 'checkedIndexes'))
     return !isUnique && uniqueFields.additionsOf(write, indexableValueOf(previous), value).hasNewValue;
+  // The check of a new index does not see an expired key, so another key may have its values.
+  const hasExpired =
+    previous !== undefined && !isLive(previous, timeMs) && supports(featureLevel, 'expiredUniqueValues');
   const { hasNewValue, hasTooManyElements } = uniqueFields.additionsOf(
     write,
-    indexableValueOf(previous),
+    hasExpired ? undefined : indexableValueOf(previous),
     value,
     checkedIndexes,
   );

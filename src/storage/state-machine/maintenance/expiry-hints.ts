@@ -22,7 +22,13 @@ import { PipelineWaits } from '../shards/pipeline-waits.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { ValueReader } from '../values/value-reader.js';
-import { expiredKeys } from './expired-keys.js';
+import {
+  type BucketExpiries,
+  type BucketExpiryQuery,
+  expiredKeys,
+  expiredKeysOfBucket,
+  maxHintTimeMs,
+} from './expired-keys.js';
 
 /** A pass over the hints, to delete stale ones, starts only after at least this many were added. */
 export const defaultMinHintsPerPass = 16_384;
@@ -33,7 +39,6 @@ const minStaleSamples = 2;
 const maxReadBytes = 4 * 1024 * 1024;
 const maxReadValues = 128;
 const initialReadValues = 16;
-const maxTimeMs = 2 ** 48 - 2;
 
 /** Undefined if one of the values is unreadable. */
 type FoundValues = readonly (StoredValue | undefined)[] | undefined;
@@ -71,6 +76,15 @@ export class ExpiryHints {
   /** See `expiredKeys`. */
   dueHints(nowMs: number, afterHint: Buffer | undefined, count: number): Promise<readonly ExpiredKey[]> {
     return expiredKeys(this.deps.engine, nowMs, afterHint, count);
+  }
+
+  /** See `expiredKeysOfBucket`. It sees all that the shard has applied. Undefined if the shard's state is going away. */
+  async dueHintsOfBucket(shardId: ShardId, query: BucketExpiryQuery): Promise<BucketExpiries | undefined> {
+    const shard = this.deps.shards.get(shardId);
+    if (shard === undefined) return undefined;
+    await this.pipelineWaits.untilWritten(shard);
+    if (this.pipelineWaits.isStopped || shard.isInTransition) return undefined;
+    return expiredKeysOfBucket(this.deps.engine, shard, query);
   }
 
   /**
@@ -195,7 +209,7 @@ export class ExpiryHints {
     await this.flush('applied');
     if (this.pipelineWaits.isStopped) return;
     const pacer = new BackgroundPacer(clock);
-    const range = { ...dueHintRange(maxTimeMs, undefined), keysOnly: true, readAheadBytes: 256 * 1024 };
+    const range = { ...dueHintRange(maxHintTimeMs, undefined), keysOnly: true, readAheadBytes: 256 * 1024 };
     let keptCount = 0;
     for await (const pairs of readPages(engine, range, hintsPerPage)) {
       const prunedCount = await this.prune(pairs.map(([hint]) => hint));

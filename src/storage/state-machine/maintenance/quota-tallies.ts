@@ -27,14 +27,14 @@ export type QuotaTalliesDeps = {
 /** `nextKey` is where the next search continues. Undefined means the start of the arc. */
 export type ColdKeys = { readonly keys: readonly SizedKey[]; readonly nextKey: Buffer | undefined };
 
-type FoundKey = SizedKey & { readonly ringPosition: number; readonly isRemoved: boolean };
+type FoundKey = SizedKey & { readonly ringPosition: number; readonly isRemoved: boolean; readonly expiresAtMs: number };
 
 /** A malformed value counts with its raw size. Reporting damage is left to reads and digests. */
 function toFoundKey(dataKey: Buffer, encoded: Buffer): FoundKey {
   const key = userKeyOfDataKey(dataKey);
   const ringPosition = ringPositionOfDataKey(dataKey);
   if (!isWellFormed(encoded))
-    return { key, ringPosition, revision: 0, bytes: key.length + encoded.length, isRemoved: false };
+    return { key, ringPosition, revision: 0, bytes: key.length + encoded.length, isRemoved: false, expiresAtMs: 0 };
   const stored = decodeValue(encoded);
   return {
     key,
@@ -42,6 +42,7 @@ function toFoundKey(dataKey: Buffer, encoded: Buffer): FoundKey {
     revision: stored.revision,
     bytes: quotaBytesOf(key, stored),
     isRemoved: isRemoved(stored),
+    expiresAtMs: stored.expiresAtMs,
   };
 }
 
@@ -117,6 +118,7 @@ export class QuotaTallies {
     const { upperHalfTally } = tally;
     const onKey = (foundKey: FoundKey): boolean => {
       tally.addKey(foundKey.bytes, foundKey.isRemoved);
+      if (!foundKey.isRemoved) tally.addExpiry(foundKey.expiresAtMs);
       if (upperHalfTally !== undefined && foundKey.ringPosition >= upperHalfTally.arc.start)
         upperHalfTally.addKey(foundKey.bytes, foundKey.isRemoved);
       return tally.state === 'counting' && this.isCountable(shard);

@@ -36,6 +36,9 @@ export class BucketTally {
    */
   state: 'waiting' | 'counting' | 'counted' | 'over' = 'waiting';
   listener: TallyListener | undefined;
+  /** No counted value expires before this time. Removals leave it too low until `beginExpirySearch` raises it. */
+  earliestExpiryMs = Number.POSITIVE_INFINITY;
+  private earliestExpirySinceSearchMs = Number.POSITIVE_INFINITY;
   /** The tally of the upper half of the arc, so that writes need not wait for a recount after a split in the middle. */
   upperHalfTally: BucketTally | undefined;
 
@@ -55,6 +58,8 @@ export class BucketTally {
       return undefined;
     const lowerTally = new BucketTally({ start: this.arc.start, end: position });
     lowerTally.state = 'counted';
+    lowerTally.earliestExpiryMs = this.earliestExpiryMs;
+    upperHalfTally.earliestExpiryMs = this.earliestExpiryMs;
     for (const field of ['bytes', 'keys', 'removedBytes', 'removedKeys'] as const)
       lowerTally[field] = this[field] - upperHalfTally[field];
     this.upperHalfTally = undefined;
@@ -77,8 +82,24 @@ export class BucketTally {
     if (current === undefined) this.listener?.recordRemoval(key);
     else {
       this.addKey(bytes, isRemoved(current));
+      if (!isRemoved(current)) this.addExpiry(current.expiresAtMs);
       this.listener?.recordWrite({ key, revision: current.revision, bytes }, isRemoved(current));
     }
+  }
+
+  /** 0 stands for no expiry. */
+  addExpiry(expiresAtMs: number): void {
+    if (expiresAtMs === 0) return;
+    this.earliestExpiryMs = Math.min(this.earliestExpiryMs, expiresAtMs);
+    this.earliestExpirySinceSearchMs = Math.min(this.earliestExpirySinceSearchMs, expiresAtMs);
+  }
+
+  /** Returns a function that takes the earliest expiry which is left of the values that the shard has now. */
+  beginExpirySearch(): (earliestLeftMs: number) => void {
+    this.earliestExpirySinceSearchMs = Number.POSITIVE_INFINITY;
+    return (earliestLeftMs) => {
+      this.earliestExpiryMs = Math.min(earliestLeftMs, this.earliestExpirySinceSearchMs);
+    };
   }
 
   /** Adds or subtracts one key. */

@@ -20,6 +20,7 @@ import { type KeyOperationHandler, keyOperations, type ParsedOperation, parsedOp
 import type { RequestFieldReader } from './requests/fields.js';
 import type { SubjectTarget } from './requests/request.js';
 import { BucketSession } from './requests/session.js';
+import { checkLeaseOfSubjectKey } from './requests/subject-lease.js';
 import {
   type EncodedResponse,
   keyResponse,
@@ -75,6 +76,7 @@ export function prepareKeyRequest(
   const session = BucketSession.read(fields, bucket);
   const parsed = operation.parse(fields);
   fields.finish();
+  if (form === 'raw') checkLeaseOfSubjectKey(parsed.key, parsed.options);
   const prepared = prepareOperation(parsed, headers, session);
   const marking = parseMarkerOptions(headers, parsed, fields, form);
   const describesBucket = operation.name === 'exists' && form === 'raw';

@@ -56,7 +56,13 @@ export function parseApplications(items: readonly string[]): readonly Applicatio
     const currentApplication = applications.at(-1);
     if (currentApplication === undefined)
       throw badRequest(`the application's name is missing in ${JSON.stringify(item)}: use NAME:BUCKET`);
-    currentApplication.grants.push(parseGrant(item.slice(colon + 1)));
+    const grant = parseGrant(item.slice(colon + 1));
+    // Nodes let a key use any lease that agrees with it up to such a tag.
+    if (/^[^{]*\{[^}]+\}[^.]/.test(grantText(grant)))
+      throw badRequest(
+        `invalid grant ${JSON.stringify(grantText(grant))}: a {tag} in a key prefix must be followed by a dot`,
+      );
+    currentApplication.grants.push(grant);
   }
   const names = applications.map(({ name }) => name);
   const duplicateName = names.find((name, index) => names.indexOf(name) < index);

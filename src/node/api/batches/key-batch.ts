@@ -19,6 +19,7 @@ import { keyOperations, type ParsedOperation } from '../operations.js';
 import { badRequest } from '../requests/fields.js';
 import { ProtobufBody } from '../requests/protobuf-body.js';
 import { keyInSubject } from '../requests/subject-key.js';
+import { checkLeaseOfSubjectKey } from '../requests/subject-lease.js';
 import { type EncodedResponse, responseOverheadBytes } from '../responses/response.js';
 import { BatchRun, batchWeight, maxShortOutcomeBytes } from './batch.js';
 import { type BatchItems, isValidItem, parseItems } from './batch-items.js';
@@ -61,6 +62,7 @@ export function prepareKeyBatch(
         `all operations of a batch with header ${keyBatchHeader} must have the same key`,
       );
     }
+    if (hasKey) checkLeaseOfSubjectKey(key, item.options);
     if (!isPermitted(subjectOperation, hasKey, item)) {
       throw new RingraftError(
         'DENIED',

@@ -30,6 +30,7 @@ import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.
 import { isOptionHeader, rawFieldsWithHeaders } from '../requests/header-fields.js';
 import { RawRequest } from '../requests/raw-request.js';
 import { BucketSession } from '../requests/session.js';
+import { checkLeaseOfSubjectKey } from '../requests/subject-lease.js';
 import { type EncodedResponse, errorFields } from '../responses/response.js';
 import { operationsPerWeightUnit } from './batch.js';
 
@@ -47,6 +48,7 @@ function prepareWrite(
   const session = BucketSession.read(fields, bucketName)?.placeOf(0);
   const parsed = (keyOperations.get(op) as KeyOperationHandler).parse(fields);
   fields.finish();
+  checkLeaseOfSubjectKey(parsed.key, parsed.options);
   const markerOptions = parseMarkerOptions(headers, parsed, fields, 'raw');
   const isPermitted = endpoint === 'txn' ? isAllowedInTransaction(op, parsed.options) : endpoint === op;
   if (!isPermitted || markerOptions?.dropBelow !== undefined)

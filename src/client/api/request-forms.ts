@@ -14,11 +14,21 @@ const addBounded = (set: Set<string>, name: string): void => {
 
 export class RequestForms {
   private readonly deniedSubjects = new Set<string>();
+  private readonly permittedSubjects = new Set<string>();
   private readonly keyRestrictedBuckets = new Set<string>();
 
   /** Whether the body form was denied on this subject. */
   isDenied(subject: string): boolean {
     return this.deniedSubjects.has(subject);
+  }
+
+  /** Whether a probe of this subject has had a response. */
+  isPermitted(subject: string): boolean {
+    return this.permittedSubjects.has(subject);
+  }
+
+  recordPermittedSubject(subject: string): void {
+    addBounded(this.permittedSubjects, subject);
   }
 
   /** Whether any request in the body form was denied for this bucket, so that others probably will be. */
@@ -36,9 +46,10 @@ export class RequestForms {
     addBounded(this.deniedSubjects, subject);
   }
 
-  /** Called after a reconnect, since permissions may have changed. */
+  /** Called when the permissions may have changed, as after a reconnect. */
   reset(): void {
     this.deniedSubjects.clear();
+    this.permittedSubjects.clear();
     this.keyRestrictedBuckets.clear();
   }
 }

@@ -145,16 +145,17 @@ export { attachTrace, type TraceSource } from './trace-source.js';
 export * from './transactions/fields.js';
 export {
   type BucketResolver,
+  commonPrefixOf,
   conditionsOf,
   firstKeyOf,
   type ResolvedTransaction,
   receiptPosition,
-  receiptProbe,
   referencedKeys,
   resolveTransaction,
   ttlMsOf,
   type WriteCondition,
 } from './transactions/request.js';
+export { generateRequestId, isIdOfCall, receiptProbe, updateReceiptTags } from './transactions/request-ids.js';
 export { digestsOf, errorOfOutcome, outcomeOf, transactionResultOf } from './transactions/results.js';
 export {
   forwardedOption,

@@ -64,6 +64,8 @@ export type ForwardedTransaction = {
   readonly isResent: boolean;
   readonly maxJsonBytes: number;
   readonly allowedScope: TransactionScope | undefined;
+  readonly subjectPrefixes: ReadonlyMap<string, Buffer>;
+  readonly hasSessionId: boolean;
   readonly onMergeChange?: (isMerged: boolean) => void;
 };
 
@@ -127,8 +129,9 @@ export class NodeClient extends RoutingClient {
   executeTransactions(bucket: string, transactions: readonly ForwardedTransaction[]): Promise<TransactionResult>[] {
     const calls: TransactionCall[] = [];
     const results = transactions.map(
-      ({ request, options, order, session, isResent, maxJsonBytes, allowedScope, onMergeChange }) =>
+      (transaction) =>
         new Promise<TransactionResult>((resolve, reject) => {
+          const { request, options, order, session, isResent, maxJsonBytes, allowedScope, onMergeChange } = transaction;
           checkTransaction(request, options.requestId);
           const { timeoutMs = this.timeoutMs } = options;
           const callOptions = { [forwardedOption]: { isResent }, ...options };
@@ -136,6 +139,8 @@ export class NodeClient extends RoutingClient {
           call.session = session;
           call.maxJsonBytes = maxJsonBytes;
           call.allowedScope = allowedScope;
+          call.subjectPrefixes = transaction.subjectPrefixes;
+          call.hasSessionId = transaction.hasSessionId;
           call.onMergeChange = onMergeChange;
           calls.push(this.begin(call, order));
         }),

@@ -12,6 +12,7 @@ import {
   receiptProbe,
   type TransactionRequest,
   type TransactionResult,
+  updateReceiptTags,
 } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import type { Changed } from './entries.js';
@@ -22,9 +23,7 @@ import { writeFlagFieldsOf } from './transaction-options.js';
 /** A larger value is represented by its hash, because it would not fit into one message with its copy. */
 const maxReceiptValueBytes = 16 * 1024;
 
-/** The first byte of a receipt says what follows. Neither begins a receipt of `store.transact`. */
-const valueTag = 1;
-const hashTag = 2;
+const { value: valueTag, hash: hashTag } = updateReceiptTags;
 
 const receiptOf = (value: Buffer): Buffer =>
   value.length <= maxReceiptValueBytes
@@ -73,7 +72,7 @@ export class IdempotentUpdate<Read, Write, Key> {
 
   /** The result of an earlier call with this id, if one has committed. Nothing is written. */
   async earlierResult(): Promise<Changed<Write, Key> | undefined> {
-    const request = receiptProbe({ key: this.keyBytes });
+    const request = receiptProbe({ key: this.keyBytes }, 'key');
     const { receipt, receiptRevision } = await unlessAborted(this.deadline.signal, 'no', () => this.send(request));
     return receipt === undefined ? undefined : this.resultFromReceipt(receipt, receiptRevision);
   }

@@ -3,7 +3,6 @@
  * prefix after the bucket, those of several buckets (`TransactionSubjects`), or any keys if the subject has no bucket.
  */
 
-import { randomUUID } from 'node:crypto';
 import { asBuffer, emptyBytes, isRingraftError, RingraftError } from '../../../base/index.js';
 import { type OptionValues, writeFlagOptions } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
@@ -11,17 +10,22 @@ import {
   encodePublicRequest,
   type PublicSingleKeyRequest,
   parseScope,
+  prefixOfTokens,
   resentHeader,
   scopeOfKeys,
   type TransactionScope,
 } from '../../../protocol/wire/index.js';
 import {
+  commonPrefixOf,
+  generateRequestId,
+  isIdOfCall,
   outcomeOf,
   probeOption,
   receiptProbe,
   referencedKeys,
   type TransactionCall,
   type TransactionOptions,
+  type TransactionReceipt,
   type TransactionRequest,
   type TransactionResult,
   type TransactionWork,
@@ -38,6 +42,7 @@ import type { PendingRequest } from '../exchange/pending-request.js';
 import { subjectTokensOf } from '../ranges/scan-call.js';
 import { decodeResponse, invalidResponseError, toRingraftError } from '../responses.js';
 import { nodeTimeoutMs } from '../timeouts.js';
+import { widenToLogin } from './login-prefixes.js';
 import { TransactionSubjects } from './transaction-subjects.js';
 
 const keyBytes = (key: TransactionWork['key']): Buffer => toBytes(key, 'key');
@@ -67,22 +72,11 @@ function toPublicRequest(work: TransactionWork, bucket: string | null): PublicSi
   return request;
 }
 
-function commonPrefix(keys: readonly Buffer[]): Buffer {
-  const [firstKey = Buffer.alloc(0), ...otherKeys] = keys;
-  let end = firstKey.length;
-  for (const key of otherKeys) {
-    let matchedLength = 0;
-    while (matchedLength < end && key[matchedLength] === firstKey[matchedLength]) matchedLength++;
-    end = matchedLength;
-  }
-  return firstKey.subarray(0, end);
-}
-
 /** The narrowest subject that covers those of transactions with one `subjectStem`. */
 export function commonSubjectOf(apiCalls: readonly TransactionApiCall[]): string {
   const subjects = [...new Set(apiCalls.map(({ nextSubject }) => nextSubject))];
   if (subjects.length === 1) return subjects[0] as string;
-  const prefix = commonPrefix(subjects.map((subject) => Buffer.from(subject)));
+  const prefix = commonPrefixOf(subjects.map((subject) => Buffer.from(subject)));
   return `${prefix.subarray(0, prefix.lastIndexOf('.') + 1)}>`;
 }
 
@@ -92,7 +86,8 @@ class SingleBucketForm extends DualFormCall<[]> {
     { requestForms }: ApiBucketTarget,
     bucket: string,
     protected readonly subject: string,
-    private readonly keys: ReturnType<typeof referencedKeys>,
+    /** Returns the key prefix for the subject, in whole tokens. */
+    private readonly prefixOfKeys: () => string,
   ) {
     super(requestForms, bucket);
   }
@@ -102,8 +97,7 @@ class SingleBucketForm extends DualFormCall<[]> {
   }
 
   protected buildKeyForm(): OutgoingMessage {
-    const tokens = subjectTokensOf(commonPrefix(this.keys.map(({ key }) => key)));
-    return { ...this.buildBodyForm(), subject: `${this.subject}.${tokens}>` };
+    return { ...this.buildBodyForm(), subject: `${this.subject}.${this.prefixOfKeys()}>` };
   }
 }
 
@@ -135,10 +129,9 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
   private readonly isProbe: boolean;
   private probedSubject: string | undefined;
   private readonly subject: string;
-  private readonly keys: ReturnType<typeof referencedKeys>;
   private readonly form: SingleBucketForm | TransactionSubjects;
 
-  /** `scope` replaces the narrowest scope that contains the request's keys. */
+  /** `scope` replaces the narrowest scope that contains the request's keys. See login-prefixes.ts for a caller's request id. */
   constructor(
     readonly target: ApiBucketTarget,
     readonly sessions: BucketSessions,
@@ -147,8 +140,8 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
     scope?: TransactionScope,
   ) {
     const { prefix, requestForms } = target;
-    this.keys = referencedKeys(transaction, target.bucket);
-    const buckets = new Set(this.keys.map(({ bucket }) => bucket));
+    const keys = referencedKeys(transaction, target.bucket);
+    const buckets = new Set(keys.map(({ bucket }) => bucket));
     for (const bucket of buckets) checkBucketName(bucket);
     const [bucket = target.bucket] = buckets;
     const isSingleBucket = buckets.size < 2 && scope === undefined;
@@ -156,9 +149,16 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
     this.requestId = options.requestId;
     this.hasSmallResult = !this.isProbe && !transaction.do?.some(isGet) && !transaction.else?.some(isGet);
     this.subject = isSingleBucket ? `${prefix}.txn.${bucket}` : `${prefix}.txn`;
+    const loginScope = isIdOfCall(options.requestId, transaction, target.bucket)
+      ? widenToLogin(target, scope ?? scopeOfKeys(keys))
+      : undefined;
+    const prefixOfKeys = (): string =>
+      loginScope?.[0] === undefined
+        ? subjectTokensOf(commonPrefixOf(keys.map(({ key }) => key)))
+        : prefixOfTokens(loginScope[0].tokens).toString();
     this.form = isSingleBucket
-      ? new SingleBucketForm(target, bucket, this.subject, this.keys)
-      : new TransactionSubjects(requestForms, this.subject, scope ?? scopeOfKeys(this.keys));
+      ? new SingleBucketForm(target, bucket, this.subject, prefixOfKeys)
+      : new TransactionSubjects(requestForms, this.subject, loginScope ?? scope ?? scopeOfKeys(keys));
   }
 
   get nextSubject(): string {
@@ -188,7 +188,7 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
     timeoutMs: number,
     session: string | undefined,
   ): Parameters<typeof encodePublicRequest<'KvTransactionRequest'>>[1] {
-    if (session === undefined) this.requestId ??= randomUUID();
+    if (session === undefined) this.requestId ??= generateRequestId();
     const { if: comparisons = [], do: successOps = [], else: failureOps = [], receipt } = this.transaction;
     const defaultBucket = this.form instanceof TransactionSubjects ? this.target.bucket : null;
     return {
@@ -255,21 +255,17 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
     return this.form instanceof TransactionSubjects ? this.form.withAdvice(error) : error;
   }
 
-  /**
-   * If the error says that another attempt with this receipt, over other keys, has used the request id: a request for
-   * that attempt's outcome.
-   */
-  outcomeQueryAfter(error: unknown): TransactionApiCall | undefined {
-    const { receipt } = this.transaction;
+  /** The scope of another attempt with this receipt, over other keys, if the error says that it has used the request id. */
+  earlierScopeIn(error: unknown): TransactionScope | undefined {
     const scope = isRingraftError(error, 'DENIED') ? error.fields.scope : undefined;
-    if (receipt === undefined || typeof scope !== 'string') return undefined;
-    const request = receiptProbe({ bucket: receipt.bucket ?? this.target.bucket, key: receipt.key });
-    return new TransactionApiCall(
-      this.target,
-      this.sessions,
-      request,
-      { requestId: this.requestId },
-      parseScope(scope),
-    );
+    return this.transaction.receipt !== undefined && typeof scope === 'string' ? parseScope(scope) : undefined;
+  }
+
+  /** A request for the outcome of that attempt. */
+  outcomeQueryIn(scope: TransactionScope): TransactionApiCall {
+    const { target, transaction, requestId } = this;
+    const { bucket = target.bucket, key } = transaction.receipt as TransactionReceipt;
+    const request = receiptProbe({ bucket, key }, isIdOfCall(requestId, transaction, target.bucket) ? 'call' : 'key');
+    return new TransactionApiCall(target, this.sessions, request, { requestId }, scope);
   }
 }

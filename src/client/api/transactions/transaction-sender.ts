@@ -3,10 +3,12 @@
  * batch, and the others may share a streamed one.
  */
 import { isRingraftError, type Random } from '../../../base/index.js';
-import type { TransactionCall } from '../../core/index.js';
+import { bucketNamePattern, scopeOfKeys, type TransactionScope } from '../../../protocol/wire/index.js';
+import { isIdOfCall, referencedKeys, type TransactionCall } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import { BucketSessions } from '../exchange/bucket-sessions.js';
 import type { AutoBatcherDeps } from '../keys/auto-batcher.js';
+import { knowsLoginPrefixes, learnLoginPrefixes } from './login-prefixes.js';
 import { SharedTransactions } from './shared-transactions.js';
 import { TransactionBatcher } from './transaction-batcher.js';
 import { type PendingTransaction, TransactionApiCall } from './transaction-call.js';
@@ -27,6 +29,33 @@ export class TransactionSender {
 
   /** The transactions take effect in order. */
   send(calls: readonly TransactionCall[]): void {
+    if (calls.some((call) => this.scopeToLearnFor(call) !== undefined)) void this.learnAndSend(calls);
+    else this.sendNow(calls);
+  }
+
+  /** The scope of the call's keys, if its request id needs the login's prefixes there and they are not known yet. */
+  private scopeToLearnFor({ options, request, bucket, isSettled }: TransactionCall): TransactionScope | undefined {
+    if (isSettled || !isIdOfCall(options.requestId, request, bucket)) return undefined;
+    const scope = scopeOfKeys(referencedKeys(request, bucket));
+    // `open` refuses an invalid name.
+    if (![{ bucket }, ...scope].every((part) => bucketNamePattern.test(part.bucket))) return undefined;
+    return knowsLoginPrefixes(this.targetOf(bucket), scope) ? undefined : scope;
+  }
+
+  private async learnAndSend(calls: readonly TransactionCall[]): Promise<void> {
+    for (const call of calls) {
+      try {
+        const scope = this.scopeToLearnFor(call);
+        if (scope !== undefined) await learnLoginPrefixes(this.deps.exchange, this.targetOf(call.bucket), scope, call);
+      } catch (error) {
+        call.fail(error as Error);
+      }
+    }
+    // A reconnect meanwhile has discarded what was learned.
+    this.send(calls);
+  }
+
+  private sendNow(calls: readonly TransactionCall[]): void {
     const { deps } = this;
     const requests: PendingTransaction[] = [];
     for (const call of calls) {
@@ -58,13 +87,23 @@ export class TransactionSender {
 
   /** Rejects with the transaction's final error, unless another attempt under its request id has committed. */
   private async outcomeAfter(error: Error, apiCall: TransactionApiCall, call: TransactionCall) {
-    const outcomeQuery = apiCall.outcomeQueryAfter(error);
-    if (outcomeQuery === undefined) throw apiCall.withAdvice(error);
-    return this.deps.exchange.requestForCall(outcomeQuery, call).catch((queryError: unknown) => {
+    const { exchange } = this.deps;
+    const { target } = apiCall;
+    const scope = apiCall.earlierScopeIn(error);
+    if (scope === undefined) {
+      const isDeniedByNats = isRingraftError(error, 'DENIED') && error.fields.subject !== undefined;
+      // A reload of NATS may change the login's prefixes.
+      if (isDeniedByNats && isIdOfCall(call.options.requestId, call.request, call.bucket)) target.requestForms.reset();
+      throw apiCall.withAdvice(error);
+    }
+    try {
+      await learnLoginPrefixes(exchange, target, scope, call);
+      return await exchange.requestForCall(apiCall.outcomeQueryIn(scope), call);
+    } catch (queryError) {
       // A stored refusal is the outcome. After any other failure the first attempt may still have been committed.
       throw isRingraftError(queryError) && (queryError.mayRetry || ['DENIED', 'CLOSED'].includes(queryError.code))
         ? error
         : queryError;
-    });
+    }
   }
 }

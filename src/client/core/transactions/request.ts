@@ -65,6 +65,8 @@ export type ResolvedTransaction = {
   readonly maxJsonBytes?: number;
   /** Set if the outcome is stored under a request id. */
   readonly digests?: Pick<TransactionStep, 'thenDigest' | 'elseDigest'> | undefined;
+  /** Stored with the outcome of a caller's request id. See `TransactionStep`. */
+  readonly keyScope?: Buffer | undefined;
   /** An extra outcome that the primary shard records with those of the `then` branch. */
   readonly receipt?: OperationOutcome | undefined;
 };
@@ -85,7 +87,7 @@ export const referencedKeys = (
     key: toBytes(part.key, 'key'),
   }));
 
-/** The key with which the request's outcome is recorded. Undefined if the request names no key. */
+/** The key with which the request's outcome is recorded, unless its id has another home. Undefined if the request names no key. */
 export function firstKeyOf(
   { if: comparisons, do: thenBranch = [], else: elseBranch = [], receipt }: TransactionRequest,
   bucket: string,
@@ -159,7 +161,12 @@ function refuseDuplicateWrites(operations: readonly TransactionOperation[]): voi
   }
 }
 
-export function resolveTransaction(request: TransactionRequest, resolveBucket: BucketResolver): ResolvedTransaction {
+/** `home` replaces the request's first key as its primary key. */
+export function resolveTransaction(
+  request: TransactionRequest,
+  resolveBucket: BucketResolver,
+  home?: { readonly bucket: string; readonly key: Buffer },
+): ResolvedTransaction {
   const { if: requestedComparisons = [], do: thenBranch = [], else: elseBranch = [] } = request;
   const comparisons = requestedComparisons.map((comparison) => comparisonOf(comparison, resolveBucket));
   const thenDo = thenBranch.map((operation, place) => operationOf(operation, place, resolveBucket));
@@ -167,7 +174,13 @@ export function resolveTransaction(request: TransactionRequest, resolveBucket: B
   refuseDuplicateWrites(thenDo);
   refuseDuplicateWrites(elseDo);
   if (request.receipt !== undefined)
-    return withReceipt({ comparisons, thenDo, elseDo }, request.receipt, resolveBucket);
+    return withReceipt(
+      { comparisons, thenDo, elseDo },
+      home ? { ...request.receipt, ...home } : request.receipt,
+      resolveBucket,
+    );
+  if (home !== undefined)
+    return { comparisons, thenDo, elseDo, primaryKey: keyNameOf(resolveBucket(home.bucket), home.key) };
   const allOperations = concatLists(thenDo, elseDo);
   const primaryKey = allOperations.find(isWrite) ?? allOperations[0] ?? comparisons[0];
   if (primaryKey === undefined) throw badRequest('a transaction requires at least one comparison or operation');
@@ -204,11 +217,14 @@ export function conditionsOf(request: TransactionRequest, resolveBucket: BucketR
   return conditions;
 }
 
-/**
- * A request for the receipt that an earlier attempt under the same request id has stored at this key. Its comparison always
- * fails, so it commits and records nothing itself.
- */
-export const receiptProbe = (primaryKey: Pick<TransactionReceipt, 'bucket' | 'key'>): TransactionRequest => ({
-  if: [{ ...primaryKey, is: '<', revision: 0 }],
-  receipt: { ...primaryKey, value: emptyBytes },
-});
+/** The bytes that all the keys begin with. */
+export function commonPrefixOf(keys: readonly Buffer[]): Buffer {
+  const [firstKey = emptyBytes, ...otherKeys] = keys;
+  let end = firstKey.length;
+  for (const key of otherKeys) {
+    let matchedLength = 0;
+    while (matchedLength < end && key[matchedLength] === firstKey[matchedLength]) matchedLength++;
+    end = matchedLength;
+  }
+  return firstKey.subarray(0, end);
+}

@@ -32,6 +32,10 @@ export class TransactionCall extends Call {
   /** The limits that a node sets for a request of the NATS API. See `RingraftClient.transact`. */
   maxJsonBytes = 0;
   allowedScope: TransactionScope | undefined = undefined;
+  /** @internal The key prefix that the request's subject names in each bucket. A bucket without one may be missing. */
+  subjectPrefixes: ReadonlyMap<string, Buffer> | undefined = undefined;
+  /** @internal Whether a node has derived the request id from a sequence of a session. */
+  hasSessionId = false;
   /** @internal Called when it begins to wait for an earlier copy, and again if it must then run itself. */
   onMergeChange: ((isMerged: boolean) => void) | undefined = undefined;
 

@@ -196,9 +196,16 @@ export class Coordinator {
     identity: RequestIdentity | undefined,
     timeoutMs: number,
   ): Promise<Verdict> {
-    const { primaryKey, maxJsonBytes = 0, commit = this.deps.submit, execution, batchMember } = transaction;
+    const {
+      primaryKey,
+      maxJsonBytes = 0,
+      keyScope = emptyBytes,
+      commit = this.deps.submit,
+      execution,
+      batchMember,
+    } = transaction;
     const deadline = new CallDeadline(this.deps.clock, timeoutMs);
-    const step = { kind: StepKind.Transact, ...primaryPart, ...transaction.digests, maxJsonBytes };
+    const step = { kind: StepKind.Transact, ...primaryPart, ...transaction.digests, maxJsonBytes, keyScope };
     const operation = stepOperation(primaryKey, step, identity ?? this.identityFor(primaryPart));
     if (batchMember !== undefined && !(await batchMember.waitForCommitTurn())) return outOfOrderVerdict;
     return execution.sendCommitStep(commit, operation, deadline.remainingMs(), batchMember?.predecessor);

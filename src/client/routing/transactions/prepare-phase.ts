@@ -110,6 +110,7 @@ export function decideStepOf(
     othersElse: withScope(concatLists(elseOutcomes, elseRefusals), transaction),
     keys,
     maxJsonBytes,
+    keyScope: transaction.keyScope ?? emptyBytes,
   };
 }
 

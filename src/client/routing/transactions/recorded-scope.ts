@@ -1,7 +1,7 @@
 /**
- * The outcome of a request id is stored with one key, but may hold values of other buckets. So the outcome of a
- * transaction over several buckets is stored with its scope, and a node returns it only to a request whose subject
- * contains that scope.
+ * The outcome of a request id is stored with one key, but may hold values of other keys and buckets. So it is stored with the
+ * prefix of its keys in that key's bucket and, if it has several buckets, with their scope. A node returns it only to a
+ * request whose subject contains both.
  */
 import { RingraftError } from '../../../base/index.js';
 import {
@@ -13,7 +13,7 @@ import {
   TransactionStatus,
   type TransactionStepResponse,
 } from '../../../protocol/wire/index.js';
-import { receiptPosition } from '../../core/index.js';
+import { commonPrefixOf, receiptPosition, referencedKeys, type TransactionCall } from '../../core/index.js';
 
 export type ScopedTransaction = {
   /** The `formatScope` to store with the outcome. */
@@ -47,15 +47,34 @@ function recordedScopeOf({ status, outcomes }: TransactionStepResponse): string 
   return (JSON.parse(refusal) as ScopedTransaction).scope;
 }
 
-/**
- * Throws DENIED if the response is that of an earlier transaction with keys that the request's subject does not allow.
- * `allowedScope` is undefined if the caller may use every key.
- */
+const keyScopeEnd = Buffer.from('>');
+
+/** The `keyScope` to store with the outcome in `homeBucket`. */
+export function keyScopeOf({ request, bucket, subjectPrefixes }: TransactionCall, homeBucket: string): Buffer {
+  // A receipt may hold anything that its sender can read.
+  if (request.receipt !== undefined && !subjectPrefixes?.get(homeBucket)?.length) return keyScopeEnd;
+  const keys = referencedKeys(request, bucket).filter((each) => each.bucket === homeBucket);
+  return Buffer.concat([commonPrefixOf(keys.map(({ key }) => key)), keyScopeEnd]);
+}
+
+/** Throws DENIED if the response is that of an earlier transaction with keys that the request's subject does not allow. */
 export function checkRecordedScope(
   response: TransactionStepResponse,
-  allowedScope: TransactionScope | undefined,
+  { allowedScope, subjectPrefixes }: TransactionCall,
+  homeBucket: string | undefined,
 ): void {
   if (allowedScope === undefined) return;
+  checkRecordedBuckets(response, allowedScope);
+  const { keyScope } = response;
+  const allowedPrefix = homeBucket === undefined ? undefined : subjectPrefixes?.get(homeBucket);
+  if (!keyScope?.length || allowedPrefix === undefined) return;
+  if (keyScope.subarray(0, -1).subarray(0, allowedPrefix.length).equals(allowedPrefix)) return;
+  const message =
+    'the request id belongs to a transaction with keys that the subject does not allow; repeat it with the key prefix of its first subject';
+  throw new RingraftError('DENIED', message, { happened: 'unknown' });
+}
+
+function checkRecordedBuckets(response: TransactionStepResponse, allowedScope: TransactionScope): void {
   const scope = recordedScopeOf(response);
   if (scope === undefined || scopeContains(allowedScope, parseScope(scope))) return;
   const message = `the request id belongs to a transaction with keys that the subject does not allow: ${scope}`;

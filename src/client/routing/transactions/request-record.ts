@@ -2,7 +2,7 @@
  * Where the outcome of a request is recorded, so that all its attempts find it (docs/internals/protocol.md, "The anchor of
  * a request").
  *
- * A record lies with the request's first key, and is lost to a retry once that key's bucket is replaced. A transaction
+ * A record lies with the request's first key, or with its home (request-home.ts), and is lost to a retry once that key's bucket is replaced. A transaction
  * that writes other buckets would then run again there. So it also has an *anchor*, which depends only on names: its first
  * key in the internal bucket.
  *
@@ -41,7 +41,7 @@ export type LookUpRecord = (
 ) => Promise<TransactionStepResponse | undefined>;
 
 /** Every client derives the same identity. The results are stored: never change this. */
-function derivedIdentity({ clientId, sequence }: RequestIdentity, label = ''): RequestIdentity {
+export function derivedIdentity({ clientId, sequence }: RequestIdentity, label = ''): RequestIdentity {
   const digest = createHash('sha256').update(clientId).update(` ${sequence}${label}`).digest();
   return { clientId: digest.subarray(0, 8), sequence };
 }

@@ -9,6 +9,7 @@ import {
   RingraftError,
   type Runtime,
   supports,
+  toStoredKey,
 } from '../../../base/index.js';
 import {
   encodeBucketIds,
@@ -27,6 +28,8 @@ import {
   conditionsOf,
   digestsOf,
   firstKeyOf,
+  isBucketGone,
+  isIdOfCall,
   referencedKeys,
   resolveTransaction,
   sessionOfRequestId,
@@ -39,8 +42,10 @@ import { newClientId } from '../pipeline/sequence-window.js';
 import type { TransactionComponents } from './components.js';
 import type { TransactionExecution } from './execution.js';
 import { transactionRequirements } from './level-requirements.js';
+import { asNotHappened } from './prepare-phase.js';
 import { type RefusableTransaction, throwIfRefused } from './recorded-refusals.js';
-import { checkRecordedScope } from './recorded-scope.js';
+import { checkRecordedScope, keyScopeOf } from './recorded-scope.js';
+import { claimHome, type HomeKey } from './request-home.js';
 import { type RequestAnchor, RequestRecord } from './request-record.js';
 import type { CallOrdering, RequestIdentity } from './steps.js';
 import type { TransactionBatchMember } from './transaction-batch.js';
@@ -65,6 +70,8 @@ type TransactionRun = Pick<RefusableTransaction, 'digests' | 'execution' | 'batc
   readonly bucketNames: readonly string[];
   /** The identity under which the caller may repeat the request. */
   readonly identity: RequestIdentity | undefined;
+  /** Set if the request id stands for the call. Otherwise the outcome is recorded with the request's own first key. */
+  home: HomeKey | undefined;
 };
 
 /** A sequence that is used again must not show one key's counter as that of another. */
@@ -84,7 +91,7 @@ export class TransactionRunner {
     execution: TransactionExecution,
     batchMember: TransactionBatchMember | undefined,
   ): Promise<TransactionResult> {
-    const { request, allowedScope } = call;
+    const { request } = call;
     const { requestId } = call.options;
     const deadline = new CallDeadline(this.deps.clock, call.timeoutMs, call.deadlineMs - call.timeoutMs);
     for (const { feature, appliesTo, purpose, maxWaitMs = call.timeoutMs } of transactionRequirements) {
@@ -94,7 +101,7 @@ export class TransactionRunner {
     // The attempts that share a receipt may name different keys, and have no results.
     const needsDigests = requestId === undefined ? call.session && mayReturnOtherCounter(request) : !request.receipt;
     const digests = needsDigests ? digestsOf(call) : undefined;
-    const run = {
+    const run: TransactionRun = {
       call,
       deadline,
       execution,
@@ -102,15 +109,17 @@ export class TransactionRunner {
       bucketNames: bucketNamesOf(call),
       identity: requestId === undefined ? call.session : sessionOfRequestId(requestId),
       digests,
+      home: undefined,
     };
     let response: TransactionStepResponse;
     try {
+      if (!call.hasSessionId && isIdOfCall(requestId, request, call.bucket)) run.home = await this.homeOf(run);
       response = await new TransactionLoop(await this.resolve(run), call.deadlineMs).run();
     } catch (error) {
       const earlierResponse = isRingraftError(error, 'NOT_FOUND') ? await this.outcomeAtAnchor(run) : undefined;
       response = earlierResponse ?? deadline.rethrowWithCallTimeout(error);
     }
-    checkRecordedScope(response, allowedScope);
+    checkRecordedScope(response, call, run.home?.bucket ?? (requestId && firstKeyOf(request, call.bucket)?.bucket));
     const result = transactionResultOf(throwIfRefused(response), call, digests);
     return run.bucketNames.some(this.isMirror) ? this.withMirrorReadsMarked(result) : result;
   }
@@ -124,9 +133,31 @@ export class TransactionRunner {
     return { ...result, results };
   }
 
+  private async homeOf({ call, execution, bucketNames, identity }: TransactionRun): Promise<HomeKey | undefined> {
+    const firstKey = firstKeyOf(call.request, call.bucket);
+    if (firstKey === undefined || identity === undefined || !this.supports('requestAnchors')) return firstKey;
+    const { coordinator } = this.deps.components();
+    try {
+      const request = { identity, firstKey, bucketNames, subjectPrefixes: call.subjectPrefixes };
+      const home = await claimHome(request, coordinator.recordLookUp(execution, false, call.deadlineMs));
+      if (home.bucket === firstKey.bucket && home.key.equals(firstKey.key)) return home;
+      // A coordinator of release 0.6 makes no claim, and records the outcome with the first key.
+      const bucket = this.deps.buckets.known(firstKey.bucket);
+      if (bucket === undefined || bucket.merging !== undefined) return home;
+      const ownKey = { bucketId: bucket.id, key: toStoredKey(bucket, firstKey.key) };
+      const lookUp = coordinator.recordLookUp(execution, true, call.deadlineMs);
+      const ownRecord = await lookUp(ownKey, identity).catch((error: unknown) => {
+        if (!isBucketGone(error)) throw error;
+      });
+      return ownRecord === undefined ? home : firstKey;
+    } catch (error) {
+      throw asNotHappened(error);
+    }
+  }
+
   /** Resolves the request in the buckets that have its names now. */
   private async resolve(run: TransactionRun): Promise<ResolvedRequest> {
-    const { call, deadline, execution, batchMember, identity } = run;
+    const { call, deadline, execution, batchMember, identity, home } = run;
     const { bucket, request } = call;
     const bucketsByName = await this.resolveBucketsInTime(run);
     for (const mapBucket of bucketsByName.values()) this.deps.buckets.checkHistory(mapBucket);
@@ -138,7 +169,7 @@ export class TransactionRunner {
       await this.requireFeature('for conditions and receipts in transactions', 'uniqueIndexes', deadline.remainingMs());
     }
     const hasScope = bucketsByName.size > 1 && identity !== undefined && this.supports('scopedTransactions');
-    const { comparisons, thenDo, elseDo, primaryKey, receipt } = resolveTransaction(request, resolveBucket);
+    const { comparisons, thenDo, elseDo, primaryKey, receipt } = resolveTransaction(request, resolveBucket, home);
     // Hot path: spreads are measurably slower here.
     const transaction = {
       comparisons,
@@ -149,6 +180,7 @@ export class TransactionRunner {
       maxJsonBytes: this.supports('jsonLimits') ? call.maxJsonBytes : 0,
       digests: this.supports('branchDigests') ? run.digests : undefined,
       scope: hasScope ? formatScope(scopeOfKeys(referencedKeys(request, bucket))) : undefined,
+      keyScope: home && this.supports('outcomeOwners') ? keyScopeOf(call, home.bucket) : undefined,
       execution,
       batchMember,
     };
@@ -181,13 +213,13 @@ export class TransactionRunner {
    * one that committed, so it looks there too. For the writes of one ordered bucket that would cost a step, which is saved.
    */
   private anchorOf(
-    { call, bucketNames }: TransactionRun,
+    { call, bucketNames, home }: TransactionRun,
     transaction?: RefusableTransaction,
   ): RequestAnchor | undefined {
     const { request } = call;
     const hasReceipt = request.receipt !== undefined;
     if ((bucketNames.length === 1 && !hasReceipt) || !this.supports('requestAnchors')) return undefined;
-    const { bucket, key } = firstKeyOf(request, call.bucket) as Pick<RequestAnchor, 'bucket' | 'key'>;
+    const { bucket, key } = home ?? (firstKeyOf(request, call.bucket) as HomeKey);
     const writes = concatLists(request.do ?? [], request.else ?? []).filter(({ op }) => op !== 'get');
     if (writes.some((write) => (write.bucket ?? call.bucket) !== bucket)) {
       const bucketIds = new Set((transaction ? writesOf(transaction) : []).map(({ bucketId }) => bucketId));

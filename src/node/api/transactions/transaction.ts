@@ -153,7 +153,7 @@ type TransactionParseContext = ReturnType<typeof subjectLimitsOf> & {
   /** The timeout of the batch, for a transaction without its own. */
   readonly timeoutMs?: number | undefined;
 };
-type ParsedTransaction = Pick<ForwardedTransaction, 'request' | 'options' | 'order' | 'session'> & {
+type ParsedTransaction = Pick<ForwardedTransaction, 'request' | 'options' | 'order' | 'session' | 'hasSessionId'> & {
   readonly weight: number;
   readonly hasSession: boolean;
   readonly hasMemorySession: boolean;
@@ -233,8 +233,9 @@ function parseTransaction(
   if (session !== undefined && memorySession !== undefined)
     throw badRequest('a transaction cannot have both a session and a memory_session');
   const sessionOnDisk = memorySession !== undefined && mayReturnValues(request) ? memorySession : session;
+  const requestId = fields.string('requestId');
   const options = omitUndefined<TransactionOptions>({
-    requestId: fields.string('requestId') ?? sessionOnDisk?.requestIdOf(0),
+    requestId: requestId ?? sessionOnDisk?.requestIdOf(0),
     timeoutMs: timeoutOf(fields) ?? context.timeoutMs,
   });
   fields.finish();
@@ -244,6 +245,7 @@ function parseTransaction(
     options,
     order,
     session: memorySession?.placeOf(0),
+    hasSessionId: requestId === undefined && sessionOnDisk !== undefined,
     hasSession: session !== undefined,
     hasMemorySession: memorySession !== undefined,
     weight: 1 + Math.ceil(steps / stepsPerWeightUnit),
@@ -252,17 +254,28 @@ function parseTransaction(
 
 function runInOrder(
   { client, maxPayloadBytes, addWeight }: RequestContext,
-  { bucket, form, isResent, scope: allowedScope }: TransactionParseContext,
+  { bucket, form, isResent, scope: allowedScope, allowedPrefixes: subjectPrefixes }: TransactionParseContext,
   parsed: readonly ParsedTransaction[],
 ): Promise<EncodedResponse>[] {
   const takesMemorySession = supports(client.featureLevel, 'transactionSessions');
   if (!takesMemorySession && parsed.some(({ hasMemorySession }) => hasMemorySession))
     return parsed.map(() => Promise.reject(levelRefusal('transactionSessions')));
-  const transactions = parsed.map(({ request, options, order, session, weight }) => {
+  const transactions = parsed.map(({ request, options, order, session, hasSessionId, weight }) => {
     const maxJsonBytes = maxJsonBytesOf(request, form, maxPayloadBytes);
     // A resend that waits for its earlier copy does no work, and must not keep other transactions out.
     const onMergeChange = (isMerged: boolean): void => addWeight(isMerged ? -weight : weight);
-    return { request, options, order, session, isResent, maxJsonBytes, allowedScope, onMergeChange };
+    return {
+      request,
+      options,
+      order,
+      session,
+      hasSessionId,
+      isResent,
+      maxJsonBytes,
+      allowedScope,
+      subjectPrefixes,
+      onMergeChange,
+    };
   });
   return client
     .executeTransactions(bucket, transactions)

@@ -17,8 +17,10 @@ import { ParkedSessions } from '../sessions/parked-sessions.js';
 import {
   decodeOutcome,
   encodeOutcome,
+  isOfOtherKey,
   isRequestIdCaller,
   liveSessionSlots,
+  ownerOf,
   requestKindOf,
   storedRequestKind,
   unknownRequestKind,
@@ -172,15 +174,12 @@ export class EntryDeduplicator {
       const bytes = this.readRecord(requestRecordKey(command, clientId, writtenSlot));
       const outcome = bytes === undefined ? undefined : decodeOutcome(bytes, sequence);
       if (bytes === undefined || outcome === undefined) continue;
+      if (isOfOtherKey(bytes, command.key)) return reusedIdOutcome;
       const [storedKind, requestedKind] = [storedRequestKind(bytes), requestKindOf(command)];
       if (storedKind !== requestedKind && storedKind !== unknownRequestKind && requestedKind !== unknownRequestKind)
         return reusedIdOutcome;
       // A retry renews the record, so that it is kept from the time of the last retry.
-      if (writtenSlot !== sessionSlot)
-        this.writeRecord(
-          requestRecordKey(command, clientId, sessionSlot),
-          encodeOutcome(sequence, outcome, storedKind),
-        );
+      if (writtenSlot !== sessionSlot) this.writeRecord(requestRecordKey(command, clientId, sessionSlot), bytes);
       return outcome;
     }
     return undefined;
@@ -229,7 +228,8 @@ export class EntryDeduplicator {
   private rememberByRequestId(command: LogCommand, clientId: string, sequence: number, outcome: Outcome): void {
     const { sessionSlot, featureLevel } = this.shard;
     const kind = supports(featureLevel, 'requestKinds') ? requestKindOf(command) : unknownRequestKind;
-    this.writeRecord(requestRecordKey(command, clientId, sessionSlot), encodeOutcome(sequence, outcome, kind));
+    const owner = supports(featureLevel, 'outcomeOwners') ? ownerOf(command.key) : undefined;
+    this.writeRecord(requestRecordKey(command, clientId, sessionSlot), encodeOutcome(sequence, outcome, kind, owner));
   }
 
   /** Records the outcome of the command for which `recall` just returned undefined. */

@@ -3,12 +3,12 @@
  * by request id, stored under the ring position of the changed key, and *parked* sessions, which were evicted from
  * memory. Both are looked up when a write may be a retry.
  *
- *   under a request key: sequence and outcome (`writeOutcome`) [old value]
+ *   under a request key: sequence and outcome (`writeOutcome`) [length:u32 owner] [old value]
  *   under a parked key:  a session (`Session.encodeTo`), or a placeholder if it was loaded again
  *   under a page key:    older outcomes of a session (`outcome-pages.ts`)
  *
  * The outcome flag 4 means that an old value follows, up to the end of the record. The upper four bits of the flags are
- * the kind of the write (`requestKindOf`).
+ * the kind of the write (`requestKindOf`). The flag 8 means that the *owner* is there (`ownerOf`).
  *
  * Invariants:
  * 1. Records expire by time, never by count. A record is valid in the slot of session time in which it was written and
@@ -17,6 +17,7 @@
  *    past slot is never written again, so an expired record may be deleted at any time.
  */
 
+import { createHash } from 'node:crypto';
 import { bytesToMapKey } from '../../../base/index.js';
 import { CommandKind, type LogCommand, type Operation, okCode } from '../../../protocol/wire/index.js';
 import { clientIdBytes, requestRecordKey } from '../records/deduplication-keys.js';
@@ -66,8 +67,23 @@ export function requestKindOf({ kind, maxOldValueBytes, expectedRevision }: LogC
 
 export const storedRequestKind = (bytes: Buffer): number => (bytes[flagsOffset] as number) >> kindShift;
 
-export function encodeOutcome(sequence: number, outcome: Outcome, requestKind: number): Buffer {
-  const { oldValue, ...baseOutcome } = outcome;
+const ownerHashBytes = 32;
+
+/**
+ * Identifies the key that a record belongs to. The record's own key has only hashes for which a login for other keys can
+ * find a collision.
+ */
+export const ownerOf = (key: Buffer): Buffer =>
+  key.length < ownerHashBytes ? key : createHash('sha256').update(key).digest();
+
+/** A record from before feature level 19 has no owner. */
+export const isOfOtherKey = (bytes: Buffer, key: Buffer): boolean =>
+  readOutcome(bytes, 0).oldValue?.equals(ownerOf(key)) === false;
+
+export function encodeOutcome(sequence: number, outcome: Outcome, requestKind: number, owner?: Buffer): Buffer {
+  const { code, revision, found, number, oldValue } = outcome;
+  // The owner has the place in which a session keeps the old value.
+  const baseOutcome = { code, revision, found, number, oldValue: owner };
   const bytes = Buffer.allocUnsafe(outcomeBytesOf(baseOutcome) + (oldValue?.length ?? 0));
   const end = writeOutcome(bytes, 0, sequence, baseOutcome);
   bytes[flagsOffset] =
@@ -79,9 +95,10 @@ export function encodeOutcome(sequence: number, outcome: Outcome, requestKind: n
 /** Returns undefined if the record belongs to another request whose id has the same prefix. */
 export function decodeOutcome(bytes: Buffer, sequence: number): Outcome | undefined {
   if (bytes.readUIntBE(0, 6) !== sequence) return undefined;
-  const outcome = readOutcome(bytes, 0);
+  const baseOutcome = readOutcome(bytes, 0);
+  const { oldValue: _owner, ...outcome } = baseOutcome;
   if (((bytes[flagsOffset] as number) & oldValueFlag) === 0) return outcome;
-  return { ...outcome, oldValue: bytes.subarray(outcomeBytesOf(outcome)) };
+  return { ...outcome, oldValue: bytes.subarray(outcomeBytesOf(baseOutcome)) };
 }
 
 export type WriteIdentity = Pick<Operation, 'bucketId' | 'key' | 'clientId' | 'sequence'>;

@@ -223,20 +223,19 @@ export class TransactionParticipant {
     const { attempt } = step;
     const providedDigest = branch === Branch.Then ? step.thenDigest : step.elseDigest;
     const digest = supports(shard.featureLevel, 'branchDigests') ? providedDigest : undefined;
+    const keyScope = supports(shard.featureLevel, 'outcomeOwners') ? step.keyScope : undefined;
+    const respond = (status: TransactionStatus, shownOutcomes: readonly OperationOutcome[]): Outcome =>
+      responseOutcome(status, attempt, branch, shownOutcomes, digest, keyScope);
     const allOutcomes =
       otherShardOutcomes.length === 0
         ? outcomes
         : [...outcomes, ...otherShardOutcomes].sort((a, b) => a.place - b.place);
     const failedOutcome = allOutcomes.find(({ code }) => code !== okCode);
-    if (failedOutcome !== undefined) {
-      return responseOutcome(TransactionStatus.Impossible, attempt, branch, [failedOutcome], digest);
-    }
+    if (failedOutcome !== undefined) return respond(TransactionStatus.Impossible, [failedOutcome]);
     // Only values can make the response too large.
     if (allOutcomes.some(({ value }) => value.length > 0)) {
       const worstCaseOutcomes = allOutcomes.map((outcome) => ({ ...outcome, revision: maxRevision }));
-      if (
-        !fitsResponseLimit(responseOutcome(TransactionStatus.Done, attempt, branch, worstCaseOutcomes, digest), command)
-      )
+      if (!fitsResponseLimit(respond(TransactionStatus.Done, worstCaseOutcomes), command))
         return refusedOutcome(tooLargeCode, undefined);
       const hasJsonLimit = step.maxJsonBytes > 0 && supports(shard.featureLevel, 'jsonLimits');
       if (hasJsonLimit && !fitsAsJson(allOutcomes, step.maxJsonBytes)) return refusedOutcome(tooLargeCode, undefined);
@@ -245,7 +244,7 @@ export class TransactionParticipant {
       change.outcome.revision = applyPlan(this.writer, shard, change, change.plan, change.previous);
     }
     if (step.kind === StepKind.Decide) recordDecision(shard, command, step, branch);
-    return responseOutcome(TransactionStatus.Done, attempt, branch, allOutcomes, digest);
+    return respond(TransactionStatus.Done, allOutcomes);
   }
 
   /**
@@ -298,6 +297,7 @@ const responseOutcome = (
   branch: Branch = Branch.None,
   outcomes = noOutcomes,
   digest: Buffer = emptyBytes,
+  keyScope: Buffer = emptyBytes,
 ): Outcome =>
   wrapResponse({
     status,
@@ -309,6 +309,7 @@ const responseOutcome = (
     timeMs: 0,
     expiresAtMs: 0,
     digest,
+    keyScope,
   });
 
 const fitsResponseLimit = ({ oldValue = emptyBytes }: Outcome, { maxOldValueBytes }: LogCommand): boolean =>

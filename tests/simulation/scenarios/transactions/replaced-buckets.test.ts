@@ -87,6 +87,9 @@ async function wrongPaymentsOfResends(s: ClusterScenario): Promise<string[]> {
     for (const [replaced, replace] of Object.entries(replacements)) {
       for (const requestId of [undefined, 'payment-17']) {
         const { application, orders, transfer, paid } = await newCase(before);
+        // The client needs responses to learn its login's prefixes.
+        const comparisons = [orders, 'payouts'].map((bucket) => ({ bucket, key: 'any', revision: 0 }));
+        await s.wait(application.transact(orders, { if: comparisons }, { requestId: 'first' }));
         s.network.intercept = ({ to }) => to !== 'application';
         const result = transfer(application, requestId);
         await s.runFor(100);

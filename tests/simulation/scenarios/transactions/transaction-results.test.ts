@@ -19,10 +19,22 @@ testBothTransports("a retry is refused if its stored outcome would show another 
     const [taken, first, second] = [`${tag}a`, `${tag}b`, `${tag}c`];
     await Promise.all([bucket.put(first, 1), bucket.put(second, 2)]);
     const begin = () => bucket.transaction().incr(taken).get(`${tag}d`);
-    const take = (key: string) => begin().get(key).delete(key).run({ requestId: 'take' });
+    const take = (key: string) =>
+      begin()
+        .get(key)
+        .delete(key)
+        .run({ requestId: `take${tag}` });
     const result = await take(first);
     t.like(await outcomeOf(() => take(second)), ofAnother);
-    t.like(await outcomeOf(() => begin().get(first).incr(first).run({ requestId: 'take' })), ofAnother);
+    t.like(
+      await outcomeOf(() =>
+        begin()
+          .get(first)
+          .incr(first)
+          .run({ requestId: `take${tag}` }),
+      ),
+      ofAnother,
+    );
     t.deepEqual(await take(first), result);
     t.deepEqual(await values(taken, first, second), [1, undefined, 2]);
   }
@@ -35,16 +47,18 @@ testBothTransports('a retry that writes other later keys gets the stored outcome
     const begin = () => bucket.transaction().incr(balance, -5);
     const pay = async (row: string) => {
       const steps = begin().put(`${tag}row${row}`, 5).delete(`${tag}due${row}`).get(rate);
-      const { succeeded, results } = await steps.run({ requestId: 'pay' });
+      const { succeeded, results } = await steps.run({ requestId: `pay${tag}` });
       return { succeeded, results: results.map(({ key: _, ...outcome }) => outcome) };
     };
     const first = await pay('1');
     t.deepEqual(await pay('2'), first);
     t.deepEqual(await values(balance, `${tag}row1`, `${tag}row2`), [-5, 5, undefined]);
 
-    await begin().incr(rate).run({ requestId: 'count' });
+    await begin()
+      .incr(rate)
+      .run({ requestId: `count${tag}` });
     for (const steps of [begin().put(`${tag}log`, 0), begin().append(`${tag}log`, 'x')]) {
-      const { results } = await steps.run({ requestId: 'count' });
+      const { results } = await steps.run({ requestId: `count${tag}` });
       t.like(results[1], { found: true, number: undefined, bytes: undefined }, 'the counter is not shown');
     }
   }
@@ -60,7 +74,7 @@ testBothTransports(
           .transaction()
           .incr(`${tag}a`)
           .put(tag + key, 0, { ifAbsent: true })
-          .run({ requestId: 'claim' });
+          .run({ requestId: `claim${tag}` });
       await t.throwsAsync(claim('taken'), { code: 'CONFLICT', message: /taken/ });
       t.notRegex((await t.throwsAsync(claim('free'), { code: 'CONFLICT' })).message, /free/);
       t.is(await bucket.get(`${tag}a`), undefined);
@@ -88,7 +102,7 @@ testBothTransports(
 testBothTransports('a retry may drop trailing operations, but no others', async (t, { bucket }) => {
   for (const tag of tags) {
     const run = (keys: string) =>
-      [...keys].reduce((steps, key) => steps.incr(tag + key), bucket.transaction()).run({ requestId: 'id' });
+      [...keys].reduce((steps, key) => steps.incr(tag + key), bucket.transaction()).run({ requestId: `id${tag}` });
     const { results } = await run('abc');
     t.deepEqual((await run('ab')).results, results.slice(0, 2));
     for (const keys of ['ac', 'abcd']) t.like(await outcomeOf(() => run(keys)), ofAnother);

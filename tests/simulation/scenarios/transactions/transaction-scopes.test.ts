@@ -4,6 +4,7 @@
  * Method: plain requests to the NATS API of a simulated cluster, and the application client on a bus that denies what
  * generated permissions deny.
  */
+import { crc32 } from 'node:zlib';
 import test from '#ava';
 import { pause, type RingraftError, randomBetween } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
@@ -191,5 +192,109 @@ test(
         [id, id],
       );
     }
+  }),
+);
+
+type Application = ReturnType<typeof applicationOf>;
+
+test(
+  'a login for a key prefix has its own request ids, whatever keys its attempts name',
+  clusterScenario(oneNode, async (t, s) => {
+    await begin(s, { shop: {}, stock: {} });
+    let attempts = 0;
+    for (const buckets of [['shop'], ['shop', 'stock']]) {
+      for (const tenant of ['t.a', 't.b', 'web']) {
+        const pay = (application: Application) =>
+          application.transact(async (tx) => {
+            tx.put(application.bucket('shop'), `${tenant}.receipts.${++attempts}.total`, 30);
+            // The keys of a later attempt have a longer prefix in common.
+            if ((await tx.get(application.bucket('shop'), `${tenant}.receipts.paid.${buckets}`)) !== undefined)
+              return 0;
+            tx.put(application.bucket('shop'), `${tenant}.receipts.paid.${buckets}`, 1);
+            for (const name of buckets) tx.incr(application.bucket(name), `${tenant}.sum.${buckets}`, 30);
+            return tenant;
+          }, `order-17 ${buckets}`);
+        for (let sent = 0; sent < 2; sent++)
+          t.is(await s.wait(pay(applicationOf(s, `shop.${tenant}.>`, 'stock'))), tenant);
+      }
+    }
+    t.is(await s.wait(s.client.raw.count('shop', { prefix: Buffer.from('web.receipts.') })), 4);
+  }),
+);
+
+test(
+  "a login for a key prefix does not get another's response, although it may write the first key",
+  clusterScenario(oneNode, async (t, s) => {
+    await begin(s, { shop: {} });
+    await s.wait(s.client.raw.put('shop', 'hr.salary', '7'));
+    const [owner, web] = [applicationOf(s, 'shop'), applicationOf(s, 'shop.web.>')];
+    const denied = { code: 'DENIED', happened: 'unknown' };
+    const visit = (application: Application, secret: string) =>
+      application.transact(async (tx) => {
+        tx.incr(application.bucket('shop'), 'web.visits');
+        return secret;
+      }, 'function');
+    await s.wait(visit(owner, 'token'));
+    t.like(await t.throwsAsync(s.wait(visit(web, ''))), denied);
+    t.is(await s.wait(visit(owner, '')), 'token');
+
+    const sendRequest = asker(s);
+    for (const ifAbsent of [false, true]) {
+      const touching = (key: string) => ({
+        [success]: [
+          { op: 'put', key: 'web.first', value: '' },
+          { op: 'put', key, value: '8', ifAbsent },
+        ],
+        requestId: `request ${ifAbsent}`,
+      });
+      const first = await sendRequest('kv.txn.shop', touching('hr.salary'));
+      t.like(await sendRequest('kv.txn.shop.web.>', touching('web.second')), { error: denied });
+      t.deepEqual(await sendRequest('kv.txn.shop', touching('hr.salary')), first);
+    }
+  }),
+);
+
+test(
+  "a single write does not get the outcome of another key, although the two keys' hashes are equal",
+  clusterScenario(oneNode, async (t, s) => {
+    await begin(s, {});
+    const [secretKey, ownKey] = ['hr.{t}08a1aee3', 'web.{t}55f4c3b5'];
+    t.is(crc32(secretKey), crc32(ownKey));
+    const take = (key: string) => s.wait(s.client.raw.getdel('default', key, { requestId: '17' }));
+    await s.wait(s.client.raw.put('default', secretKey, 'secret'));
+    await take(secretKey);
+    await t.throwsAsync(take(ownKey), { code: 'BAD_REQUEST' });
+    t.is((await take(secretKey))?.value.toString(), 'secret');
+  }),
+);
+
+test(
+  "a login for a key prefix attaches keys to its own leases, and to no other's",
+  clusterScenario(oneNode, async (t, s) => {
+    await begin(s, { shop: {}, events: { ordered: true } });
+    const web = applicationOf(s, 'shop.web.>', 'events.web.>', 'shop.{t}.a.>').keys;
+    const cases = [
+      ['shop', 'web.{jobs}/a', '{jobs}/worker', false],
+      ['shop', 'web.{jobs}/b', 'hr.{jobs}/worker', false],
+      ['shop', '{t}.a.key', '{t}.b.lease', false],
+      ['events', 'web.c', 'hr.worker', false],
+      ['shop', 'web.{jobs}/10.0.0.7', 'web.{jobs}/worker', true],
+      ['shop', '{web.job}/leader', '{web.job}/lock/1', true],
+      ['events', 'web.d', '{web.job}/lock/1', true],
+    ] as const;
+    for (const [bucket, key, lease, isOwn] of cases) {
+      await s.wait(s.client.raw.grant(bucket, lease, 600_000));
+      // Overlapping calls on one key may travel as a batch.
+      const puts = [1, 2, 3].map(() => web.put(bucket, key, '', { lease }));
+      const codes = puts.map((put) =>
+        put.then(
+          () => 'ok',
+          ({ code }: RingraftError) => code,
+        ),
+      );
+      t.deepEqual(await s.wait(Promise.all(codes)), Array(3).fill(isOwn ? 'ok' : 'DENIED'), key);
+      t.is((await s.wait(s.client.raw.lease(bucket, lease)))?.keyCount, Number(isOwn));
+    }
+    await s.wait(applicationOf(s, 'shop').keys.put('shop', 'web.{jobs}/a', '', { lease: '{jobs}/worker' }));
   }),
 );

@@ -18,14 +18,14 @@ const tempSuffix = '.part';
 const errorCodeByErrno: Readonly<Record<string, 'DENIED'>> = { EACCES: 'DENIED', EPERM: 'DENIED' };
 
 /** Creates a directory and its missing parents, durably. */
-async function makeDirectory(path: string): Promise<void> {
-  const wasCreated = await mkdir(path).then(
+async function makeDirectory(path: string, mode = 0o777): Promise<void> {
+  const wasCreated = await mkdir(path, { mode }).then(
     () => true,
     async (error: unknown) => {
       if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false;
       if (!isFileNotFound(error) || dirname(path) === path) throw error;
       await makeDirectory(dirname(path));
-      await mkdir(path, { recursive: true });
+      await mkdir(path, { recursive: true, mode });
       return true;
     },
   );
@@ -68,6 +68,8 @@ export class DirectoryStorage implements Storage {
     // The temporary name is unique, so that of two concurrent writers the last one wins with a complete file.
     const tempPath = `${path}.${randomUUID()}${tempSuffix}`;
     try {
+      // The root's mode protects the directories in it, which every user of a shared root must be able to list.
+      await makeDirectory(this.root, 0o700);
       await makeDirectory(dirname(path));
       const file = await open(tempPath, 'w', 0o600);
       try {

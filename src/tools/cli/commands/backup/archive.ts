@@ -84,7 +84,6 @@ export const archive = defineCommand({
       random: systemRandom,
       store,
       allowsPlaintext: allowsPlaintext(args),
-      warnOfPlaintext: (message) => context.warn(message),
       onPoint(point) {
         reporter.onRestorePoint(point.takenAtMs);
         context.printEvent({ point }, totals.add(point, clock.nowMs()) ?? '');

@@ -96,7 +96,6 @@ export const create = defineCommand({
         store,
         isFull: args.full,
         allowsPlaintext: allowsPlaintext(args),
-        warnOfPlaintext: (message) => context.warn(message),
         maxBytesPerSecond,
         onLines: (lines) => {
           neededPayloadBytes = Math.max(neededPayloadBytes, payloadNeededToRestore(lines, maxPayloadBytes));

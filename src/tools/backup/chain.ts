@@ -10,6 +10,8 @@ export type BackupChain = {
   readonly newestLayer: ChainLayer;
   /** The id of the newest backup: `newestLayer` itself or, if that is a point, the backup that it builds on. */
   readonly backupId: string;
+  /** The time of that backup. A point has no leaderless buckets, so they are from this time. */
+  readonly backupTakenAtMs: number;
   readonly length: number;
   /** The total size of the backups' files. Points are small and are not counted. */
   readonly bytes: number;
@@ -44,6 +46,7 @@ const chainOf = (
 ): BackupChain => ({
   newestLayer,
   backupId: (manifests[0] as Manifest).id,
+  backupTakenAtMs: (manifests[0] as Manifest).takenAtMs,
   length: 1 + olderLayers.length,
   bytes: manifests.reduce((sum, { files }) => files.reduce((bytes, file) => bytes + file.bytes, sum), 0),
   layers: () => prefetchLayers([async () => newestLayer, ...olderLayers]),

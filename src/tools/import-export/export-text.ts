@@ -9,7 +9,7 @@ import type { Encoding } from '../../base/text/index.js';
 import { exportMarkerField } from './fields.js';
 import { isFormula } from './formulas.js';
 import { expiriesText } from './member-expiries.js';
-import type { ImportedRecord } from './record.js';
+import { type ImportedRecord, neverExpires } from './record.js';
 import { siblingsText } from './siblings.js';
 
 export const exportFormats = ['ndjson', 'csv', 'tsv'] as const;
@@ -33,6 +33,8 @@ export type ExportOptions = {
   readonly withRevisions: boolean;
   /** Whether a table gets a column for siblings (concurrent values of one key). */
   readonly withSiblings: boolean;
+  /** Whether the bucket has a TTL. A line of NDJSON then says if its key has none, so that it can be imported alone. */
+  readonly hasBucketTtl?: boolean;
   readonly keyEncoding: Encoding;
   readonly valueEncoding: Encoding;
   /** Whether a table holds text unencoded even if a spreadsheet would run it as a formula. */
@@ -102,19 +104,13 @@ function jsonField(name: 'key' | 'value', bytes: Buffer, encoding: Encoding): st
 }
 
 /** The text of a record for the rejects file. Records from a binary source are written as NDJSON. */
-export function rejectsFileTextOf({
-  key,
-  keyInFile = key,
-  value,
-  siblings,
-  expiresAtMs,
-  source,
-  mark,
-}: ImportedRecord): string {
+export function rejectsFileTextOf(record: ImportedRecord): string {
+  const { key, keyInFile = key, value, siblings, expiresAtMs, source, mark } = record;
   // The `begin` marker is removed. Otherwise an import would refuse the rejects file as a truncated export.
   if (source !== undefined)
     return mark === 'begin' ? source.replace(/,"export":"begin"(?=\}$)|(?<=[,\t])begin$/, '') : source;
-  const extraFields = JSON.stringify({ siblings: siblings?.map(toJsonBytes), expiresAtMs }).slice(1);
+  const ttlMs = neverExpires(record) ? -1 : undefined;
+  const extraFields = JSON.stringify({ siblings: siblings?.map(toJsonBytes), expiresAtMs, ttlMs }).slice(1);
   return `{${jsonField('key', keyInFile, 'utf8')},${jsonField('value', value, 'utf8')}${extraFields === '}' ? '' : ','}${extraFields}`;
 }
 
@@ -127,6 +123,7 @@ function ndjsonLineOf(record: ExportedRecord, position: RecordPosition, options:
   if (keyEncoding === 'hex' || valueEncoding === 'hex') line += `,"encoding":"${keyEncoding}/${valueEncoding}"`;
   if (siblings !== undefined) line += `,"siblings":${JSON.stringify(siblings.map(toJsonBytes))}`;
   if (expiresAtMs !== undefined) line += `,"expiresAtMs":${JSON.stringify(expiresAtMs)}`;
+  else if (options.hasBucketTtl === true) line += ',"ttlMs":-1';
   if (options.withRevisions) line += `,"revision":${revision}`;
   return mark === '' ? `${line}}\n` : `${line},"${exportMarkerField}":"${mark}"}\n`;
 }

@@ -204,6 +204,7 @@ function standardRecord(fieldValues: StandardFieldValues, row: InputRow, options
     value,
     expiresAtMs: typeof expiry === 'string' ? undefined : expiry,
     ...(expiry !== undefined && !fieldValues.expiresAtMs && { isExpiryRelative: true as const }),
+    ...(statesExpiry(fieldValues) && { isExpiryStated: true as const }),
     line,
     source,
     mark: typeof mark === 'string' && mark !== '' ? mark : undefined,
@@ -228,6 +229,10 @@ function encodingsOf(text: string | undefined, options: ColumnOptions, line: num
 }
 
 const expiryFields = ['expiresAtMs', 'ttlMs', 'ttl'] as const;
+
+/** An exported table has an empty `expiresAtMs` for a key that never expires. */
+const statesExpiry = ({ expiresAtMs, ttl, ttlMs }: StandardFieldValues): boolean =>
+  expiresAtMs !== undefined || ttl === '-1' || ttlMs === '-1';
 
 /**
  * Returns the expiry time of a row. `ttl` and `ttlMs` count from the time of the import; `expiresAtMs` is absolute, so

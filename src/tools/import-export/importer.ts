@@ -9,6 +9,8 @@
  * 4. Records that share a value of a unique index are written in file order, so that the later one is refused.
  * 5. A record is not refused for a unique value that an earlier write frees. A record that a later one of its
  *    batch replaces is not written, and frees nothing.
+ * 6. A key that never expires does not get the bucket's TTL. No put can say so, so a touch follows it. Siblings and
+ *    CRDTs have no touch, and are refused.
  */
 import {
   type BulkThrottle,
@@ -17,13 +19,23 @@ import {
   isRingraftError,
   RingraftError,
   resultUnlessAborted,
+  withUnknownOutcome,
 } from '../../base/index.js';
 import type { BatchOperation, PutResult, Settled, WriteOptions } from '../../client/core/index.js';
 import { pagedWritesOf } from '../../client/routing/index.js';
-import { type CrdtKind, CrdtWriter } from './crdt-writer.js';
+import { parseIndexSource, uniqueValuesOf } from '../../protocol/indexes/index.js';
+import { enforcesUniqueness, type MapBucket, maxTtlMs } from '../../protocol/wire/index.js';
+import { type CrdtKind, CrdtWriter, crdtKinds } from './crdt-writer.js';
 import { rejectsFileTextOf } from './export-text.js';
 import { memberExpiriesNotSupported } from './member-expiries.js';
-import { type BadRecord, type ImportClient, type ImportedRecord, isBadRecord, type RecordGroups } from './record.js';
+import {
+  type BadRecord,
+  type ImportClient,
+  type ImportedRecord,
+  isBadRecord,
+  neverExpires,
+  type RecordGroups,
+} from './record.js';
 import { badRecord, detachString, errorAtLine } from './record-errors.js';
 import { estimateRecordBytes } from './record-groups.js';
 import { siblingsNotSupported, storeSiblings } from './siblings.js';
@@ -67,8 +79,9 @@ export type StoreRecordsOptions = {
   readonly merge?: CrdtKind | undefined;
   /** Whether the bucket keeps siblings (concurrent values of one key). */
   readonly holdsSiblings?: boolean;
+  readonly hasBucketTtl?: boolean;
   /** Returns a record's values in the bucket's unique indexes. */
-  readonly uniqueValuesOf?: ((record: ImportedRecord) => readonly string[]) | undefined;
+  readonly uniqueValuesOf?: ((record: Pick<ImportedRecord, 'key' | 'value'>) => readonly string[]) | undefined;
   /** Whether the client applies writes in the order of the calls, so that none can overtake an earlier one. */
   readonly appliesInOrder?: boolean;
   readonly rateLimit?: ImportRateLimit | undefined;
@@ -77,6 +90,24 @@ export type StoreRecordsOptions = {
   /** Called for each record whose TTL depends on `wallMs` being right. */
   readonly onAbsoluteExpiry?: () => void;
 };
+
+/** The options that follow from the bucket's settings. A bucket whose settings could not be read may have a TTL. */
+export function storeOptionsFor(
+  bucket: MapBucket | undefined,
+): Pick<StoreRecordsOptions, 'merge' | 'holdsSiblings' | 'hasBucketTtl' | 'uniqueValuesOf'> {
+  const merge = bucket?.merging?.kind;
+  const sources = (bucket?.indexes ?? []).filter(enforcesUniqueness).map(({ on }) => parseIndexSource(on));
+  const valuesOf = ({ key, value }: Pick<ImportedRecord, 'key' | 'value'>): readonly string[] =>
+    uniqueValuesOf(sources, key, value).flatMap(({ entries }, index) =>
+      entries.map((entry) => `${index} ${bytesToMapKey(entry)}`),
+    );
+  return {
+    merge: crdtKinds.find((kind) => kind === merge),
+    holdsSiblings: merge === 'siblings',
+    hasBucketTtl: bucket?.ttlMs !== 0,
+    uniqueValuesOf: sources.length === 0 ? undefined : valuesOf,
+  };
+}
 
 type ImportRateLimit = {
   /** The maximum number of records per second. */
@@ -289,7 +320,8 @@ class Importer {
       const attemptedRecords = pendingByKey.map(
         (sameKeyRecords) => (ifAbsent ? sameKeyRecords.shift() : sameKeyRecords.pop()) as ImportedRecord,
       );
-      const outcomes = await this.putRetryingUniqueViolations(earlierBatchesDone, attemptedRecords);
+      const putOutcomes = await this.putRetryingUniqueViolations(earlierBatchesDone, attemptedRecords);
+      const outcomes = await this.removeTtls(attemptedRecords, putOutcomes);
       const stored = attemptedRecords.filter((_, index) => outcomes[index]?.ok);
       this.result.stored += stored.length;
       for (const { line } of stored) this.result.lastStoredLine = Math.max(this.result.lastStoredLine, line);
@@ -340,29 +372,69 @@ class Importer {
     const plainRecords = records.filter((record) => this.isPlain(record));
     const [outcomes, siblingOutcomes] = await Promise.all([
       plainRecords.length === 0 ? [] : this.putValues(plainRecords),
-      Promise.all(records.map((record) => (this.isPlain(record) ? undefined : this.putSiblings(record)))),
+      Promise.all(records.map((record) => (this.isPlain(record) ? undefined : this.putSiblingsOrRefuse(record)))),
     ]);
     let nextPlainIndex = 0;
     return siblingOutcomes.map((outcome) => outcome ?? (outcomes[nextPlainIndex++] as Settled<unknown>));
   }
 
-  /** Whether the record has no siblings, and no member expiry times that the bucket cannot hold. */
-  private isPlain({ siblings, memberExpiries }: ImportedRecord): boolean {
-    return siblings === undefined && (memberExpiries === undefined || this.crdtWriter !== undefined);
+  private needsTtlRemoved(record: ImportedRecord): boolean {
+    return this.options.hasBucketTtl === true && neverExpires(record);
   }
 
-  private async putSiblings(record: ImportedRecord): Promise<Settled<unknown>> {
+  /** Removes the TTL of each stored key that never expires. A key that another client has written since is left alone. */
+  private async removeTtls(
+    records: readonly ImportedRecord[],
+    putOutcomes: readonly Settled<unknown>[],
+  ): Promise<readonly Settled<unknown>[]> {
+    const { timeoutMs } = this.options;
+    const touches = records.flatMap((record, index) => {
+      const outcome = putOutcomes[index];
+      if (outcome?.ok !== true || !this.needsTtlRemoved(record)) return [];
+      // A leaderless bucket has no revisions.
+      const revision = (outcome.result as { readonly result?: PutResult } | undefined)?.result?.revision;
+      const options = { timeoutMs, ...(revision ? { ifRevision: revision } : {}) };
+      return { index, operation: { op: 'touch', key: record.key, options } as const };
+    });
+    if (touches.length === 0) return putOutcomes;
+    const touchOutcomes = await this.client.batch(
+      this.bucket,
+      touches.map(({ operation }) => operation),
+    );
+    const outcomes = [...putOutcomes];
+    for (const [position, { index }] of touches.entries()) {
+      const outcome = touchOutcomes[position] as Settled<unknown>;
+      if (outcome.ok || isRingraftError(outcome.error, 'CONFLICT')) continue;
+      outcomes[index] = {
+        ok: false,
+        error: withUnknownOutcome(outcome.error, 'the key is stored with a TTL') as Error,
+      };
+    }
+    return outcomes;
+  }
+
+  /** Whether the record has no siblings, and no expiry times that the bucket cannot hold. */
+  private isPlain(record: ImportedRecord): boolean {
+    if (record.siblings !== undefined) return false;
+    return this.crdtWriter === undefined ? record.memberExpiries === undefined : !this.needsTtlRemoved(record);
+  }
+
+  private async putSiblingsOrRefuse(record: ImportedRecord): Promise<Settled<unknown>> {
     const { client, bucket } = this;
-    const { timeoutMs, holdsSiblings = false } = this.options;
+    const { timeoutMs, holdsSiblings = false, merge } = this.options;
     const { key, siblings } = record;
+    const hasNoTouch = siblings === undefined ? merge !== undefined : holdsSiblings;
+    if (hasNoTouch && this.needsTtlRemoved(record)) return { ok: false, error: ttlNotRemovable(bucket, merge) };
     if (siblings === undefined || record.memberExpiries !== undefined)
       return { ok: false, error: memberExpiriesNotSupported(bucket) };
     if (!holdsSiblings) return { ok: false, error: siblingsNotSupported(bucket, siblings) };
     return storeSiblings(client, bucket, { key, siblings, options: this.writeOptions(record) }, timeoutMs);
   }
 
-  private writeOptions({ expiresAtMs }: ImportedRecord, nowMs = (this.options.wallMs ?? Date.now)()): WriteOptions {
+  private writeOptions(record: ImportedRecord, nowMs = (this.options.wallMs ?? Date.now)()): WriteOptions {
     const { timeoutMs, ifAbsent = false } = this.options;
+    // The longest TTL keeps the key until its touch, however short the bucket's is.
+    const expiresAtMs = this.needsTtlRemoved(record) ? nowMs + maxTtlMs : record.expiresAtMs;
     const ttl = expiresAtMs === undefined ? {} : { ttlMs: Math.max(1, Math.ceil(expiresAtMs - nowMs)) };
     return { timeoutMs, ...(ifAbsent ? { ifAbsent } : {}), ...ttl };
   }
@@ -383,7 +455,7 @@ class Importer {
         records.map((record) => crdtWriter.store({ ...withOptions(record), ...expiryFields(record) })),
       );
     }
-    if (!records.some(({ expiresAtMs }) => expiresAtMs !== undefined)) {
+    if (!records.some((record) => record.expiresAtMs !== undefined || this.needsTtlRemoved(record))) {
       const putMany = (recordBatch: readonly ImportedRecord[]) =>
         this.client.putMany(
           this.bucket,
@@ -421,6 +493,12 @@ class Importer {
     if (isRingraftError(failure) && failure.happened === 'unknown') this.result.hasUnknownWrites = true;
   }
 }
+
+const ttlNotRemovable = (bucket: string, kind: CrdtKind | undefined): RingraftError =>
+  new RingraftError(
+    'BAD_REQUEST',
+    `the key never expires, but bucket ${bucket} gives its TTL to every ${kind ?? 'sibling'}. Run \`kvctl bucket config ${bucket} --ttl 0\` first, and set the TTL again afterwards`,
+  );
 
 const emptyKeyRecord = (record: ImportedRecord): BadRecord =>
   badRecord(record.line, rejectsFileTextOf(record), errorAtLine(record.line, 'the key is empty'));

@@ -1,6 +1,5 @@
 /** Imports keys from files and other stores, and exports buckets to files. */
 export { ClusterDebtThrottle } from './cluster-debt.js';
-export { crdtKinds } from './crdt-writer.js';
 export { DistinctKeyCounter } from './distinct-keys.js';
 export { DryRunClient, type DryRunTarget } from './dry-run/dry-run-client.js';
 export { type ExportOptions, exportFormats, headerRowText, recordText } from './export-text.js';
@@ -14,11 +13,18 @@ export {
   openRecords,
   refuseTableAndJsonOptions,
 } from './formats.js';
-export { isInputError, type StoreRecordsOptions, type StoreRecordsResult, storeRecords } from './importer.js';
+export {
+  isInputError,
+  type StoreRecordsOptions,
+  type StoreRecordsResult,
+  storeOptionsFor,
+  storeRecords,
+} from './importer.js';
 export type { AddedOptions } from './key-advice.js';
 export { expiriesIn } from './member-expiries.js';
 export {
   type BadRecord,
+  type ImportClient,
   type ImportedRecord,
   type ImportSource,
   isBadRecord,

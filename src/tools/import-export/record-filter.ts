@@ -48,7 +48,7 @@ export async function* filterRecords(
 
 /**
  * Checks the `begin` and `end` markers. Throws at the end of the input if an export was truncated, even if another
- * export follows it.
+ * export follows it. Between the markers, a record without an expiry time is a key that never expires.
  */
 export async function* checkExportMarkers(
   groups: RecordGroups,
@@ -74,11 +74,12 @@ export async function* checkExportMarkers(
     [isOpen, count] = [false, 0];
   };
   for await (const group of groups) {
-    for (const record of group) {
+    yield group.map((record) => {
+      const isExported = isOpen || (!isBadRecord(record) && record.mark !== undefined);
       if (isBadRecord(record) || record.mark === undefined) count++;
       else onMarker(record.mark);
-    }
-    yield group;
+      return isExported && !isBadRecord(record) ? { ...record, isExpiryStated: true } : record;
+    });
   }
   if (isOpen) truncatedAfter ??= count;
   if (truncatedAfter === undefined) return;

@@ -9,8 +9,10 @@ export type ImportedRecord = {
   readonly value: Buffer;
   /** All values of a key that has siblings. `value` is one of them. */
   readonly siblings?: readonly Buffer[] | undefined;
-  /** The expiry time in Unix milliseconds, or undefined if the key never expires. */
+  /** The expiry time in Unix milliseconds, or undefined if the record has none. */
   readonly expiresAtMs?: number | undefined;
+  /** Set if a missing `expiresAtMs` means that the key never expires. Otherwise such a key gets its bucket's TTL. */
+  readonly isExpiryStated?: true;
   /** Set if `expiresAtMs` was computed from a TTL, so that an error of the clock cancels out. */
   readonly isExpiryRelative?: true;
   /** The expiry times of individual set members or map fields. `expiresAtMs` is then the latest of them. */
@@ -66,5 +68,8 @@ export type ImportClient = {
   putMany(bucket: string, pairs: readonly (readonly [Key, Key])[], options?: WriteOptions): Promise<Settled<unknown>[]>;
   batch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<unknown>[]>;
 };
+
+export const neverExpires = ({ isExpiryStated, expiresAtMs }: ImportedRecord): boolean =>
+  isExpiryStated === true && expiresAtMs === undefined;
 
 export const isBadRecord = (parsed: ParsedRecord): parsed is BadRecord => 'error' in parsed;

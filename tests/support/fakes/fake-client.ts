@@ -207,6 +207,11 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   async batch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
     this.recordCall('batch', bucket);
     return operations.map((operation) => {
+      if (operation.op === 'touch') {
+        const entry = this.entries.get(keyName(operation.key));
+        delete entry?.expiresAtMs;
+        return { ok: true, result: { op: 'touch', result: { found: entry !== undefined, revision: this.revision } } };
+      }
       if (operation.op !== 'put') throw new RangeError('kvctl has no mixed batches');
       const settled = this.putOne(operation.key, operation.value, operation.options ?? {});
       return settled.ok ? { ok: true, result: { op: 'put', result: settled.result } } : settled;

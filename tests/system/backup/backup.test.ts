@@ -3,7 +3,7 @@
  * continue. Method: real nodes under kvctl, transfers between accounts in all shards during the backup, and a second
  * cluster.
  */
-import { appendFileSync, truncateSync, writeFileSync } from 'node:fs';
+import { appendFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { connect } from '../../../src/client/sdk/index.js';
@@ -70,6 +70,7 @@ t.test('a backup is taken while money moves', async (t) => {
   });
   t.ok(moved > 0, `${moved} transfers`);
   t.match(await kvctl(cluster, 'backup', 'ls', directory), id);
+  t.equal(statSync(directory).mode & 0o777, 0o700);
   const here = await runProgram(kvctlPath, ['backup', 'verify', '.'], { cwd: directory });
   t.match(here.stdout.toString(), id, 'also from within its directory');
   t.match(await kvctl(cluster, 'backup', 'verify', directory), /all as they were written/);
@@ -133,6 +134,66 @@ t.test('one bucket, or some of its keys, can be restored into a running cluster'
   t.equal(await kvctl(cluster, 'get', 'key-8'), 'v8');
 });
 
+t.test('the keys with a prefix are restored as they were, or nothing is changed', async (t) => {
+  const saved = join(cluster.directory, 'tenants');
+  const client = await cluster.client();
+  await kvctl(cluster, 'bucket', 'create', 'people', '--ttl', '1h');
+  await kvctl(cluster, 'bucket', 'index', 'people', 'email', '$.email', '--unique');
+  await kvctl(cluster, 'bucket', 'create', 'tags', '--mode', 'leaderless', '--merge', 'set');
+  const put = (key: string, email: string) => client.put('people', key, JSON.stringify({ email }));
+  const state = async () =>
+    (await scanned(cluster, 'people')).map(({ key, value }) => `${key}=${JSON.parse(value).email}`);
+  const restore = (...args: string[]) =>
+    cluster.kvctl(['backup', 'restore', saved, 'people', '--prefix', 'eu.', ...args]);
+  const checkRefused = async (message: RegExp, ...args: string[]): Promise<void> => {
+    const before = await scannedText(cluster, 'people');
+    for (const dryRun of [['--dry-run'], []]) t.match((await restore(...args, ...dryRun)).stderr, message);
+    t.equal(await scannedText(cluster, 'people'), before);
+  };
+  for (const name of ['a', 'b', 'c', 'lasting']) await put(`eu.${name}`, name);
+  await client.touch('people', 'eu.lasting', undefined);
+  await client.add('tags', 'eu.a', 'old');
+  await kvctl(cluster, 'bucket', 'config', 'tags', '--ttl', '1h');
+  await kvctl(cluster, 'backup', 'create', saved);
+  const original = await state();
+
+  await client.delete('people', 'eu.lasting');
+  await put('eu.newer', 'newer');
+  for (const time of ['once', 'again']) t.match(await restore(), { code: 0, stdout: /^people: 4 keys\n/ }, time);
+  t.same(await state(), [...original, 'eu.newer=newer']);
+  t.equal((await client.get('people', 'eu.lasting'))?.expiresAtMs, undefined);
+
+  await put('eu.a', 'x');
+  await put('eu.b', 'a');
+  await put('eu.a', 'b');
+  await checkRefused(/CONFLICT: nothing was restored: .* 2 keys .* --replace/);
+  await put('eu.c', 'x');
+  await put('us.c', 'c');
+  await checkRefused(/NOT_UNIQUE: nothing was restored: key "us.c"/, '--replace');
+  await put('us.c', 'us');
+  await put('eu.newer', 'c');
+  await client.delete('people', 'eu.lasting');
+  await kvctl(cluster, 'bucket', 'config', 'people', '--max-value', '16');
+  await checkRefused(/TOO_LARGE: nothing was restored/, '--replace');
+  await kvctl(cluster, 'bucket', 'config', 'people', '--max-value', '0');
+  await client.grant('people', 'eu.{session}', 3_600_000);
+  await client.put('people', 'eu.{session}', '{}', { lease: 'eu.{session}' });
+  t.match(await restore('--replace'), { code: 0, stdout: /^people: 4 keys; removed 1 newer key\n/ });
+  t.same(await state(), [...original, 'us.c=us']);
+  t.ok(await client.exists('people', 'eu.{session}'), 'a leased key stays with its holder');
+
+  await kvctl(cluster, 'backup', 'restore', saved, 'tags', '--as', 'old-tags');
+  t.equal((await (await cluster.client()).bucketNamed('old-tags')).ttlMs, 3_600_000);
+  t.same(await client.get('old-tags', 'eu.a').then((set) => [`${set?.value}`, set?.expiresAtMs]), [
+    '["old"]',
+    undefined,
+  ]);
+  await kvctl(cluster, 'bucket', 'config', 'tags', '--ttl', '0');
+  await client.add('tags', 'eu.a', 'new');
+  await kvctl(cluster, 'backup', 'restore', saved, 'tags', '--prefix', 'eu.', '--replace');
+  t.equal(await kvctl(cluster, 'get', '-b', 'tags', 'eu.a'), '["old"]');
+});
+
 t.test('a modified file is detected', async (t) => {
   const { newestLayer } = await findChainAt(openStorage(directory, { env: {} }));
   const { id, buckets, files } = newestLayer.manifest;
@@ -174,13 +235,13 @@ t.test('no kind of backup puts plain text beside an encrypted one unless request
   const [secret, keyFile] = ['secret', 'backup.key'].map((name) => join(cluster.directory, name)) as [string, string];
   writeFileSync(keyFile, 'k'.repeat(32));
   await kvctl(cluster, 'backup', 'create', secret, '--key-file', keyFile);
-  for (const args of [['create'], ['create', '--consistency', 'one'], ['archive']]) {
+  for (const args of [['create'], ['create', '--full'], ['create', '--consistency', 'one'], ['archive']]) {
     t.match(await cluster.kvctl(['backup', ...args, secret]), { code: 2, stderr: /--plaintext/ }, args.join(' '));
   }
   await kvctl(cluster, 'backup', 'create', secret, '--plaintext');
   // Beside ordinary backups, --consistency one takes another ordinary one.
-  const full = await cluster.kvctl(['backup', 'create', secret, '--full', '--consistency', 'one', '-o', 'json']);
-  t.match(full, { code: 0, stderr: /Taking a regular backup.*is NOT encrypted/s });
+  const full = await cluster.kvctl(['backup', 'create', secret, '--plaintext', '--consistency', 'one', '-o', 'json']);
+  t.match(full, { code: 0, stderr: /Taking a regular backup/ });
   t.notMatch(full.stdout, /consistency/);
   const { backups } = JSON.parse(await kvctl(cluster, 'backup', 'ls', secret, '--key-file', keyFile, '-o', 'json'));
   t.match(backups, [{ state: 'ok' }, { state: 'plaintext' }, { state: 'plaintext' }]);

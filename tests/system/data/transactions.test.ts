@@ -78,7 +78,7 @@ t.test('a snapshot scan has the same total through every door while money moves'
           .map((line) => line.split('\t')[1]),
       ),
     );
-    const exported = await cluster.output('export', '-', ...options);
+    const exported = await cluster.output('export', '-b', 'bank', '--timeout', '60s');
     totals.push(
       sum(
         exported

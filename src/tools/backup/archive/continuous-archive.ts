@@ -40,6 +40,8 @@ import {
 const defaultBackupIntervalMs = 3_600_000;
 /** The maximum size of a point, which is one file and is assembled in memory. Larger changes trigger a new backup. */
 const maxPointBytes = 48 * 1024 * 1024;
+/** The longest time between the moment of a folded backup and the copy of its leaderless buckets. */
+const maxFoldDelayMs = 15_000;
 const retryMs = 2000;
 /** The timeout for an unresponsive node. It is short, because the next point includes the changes of a failed one. */
 const retryTimeoutMs = 3000;
@@ -215,7 +217,7 @@ export class ContinuousArchive {
     const { store, onBackup } = this.deps;
     const { head } = this;
     const takesPointsMeanwhile = head !== undefined && !this.isNewBackupRequired;
-    const canFold = takesPointsMeanwhile && head.last.id !== head.backup.id;
+    const canFold = takesPointsMeanwhile && head.last.id !== head.backup.id && !this.isTooOldToFold(head.last);
     // The cut is pinned before the first await. Otherwise the next point could tell the shards to forget it.
     this.pinnedCut = canFold ? head.last.cut : undefined;
     this.pointsSinceRenewal = [];
@@ -231,6 +233,12 @@ export class ContinuousArchive {
     this.isNewBackupRequired = false;
     this.pinnedCut = undefined;
     onBackup(backup);
+  }
+
+  /** A folded backup has the time of its last point, but its leaderless buckets are read now. */
+  private isTooOldToFold({ buckets, takenAtMs }: ArchiveHead['last']): boolean {
+    const isRecent = this.deps.clock.wallMs() - takenAtMs <= maxFoldDelayMs;
+    return !isRecent && buckets.some(({ mode }) => mode === 'leaderless');
   }
 
   /** The superseded cuts that the shards may forget: all but those that the next point or backup may build on. */
@@ -255,6 +263,7 @@ export class ContinuousArchive {
 
   private async foldIntoBackup({ backup, last }: ArchiveHead): Promise<Manifest> {
     const { store } = this.deps;
+    await refuseAccidentalPlaintext(this.deps);
     const points = pointsIn(await store.list(`${backup.id}/`));
     const newestPoint = points.find(({ takenAtMs }) => takenAtMs === last.takenAtMs);
     const foldedBackup = await unlessCorrupt(async () => {

@@ -1,12 +1,14 @@
 /** Restores keys as ordinary writes: they get new revisions, and watchers of the bucket see them. */
-import { type Clock, RingraftError, withUnknownOutcome } from '../../../base/index.js';
+import { type Clock, RingraftError } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
-import type { MergeKind } from '../../../protocol/wire/index.js';
+import type { MapBucket } from '../../../protocol/wire/index.js';
 import {
   ClusterDebtThrottle,
-  crdtKinds,
   expiriesIn,
+  type ImportClient,
   type ImportedRecord,
+  type StoreRecordsOptions,
+  storeOptionsFor,
   storeRecords,
 } from '../../import-export/index.js';
 import { type BackupLine, keyIn, leaseIn, valueIn } from '../data-files/line-format.js';
@@ -17,14 +19,9 @@ export type RecordDeps = {
   readonly signal: AbortSignal;
 };
 
-export type RecordSelection = {
-  readonly lines: AsyncIterable<readonly BackupLine[]>;
-  readonly prefix: Buffer;
-  /** The merge kind, if the bucket is leaderless. */
-  readonly merge: MergeKind | undefined;
-};
+export type BackupRecords = AsyncIterable<readonly ImportedRecord[]>;
 
-const writeTimeoutMs = 30_000;
+export const recordTimeoutMs = 30_000;
 
 /** Skips deleted keys. Also skips leased keys, which would never expire without their lease. */
 function recordIn(line: BackupLine, lineNumber: number): ImportedRecord | undefined {
@@ -32,35 +29,51 @@ function recordIn(line: BackupLine, lineNumber: number): ImportedRecord | undefi
   if (key === undefined || line.gone === true || line.op !== undefined || leaseIn(line) !== undefined) return undefined;
   const { siblings, expiresAtMs, memberExpiries } = line;
   const value = valueIn(line);
-  if (memberExpiries !== undefined)
-    return { key, value, line: lineNumber, ...expiriesIn(memberExpiries, value, lineNumber) };
-  const siblingsField = siblings === undefined ? {} : { siblings: siblings.map(valueIn) };
-  return { key, value, line: lineNumber, ...siblingsField, ...(expiresAtMs === undefined ? {} : { expiresAtMs }) };
+  const record = { key, value, line: lineNumber, isExpiryStated: true } as const;
+  if (memberExpiries !== undefined) return { ...record, ...expiriesIn(memberExpiries, value, lineNumber) };
+  return { ...record, siblings: siblings?.map(valueIn), expiresAtMs };
+}
+
+export async function* recordsIn(
+  lines: AsyncIterable<readonly BackupLine[]>,
+  isSelected: (record: ImportedRecord) => boolean = () => true,
+): BackupRecords {
+  let lineNumber = 0;
+  for await (const lineBatch of lines)
+    yield lineBatch.flatMap((line) => recordIn(line, ++lineNumber) ?? []).filter(isSelected);
+}
+
+/** Writes the records with `writer`, which may only forecast the writes. Returns the number of keys written. */
+export async function putRecordsWith(
+  writer: ImportClient,
+  { clock, signal }: Omit<RecordDeps, 'client'>,
+  bucket: MapBucket,
+  records: BackupRecords,
+  options: Partial<StoreRecordsOptions>,
+): Promise<number> {
+  const { stored, failure } = await storeRecords(writer, bucket.name, records, {
+    timeoutMs: recordTimeoutMs,
+    signal,
+    wallMs: () => clock.wallMs(),
+    ...storeOptionsFor(bucket),
+    ...options,
+  });
+  // The importer wraps the error to name a line, which means nothing in a backup.
+  if (failure instanceof RingraftError && failure.fields.line !== undefined) throw failure.cause ?? failure;
+  if (failure !== undefined) throw failure;
+  // `storeRecords` does not report an interruption as a failure, although keys are missing.
+  if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+  return stored;
 }
 
 /** Returns the number of keys written. */
-export async function putRecords(
+export const putRecords = (
   { client, clock, signal }: RecordDeps,
-  targetBucket: string,
-  { lines, prefix, merge }: RecordSelection,
-): Promise<number> {
-  async function* batches(): AsyncGenerator<readonly ImportedRecord[]> {
-    let lineNumber = 0;
-    for await (const lineBatch of lines) {
-      const records = lineBatch.flatMap((line) => recordIn(line, ++lineNumber) ?? []);
-      yield records.filter(({ key }) => key.subarray(0, prefix.length).equals(prefix));
-    }
-  }
-  const result = await storeRecords(client, targetBucket, batches(), {
-    timeoutMs: writeTimeoutMs,
-    signal,
-    merge: crdtKinds.find((kind) => kind === merge),
-    holdsSiblings: merge === 'siblings',
+  bucket: MapBucket,
+  records: BackupRecords,
+  ifAbsent = false,
+): Promise<number> =>
+  putRecordsWith(client, { clock, signal }, bucket, records, {
+    ifAbsent,
     debtThrottle: new ClusterDebtThrottle(client, clock, signal),
-    wallMs: () => clock.wallMs(),
   });
-  // `storeRecords` does not report an interruption as a failure, although keys are missing.
-  const failure = result.failure ?? (signal.aborted ? new RingraftError('CLOSED', 'interrupted') : undefined);
-  if (failure === undefined) return result.stored;
-  throw result.stored > 0 && prefix.length > 0 ? withUnknownOutcome(failure, 'some keys were restored') : failure;
-}

@@ -30,7 +30,8 @@ import type { BackupChain } from '../chain.js';
 import { countLeasedKeys, latestKeyLines, leaderlessLines, verifyRequiredFiles } from '../data-files/read-lines.js';
 import { type BackupFile, isTemporaryBucket, temporaryBucketName } from '../manifest.js';
 import { KeyRestorer, type KeyRestorerDeps, raiseRevisionFloorAbove } from './key-restorer.js';
-import { putRecords } from './put-records.js';
+import { PrefixRestore } from './prefix-restore.js';
+import { putRecords, recordsIn } from './put-records.js';
 
 const managerTimeoutMs = 10_000;
 
@@ -41,13 +42,19 @@ export type RestoreOptions = {
   readonly newBucketName: string | undefined;
   /** If set, only keys with this prefix are restored, as new writes to an existing bucket. */
   readonly prefix: Buffer | undefined;
-  /** Whether an existing bucket of the same name is replaced even if it has keys. */
+  /** Whether an existing bucket of the same name, or the keys with the prefix, may lose their current values. */
   readonly shouldReplace: boolean;
+  /** Whether a restore point may take its leaderless buckets from the backup before it. */
+  readonly allowsOlderLeaderless?: boolean;
 };
 
 export type RestoredBucket = {
   readonly bucket: string;
   readonly keys: number;
+  /** The number of keys with the prefix that were removed because the backup lacks them, if any. */
+  readonly removed?: number;
+  /** The time that the keys are from, if it is earlier than the restore point. */
+  readonly takenAtMs?: number;
   /** The number of leased keys that were not restored, if any. */
   readonly leasedLeftOut?: number;
   /** The cluster that the bucket mirrored when it was backed up. The restored bucket is not a mirror. */
@@ -81,9 +88,17 @@ const isLeaderless = ({ bucket }: RestoreTarget): boolean => bucket.mode === 'le
 
 const leasedLeftOutField = (leasedLeftOut: number) => leasedLeftOut > 0 && { leasedLeftOut };
 
+const removedField = ({ newerKeyCount }: PrefixRestore) => newerKeyCount > 0 && { removed: newerKeyCount };
+
+const isOlderThanPoint = ({ newestLayer }: BackupChain, { mode }: ShownBucket): boolean =>
+  mode === 'leaderless' && newestLayer.manifest.isLedAlone === true;
+
+const takenAtField = (chain: BackupChain, bucket: ShownBucket) =>
+  isOlderThanPoint(chain, bucket) && { takenAtMs: chain.backupTakenAtMs };
+
 type IndexProblems = Pick<RestoredBucket, 'indexesWithDuplicates' | 'indexesWithLongLists'>;
 
-export type PlanDeps = Pick<KeyRestorerDeps, 'client' | 'signal'> & {
+export type PlanDeps = Pick<KeyRestorerDeps, 'client' | 'clock' | 'signal'> & {
   /** Called for each file that passes its checksum. */
   readonly onFileChecked?: (file: BackupFile) => void;
 };
@@ -95,7 +110,7 @@ export type RestoreDeps = KeyRestorerDeps &
     readonly onBegin?: () => void;
   };
 
-export type PlannedRestore = {
+export type PlannedRestore = Partial<Pick<RestoredBucket, 'keys' | 'removed' | 'takenAtMs'>> & {
   /** The name of the restored bucket. */
   readonly bucket: string;
   /** `write` means that keys are written into an existing bucket. */
@@ -112,37 +127,73 @@ function selectBuckets({ newestLayer: { manifest } }: BackupChain, { bucket }: R
   throw new RingraftError('NOT_FOUND', `backup ${manifest.id} has ${problem}`);
 }
 
+function refuseOlderLeaderless(chain: BackupChain, buckets: readonly ShownBucket[]): void {
+  const names = buckets.filter((bucket) => isOlderThanPoint(chain, bucket)).map(({ name }) => name);
+  if (names.length === 0) return;
+  const problem = `a restore point does not hold leaderless buckets, so ${names.join(', ')} would lack the writes since ${new Date(chain.backupTakenAtMs).toISOString()}`;
+  const advice = `Use --older-leaderless to accept that, or --id ${chain.backupId} to restore everything as of that time`;
+  throw new RingraftError('CONFLICT', `nothing was restored: ${problem}. ${advice}`);
+}
+
+const linesOf = (chain: BackupChain, { id, mode }: ShownBucket, onFile: (file: BackupFile) => void = () => {}) =>
+  (mode === 'leaderless' ? leaderlessLines : latestKeyLines)(chain, id, onFile);
+
+type CheckedRestore = { readonly planned: readonly PlannedRestore[]; readonly prefixRestore?: PrefixRestore };
+
+async function checkRestore(deps: PlanDeps, chain: BackupChain, options: RestoreOptions): Promise<CheckedRestore> {
+  const { client, signal, onFileChecked } = deps;
+  const { newBucketName, prefix, shouldReplace } = options;
+  const selectedBuckets = selectBuckets(chain, options);
+  if (options.allowsOlderLeaderless !== true) refuseOlderLeaderless(chain, selectedBuckets);
+  const verifyFiles = () =>
+    verifyRequiredFiles(chain, new Set(selectedBuckets.map(({ id }) => id)), (file) => {
+      if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+      onFileChecked?.(file);
+    });
+  if (prefix !== undefined) {
+    const source = selectedBuckets[0] as ShownBucket;
+    const bucket = await client.bucketNamed(newBucketName ?? source.name);
+    await verifyFiles();
+    const prefixRestore = await PrefixRestore.plan(deps, { bucket, prefix, shouldReplace }, () =>
+      linesOf(chain, source),
+    );
+    const counts = { keys: prefixRestore.keyCount, ...removedField(prefixRestore) };
+    return {
+      planned: [{ bucket: bucket.name, action: 'write', ...counts, ...takenAtField(chain, source) }],
+      prefixRestore,
+    };
+  }
+  if (newBucketName !== undefined) checkNewBucketName(newBucketName);
+  const targets = selectedBuckets.map((bucket) => ({ bucket, name: newBucketName ?? bucket.name }));
+  const existingBuckets = await checkTargetsReplaceable(client, targets, shouldReplace);
+  await verifyFiles();
+  return {
+    planned: targets.map(({ name, bucket }) => ({
+      bucket: name,
+      action: findLiveBucket(existingBuckets, name) === undefined ? 'create' : 'replace',
+      ...takenAtField(chain, bucket),
+    })),
+  };
+}
+
 /** Makes the checks that precede a restore, and changes nothing. */
-export async function planRestore(
-  { client, signal, onFileChecked }: PlanDeps,
+export const planRestore = async (
+  deps: PlanDeps,
   chain: BackupChain,
   options: RestoreOptions,
-): Promise<readonly PlannedRestore[]> {
-  const selectedBuckets = selectBuckets(chain, options);
-  const targets = selectedBuckets.map((bucket) => ({ bucket, name: options.newBucketName ?? bucket.name }));
-  const isPrefixRestore = options.prefix !== undefined;
-  if (isPrefixRestore) for (const { name } of targets) await client.bucketNamed(name);
-  else if (options.newBucketName !== undefined) checkNewBucketName(options.newBucketName);
-  const existingBuckets = isPrefixRestore ? [] : await checkTargetsReplaceable(client, targets, options.shouldReplace);
-  await verifyRequiredFiles(chain, new Set(selectedBuckets.map(({ id }) => id)), (file) => {
-    if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
-    onFileChecked?.(file);
-  });
-  return targets.map(({ name }) => {
-    if (isPrefixRestore) return { bucket: name, action: 'write' };
-    return { bucket: name, action: findLiveBucket(existingBuckets, name) === undefined ? 'create' : 'replace' };
-  });
-}
+): Promise<readonly PlannedRestore[]> => (await checkRestore(deps, chain, options)).planned;
 
 export async function restoreBackup(
   deps: RestoreDeps,
   chain: BackupChain,
   options: RestoreOptions,
 ): Promise<readonly RestoredBucket[]> {
-  const { newBucketName, prefix } = options;
-  await planRestore(deps, chain, options);
+  const { newBucketName } = options;
+  const { prefixRestore } = await checkRestore(deps, chain, options);
   deps.onBegin?.();
   const selectedBuckets = selectBuckets(chain, options);
+  if (prefixRestore !== undefined)
+    return [await restoreKeysWithPrefix(deps, chain, selectedBuckets[0] as ShownBucket, prefixRestore)];
   const runId = randomId(deps.random).toString('hex');
   const targets = selectedBuckets.map(
     (target): RestoreTarget => ({
@@ -151,7 +202,6 @@ export async function restoreBackup(
       temporaryName: temporaryBucketName(target.id, runId),
     }),
   );
-  if (prefix !== undefined) return [await restoreKeysWithPrefix(deps, chain, targets[0] as RestoreTarget, prefix)];
   const existingBuckets = await checkTargetsReplaceable(deps.client, targets, options.shouldReplace);
   try {
     for (const target of targets) await createTemporaryBucket(deps.client, target, existingBuckets);
@@ -173,12 +223,13 @@ export async function restoreBackup(
         await raiseRevisionFloorAbove(deps.client, replacedBucket, temporaryName);
     }
     await renameTemporaryBuckets(deps.client, targets);
-    return targets.map(({ name, bucket: { id, mirror } }) => ({
+    return targets.map(({ name, bucket }) => ({
       bucket: name,
-      keys: restoredKeyCounts.get(id) ?? 0,
-      ...leasedLeftOutField(leasedKeysSkipped.get(id) ?? 0),
-      ...(mirror && { followed: mirror.from }),
-      ...indexProblems.get(id),
+      keys: restoredKeyCounts.get(bucket.id) ?? 0,
+      ...takenAtField(chain, bucket),
+      ...leasedLeftOutField(leasedKeysSkipped.get(bucket.id) ?? 0),
+      ...(bucket.mirror && { followed: bucket.mirror.from }),
+      ...indexProblems.get(bucket.id),
     }));
   } catch (error) {
     for (const { temporaryName } of targets) await removeBucketIfExists(deps.client, temporaryName).catch(() => {});
@@ -217,19 +268,21 @@ async function renameTemporaryBuckets(client: RingraftClient, targets: readonly 
 }
 
 async function restoreKeysWithPrefix(
-  deps: KeyRestorerDeps,
+  { onFile }: KeyRestorerDeps,
   chain: BackupChain,
-  target: RestoreTarget,
-  prefix: Buffer,
+  source: ShownBucket,
+  restore: PrefixRestore,
 ): Promise<RestoredBucket> {
-  const { bucket, name } = target;
-  const { merging } = await deps.client.bucketNamed(name);
-  const lines = isLeaderless(target)
-    ? leaderlessLines(chain, bucket.id, deps.onFile)
-    : latestKeyLines(chain, bucket.id, deps.onFile);
-  const skippedLeasedCount = await countLeasedKeys(chain, bucket.id, prefix);
-  const keys = await putRecords(deps, name, { lines, prefix, merge: merging?.kind });
-  return { bucket: name, keys, ...leasedLeftOutField(skippedLeasedCount) };
+  const { bucket, prefix } = restore.selection;
+  const skippedLeasedCount = await countLeasedKeys(chain, source.id, prefix);
+  await restore.run(() => linesOf(chain, source, onFile));
+  return {
+    bucket: bucket.name,
+    keys: restore.keyCount,
+    ...removedField(restore),
+    ...takenAtField(chain, source),
+    ...leasedLeftOutField(skippedLeasedCount),
+  };
 }
 
 /**
@@ -286,7 +339,7 @@ async function createTemporaryBucket(
 
 /**
  * The settings for creating the bucket. A leaderless bucket omits those that need a leader, and its quorums are capped,
- * because this cluster may have fewer replicas.
+ * because this cluster may have fewer replicas. It gets its TTL after its keys, some of which may have none.
  */
 function settingsOf(bucket: ShownBucket, replication: number): RequestedBucketSettings {
   const { defaultLevel, history = 1, announce = false, ...commonSettings } = storedSettings(bucket);
@@ -296,6 +349,7 @@ function settingsOf(bucket: ShownBucket, replication: number): RequestedBucketSe
   const readQuorum = Math.min(bucket.readQuorum ?? replication, replication);
   return {
     ...commonSettings,
+    ttlMs: 0,
     writeQuorum,
     readQuorum,
     ...(merge === undefined ? {} : { merge }),
@@ -316,11 +370,11 @@ async function fillBuckets(
   await restorer.restore();
   const restoredKeyCounts = new Map(restorer.restoredKeyCounts);
   for (const { bucket, temporaryName } of targets.filter(isLeaderless)) {
-    const lines = leaderlessLines(chain, bucket.id, deps.onFile);
-    restoredKeyCounts.set(
-      bucket.id,
-      await putRecords(deps, temporaryName, { lines, prefix: Buffer.alloc(0), merge: bucket.merge }),
-    );
+    const records = recordsIn(linesOf(chain, bucket, deps.onFile));
+    restoredKeyCounts.set(bucket.id, await putRecords(deps, await deps.client.bucketNamed(temporaryName), records));
+    const { ttlMs } = bucket;
+    if (ttlMs > 0)
+      await runBucketCommand(deps.client, { op: 'configureBucket', name: temporaryName, ttlMs }, managerTimeoutMs);
   }
   // Leases come last, because their TTLs start to run when they are restored.
   await restorer.restoreLeases();

@@ -1,7 +1,7 @@
 /** What data commands need to know about a bucket. An administrator reads the cluster map, and an application asks a node. */
 import { emptyBytes, failoverCodes, hasCode } from '../../../base/index.js';
 import { hasBucket, latestMap } from '../../../client/admin/index.js';
-import { areLocksSuspended, findLiveBucket, type MapBucket, type MergeKind } from '../../../protocol/wire/index.js';
+import { areLocksSuspended, findLiveBucket, type MapBucket } from '../../../protocol/wire/index.js';
 import { cannotDescribeError } from '../../legacy/cli/upgrade-errors.js';
 import type { Context } from '../frame/context.js';
 
@@ -45,7 +45,3 @@ export async function tryFetchBucket(context: Context, key: Buffer | undefined):
     throw error;
   }
 }
-
-/** Returns undefined unless the bucket is leaderless. */
-export const fetchMergeKind = async (context: Context, key: Buffer | undefined): Promise<MergeKind | undefined> =>
-  (await tryFetchBucket(context, key))?.merging?.kind;

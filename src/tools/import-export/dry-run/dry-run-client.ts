@@ -106,6 +106,7 @@ export class DryRunClient implements ImportClient {
     );
 
   readonly batch: ImportClient['batch'] = async (_bucket, operations) => {
+    if (operations.every(({ op }) => op === 'touch')) return operations.map(() => ({ ok: true, result: undefined }));
     const writes = operations.map(writeOf);
     const isOneKey = writes.length > 1 && writes.every(({ key }) => key.equals((writes[0] as DryRunWrite).key));
     this.previousCheck ??= this.measureQuota();

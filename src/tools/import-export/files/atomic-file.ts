@@ -21,7 +21,7 @@ export type FileOutput = {
 const writeError = (path: string, cause: unknown): RingraftError =>
   new RingraftError('BAD_REQUEST', `cannot write ${path}: ${messageOf(cause)}`, { cause });
 
-/** The output is gzipped if `path` ends in `.gz`. */
+/** The output is gzipped if `path` ends in `.gz`. Only its owner may read a new file, and an existing one keeps its mode. */
 export async function openAtomicFile(path: string): Promise<FileOutput> {
   if (path === '') throw writeError('the file', new Error('its name is empty'));
   // For a symbolic link, the target is replaced, not the link.
@@ -32,7 +32,7 @@ export async function openAtomicFile(path: string): Promise<FileOutput> {
   if (existingStats !== undefined && !existingStats.isFile())
     return streamOutput(path, createWriteStream(target), noFinalizer);
   const tempPath = join(dirname(target), `.${basename(target)}.${process.pid}.partial`);
-  const file = createWriteStream(tempPath, { mode: existingStats?.mode ?? 0o666, flush: true });
+  const file = createWriteStream(tempPath, { mode: existingStats?.mode ?? 0o600, flush: true });
   return streamOutput(path, file, {
     async commit() {
       await rename(tempPath, target);

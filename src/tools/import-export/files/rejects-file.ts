@@ -35,7 +35,7 @@ export class RejectsFile {
     private readonly source: Pick<ImportSource, 'rejectsFraming' | 'reimportOptions'>,
   ) {
     this.escapeText = escaperForPath(path);
-    const options = { flags: isFileDescriptorPath(path) ? 'a' : 'w', mode: existingFile?.stats.mode ?? 0o666 };
+    const options = { flags: isFileDescriptorPath(path) ? 'a' : 'w', mode: existingFile?.stats.mode ?? 0o600 };
     this.file = createWriteStream(existingFile?.partialPath ?? path, options).on('error', (error) => {
       this.failure = error;
     });

@@ -86,7 +86,7 @@ async function* readStringKeys(dump: RedisDump, options: RedisOptions): AsyncGen
         const isExpired = expiresAtMs !== undefined && expiresAtMs <= nowMs;
         if (isExpired) await skippedKeys.writeToFile(dumpKey, 'expired');
         if (typeof value !== 'number' && dumpKey.keyBytes === undefined)
-          yield { key, value, expiresAtMs, line: keyNumber };
+          yield { key, value, expiresAtMs, isExpiryStated: true, line: keyNumber };
         else
           yield isExpired
             ? { key, value: emptyBytes, expiresAtMs, line: keyNumber }

@@ -182,16 +182,10 @@ test('plain text goes beside encrypted backups only on request', async (t) => {
   await t.throwsAsync(cluster.archive(files, 1), refused);
 });
 
-test('after eight unencrypted backups, an older encrypted one only causes a warning', async (t) => {
+test('an encrypted backup refuses plain text however many unencrypted ones follow it', async (t) => {
   const { cluster, files } = await backupsOf(t, 'F', 1);
-  const warnings: string[] = [];
-  const warnOfPlaintext = (message: string): void => void warnings.push(message);
-  for (let count = 0; count < 8; count++) {
-    await t.throwsAsync(cluster.create(files, { warnOfPlaintext }), { code: 'CONFIG' });
-    await cluster.create(files, { warnOfPlaintext, isFull: true });
-  }
-  t.is((await cluster.create(files, { warnOfPlaintext })).bases?.length, 1);
-  t.is(warnings.length, 9);
+  for (let count = 0; count < 9; count++) await cluster.create(files, { allowsPlaintext: true });
+  for (const isFull of [false, true]) await t.throwsAsync(cluster.create(files, { isFull }), { code: 'CONFIG' });
 });
 
 test('plain text does not go beside backups that cannot be read', async (t) => {
@@ -201,6 +195,7 @@ test('plain text does not go beside backups that cannot be read', async (t) => {
     files.get = (name) => (name.startsWith(at(0).id) ? Promise.reject(new RingraftError(code, 'no')) : get(name));
     const before = await files.list('');
     await t.throwsAsync(cluster.create(files), { code, message: /may be encrypted: give --key-file, or --plaintext/ });
+    await t.throwsAsync(cluster.create(files, { isFull: true }), { code });
     t.deepEqual(await files.list(''), before);
     const { id } = await cluster.create(files, { allowsPlaintext: true });
     t.deepEqual((await cluster.create(files)).bases, [id]);
@@ -208,8 +203,8 @@ test('plain text does not go beside backups that cannot be read', async (t) => {
 });
 
 test('a restore refuses a name that no bucket can have before it asks the cluster', async (t) => {
-  const { store, at } = await backupsOf(t, 'F');
-  const deps = { client: {} as RingraftClient, signal: new AbortController().signal };
+  const { cluster, store, at } = await backupsOf(t, 'F');
+  const deps = { client: {} as RingraftClient, clock: cluster.clock, signal: new AbortController().signal };
   const options = {
     bucket: at(0).buckets[0]?.name,
     newBucketName: 'Orders.old',
@@ -317,8 +312,8 @@ test('a chain ends after 30 increments', async (t) => {
 });
 
 test('a restore of a bucket that the backup lacks names the buckets that it has', async (t) => {
-  const { store, at } = await backupsOf(t, 'F');
-  const deps = { client: {} as RingraftClient, signal: new AbortController().signal };
+  const { cluster, store, at } = await backupsOf(t, 'F');
+  const deps = { client: {} as RingraftClient, clock: cluster.clock, signal: new AbortController().signal };
   const options = { bucket: 'typo', newBucketName: undefined, prefix: undefined, shouldReplace: false };
   await t.throwsAsync(planRestore(deps, await findChainAt(store), options), {
     code: 'NOT_FOUND',

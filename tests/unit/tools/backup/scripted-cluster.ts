@@ -80,7 +80,7 @@ export class ScriptedCluster {
     };
   }
 
-  private readonly client = {
+  readonly client = {
     map: async () => ({ map: this.map }),
     manage: async () => ({ map: this.map }),
     askForBackup: (_node: string, request: BackupRequest) => this.respond(request),

@@ -43,6 +43,9 @@ const clusterDiscoveryMs = 2000;
 const skippedLeasesText = (count: number | undefined): string =>
   count === undefined ? '' : `; skipped ${pluralize(count, 'leased key')}`;
 
+const olderTimeText = (takenAtMs: number | undefined): string =>
+  takenAtMs === undefined ? '' : `, as of ${new Date(takenAtMs).toISOString()}`;
+
 const formerMirrorText = (mirrorSource: string | undefined): string =>
   mirrorSource === undefined ? '' : `; it was a mirror of ${mirrorSource}, and is now an independent bucket`;
 
@@ -55,8 +58,9 @@ const indexWarningsText = ({ indexesWithDuplicates = [], indexesWithLongLists = 
   ].join('');
 
 function restoredBucketLine(restored: RestoredBucket): string {
-  const { bucket, keys, leasedLeftOut, followed } = restored;
-  return `${bucket}: ${pluralize(keys, 'key')}${skippedLeasesText(leasedLeftOut)}${formerMirrorText(followed)}${indexWarningsText(restored)}\n`;
+  const { bucket, keys, removed, takenAtMs, leasedLeftOut, followed } = restored;
+  const removedText = removed === undefined ? '' : `; removed ${pluralize(removed, 'newer key')}`;
+  return `${bucket}: ${pluralize(keys, 'key')}${olderTimeText(takenAtMs)}${removedText}${skippedLeasesText(leasedLeftOut)}${formerMirrorText(followed)}${indexWarningsText(restored)}\n`;
 }
 
 /** Restores the cluster settings. The buckets are already restored at this point, even if this step fails. */
@@ -99,6 +103,11 @@ const plannedActionTexts: Readonly<Record<PlannedRestore['action'], string>> = {
   write: 'keys with the prefix would be written',
 };
 
+function plannedBucketLine({ bucket, action, removed, takenAtMs }: PlannedRestore): string {
+  const removedText = removed === undefined ? '' : `; ${pluralize(removed, 'newer key')} would be removed`;
+  return `${bucket}: ${plannedActionTexts[action]}${olderTimeText(takenAtMs)}${removedText}\n`;
+}
+
 /** Prints which backup and which point in time will be restored, before anything changes. */
 function announceRestore({ io, cluster }: Context, chain: FoundChain, isDryRun: boolean): void {
   const { manifest } = chain.newestLayer;
@@ -123,20 +132,20 @@ const withRestoreAdvice = (error: unknown, { store, chain, excludedBackups }: Re
   withOlderBackupAdvice(error, store, chain.newestLayer.manifest.takenAtMs - 1, excludedBackups);
 
 async function runDryRun(context: Context, job: RestoreJob): Promise<number> {
-  const { io, signal } = context;
   const { chain, options } = job;
   const client = await context.connect();
+  await context.useClusterTime();
+  const { io, clock, signal } = context;
   const progress = fileProgress({ io }, 'checking', chain);
   try {
     const buckets = await planRestore(
-      { client, signal, onFileChecked: ({ bytes }) => progress.advance(bytes) },
+      { client, clock, signal, onFileChecked: ({ bytes }) => progress.advance(bytes) },
       chain,
       options,
     );
     progress.stop();
     const { id, takenAtMs } = chain.newestLayer.manifest;
-    const lines = buckets.map(({ bucket, action }) => `${bucket}: ${plannedActionTexts[action]}\n`);
-    const outputText = `${lines.join('')}the files are as they were written; nothing was changed\n`;
+    const outputText = `${buckets.map(plannedBucketLine).join('')}the files are as they were written; nothing was changed\n`;
     await context.print({ id, takenAtMs, isDryRun: true, buckets }, outputText);
     return exitCodes.ok;
   } catch (error) {
@@ -192,8 +201,16 @@ export const restore = defineCommand({
       { selects: true },
     ),
     as: option('Restore the bucket under this name', { selects: true }),
-    prefix: option('Restore only keys with this prefix, into the existing bucket', { alias: 'p', selects: true }),
-    replace: flag('Delete existing buckets of the same name, with all their data'),
+    prefix: option('Restore only keys with this prefix, one by one, into the existing bucket', {
+      alias: 'p',
+      selects: true,
+    }),
+    replace: flag(
+      'Delete existing buckets of the same name, with all their data; with --prefix, overwrite or remove the keys that have it',
+    ),
+    olderLeaderless: flag('Take leaderless buckets, which a restore point lacks, from the backup before it', {
+      ignoresEnvironment: true,
+    }),
     // `KVCTL_DRY_RUN`, set for other commands, must not turn a restore into one that succeeds and restores nothing.
     dryRun: flag('Show which backup would be used and check its files and buckets, without changing anything', {
       ignoresEnvironment: true,
@@ -204,7 +221,8 @@ export const restore = defineCommand({
     ['kvctl backup restore /backups', 'restore into a new cluster with any number of nodes and shards'],
     ['kvctl backup restore /backups --dry-run', 'check that the backup can be restored'],
     ['kvctl backup restore /backups orders --as orders-then', 'restore next to the existing bucket'],
-    ['kvctl backup restore /backups orders --prefix eu.', 'restore the values and TTLs of some keys'],
+    ['kvctl backup restore /backups orders --prefix eu.', 'bring back some deleted keys'],
+    ['kvctl backup restore /backups orders --prefix eu. --replace', 'undo all changes to some keys'],
   ],
   async run(context, args) {
     const { io } = context;
@@ -225,6 +243,7 @@ export const restore = defineCommand({
       bucket,
       newBucketName,
       shouldReplace: args.replace,
+      allowsOlderLeaderless: args.olderLeaderless,
       prefix: prefix === undefined ? undefined : context.parseKey(prefix),
     };
     const selector = args.fromCluster;

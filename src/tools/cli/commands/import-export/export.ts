@@ -1,7 +1,13 @@
 /** kvctl export: writes the keys of a bucket to a file that `kvctl import` can read. */
-import { RingraftError } from '../../../../base/index.js';
+import { hasCode, RingraftError } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
-import { inBulk, type ScanItem, type ScanOptions, withLifetimes } from '../../../../client/core/index.js';
+import {
+  checkSnapshotLevel,
+  inBulk,
+  type ScanItem,
+  type ScanOptions,
+  withLifetimes,
+} from '../../../../client/core/index.js';
 import {
   type ExportOptions,
   exportFormats,
@@ -13,13 +19,13 @@ import {
   recordText,
 } from '../../../import-export/index.js';
 import { exitCodes, write } from '../../../terminal/index.js';
-import { fetchMergeKind } from '../../connection/bucket-lookup.js';
+import { tryFetchBucket } from '../../connection/bucket-lookup.js';
 import { exportAdvice, withMajorityAdvice } from '../../connection/without-majority.js';
-import { type Arguments, choice, flag, optionalOperand } from '../../frame/arguments.js';
+import { type Arguments, choice, flag, optionalFlag, optionalOperand } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { parsePrefixOption, prefixArgs } from '../../options/prefix.js';
-import { releaseSnapshotOnExit, snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js';
+import { releaseSnapshotOnExit } from '../../options/scan-snapshot.js';
 import {
   findSurvivors,
   isLevelOneRequested,
@@ -75,15 +81,13 @@ async function writeRecords(
 /** The keys to export. `finish` reports what the export may lack, and returns the exit code. */
 type ExportSource = { readonly items: AsyncIterable<ScanItem>; readonly finish: () => number };
 
-const levelOneWarning = `read at level one: ${levelOneCaveat}\n`;
-
 async function openSalvageSource(context: Context, args: ExportArgs, scanOptions: ScanOptions): Promise<ExportSource> {
   const survivors = await findSurvivors(context, args);
   const bucket = await (await context.connect()).bucketNamed(context.args.bucket);
   survivors.findMissingRanges([bucket], scanOptions);
+  context.io.err.write(`reading at level one: ${levelOneCaveat}\n`);
   const finish = (): number => {
     const { missing } = survivors;
-    context.io.err.write(levelOneWarning);
     if (missing.length > 0) context.io.err.write(`kvctl: the export is incomplete: ${missingShareText(missing)}\n`);
     return reportSalvageOutcome(context, survivors);
   };
@@ -92,42 +96,53 @@ async function openSalvageSource(context: Context, args: ExportArgs, scanOptions
 
 async function openLiveSource(context: Context, rangeOptions: ScanOptions): Promise<ExportSource> {
   const { timeoutMs, stallTimeoutMs } = context;
+  const { bucket } = context.args;
   const client = await context.connectKeyClient();
-  // In a bucket of mode `available`, the scan falls back to a weaker consistency level when a shard has no leader.
-  const consistencyLevels = new Set<string>();
-  const scanOptions = {
+  if (rangeOptions.snapshot !== true) {
+    const caveat = 'its keys are not from one moment, and may lack the newest writes';
+    context.io.err.write(`bucket ${bucket} is leaderless: ${caveat}. \`kvctl backup create\` reads all replicas\n`);
+  }
+  const options = {
     timeoutMs,
     stallTimeoutMs,
     withExpiry: true,
     [withLifetimes]: true,
     [inBulk]: true,
     ...rangeOptions,
-    onLevel: (level: string) => consistencyLevels.add(level),
   };
-  const finish = (): number => {
-    if (consistencyLevels.size > 1) context.io.err.write(levelOneWarning);
-    return exitCodes.ok;
-  };
-  return { items: releaseSnapshotOnExit(context, scanOptions, client.scan(context.args.bucket, scanOptions)), finish };
+  return { items: releaseSnapshotOnExit(context, options, client.scan(bucket, options)), finish: () => exitCodes.ok };
+}
+
+const withoutSnapshotAdvice =
+  "`kvctl export --consistency one` needs no snapshot, but an administrator's login, and may hold part of a transaction";
+
+function withExportAdvice(error: unknown): unknown {
+  if (!hasCode(error, ['SNAPSHOT_LOST', 'BUSY', 'DISK_FULL', 'CONFIG'])) return withMajorityAdvice(error, exportAdvice);
+  const { code, message, happened, fields } = error;
+  return new RingraftError(code, `${message}. ${withoutSnapshotAdvice}`, { happened, fields, cause: error });
 }
 
 async function runExport(context: Context, args: ExportArgs): Promise<number> {
   const path = args.file;
   refuseUrls([path]);
   const prefix = parsePrefixOption(context, args);
-  const snapshot = snapshotOptionOf(context, args);
   const isLevelOne = isLevelOneRequested(args);
+  if (args.snapshot === true) checkSnapshotLevel(args);
+  if (args.snapshot === false && !isLevelOne)
+    throw new RingraftError('BAD_REQUEST', `an export reads a snapshot. ${withoutSnapshotAdvice}`);
   await (isLevelOne ? context.connect() : context.connectKeyClient());
   if (!isLevelOne && (await namesOtherBucket(context, path))) {
     const explanation = `${path} is read as the file name, so this exports bucket ${context.args.bucket}`;
     context.warn(`${explanation}. To export bucket ${path}, use -b ${path}`);
   }
   const format = args.format ?? formatOfPath(path) ?? 'ndjson';
+  const bucket = await tryFetchBucket(context, prefix.prefix);
+  const snapshot = args.snapshot ?? bucket?.merging === undefined;
   let formulaCount = 0;
   const options = {
     format,
-    // NDJSON can always represent siblings, so it needs no lookup of the bucket's merge kind.
-    withSiblings: format !== 'ndjson' && (await fetchMergeKind(context, prefix.prefix)) === 'siblings',
+    withSiblings: bucket?.merging?.kind === 'siblings',
+    hasBucketTtl: (bucket?.ttlMs ?? 0) > 0,
     withRevisions: args.revisions,
     keyEncoding: context.args.keyEncoding,
     valueEncoding: context.args.valueEncoding,
@@ -141,13 +156,13 @@ async function runExport(context: Context, args: ExportArgs): Promise<number> {
   try {
     source = await (isLevelOne
       ? openSalvageSource(context, args, prefix)
-      : openLiveSource(context, { ...prefix, ...snapshot }));
+      : openLiveSource(context, { ...prefix, snapshot }));
     ({ count, leasedCount } = await writeRecords(source.items, output, options, context.io.signal));
     await output.finish();
   } catch (error) {
     await output.abandon();
     if (path !== undefined && path !== '-') context.io.err.write(`nothing was exported, and ${path} was not changed\n`);
-    throw isLevelOne ? error : withMajorityAdvice(error, exportAdvice);
+    throw isLevelOne ? error : withExportAdvice(error);
   }
   context.io.err.write(`exported ${pluralize(count, 'key')}\n`);
   if (leasedCount > 0)
@@ -173,7 +188,7 @@ const exportArgs = {
   revisions: flag('Include the revision of each key'),
   bare: flag('In CSV and TSV, do not escape text that a spreadsheet would run as a formula'),
   ...salvageOptions,
-  snapshot: snapshotOption,
+  snapshot: optionalFlag('Refuse a leaderless bucket, whose keys cannot be read as of one moment'),
 };
 
 type ExportArgs = Arguments<typeof exportArgs>;
@@ -190,6 +205,7 @@ export const exportCommand = defineCommand({
     ['kvctl export - | gzip > backup.ndjson.gz', 'write to standard output; a .gz file name also compresses'],
   ],
   epilogue:
+    'The keys are from one moment, for which writes pause for a few milliseconds. ' +
     'The extension selects NDJSON, CSV or TSV. The file gets its name only when it is complete, so a ' +
     'failed export leaves an existing file unchanged. Bytes that are not UTF-8 are written in base64. ' +
     'An export omits older versions, the settings of the bucket, and keys that are attached to a lease.',

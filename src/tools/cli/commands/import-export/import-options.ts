@@ -109,8 +109,8 @@ Without --key, a row must have the fields of an export (or the _id of mongoexpor
   key, value        text; in JSON the value may be of any type, and is stored as written
   keyB64, valueB64  bytes in base64
   encoding          utf8, base64 or hex, or one each for key and value: utf8/base64
-  ttl, ttlMs        the TTL from now: 1h, or milliseconds; -1 or empty for none
-  expiresAtMs       the expiry time in milliseconds since 1970
+  ttl, ttlMs        the TTL from now: 1h, or milliseconds; -1 for none; empty for the bucket's
+  expiresAtMs       the expiry time in milliseconds since 1970; empty for none
   siblings          the concurrent values of a leaderless key
 
 Keys of several columns:

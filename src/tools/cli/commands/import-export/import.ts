@@ -4,7 +4,6 @@ import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import {
-  bytesToMapKey,
   isRingraftError,
   messageOf,
   notInClusterError,
@@ -13,17 +12,14 @@ import {
 } from '../../../../base/index.js';
 import { formatCount, pluralize, shellQuote } from '../../../../base/text/index.js';
 import type { JetStreamEntry } from '../../../../client/connection/index.js';
-import { parseIndexSource, uniqueValuesOf } from '../../../../protocol/indexes/index.js';
-import { enforcesUniqueness, type MapBucket } from '../../../../protocol/wire/index.js';
+import type { MapBucket } from '../../../../protocol/wire/index.js';
 import {
   balanceText,
   ClusterDebtThrottle,
   checkExportMarkers,
-  crdtKinds,
   DistinctKeyCounter,
   DryRunClient,
   filterRecords,
-  type ImportedRecord,
   type ImportOptions,
   type ImportSource,
   inGroups,
@@ -40,6 +36,7 @@ import {
   refuseTableAndJsonOptions,
   type StoreRecordsOptions,
   type StoreRecordsResult,
+  storeOptionsFor,
   storeRecords,
 } from '../../../import-export/index.js';
 import { escapeKeepingLines, exitCodes, type ProgressReporter, startProgress, write } from '../../../terminal/index.js';
@@ -164,7 +161,7 @@ function importOptions(context: Context, args: ImportArgs, { notes, rowLedger }:
 /** Numbers the JetStream entries. An entry's number is used where a file would have a line number. */
 async function* withLineNumbers(entries: AsyncIterable<JetStreamEntry>): AsyncGenerator<ParsedRecord> {
   let line = 0;
-  for await (const entry of entries) yield { ...entry, line: ++line };
+  for await (const entry of entries) yield { ...entry, isExpiryStated: true, line: ++line };
 }
 
 async function runImport(context: Context, args: ImportArgs): Promise<number> {
@@ -297,17 +294,6 @@ function balanceFields({ present, expired, unfinished, ...otherCounts }: RowBala
   };
 }
 
-function uniqueValueExtractor(
-  bucket: MapBucket | undefined,
-): ((record: ImportedRecord) => readonly string[]) | undefined {
-  const sources = (bucket?.indexes ?? []).filter(enforcesUniqueness).map(({ on }) => parseIndexSource(on));
-  if (sources.length === 0) return undefined;
-  return ({ key, value }) =>
-    uniqueValuesOf(sources, key, value).flatMap(({ entries }, index) =>
-      entries.map((entry) => `${index} ${bytesToMapKey(entry)}`),
-    );
-}
-
 const localClockWarning =
   "warning: expiry times were converted with this machine's clock, because the cluster did not tell its time. A login that is limited to some keys must name them with --prefix";
 
@@ -318,7 +304,6 @@ function storeOptions(
   job: ImportJob,
   bucket: MapBucket | undefined,
 ): StoreRecordsOptions {
-  const merge = bucket?.merging?.kind;
   return {
     timeoutMs: Math.max(context.timeoutMs, 30_000),
     signal: context.signal,
@@ -329,9 +314,7 @@ function storeOptions(
       }
     },
     ifAbsent: args.ifAbsent === true,
-    merge: crdtKinds.find((kind) => kind === merge),
-    holdsSiblings: merge === 'siblings',
-    uniqueValuesOf: uniqueValueExtractor(bucket),
+    ...storeOptionsFor(bucket),
     wallMs: () => context.clock.wallMs(),
     onAbsoluteExpiry: () => {
       if (context.lacksClusterTime && !job.notes.includes(localClockWarning)) job.notes.push(localClockWarning);

@@ -1,8 +1,9 @@
 /** Goal: an archive outlasts restarts and failures, and loses no write. Method: real archives of a scripted cluster. */
 import test from '#ava';
-import { RingraftError } from '../../../../../src/base/index.js';
-import { findChainAt } from '../../../../../src/tools/backup/index.js';
+import { bucketId, RingraftError } from '../../../../../src/base/index.js';
+import { findChainAt, planRestore, type RestoreOptions } from '../../../../../src/tools/backup/index.js';
 import { useSyncGzip } from '../../../../support/backup/sync-gzip.js';
+import { aBucket } from '../../../../support/builders/maps.js';
 import { DamagedStore } from '../damaged-store.js';
 import { restoredFrom, ScriptedCluster } from '../scripted-cluster.js';
 
@@ -138,4 +139,38 @@ test('an archive loses no write if its storage fails during a long backup', asyn
   t.true(troubles.some((message) => message.includes('the storage is down')));
   t.true(backups.length > 0);
   t.deepEqual(await restoredFrom(await findChainAt(store, undefined)), cluster.pairs);
+});
+
+function clusterWithCarts(): ScriptedCluster {
+  const cluster = new ScriptedCluster();
+  const merging = { kind: 'set', writeQuorum: 1, readQuorum: 1, isStrict: false } as const;
+  cluster.moreBuckets = [aBucket({ id: bucketId(2), name: 'carts', mode: 'leaderless', merging })];
+  return cluster;
+}
+
+test('a restore point gives leaderless buckets only with consent, and then names their time', async (t) => {
+  useSyncGzip(t);
+  const [cluster, store] = [clusterWithCarts(), new DamagedStore()];
+  const { id, takenAtMs } = await cluster.create(store);
+  await cluster.archive(store, 1);
+  const deps = { client: cluster.client, clock: cluster.clock, signal: new AbortController().signal };
+  const options = { bucket: undefined, newBucketName: undefined, prefix: undefined, shouldReplace: true };
+  const plan = async (more: Partial<RestoreOptions>) =>
+    planRestore(deps, await findChainAt(store), { ...options, ...more });
+  await t.throwsAsync(plan({}), { code: 'CONFLICT', message: new RegExp(`carts .* --older-leaderless .* --id ${id}`) });
+  t.deepEqual(await plan({ bucket: 'default' }), [{ bucket: 'default', action: 'replace' }]);
+  t.deepEqual(await plan({ allowsOlderLeaderless: true }), [
+    { bucket: 'default', action: 'replace' },
+    { bucket: 'carts', action: 'replace', takenAtMs },
+  ]);
+});
+
+test("an archive that was stopped does not back up today's leaderless keys under an old time", async (t) => {
+  useSyncGzip(t);
+  const [cluster, store] = [clusterWithCarts(), new DamagedStore()];
+  await cluster.archive(store, 1);
+  cluster.skip(5 * 3_600_000);
+  const restartedMs = cluster.clock.wallMs();
+  const { backups } = await cluster.archive(store, 2, undefined, { backupIntervalMs: 3_600_000 });
+  t.true((backups[0]?.takenAtMs ?? 0) >= restartedMs);
 });

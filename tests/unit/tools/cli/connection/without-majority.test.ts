@@ -171,14 +171,13 @@ test('a read without a leader keeps its code, and points to level one and to rec
   }
 });
 
-test('an export says when its consistency level was lowered', async (t) => {
+test('an export reads a snapshot, and names level one if it cannot', async (t) => {
   const client = new FakeClient();
-  client.scan = async function* (_bucket, { onLevel } = {}) {
-    onLevel?.('linearizable');
-    onLevel?.('one');
-    yield { key: Buffer.from('a'), value: Buffer.from('b'), revision: 1 };
-  };
-  t.regex((await kvctl(['export'], { client })).err, /read at level one/);
+  await kvctl(['export'], { client });
+  t.like(client.calls.at(-1), { method: 'scan', options: { snapshot: true } });
+  t.is((await kvctl(['export', '--no-snapshot'], { client })).code, 2);
+  client.failure = new RingraftError('SNAPSHOT_LOST', 'the snapshot has ended');
+  t.regex((await kvctl(['export'], { client })).err, /SNAPSHOT_LOST: .*`kvctl export --consistency one`/);
 });
 
 test('the directory that is proposed for a backup at level one is outside the usual one', (t) => {

@@ -211,5 +211,8 @@ export function writeUserConfig(
   const userSettings = { node: { ...sharedSettings, dataDirectory, jetstreamLeafServers }, admin: sharedSettings }[
     user as string
   ] ?? { cluster, subjectPrefix, jetstreamDomain, ...forOlderClients };
-  files.write(configFileOf(user), `${JSON.stringify({ ...userSettings, nats }, null, 2)}\n`);
+  const text = `${JSON.stringify({ ...userSettings, nats }, null, 2)}\n`;
+  // The settings of other clusters may have passwords, and the file keeps its mode when it is copied to a server.
+  if ('remotes' in userSettings) files.writeSecret(configFileOf(user), text);
+  else files.write(configFileOf(user), text);
 }

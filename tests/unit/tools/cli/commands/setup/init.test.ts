@@ -352,6 +352,16 @@ test('only the owner can read keys and seeds', async (t) => {
   for (const name of files) t.is(mode(path(name)), /\.nk$|-key\.pem$/.test(name) ? 0o600 : 0o644, name);
 });
 
+test('only the owner can read a configuration with the logins of other clusters', async (t) => {
+  const { config, path, read, init } = place(t);
+  const remotes = { east: { servers: ['nats://east'], user: 'mirror', password: 'of-the-east' } };
+  writeFileSync(config, JSON.stringify({ cluster: 'main', nodes: [{ id: 'n1' }], replication: 1, remotes }));
+  const { files } = await init('--app', 'shop:orders');
+  const withPassword = files.filter((name) => read(name).includes('of-the-east'));
+  t.deepEqual(withPassword.toSorted(), ['admin.config.json', 'cluster.config.json']);
+  for (const name of withPassword) t.is(statSync(path(name)).mode & 0o777, 0o600, name);
+});
+
 test('the certificate is signed by the CA, and covers all hosts and this machine', async (t) => {
   const { read, init } = place(t);
   await init('--host', 'nats.example.org', '--host', '10.0.0.7', '--host', '::1', '--port', '4333');

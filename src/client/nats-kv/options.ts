@@ -98,9 +98,9 @@ const bucketOptions = {
   compression: anySetting<boolean>(),
   /** Accepted and ignored: it only permits stale reads, and every read is linearizable. */
   allow_direct: anySetting<boolean>(),
-  /** For how many milliseconds the marker of an expiry is shown. It makes a new bucket ordered. */
+  /** For how many milliseconds the marker of an expiry is shown. A sharded bucket has no markers. */
   markerTTL: orNull(integerAtLeast(-1)),
-  /** The quota in bytes; -1 or 0 means no limit. A limit makes a new bucket ordered, unless `kind` is `sharded`. */
+  /** The quota in bytes; -1 or 0 means no limit. A sharded bucket divides it among its shards. */
   max_bytes: byteLimit,
   /** Refused when a bucket is created. */
   placement: streamSetting,
@@ -115,7 +115,7 @@ const bucketOptions = {
 const ringraftBucketOptions = {
   /**
    * `ordered` gives a new bucket one sequence of revisions and delete markers, as in JetStream. It then lies in one shard. The
-   * default is `ordered` with `max_bytes` or `markerTTL`, and otherwise `sharded`.
+   * default is `ordered`.
    */
   kind: oneOf(['sharded', 'ordered']),
   /** Another spelling of `kind`: true is `ordered`, and false is `sharded`. */

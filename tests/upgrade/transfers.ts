@@ -1,6 +1,7 @@
 /**
  * The direct clients and the applications' clients of two builds send bursts of transactions while nodes are replaced.
- * None may fail, and `TransferBursts` checks their effects and request ids.
+ * None may fail, and `TransferBursts` checks their effects and request ids. They also retry each other's payments, whose
+ * first keys differ.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
@@ -13,6 +14,7 @@ import { TransferBursts, transferBuckets, transfersPerCycle } from '../support/t
 import { connectTo, operationTimeoutMs } from './doors.js';
 import { connectPrograms, createBucket } from './features/feature.js';
 import { type Build, importModule } from './releases.js';
+import { RetriedPayments } from './retried-payments.js';
 
 const burstSize = 8;
 const pauseMs = 1000;
@@ -50,11 +52,16 @@ export async function startTransfers(
   await transfers.prepare(programs.client);
   await sendEveryCombination();
   const countBeforeUpgrade = transfers.size;
+  const [releasedDirect, , presentDirect] = clients as [KeyClient, KeyClient, KeyClient];
+  // A coordinator of the release knows an id only by its first key. Until the upgrade ends, any node may be one.
+  const payments = new RetriedPayments(clients, (client) => client === presentDirect, report);
+  for (const client of clients) await payments.pay(client);
 
   let isRunning = true;
   const workers = clients.map(async (client) => {
     for (let burst = 0; isRunning && burst < maxBursts; burst++) {
       await transfers.burst(client, burstSize, operationTimeoutMs);
+      await payments.pay(client);
       await sleep(pauseMs);
     }
   });
@@ -69,8 +76,11 @@ export async function startTransfers(
   return async () => {
     await sendEveryCombination();
     await stop();
+    payments.mayChangeFirstKey = (client) => client !== releasedDirect;
+    for (const client of clients) await payments.pay(client);
+    await payments.verify();
     await transfers.verify(clients, countBeforeUpgrade, operationTimeoutMs);
-    t.comment(`${transfers.size} transfers; responses: ${JSON.stringify(transfers.counts)}`);
+    t.comment(`${payments.size} payments, ${transfers.size} transfers; responses: ${JSON.stringify(transfers.counts)}`);
     t.strictSame(problems.slice(0, 20), [], 'every transfer took effect as its response said, for every client');
   };
 }

@@ -3,7 +3,7 @@
  *
  * Invariants:
  * 1. No request is sent once the signal is aborted or the time is over.
- * 2. Every commit under a request id has a receipt at the function's first key, so at most one of them succeeds, whatever other keys they name.
+ * 2. Every commit under a request id has a receipt, so at most one of them succeeds, whatever keys they name.
  *    The receipt holds the function's result, which every later call returns instead of its own.
  * 3. A run that is not committed leaves the request id unused.
  * 4. A first run waits for nothing. A commit that writes a key which it has read needs the turn of its keys, and so does a
@@ -77,7 +77,7 @@ class TransactCall<T> {
   private readonly turn: KeyTurn;
   private previousRunMs = 0;
   private hasLostCommit = false;
-  /** The first key that the function used in any of its runs. A request id is recorded in that key's shard. */
+  /** The first key that the function used in any of its runs. A request id belongs to that key's bucket. */
   private firstKey: BucketAndKey | undefined;
 
   constructor(

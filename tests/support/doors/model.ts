@@ -37,11 +37,12 @@ function atomically(stateBefore: ModelState, apply: (state: ModelState) => CallO
 /** Every retry with a request id gets the first outcome, even if that was a refusal. */
 function applyOnce(
   stateBefore: ModelState,
-  { key, options }: ModelCall,
+  { op, bucket, key, options }: ModelCall,
   apply: (state: ModelState) => CallOutcome,
 ): ModelTransition {
   if (options.requestId === undefined) return atomically(stateBefore, apply);
-  const name = `${options.requestId} ${key}`;
+  // The id of a transaction stands for the call, whatever its keys are.
+  const name = `${options.requestId} ${op === 'txn' || op === 'transact' ? `in ${bucket}` : key}`;
   const firstOutcome = stateBefore.outcomesByRequestId.get(name);
   if (firstOutcome !== undefined) return { state: stateBefore, outcome: firstOutcome };
   const { state, outcome } = atomically(stateBefore, apply);

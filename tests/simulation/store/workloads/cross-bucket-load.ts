@@ -7,8 +7,9 @@
  * 2. A repeated request id gets its first response, with any login that allows its keys.
  * 3. A subject that names only one of the buckets never gets that response.
  * 4. Nothing that a login allows is denied.
+ * 5. A program that repeats its own transaction with another key first does not run it again.
  */
-import { isRingraftError, messageOf } from '../../../../src/base/index.js';
+import { isRingraftError, messageOf, supports } from '../../../../src/base/index.js';
 import type { TransactionRequest } from '../../../../src/client/core/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { CheckedCall, validateValue } from '../checkers/reads.js';
@@ -94,8 +95,16 @@ export class CrossBucketLoad {
     await this.writes.track(program, writes, async () => {
       const result = await send(program);
       if (!result.succeeded) return false;
-      const repeat = async (otherProgram: ClientProgram): Promise<string> =>
-        JSON.stringify(await send(otherProgram).finally(() => this.writes.recordAttempt(writes)));
+      const sendReversed = async () => {
+        const reversed = { ...request, do: (request.do ?? []).toReversed() };
+        const response = await program.keyClient.transact(bucket, reversed, { requestId });
+        return response.succeeded ? result : response;
+      };
+      const repeat = async (otherProgram: ClientProgram): Promise<string> => {
+        const mayReverse = otherProgram === program && supports(this.run.firstLevel, 'requestAnchors');
+        const response = mayReverse ? sendReversed() : send(otherProgram);
+        return JSON.stringify(await response.finally(() => this.writes.recordAttempt(writes)));
+      };
       if (requestId !== undefined)
         this.acknowledged.push({ calls, key, requestId, repeat, response: JSON.stringify(result) });
       for (const call of calls) this.run.effects.record('cross-bucket', call.bucket);

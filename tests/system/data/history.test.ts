@@ -61,6 +61,8 @@ t.test('kvctl revert writes an older value again, and changes nothing if it cann
     revision: Number(reverted),
   });
   t.match(await kvctl('-b', 'notes', 'ttl', 'logo'), /^2 d\n$/);
+  await notes('revert', 'banner', await revisionOf('put', 'banner', 'second', '--ttl', '3d'));
+  t.match(await kvctl('-b', 'notes', 'ttl', 'banner'), /^3 d\n$/, 'the key keeps its TTL');
   const deletion = await revisionOf('del', 'logo');
   t.match(await notes('revert', 'logo', deletion), { code: 3, stderr: /is a deletion, and has no value/ });
   t.match(await notes('revert', 'logo', bytes), {

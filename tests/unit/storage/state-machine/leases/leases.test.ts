@@ -1,6 +1,6 @@
 /** Goal: a key lives as long as its lease, identically on every replica, across restarts and snapshots. */
 import test from '#ava';
-import { newestFeatureLevel, orderedPrefix } from '../../../../../src/base/index.js';
+import { levelFor, newestFeatureLevel, orderedPrefix } from '../../../../../src/base/index.js';
 import { CommandKind, codeNumber, encodeRestoredKey, KeyChange } from '../../../../../src/protocol/wire/index.js';
 import { maxAttachedKeys, maxLeases } from '../../../../../src/storage/state-machine/leases/lease-table.js';
 import { listOf } from '../../../../support/list-of.js';
@@ -21,10 +21,10 @@ const put = (key: string, revision: number, value = 'x'): CommandSpec => ({ key,
 /** A cache that holds the whole entry, which would otherwise be moved from segment to segment until it is written. */
 const largeCache = { cacheBytes: 64_000_000 };
 
-async function started(options = {}) {
+async function started(options = {}, featureLevel = newestFeatureLevel) {
   const fixture = await StoreFixture.start(options);
   const apply = async (...commands: readonly CommandSpec[]) => {
-    const outcomes = await fixture.apply({ timeMs: 1000, featureLevel: newestFeatureLevel, commands });
+    const outcomes = await fixture.apply({ timeMs: 1000, featureLevel, commands });
     return outcomes.map(({ code, revision, found }) => [code, revision, found]);
   };
   const leases = (of = fixture) =>
@@ -82,8 +82,8 @@ test('no key attaches to an ended lease, or to a later one of the same name', as
   t.is(leases().length, 2);
 });
 
-test('any other write detaches a key from its lease', async (t) => {
-  const { fixture, apply, leases } = await started();
+test('below the level that keeps lifetimes, any other write detaches a key from its lease', async (t) => {
+  const { fixture, apply, leases } = await started({}, levelFor('keptLifetimes') - 1);
   await apply(
     grant(),
     put('{jobs}/put', 1),
@@ -107,6 +107,19 @@ test('any other write detaches a key from its lease', async (t) => {
   ]);
   t.is(await fixture.readText('{jobs}/put'), 'new');
   t.is(await fixture.readText('{jobs}/number'), '2');
+});
+
+test('a touch and an increment keep a key with its lease, also once that has ended', async (t) => {
+  const { fixture, apply, leases } = await started();
+  const increment = { key: '{jobs}/a', kind: CommandKind.Increment, value: '1' };
+  await apply(grant(), put('{jobs}/a', 1, '1'), put('{jobs}/b', 1));
+  await apply({ key: '{jobs}/a', kind: CommandKind.Touch }, { key: '{jobs}/b', value: 'new' }, end(1), increment);
+  t.deepEqual(leases(), [[`${name} 1 5000 over`, '{jobs}/a 6']]);
+  await apply(expire('{jobs}/a', 4), expire('{jobs}/b', 3));
+  t.deepEqual(
+    [await fixture.readText('{jobs}/a'), await fixture.readText('{jobs}/b'), leases()],
+    [undefined, 'new', []],
+  );
 });
 
 test('a leased key keeps its versions if the bucket keeps versions', async (t) => {

@@ -128,7 +128,12 @@ class UpdateCall<Read, Write, Key> {
    */
   private async lookUpLatest(): Promise<LookUpResult> {
     const { field, strict } = this.options;
-    const readOptions = () => ({ ...this.deadline.nextStep(), field, strict, available: false });
+    const readOptions = () => ({
+      ...this.deadline.nextStep(),
+      ...(field !== undefined && { field }),
+      strict,
+      available: false,
+    });
     const lookup = await this.deps.lookUp(readOptions());
     return lookup.context === undefined && lookup.maybeStale
       ? this.deps.lookUp({ ...readOptions(), consistency: 'linearizable' })

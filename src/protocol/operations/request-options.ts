@@ -275,6 +275,7 @@ export const requestOptionTable = {
     field: 'field',
     header: 'Kv-Field',
     flag: { name: 'field', help: 'Leaderless: the map field to operate on' },
+    restriction: 'selection',
     isLeaderlessOnly: true,
   }),
   /** Strict quorum: fail if fewer of the key's own replicas take part than requested. Default: the bucket's setting. */

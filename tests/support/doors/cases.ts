@@ -44,9 +44,6 @@ const mistypedValues: Readonly<Record<OptionType, readonly unknown[]>> = {
   any: [],
 };
 
-const isOpenBound = (option: OptionName, value: unknown): boolean =>
-  value === undefined && option !== 'eq' && option !== 'equals';
-
 /** Options that change what a call writes or returns. Every operation that does not take one must refuse it. */
 const foreignOptions: readonly OptionName[] = [
   'ifAbsent',
@@ -323,9 +320,7 @@ export class DoorCases {
   }
 
   private mistakesIn(door: Door, op: ModelOp, option: OptionName): CallMistake[] {
-    const values = mistypedValues[optionTypes[option]].filter(
-      (value) => door.canMistype(op, option, value) && !isOpenBound(option, value),
-    );
+    const values = mistypedValues[optionTypes[option]].filter((value) => door.canMistype(op, option, value));
     const mistypedMistakes = values.map((value): CallMistake => ({ type: 'mistyped', option, value }));
     return isPositional(door.names(op)[option] ?? '')
       ? mistypedMistakes

@@ -57,7 +57,6 @@ function names(op: ModelOp): OptionNames {
 const nullableOptions: readonly OptionName[] = [
   'consistency',
   'available',
-  'ifAbsent',
   'purge',
   'keepTtl',
   'keepLifetime',

@@ -105,10 +105,10 @@ export function spellOptions(
 }
 
 /** Builds `{ age: { gte: 18 } }`. The fields of `extraFields` are added next to the conditions. */
-export function whereOf({ parts: [where] = [] }: ModelCall, extraFields: object = {}): ModelFields {
+export function whereOf({ parts: [where] = [] }: ModelCall): ModelFields {
   if (where === undefined) return {};
   const conditions = spellOptions(where, whereNames);
-  return { [where.key]: '(value)' in conditions ? conditions['(value)'] : { ...extraFields, ...conditions } };
+  return { [where.key]: '(value)' in conditions ? conditions['(value)'] : conditions };
 }
 
 export const bytesOf = (text: unknown): Buffer => Buffer.from(String(text), 'latin1');

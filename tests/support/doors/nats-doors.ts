@@ -34,6 +34,7 @@ import {
   type OptionName,
   optionTypes,
   partsOf,
+  restrictingOptions,
 } from './vocabulary.js';
 
 export type NatsLogins = { readonly application: NatsConnection; readonly administrator: NatsConnection };
@@ -361,9 +362,11 @@ const protobufExchange: BodyExchange = async (nats, subject, op, [{ where, ...fi
   return checkedHeaders(response, decodeMessage(responseType, response.data));
 };
 
-const nullFields = Object.fromEntries(Object.values(fieldNames).map((field) => [field, null]));
+const nullFields = Object.fromEntries(
+  Object.entries(fieldNames).flatMap(([option, field]) => (restrictingOptions.includes(option) ? [] : [[field, null]])),
+);
 
-/** As a language with fixed records would send it: null for each option that is absent, also in the items of lists. */
+/** As a language with fixed records would send it: null for each absent option that may be null, also in the items of lists. */
 function withNulls(fields: ModelFields): ModelFields {
   const entries = Object.entries(fields).map(([name, value]) => [
     name,

@@ -34,6 +34,7 @@ import {
   optionsOf,
   partsOf,
   queryOps,
+  restrictingOptions,
   withParts,
 } from './vocabulary.js';
 
@@ -77,10 +78,12 @@ class StoreAdapter {
     return randomBetween(this.random, 0, 1) === 0;
   }
 
-  /** On every other call, absent options are passed as undefined, which must mean the same. */
+  /** On every other call, absent options that select nothing are passed as undefined, which must mean the same. */
   private undefinedOptions(op: ModelOp): object {
     const supportedNames = this.flipCoin()
-      ? supportedOptionsOf(this.door(), op).map((option) => names(op)[option] ?? '')
+      ? supportedOptionsOf(this.door(), op)
+          .filter((option) => !restrictingOptions.includes(option))
+          .map((option) => names(op)[option] ?? '')
       : [];
     return Object.fromEntries(supportedNames.filter((name) => !name.startsWith('(')).map((name) => [name, undefined]));
   }
@@ -173,11 +176,7 @@ class StoreAdapter {
     const [, options] = this.argumentsOf(call);
     let next: string | undefined;
     if (op === 'find' && call.mistake?.option !== 'onMore') options.onMore = (after: string) => (next = after);
-    const [where] = call.parts ?? [];
-    const mayAddUndefined = where?.mistake === undefined && Object.keys(where?.options ?? {}).length > 0;
-    const leadingArgs = findOps.includes(op)
-      ? [whereOf(call, mayAddUndefined ? this.undefinedOptions('find.where') : {})]
-      : [];
+    const leadingArgs = findOps.includes(op) ? [whereOf(call)] : [];
     const result: unknown = this.bucket(call.bucket)[op]?.(
       ...leadingArgs,
       ...(op === 'findRank' ? [key] : []),

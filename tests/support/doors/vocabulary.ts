@@ -291,3 +291,9 @@ export const hourMs = 3_600_000;
 export const instantTtlMs = 1;
 /** No key reaches this revision. */
 export const futureRevision = 999_999_999;
+
+/** Without these a call does more, so they must not be named and left without a value. */
+export const restrictingOptions: readonly string[] = [
+  ...['ifAbsent', 'ifRevision', 'ifValue', 'context'],
+  ...['field', 'prefix', 'filter', 'gte', 'lt'],
+];

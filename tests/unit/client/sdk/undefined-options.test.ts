@@ -12,8 +12,8 @@ const rangeOptions = ['prefix', 'filter', 'gte', 'lt'];
 
 test('a condition or a selection that is undefined is refused by name', (t) => {
   for (const [accepted, names] of [
-    [acceptedOptions.put, [...conditions, 'context']],
-    [acceptedOptions.delete, [...conditions, 'context']],
+    [acceptedOptions.put, [...conditions, 'context', 'field']],
+    [acceptedOptions.delete, [...conditions, 'context', 'field']],
     [acceptedOptions.modify, conditions],
     [acceptedOptions.remove, conditions],
     [acceptedOptions.update, ['field']],
@@ -27,7 +27,7 @@ test('a condition or a selection that is undefined is refused by name', (t) => {
     [acceptedTransactionOptions.write, conditions],
     [acceptedTransactionOptions.conditions, conditions],
     [optionsOf('put').withLeader, conditions],
-    [optionsOf('del').leaderless, [...conditions, 'context']],
+    [optionsOf('del').leaderless, [...conditions, 'context', 'field']],
     [optionsOf('revoke').either, ['ifRevision']],
     [scanOptions, rangeOptions],
     [findOptions, ['prefix']],

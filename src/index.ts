@@ -88,6 +88,7 @@ export type {
   EntryListOptions,
   FoundListOptions,
   FoundRangeOptions,
+  GapEvent,
   GetOptions,
   GoneEvent,
   HangingOptions,

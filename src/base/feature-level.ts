@@ -194,6 +194,8 @@ export const featureLevels = {
   outcomeOwners: 19,
   /** A write to an expired key needs a uniqueness check even if it has the key's former values. */
   expiredUniqueValues: 19,
+  /** A key's oldest version records that earlier ones were dropped for their size. */
+  historyGaps: 19,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -114,12 +114,13 @@ const encodeLeaseInfoOf = ({ grantedMs, leftMs, keys, keyCount }: PublicSingleKe
 
 /** Encodes the versions as the direct client receives them, newest first. */
 function encodeVersionsOf({ versions, more }: PublicSingleKeyResponse): Buffer {
-  const keyVersions = (versions ?? []).map(({ revision, op, value, writtenAtMs, purged }) => ({
+  const keyVersions = (versions ?? []).map(({ revision, op, value, writtenAtMs, purged, afterGap }) => ({
     revision: revision ?? 0,
     kind: changeOfName(op) ?? KeyChange.Put,
     value: asBuffer(value ?? emptyBytes),
     writtenAtMs: writtenAtMs ?? 0,
     ...(purged === true && { mark: Mark.Purge }),
+    ...(afterGap === true && { afterGap }),
   }));
   return encodeVersions({ versions: keyVersions.reverse(), more: more ?? false });
 }

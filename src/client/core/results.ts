@@ -146,12 +146,13 @@ export const toGetResult = (result: OperationResult): GetResult | undefined => {
 export const toHistoryResult = (result: OperationResult): HistoryResult | undefined => {
   if (!result.found) return undefined;
   const { versions, more } = decodeVersions(result.value);
-  const converted = versions.map(({ revision, kind, value, writtenAtMs, mark }) => ({
+  const converted = versions.map(({ revision, kind, value, writtenAtMs, mark, afterGap }) => ({
     revision,
     op: changeNames[kind],
     value,
     ...(writtenAtMs > 0 ? { writtenAtMs } : {}),
     ...(changeNames[kind] === 'del' && mark !== undefined ? { purged: true as const } : {}),
+    ...(afterGap && { afterGap }),
   }));
   return { versions: converted.reverse(), revision: result.revision, more, ...toReadMetadata(result) };
 };

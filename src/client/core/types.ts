@@ -91,6 +91,8 @@ export type KeptVersion = {
   readonly writtenAtMs?: number;
   /** Set if the deletion is the marker of a purge in an ordered bucket, which dropped the older versions. */
   readonly purged?: true;
+  /** Set if earlier versions were dropped for their size, so that the key has fewer than its bucket's `history`. */
+  readonly afterGap?: true;
 };
 export type HistoryResult = Served & {
   /** The versions, oldest first. */

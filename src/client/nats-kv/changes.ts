@@ -9,6 +9,7 @@ export type KvChange = {
   readonly revision: number;
   readonly writtenAtMs?: number;
   readonly expiresAtMs?: number;
+  readonly afterGap?: boolean;
   /** These two are reported only for an ordered bucket. */
   readonly marker?: string | undefined;
   readonly superseded?: boolean;

@@ -11,6 +11,7 @@ export type StoredKvEntry = {
   readonly revision: number;
   readonly operation: KvWatchEntry['operation'];
   readonly writtenAtMs?: number | undefined;
+  readonly afterGap?: boolean;
   readonly delta?: number;
   readonly isUpdate?: boolean;
   /** The length of the value, if `bytes` omits it. */
@@ -29,6 +30,7 @@ class Entry implements KvWatchEntry {
   readonly operation: KvWatchEntry['operation'];
   readonly length: number;
   readonly isUpdate: boolean;
+  declare readonly afterGap?: true;
 
   constructor(
     readonly bucket: string,
@@ -39,6 +41,7 @@ class Entry implements KvWatchEntry {
       revision,
       operation,
       writtenAtMs,
+      afterGap,
       delta = 0,
       isUpdate = false,
       length = bytes.length,
@@ -53,6 +56,7 @@ class Entry implements KvWatchEntry {
     this.operation = operation;
     this.length = length;
     this.isUpdate = isUpdate;
+    if (afterGap === true) this.afterGap = true;
   }
 
   string(): string {

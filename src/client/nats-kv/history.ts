@@ -20,11 +20,12 @@ export async function fetchVersions(
     pageRevision = (page[0]?.revision ?? 1) - 1;
   }
   return versions.map((version) => {
-    const { revision, writtenAtMs } = version;
+    const { revision, writtenAtMs, afterGap } = version;
     return {
       rawKey,
       revision,
       writtenAtMs,
+      ...(afterGap && { afterGap }),
       operation: operationOf(version),
       bytes: valueBytesOf(version) ?? emptyValue,
     };

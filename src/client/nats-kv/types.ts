@@ -50,6 +50,11 @@ export type KvEntry = {
 export type KvWatchEntry = KvEntry & {
   /** False for an entry that existed when the watch began. */
   isUpdate: boolean;
+  /**
+   * Not in `@nats-io/kv`. Set if versions before this one are missing: those of its key were dropped for their size, or a watch of an
+   * ordered bucket may have missed changes that the history no longer retains.
+   */
+  afterGap?: true;
 };
 
 /** The settings of a bucket. */

@@ -4,7 +4,7 @@
  * silent.
  */
 
-import type { KeyFilter, WatchedSequence, WatchedVersionMode } from '../../protocol/wire/index.js';
+import type { KeyFilter, RevisionGap, WatchedSequence, WatchedVersionMode } from '../../protocol/wire/index.js';
 import {
   lineageHeader,
   maxHeaderTokenLength,
@@ -34,6 +34,7 @@ export type KvWatchPage = {
   readonly since: string;
   readonly caughtUp: boolean;
   readonly reset?: boolean;
+  readonly gap?: RevisionGap;
   readonly noLeader?: boolean;
   readonly otherNodes?: readonly string[];
   /** Present if versions were asked for and the bucket is ordered. */

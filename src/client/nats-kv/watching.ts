@@ -4,7 +4,7 @@
  *
  * Invariants:
  * 1. The program sees the changes of a key in order, ending with its newest state. Intermediate states may be skipped,
- *    except those that the history of an ordered bucket retains.
+ *    except those that the history of an ordered bucket retains. There the next entry then has `afterGap`.
  * 2. If the nodes no longer know which keys were deleted (`reset`), the program still gets the deletions, or an error
  *    that tells it to watch again. A watch that did not begin with a listing cannot name keys that it has never
  *    delivered, and warns of that.
@@ -154,8 +154,15 @@ export const matchingChanges = ({ events }: KvWatchPage, filter: KeyFilter): rea
   events.flatMap(({ key, ...change }) => (key !== undefined && filter.matches(key) ? { ...change, key } : []));
 
 export const toReceivedChange = (change: KvKeyedChange): Omit<ReceivedChange, 'isUpdate' | 'delta'> => {
-  const { key: rawKey, revision, writtenAtMs } = change;
-  return { rawKey, revision, writtenAtMs, operation: operationOf(change), bytes: valueBytesOf(change) };
+  const { key: rawKey, revision, writtenAtMs, afterGap } = change;
+  return {
+    rawKey,
+    revision,
+    writtenAtMs,
+    ...(afterGap && { afterGap }),
+    operation: operationOf(change),
+    bytes: valueBytesOf(change),
+  };
 };
 
 /** Yields the changes of a watch. `onCaughtUp` is called once all existing entries have been yielded. */
@@ -170,10 +177,12 @@ export async function* watchChanges(
   let isCaughtUp = firstPage === undefined;
   if (isCaughtUp) onCaughtUp();
   let since = startToken;
+  let afterGap = false;
   for (let page = firstPage; ; page = undefined) {
     page ??= await nextPage(requests, since, signal);
     if (page === undefined) return;
     const { caughtUp, reset, sequence } = page;
+    afterGap ||= page.gap !== undefined;
     if (reset === true) deliveredKeys.reset();
     if (reset === true && isPartial) warnOnce(partialResetWarning);
     const matching = matchingChanges(page, filter);
@@ -185,7 +194,9 @@ export async function* watchChanges(
     const pageChanges = caughtUp ? [...changes, ...deliveredKeys.takeMissedDeletions()] : changes;
     for (const [index, change] of pageChanges.entries()) {
       const remainingCount = pageChanges.length - 1 - index + (caughtUp ? 0 : 1);
-      yield { ...toReceivedChange(change), isUpdate: isCaughtUp, delta: isCaughtUp ? 0 : remainingCount };
+      const delta = isCaughtUp ? 0 : remainingCount;
+      yield { ...toReceivedChange(change), ...(afterGap && { afterGap }), isUpdate: isCaughtUp, delta };
+      afterGap = false;
     }
     ({ since } = page);
     if (!caughtUp || isCaughtUp) continue;

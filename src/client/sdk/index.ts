@@ -57,4 +57,4 @@ export type {
   TransactionConditions,
   TransactionWriteOptions,
 } from './transaction-options.js';
-export type { GoneEvent, PutEvent, ResetEvent, Watch, WatchEvent } from './watch.js';
+export type { GapEvent, GoneEvent, PutEvent, ResetEvent, Watch, WatchEvent } from './watch.js';

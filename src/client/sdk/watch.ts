@@ -39,9 +39,16 @@ export type GoneEvent<Key = string> = {
 
 export type ResetEvent = { readonly type: 'reset'; readonly reason?: ResetReason };
 
+/**
+ * Ordered buckets: changes from `fromRevision` to `toRevision` may be missing, because the history no longer retains them. The
+ * newest state of every key still follows.
+ */
+export type GapEvent = { readonly type: 'gap'; readonly fromRevision: number; readonly toRevision: number };
+
 export type WatchEvent<Value, Key = string> =
   | PutEvent<Value, Key>
   | GoneEvent<Key>
+  | GapEvent
   /** All existing entries have been reported. Later events are changes. */
   | { readonly type: 'caughtUp' }
   /**
@@ -68,7 +75,7 @@ export function watchTargetOf<Key>(
   return { bucket, prefix: filter.narrowPrefix(prefixBytes), isExact: false, filter: filter.text };
 }
 
-type Step = WatchedChange | ResetEvent | { readonly type: 'caughtUp' };
+type Step = WatchedChange | ResetEvent | GapEvent | { readonly type: 'caughtUp' };
 
 /** Nodes accept a revision in place of a token. */
 function startTokenOf({ since, afterRevision }: Pick<WatchOptions, 'since' | 'afterRevision'>): string | undefined {
@@ -175,6 +182,7 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
       if (hasJustCaughtUp) this.isCaughtUp = true;
       this.pendingEvents = [
         ...(reset ? [{ type: 'reset', ...reset } as const] : []),
+        ...(page.gap ? [{ type: 'gap', ...page.gap } as const] : []),
         ...changes,
         ...(hasJustCaughtUp ? [{ type: 'caughtUp' } as const] : []),
       ];

@@ -38,8 +38,17 @@ function formatTtl(ms: number): string {
   return `${hours > 0 ? `${hours}h` : ''}${minutes > 0 ? `${minutes % 60}m` : ''}${(ms % 60_000) / 1000}s`;
 }
 
+/** JetStream has no way to say that earlier versions were dropped for their size. */
+export const withGapHeader = (headers: BusHeaders, afterGap: boolean | undefined): BusHeaders =>
+  afterGap === true ? { ...headers, 'Ringraft-After-Gap': 'true' } : headers;
+
+export const headersOf = (
+  version: Parameters<typeof jetStreamHeadersOf>[0] & Pick<OrderedKeyVersion, 'afterGap'>,
+  bucket: MapBucket,
+): BusHeaders => withGapHeader(jetStreamHeadersOf(version, bucket), version.afterGap);
+
 /** Headers are derived from the version. `Nats-TTL` tells how long a version stays, unless that is the bucket's TTL. */
-export function headersOf(
+function jetStreamHeadersOf(
   {
     kind,
     mark = Mark.Plain,

@@ -1,5 +1,12 @@
 /** The contents of a watch response, and the interface through which an API encodes them. */
-import type { ChangeName, MarkerName, ResetReason, VersionTraits, WatchedSequence } from '../../protocol/wire/index.js';
+import type {
+  ChangeName,
+  MarkerName,
+  ResetReason,
+  RevisionGap,
+  VersionTraits,
+  WatchedSequence,
+} from '../../protocol/wire/index.js';
 
 export type WatchResponseEvent = {
   readonly op: ChangeName;
@@ -48,6 +55,8 @@ export type WatchResult = {
   readonly isCaughtUp: boolean;
   readonly isReset: boolean;
   readonly resetReason?: ResetReason | undefined;
+  /** In an ordered bucket: where the response lacks changes that the history no longer retains. */
+  readonly gap?: RevisionGap;
   /** In a response to another site: the bucket's merge kind. */
   readonly merge?: string;
   /** This node cannot reach the leader of a watched shard, or any replica in a leaderless bucket. Another node may. */

@@ -56,12 +56,13 @@ export function previewOf(value: Buffer): string {
   return Array.from(text.replace(/\s+/g, ' ')).slice(0, previewLength).join('');
 }
 
-export const keyVersionRow = ({ revision, op, value, writtenAtMs }: KeptVersion): KeyVersionRow => ({
+export const keyVersionRow = ({ revision, op, value, writtenAtMs, afterGap }: KeptVersion): KeyVersionRow => ({
   revision,
   op,
   bytes: value.length,
   preview: previewOf(value),
   writtenAtMs: writtenAtMs ?? null,
+  ...(afterGap && { afterGap }),
 });
 
 export const keyRow = ({ key, value, revision, expiresAtMs, siblings }: ScanItem): KeyRow => ({

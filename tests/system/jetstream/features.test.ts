@@ -4,6 +4,8 @@
  */
 import { connect, createInbox, headers as makeHeaders } from 'nats';
 import t from '#tap';
+import { Kvm } from '../../../src/client/nats-kv/index.js';
+import { connect as connectStore } from '../../../src/client/sdk/index.js';
 import { hangGuardMs as timeout } from '../../support/hang-guard.js';
 import { startRingraft } from '../../support/jetstream-comparison/servers.js';
 
@@ -178,4 +180,38 @@ t.test('a key with @ that exists is updated and deleted through every release of
   t.equal((await put('pat@example')).error, undefined);
   t.equal((await client.get('b', 'pat@example'))?.value.toString(), 'v');
   t.equal((await put('pat@example', { 'KV-Operation': 'DEL' })).error, undefined);
+});
+
+t.test('every API tells of the versions that the size limit has dropped, also after a restore', async (t) => {
+  const store = await connectStore({ config: cluster.configPath, servers: [url], timeout });
+  t.teardown(() => store.close());
+  for (const kind of ['sharded', 'ordered']) {
+    const original = `large-${kind}`;
+    await cluster.output('bucket', 'create', original, '--kind', kind, '--history', '10');
+    for (let count = 0; count < 5; count++) await store.bucket(original).put('k', 'x'.repeat(200_000));
+    const [directory, restored] = [`${cluster.directory}/${original}`, `${original}-restored`];
+    await cluster.output('backup', 'create', directory, '--bucket', original);
+    await cluster.output('backup', 'restore', directory, original, '--as', restored);
+    for (const name of [original, restored]) {
+      const check = (door: string, versions: readonly { readonly afterGap?: unknown }[] = []) =>
+        t.strictSame(
+          versions.map(({ afterGap }) => afterGap),
+          [true, undefined, undefined, undefined],
+          `${door}: ${name}`,
+        );
+      check('the client', (await store.bucket(name).history('k'))?.versions);
+      check('NATS', (await nats.request(`kv.history.${name}.k`, '', { timeout })).json<Json>());
+      check('kvctl', JSON.parse(await cluster.output('history', 'k', '-b', name, '-o', 'json')).versions);
+      t.match((await cluster.kvctl(['history', 'k', '-b', name])).stderr, /versions before revision \d+ were dropped/);
+      check(
+        'ringraft/kv',
+        await Array.fromAsync(await (await new Kvm(nats).open(name, { timeout })).history({ key: 'k' })),
+      );
+      await call(`CONSUMER.CREATE.KV_${name}.reader`, { config: { headers_only: true } });
+      const oldest = await firstReply(`$JS.API.CONSUMER.MSG.NEXT.KV_${name}.reader`, '1');
+      t.equal(oldest?.headers?.get('Ringraft-After-Gap'), 'true', `a consumer: ${name}`);
+    }
+  }
+  const { value: event } = await store.bucket('large-ordered-restored').watch({ afterRevision: 0, key: 'k' }).next();
+  t.same(event, { type: 'gap', fromRevision: 1, toRevision: 1 }, 'a watcher');
 });

@@ -55,7 +55,7 @@ export async function* watchOpenOrders({ orders }: Shop, userId: string, signal:
     else if (event.type === 'reset') {
       open.clear();
       isComplete = false;
-    } else open.delete(event.key);
+    } else if (event.type !== 'gap') open.delete(event.key);
     if (isComplete) yield [...open.values()];
   }
 }

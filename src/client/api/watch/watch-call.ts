@@ -10,6 +10,7 @@ import {
   markOfName,
   nodeHeader,
   type ResetReason,
+  type RevisionGap,
   requestHeaders,
   resetReasonOf,
   strictLineage,
@@ -70,6 +71,8 @@ export type ChangePage = {
   readonly isReset: boolean;
   /** The reason for `isReset`. A node of release 0.2 gives none. */
   readonly resetReason?: ResetReason;
+  /** In an ordered bucket: where the page lacks changes that the history no longer retains. */
+  readonly gap?: RevisionGap;
   /** In a response for another site: the bucket's CRDT type. Its presence means that values are in storage format. */
   readonly merge?: string;
   /** The node has no contact with the leader of a watched shard. A node of release 0.2 does not report this. */
@@ -231,6 +234,12 @@ function parseResetReason(reasonText: unknown): Pick<ChangePage, 'resetReason'> 
   return resetReason === undefined ? {} : { resetReason };
 }
 
+function parseGap(gap: unknown): Pick<ChangePage, 'gap'> | undefined {
+  if (gap == null) return undefined;
+  const { fromRevision, toRevision } = gap as RevisionGap;
+  return { gap: { fromRevision, toRevision } };
+}
+
 type VersionFields = Parameters<typeof traitsOf>[0] & {
   readonly writtenAtMs?: unknown;
   readonly marker?: unknown;
@@ -277,6 +286,7 @@ function parseProtobufPage(response: ReturnType<typeof decodeResponse<'KvWatchAn
     isCaughtUp: response.caughtUp ?? false,
     isReset: response.reset ?? false,
     ...parseResetReason(response.resetReason),
+    ...parseGap(response.gap),
     ...(response.noLeader === true && { isLeaderUnreachable: true }),
     ...(response.merge && { merge: response.merge }),
     ...(response.sequence && { sequence: response.sequence as WatchedSequence }),
@@ -312,6 +322,7 @@ function parseJsonPage(message: BusMessage, subject: string): ChangePage {
     isReset: page.reset === true,
     ...(page.noLeader === true && { isLeaderUnreachable: true }),
     ...parseResetReason(page.resetReason),
+    ...parseGap(page.gap),
     ...(sequence && { sequence }),
   };
 }

@@ -247,6 +247,7 @@ class EventPage implements EventSink<EncodedResponse> {
       isCaughtUp: caughtUp,
       isReset,
       resetReason,
+      gap,
       merge,
       isLeaderUnreachable,
       otherNodes,
@@ -258,6 +259,7 @@ class EventPage implements EventSink<EncodedResponse> {
       caughtUp,
       ...(isReset ? { reset: true, resetReason } : {}),
       ...(merge === undefined ? {} : { merge }),
+      ...(gap && { gap }),
       ...(sequence && { sequence }),
       ...(isLeaderUnreachable === true && { noLeader: true, otherNodes: [...(otherNodes ?? [])] }),
     };

@@ -8,7 +8,7 @@
  */
 import { emptyBytes, hasCode, isRingraftError, pause, type Runtime, unavailableCodes } from '../../../base/index.js';
 import type { Bus, BusHeaders, LeafPort, PublishOptions } from '../../../protocol/transport/index.js';
-import { natsServerHeaders, valueTooLargeMessage } from '../messages.js';
+import { natsServerHeaders, valueTooLargeMessage, withGapHeader } from '../messages.js';
 import { statusLineOf } from '../responses.js';
 import { formatTime, nanosecondsAt, placeholderTime, streamNameOf, subjectOf } from '../streams.js';
 import { AcknowledgedSource } from './acknowledged-source.js';
@@ -194,7 +194,8 @@ export abstract class Consumer {
   /** The message of the page's next entry. It stays the next one until `deliver` is called. */
   protected nextMessage(): ConsumerMessage {
     const entry = this.page.at(-1) as ConsumerEntry;
-    const { op, key, revision, value, writtenAtMs = placeholderMs, headers: entryHeaders = markerHeaders[op] } = entry;
+    const { op, key, revision, value, writtenAtMs = placeholderMs } = entry;
+    const entryHeaders = entry.headers ?? withGapHeader(markerHeaders[op], entry.afterGap);
     const effectiveHeaders = this.acks === undefined ? entryHeaders : natsServerHeaders(entryHeaders);
     const { name, isHeadersOnly } = this.settings;
     const deliveries = (this.acks?.deliveriesOf(entry) ?? 0) + 1;

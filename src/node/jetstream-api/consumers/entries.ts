@@ -12,6 +12,8 @@ export type ConsumerEntry = {
   /** The size of the value, even if it is not kept. */
   readonly valueBytes: number;
   readonly writtenAtMs?: number | undefined;
+  /** In the history of a sharded bucket: see `KeptVersion`. */
+  readonly afterGap?: true;
   /** Those of a marker in an ordered bucket. Absent: they follow from `op`. */
   readonly headers?: BusHeaders;
 };

@@ -3,7 +3,7 @@
  *
  * Invariants:
  * 1. The feed serves only a reader whose claim it has seen to be part of its own history.
- * 2. It stops when it cannot be sure to have every marker, or has lost the leader. Its readers then ask the leader.
+ * 2. It stops when it cannot be sure to have every version, or has lost the leader. Its readers then ask the leader.
  */
 import type { ShardId } from '../../../base/index.js';
 import {
@@ -20,6 +20,7 @@ import { isSelected, type KeySelection } from '../prefix-index.js';
 import type { HeldRequest } from '../read-admission.js';
 import { type Waiter, Waiters } from '../waiters.js';
 import { idleFeedLifetimeMs, maxUnusedFeedResponses } from '../watch-source.js';
+import { gapIn } from './revision-gaps.js';
 import { allKeysSelection, type OrderedBucket, scopeOf } from './version-requests.js';
 
 export type OrderedFeedDeps = Pick<LeaderFeedDeps<VersionsQuery>, 'clock' | 'changeRequests' | 'leaders'> & {
@@ -165,8 +166,9 @@ export class OrderedFeed {
       this.followSplit();
       return response !== undefined && response.notLed.length > 0;
     }
-    const lacksMarker = !page.isComplete && page.head.droppedUpTo > this.lastPage.upTo;
-    if (page.isDiverged || lacksMarker || this.isUnused(this.deps.clock.nowMs())) this.stop();
+    const range = { after: this.lastPage.upTo, upTo: page.upTo };
+    const lacksVersion = !page.isComplete && (page.head.droppedUpTo > range.after || gapIn(page, range) !== undefined);
+    if (page.isDiverged || lacksVersion || this.isUnused(this.deps.clock.nowMs())) this.stop();
     else this.applyPage(page);
     return true;
   }

@@ -8,6 +8,7 @@
  *
  * Invariant: a watcher that may have missed the marker of a key that it knows is reset, unless it has asked for
  * `versions`. Such a watcher gets what the history retains, markers included, and is reset only for another history.
+ * Once its listing is over, a watcher gets every change, or a `gap` that covers those that it misses.
  */
 import { type Clock, RingraftError } from '../../../base/index.js';
 import {
@@ -33,6 +34,7 @@ import { minRequestHoldMs } from '../sharded/hold-deadline.js';
 import type { ActiveWatchQuery } from '../watch-source.js';
 import { isLostRevision } from './lost-revisions.js';
 import { type OrderedReads, retainedVersionsQuery } from './ordered-reads.js';
+import { findGap } from './revision-gaps.js';
 import { isLeaderUnavailable, type OrderedBucket } from './version-requests.js';
 
 export type OrderedRequestDeps = {
@@ -146,6 +148,9 @@ export class OrderedRequest {
         if (this.seenShardRevision === undefined) await this.recordIfRevisionLost(page);
         const isCaughtUp = this.addEvents(page);
         const { events, selection, readAdmission } = this.query;
+        const range = { after: startRevision, upTo: this.position.after };
+        const gap = this.isListing ? undefined : await findGap(this.deps.reads, this.query, page, range);
+        if (gap !== undefined) return { ...this.buildResult(page, isCaughtUp), gap };
         // A filter that few keys match would otherwise keep the request's read slot for the whole bucket.
         if (selection.filter !== undefined) readAdmission.chargeRecords(page.upTo - startRevision);
         const isBudgetSpent = selection.filter !== undefined && readAdmission.isBudgetSpent();

@@ -4,18 +4,27 @@ import { decode, encode } from '../codecs/message-codec.js';
 
 export { Mark, type StoredVersion } from '../../proto/index.js';
 
-/** What a version in an ordered bucket keeps of the headers of its write. Feature `versionTraits`. */
-export type VersionTraits = Pick<StoredVersion, 'isCreate' | 'ownTtlMs'>;
+/**
+ * What a version in an ordered bucket keeps of the headers of its write (feature `versionTraits`), and whether any version follows
+ * a gap in its key's history (feature `historyGaps`).
+ */
+export type VersionTraits = Pick<StoredVersion, 'isCreate' | 'ownTtlMs' | 'afterGap'>;
 
 /** Only the traits that are set. */
-export const traitsOf = ({
+export function traitsOf({
   isCreate,
   ownTtlMs,
+  afterGap,
 }: {
   readonly isCreate?: boolean | null | undefined;
   readonly ownTtlMs?: number | null | undefined;
-}): VersionTraits | undefined => (ownTtlMs ? { ownTtlMs } : isCreate ? { isCreate } : undefined);
+  readonly afterGap?: boolean | null | undefined;
+}): VersionTraits | undefined {
+  const writeTraits = ownTtlMs ? { ownTtlMs } : isCreate ? { isCreate } : undefined;
+  return afterGap ? { ...writeTraits, afterGap } : writeTraits;
+}
 
+/** Keeps `afterGap`. */
 export const withoutTraits = ({ isCreate: _, ownTtlMs: __, ...baseVersion }: StoredVersion): StoredVersion =>
   baseVersion;
 

@@ -36,6 +36,9 @@ export type MarkerName = (typeof markerNames)[Mark];
 export const markOfName = (name: unknown): Mark =>
   Object.values(Mark).find((mark) => markerNames[mark] === name) ?? Mark.Plain;
 
+/** A watcher of an ordered bucket may have missed changes from the first to the second revision, both included. */
+export type RevisionGap = { readonly fromRevision: number; readonly toRevision: number };
+
 export type WatchedSequence = {
   /** The watcher has been sent everything up to this revision. */
   readonly upTo: number;

@@ -389,5 +389,6 @@ function versionIn(
   // Hot path: a spread of the traits would cost more than all the rest.
   if (header.ownTtlMs) found.ownTtlMs = header.ownTtlMs;
   else if (header.isCreate) found.isCreate = true;
+  if (header.afterGap) found.afterGap = true;
   return found;
 }

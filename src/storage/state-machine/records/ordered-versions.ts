@@ -8,6 +8,12 @@ export type VersionList = readonly [Version, ...Version[]];
 
 export const newestVersionIn = (stored: StoredValue): Version => versionsOf(stored).next().value as Version;
 
+export function withoutGap(version: Version): Version {
+  if (!version.afterGap) return version;
+  const { afterGap: _, ...remainingFields } = version;
+  return remainingFields;
+}
+
 export const isHidden = ({ mark }: Version): boolean => mark === Mark.Hidden;
 
 /** Whether the key has a value or a marker that JetStream clients see at this log time. */
@@ -31,8 +37,13 @@ export function versionsAfterWrite(
   let bytes = newestVersion.value.length;
   for (const olderVersion of versionsOf(previous)) {
     bytes += olderVersionBytes(olderVersion);
-    if (versions.length === maxVersions || bytes > maxValueWithHistoryBytes) break;
-    versions.push(olderVersion);
+    if (bytes > maxValueWithHistoryBytes) {
+      versions.push({ ...(versions.pop() as Version), afterGap: true });
+      break;
+    }
+    const isFull = versions.length + 1 === maxVersions;
+    versions.push(isFull ? withoutGap(olderVersion) : olderVersion);
+    if (isFull) break;
   }
   return versions;
 }

@@ -6,8 +6,8 @@
  *   older    = revision:u48 head length:u32 bytes
  *   head     = written:u48 kind:u8 [ttl:u48]
  *
- * The upper four bits of `kind` are the `Mark` of a removal in an ordered bucket. Only such a bucket has the flags for
- * `VersionTraits`, and so heads of two sizes.
+ * The highest bit of `kind` is `afterGap`. The next three are the `Mark` of a removal in an ordered bucket. Only such a bucket
+ * has the flags for the other `VersionTraits`, and so heads of two sizes.
  *
  * A removed key that keeps its history is a record without a value whose TTL expired in 1970, so no read sees it.
  */
@@ -25,14 +25,15 @@ const olderVersionHeaderBytes = 17;
 const markShift = 4;
 const createFlag = 4;
 const ttlFlag = 8;
+const gapFlag = 128;
 const ttlBytes = 6;
 /**
  * The maximum size of a value and its history together. The oldest versions are dropped to fit; the value itself is
- * always kept.
+ * always kept. While that leaves fewer versions than the bucket keeps, the oldest has `afterGap`.
  */
 export const maxValueWithHistoryBytes = 900_000;
 
-type VersionHeader = Pick<Version, 'writtenAtMs' | 'kind' | 'mark' | 'isCreate' | 'ownTtlMs'>;
+type VersionHeader = Pick<Version, 'writtenAtMs' | 'kind' | 'mark' | 'isCreate' | 'ownTtlMs' | 'afterGap'>;
 
 const traitBytesOf = ({ ownTtlMs }: VersionHeader): number => (ownTtlMs ? ttlBytes : 0);
 
@@ -65,9 +66,9 @@ function retainedEndOffset(olderVersions: Buffer, maxOlderCount: number, maxByte
 function writeHeader(
   bytes: Buffer,
   offset: number,
-  { writtenAtMs, kind, mark = 0, isCreate, ownTtlMs }: VersionHeader,
+  { writtenAtMs, kind, mark = 0, isCreate, ownTtlMs, afterGap }: VersionHeader,
 ): number {
-  const flags = (isCreate ? createFlag : 0) | (ownTtlMs ? ttlFlag : 0);
+  const flags = (isCreate ? createFlag : 0) | (ownTtlMs ? ttlFlag : 0) | (afterGap ? gapFlag : 0);
   bytes[writeU48(bytes, writtenAtMs, offset)] = kind | flags | (mark << markShift);
   return ownTtlMs ? writeU48(bytes, ownTtlMs, offset + headerBytes) : offset + headerBytes;
 }
@@ -76,6 +77,11 @@ function writeHeader(
 function readHeader(versions: Buffer, offset = 0): VersionHeader {
   if (versions.length === 0) return { writtenAtMs: 0, kind: KeyChange.Put };
   const byte = versions[offset + headerBytes - 1] as number;
+  if (byte < gapFlag) return headerOf(byte, versions, offset);
+  return { ...headerOf(byte - gapFlag, versions, offset), afterGap: true };
+}
+
+function headerOf(byte: number, versions: Buffer, offset: number): VersionHeader {
   const writtenAtMs = u48At(versions, offset);
   const kind = (byte % createFlag) as KeyChange;
   if (byte < createFlag) return { writtenAtMs, kind };
@@ -95,6 +101,7 @@ export function encodeHistoryAfter(
   previous: StoredValue | undefined,
   maxVersions: number,
   expiryRevision = 0,
+  marksGap = true,
 ): Buffer {
   const versions = previous === undefined ? emptyBytes : encodedHistoryIn(previous);
   const value = previous === undefined ? emptyBytes : valueIn(previous);
@@ -123,7 +130,22 @@ export function encodeHistoryAfter(
     );
   if (keepsPrevious) offset = writeOlderVersion(bytes, offset, previous.revision, readHeader(versions), value);
   olderVersions.copy(bytes, offset, 0, retainedBytes);
+  const hasDropped = previous !== undefined && (!keepsPrevious || retainedBytes < olderVersions.length);
+  if (marksGap) updateGapFlag(bytes, maxVersions, hasDropped);
   return bytes;
+}
+
+/** For the history of a sharded bucket. A write that drops a version and leaves fewer than `maxVersions` has dropped it for its size. */
+function updateGapFlag(versions: Buffer, maxVersions: number, hasDropped: boolean): void {
+  let [oldestHeaderOffset, count] = [0, 1];
+  for (let offset = headerBytes; offset < versions.length; count++) {
+    oldestHeaderOffset = offset + 6;
+    offset += olderVersionHeaderBytes + u32At(versions, offset + olderVersionHeaderBytes - 4);
+  }
+  const flagOffset = oldestHeaderOffset + headerBytes - 1;
+  const byte = versions[flagOffset] as number;
+  if (count >= maxVersions) versions[flagOffset] = byte & ~gapFlag;
+  else if (hasDropped) versions[flagOffset] = byte | gapFlag;
 }
 
 function writeOlderVersion(

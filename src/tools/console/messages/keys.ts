@@ -91,6 +91,8 @@ export type KeyVersionRow = Pick<KeyRow, 'revision' | 'bytes' | 'preview'> & {
   readonly op: 'put' | 'del' | 'expire';
   /** Null if unknown. */
   readonly writtenAtMs: number | null;
+  /** Earlier versions were dropped for their size. */
+  readonly afterGap?: true;
 };
 
 /** `row` is the key's new state, or null if the key was deleted. */

@@ -3,10 +3,11 @@
  *
  * 1. Events come in the order of their revisions, and each is the bucket's version of that revision.
  * 2. The listing has every key's newest value. After it, no version is left out that the bucket still retains.
- * 3. It is reset only if the bucket has dropped the last version of a key, or has leapt.
+ * 3. Once it has caught up, every version that is left out lies in a gap that it was told of.
+ * 4. It is reset only if the bucket has dropped the last version of a key, or has leapt.
  */
 import type { ChangeReader } from '../../../../src/client/api/index.js';
-import { changeNames } from '../../../../src/protocol/wire/index.js';
+import { changeNames, type RevisionGap } from '../../../../src/protocol/wire/index.js';
 import type { SequenceEntry } from '../oracle/sequence.js';
 import { type CallWindow, type CheckedCall, mayHaveExpired } from './reads.js';
 
@@ -20,6 +21,10 @@ export class WatchOrderCheck {
   /** Versions up to this revision may have been subject to the listing. Undefined before its first page. */
   private listedUpTo: number | undefined;
 
+  /** The bucket's revision when the watcher first caught up. */
+  private liveAfter = Number.POSITIVE_INFINITY;
+  private gaps: RevisionGap[] = [];
+
   constructor(private readonly selects: (key: string) => boolean) {}
 
   /** The watcher knows no key, and requests the listing no earlier than this call. */
@@ -27,6 +32,8 @@ export class WatchOrderCheck {
     this.call = call;
     this.after = 0;
     this.listedUpTo = undefined;
+    this.liveAfter = Number.POSITIVE_INFINITY;
+    this.gaps = [];
   }
 
   /** Returns the revision to resume from without a token, or undefined if the bucket is unknown or not ordered. */
@@ -46,14 +53,17 @@ export class WatchOrderCheck {
     );
   }
 
-  onPage({ changes }: WatchPage): void {
+  onPage({ changes, gap, isCaughtUp }: WatchPage): void {
     let { after } = this;
+    if (gap !== undefined) this.gaps.push(gap);
     this.after = changes.at(-1)?.revision ?? after;
     this.check((callWindow) => {
       const { sequence } = callWindow.oracle;
       this.listedUpTo ??= sequence.revision;
       const requiredEntries = changes.length === 0 ? [] : this.requiredBetween(callWindow, after, this.after);
       const receivedRevisions = new Set(changes.map(({ revision }) => revision));
+      const liveEntries = this.versionsOutsideGaps(callWindow, Math.max(after, this.liveAfter));
+      if (isCaughtUp) this.liveAfter = Math.min(this.liveAfter, sequence.revision);
       for (const { op, key, value, revision } of changes) {
         if (revision <= after) return `${op} ${key} ${revision} came after ${after}`;
         after = revision;
@@ -62,7 +72,7 @@ export class WatchOrderCheck {
         if (entry?.key !== key.toString() || changeNames[entry.kind] !== op || entry.value !== text)
           return `it got ${op} ${key} ${revision}, but that is ${JSON.stringify(entry)}`;
       }
-      const missedEntry = requiredEntries.find(({ revision }) => !receivedRevisions.has(revision));
+      const missedEntry = [...requiredEntries, ...liveEntries].find(({ revision }) => !receivedRevisions.has(revision));
       return missedEntry && `it got ${[...receivedRevisions]}, and missed ${JSON.stringify(missedEntry)}`;
     });
   }
@@ -77,6 +87,19 @@ export class WatchOrderCheck {
       const [missedEntry] = this.requiredBetween(callWindow, this.after, call.startRevision);
       return missedEntry && `it has caught up at ${this.after}, and missed ${JSON.stringify(missedEntry)}`;
     });
+  }
+
+  /** The selected versions from `after` to the last event, retained or not, that no gap covers. */
+  private versionsOutsideGaps({ oracle: { sequence } }: CallWindow, after: number): readonly SequenceEntry[] {
+    const entries: SequenceEntry[] = [];
+    for (let revision = Math.max(after, sequence.floor) + 1; revision <= this.after; revision++) {
+      const entry = sequence.entryAt(revision);
+      const isInGap = this.gaps.some(
+        ({ fromRevision, toRevision }) => revision >= fromRevision && revision <= toRevision,
+      );
+      if (entry !== undefined && this.selects(entry.key) && !isInGap) entries.push(entry);
+    }
+    return entries;
   }
 
   /** The versions in (`after`, `upTo`] that the watcher must get. */

@@ -2,7 +2,7 @@
 import { Mark, type Version as StoredVersion } from '../../../../src/protocol/wire/index.js';
 import { isLeased } from '../workloads/keys.js';
 
-export type SequenceEntry = Required<Omit<StoredVersion, 'value' | 'isCreate' | 'ownTtlMs'>> & {
+export type SequenceEntry = Required<Omit<StoredVersion, 'value' | 'isCreate' | 'ownTtlMs' | 'afterGap'>> & {
   readonly key: string;
   /** Undefined for a marker. */
   readonly value: string | undefined;

@@ -2,7 +2,7 @@
  * Computes the history (older versions) that is stored with a new value, in buckets that keep one. Other buckets pay
  * nothing for it.
  */
-import { emptyBytes } from '../../../../base/index.js';
+import { emptyBytes, supports } from '../../../../base/index.js';
 import { KeyChange, type LogCommand } from '../../../../protocol/wire/index.js';
 import type { StoredValue } from '../../records/stored-values.js';
 import { encodeHistoryAfter, hasExpired, removalTimeMs } from '../../records/versions.js';
@@ -28,7 +28,8 @@ export function encodeHistory(
   const expiryRevision =
     previous !== undefined && hasExpired(previous, shard.timeMs) && kind === KeyChange.Put ? ++shard.revision : 0;
   const newVersion = { writtenAtMs: shard.timeMs, kind };
-  return encodeHistoryAfter(newVersion, valueBytes, previous, settings.maxVersions ?? 0, expiryRevision);
+  const marksGap = supports(shard.featureLevel, 'historyGaps');
+  return encodeHistoryAfter(newVersion, valueBytes, previous, settings.maxVersions ?? 0, expiryRevision, marksGap);
 }
 
 /**

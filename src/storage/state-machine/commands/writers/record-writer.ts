@@ -5,13 +5,13 @@
 
 import { supports } from '../../../../base/index.js';
 import { ringHash } from '../../../../protocol/ring/index.js';
-import { KeyChange } from '../../../../protocol/wire/index.js';
+import { KeyChange, type Version } from '../../../../protocol/wire/index.js';
 import type { ChangeRing } from '../../changes/change-ring.js';
 import { droppedHistoryKey, encodeRemoval, encodeRemovalsFrom, removalKey } from '../../changes/removals.js';
 import { type IndexableValue, indexableValueOf } from '../../indexes/field-entries.js';
 import { layoutOf } from '../../records/bucket-layouts.js';
 import { dataKey, expiryHintKey, placeholderValue } from '../../records/keys.js';
-import type { VersionList } from '../../records/ordered-versions.js';
+import { type VersionList, withoutGap } from '../../records/ordered-versions.js';
 import { encodedHistoryIn, hasOwnTtl, type StoredValue, storedBytesOf, valueIn } from '../../records/stored-values.js';
 import { encodeVersionList, removedKeyExpiryMs } from '../../records/versions.js';
 import type { LocalBuckets } from '../../shards/local-buckets.js';
@@ -56,7 +56,10 @@ export class RecordWriter {
     const isAdded = previous === undefined && (valueRef === 0 || values.isDeleted(valueRef));
     const pending = pipeline.pendingWritesOf(shard);
     const { values: pendingValues } = pending;
-    const [versions, oldBytes] = [encodeVersionList(newVersions), previous && storedBytesOf(previous)];
+    const storableVersions = supports(shard.featureLevel, 'historyGaps')
+      ? newVersions
+      : (newVersions.map(withoutGap) as [Version, ...Version[]]);
+    const [versions, oldBytes] = [encodeVersionList(storableVersions), previous && storedBytesOf(previous)];
     // Only older versions were dropped.
     const isSameValue = previous?.revision === revision;
     values.put(

@@ -79,6 +79,11 @@ export const history = defineCommand({
           ? versions.map((version) => lineOf(context, version)).join('')
           : context.table(columns, versions.map(rowOf)),
     );
+    const gapEnd = versions.find(({ afterGap }) => afterGap);
+    if (gapEnd !== undefined && !context.wantsJson)
+      context.io.err.write(
+        `kvctl: versions before revision ${gapEnd.revision} were dropped, because the versions of one key can have at most 900,000 bytes together\n`,
+      );
     if (versions.length === 1 && context.args.output !== 'raw') await remarkIfHistoryIsOff(context, key);
     return exitCodes.ok;
   },

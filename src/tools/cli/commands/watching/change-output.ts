@@ -1,5 +1,6 @@
 /** Formats the changes of a watch, one per line. Each sibling gets its own line, except in JSON. */
 import type { ResetReason, WatchedChange } from '../../../../client/connection/index.js';
+import type { RevisionGap } from '../../../../protocol/wire/index.js';
 import { escapeToOneLine, jsonLine } from '../../../terminal/index.js';
 import type { Context } from '../../frame/context.js';
 import { keyFields, valueFields } from '../../options/key-options.js';
@@ -51,5 +52,14 @@ export function reportWatchEvent({ io, wantsJson }: Context, marker: WatchMarker
   if (wantsJson) return jsonLine({ op: marker, ...(reason && { reason }) });
   const resetMessage = `${resetCauses[reason ?? 'expired']}. The watch was reset: discard its earlier output, because all keys are listed again`;
   io.err.write(`kvctl: ${marker === 'reset' ? resetMessage : caughtUpMessage}\n`);
+  return '';
+}
+
+/** Like `reportWatchEvent`. */
+export function reportGap({ io, wantsJson }: Context, gap: RevisionGap): string {
+  if (wantsJson) return jsonLine({ op: 'gap', ...gap });
+  io.err.write(
+    `kvctl: changes from revision ${gap.fromRevision} to ${gap.toRevision} may be missing, because the bucket's history no longer retains them\n`,
+  );
   return '';
 }

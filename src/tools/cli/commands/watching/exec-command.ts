@@ -5,7 +5,7 @@
 import { isUtf8 } from 'node:buffer';
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
-import type { ResetReason, WatchedChange } from '../../../../client/connection/index.js';
+import type { ChangePage, WatchedChange } from '../../../../client/connection/index.js';
 import { exitCodes, unguardedStream } from '../../../terminal/index.js';
 import type { Context } from '../../frame/context.js';
 
@@ -21,23 +21,30 @@ const clearedVariables = {
   KV_KEY_B64: undefined,
   KV_REVISION: undefined,
   KV_RESET_REASON: undefined,
+  KV_FROM_REVISION: undefined,
+  KV_TO_REVISION: undefined,
 };
 
 /** The exit code as a shell reports it. */
 const shellExitCode = (code: number | null, signal: NodeJS.Signals | null): number =>
   code ?? 128 + (signal === null ? 0 : constants.signals[signal]);
 
-/** Runs the command and resolves with its exit code. If `change` is undefined, the watch was reset for `reason`. */
+function pageVariables({ isReset, resetReason, gap }: ChangePage): Record<string, string | undefined> {
+  if (isReset || gap === undefined) return { KV_OP: 'reset', KV_RESET_REASON: resetReason };
+  return { KV_OP: 'gap', KV_FROM_REVISION: String(gap.fromRevision), KV_TO_REVISION: String(gap.toRevision) };
+}
+
+/** Runs the command and resolves with its exit code. If `change` is undefined, it runs for the page's reset or gap. */
 export function runExecCommand(
   context: Context,
   command: string,
   change: WatchedChange | undefined,
-  reason?: ResetReason,
+  page: ChangePage,
 ): Promise<number> {
   const { io, args } = context;
   const variables =
     change === undefined
-      ? { KV_OP: 'reset', KV_RESET_REASON: reason }
+      ? pageVariables(page)
       : { ...keyVariables(context, change.key), KV_OP: change.op, KV_REVISION: String(change.revision) };
   const child = spawn(command, {
     shell: true,

@@ -57,6 +57,11 @@ export function Versions({ bucket, value, isDeleted, isWritable, onDone }: Props
           </li>
         ))}
       </ol>
+      {versions.some(({ afterGap }) => afterGap) ? (
+        <p class="quiet">
+          Earlier versions were dropped, because those of one key can have at most 900,000 bytes together.
+        </p>
+      ) : null}
       {openedVersion === undefined || displayValue === undefined ? null : (
         <>
           <ValueView

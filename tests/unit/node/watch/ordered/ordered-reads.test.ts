@@ -274,3 +274,12 @@ test('a fresh request is not caught up by a feed that lags', async (t) => {
   node.script.push(pageOf({}, { upTo: 3, shardRevision: 3, head }), pageOf({ b: 4, z: 5 }, { upTo: 5, head }));
   t.deepEqual((await node.watch('1', true)).keys, ['b', 'z']);
 });
+
+test('the feed does not hide the gap in a page from storage', async (t) => {
+  const node = nodeOf(t);
+  const stored = pageOf({ hot: 4 }, { upTo: 4, isComplete: false, head: {} });
+  const fed = node.feed(1, stored);
+  node.script.push(stored, stored);
+  await fed;
+  t.like(await node.watch('1'), { keys: ['hot'], gap: { fromRevision: 2, toRevision: 3 } });
+});

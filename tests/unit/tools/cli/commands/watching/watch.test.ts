@@ -165,3 +165,14 @@ test('after a run that ended within its first page, the next begins with a reset
   const { out, asked } = await watched([...file, '-o', 'json'], [page('t2', [])]);
   t.deepEqual([out, asked.since], ['{"op":"reset"}\n{"op":"caughtUp"}\n', undefined]);
 });
+
+test('a gap is reported before the changes of its page, in every form', async (t) => {
+  const changes = [page('t1', [put('a', '1', 7)], { gap: { fromRevision: 4, toRevision: 6 } })];
+  const json = await watched(['-o', 'json'], changes);
+  t.deepEqual(JSON.parse(json.out.split('\n')[0] ?? ''), { op: 'gap', fromRevision: 4, toRevision: 6 });
+  t.like(await watched(['-o', 'raw'], changes), { out: 'put\ta\t1\n' });
+  t.regex((await watched([], changes)).err, /changes from revision 4 to 6 may be missing/);
+  const env = { ...fakeServerEnv, PATH: process.env.PATH as string };
+  const script = 'echo "$KV_OP $KV_FROM_REVISION $KV_TO_REVISION $KV_REVISION"';
+  t.is((await watched(['--exec', script], changes, { env })).out, 'gap 4 6 \nput   7\n');
+});

@@ -270,6 +270,10 @@ t.test("kvctl's data commands print the same for an application with a key prefi
   t.match(exported, /"expiresAtMs":\[null,\d+\]/);
   await done('import -b tags', exported.replace('blog.1', 'blog.copy'));
   t.equal(await done('members -b tags blog.copy'), await done('members -b tags blog.1'));
+  await as('admin', 'bucket config posts --ttl 1h');
+  await done('import -b posts', '{"key":"blog.lasting","value":"v","ttlMs":-1}');
+  t.match(JSON.parse(await done('export - blog.lasting -b posts')), { ttlMs: -1 });
+  await as('admin', 'bucket config posts --ttl 0');
   const argv = ['lock', 'blog.job', '-b', 'posts', '-c', configOf('app-blog'), '--', 'sh', '-c', 'exit 9'];
   t.equal((await runProgram(kvctlPath, argv, { cwd: cluster.root })).code, 9);
   t.match(await as('app-blog', 'export - blog. -b posts --consistency one'), {

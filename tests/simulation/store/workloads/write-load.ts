@@ -398,7 +398,9 @@ export class WriteLoad {
         // A unique write has two steps. If the first is lost with its history, a repeat does not find the second.
         const maxApplications = (oracle: BucketOracle): number =>
           index >= timelineCount && hadUnique(oracle) ? 2 : isLost(oracle) ? 1 : (expectedApplications ?? 1);
-        const overappliedBucket = [...buckets.values()].find((oracle) =>
+        // No client writes to a copy of `restoreKeys`, where removing the bucket's TTL writes a value again.
+        const originals = [...buckets.values()].filter((oracle) => !oracle.settingsHistory[0]?.name.endsWith('-keys'));
+        const overappliedBucket = originals.find((oracle) =>
           appliedIn(oracle).some((count) => count > maxApplications(oracle) + maxLostRunsOf(write)),
         );
         if (overappliedBucket !== undefined)

@@ -16,7 +16,6 @@ const newOrderId = () => `${Date.now()}-${randomBytes(6).toString('hex')}`;
 export function placeOrder({ store, carts, stock, orders, jobs }: Shop, userId: string, requestId: string) {
   return store.transact(
     async (t): Promise<Order> => {
-      // The request id is stored with the first key that is read, so that key must be the same in every retry.
       const items = await t.get(carts, userId);
       if (items === undefined) throw new Refusal(409, 'the cart is empty');
       for (const [sku, quantity] of Object.entries(items)) {
@@ -30,7 +29,7 @@ export function placeOrder({ store, carts, stock, orders, jobs }: Shop, userId: 
       t.delete(carts, userId);
       return order;
     },
-    { requestId: `order.${requestId}` },
+    { requestId: `order.${userId}.${requestId}` },
   );
 }
 

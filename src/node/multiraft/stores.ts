@@ -1,5 +1,5 @@
 /** Treats a node's two stores, one for Raft shards and one for leaderless buckets, as a unit. */
-import type { ClusterMap } from '../../protocol/wire/index.js';
+import { type ClusterMap, featureLevelOf } from '../../protocol/wire/index.js';
 import { desiredIndexesOf } from '../../storage/state-machine/index.js';
 import { divideCacheBetweenStores } from '../leaderless/index.js';
 import type { HostDeps } from './host-deps.js';
@@ -42,5 +42,5 @@ export function applyBucketSettings(stores: NodeStores, map: ClusterMap): void {
   const { buckets, epoch } = map;
   sizeCaches(stores, map);
   store.expiryHints.setBucketTtls(buckets);
-  store.indexes.setDesired(desiredIndexesOf(buckets), epoch);
+  store.indexes.setDesired(desiredIndexesOf(buckets), epoch, featureLevelOf(map));
 }

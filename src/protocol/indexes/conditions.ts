@@ -2,7 +2,14 @@
  * Secondary index query conditions: their object form, their text form, and the range of index keys (`IndexKeyRange`) that
  * they select.
  */
-import { describeValue, isRecord, RingraftError, withOwnProperties } from '../../base/index.js';
+import {
+  describeValue,
+  isRecord,
+  isUnsafeNumber,
+  parseExactJson,
+  RingraftError,
+  withOwnProperties,
+} from '../../base/index.js';
 import {
   encodeRangeOperand,
   fullIndexRange,
@@ -37,11 +44,21 @@ const isBound = (name: string): boolean => name !== 'eq' && name !== 'prefix';
 
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
+/** Whether the operand shares its entry with other integers. */
+export const isApproximate = (operand: unknown): operand is number | bigint =>
+  (typeof operand === 'number' || typeof operand === 'bigint') && isUnsafeNumber(Number(operand));
+
 const rangeByOperator: { readonly [Name in ConditionName]: (operand: Scalar) => IndexKeyRange } = {
   eq: rangeOfValue,
-  gt: (operand) => ({ gte: rangeOfValue(operand).lt, lt: rangeOfSameType(operand).lt }),
+  gt: (operand) => ({
+    gte: rangeOfValue(operand)[isApproximate(operand) ? 'gte' : 'lt'],
+    lt: rangeOfSameType(operand).lt,
+  }),
   gte: (operand) => ({ gte: rangeOfValue(operand).gte, lt: rangeOfSameType(operand).lt }),
-  lt: (operand) => ({ gte: rangeOfSameType(operand).gte, lt: rangeOfValue(operand).gte }),
+  lt: (operand) => ({
+    gte: rangeOfSameType(operand).gte,
+    lt: rangeOfValue(operand)[isApproximate(operand) ? 'lt' : 'gte'],
+  }),
   lte: (operand) => ({ gte: rangeOfSameType(operand).gte, lt: rangeOfValue(operand).lt }),
   prefix: (operand) => rangeOfTextPrefix(String(operand)),
 };
@@ -52,12 +69,15 @@ function checkOperand(name: ConditionName, operand: unknown): asserts operand is
     return;
   }
   if (name === 'prefix') throw badRequest('prefix must be a string');
-  if (operand === null || typeof operand === 'boolean') return;
+  if (operand === null || typeof operand === 'boolean' || typeof operand === 'bigint') return;
   if (typeof operand === 'number' && Number.isFinite(operand)) return;
   throw badRequest(`${name} must be a string, a number, true, false or null, not ${describeValue(operand)}`);
 }
 
-/** Returns the index range that meets all the conditions, or undefined if it is empty. */
+/**
+ * Returns the index range that meets all the conditions, or undefined if it is empty. It includes the whole entry of an
+ * approximate operand.
+ */
 export function rangeForConditions(conditions: IndexConditions): IndexKeyRange | undefined {
   let { gte, lt } = fullIndexRange;
   for (const name of conditionNames) {
@@ -91,7 +111,7 @@ export function parseWhere(where: unknown): IndexSelection {
   }
   const [index, rawCondition] = entry;
   const condition = jsonFormOf(rawCondition);
-  const isScalar = condition === null || ['string', 'number', 'boolean'].includes(typeof condition);
+  const isScalar = condition === null || ['string', 'number', 'bigint', 'boolean'].includes(typeof condition);
   const conditions = isScalar ? { eq: condition as Scalar } : parseConditions(index, condition);
   rangeForConditions(conditions);
   return { index, conditions };
@@ -137,7 +157,7 @@ function isObjectLiteral(value: unknown): boolean {
 /** Parses a JSON number, boolean, null or quoted string. Anything else is taken as a literal string. */
 function parseScalar(text: string): Scalar {
   try {
-    const value: unknown = JSON.parse(text);
+    const value: unknown = parseExactJson(text);
     if (typeof value !== 'object' || value === null) return value as Scalar;
   } catch {}
   return text;

@@ -9,20 +9,22 @@
  *     32 number: an f64, with all bits flipped if it is negative, otherwise only the sign bit
  *     48 string: its bytes with 00 escaped as 00 ff, then 00 01; if truncated, 00 02 and a 16-byte hash
  *
+ * Integers beyond 2^53 and truncated strings have approximate entries, which `exact-matches.ts` tells apart by the values.
+ *
  * Invariant: no entry is a prefix of another, so index keys sort by entry and then by key.
  */
 import { createHash } from 'node:crypto';
-import { prefixEnd, RingraftError } from '../../base/index.js';
+import { parseExactJson, prefixEnd, RingraftError } from '../../base/index.js';
 import { type IndexSource, partOfKey, selectValues } from './source.js';
 
 /** The values that can be indexed. Objects get no entries. */
-export type Scalar = null | boolean | number | string;
+export type Scalar = null | boolean | number | bigint | string;
 
 const IndexEntryKind = { Null: 16, False: 17, True: 18, Number: 32, Text: 48, End: 64 } as const;
 
 /** Longer strings are ordered only by this many leading bytes. Equality still works, through their hash. */
 const maxOrderedTextBytes = 512;
-/** The maximum number of distinct array elements that are indexed for one key. */
+/** The maximum number of distinct array elements of one key in a unique index, and in any index before `wholeLists`. */
 export const maxIndexedElements = 256;
 
 const numberEntryBytes = 9;
@@ -43,7 +45,7 @@ function textEntryPrefix(text: Buffer): Buffer {
   return Buffer.from(escapedBytes);
 }
 
-function textEntry(text: Buffer): Buffer {
+export function textEntry(text: Buffer): Buffer {
   if (text.length <= maxOrderedTextBytes) return Buffer.concat([textEntryPrefix(text), textTerminator]);
   const hash = createHash('sha256').update(text).digest().subarray(0, hashBytes);
   return Buffer.concat([textEntryPrefix(text.subarray(0, maxOrderedTextBytes)), truncatedTextTerminator, hash]);
@@ -63,11 +65,11 @@ function numberEntry(number: number): Buffer {
 export function encodeIndexEntry(scalar: Scalar): Buffer {
   if (scalar === null) return kindByte(IndexEntryKind.Null);
   if (typeof scalar === 'boolean') return kindByte(scalar ? IndexEntryKind.True : IndexEntryKind.False);
-  return typeof scalar === 'number' ? numberEntry(scalar) : textEntry(Buffer.from(scalar));
+  return typeof scalar === 'string' ? textEntry(Buffer.from(scalar)) : numberEntry(Number(scalar));
 }
 
 const isScalar = (value: unknown): value is Scalar =>
-  value === null || typeof value === 'boolean' || typeof value === 'number' || typeof value === 'string';
+  value === null || (typeof value !== 'object' && value !== undefined);
 
 /** Yields the scalars at the path. An array yields each of its scalar elements. */
 function* scalarsIn(value: unknown, steps: Extract<IndexSource, { type: 'value' }>['steps']): Generator<Scalar> {
@@ -78,19 +80,23 @@ function* scalarsIn(value: unknown, steps: Extract<IndexSource, { type: 'value' 
 }
 
 /**
- * One key's entries in one index. `isTruncated` means that the value has more than `maxIndexedElements` distinct elements, and the
- * rest are not indexed.
+ * One key's entries in one index. `isTruncated` means that the value has more distinct elements than were asked for, and
+ * the rest have no entries.
  */
 export type IndexedEntries = { readonly entries: readonly Buffer[]; readonly isTruncated: boolean };
 
 const noIndexedEntries: IndexedEntries = { entries: [], isTruncated: false };
 
-function entriesAtPath(value: unknown, steps: Extract<IndexSource, { type: 'value' }>['steps']): IndexedEntries {
+function entriesAtPath(
+  value: unknown,
+  steps: Extract<IndexSource, { type: 'value' }>['steps'],
+  maxElements: number,
+): IndexedEntries {
   const entries = new Map<Scalar, Buffer>();
   let isTruncated = false;
   for (const scalar of scalarsIn(value, steps)) {
     if (entries.has(scalar)) continue;
-    isTruncated = entries.size === maxIndexedElements;
+    isTruncated = entries.size === maxElements;
     if (isTruncated) break;
     entries.set(scalar, encodeIndexEntry(scalar));
   }
@@ -108,23 +114,28 @@ const containerStartPattern = /^\s*[[{]/;
  * Returns undefined, in which no path matches, if the value is not JSON. Unless `includesScalars`, only objects and arrays are
  * parsed.
  */
-function tryParseJson(value: Buffer, includesScalars: boolean): unknown {
+function tryParseJson(value: Buffer, includesScalars: boolean, parse: (text: string) => unknown = JSON.parse): unknown {
   const text = value.toString();
   if (!includesScalars && !containerStartPattern.test(text)) return undefined;
   try {
-    return JSON.parse(text);
+    return parse(text);
   } catch {
     return undefined;
   }
 }
 
-function indexEntriesOf(sources: readonly IndexSource[], key: Buffer, value: Buffer): readonly IndexedEntries[] {
+function indexEntriesOf(
+  sources: readonly IndexSource[],
+  key: Buffer,
+  value: Buffer,
+  maxElements: number,
+): readonly IndexedEntries[] {
   const pathSources = sources.filter((source) => source.type === 'value');
   const includesScalars = pathSources.some(({ steps }) => steps.length === 0);
   const document = pathSources.length === 0 ? undefined : tryParseJson(value, includesScalars);
   return sources.map((source) => {
     if (source.type === 'value')
-      return document === undefined ? noIndexedEntries : entriesAtPath(document, source.steps);
+      return document === undefined ? noIndexedEntries : entriesAtPath(document, source.steps, maxElements);
     const keyPart = partOfKey(key, source.part);
     return keyPart === undefined ? noIndexedEntries : { entries: [textEntry(keyPart)], isTruncated: false };
   });
@@ -135,12 +146,13 @@ export const entriesOf = (
   sources: readonly IndexSource[],
   key: Buffer,
   value: Buffer,
-): readonly (readonly Buffer[])[] => indexEntriesOf(sources, key, value).map(({ entries }) => entries);
+  maxElements = Number.POSITIVE_INFINITY,
+): readonly (readonly Buffer[])[] => indexEntriesOf(sources, key, value, maxElements).map(({ entries }) => entries);
 
-/** Returns the distinct values that an index finds in a key, without the limit of `maxIndexedElements`. */
+/** Returns the distinct values that an index finds in a key, with all digits of large integers. */
 export function indexedValues(source: IndexSource, key: Buffer, value: Buffer): readonly Scalar[] {
   if (source.type === 'value')
-    return [...new Set(scalarsIn(tryParseJson(value, source.steps.length === 0), source.steps))];
+    return [...new Set(scalarsIn(tryParseJson(value, source.steps.length === 0, parseExactJson), source.steps))];
   const keyPart = partOfKey(key, source.part);
   return keyPart === undefined ? [] : [keyPart.toString()];
 }
@@ -161,7 +173,7 @@ export const uniqueValuesOf = (
   key: Buffer,
   value: Buffer,
 ): readonly IndexedEntries[] =>
-  indexEntriesOf(sources, key, value).map(({ entries, isTruncated }) => ({
+  indexEntriesOf(sources, key, value, maxIndexedElements).map(({ entries, isTruncated }) => ({
     entries: entries.filter(countsForUniqueness),
     isTruncated,
   }));
@@ -185,6 +197,27 @@ function endOfEntry(indexKey: Buffer): number {
 }
 
 export const userKeyOfIndexKey = (indexKey: Buffer): Buffer => indexKey.subarray(endOfEntry(indexKey));
+
+/** The first two bytes of the entries of -2^53 and 2^53, after the kind. */
+const [unsafeNegative, unsafePositive] = [0x3cbf, 0xc340];
+
+/**
+ * If the entry that begins this index key is approximate: the prefix of all index keys among which it has no exact order.
+ * They are a *tie*. Hot path: it runs for every result of a query.
+ */
+export function tieOf(indexKey: Buffer): Buffer | undefined {
+  if (indexKey[0] === IndexEntryKind.Number && indexKey.length >= numberEntryBytes) {
+    const exponent = indexKey.readUInt16BE(1);
+    return exponent <= unsafeNegative || exponent >= unsafePositive
+      ? indexKey.subarray(0, numberEntryBytes)
+      : undefined;
+  }
+  if (indexKey[0] !== IndexEntryKind.Text || indexKey.length <= maxOrderedTextBytes) return undefined;
+  const entry = indexKey.subarray(0, endOfEntry(indexKey));
+  // Within the text, 00 is always followed by ff.
+  const terminatorOffset = entry.indexOf(truncatedTextTerminator);
+  return terminatorOffset < 0 ? undefined : entry.subarray(0, terminatorOffset + truncatedTextTerminator.length);
+}
 
 /** A range [gte, lt) of index keys, each an encoded value followed by the user key. */
 export type IndexKeyRange = { readonly gte: Buffer; readonly lt: Buffer };

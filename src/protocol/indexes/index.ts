@@ -18,8 +18,17 @@ export {
   maxIndexedElements,
   rangeOfEntry,
   type Scalar,
+  tieOf,
   tooManyElementsMessage,
   uniqueValuesOf,
   userKeyOfIndexKey,
 } from './entries.js';
+export {
+  compareExactValues,
+  type ExactQuery,
+  type ExactValue,
+  exactValuesOf,
+  hasApproximateOperand,
+  isExactMatch,
+} from './exact-matches.js';
 export { type IndexSource, parseIndexSource } from './source.js';

@@ -78,7 +78,9 @@ export async function searchKeys(deps: ConsoleDeps, query: ConsoleQueryFields['s
 
 /** The values are shown as JSON, because the index tells the number 18 from the string "18". */
 function rowWithIndexValues(item: ScanItem, { name, on }: { readonly name: string; readonly on: string }): KeyRow {
-  const values = indexedValues(parseIndexSource(on), item.key, item.value).map((value) => JSON.stringify(value));
+  const values = indexedValues(parseIndexSource(on), item.key, item.value).map((value) =>
+    typeof value === 'bigint' ? String(value) : JSON.stringify(value),
+  );
   return { ...keyRow(item), indexed: `${name}: ${previewOf(Buffer.from(values.join(', ')))}` };
 }
 

@@ -1,5 +1,5 @@
 /** Secondary index queries over the NATS API: paged results, counts and the rank of a key. */
-import { asBuffer, emptyBytes, RingraftError } from '../../../base/index.js';
+import { asBuffer, emptyBytes, RingraftError, stringifyExactJson } from '../../../base/index.js';
 import { parseWhere, type Where } from '../../../protocol/indexes/index.js';
 import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
 import {
@@ -60,7 +60,7 @@ class FindCall<T> extends DualFormCall implements ApiCall<T> {
 
   protected buildBodyForm(timeoutMs: number): OutgoingMessage {
     const { where, prefix, ...options } = this.parameters;
-    const fields = { ...options, where: JSON.stringify(where), prefix: asBytes(prefix), timeoutMs };
+    const fields = { ...options, where: stringifyExactJson(where), prefix: asBytes(prefix), timeoutMs };
     return { subject: this.subject, payload: encodePublicRequest('KvFindRequest', fields), headers: protobufHeaders };
   }
 
@@ -73,7 +73,7 @@ class FindCall<T> extends DualFormCall implements ApiCall<T> {
       if (value !== undefined) headers[requestHeaders[name as keyof typeof options]] = String(value);
     }
     if (rank !== undefined) headers[`${requestHeaders.rank}-B64`] = rank.toString('base64');
-    return { subject: `${this.subject}.${subjectSuffix}`, payload: Buffer.from(JSON.stringify(where)), headers };
+    return { subject: `${this.subject}.${subjectSuffix}`, payload: Buffer.from(stringifyExactJson(where)), headers };
   }
 
   parseResponse(message: BusMessage): T {

@@ -2,12 +2,16 @@
 import { asBuffer, emptyBytes, isRingraftError, keyAfter, RingraftError, toStoredKey } from '../../../base/index.js';
 import {
   entriesOf,
+  hasApproximateOperand,
+  type IndexConditions,
   type IndexKeyRange,
   type IndexSelection,
+  type IndexSource,
   parseIndexSource,
   parseWhere,
   rangeForSource,
   rangeOfEntry,
+  tieOf,
   userKeyOfIndexKey,
 } from '../../../protocol/indexes/index.js';
 import type { BucketIndex, IndexQuery, MapBucket, ScanPair } from '../../../protocol/wire/index.js';
@@ -18,6 +22,7 @@ import {
   findOptions,
   inheritAbortSignal,
   isBucketGone,
+  onPassed,
   scanLimit,
   startEagerly,
   toBytes,
@@ -25,6 +30,7 @@ import {
 } from '../../core/index.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
 import { type BucketScans, withFirstPageBy } from './bucket-scans.js';
+import { exactMatches, inExactOrder } from './exact-finds.js';
 
 export type BucketFindsDeps = {
   readonly buckets: BucketNames;
@@ -37,6 +43,8 @@ export type BucketFindsDeps = {
 type IndexQueryPlan = {
   readonly bucket: MapBucket;
   readonly index: BucketIndex;
+  readonly source: IndexSource;
+  readonly conditions: IndexConditions;
   readonly indexRange: IndexKeyRange | undefined;
   /** The query is for one indexed value, so the results are in key order. */
   readonly isOneValue: boolean;
@@ -63,19 +71,32 @@ export class BucketFinds {
     let queryPlan = await this.resolveIndex(name, selection, deadline);
     let yieldedCount = 0;
     let lastPosition = emptyBytes;
+    // The first tie among the results. From there on, they are read with their values.
+    let tie: Buffer | undefined;
     for (;;) {
       try {
-        for await (const item of this.read(queryPlan, options, limit + 1, toFoundItem)) {
-          if (yieldedCount++ === limit) {
+        const isExact = tie !== undefined || needsValues(queryPlan, options);
+        const items = isExact
+          ? this.readExactly(queryPlan, options, limit + 1 - yieldedCount, tie)
+          : this.read(queryPlan, options, limit + 1, toFoundItem);
+        for await (const item of items) {
+          if (yieldedCount === limit) {
             options.onMore?.(continuationTokenOf(lastPosition));
             return;
           }
+          if (!isExact && sortsTies(queryPlan, options)) {
+            tie = tieOf(item.place as Buffer);
+            if (tie !== undefined) break;
+          }
+          yieldedCount++;
           lastPosition = item.place as Buffer;
           yield item;
         }
-        return;
+        if (isExact || tie === undefined) return;
+        queryPlan = this.withNextDeadline(queryPlan, options);
       } catch (error) {
         if (yieldedCount > 0 || !isBucketGone(error)) throw error;
+        tie = undefined;
         queryPlan = await this.resolveIndex(name, selection, deadline, queryPlan);
       }
     }
@@ -126,12 +147,21 @@ export class BucketFinds {
     const storedEntry = await this.deps.get(queryPlan.bucket.name, bytes, readOptions);
     if (storedEntry === undefined) return undefined;
     const storedKey = toStoredKey(queryPlan.bucket, bytes);
-    const [entries = []] = entriesOf([parseIndexSource(queryPlan.index.on)], storedKey, storedEntry.value);
+    const [entries = []] = entriesOf([queryPlan.source], storedKey, storedEntry.value);
     const matchingEntries = entries.filter(
       (entry) => entry.compare(indexRange.gte) >= 0 && entry.compare(indexRange.lt) < 0,
     );
     const entry = matchingEntries.at(options.reverse === true ? -1 : 0);
     if (entry === undefined) return undefined;
+    if (needsValues(queryPlan, options) || (sortsTies(queryPlan, options) && tieOf(entry) !== undefined)) {
+      let rank = 0;
+      for await (const item of this.readExactly(queryPlan, { ...options, keysOnly: true }, Number.POSITIVE_INFINITY)) {
+        if (rank === limit) break;
+        if (item.key.equals(bytes)) return rank;
+        rank++;
+      }
+      return undefined;
+    }
     const position = Buffer.concat([entry, storedKey]);
     const { gte, lt } = remainingRange(withKeyPrefix(indexRange, queryPlan, options), options);
     if (position.compare(gte) < 0 || position.compare(lt) >= 0) return undefined;
@@ -146,10 +176,76 @@ export class BucketFinds {
     subrange?: IndexKeyRange,
   ): Promise<number> {
     let sum = 0;
+    if (needsValues(queryPlan, options)) {
+      for await (const _ of this.readExactly(queryPlan, { ...options, keysOnly: true }, Number.POSITIVE_INFINITY))
+        sum++;
+      return sum;
+    }
     const countOf = ({ count = 0 }: ScanPair): number => count;
     for await (const count of this.read(queryPlan, options, Number.POSITIVE_INFINITY, countOf, true, subrange))
       sum += count;
     return sum;
+  }
+
+  /**
+   * The results as their values decide, from the start of `firstTie` or else from `after`. `expectedCount` only sizes the
+   * first request.
+   */
+  private async *readExactly(
+    queryPlan: IndexQueryPlan,
+    options: FindOptions,
+    expectedCount: number,
+    firstTie?: Buffer,
+  ): AsyncGenerator<FoundItem> {
+    const { indexRange } = queryPlan;
+    if (indexRange === undefined) return;
+    const [reverse, keysOnly, everyPlace] = [options.reverse === true, options.keysOnly === true, !!options.everyPlace];
+    const queryRange = withKeyPrefix(indexRange, queryPlan, options);
+    const after = positionOf(options);
+    const sorts = sortsTies(queryPlan, options);
+    const tie = firstTie ?? (sorts && after !== undefined ? tieOf(after) : undefined);
+    const range =
+      tie === undefined
+        ? remainingRange(queryRange, options)
+        : { ...queryRange, ...(reverse ? { lt: rangeOfEntry(tie).lt } : { gte: tie }) };
+    const readOptions = {
+      ...options,
+      keysOnly: false,
+      // A key's first entry in the range may be one that does not match.
+      everyPlace: everyPlace || (!queryPlan.isOneValue && hasApproximateOperand(queryPlan)),
+      // A position that the nodes have passed may lie after results that are not yielded yet.
+      [onPassed]: () => {},
+    };
+    const pairs = this.readInGrowingParts(queryPlan, readOptions, range, expectedCount + 1);
+    const matches = exactMatches(pairs, { ...queryPlan, indexRange }, { reverse, keysOnly, everyPlace });
+    for await (const { pair } of sorts ? inExactOrder(matches, reverse, after) : matches) yield toFoundItem(pair);
+  }
+
+  /** Reads the whole range, in small requests at first, because the caller may stop early. */
+  private async *readInGrowingParts(
+    firstPlan: IndexQueryPlan,
+    options: FindOptions,
+    firstRange: IndexKeyRange,
+    firstLimit: number,
+  ): AsyncGenerator<ScanPair> {
+    for (let [queryPlan, range, limit] = [firstPlan, firstRange, firstLimit]; ; limit *= 4) {
+      let count = 0;
+      let lastPosition = emptyBytes;
+      for await (const pair of this.read(queryPlan, options, limit, (item) => item, false, range)) {
+        count++;
+        lastPosition = pair.key;
+        yield pair;
+      }
+      if (count < limit) return;
+      range = rangeAfter(range, lastPosition, options);
+      queryPlan = this.withNextDeadline(queryPlan, options);
+    }
+  }
+
+  /** For a read that continues a query, and so has the timeout of a later page. */
+  private withNextDeadline(queryPlan: IndexQueryPlan, options: FindOptions): IndexQueryPlan {
+    const timeoutMs = options.stallTimeoutMs ?? options.timeoutMs;
+    return { ...queryPlan, deadline: this.deps.scans.startDeadline(timeoutMs ? { ...options, timeoutMs } : options) };
   }
 
   /** `subrange` restricts the scan to a subrange of the query. The default is the whole range, continuing from `after`. */
@@ -216,14 +312,18 @@ export class BucketFinds {
     const bucket = await this.deps.buckets.find(name, isExpectedBucket, deadline.nextStepMs);
     const index = findIndex(bucket);
     const isOneValue = conditions.eq !== undefined;
-    if (index !== undefined)
+    if (index !== undefined) {
+      const source = parseIndexSource(index.on);
       return {
         bucket,
         index,
-        indexRange: rangeForSource(parseIndexSource(index.on), conditions),
+        source,
+        conditions,
+        indexRange: rangeForSource(source, conditions),
         isOneValue,
         deadline,
       };
+    }
     if (bucket.merging !== undefined) {
       throw new RingraftError(
         'BAD_REQUEST',
@@ -255,8 +355,27 @@ function withKeyPrefix(
   return rangeOfEntry(Buffer.concat([indexRange.gte, toStoredKey(queryPlan.bucket, asBuffer(prefix))]));
 }
 
-function remainingRange({ gte, lt }: IndexKeyRange, { after, reverse }: FindOptions): IndexKeyRange {
-  if (after === undefined) return { gte, lt };
+/** The results for one value are in key order, and those of `everyPlace` in the order of their positions. */
+const sortsTies = ({ isOneValue }: IndexQueryPlan, { everyPlace }: FindOptions): boolean =>
+  !isOneValue && everyPlace !== true;
+
+/** Whether the entries alone cannot tell which keys match, or where the previous page has ended. */
+function needsValues(queryPlan: IndexQueryPlan, options: FindOptions): boolean {
+  if (hasApproximateOperand(queryPlan)) return true;
+  const after = sortsTies(queryPlan, options) ? positionOf(options) : undefined;
+  return after !== undefined && tieOf(after) !== undefined;
+}
+
+const rangeAfter = ({ gte, lt }: IndexKeyRange, position: Buffer, { reverse }: FindOptions): IndexKeyRange =>
+  reverse === true ? { gte, lt: position } : { gte: keyAfter(position), lt };
+
+function remainingRange(range: IndexKeyRange, options: FindOptions): IndexKeyRange {
+  const position = positionOf(options);
+  return position === undefined ? range : rangeAfter(range, position, options);
+}
+
+function positionOf({ after }: FindOptions): Buffer | undefined {
+  if (after === undefined) return undefined;
   const position = Buffer.from(after, 'base64url');
   try {
     userKeyOfIndexKey(position);
@@ -268,5 +387,5 @@ function remainingRange({ gte, lt }: IndexKeyRange, { after, reverse }: FindOpti
       { cause },
     );
   }
-  return reverse === true ? { gte, lt: position } : { gte: keyAfter(position), lt };
+  return position;
 }

@@ -3,7 +3,7 @@
  * Parsing is strict: a field that the endpoint does not read is refused, because a misspelt condition would otherwise
  * turn a conditional write into an unconditional one. The methods throw BAD_REQUEST for invalid input.
  */
-import { messageOf, RingraftError } from '../../../base/index.js';
+import { messageOf, parseExactJson, RingraftError } from '../../../base/index.js';
 
 export type RequestFieldReader = {
   string(name: string): string | undefined;
@@ -65,9 +65,9 @@ export function fromBase64(text: string, label: string): Buffer {
   return Buffer.from(text, 'base64');
 }
 
-export function parsedJson(text: string, label: string): unknown {
+export function parsedJson(text: string, label: string, parse = parseExactJson): unknown {
   try {
-    return JSON.parse(text);
+    return parse(text);
   } catch (cause) {
     throw badRequest(`${label} is not valid JSON: ${messageOf(cause)}`, cause);
   }

@@ -14,7 +14,8 @@ import { badRequest, checkedInteger, fromBase64, parsedJson, quoted, type Reques
 function parsedBody(payload: Buffer): unknown {
   // Invalid UTF-8 would be decoded as replacement characters, and stored as such.
   if (!isUtf8(payload)) throw badRequest('the body is not valid JSON: it is not UTF-8');
-  return parsedJson(payload.toString(), 'the body');
+  // Only `json` has a use for large integers.
+  return parsedJson(payload.toString(), 'the body', JSON.parse);
 }
 
 function requireValidUnicode(text: string, name: string): string {
@@ -39,11 +40,14 @@ const restrictingFields = knownOptions(
 export class JsonBody implements RequestFieldReader {
   private readonly consumedFieldNames = new Set<string>();
 
-  private constructor(private readonly fields: Readonly<Record<string, unknown>>) {}
+  private constructor(
+    private readonly fields: Readonly<Record<string, unknown>>,
+    private readonly payload?: Buffer,
+  ) {}
 
   /** Throws BAD_REQUEST unless the payload is a JSON object. */
   static parse(payload: Buffer): JsonBody {
-    return JsonBody.of(parsedBody(payload), 'the body');
+    return JsonBody.of(parsedBody(payload), 'the body', payload);
   }
 
   /** Throws BAD_REQUEST unless the payload is a JSON array. Its items are opened like those of `list`. */
@@ -51,11 +55,11 @@ export class JsonBody implements RequestFieldReader {
     return new JsonBody({ [name]: parsedBody(payload) }).list(name);
   }
 
-  private static of(value: unknown, label: string): JsonBody {
+  private static of(value: unknown, label: string, payload?: Buffer): JsonBody {
     if (typeof value !== 'object' || value === null || Array.isArray(value)) {
       throw badRequest(`${label} must be a JSON object`);
     }
-    return new JsonBody(value as Record<string, unknown>);
+    return new JsonBody(value as Record<string, unknown>, payload);
   }
 
   nameOf(name: string, isBytes = false): string {
@@ -117,7 +121,9 @@ export class JsonBody implements RequestFieldReader {
   }
 
   json(name: string): unknown {
-    return this.readField(name);
+    const value = this.readField(name);
+    if (value === undefined || this.payload === undefined) return value;
+    return (parsedJson(this.payload.toString(), 'the body') as JsonBody['fields'])[name];
   }
 
   list(name: string): readonly (() => RequestFieldReader)[] | undefined {

@@ -1,6 +1,6 @@
 /** Computes a key's entries in the secondary indexes of its bucket, as engine keys and records. */
 import { bytesToMapKey } from '../../../base/index.js';
-import { entriesOf } from '../../../protocol/indexes/index.js';
+import { entriesOf, maxIndexedElements } from '../../../protocol/indexes/index.js';
 import { type StoredValue, valueIn } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
 import { encodeSecondaryIndexRecord, type FieldIndex, secondaryIndexKey } from './field-keys.js';
@@ -17,16 +17,17 @@ export type SecondaryIndexEntries = ReadonlyMap<string, Buffer>;
 
 const noEntries: SecondaryIndexEntries = new Map();
 
-/** Returns the key's entries for each index, in the order of `indexes`. */
+/** Returns the key's entries for each index, in the order of `indexes`. See `ShardIndex` for `hasWholeLists`. */
 export function secondaryIndexEntries(
   indexes: readonly FieldIndex[],
   key: Buffer,
   indexable: IndexableValue | undefined,
+  hasWholeLists: boolean,
 ): readonly SecondaryIndexEntries[] {
   if (indexable === undefined) return indexes.map(() => noEntries);
   const { value, expiresAtMs } = indexable;
   const sources = indexes.map(({ source }) => source);
-  return entriesOf(sources, key, value).map((entries, i) => {
+  return entriesOf(sources, key, value, hasWholeLists ? undefined : maxIndexedElements).map((entries, i) => {
     const index = indexes[i] as FieldIndex;
     const entryNameOf = (entry: Buffer): string => bytesToMapKey(secondaryIndexKey(index, Buffer.concat([entry, key])));
     return new Map(

@@ -74,11 +74,12 @@ export class KnownIndexes {
   }
 
   /** The index entries of an engine pair, each with its engine key as a string. */
-  *entriesOf(key: Buffer, encoded: Buffer): Generator<readonly [string, Buffer]> {
+  *entriesOf(key: Buffer, encoded: Buffer, hasWholeLists = true): Generator<readonly [string, Buffer]> {
     if (!isDataKey(key)) return;
     const indexes = this.forBucket(bucketOfDataKey(key));
     if (indexes.length === 0) return;
-    for (const entries of secondaryIndexEntries(indexes, userKeyOfDataKey(key), indexableValueOf(decodeValue(encoded))))
+    const indexable = indexableValueOf(decodeValue(encoded));
+    for (const entries of secondaryIndexEntries(indexes, userKeyOfDataKey(key), indexable, hasWholeLists))
       yield* entries;
   }
 }

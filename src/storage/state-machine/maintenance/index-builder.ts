@@ -8,7 +8,7 @@ import { BackgroundPacer, type Clock, emptyBytes } from '../../../base/index.js'
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Engine } from '../../engine/index.js';
 import { type SecondaryIndexEntries, secondaryIndexEntries } from '../indexes/field-entries.js';
-import { buildNotStarted, type ShardIndex } from '../indexes/shard-indexes.js';
+import { buildNotStarted, mayBeTruncated, type ShardIndex } from '../indexes/shard-indexes.js';
 import { type Arc, dataKeyString, ringPositionOffset } from '../records/keys.js';
 import { isRemoved } from '../records/versions.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -26,8 +26,11 @@ export type IndexBuilderDeps = {
 };
 
 /** The share of the shard that the index covers, from 0 to 1. */
-export function builtFraction({ builtUpTo }: Pick<ShardIndex, 'builtUpTo'>, { start, end }: Arc): number {
-  if (builtUpTo === undefined) return 1;
+export function builtFraction(
+  { builtUpTo, lists }: Pick<ShardIndex, 'builtUpTo' | 'lists'>,
+  { start, end }: Arc,
+): number {
+  if (builtUpTo === undefined || lists === 'extending') return 1;
   return builtUpTo.length === 0 ? 0 : (builtUpTo.readUInt32BE(0) - start) / (end - start);
 }
 
@@ -60,7 +63,10 @@ export class IndexBuilder {
       const upTo = range.upTo.length === 0 ? undefined : Buffer.from(range.upTo);
       for (const [name, changedEntries] of concurrentWrites) if (isUpTo(name, upTo)) entries.set(name, changedEntries);
       const { indexChanges } = pipeline.pendingWritesOf(shard);
-      for (const records of entries.values()) for (const [name, record] of records) indexChanges.set(name, record);
+      for (const records of entries.values()) {
+        if (shardIndex.lists === 'extending' && !mayBeTruncated(records)) continue;
+        for (const [name, record] of records) indexChanges.set(name, record);
+      }
       shardIndex.builtUpTo = upTo;
       if (shard.indexes !== undefined) shard.indexes.isDirty = true;
       pipeline.markDirty(shard);
@@ -93,12 +99,17 @@ export class IndexBuilder {
   }
 
   private async entriesOf(
-    { index }: ShardIndex,
+    { index, lists }: ShardIndex,
     pairs: readonly ShardRangePair[],
   ): Promise<Map<string, SecondaryIndexEntries>> {
     const entriesByKey = new Map<string, SecondaryIndexEntries>();
     for (const [i, pair] of pairs.entries()) {
-      const [entries] = secondaryIndexEntries([index], pair.key, isRemoved(pair) ? undefined : pair);
+      const [entries] = secondaryIndexEntries(
+        [index],
+        pair.key,
+        isRemoved(pair) ? undefined : pair,
+        lists !== 'truncated',
+      );
       if (entries !== undefined) entriesByKey.set(dataKeyString(index.bucketId, ringHash(pair.key), pair.key), entries);
       if (i % pairsPerSlice === pairsPerSlice - 1) await this.pacer.pace();
     }

@@ -14,7 +14,9 @@ import {
   type BucketId,
   type Clock,
   messageOf,
+  newestFeatureLevel,
   type ShardId,
+  supports,
   systemShardId,
 } from '../../../base/index.js';
 import { parseIndexSource } from '../../../protocol/indexes/index.js';
@@ -51,6 +53,7 @@ export class IndexReconciler {
   /** The indexes in the cluster map. Undefined until `setDesired` is called. */
   private desiredIndexes: ReadonlyMap<number, FieldIndex> | undefined;
   private mapEpoch = 0;
+  private hasWholeLists = false;
   private readonly builder: IndexBuilder;
   private runPromise: Promise<void> | undefined;
   /** Indexes whose build hit damaged data. Their shards are going to be replaced. */
@@ -63,10 +66,11 @@ export class IndexReconciler {
     this.builder = new IndexBuilder(deps);
   }
 
-  /** Sets the indexes of the cluster map of this epoch. Returns at once. */
-  setDesired(indexes: readonly FieldIndex[], mapEpoch: number): void {
+  /** Sets the indexes of the cluster map of this epoch and feature level. Returns at once. */
+  setDesired(indexes: readonly FieldIndex[], mapEpoch: number, featureLevel = newestFeatureLevel): void {
     if (mapEpoch < this.mapEpoch || this.deps.damagedShards.indexDamage !== undefined) return;
     this.mapEpoch = mapEpoch;
+    this.hasWholeLists = supports(featureLevel, 'wholeLists');
     this.desiredIndexes = new Map(indexes.map((index) => [index.id, index]));
     for (const shard of this.deps.shards.values()) this.addMissingIndexes(shard);
     this.wake();
@@ -221,8 +225,13 @@ export class IndexReconciler {
         const isDesired = this.desiredIndexes?.has(index.id) === true && !shard.hasDropped(index.bucketId);
         if (!isDesired || shard.indexes?.find(index) !== undefined) continue;
         shard.indexes ??= new ShardIndexes();
-        shard.indexes.add(index, shard.appliedIndex === 0 ? undefined : buildNotStarted);
+        shard.indexes.add(
+          index,
+          shard.appliedIndex === 0 ? undefined : buildNotStarted,
+          this.hasWholeLists ? 'whole' : 'truncated',
+        );
       }
+      if (this.hasWholeLists) shard.indexes?.extendLists();
       this.wake();
     };
     if (shard.isApplying) shard.applyQueue.push(add);
@@ -238,6 +247,8 @@ export class IndexReconciler {
       shard.indexes?.find(shardIndex.index) === shardIndex;
     try {
       await this.builder.buildNext(shard, shardIndex, shouldContinue);
+      // A build that began before the level was raised is followed by a second one.
+      if (this.hasWholeLists && shouldContinue()) shard.indexes?.extendLists();
     } catch (error) {
       if (!isUnreadable(error)) throw error;
       this.unreadableBuilds.add(shardIndex);

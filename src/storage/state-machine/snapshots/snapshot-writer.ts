@@ -5,11 +5,11 @@
  * Invariant: the shard's position is written by `commit` alone, in a synced batch that also deletes the intent record.
  * Until then the shard has no state, whatever else the engine holds.
  */
-import { firstFeatureLevel, type Pacer, RingraftError, type ShardId } from '../../../base/index.js';
+import { firstFeatureLevel, type Pacer, RingraftError, type ShardId, supports } from '../../../base/index.js';
 import type { Engine, EngineBatch, EnginePair } from '../../engine/index.js';
 import { indexOfSecondaryKey } from '../indexes/field-keys.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
-import { encodeShardIndexes } from '../indexes/shard-indexes.js';
+import { encodeShardIndexes, type ShardIndex } from '../indexes/shard-indexes.js';
 import { encodeOrderedIndexEntry } from '../records/index-entries.js';
 import {
   bucketOfDataKey,
@@ -72,6 +72,10 @@ export class SnapshotWriter {
     this.batch = engine.batch();
   }
 
+  private get hasWholeLists(): boolean {
+    return supports(this.featureLevel, 'wholeLists');
+  }
+
   /** The buffers must not change until the batch is written. Hot path. */
   put(key: Buffer, value: Buffer): void {
     const isData = isDataKey(key);
@@ -95,7 +99,7 @@ export class SnapshotWriter {
       if (++pairCount % pairsPerSlice === 0) await pacer.pace();
       putDerivedRecords(this.batch, key, value, this.featureLevel);
       if (this.indexes.forBucket(bucketOfDataKey(key)).length === 0) continue;
-      for (const [name, record] of this.indexes.entriesOf(key, value)) {
+      for (const [name, record] of this.indexes.entriesOf(key, value, this.hasWholeLists)) {
         const entryKey = Buffer.from(name, 'latin1');
         this.batch.put(entryKey, record);
         this.secondaryIndexKeys.push(entryKey);
@@ -146,7 +150,8 @@ export class SnapshotWriter {
     await this.writePromise;
     this.removeDroppedIndexEntries();
     batch.put(this.positionKey, this.requirePosition());
-    const builtIndexes = Array.from(this.indexes.all(), (index) => ({ index, builtUpTo: undefined }));
+    const lists: ShardIndex['lists'] = this.hasWholeLists ? 'whole' : 'truncated';
+    const builtIndexes = Array.from(this.indexes.all(), (index) => ({ index, builtUpTo: undefined, lists }));
     if (builtIndexes.length > 0)
       batch.put(systemKey(shardId, SystemKind.FieldIndexes), encodeShardIndexes(builtIndexes));
     batch.delete(systemKey(shardId, SystemKind.Installing));

@@ -6,6 +6,7 @@
 import test from '#ava';
 import {
   type Clock,
+  levelFor,
   newestFeatureLevel,
   randomBetween,
   seededRandom,
@@ -151,6 +152,34 @@ test('an index is built alongside writes, and the build resumes after a crash', 
   fixture.store.indexes.setDesired(indexes, 10);
   await built(fixture);
   await checkAgreement(t, fixture, 'at the end');
+});
+
+test('an index with truncated lists gets the rest when the level rises, and serves queries meanwhile', async (t) => {
+  const [index, oldLevel] = [indexOn(2, '$.tags'), levelFor('wholeLists') - 1];
+  const list = (start: number, length = 300) =>
+    JSON.stringify({ tags: Array.from({ length }, (_, at) => start + at), filler: 'x'.repeat(60_000) });
+  const fixture = await StoreFixture.start();
+  const put = (key: string, value: string) => fixture.apply({ featureLevel: oldLevel, commands: [{ key, value }] });
+  const countOf = async (eq: number) => (await findAll(fixture, index, { conditions: { eq } })).count;
+  fixture.store.indexes.setDesired([index], 10, oldLevel);
+  await until('the index is built', () => fixture.store.indexes.builtFractionOf(testShard, index) === 1);
+  for (let at = 0; at < 12; at++) await put(`k${at}`, list(0));
+  await put('k0', list(-100));
+  await put('k0', list(0));
+  // An older release could not remove further entries.
+  t.deepEqual([await countOf(-1), await countOf(255), await countOf(256)], [0, 12, 0]);
+  await fixture.sync();
+  await fixture.restart();
+
+  fixture.store.indexes.setDesired([index], 11);
+  t.is(fixture.store.indexes.builtFractionOf(testShard, index), 1);
+  await put('k1', list(1));
+  await put('k2', list(0, 10));
+  await until('the lists are whole', async () => (await countOf(299)) === 11);
+  await put('k3', list(0, 10));
+  t.deepEqual([await countOf(0), await countOf(299), await countOf(300)], [11, 10, 1]);
+  for (const reverse of [false, true]) t.is((await findAll(fixture, index, { reverse })).keys.length, 12);
+  t.deepEqual(fixture.failures, []);
 });
 
 test('installing a snapshot derives the index entries, and leaves no old ones', async (t) => {

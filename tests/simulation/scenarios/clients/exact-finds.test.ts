@@ -1,0 +1,93 @@
+/**
+ * Goal: for any values and any query, `find` agrees with filtering a scan, also for long lists, large integers and long
+ * strings.
+ * Method: random values and queries on a simulated node with four shards, through both clients. Most values are close to
+ * others, so that they share an entry.
+ */
+import { inspect } from 'node:util';
+import { pause } from '../../../../src/base/index.js';
+import { fc } from '../../../support/fast-check.js';
+import { bucketName, testBothTransports } from '../transactions/transaction-fixture.js';
+
+type Scalar = null | boolean | number | bigint | string;
+
+const operators = { eq: [0], gt: [1], gte: [0, 1], lt: [-1], lte: [-1, 0] };
+type Conditions = { readonly [Name in keyof typeof operators]?: Scalar };
+
+const types = ['object', 'boolean', 'number', 'string'];
+const typeOf = (value: Scalar): number => types.indexOf(typeof value === 'bigint' ? 'number' : typeof value);
+
+function compare(a: Scalar, b: Scalar): number {
+  if (typeOf(a) !== typeOf(b)) return typeOf(a) - typeOf(b);
+  if (typeof a === 'string') return Buffer.compare(Buffer.from(a), Buffer.from(b as string));
+  return Number((a as number) > (b as number)) - Number((a as number) < (b as number));
+}
+
+const matches = (value: Scalar, conditions: Conditions): boolean =>
+  Object.entries(conditions).every(
+    ([name, operand]) =>
+      typeOf(value) === typeOf(operand) && operators[name as keyof Conditions].includes(compare(value, operand)),
+  );
+
+const largeInteger = fc
+  .tuple(fc.constantFrom(2n ** 53n, -(2n ** 53n), 10n ** 19n), fc.bigInt({ min: -2n, max: 2n }))
+  .map(([base, offset]) => base + offset);
+const longText = fc.constantFrom('', 'a', 'b', 'c', '\0', 'ab').map((end) => 'x'.repeat(512) + end);
+const operand = fc.oneof(
+  { arbitrary: largeInteger, weight: 4 },
+  { arbitrary: fc.constantFrom<Scalar>(null, true, 0, 1.5, 280, 1e19, 'x', 'x'.repeat(512)), weight: 2 },
+);
+const scalar = fc.oneof(operand, operand, longText);
+const longList = Array.from({ length: 300 }, (_, at) => at);
+const field = fc.oneof(
+  { arbitrary: scalar, weight: 12 },
+  { arbitrary: fc.array(scalar, { maxLength: 4 }), weight: 8 },
+  { arbitrary: scalar.map((last) => [...longList, last]), weight: 1 },
+);
+const query = fc.record({
+  conditions: fc.oneof(
+    fc.constant<Conditions>({}),
+    scalar.map((eq) => ({ eq })),
+    fc.dictionary(fc.constantFrom('gt', 'gte', 'lt', 'lte'), operand, { minKeys: 1, maxKeys: 2 }),
+  ),
+  reverse: fc.boolean(),
+  limit: fc.integer({ min: 1, max: 6 }),
+});
+
+testBothTransports('find agrees with filtering a scan', async (t, { s, bucket, keys, clock }) => {
+  await s.client.raw.manage({ op: 'createIndex', name: bucketName, index: 'v', on: '$.v' }, 20_000);
+  await pause(clock, 2000);
+  const fields = fc.array(field, { minLength: 12, maxLength: 12 });
+  const property = fc.asyncProperty(
+    fields,
+    fc.array(query, { minLength: 6, maxLength: 6 }),
+    async (values, queries) => {
+      await bucket.putMany(values.map((v, at) => [`k${at.toString(16)}`, { v }]));
+      const entries = await Array.fromAsync(bucket.scan());
+      for (const { conditions, reverse, limit } of queries) {
+        const places = entries
+          .flatMap(({ key, value }) => [(value as { v: Scalar | Scalar[] }).v].flat().map((v) => ({ key, v })))
+          .filter(({ v }) => matches(v, conditions))
+          .sort((a, b) => compare(a.v, b.v) || compare(a.key, b.key));
+        const expected = [...new Set((reverse ? places.reverse() : places).map(({ key }) => key))];
+        const where = { v: conditions };
+        const found: string[] = [];
+        for (let pages: (string | undefined)[] = [undefined]; pages.length > 0;) {
+          const [after] = pages;
+          pages = [];
+          const onMore = (token: string) => void pages.push(token);
+          const options = { reverse, limit, keysOnly: limit % 2 === 0, onMore, ...(after !== undefined && { after }) };
+          for await (const { key } of keys.find(bucketName, where, options)) found.push(key.toString());
+        }
+        const key = `k${limit}`;
+        const actual = [found, await bucket.findCount(where), (await bucket.findRank(where, key, { reverse })) ?? -1];
+        t.deepEqual(
+          actual,
+          [expected, expected.length, expected.indexOf(key)],
+          inspect({ conditions, reverse, limit, values }, { maxArrayLength: 12, maxStringLength: 8 }),
+        );
+      }
+    },
+  );
+  await fc.assert(property, { numRuns: 24, sampleRuns: 6, endOnFailure: true });
+});

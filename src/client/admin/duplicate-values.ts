@@ -1,5 +1,12 @@
 /** Finds the keys that share a value in an index, by a scan in index order. */
-import { countsForUniqueness, maxIndexedElements, userKeyOfIndexKey } from '../../protocol/indexes/index.js';
+import {
+  countsForUniqueness,
+  isRoundedEntry,
+  largeIntegersOf,
+  maxIndexedElements,
+  parseIndexSource,
+  userKeyOfIndexKey,
+} from '../../protocol/indexes/index.js';
 import type { DuplicateIndexValues } from '../../protocol/wire/index.js';
 import { abortableScanOptions, type RingraftClient } from '../core/index.js';
 import { LongListDetector } from './long-list-detector.js';
@@ -32,17 +39,41 @@ export function describeDuplicates({ count, named, longLists }: DuplicateIndexVa
   ].join('; ');
 }
 
-/** `onRead` is called for each index entry and each value that is read. */
+type DuplicateSearchOptions = {
+  /** Called for each index entry and each value that is read. */
+  readonly onRead?: () => void;
+  readonly signal?: AbortSignal;
+  /** Whether large integers that share an entry are told apart, which needs `exactUniqueIntegers`. Default: true. */
+  readonly comparesDigits?: boolean;
+};
+
 export async function findDuplicateValues(
   client: Pick<RingraftClient, 'find' | 'get' | 'bucketNamed'>,
   { name, index }: { readonly name: string; readonly index: string },
-  { onRead, signal }: { readonly onRead?: () => void; readonly signal?: AbortSignal } = {},
+  { onRead, signal, comparesDigits = true }: DuplicateSearchOptions = {},
 ): Promise<DuplicateIndexValues> {
   const named: string[][] = [];
   const longListDetector = new LongListDetector();
   let count = 0;
   let previous: { readonly entry: Buffer; readonly key: Buffer } | undefined;
-  let duplicateKeys: string[] | undefined;
+  /** The first keys of each value at the current entry, once that entry has a second key. */
+  const keysByDigits = new Map<string, string[]>();
+  const digitsAt = async (entry: Buffer, key: Buffer): Promise<readonly string[]> => {
+    if (!comparesDigits || !isRoundedEntry(entry)) return [''];
+    const on = (await client.bucketNamed(name)).indexes?.find((candidate) => candidate.name === index)?.on;
+    const stored = await client.get(name, key, { consistency: 'linearizable' });
+    if (on === undefined || stored === undefined) return [];
+    const integers = [...largeIntegersOf(parseIndexSource(on), key, stored.value)];
+    return integers.flatMap(([digits, candidate]) => (candidate.equals(entry) ? [digits] : []));
+  };
+  const addKey = async (entry: Buffer, key: Buffer): Promise<void> => {
+    for (const digits of await digitsAt(entry, key)) {
+      const keys = keysByDigits.get(digits) ?? [];
+      keysByDigits.set(digits, keys);
+      if (keys.length < maxListedDuplicates) keys.push(key.toString());
+      if (keys.length === 2 && count++ < maxListedDuplicates) named.push(keys);
+    }
+  };
   const options = {
     consistency: 'linearizable',
     keysOnly: true,
@@ -53,15 +84,10 @@ export async function findDuplicateValues(
     onRead?.();
     longListDetector.countEntry(key);
     const entry = place.subarray(0, place.length - userKeyOfIndexKey(place).length);
-    const isDuplicate = previous?.entry.equals(entry) === true && countsForUniqueness(entry);
-    if (!isDuplicate) duplicateKeys = undefined;
-    else if (duplicateKeys !== undefined) {
-      if (duplicateKeys.length < maxListedDuplicates) duplicateKeys.push(key.toString());
-    } else {
-      count++;
-      duplicateKeys = [(previous?.key ?? key).toString(), key.toString()];
-      if (named.length < maxListedDuplicates) named.push(duplicateKeys);
-    }
+    if (previous?.entry.equals(entry) === true && countsForUniqueness(entry)) {
+      if (keysByDigits.size === 0) await addKey(entry, previous.key);
+      await addKey(entry, key);
+    } else if (keysByDigits.size > 0) keysByDigits.clear();
     previous = { entry, key };
   }
   const longLists = await longListDetector.findLongListKeys(client, name, index, maxListedDuplicates, () => {

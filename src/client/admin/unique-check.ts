@@ -5,12 +5,13 @@
  * Invariant: the comparison begins only when every shard's log has the rule, and the transactions from before the rule
  * have ended. A duplicate is therefore either seen or refused.
  */
-import { type Clock, lowest } from '../../base/index.js';
+import { type Clock, lowest, supports } from '../../base/index.js';
 import {
   type BucketIndex,
   type ClusterMap,
   type DuplicateIndexValues,
   enforcesUniqueness,
+  featureLevelOf,
   findIndexById,
   type NodeStatus,
   type UniqueCheckProgress,
@@ -118,7 +119,7 @@ export class UniqueCheck {
     if (shardWithoutLeader !== undefined) this.reportBlocked(`waiting for a leader of shard ${shardWithoutLeader}`);
     // The fraction stands still while a shard builds another index or an ordered bucket, so any build is progress.
     else if (builtFraction < 1) this.report('building', builtFraction, true);
-    else if (enforcesUniqueness(index) && isEnforced) return this.compare(client, bucket.name, index);
+    else if (enforcesUniqueness(index) && isEnforced) return this.compare(client, map, bucket.name, index);
     else {
       this.enforcementDeadlineMs ??= clock.nowMs() + maxEnforcementMs;
       this.report('updating all shards', 0, clock.nowMs() < this.enforcementDeadlineMs);
@@ -133,6 +134,7 @@ export class UniqueCheck {
 
   private async compare(
     client: IndexClient,
+    map: ClusterMap,
     name: string,
     index: BucketIndex,
   ): Promise<DuplicateIndexValues | undefined> {
@@ -147,7 +149,7 @@ export class UniqueCheck {
     const duplicates = await findDuplicateValues(
       client,
       { name, index: index.name },
-      { onRead, signal: this.deps.signal },
+      { onRead, signal: this.deps.signal, comparesDigits: supports(featureLevelOf(map), 'exactUniqueIntegers') },
     );
     // The scan went by names, which may have passed to another bucket or index.
     const found = findIndexById((await this.deps.readMap()).buckets, this.indexId);

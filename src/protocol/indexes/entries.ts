@@ -219,6 +219,10 @@ export function tieOf(indexKey: Buffer): Buffer | undefined {
   return terminatorOffset < 0 ? undefined : entry.subarray(0, terminatorOffset + truncatedTextTerminator.length);
 }
 
+/** Whether different integers have this entry. */
+export const isRoundedEntry = (entry: Buffer): boolean =>
+  entry[0] === IndexEntryKind.Number && tieOf(entry) !== undefined;
+
 /** A range [gte, lt) of index keys, each an encoded value followed by the user key. */
 export type IndexKeyRange = { readonly gte: Buffer; readonly lt: Buffer };
 

@@ -3,7 +3,15 @@
  * such entries only the values decide which keys match, and in which order.
  */
 import { type IndexConditions, isApproximate } from './conditions.js';
-import { encodeIndexEntry, type IndexKeyRange, indexedValues, type Scalar, textEntry, tieOf } from './entries.js';
+import {
+  encodeIndexEntry,
+  type IndexKeyRange,
+  indexedValues,
+  isRoundedEntry,
+  type Scalar,
+  textEntry,
+  tieOf,
+} from './entries.js';
 import { type IndexSource, partOfKey } from './source.js';
 
 export type ExactValue = {
@@ -44,6 +52,14 @@ export function exactValuesOf(source: IndexSource, key: Buffer, value: Buffer): 
   const keyPart = partOfKey(key, source.part);
   return keyPart === undefined ? [] : [exactTextOf(keyPart)];
 }
+
+/** The entries of a key's large integers, by their digits. A unique index compares the digits. */
+export const largeIntegersOf = (source: IndexSource, key: Buffer, value: Buffer): ReadonlyMap<string, Buffer> =>
+  new Map(
+    exactValuesOf(source, key, value).flatMap(({ entry, exact }) =>
+      isRoundedEntry(entry) ? [[String(exact), entry]] : [],
+    ),
+  );
 
 export function compareExactValues(a: ExactValue, b: ExactValue): number {
   const order = Buffer.compare(tieOf(a.entry) ?? a.entry, tieOf(b.entry) ?? b.entry);

@@ -15,6 +15,7 @@ export {
   type IndexedEntries,
   type IndexKeyRange,
   indexedValues,
+  isRoundedEntry,
   maxIndexedElements,
   rangeOfEntry,
   type Scalar,
@@ -30,5 +31,6 @@ export {
   exactValuesOf,
   hasApproximateOperand,
   isExactMatch,
+  largeIntegersOf,
 } from './exact-matches.js';
 export { type IndexSource, parseIndexSource } from './source.js';

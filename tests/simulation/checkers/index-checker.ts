@@ -91,11 +91,19 @@ export class IndexChecker {
     for (const [key, record] of pairs) {
       if (key[0] !== systemTag || key[3] !== SystemKind.FieldIndexes) continue;
       const shardId = key.readUInt16BE(1) as ShardId;
-      const recordedIndexes = JSON.parse(record.toString()) as readonly (readonly [BucketId, number, string | null])[];
+      const recordedIndexes = JSON.parse(record.toString()) as readonly (readonly [
+        BucketId,
+        number,
+        string | null,
+        string?,
+      ])[];
       const backfills = new Map(
         recordedIndexes
           .filter(([, index]) => liveIndexIds.has(index))
-          .map(([, index, upTo]) => [index, upTo === null ? undefined : Buffer.from(upTo, 'base64')]),
+          .map(([, index, upTo, lists]) => [
+            index,
+            upTo === null || lists === 'extending' ? undefined : Buffer.from(upTo, 'base64'),
+          ]),
       );
       this.compare(`${id}: the engine`, shardId, backfills, pairs);
     }
@@ -125,7 +133,10 @@ export class IndexChecker {
       else if (cachedValue !== undefined) pairs.set(name, cachedValue.encoded);
     }
     const backfills = new Map(
-      [...(shard.indexes as ShardIndexes).all()].map(({ index, builtUpTo }) => [index.id, builtUpTo]),
+      [...(shard.indexes as ShardIndexes).all()].map(({ index, builtUpTo, lists }) => [
+        index.id,
+        lists === 'extending' ? undefined : builtUpTo,
+      ]),
     );
     const allPairs = [...pairs].map(([name, value]): EnginePair => [Buffer.from(name, 'latin1'), value]);
     this.compare(`${id}: memory, after entry ${shard.appliedIndex}`, shardId, backfills, allPairs);

@@ -9,11 +9,13 @@
  * 2. A transaction that takes the value of an expired key requires that key to be absent, and removes it. No clock but
  *    that of the key's shard therefore decides that the value is free.
  */
-import { type BucketId, bytesToMapKey, emptyBytes, RingraftError } from '../../../base/index.js';
+import { type BucketId, bytesToMapKey, emptyBytes, RingraftError, supports } from '../../../base/index.js';
 import {
   addsNoElement,
   type IndexedEntries,
   type IndexSource,
+  isRoundedEntry,
+  largeIntegersOf,
   parseIndexSource,
   tooManyElementsMessage,
   uniqueValuesOf,
@@ -25,6 +27,7 @@ import {
   ComparisonOperator,
   encodeIndexIds,
   enforcesUniqueness,
+  featureLevelOf,
   gatesBucketId,
   type KeyName,
   keyIdOf,
@@ -48,8 +51,11 @@ type UniqueIndexRules = {
   readonly encodedIndexIds: Buffer;
 };
 
-/** A value of a unique index, with the result of its look-up. */
-type UniqueValue = ValueHolders & { readonly index: BucketIndex };
+/** A value of a unique index, with the result of its look-up. Large integers that share an entry differ in `digits`. */
+type UniqueValue = ValueHolders & { readonly index: BucketIndex; readonly digits?: string };
+
+/** Twice the number of 64-bit integers that can share an entry. Beyond it, an integer counts as taken. */
+const maxHoldersOfRoundedEntry = 4096;
 
 /** An operation with the unique values that its key has afterwards. */
 type OperationWithValues = {
@@ -180,17 +186,52 @@ export class UniqueChecks {
     }
     const values = indexes.map(async (index, indexPosition) => {
       const { entries } = indexedValues[indexPosition] as IndexedEntries;
+      const comparesDigits =
+        entries.some(isRoundedEntry) && supports(featureLevelOf(this.deps.routes.map), 'exactUniqueIntegers');
       const valueHolders = await this.deps.valueLookups.lookUp({
         bucket,
         index,
         entries,
-        maxHolders,
+        maxHolders: comparesDigits ? Math.max(maxHolders, maxHoldersOfRoundedEntry) : maxHolders,
         mayBeStale,
         timeoutMs,
       });
-      return valueHolders.map((item): UniqueValue => ({ ...item, index }));
+      const uniqueValues = valueHolders.map((item): UniqueValue => ({ ...item, index }));
+      if (!comparesDigits) return uniqueValues;
+      return this.splitByDigits(uniqueValues, sources[indexPosition] as IndexSource, operation, value, timeoutMs);
     });
     return { operation, rules, values: (await Promise.all(values)).flat() };
+  }
+
+  /**
+   * Replaces each rounded entry by the integers that `value` has there, with only the holders of the same digits. A holder
+   * that changes its digits afterwards writes the entry's gate.
+   */
+  private async splitByDigits(
+    values: readonly UniqueValue[],
+    source: IndexSource,
+    { bucketId, key }: KeyName,
+    value: Buffer,
+    timeoutMs: number,
+  ): Promise<readonly UniqueValue[]> {
+    const integers = [...largeIntegersOf(source, key, value)];
+    const integersOf = async (holder: Buffer): Promise<ReadonlyMap<string, Buffer> | undefined> => {
+      const result = await this.deps.submit(
+        readOperation(bucketId, holder, { consistency: 'linearizable' }),
+        timeoutMs,
+      );
+      return result.found ? largeIntegersOf(source, holder, result.value) : undefined;
+    };
+    const split = async (item: UniqueValue): Promise<readonly UniqueValue[]> => {
+      if (!isRoundedEntry(item.entry) || item.holders.length >= maxHoldersOfRoundedEntry) return [item];
+      const held = await Promise.all(item.holders.map(integersOf));
+      // An expired holder shows no value, and stays a holder until it is removed.
+      const holdersOf = (digits: string) => item.holders.filter((_, index) => held[index]?.has(digits) !== false);
+      return integers.flatMap(([digits, entry]) =>
+        entry.equals(item.entry) ? [{ ...item, digits, holders: holdersOf(digits) }] : [],
+      );
+    };
+    return (await Promise.all(values.map(split))).flat();
   }
 
   /** Reads the key's value, and adds a required comparison that the key keeps its revision. */
@@ -283,7 +324,8 @@ function checkedBranch(branch: readonly OperationWithValues[], expiredKeys: Keys
   return { operations, refusals };
 }
 
-const nameOfValue = ({ index, entry }: UniqueValue): string => `${index.id} ${bytesToMapKey(entry)}`;
+const nameOfValue = ({ index, entry, digits = '' }: UniqueValue): string =>
+  `${index.id} ${digits} ${bytesToMapKey(entry)}`;
 
 /** Returns a test of whether another key keeps a value or gets it in the same branch. */
 function isTakenPredicate(

@@ -38,12 +38,13 @@ export function isUncheckedUnique(
   // The check of a new index does not see an expired key, so another key may have its values.
   const hasExpired =
     previous !== undefined && !isLive(previous, timeMs) && supports(featureLevel, 'expiredUniqueValues');
-  const { hasNewValue, hasTooManyElements } = uniqueFields.additionsOf(
+  const { hasNewValue, hasNewInteger, hasTooManyElements } = uniqueFields.additionsOf(
     write,
     hasExpired ? undefined : indexableValueOf(previous),
     value,
     checkedIndexes,
   );
   const isCheckedForAll = isUnique && checkedIndexes.length === 0;
-  return hasTooManyElements || (hasNewValue && !isCheckedForAll);
+  const needsCheck = hasNewValue || (hasNewInteger && supports(featureLevel, 'exactUniqueIntegers'));
+  return hasTooManyElements || (needsCheck && !isCheckedForAll);
 }

@@ -7,6 +7,8 @@ import { type BucketId, bytesToMapKey, emptyBytes } from '../../../base/index.js
 import {
   addsNoElement,
   type IndexSource,
+  isRoundedEntry,
+  largeIntegersOf,
   parseIndexSource,
   tooManyElementsMessage,
   uniqueValuesOf,
@@ -94,6 +96,9 @@ export class UniqueFields {
     const values = uniqueValuesOf(sources, key, value);
     return {
       hasNewValue: values.some(({ entries }, i) => hasNewEntry(entries, oldUniqueValues?.[i]?.entries ?? [])),
+      hasNewInteger: values.some(({ entries }, i) =>
+        hasNewInteger(sources[i] as IndexSource, key, oldValue?.value, value, entries),
+      ),
       hasTooManyElements: values.some(
         ({ isTruncated }, i) => isTruncated && !isGrandfathered(sources[i] as IndexSource, oldValue?.value, value),
       ),
@@ -104,16 +109,30 @@ export class UniqueFields {
 export type UniqueAdditions = {
   /** The key gets an entry that it did not have. */
   readonly hasNewValue: boolean;
+  /** The key gets a large integer that it did not have, even if its entry stays the same. */
+  readonly hasNewInteger: boolean;
   /** The key's value gets a new list element, and has more elements than an index holds for one key (`maxIndexedElements`). */
   readonly hasTooManyElements: boolean;
 };
 
-const noAdditions: UniqueAdditions = { hasNewValue: false, hasTooManyElements: false };
+const noAdditions: UniqueAdditions = { hasNewValue: false, hasNewInteger: false, hasTooManyElements: false };
 
 function hasNewEntry(entries: readonly Buffer[], oldEntries: readonly Buffer[]): boolean {
   if (entries.length > oldEntries.length) return true;
   const oldNames = new Set(oldEntries.map(bytesToMapKey));
   return entries.some((entry) => !oldNames.has(bytesToMapKey(entry)));
+}
+
+function hasNewInteger(
+  source: IndexSource,
+  key: Buffer,
+  oldValue: Buffer | undefined,
+  value: Buffer,
+  entries: readonly Buffer[],
+): boolean {
+  if (!entries.some(isRoundedEntry)) return false;
+  const oldIntegers = largeIntegersOf(source, key, oldValue ?? emptyBytes);
+  return [...largeIntegersOf(source, key, value).keys()].some((digits) => !oldIntegers.has(digits));
 }
 
 /**

@@ -6,8 +6,9 @@
  */
 import { inspect } from 'node:util';
 import { pause } from '../../../../src/base/index.js';
+import { findDuplicateValues } from '../../../../src/client/admin/duplicate-values.js';
 import { fc } from '../../../support/fast-check.js';
-import { bucketName, testBothTransports } from '../transactions/transaction-fixture.js';
+import { bucketName, createUniqueIndex, testBothTransports } from '../transactions/transaction-fixture.js';
 
 type Scalar = null | boolean | number | bigint | string;
 
@@ -90,4 +91,25 @@ testBothTransports('find agrees with filtering a scan', async (t, { s, bucket, k
     },
   );
   await fc.assert(property, { numRuns: 24, sampleRuns: 6, endOnFailure: true });
+});
+
+testBothTransports('a unique index tells large integers apart that round to one number', async (t, fixture) => {
+  const { s, bucket } = fixture;
+  const idOf = (offset: number) => ({ email: 1234567890123456789n + BigInt(offset) });
+  const taken = { code: 'NOT_UNIQUE' };
+  await bucket.putMany([0, 1].map((offset) => [`old${offset}`, idOf(offset)]));
+  await createUniqueIndex(fixture);
+  await bucket.put('a', idOf(2));
+  await bucket.transaction().put('b', idOf(3)).put('c', idOf(4)).run();
+  await bucket.put('a', idOf(5));
+  await t.throwsAsync(bucket.put('d', idOf(0)), taken);
+  await t.throwsAsync(bucket.put('a', idOf(3)), taken);
+  await t.throwsAsync(bucket.transaction().put('d', idOf(6)).put('e', idOf(6)).run(), taken);
+  const outcomes = await Promise.allSettled(['a', 'b', 'd'].map((key) => bucket.put(key, idOf(7))));
+  t.is(outcomes.filter(({ status }) => status === 'fulfilled').length, 1);
+
+  await s.client.raw.manage({ op: 'createIndex', name: bucketName, index: 'v', on: '$.v' }, 20_000);
+  await bucket.putMany([0, 1, 0, 2].map((offset, at) => [`v${at}`, { v: idOf(offset).email }]));
+  const duplicates = await findDuplicateValues(s.client.raw, { name: bucketName, index: 'v' });
+  t.deepEqual(duplicates, { count: 1, named: [['v0', 'v2']] });
 });

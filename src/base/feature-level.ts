@@ -196,6 +196,10 @@ export const featureLevels = {
   expiredUniqueValues: 19,
   /** A key's oldest version records that earlier ones were dropped for their size. */
   historyGaps: 19,
+  /** An index has entries for all elements of a list. An older release would leave those beyond the 256th behind. */
+  wholeLists: 19,
+  /** A write needs a uniqueness check if it changes only the last digits of a large integer. */
+  exactUniqueIntegers: 19,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -4,7 +4,6 @@
  */
 import type { RevisionGap, VersionPage } from '../../../protocol/wire/index.js';
 import type { KeySelection } from '../prefix-index.js';
-import type { OrderedReads } from './ordered-reads.js';
 import type { OrderedBucket } from './version-requests.js';
 
 /** The revisions above `after`, up to `upTo`. */
@@ -25,7 +24,7 @@ export function gapIn({ versions }: VersionPage, { after, upTo }: RevisionRange)
 
 /** The revisions of the range at which the page may lack changes of the selected keys. Rejects like `OrderedReads.read`. */
 export async function findGap(
-  reads: Pick<OrderedReads, 'readWithoutValues'>,
+  reads: { readWithoutValues(bucket: OrderedBucket, after: number): Promise<VersionPage> },
   { bucket, selection }: { readonly bucket: OrderedBucket; readonly selection: KeySelection },
   page: VersionPage,
   range: RevisionRange,

@@ -166,7 +166,7 @@ t.test('the keys with a prefix are restored as they were, or nothing is changed'
   await put('eu.a', 'x');
   await put('eu.b', 'a');
   await put('eu.a', 'b');
-  await checkRefused(/CONFLICT: nothing was restored: .* 2 keys .* --replace/);
+  await checkRefused(/CONFLICT: nothing was restored: .* 2 keys, .* --replace/);
   await put('eu.c', 'x');
   await put('us.c', 'c');
   await checkRefused(/NOT_UNIQUE: nothing was restored: key "us.c"/, '--replace');

@@ -9,7 +9,6 @@
  * 4. A key that equals the backup is not written, so a restore that was interrupted can be repeated.
  */
 import { bytesToMapKey, isRingraftError, RingraftError } from '../../../base/index.js';
-import { pluralize } from '../../../base/text/index.js';
 import { type GetResult, inBulk, type Settled, withLifetimes } from '../../../client/core/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import { DryRunClient, type DryRunTarget, type ImportedRecord, storeOptionsFor } from '../../import-export/index.js';
@@ -162,8 +161,9 @@ export class PrefixRestore {
       }
     }
     if (firstChangedKey === undefined || shouldReplace) return;
-    const problem = `the value or TTL of ${pluralize(changedCount, 'key')} differs from the backup, such as ${keyText(firstChangedKey)}`;
-    const advice = 'Use --replace, which overwrites them and removes the keys with the prefix that the backup lacks';
+    const keysText = changedCount === 1 ? 'key' : `${changedCount} keys, such as`;
+    const problem = `the backup has another value or TTL for ${keysText} ${keyText(firstChangedKey)}`;
+    const advice = 'Use --replace, which overwrites such keys, and removes those with the prefix that the backup lacks';
     throw new RingraftError('CONFLICT', `${problem}. ${advice}`);
   }
 

@@ -20,9 +20,12 @@ function longestLoginPrefixOf(key: Buffer): Buffer {
 /** Throws DENIED. */
 export function checkLeaseOfSubjectKey(key: Buffer, { lease }: { readonly lease?: Key | undefined }): void {
   if (lease === undefined) return;
+  const name = toBytes(lease, 'key');
+  // A lease that is named after the tag, as `web.{7}` for `web.{7}.draft`, is that of all logins for the key.
+  if (hashTagPrefix(key)?.equals(name)) return;
   const prefix = longestLoginPrefixOf(key);
   const required = withoutOpeningBrace(prefix);
-  if (withoutOpeningBrace(toBytes(lease, 'key')).subarray(0, required.length).equals(required)) return;
+  if (withoutOpeningBrace(name).subarray(0, required.length).equals(required)) return;
   throw new RingraftError(
     'DENIED',
     `with the key in the subject, its lease must also begin with ${quoted(prefix.toString())}; rename the lease, or send the key in the body of a request to the bucket's subject`,

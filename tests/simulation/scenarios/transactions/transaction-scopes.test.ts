@@ -279,6 +279,7 @@ test(
       ['shop', '{t}.a.key', '{t}.b.lease', false],
       ['events', 'web.c', 'hr.worker', false],
       ['shop', 'web.{jobs}/10.0.0.7', 'web.{jobs}/worker', true],
+      ['shop', 'web.{7}.draft', 'web.{7}', true],
       ['shop', '{web.job}/leader', '{web.job}/lock/1', true],
       ['events', 'web.d', '{web.job}/lock/1', true],
     ] as const;

@@ -23,6 +23,7 @@ import {
   type ScanItem,
   type ScanOptions,
   type Settled,
+  type StepSource,
   scanOptions,
 } from '../core/index.js';
 import { LifetimeSupport } from './keys/lifetime-support.js';
@@ -60,8 +61,12 @@ export class RequestsClient extends CoreClient implements KeyClient {
   }
 
   /** @internal */
-  protected override lifetimeFallback(bucket: string, key: Buffer): ReturnType<LifetimeSupport['fallbackOf']> {
-    return this.lifetimeSupport.fallbackOf(this.transport.targetOf(bucket), key, this.deps.timeoutMs);
+  protected override lifetimeFallback(
+    bucket: string,
+    key: Buffer,
+    steps: StepSource,
+  ): ReturnType<LifetimeSupport['fallbackOf']> {
+    return this.lifetimeSupport.fallbackOf(this.transport.targetOf(bucket), key, steps);
   }
 
   /** @internal The `max_payload` of the NATS server. */

@@ -3,7 +3,7 @@ import { type Clock, checkedOptions, emptyBytes, type Random, RingraftError } fr
 import type { TransactionScope } from '../../protocol/wire/index.js';
 import { wireValueOf } from './batch.js';
 import { type BulkErrorFinder, BulkOutcomes } from './bulk-outcomes.js';
-import { checkTimeout } from './call-deadline.js';
+import { type CallDeadline, checkTimeout } from './call-deadline.js';
 import { BulkBacklog, BulkBacklogs, maxSubmittedInBulk } from './calls/bulk-backlog.js';
 import { type Call, writesAnyKey } from './calls/call.js';
 import { transactionIdempotencyKey } from './calls/repeated-writes.js';
@@ -82,6 +82,9 @@ export type LifetimeFallback = {
   readonly wallMs: () => number;
 };
 
+/** @internal Gives each request the time that its call has left. */
+export type StepSource = Pick<CallDeadline, 'nextStep'>;
+
 type Options = ReadOptions & WriteOptions & Abortable;
 
 function checkWellFormedNames({
@@ -136,12 +139,17 @@ export abstract class CoreClient extends ManyMethods {
     client: object,
     bucket: string,
     key: Buffer,
+    steps: StepSource,
   ): Promise<LifetimeFallback | undefined> | undefined {
-    return client instanceof CoreClient ? client.lifetimeFallback?.(bucket, key) : undefined;
+    return client instanceof CoreClient ? client.lifetimeFallback?.(bucket, key, steps) : undefined;
   }
 
   /** @internal */
-  protected lifetimeFallback?(bucket: string, key: Buffer): Promise<LifetimeFallback | undefined> | undefined;
+  protected lifetimeFallback?(
+    bucket: string,
+    key: Buffer,
+    steps: StepSource,
+  ): Promise<LifetimeFallback | undefined> | undefined;
 
   /** @internal From now on only earlier writes start, and calls on leases, which a store needs to clean up before `close`. */
   beginClose(): void {

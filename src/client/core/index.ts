@@ -19,7 +19,7 @@ export { InFlightList, type InFlightListItem } from './collections/live-list.js'
 export { InFlightRequestList } from './collections/live-requests.js';
 export { RequestIdTable } from './collections/request-id-table.js';
 export { TimedSemaphore } from './collections/timed-semaphore.js';
-export type { LifetimeFallback } from './core-client.js';
+export type { LifetimeFallback, StepSource } from './core-client.js';
 export {
   type Abortable,
   abortSignal,

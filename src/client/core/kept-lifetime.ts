@@ -5,7 +5,7 @@
 import { isRingraftError } from '../../base/index.js';
 import { placementBytes } from '../../protocol/ring/index.js';
 import type { KeyClient } from './client-interface.js';
-import { CoreClient, type LifetimeFallback } from './core-client.js';
+import { CoreClient, type LifetimeFallback, type StepSource } from './core-client.js';
 import { withLifetimes } from './scans/scan-hooks.js';
 import type { WriteOptions } from './types.js';
 
@@ -55,8 +55,9 @@ async function leaseOptionsOf(
 export function lifetimeOptionsInTransaction(
   client: object,
   read: ReadKey,
+  steps: StepSource,
 ): LifetimeOptions | Promise<LifetimeOptions> {
-  const pendingFallback = CoreClient.lifetimeFallbackOf(client, read.bucket, read.key);
+  const pendingFallback = CoreClient.lifetimeFallbackOf(client, read.bucket, read.key, steps);
   return (
     pendingFallback?.then((fallback) => (fallback ? ttlOptionsOf(read, fallback, false) : keepLifetime)) ?? keepLifetime
   );
@@ -66,13 +67,13 @@ export function lifetimeOptionsInTransaction(
 export function lifetimeOptions(
   client: Pick<KeyClient, 'scan'>,
   read: ReadKey,
-  remainingMs: () => number,
+  steps: StepSource,
 ): LifetimeOptions | Promise<LifetimeOptions> {
-  const pendingOptions = CoreClient.lifetimeFallbackOf(client, read.bucket, read.key)?.then(async (fallback) => {
+  const pendingOptions = CoreClient.lifetimeFallbackOf(client, read.bucket, read.key, steps)?.then(async (fallback) => {
     if (fallback === undefined) return keepLifetime;
     const hasHashTag = placementBytes(read.key).length < read.key.length;
     const mayBeLeased = fallback.canKeepTtl && (fallback.isOrdered || hasHashTag);
-    const leaseOptions = mayBeLeased ? await leaseOptionsOf(client, read, remainingMs()) : {};
+    const leaseOptions = mayBeLeased ? await leaseOptionsOf(client, read, steps.nextStep().timeout) : {};
     return { ...leaseOptions, ...ttlOptionsOf(read, fallback, leaseOptions.lease !== undefined) };
   });
   return pendingOptions ?? keepLifetime;
@@ -89,5 +90,8 @@ export async function withKeptLifetime(
   const facts = await client.exists(bucket, key, { ...(field !== undefined && { field }), timeoutMs });
   if (facts === undefined) return options;
   const read = { ...facts, bucket, key, hasTtlOption: ttlMs !== undefined || keepTtl === true };
-  return { ...options, ...(await lifetimeOptions(client, read, () => timeoutMs)) };
+  return {
+    ...options,
+    ...(await lifetimeOptions(client, read, { nextStep: () => ({ timeout: timeoutMs, signal: undefined }) })),
+  };
 }

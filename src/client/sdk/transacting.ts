@@ -136,7 +136,7 @@ export class ReadWriteSet {
           this.writesByKey.set(name, { ...write, keepLifetime: undefined, ...(options as WriteFields) });
       };
       const options: LifetimeOptions | Promise<LifetimeOptions> =
-        entry === undefined ? {} : lifetimeOptionsInTransaction(this.client, read);
+        entry === undefined ? {} : lifetimeOptionsInTransaction(this.client, read, this.deadline);
       if (isThenable(options)) pendingOptions.push(options.then(adapt));
       else adapt(options);
     }

@@ -172,8 +172,8 @@ class UpdateCall<Read, Write, Key> {
     const hasTtlOption = this.options.ttl !== undefined || this.options.keepTtl === true;
     const read = { bucket: target.bucket, key: target.key, expiresAtMs, hasTtlOption };
     return this.idempotentUpdate === undefined
-      ? lifetimeOptions(client, read, this.deadline.remainingMs)
-      : lifetimeOptionsInTransaction(client, read);
+      ? lifetimeOptions(client, read, this.deadline)
+      : lifetimeOptionsInTransaction(client, read, this.deadline);
   }
 
   /** For the update's own steps. What `change` throws is passed on as it is. */

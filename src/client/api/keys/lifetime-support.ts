@@ -5,7 +5,7 @@
 import { emptyBytes, isRingraftError } from '../../../base/index.js';
 import { keepsLifetimesHeader } from '../../../protocol/operations/index.js';
 import { requestHeaders, type SourceDescription } from '../../../protocol/wire/index.js';
-import type { LifetimeFallback } from '../../core/index.js';
+import type { LifetimeFallback, StepSource } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import type { ApiCall } from '../exchange/api-call.js';
 import { subjectTokensOf } from '../ranges/scan-call.js';
@@ -16,7 +16,7 @@ import { bucketTraitsCall } from './bucket-traits.js';
 /** A fallback is used for this long. A new cluster reaches its feature level within moments. */
 const maxFallbackAgeMs = 1000;
 
-type Inquiry = { readonly fallback: Promise<LifetimeFallback | undefined>; validUntilMs: number };
+type KnownFallback = { readonly fallback: LifetimeFallback; readonly validUntilMs: number };
 
 function descriptionCall({ prefix, bucket }: ApiBucketTarget, key: Buffer): ApiCall<SourceDescription | undefined> {
   const subject = `${prefix}.watch.${bucket}.${subjectTokensOf(key)}>`;
@@ -38,42 +38,48 @@ function ignoreDenial(error: unknown): undefined {
 export class LifetimeSupport {
   /** A feature level never falls, so this does not expire. */
   private isSupported = false;
-  private readonly inquiries = new WeakMap<ApiBucketTarget, Inquiry>();
+  private readonly fallbacks = new WeakMap<ApiBucketTarget, KnownFallback>();
 
   constructor(private readonly deps: AutoBatcherDeps) {}
 
-  /** See `CoreClient.lifetimeFallbackOf`. Calls that overlap share their requests. */
-  fallbackOf(target: ApiBucketTarget, key: Buffer, timeoutMs: number): Inquiry['fallback'] | undefined {
+  /** See `CoreClient.lifetimeFallbackOf`. Calls share no requests, because those must end with their call. */
+  fallbackOf(
+    target: ApiBucketTarget,
+    key: Buffer,
+    steps: StepSource,
+  ): Promise<LifetimeFallback | undefined> | undefined {
     if (this.isSupported) return undefined;
-    const { clock } = this.deps;
-    const earlierInquiry = this.inquiries.get(target);
-    if (earlierInquiry !== undefined && clock.nowMs() < earlierInquiry.validUntilMs) return earlierInquiry.fallback;
-    const inquiry = { fallback: this.inquire(target, key, timeoutMs), validUntilMs: Number.POSITIVE_INFINITY };
-    inquiry.fallback.then(
-      () => Object.assign(inquiry, { validUntilMs: clock.nowMs() + maxFallbackAgeMs }),
-      () => this.inquiries.delete(target),
-    );
-    this.inquiries.set(target, inquiry);
-    return inquiry.fallback;
+    const known = this.fallbacks.get(target);
+    const isValid = known !== undefined && this.deps.clock.nowMs() < known.validUntilMs;
+    return isValid ? Promise.resolve(known.fallback) : this.inquire(target, key, steps);
   }
 
-  private async inquire(target: ApiBucketTarget, key: Buffer, timeoutMs: number): Inquiry['fallback'] {
+  private async inquire(
+    target: ApiBucketTarget,
+    key: Buffer,
+    steps: StepSource,
+  ): Promise<LifetimeFallback | undefined> {
     const { exchange, clock } = this.deps;
-    const headers = await exchange.request(bucketTraitsCall(target, key), timeoutMs).catch(ignoreDenial);
+    const request = <T>(apiCall: ApiCall<T>): Promise<T | undefined> => {
+      const { timeout, signal } = steps.nextStep();
+      return exchange.request(apiCall, timeout, signal).catch(ignoreDenial);
+    };
+    const headers = await request(bucketTraitsCall(target, key));
     // A login that may not ask uses the option, and gets a refusal from a cluster that lacks it.
     if (headers === undefined || keepsLifetimesHeader in headers) {
       this.isSupported = true;
       return undefined;
     }
-    const description = await exchange.request(descriptionCall(target, key), timeoutMs).catch(ignoreDenial);
-    const { bucket, cluster, nowMs = clock.wallMs() } = description ?? {};
+    const { bucket, cluster, nowMs = clock.wallMs() } = (await request(descriptionCall(target, key))) ?? {};
     const offsetMs = nowMs - clock.nowMs();
-    return {
+    const fallback = {
       bucketTtlMs: bucket?.ttlMs ?? 0,
       isOrdered: bucket?.ordered === true,
       // The cluster has an identity from the feature level that has `keepTtl`.
       canKeepTtl: cluster !== undefined && bucket?.merging === undefined,
       wallMs: () => clock.nowMs() + offsetMs,
     };
+    this.fallbacks.set(target, { fallback, validUntilMs: clock.nowMs() + maxFallbackAgeMs });
+    return fallback;
   }
 }

@@ -185,6 +185,25 @@ for (const kind of ['sharded', 'ordered']) {
   });
 }
 
+t.test('ordered: a listing lacks the keys of a lock that is released before they are delivered', async (t) => {
+  await createBucket('released', 'ordered');
+  await putAll('released', keysOf('many', 600), 'x', 2000);
+  await using locker = await connectStore({ servers: [url], timeout: 60_000 });
+  const held = await locker.bucket('released').lock('job', { ttl: '10m' });
+  await store.put('released', 'last', '1');
+  const consumer = await heldConsumer('released', '>', newest);
+  await held.release();
+  await until(
+    'its keys are gone',
+    async () => (await store.count('released', { prefix: Buffer.from('{job}/') })) === 0,
+  );
+  const keys = (await consumer.read()).map(consumer.keyOf);
+  t.same(
+    keys.filter((key) => !key.startsWith('many.')),
+    ['last'],
+  );
+});
+
 /** A copy of the bucket, kept by a watch. */
 async function copyOf(kv: KV, options: object = {}) {
   const entries = await kv.watch(options);

@@ -48,6 +48,13 @@ export class RecordLookup {
       : (record ?? undefined);
   }
 
+  /** Whether the key is known to have changed since the record that `get` returned was read or pinned. */
+  isOutdated({ key, revision }: WantedKey): boolean {
+    if (this.loaded.get(bytesToMapKey(key))?.isPinned === true) return true;
+    const record = this.reader.view(this.query.bucketId, key);
+    return record !== undefined && record?.revision !== revision;
+  }
+
   /** Whether a pinned version has since expired or been purged. Unlike a write, that gives the record no newer revision. */
   private hasDropped(record: StoredValue | null, revision: number): boolean {
     if (record === null) return true;

@@ -23,6 +23,7 @@ import { ringHash } from '../../../protocol/ring/index.js';
 import {
   emptyBucketHead,
   KeyChange,
+  lockPrefixOf,
   Mark,
   type OrderedKeyVersion,
   type VersionPage,
@@ -239,7 +240,10 @@ export class VersionReader {
         if (version === undefined) continue;
         bytes += bytesOfVersion(version);
         if (bytes > maxBytes && versions.length > 0) return pageEndingAt(revision - 1);
-        if (versions.push(version) >= maxCount) return pageEndingAt(revision);
+        // The lease table has only the present, and a lock's key that has changed since must still be recognized.
+        const isLockValue = version.kind === KeyChange.Put && lockPrefixOf(version.key) !== undefined;
+        const found = isLockValue && records.isOutdated(entry) ? { ...version, isLeased: true } : version;
+        if (versions.push(found) >= maxCount) return pageEndingAt(revision);
       }
       if (examinedPairs.length >= maxExaminedEntries || this.pipelineWaits.isStopped) return pageEndingAt(upTo);
     }

@@ -19,9 +19,9 @@ const maxTieBytes = 32 * 1024 * 1024;
 const overheadBytes = 256;
 
 /** The key of the pair is an index position. */
-export type ExactResult = { readonly pair: ScanPair; readonly match: ExactValue };
+type ExactResult = { readonly pair: ScanPair; readonly match: ExactValue };
 
-export type ExactOptions = {
+type ExactOptions = {
   readonly reverse: boolean;
   readonly keysOnly: boolean;
   /** Keeps a key at each position at which it matches, not only at the first. */

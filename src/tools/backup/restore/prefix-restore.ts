@@ -20,7 +20,7 @@ const keysPerBatch = 512;
 /** A restored TTL counts from its write, so the key expires a little later than the backup says. */
 const expiryToleranceMs = 2 * recordTimeoutMs;
 
-export type PrefixSelection = {
+type PrefixSelection = {
   readonly bucket: MapBucket;
   readonly prefix: Buffer;
   readonly shouldReplace: boolean;

@@ -19,7 +19,7 @@ export type RecordDeps = {
   readonly signal: AbortSignal;
 };
 
-export type BackupRecords = AsyncIterable<readonly ImportedRecord[]>;
+type BackupRecords = AsyncIterable<readonly ImportedRecord[]>;
 
 export const recordTimeoutMs = 30_000;
 

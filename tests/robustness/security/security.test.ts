@@ -201,24 +201,18 @@ t.test('a whole bucket gives every verb on it, and nothing of another bucket thr
   }
 });
 
-t.test(
-  "an application with a key prefix can attach its keys to another's lease with the same tag, and no more",
-  async (t) => {
-    const [web, admin] = [await client('app-web'), await client('admin')];
-    const lease = 'office.{t}';
-    await succeeded(sendRequest(admin, 'kv.grant.carts', JSON.stringify({ key: lease, ttlMs: 3_600_000 })));
-    const attaching = headers();
-    attaching.set('Kv-Lease', lease);
-    await succeeded(web.request('kv.put.carts.web.{t}', 'own', { timeout, headers: attaching }));
-    t.match(JSON.parse(textOf(await sendRequest(admin, 'kv.lease.carts', JSON.stringify({ key: lease })))), {
-      keys: ['web.{t}'],
-    });
-    for (const verb of ['lease', 'renew', 'revoke'])
-      await t.rejects(sendRequest(web, `kv.${verb}.carts.${lease}`), refused, verb);
-    await succeeded(sendRequest(admin, `kv.revoke.carts.${lease}`));
-    t.equal(textOf(await sendRequest(web, 'kv.exists.carts.web.{t}')), 'false');
-  },
-);
+t.test("an application with a key prefix cannot use another's lease with the same tag", async (t) => {
+  const [web, admin] = [await client('app-web'), await client('admin')];
+  const lease = 'office.{t}';
+  await succeeded(sendRequest(admin, 'kv.grant.carts', JSON.stringify({ key: lease, ttlMs: 3_600_000 })));
+  const attaching = headers();
+  attaching.set('Kv-Lease', lease);
+  const response = await web.request('kv.put.carts.web.{t}', 'own', { timeout, headers: attaching });
+  t.equal(response.headers?.get('Nats-Service-Error-Code'), '403');
+  for (const verb of ['lease', 'renew', 'revoke'])
+    await t.rejects(sendRequest(web, `kv.${verb}.carts.${lease}`), refused, verb);
+  t.equal(textOf(await sendRequest(web, 'kv.exists.carts.web.{t}')), 'false');
+});
 
 t.test('ringraft/kv has the same rights, and buckets are made by administrators', async (t) => {
   const [shop, web, admin] = [await client('app-shop'), await client('app-web'), await client('admin')];

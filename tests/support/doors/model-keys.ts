@@ -143,6 +143,8 @@ export function applyWrite(
 export function checkWrite(bucket: ModelBucket, { op, key, value, options }: ModelCall): void {
   const { lease, leaseRevision } = options;
   refuseIf(conditionCount(options) > 1 || (op === 'cas' && conditionCount(options) === 0));
+  // Only a door with the key in the subject refuses a lease with another prefix.
+  skipIf(lease !== undefined && key.includes('.') && !key.startsWith('{t}'));
   refuseIf(lease === undefined ? leaseRevision !== undefined : !key.startsWith('{t}') && !isOrdered(bucket));
   skipIf(lease !== undefined && (bucket.indexes.size > 0 || Boolean(bucket.settings.ttlMs)));
   refuseIf(['put', 'putIfAbsent', 'cas', 'append'].includes(op) && isTooLong(bucket, value), 'TOO_LARGE');

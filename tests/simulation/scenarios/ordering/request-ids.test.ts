@@ -133,7 +133,7 @@ async function writeLongValues(s: ClusterScenario, run: string): Promise<unknown
   return [
     await put(s, run, long, run),
     await transact(s, { do: puts(['{a}1', '{a}2']) }, run),
-    await transact(s, { do: puts([...'abcdefgh']) }, run),
+    await transact(s, { do: puts([...'abcdefgh']) }, `${run} over shards`),
   ];
 }
 
@@ -161,7 +161,7 @@ test(
   clusterScenario(options, async (t, s) => {
     await s.start();
     await limitValues(s, 10);
-    const remove = (key: string) => responseTo(s, s.client.raw.delete(name, key, { requestId: 'same' }));
+    const remove = (key: string) => responseTo(s, s.client.raw.delete(name, key, { requestId: key }));
     const refusal = { code: 'BAD_REQUEST', happened: 'no', message: reusedIdMessage };
     await remove('a');
     t.like(await put(s, 'a', 'x'.repeat(11), 'same'), refusal);
@@ -233,14 +233,14 @@ test(
     const refusal = { code: 'BAD_REQUEST', happened: 'no', message: reusedIdMessage };
     for (const [key, write] of Object.entries(writes)) {
       await s.wait(raw.put(name, key, '1'));
-      const first = await responseTo(s, write(key, { requestId: 'same' }));
+      const first = await responseTo(s, write(key, { requestId: key }));
       const before = [await read(s, key), await read(s, 'b')];
       for (const [kind, other] of Object.entries(writes)) {
         if (kind.split(' ')[0] === key.split(' ')[0]) continue;
-        t.like(await responseTo(s, other(key, { requestId: 'same' })), refusal, `${kind} after ${key}`);
+        t.like(await responseTo(s, other(key, { requestId: key })), refusal, `${kind} after ${key}`);
       }
       t.deepEqual([await read(s, key), await read(s, 'b')], before, key);
-      t.deepEqual(await responseTo(s, write(key, { requestId: 'same' })), first, key);
+      t.deepEqual(await responseTo(s, write(key, { requestId: key })), first, key);
     }
   }),
 );

@@ -40,3 +40,8 @@ test('never outlasts the TTL of the bucket, and the marker TTL', (t) => {
   t.like(requestOf({ 'KV-Operation': 'PURGE', 'Nats-TTL': 'never' }), { valueOrMark: Mark.Purge });
   t.like(requestOf({ 'KV-Operation': 'PURGE', 'Nats-TTL': '5s' }), { valueOrMark: Mark.Transient });
 });
+
+test('an empty expected sequence is a condition that no key meets', (t) => {
+  const request = parseWriteRequest('b', 'k', Buffer.from('v'), { 'Nats-Expected-Last-Subject-Sequence': '' });
+  t.like(request, { conditions: { ifRevision: 2 ** 48 - 1 } });
+});

@@ -1,4 +1,5 @@
 /** The public TypeScript client, over the direct client or the NATS API. */
+export type { RevisionGap } from '../../protocol/wire/index.js';
 export type { ResetReason } from '../api/index.js';
 export type {
   BucketInfo,
@@ -57,4 +58,4 @@ export type {
   TransactionConditions,
   TransactionWriteOptions,
 } from './transaction-options.js';
-export type { GapEvent, GoneEvent, PutEvent, ResetEvent, Watch, WatchEvent } from './watch.js';
+export type { GoneEvent, PutEvent, ResetEvent, Watch, WatchEvent } from './watch.js';

@@ -1,5 +1,6 @@
 /** The SDK's watch: a bucket's changes as events, with keys and values in the program's own types. */
 import { RingraftError } from '../../base/index.js';
+import type { RevisionGap } from '../../protocol/wire/index.js';
 import {
   type ChangePage,
   type ChangeReader,
@@ -28,6 +29,8 @@ export type PutEvent<Value, Key = string> = {
   readonly expiresAtMs?: number;
   /** Leaderless buckets: all concurrent values, if there are several. */
   readonly siblings?: readonly Value[];
+  /** Ordered buckets: the watch may lack changes at these revisions, because the history no longer retains them. */
+  readonly gap?: RevisionGap;
 };
 
 /** A key was deleted, or its TTL has expired. */
@@ -35,20 +38,15 @@ export type GoneEvent<Key = string> = {
   readonly type: 'delete' | 'expire';
   readonly key: Key;
   readonly revision: number;
+  /** As in `PutEvent`. */
+  readonly gap?: RevisionGap;
 };
 
 export type ResetEvent = { readonly type: 'reset'; readonly reason?: ResetReason };
 
-/**
- * Ordered buckets: changes from `fromRevision` to `toRevision` may be missing, because the history no longer retains them. The
- * newest state of every key still follows.
- */
-export type GapEvent = { readonly type: 'gap'; readonly fromRevision: number; readonly toRevision: number };
-
 export type WatchEvent<Value, Key = string> =
   | PutEvent<Value, Key>
   | GoneEvent<Key>
-  | GapEvent
   /** All existing entries have been reported. Later events are changes. */
   | { readonly type: 'caughtUp' }
   /**
@@ -75,7 +73,7 @@ export function watchTargetOf<Key>(
   return { bucket, prefix: filter.narrowPrefix(prefixBytes), isExact: false, filter: filter.text };
 }
 
-type Step = WatchedChange | ResetEvent | GapEvent | { readonly type: 'caughtUp' };
+type Step = WatchedChange | ResetEvent | { readonly type: 'caughtUp' };
 
 /** Nodes accept a revision in place of a token. */
 function startTokenOf({ since, afterRevision }: Pick<WatchOptions, 'since' | 'afterRevision'>): string | undefined {
@@ -182,7 +180,6 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
       if (hasJustCaughtUp) this.isCaughtUp = true;
       this.pendingEvents = [
         ...(reset ? [{ type: 'reset', ...reset } as const] : []),
-        ...(page.gap ? [{ type: 'gap', ...page.gap } as const] : []),
         ...changes,
         ...(hasJustCaughtUp ? [{ type: 'caughtUp' } as const] : []),
       ];
@@ -201,7 +198,10 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   private consumeAndDecode(step: Step): WatchEvent<Value, Key> {
     this.nextEventIndex++;
     try {
-      return 'key' in step ? eventOf(this.codecs, step) : step;
+      if (!('key' in step)) return step;
+      const event = eventOf(this.codecs, step);
+      const gap = this.position.takeGap();
+      return gap === undefined ? event : { ...event, gap };
     } catch (error) {
       if ('key' in step) this.position.skipChange(step);
       throw error;

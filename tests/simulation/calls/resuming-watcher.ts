@@ -44,7 +44,7 @@ export class ResumingWatcher {
         if (!versions.some(({ value, revision }) => value === event.value && revision === event.revision))
           throw new Violation('watch', `${JSON.stringify(event)} was never written`);
         localCopy.set(event.key, event.value);
-      } else if ('key' in event) localCopy.delete(event.key);
+      } else if (event.type !== 'caughtUp') localCopy.delete(event.key);
       this.since = watch.since;
       if (++eventCount >= maxEvents) break;
     }

@@ -206,7 +206,7 @@ t.test('backups keep revisions, markers and history, and a restore never reuses 
   await bucket.delete('b');
   await bucket.delete('c', { purge: true });
   t.match(JSON.parse(await kvctl('backup', 'create', directory, '-o', 'json')), { isFull: false });
-  const saved = ['gap', 'put a 1 1', 'put b 2 2', 'put a 3 3', 'delete b 5', 'delete c 6'];
+  const saved = ['put a 1 1', 'put b 2 2', 'put a 3 3', 'delete b 5', 'delete c 6'];
   t.same(await listing(bucket, { afterRevision: 0 }), saved);
   t.equal(await kvctl('history', '-b', 'saved', 'b', '-o', 'raw'), '2\tput\t2\n5\tdel\n');
   t.match(await kvctl('history', '-b', 'saved', 'c'), /^ +6 .* purge/m);

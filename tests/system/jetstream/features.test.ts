@@ -213,5 +213,5 @@ t.test('every API tells of the versions that the size limit has dropped, also af
     }
   }
   const { value: event } = await store.bucket('large-ordered-restored').watch({ afterRevision: 0, key: 'k' }).next();
-  t.same(event, { type: 'gap', fromRevision: 1, toRevision: 1 }, 'a watcher');
+  t.has(event, { type: 'put', revision: 2, gap: { fromRevision: 1, toRevision: 1 } }, 'a watcher');
 });

@@ -70,8 +70,7 @@ export async function eventsUntilCaughtUp(watch: Watch, minEvents = 0) {
   for await (const event of watch) {
     if (event.type === 'caughtUp') isCaughtUp = true;
     else if (event.type === 'reset') events.push(`reset ${event.reason}`);
-    else if (event.type !== 'gap')
-      events.push(`${event.revision} ${event.type} ${event.key}${event.type === 'put' ? ` ${event.value}` : ''}`);
+    else events.push(`${event.revision} ${event.type} ${event.key}${event.type === 'put' ? ` ${event.value}` : ''}`);
     if (isCaughtUp && events.length >= minEvents) break;
   }
   return { events, since: watch.since };

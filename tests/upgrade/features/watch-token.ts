@@ -16,7 +16,7 @@ async function collectEvents(store: Store, minEvents: number, since?: string) {
   for await (const event of watch) {
     if (event.type === 'caughtUp') isCaughtUp = true;
     else if (event.type === 'put') events.add(`put ${event.key} ${event.value}`);
-    else events.add('key' in event ? `${event.type} ${event.key}` : event.type);
+    else events.add(event.type === 'reset' ? 'reset' : `${event.type} ${event.key}`);
     if (isCaughtUp && events.size >= minEvents) break;
   }
   return { events: [...events].sort(), since: watch.since };

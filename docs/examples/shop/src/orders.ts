@@ -54,7 +54,7 @@ export async function* watchOpenOrders({ orders }: Shop, userId: string, signal:
     else if (event.type === 'reset') {
       open.clear();
       isComplete = false;
-    } else if (event.type !== 'gap') open.delete(event.key);
+    } else open.delete(event.key);
     if (isComplete) yield [...open.values()];
   }
 }

@@ -16,10 +16,12 @@
  *    did not contain it.
  * 2. After a caught-up page, `since` is the node's token, which every client accepts. Marks that have not been matched
  *    stay in memory, because the node may lag.
+ * 3. A gap is reported with the next change. The token passes it without one only on a caught-up page: a key that has lost a
+ *    version has a later one, so the gap then held no watched key.
  */
 import { createHash } from 'node:crypto';
 import { RingraftError } from '../../../base/index.js';
-import { type ResetReason, resetReasonOf } from '../../../protocol/wire/index.js';
+import { type ResetReason, type RevisionGap, resetReasonOf } from '../../../protocol/wire/index.js';
 import type { ChangePage, WatchedChange } from './watch-call.js';
 
 /** The length of a digest in base64url characters, which is 72 bits. */
@@ -65,6 +67,7 @@ export class WatchPosition {
   /** The page mark, if the watcher has no key but those of the first page. Otherwise empty. */
   private firstPageMark = '';
   private hasStarted = false;
+  private unreportedGap: RevisionGap | undefined;
   /** The reset that the watcher must get before the changes of the current page. */
   reset: WatchReset | undefined;
 
@@ -110,7 +113,8 @@ export class WatchPosition {
   }
 
   /** Begins a page. Returns its changes without those that were reported before. */
-  beginPage({ changes, isReset, resetReason }: ChangePage): readonly WatchedChange[] {
+  beginPage({ changes, isReset, resetReason, gap }: ChangePage): readonly WatchedChange[] {
+    if (gap !== undefined) this.unreportedGap = { ...gap, ...this.unreportedGap, toRevision: gap.toRevision };
     const listedKeyCount = Number(this.firstPageMark.slice(pageMark.length, digestLength));
     if (listedKeyCount > 0 && !this.hasStarted && pageMarkOf(changes.slice(0, listedKeyCount)) === this.firstPageMark)
       this.pendingRestart = undefined;
@@ -118,6 +122,7 @@ export class WatchPosition {
     if (isReset) {
       // The old token may be valid at another node, which would not list the discarded keys again.
       this.token = undefined;
+      this.unreportedGap = undefined;
       this.pendingRestart = resetFor(resetReason);
       this.isRelistingAllKeys = true;
     }
@@ -147,6 +152,13 @@ export class WatchPosition {
     );
   }
 
+  /** Call it for each change that the watcher gets. Returns the gap to report with it. */
+  takeGap(): RevisionGap | undefined {
+    const gap = this.unreportedGap;
+    this.unreportedGap = undefined;
+    return gap;
+  }
+
   /** Advances past an undecodable change of the current page. */
   skipChange(change: WatchedChange): void {
     const key = digestOf([change.key]);
@@ -158,6 +170,7 @@ export class WatchPosition {
   endPage({ since, isCaughtUp, isLeaderUnreachable, changes }: ChangePage): void {
     // The node could not begin the listing, so the first page is still to come.
     if (this.pendingRestart !== undefined && isLeaderUnreachable === true && changes.length === 0) return;
+    if (this.unreportedGap !== undefined && !isCaughtUp && changes.length === 0) return;
     this.pendingRestart = undefined;
     this.token = since;
     this.isCaughtUp = isCaughtUp;

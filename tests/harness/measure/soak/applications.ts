@@ -127,7 +127,7 @@ async function watchVisits(): Promise<void> {
   const revisions = new Map<string, number>();
   for await (const event of bucket.watch({ prefix: 'visit.' })) {
     if (event.type === 'reset') revisions.clear();
-    if (!('key' in event)) continue;
+    if (event.type === 'reset' || event.type === 'caughtUp') continue;
     if (event.revision < (revisions.get(event.key) ?? 0)) problems.push(`a watch saw ${event.key} go back`);
     revisions.set(event.key, event.revision);
     if (event.type === 'expire') progress.expiries++;

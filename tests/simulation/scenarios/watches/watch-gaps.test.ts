@@ -17,8 +17,8 @@ for (const [login, grants] of Object.entries(logins)) {
         for (;;) {
           const { value: event } = await s.wait(watch.next());
           if (event === undefined || event.type === 'caughtUp') break;
-          if (event.type === 'gap') events.push(`gap ${event.fromRevision} ${event.toRevision}`);
-          else events.push('key' in event ? `${event.key} ${event.revision}` : event.type);
+          if ('key' in event && event.gap) events.push(`gap ${event.gap.fromRevision} ${event.gap.toRevision}`);
+          events.push('key' in event ? `${event.key} ${event.revision}` : event.type);
         }
         await watch.return();
         return events;

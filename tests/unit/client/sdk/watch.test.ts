@@ -38,7 +38,7 @@ test('a watch delivers the current state, a caught-up event, then each change, w
   keys.remove('a');
   await clock.advance(100);
   t.deepEqual(events.splice(0), ['a=1', 'caughtUp', 'b=3', 'delete a']);
-  await clock.advance(12_000);
+  await clock.advance(25_000);
   t.is(node.received.length, 3 + 1, 'the change of a came while the answer with b was on its way');
   await clock.advance(300_000);
   t.deepEqual(events, [], 'to hear nothing is no event');

@@ -20,7 +20,7 @@ const resetCauses: Readonly<Record<ResetReason, string>> = {
 const opWidth = 'expire'.length;
 const emptyValue = Buffer.alloc(0);
 
-export function changeLine(context: Context, change: WatchedChange): string {
+export function changeLine(context: Context, change: WatchedChange, gap?: RevisionGap): string {
   const { op, key, value = emptyValue, revision, expiresAtMs, siblings } = change;
   if (context.wantsJson) {
     return jsonLine({
@@ -30,8 +30,13 @@ export function changeLine(context: Context, change: WatchedChange): string {
       ...siblingFields(siblings),
       ...(revision === 0 ? {} : { revision }),
       ...(expiresAtMs === 0 ? {} : { expiresAtMs }),
+      ...(gap && { gap }),
     });
   }
+  if (gap !== undefined)
+    context.io.err.write(
+      `kvctl: changes from revision ${gap.fromRevision} to ${gap.toRevision} may be missing, because the bucket's history no longer retains them\n`,
+    );
   return (siblings ?? [value]).map((sibling) => textLine(context, change, sibling)).join('');
 }
 
@@ -52,14 +57,5 @@ export function reportWatchEvent({ io, wantsJson }: Context, marker: WatchMarker
   if (wantsJson) return jsonLine({ op: marker, ...(reason && { reason }) });
   const resetMessage = `${resetCauses[reason ?? 'expired']}. The watch was reset: discard its earlier output, because all keys are listed again`;
   io.err.write(`kvctl: ${marker === 'reset' ? resetMessage : caughtUpMessage}\n`);
-  return '';
-}
-
-/** Like `reportWatchEvent`. */
-export function reportGap({ io, wantsJson }: Context, gap: RevisionGap): string {
-  if (wantsJson) return jsonLine({ op: 'gap', ...gap });
-  io.err.write(
-    `kvctl: changes from revision ${gap.fromRevision} to ${gap.toRevision} may be missing, because the bucket's history no longer retains them\n`,
-  );
   return '';
 }

@@ -5,7 +5,8 @@
 import { isUtf8 } from 'node:buffer';
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
-import type { ChangePage, WatchedChange } from '../../../../client/connection/index.js';
+import type { ResetReason, WatchedChange } from '../../../../client/connection/index.js';
+import type { RevisionGap } from '../../../../protocol/wire/index.js';
 import { exitCodes, unguardedStream } from '../../../terminal/index.js';
 import type { Context } from '../../frame/context.js';
 
@@ -21,34 +22,30 @@ const clearedVariables = {
   KV_KEY_B64: undefined,
   KV_REVISION: undefined,
   KV_RESET_REASON: undefined,
-  KV_FROM_REVISION: undefined,
-  KV_TO_REVISION: undefined,
+  KV_GAP: undefined,
 };
 
 /** The exit code as a shell reports it. */
 const shellExitCode = (code: number | null, signal: NodeJS.Signals | null): number =>
   code ?? 128 + (signal === null ? 0 : constants.signals[signal]);
 
-function pageVariables({ isReset, resetReason, gap }: ChangePage): Record<string, string | undefined> {
-  if (isReset || gap === undefined) return { KV_OP: 'reset', KV_RESET_REASON: resetReason };
-  return { KV_OP: 'gap', KV_FROM_REVISION: String(gap.fromRevision), KV_TO_REVISION: String(gap.toRevision) };
-}
-
-/** Runs the command and resolves with its exit code. If `change` is undefined, it runs for the page's reset or gap. */
+/** Runs the command and resolves with its exit code. If `change` is undefined, the watch was reset for `reason`. */
 export function runExecCommand(
   context: Context,
   command: string,
   change: WatchedChange | undefined,
-  page: ChangePage,
+  reason: ResetReason | undefined,
+  gap: RevisionGap | undefined,
 ): Promise<number> {
   const { io, args } = context;
   const variables =
     change === undefined
-      ? pageVariables(page)
+      ? { KV_OP: 'reset', KV_RESET_REASON: reason }
       : { ...keyVariables(context, change.key), KV_OP: change.op, KV_REVISION: String(change.revision) };
+  const gapVariable = gap && { KV_GAP: `${gap.fromRevision}-${gap.toRevision}` };
   const child = spawn(command, {
     shell: true,
-    env: { ...io.env, ...clearedVariables, ...variables, KV_BUCKET: args.bucket },
+    env: { ...io.env, ...clearedVariables, ...variables, ...gapVariable, KV_BUCKET: args.bucket },
   });
   child.stdout.pipe(unguardedStream(io.out), { end: false });
   child.stderr.pipe(unguardedStream(io.err), { end: false });

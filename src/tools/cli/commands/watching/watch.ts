@@ -13,7 +13,7 @@ import { countFrom } from '../../options/parsers.js';
 import { parsePrefixOption, prefixArgs } from '../../options/prefix.js';
 import { warnOfPattern } from '../../options/prefix-hints.js';
 import { formatKeyCell } from '../../output/table-cells.js';
-import { changeLine, reportGap, reportWatchEvent } from './change-output.js';
+import { changeLine, reportWatchEvent } from './change-output.js';
 import { runExecCommand } from './exec-command.js';
 import { SinceFile } from './since-file.js';
 
@@ -29,13 +29,16 @@ function parseWatchedKeyRange(context: Context, args: WatchArgs): Omit<WatchedKe
 }
 
 /** Runs the `--exec` command for each change in order. Returns the exit code of the first failure, or 0. */
-async function execForChanges(context: Context, command: string, page: ChangePage): Promise<number> {
-  const { changes, isReset, gap } = page;
-  const pageEvent = isReset ? 'reset' : gap && 'gap';
-  for (const change of pageEvent ? [undefined, ...changes] : changes) {
-    const exitCode = await runExecCommand(context, command, change, page);
+async function execForChanges(
+  context: Context,
+  command: string,
+  { changes, isReset, resetReason }: ChangePage,
+  position: WatchPosition,
+): Promise<number> {
+  for (const change of isReset ? [undefined, ...changes] : changes) {
+    const exitCode = await runExecCommand(context, command, change, resetReason, position.takeGap());
     if (exitCode === exitCodes.ok) continue;
-    const subject = change === undefined ? pageEvent : `${change.op} ${escapeToOneLine(context.keyText(change.key))}`;
+    const subject = change === undefined ? 'reset' : `${change.op} ${escapeToOneLine(context.keyText(change.key))}`;
     if (!context.signal.aborted) {
       context.io.err.write(
         `kvctl: the watch stopped, because the --exec command exited with code ${exitCode} for ${subject}\n`,
@@ -111,10 +114,12 @@ async function run(context: Context, args: WatchArgs): Promise<number> {
     const resetText = isReset ? reportWatchEvent(context, 'reset', page.resetReason) : '';
     if (command === undefined) {
       warnOfNonUtf8Output(context, page);
-      const gapText = page.gap === undefined ? '' : reportGap(context, page.gap);
-      await write(context.io.out, resetText + gapText + changes.map((change) => changeLine(context, change)).join(''));
+      await write(
+        context.io.out,
+        resetText + changes.map((change) => changeLine(context, change, position.takeGap())).join(''),
+      );
     } else {
-      const exitCode = await execForChanges(context, command, page);
+      const exitCode = await execForChanges(context, command, page, position);
       if (exitCode !== exitCodes.ok) return exitCode;
     }
     const caughtUpText = hasJustCaughtUp ? reportWatchEvent(context, 'caughtUp') : '';
@@ -155,11 +160,10 @@ export const watch = defineCommand({
   epilogue:
     'A line has the time of arrival, the operation (put, del or expire), the key, its revision and its ' +
     'value. With -o json, {"op":"caughtUp"} follows the existing keys. The operation reset means that ' +
-    'all earlier events are void, and that the keys are printed again. In an ordered bucket, gap names ' +
-    'revisions whose changes may be missing, because its history no longer retains them.\n\n' +
+    'all earlier events are void, and that the keys are printed again. In an ordered bucket, a change ' +
+    'has the field gap, or the variable KV_GAP=FROM-TO, if changes at these revisions may be missing.\n\n' +
     'The command of --exec runs for one change at a time. A key that is not text is in KV_KEY_B64. ' +
     'For a reset there is no key, and the command should discard what it derived from earlier changes. ' +
-    'A gap has no key either, but KV_FROM_REVISION and KV_TO_REVISION. ' +
     'If the command fails, the watch exits with its code and does not advance --since-file, so changes ' +
     'that arrived together may all be repeated.',
   run,

@@ -166,13 +166,23 @@ test('after a run that ended within its first page, the next begins with a reset
   t.deepEqual([out, asked.since], ['{"op":"reset"}\n{"op":"caughtUp"}\n', undefined]);
 });
 
-test('a gap is reported before the changes of its page, in every form', async (t) => {
-  const changes = [page('t1', [put('a', '1', 7)], { gap: { fromRevision: 4, toRevision: 6 } })];
+test('a gap is reported with the next change, in every form', async (t) => {
+  const changes = [
+    page('t1', [], { gap: { fromRevision: 4, toRevision: 4 }, isCaughtUp: false }),
+    page('t2', [put('a', '1', 7), put('b', '2', 8)], { gap: { fromRevision: 6, toRevision: 6 } }),
+  ];
   const json = await watched(['-o', 'json'], changes);
-  t.deepEqual(JSON.parse(json.out.split('\n')[0] ?? ''), { op: 'gap', fromRevision: 4, toRevision: 6 });
-  t.like(await watched(['-o', 'raw'], changes), { out: 'put\ta\t1\n' });
+  t.like(JSON.parse(json.out.split('\n')[0] ?? ''), { op: 'put', key: 'a', gap: { fromRevision: 4, toRevision: 6 } });
+  t.like(await watched(['-o', 'raw'], changes), { out: 'put\ta\t1\nput\tb\t2\n' });
   t.regex((await watched([], changes)).err, /changes from revision 4 to 6 may be missing/);
   const env = { ...fakeServerEnv, PATH: process.env.PATH as string };
-  const script = 'echo "$KV_OP $KV_FROM_REVISION $KV_TO_REVISION $KV_REVISION"';
-  t.is((await watched(['--exec', script], changes, { env })).out, 'gap 4 6 \nput   7\n');
+  const script = 'echo "$KV_OP $KV_KEY $KV_GAP"';
+  t.is((await watched(['--exec', script], changes, { env })).out, 'put a 4-6\nput b \n');
+});
+
+test('the saved token does not pass a gap that no change has reported', async (t) => {
+  const file = join(directory, 'gap');
+  const emptyPage = page('t2', [], { gap: { fromRevision: 2, toRevision: 3 }, isCaughtUp: false });
+  await watched(['--since-file', file], [page('t1', [put('a', '1', 1)]), emptyPage]);
+  t.is(readFileSync(file, 'utf8'), 't1\n');
 });

@@ -13,7 +13,7 @@ import {
   fileNames,
   jetStreamSubjectsIn,
   type NodeSettings,
-  noWithdrawal,
+  narrowedUsersOf,
   removeUserFiles,
   type SecureChange,
   type SecuredDirectory,
@@ -21,8 +21,6 @@ import {
   serverUsers,
   summariesOf,
   usersOf,
-  type Withdrawal,
-  withdrawalOf,
   writeSeeds,
   writeUserConfig,
 } from './logins.js';
@@ -57,7 +55,7 @@ export function createAccountDirectory(
   const tls = authorityPem === undefined ? {} : { caFile: fileNames.authority };
   const access = { servers: urls, tls: hasTls ? tls : undefined };
   const written = writeConfigFiles(files, state, { ...clusterConfig, jetstreamLeafServers: leafUrls }, access);
-  return { ...written, restartReason: undefined, ...noWithdrawal };
+  return { ...written, restartReason: undefined, narrowedUsers: [] };
 }
 
 /** Throws NOT_FOUND for an unknown user, and BAD_REQUEST for a change of the certificate. */
@@ -85,8 +83,8 @@ export function changeAccountDirectory(
   writeSeeds(files, state, previousUsers, change.rotate);
   const written = writeConfigFiles(files, state, nodeSettings, access);
   for (const user of previousUsers) if (!usersOf(state).includes(user)) removeUserFiles(files, user);
-  const withdrawal = withdrawalOf(previousState, change);
-  return { ...written, ...withdrawal, restartReason: changesLeafLogin ? 'leafLogin' : undefined };
+  const narrowedUsers = narrowedUsersOf(previousState, change);
+  return { ...written, narrowedUsers, restartReason: changesLeafLogin ? 'leafLogin' : undefined };
 }
 
 /** A new application reaches the servers as the nodes do, but gets neither their client certificate nor a login in a URL. */
@@ -104,7 +102,7 @@ function writeConfigFiles(
   state: AccountState,
   nodeSettings: NodeSettings,
   access: ServerAccess,
-): Omit<SecuredDirectory, 'restartReason' | keyof Withdrawal> {
+): Omit<SecuredDirectory, 'restartReason' | 'narrowedUsers'> {
   const users = serverUsers(files, state, nodeSettings);
   files.write(fileNames.accountUsers, accountUsersText(state.cluster, state.account, users));
   for (const { name } of users)

@@ -12,15 +12,13 @@ import {
   applyChange,
   fileNames,
   type NodeSettings,
-  noWithdrawal,
+  narrowedUsersOf,
   removeUserFiles,
   type SecureChange,
   type SecuredDirectory,
   serverUsers,
   summariesOf,
   usersOf,
-  type Withdrawal,
-  withdrawalOf,
   writeSeeds,
   writeUserConfig,
 } from './logins.js';
@@ -78,7 +76,7 @@ export async function createSecureDirectory(
   await issueAndWriteCertificate(files, state, nowMs);
   writeSeeds(files, state);
   const restartReason = isSecured ? 'authority' : undefined;
-  return { ...writeConfigFiles(files, state, clusterConfig, ''), restartReason, ...noWithdrawal };
+  return { ...writeConfigFiles(files, state, clusterConfig, ''), restartReason, narrowedUsers: [] };
 }
 
 function readStateIfValid(directory: string): SecurityState | undefined {
@@ -111,12 +109,12 @@ export async function changeSecureDirectory(
   const opensLeafPort = previousState.leafPort !== undefined && leafSettingsIn(serverConfigContent) === undefined;
   const hasAddressChanged = listenAddressOf(previousState) !== listenAddressOf(desiredState) || opensLeafPort;
   const clusterConfig = JSON.parse(files.read(fileNames.nodes)) as NodeSettings;
-  const withdrawal = withdrawalOf(previousState, change);
+  const narrowedUsers = narrowedUsersOf(previousState, change);
   const hadLeafPort =
     leafSettingsIn(serverConfigContent) !== undefined || clusterConfig.jetstreamLeafServers !== undefined;
   const changesLeafLogin =
     hadLeafPort &&
-    [...change.rotate, ...change.remove.map(applicationUser), ...withdrawal.usersWithLostKeys].some(
+    [...change.rotate, ...change.remove.map(applicationUser), ...narrowedUsers].some(
       (user) => user === 'node' || !restrictsLeafLogins(serverConfigContent),
     );
   const state = {
@@ -130,8 +128,8 @@ export async function changeSecureDirectory(
   writeSeeds(files, state, previousUsers, change.rotate);
   const result = writeConfigFiles(files, state, clusterConfig, serverConfigContent);
   for (const user of previousUsers) if (!usersOf(state).includes(user)) removeUserFiles(files, user);
-  if (changesLeafLogin) return { ...result, ...withdrawal, restartReason: 'leafLogin' };
-  return { ...result, ...withdrawal, restartReason: hasAddressChanged ? 'address' : undefined };
+  if (changesLeafLogin) return { ...result, narrowedUsers, restartReason: 'leafLogin' };
+  return { ...result, narrowedUsers, restartReason: hasAddressChanged ? 'address' : undefined };
 }
 
 /**
@@ -143,7 +141,7 @@ function writeConfigFiles(
   state: ServerState,
   nodeSettings: NodeSettings,
   serverConfigContent: string,
-): Omit<SecuredDirectory, 'restartReason' | keyof Withdrawal> {
+): Omit<SecuredDirectory, 'restartReason' | 'narrowedUsers'> {
   const { leafPort } = state;
   const existingLeafSettings = leafSettingsIn(serverConfigContent);
   // An existing port keeps its settings, because nats-server refuses a reload that changes them.

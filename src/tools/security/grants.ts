@@ -8,7 +8,12 @@ export type Grant = {
   readonly keyTokens: readonly string[] | undefined;
 };
 
-export type Application = { readonly name: string; readonly grants: readonly Grant[] };
+export type Application = {
+  readonly name: string;
+  readonly grants: readonly Grant[];
+  /** Its former grants that the current ones do not include. */
+  readonly lostGrants?: readonly Grant[];
+};
 
 const namePattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
 /** Printable ASCII, except NATS wildcards and characters with a meaning on the command line. */
@@ -46,6 +51,13 @@ export const isGranted = (grant: Grant, grants: readonly Grant[]): boolean =>
     ({ bucket, keyTokens = [] }) =>
       bucket === grant.bucket && keyTokens.every((token, index) => token === grant.keyTokens?.[index]),
   );
+
+/**
+ * The buckets in which the application has lost some keys and has others. A pull request names no keys, so NATS must deny it
+ * there, or the application could go on pulling from its consumers of the lost ones.
+ */
+export const bucketsWithoutPulls = ({ grants, lostGrants = [] }: Application): readonly string[] =>
+  [...new Set(lostGrants.map(({ bucket }) => bucket))].filter((name) => grants.some(({ bucket }) => bucket === name));
 
 /** Parses a list in which `name:grant` starts an application, and each item without a name adds a grant to it. */
 export function parseApplications(items: readonly string[]): readonly Application[] {

@@ -74,16 +74,9 @@ export type SecuredDirectory = {
    * permissions, and routes their certificate.
    */
   readonly restartReason: 'address' | 'leafLogin' | 'authority' | undefined;
-} & Withdrawal;
-
-export type Withdrawal = {
   /** The applications that keep a login but have lost keys. */
-  readonly usersWithLostKeys: readonly UserName[];
-  /** Those that keep other keys of the same bucket. NATS still lets them pull from their JetStream consumers of it. */
   readonly narrowedUsers: readonly UserName[];
 };
-
-export const noWithdrawal: Withdrawal = { usersWithLostKeys: [], narrowedUsers: [] };
 
 export const usersOf = ({ applications }: SecurityState): readonly UserName[] => [
   'node',
@@ -107,17 +100,18 @@ export function writeSeeds(
     if (!previousUsers.includes(user) || rotate.includes(user)) files.writeSecret(seedFileOf(user), `${newSeed()}\n`);
 }
 
-export function withdrawalOf({ applications }: SecurityState, { add }: SecureChange): Withdrawal {
-  const losses = add.flatMap(({ name, grants }) => {
-    const oldGrants = applications.find((previous) => previous.name === name)?.grants ?? [];
-    const lostGrants = oldGrants.filter((old) => !isGranted(old, grants));
-    const keepsBucket = lostGrants.some((lost) => grants.some(({ bucket }) => bucket === lost.bucket));
-    return lostGrants.length === 0 ? [] : { user: applicationUser(name), keepsBucket };
-  });
-  return {
-    usersWithLostKeys: losses.map(({ user }) => user),
-    narrowedUsers: losses.filter(({ keepsBucket }) => keepsBucket).map(({ user }) => user),
-  };
+export const narrowedUsersOf = ({ applications }: SecurityState, { add }: SecureChange): readonly UserName[] =>
+  add
+    .filter(({ name, grants }) =>
+      applications.some((previous) => previous.name === name && previous.grants.some((old) => !isGranted(old, grants))),
+    )
+    .map(({ name }) => applicationUser(name));
+
+function withLostGrants({ name, grants }: Application, { applications }: SecurityState): Application {
+  const previous = applications.find((application) => application.name === name);
+  const formerGrants = [...(previous?.lostGrants ?? []), ...(previous?.grants ?? [])];
+  const lostGrants = formerGrants.filter((grant) => !isGranted(grant, grants));
+  return { name, grants, ...(lostGrants.length > 0 && { lostGrants }) };
 }
 
 const noSuchUser = (directory: string, user: string): RingraftError =>
@@ -132,7 +126,8 @@ export function applyChange<State extends SecurityState>(
   const unknownName = remove.find((name) => !state.applications.some((application) => application.name === name));
   if (unknownName !== undefined) throw noSuchUser(directory, applicationUser(unknownName));
   const droppedNames = new Set([...remove, ...add.map(({ name }) => name)]);
-  const applications = [...state.applications.filter(({ name }) => !droppedNames.has(name)), ...add];
+  const added = add.map((application) => withLostGrants(application, state));
+  const applications = [...state.applications.filter(({ name }) => !droppedNames.has(name)), ...added];
   const changedState = { ...state, applications };
   const unknownUser = rotate.find((user) => !usersOf(changedState).includes(user));
   if (unknownUser !== undefined) throw noSuchUser(directory, unknownUser);

@@ -12,7 +12,7 @@
 import { type JetStreamSubjects, jetStreamSubjects } from '../../protocol/config/index.js';
 import { operationNames } from '../../protocol/operations/index.js';
 import { discoverySubject, formatScope, scopeSeparator, type TransactionScope } from '../../protocol/wire/index.js';
-import type { Application, Grant } from './grants.js';
+import { type Application, bucketsWithoutPulls, type Grant } from './grants.js';
 import { transactionScopes } from './transaction-grants.js';
 
 export type UserName = 'node' | 'admin' | `app-${string}`;
@@ -138,10 +138,11 @@ export const isMultiBucketTxnSubject = (subject: string, subjectPrefix: string):
  * The JetStream API subjects for a grant, relative to the domain's prefix. A bucket is a stream. A grant that is
  * limited to keys omits the requests that can name a key only in their body.
  */
-function jetStreamGrantSubjects({ bucket, keyTokens }: Grant): readonly string[] {
+function jetStreamGrantSubjects({ bucket, keyTokens }: Grant, application: Application): readonly string[] {
   const stream = `KV_${bucket}`;
+  const pullVerbs = bucketsWithoutPulls(application).includes(bucket) ? [] : ['MSG.NEXT'];
   // These name no key. A pull consumer delivers only to the inboxes of the user that created it.
-  const consumerSubjects = ['INFO', 'DELETE', 'MSG.NEXT'].map((verb) => `CONSUMER.${verb}.${stream}.>`);
+  const consumerSubjects = ['INFO', 'DELETE', ...pullVerbs].map((verb) => `CONSUMER.${verb}.${stream}.>`);
   if (keyTokens === undefined) {
     return [
       'INFO',
@@ -183,12 +184,19 @@ function announcementSubjects({ bucket, keyTokens }: Grant, subjectPrefix: strin
 /** Service discovery excludes STATS: an endpoint's last error may mention another application's bucket. */
 const discoverySubjects = ['PING', 'INFO'].flatMap((verb) => subjectAndDescendants(`$SRV.${verb}`));
 
-export const applicationPermissions = ({ name, grants }: Application, roots: SubjectRoots): Permissions => ({
+export const applicationPermissions = (
+  { name, grants, lostGrants = [] }: Application,
+  roots: SubjectRoots,
+): Permissions => ({
   publish: [
     ...new Set(grants.flatMap((grant) => grantSubjects(grant, roots.subjectPrefix))),
     ...transactionScopes(grants).map((scope) => multiBucketTxnSubject(scope, roots.subjectPrefix)),
     ...discoverySubjects,
-    ...new Set(grants.flatMap((grant) => jetStreamApiSubjects(roots, jetStreamGrantSubjects(grant)))),
+    ...new Set(
+      grants.flatMap((grant) =>
+        jetStreamApiSubjects(roots, jetStreamGrantSubjects(grant, { name, grants, lostGrants })),
+      ),
+    ),
     // Only for whole buckets: the subject names no key, so the login could acknowledge another user's messages.
     ...new Set(
       grants.flatMap(({ bucket, keyTokens }) =>

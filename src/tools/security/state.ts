@@ -37,14 +37,22 @@ export const stateFile = 'security.json';
 
 type StoredSecurityState = (Omit<ServerState, 'applications'> | Omit<AccountState, 'applications'>) & {
   readonly formatVersion: number;
-  readonly applications: readonly { readonly name: string; readonly grants: readonly string[] }[];
+  readonly applications: readonly {
+    readonly name: string;
+    readonly grants: readonly string[];
+    readonly lostGrants?: readonly string[];
+  }[];
 };
 
 export function serializeSecurityState({ applications, ...otherFields }: SecurityState): string {
   const stored: StoredSecurityState = {
     formatVersion: otherFields.account === undefined ? formatVersions.server : formatVersions.account,
     ...otherFields,
-    applications: applications.map(({ name, grants }) => ({ name, grants: grants.map(grantText) })),
+    applications: applications.map(({ name, grants, lostGrants }) => ({
+      name,
+      grants: grants.map(grantText),
+      ...(lostGrants && { lostGrants: lostGrants.map(grantText) }),
+    })),
   };
   return `${JSON.stringify(stored, null, 2)}\n`;
 }
@@ -70,6 +78,10 @@ export function readSecurityState(directory: string): SecurityState {
   }
   return {
     ...otherFields,
-    applications: applications.map(({ name, grants }) => ({ name, grants: grants.map(parseGrant) })),
+    applications: applications.map(({ name, grants, lostGrants }) => ({
+      name,
+      grants: grants.map(parseGrant),
+      ...(lostGrants && { lostGrants: lostGrants.map(parseGrant) }),
+    })),
   };
 }

@@ -11,6 +11,7 @@ import { defaultDomainSetting, leafAuthorization } from '../../../../protocol/wi
 import { prepareStateDirectory, readMembership } from '../../../local-cluster/index.js';
 import {
   applicationUser,
+  bucketsWithoutPulls,
   changeSecureDirectory,
   createAccountDirectory,
   createSecureDirectory,
@@ -263,9 +264,9 @@ async function printSecuredDirectory(
   secured: SecuredDirectory,
   { hint, next, notes }: ReloadInstructions,
 ): Promise<void> {
-  const { directory, files, users, restartReason, narrowedUsers } = secured;
+  const { directory, files, users, restartReason } = secured;
   printTransactionLimits(context.io, secured.state);
-  const restarts = { needsRestart: restartReason !== undefined, needsNodeRestart: narrowedUsers.length > 0 };
+  const needsRestart = restartReason !== undefined;
   const wrote = `wrote ${pluralize(files.length, 'file')} in ${directory}`;
   const details = [
     `${wrote}:`,
@@ -280,7 +281,7 @@ async function printSecuredDirectory(
     ...next.map((command) => `  ${command}`),
     ...notes,
   ];
-  await context.print({ directory, files, users, next, notes, ...restarts }, `${lines.join('\n')}\n`);
+  await context.print({ directory, files, users, next, notes, needsRestart }, `${lines.join('\n')}\n`);
 }
 
 /** `--refresh` cannot be combined with other changes. It need not be, because they rewrite all permissions anyway. */
@@ -326,6 +327,18 @@ async function initForExistingNats(
   const config = loadConfig(join(directory, fileNames.nodes));
   await printAccountAdditions(context, created.secured, existingNats, config, commandsForNodes(context, created));
   context.io.err.write(created.remarks);
+}
+
+function lostPullNotes({ state, users }: SecuredDirectory, { add }: SecureChange): readonly string[] {
+  const hasJetStream = users.some(({ publish }) => publish.some((subject) => subject.startsWith('$JS.')));
+  return state.applications
+    .filter(({ name }) => hasJetStream && add.some((added) => added.name === name))
+    .flatMap((application) =>
+      bucketsWithoutPulls(application).map(
+        (bucket) =>
+          `${application.name} has lost some keys of ${bucket}, and so cannot use JetStream pull consumers there. If it needs them, add it under a new name`,
+      ),
+    );
 }
 
 function warnOfLostGrants(context: Context, { applications }: SecurityState, { add }: SecureChange): void {
@@ -384,7 +397,7 @@ async function initSecureDirectory(context: Context, args: InitArgs, directory: 
       context.warn(`${name} keeps its key, because it is added again. To withdraw the key, use --rotate-key ${name}`);
   }
   const instructions = reloadInstructions(context, secured);
-  const notes = [...instructions.notes, ...remainingAccessNotes(secured, change)];
+  const notes = [...instructions.notes, ...remainingAccessNotes(secured, change), ...lostPullNotes(secured, change)];
   await printSecuredDirectory(context, secured, { ...instructions, notes });
   warnOfLostGrants(context, previousState, change);
 }

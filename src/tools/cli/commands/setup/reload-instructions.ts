@@ -99,14 +99,11 @@ export function reloadInstructions(context: Context, change: SecurityChange): Re
 
 /** Names the access that outlasts the reload or restart of nats-server, and the way to end it. */
 export function remainingAccessNotes(
-  { hasLeafPort, narrowedUsers, usersWithLostKeys, restartReason, state }: SecuredDirectory,
+  { hasLeafPort, narrowedUsers, restartReason, state }: SecuredDirectory,
   { rotate, remove, renewCertificate, hosts }: SecureChange,
 ): readonly string[] {
-  const notes = narrowedUsers.map(
-    (user) =>
-      `if ${user} has JetStream pull consumers of the keys that it has lost, delete them, or restart the nodes one at a time. Its watches end by themselves`,
-  );
-  if (!hasLeafPort && restartReason === undefined && rotate.length + remove.length + usersWithLostKeys.length > 0)
+  const notes: string[] = [];
+  if (!hasLeafPort && restartReason === undefined && rotate.length + remove.length + narrowedUsers.length > 0)
     notes.push('if the server has a leafnode port of your own, a reload ends no connection there: restart it instead');
   const routeAdvice = 'To lock out such a machine, replace the CA with --force';
   if (renewCertificate || hosts !== undefined) {

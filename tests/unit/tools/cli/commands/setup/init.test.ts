@@ -19,7 +19,6 @@ type Told = {
   readonly next: readonly string[];
   readonly notes: readonly string[];
   readonly needsRestart: boolean;
-  readonly needsNodeRestart: boolean;
   readonly files: readonly string[];
   readonly users: readonly { readonly name: string; readonly publicKey: string; readonly publish: readonly string[] }[];
 };
@@ -514,19 +513,28 @@ test('without a leafnode port, a reload withdraws the key of the nodes', async (
   t.regex(rotated.notes.join(), /leafnode port of your own/);
 });
 
-test('the nodes need no restart unless an application loses only some keys of a bucket', async (t) => {
+test('an application cannot pull in a bucket of which it has lost some keys', async (t) => {
   const { init } = place(t);
-  await init('--app', 'shop:orders.eu.de.>');
-  for (const [grants, needsNodeRestart] of [
-    ['orders.eu.>', false],
-    ['orders,carts', false],
-    ['orders', false],
+  await init('--app', 'shop:orders.eu.de.>', '--jetstream-domain', 'ringraft');
+  const canPull = ({ users }: Told): boolean | undefined =>
+    users
+      .find(({ name }) => name === 'app-shop')
+      ?.publish.some((subject) => subject.includes('CONSUMER.MSG.NEXT.KV_orders.'));
+  for (const [grants, expected] of [
     ['orders.eu.>', true],
-    ['orders.europe.>', true],
+    ['orders,carts', true],
+    ['orders,carts.web.>', true],
+    ['orders.eu.>', false],
+    ['orders.eu.>,carts', false],
+    ['orders', true],
+    ['carts', false],
+    ['orders.eu.>', false],
   ] as const) {
-    t.like(await init('--add-app', `shop:${grants}`), { needsRestart: false, needsNodeRestart }, grants);
+    const told = await init('--add-app', `shop:${grants}`);
+    t.deepEqual([canPull(told), told.needsRestart], [expected, false], grants);
+    if (grants === 'orders.eu.>') t.is(/keys of orders.*under a new name/.test(told.notes.join()), !expected, grants);
   }
-  t.false((await init('--remove-app', 'shop')).needsNodeRestart);
+  t.false(canPull(await init('--add-app', 'web:carts')), 'a later change keeps that');
 });
 
 test('--add-app names the grants that an application loses, and the option that keeps them', async (t) => {

@@ -1,5 +1,5 @@
 /** A client that uses only the NATS API, with an application's permissions. */
-export type { ResetReason } from '../../protocol/wire/index.js';
+export type { ResetReason, RevisionGap } from '../../protocol/wire/index.js';
 export type { ClusterBinding } from './cluster-binding.js';
 export { connectRequests, type RequestsOptions } from './connect.js';
 export { findCluster, findClusters } from './discovery.js';

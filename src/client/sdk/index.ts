@@ -1,6 +1,5 @@
 /** The public TypeScript client, over the direct client or the NATS API. */
-export type { RevisionGap } from '../../protocol/wire/index.js';
-export type { ResetReason } from '../api/index.js';
+export type { ResetReason, RevisionGap } from '../api/index.js';
 export type {
   BucketInfo,
   BucketSettings,

@@ -1,10 +1,10 @@
 /** The SDK's watch: a bucket's changes as events, with keys and values in the program's own types. */
 import { RingraftError } from '../../base/index.js';
-import type { RevisionGap } from '../../protocol/wire/index.js';
 import {
   type ChangePage,
   type ChangeReader,
   type ResetReason,
+  type RevisionGap,
   type WatchedChange,
   type WatchedKeyRange,
   WatchPosition,

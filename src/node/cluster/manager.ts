@@ -175,8 +175,9 @@ export class Manager {
   private async reconcile(): Promise<void> {
     if (this.stopped) return;
     if (isMissingIdentities(this.map)) await this.mapKeeper.change(draftMissingIdentities);
-    await this.mapKeeper.change((map) => this.draftNodeConditions(map));
-    await this.mapKeeper.change((map) => draftDetectedHosts(map, (node) => this.machineIdOf(node)));
+    await this.mapKeeper.change(
+      (map) => this.draftNodeConditions(map) ?? draftDetectedHosts(map, (node) => this.machineIdOf(node)),
+    );
     await this.mapKeeper.change((map) => this.draftFinishedMoves(map));
     if (shardsAwaitingHandoff(this.map).length > 0) await this.finishHandoffs();
     await this.mapKeeper.change((map) => this.draftDrainedNodes(map));

@@ -10,7 +10,7 @@ import { handleWrite } from '../../../../src/node/jetstream-api/writes.js';
 import { Mark, type VersionQuery } from '../../../../src/protocol/wire/index.js';
 import { echoMetadataKey, encodeEchoedSettings } from '../../../../src/protocol/wire/jetstream/echoed-settings.js';
 
-const bucket = { id: 2, name: 'big', ordered: true, ringTag: 1 };
+const bucket = { id: 2, name: 'big', ordered: true, ringTag: 1, ttlMs: 0 };
 
 /** A bucket of a million keys of 1,000 bytes. Its client cannot write, so any removal fails the test. */
 function partsOf(divergesAfter = Number.POSITIVE_INFINITY) {

@@ -17,7 +17,7 @@ function openerOf({ reads, bucket }: OrderedLeader, warn = (): void => {}, nowMs
   const deps = {
     // By default the clock stands still, so that no count is cut short on a slow machine.
     clock: { nowMs },
-    logger: { warn },
+    logger: { warn, debug() {} },
     bus: { newInbox: () => `pin${++inboxCount}` },
     featureLevel: () => levelFor('pinnedListings'),
     watches: { ordered: reads },

@@ -59,8 +59,8 @@ test('autoscale refuses what cannot work', async (t) => {
 
 test('of two shell commands for --add or --remove the last one wins, with a warning', async (t) => {
   for (const option of ['--add', '--remove']) {
-    // The last command is empty, which is refused. So is `--min 2`, but only after the commands were accepted.
-    const argv = ['autoscale', '--min', '2', '--max', '4', '--add', 'true', '--remove', 'true', option, ''];
+    // The last command is blank, which is refused. So is `--min 2`, but only after the commands were accepted.
+    const argv = ['autoscale', '--min', '2', '--max', '4', '--add', 'true', '--remove', 'true', option, ' '];
     const { err } = await kvctl(argv, { client: busyClient() });
     t.regex(err, new RegExp(`^kvctl: ${option} is given more than once.*\\n.*--add and --remove`));
   }

@@ -1,4 +1,5 @@
 /** What every client shares: types, methods, option checks, queues, the retry policy and results. */
+export { hashTagPrefix } from '../../protocol/ring/index.js';
 export { maxEditItems } from '../../protocol/wire/index.js';
 export { addExpiries } from '../legacy/core/page-expiries.js';
 export type { ResultOf } from '../legacy/core/released-types.js';

@@ -3,8 +3,7 @@
  * subject, so the lease must have the longest of them. It is then the login's own.
  */
 import { RingraftError } from '../../../base/index.js';
-import { type Key, toBytes } from '../../../client/core/index.js';
-import { hashTagPrefix } from '../../../protocol/ring/index.js';
+import { hashTagPrefix, type Key, toBytes } from '../../../client/core/index.js';
 import { quoted } from './fields.js';
 
 /** A login for `web.` also has `{web.`. */

@@ -42,9 +42,7 @@ async function describeKeyWithoutTtl(context: Context, client: KeyClient, key: B
     }
   } catch (error) {
     if (!isRingraftError(error)) throw error;
-    context.warn(
-      `the key has no TTL, but may be attached to a lease: ${escapeToOneLine(error.message)}. Repeat the command to find out`,
-    );
+    return `no TTL, but possibly a lease, which could not be read: ${escapeToOneLine(error.message)}`;
   }
   return 'for ever';
 }

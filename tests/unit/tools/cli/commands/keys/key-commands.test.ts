@@ -80,6 +80,15 @@ test('touch takes a duration or --forever, one of them; exit code 3 when there i
   t.is((await kvctl(['touch', 'k', '--ttl', '1h', '--forever'])).code, 2);
 });
 
+test('ttl does not call a key permanent if its lease cannot be read', async (t) => {
+  const client = new FakeClient();
+  await client.put('default', 'k', 'v');
+  client.scan = () => {
+    throw new RingraftError('NO_LEADER', 'shard 2 has no leader');
+  };
+  t.regex(await printed(client, 'ttl', 'k'), /^no TTL, but possibly a lease.*shard 2/);
+});
+
 test('ttl prints the remaining time, and says when a key never expires', async (t) => {
   const client = new FakeClient();
   const clock = fastForwardClock();

@@ -60,7 +60,10 @@ const actsOnExistingValue = ({ operation, edits }: CoordinatedRequest): boolean 
 
 /** Whether the write replaces the whole key, in which case it normally need not read the key's current object. */
 const isOverwrite = ({ operation, bucket }: CoordinatedRequest, context: CausalContext | undefined): boolean =>
-  operation.kind === OperationKind.Put && context === undefined && bucket.merging.kind !== 'map';
+  operation.kind === OperationKind.Put &&
+  operation.keepsLifetime !== true &&
+  context === undefined &&
+  bucket.merging.kind !== 'map';
 
 const hasRegisters = ({ bucket: { merging } }: CoordinatedRequest): boolean =>
   merging.kind === 'newest' || merging.kind === 'map';

@@ -240,8 +240,9 @@ export class ReplicaState {
   }
 
   /** Whether the result of the write is independent of the key's current object, which then need not be read. */
-  private isBlindOverwrite(mergeKind: MergeKind, { kind, context }: CrdtObjectChange, timeUs: number): boolean {
-    if (kind !== OperationKind.Put || context !== undefined) return false;
+  private isBlindOverwrite(mergeKind: MergeKind, change: CrdtObjectChange, timeUs: number): boolean {
+    if (change.kind !== OperationKind.Put || change.context !== undefined || change.keepsLifetime === true)
+      return false;
     if (mergeKind !== 'siblings' && !(mergeKind === 'newest' && this.dotReferences.areOlderThan(timeUs))) return false;
     return this.isCoveredByBase;
   }

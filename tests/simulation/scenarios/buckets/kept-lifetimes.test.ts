@@ -182,3 +182,17 @@ for (const [login, grants] of Object.entries(logins)) {
     }),
   );
 }
+
+test.serial(
+  'a leaderless put without a context keeps the TTL if it is asked to',
+  storeScenario({}, async (t, s, { store }) => {
+    await s.manage({ op: 'createBucket', name: 'newest', mode: 'leaderless', merge: 'newest' });
+    for (const name of ['leaderless', 'newest']) {
+      const bucket = store.bucket(name, { codec: text });
+      await s.wait(bucket.put('a', '1', { ttl: '1h' }));
+      const { expiresAtMs } = (await s.wait(bucket.get('a'))) ?? {};
+      await s.wait(bucket.put('a', '2', { keepLifetime: true }));
+      t.like(await s.wait(bucket.get('a')), { value: '2', expiresAtMs }, name);
+    }
+  }),
+);

@@ -122,6 +122,7 @@ function write(
   skipIf(kind === 'siblings' && unseenItems.length > 0 && (ttlMs ?? cell.ttlMs) !== undefined);
   switch (op) {
     case 'put':
+      refuseIf(options.keepLifetime === true && context !== undefined && cell.items.length === 0, 'CONFLICT');
       return [
         { items: [...survivors, ...addedItems], ttlMs: ttlMs ?? (options.keepLifetime ? cell.ttlMs : undefined) },
         {},

@@ -385,10 +385,12 @@ function put(write: CrdtWriteInputs): CrdtChangeResult | CrdtRefusal {
   const { value, field, context } = change;
   let { expiresAtMs } = change;
   if (change.keepsLifetime === true) {
-    const entries = localObject.entries.filter((entry) => isValue(entry, change));
-    const visibleEntries = entries.filter((entry) => isVisible(entry, nowMs));
-    if (visibleEntries.length === 0 && entries.some(({ actor, number }) => context?.dots.has(actor, number)))
-      return { code: 'CONFLICT', message: 'the value has expired since it was read; nothing was written' };
+    const visibleEntries = localObject.entries.filter((entry) => isValue(entry, change) && isVisible(entry, nowMs));
+    // The TTL has gone with the value that the client read, so the new one might never expire.
+    if (visibleEntries.length === 0 && context !== undefined) {
+      const message = `there is no value whose lifetime could be kept; nothing was written. Read the key again, and if it is missing, put it without keepLifetime`;
+      return { code: 'CONFLICT', message };
+    }
     expiresAtMs = expiryAfterModifying(visibleEntries, change);
   }
   return mergeKind === 'siblings'

@@ -196,3 +196,17 @@ test.serial(
     }
   }),
 );
+
+test.serial(
+  'a leaderless update does not bring back a value that is deleted or expires while its function runs',
+  storeScenario({}, async (t, s, { store }) => {
+    const bucket = store.bucket('leaderless', { codec: text });
+    const ends = { deleted: () => bucket.delete('deleted'), expired: () => pause(s.client.process.clock, minuteMs) };
+    for (const [key, end] of Object.entries(ends)) {
+      await s.wait(bucket.put(key, '1', { ttl: '10s' }));
+      const slowUpdate = bucket.update(key, (value) => end().then(() => `${value}1`), { timeout: '2m' });
+      await t.throwsAsync(s.wait(slowUpdate, 2 * minuteMs), { code: 'NOT_FOUND' }, key);
+      t.is(await s.wait(bucket.get(key)), undefined, key);
+    }
+  }),
+);

@@ -79,6 +79,10 @@ export function prepareKeyRequest(
   if (form === 'raw') checkLeaseOfSubjectKey(parsed.key, parsed.options);
   const prepared = prepareOperation(parsed, headers, session);
   const marking = parseMarkerOptions(headers, parsed, fields, form);
+  if (operation.name === 'get' && headers?.[keepsLifetimesHeader] !== undefined) {
+    const run = (context: RequestContext) => withBucketTraits(context, bucket, { payload: emptyBytes, headers: {} });
+    return { weight: 1, hasSession: false, run };
+  }
   const describesBucket = operation.name === 'exists' && form === 'raw';
   if (marking === undefined && !describesBucket && !operation.returnsOldValue) return prepared;
   const run = async (context: RequestContext): Promise<EncodedResponse> => {

@@ -91,5 +91,8 @@ export function unmetRequirementOf(
   return undefined;
 }
 
-/** In the raw response to `exists`: the cluster has the feature level for the option `keepLifetime`. */
+/**
+ * In the raw response to `exists`: the cluster has the feature level for the option `keepLifetime`. A `get` with this
+ * header asks the same, and reads nothing.
+ */
 export const keepsLifetimesHeader = 'Ringraft-Keeps-Lifetimes';

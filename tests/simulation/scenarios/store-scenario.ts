@@ -44,9 +44,10 @@ export async function openStore(
   process: SimProcess,
   grants: readonly string[] | undefined,
   failFast = false,
+  keepsPermission?: (pattern: string) => boolean,
 ) {
   const bus = new ObservedBus(s.cluster.network, process);
-  if (grants !== undefined) logIn(bus, process.clock, grants);
+  if (grants !== undefined) logIn(bus, process.clock, grants, undefined, keepsPermission);
   const target = { cluster: 'sim', timeoutMs: 5000, hasDefaultTimeout: true, failFast, clientOptions: {} };
   return { bus, store: await s.wait(connectStoreAt(bus, target)) };
 }
@@ -58,11 +59,13 @@ export const storeScenario = (
     grants,
     failFast,
     highestLevel,
+    keepsPermission,
     ...options
   }: ClusterScenarioOptions & {
     readonly grants?: readonly string[] | undefined;
     readonly failFast?: boolean;
     readonly highestLevel?: number;
+    readonly keepsPermission?: (pattern: string) => boolean;
   },
   script: (t: ExecutionContext, s: ClusterScenario, program: ScenarioProgram) => Promise<void>,
 ) =>
@@ -75,7 +78,7 @@ export const storeScenario = (
     const timers = new ClientTimers();
     const undo = timers.install(s.world, process);
     try {
-      const program = await openStore(s, process, grants, failFast);
+      const program = await openStore(s, process, grants, failFast, keepsPermission);
       await script(t, s, { ...program, timers });
       await s.wait(program.store.close());
     } finally {

@@ -4,14 +4,17 @@
  */
 import { emptyBytes, isRingraftError } from '../../../base/index.js';
 import { keepsLifetimesHeader } from '../../../protocol/operations/index.js';
-import { requestHeaders, type SourceDescription } from '../../../protocol/wire/index.js';
+import type { BusHeaders, BusMessage } from '../../../protocol/transport/index.js';
+import { encodePublicRequest, requestHeaders, type SourceDescription } from '../../../protocol/wire/index.js';
 import type { LifetimeFallback, StepSource } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
-import type { ApiCall } from '../exchange/api-call.js';
+import { checkedResponse, DualFormCall, protobufHeaders } from '../dual-form-call.js';
+import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
 import { subjectTokensOf } from '../ranges/scan-call.js';
 import { DescribeCall } from '../watch/describe-call.js';
 import type { AutoBatcherDeps } from './auto-batcher.js';
 import { bucketTraitsCall } from './bucket-traits.js';
+import { validateKeyForSubject } from './key-request.js';
 
 /** A fallback is used for this long. A new cluster reaches its feature level within moments. */
 const maxFallbackAgeMs = 1000;
@@ -28,6 +31,43 @@ function descriptionCall({ prefix, bucket }: ApiBucketTarget, key: Buffer): ApiC
     parseResponse: (message) => new DescribeCall(prefix, bucket, key).parseResponse(message),
     tryOtherForm: () => false,
   };
+}
+
+/** For a login that may not send `exists`. A node of release 0.6 ignores the header, and reads the key. */
+class TraitsOfGetCall extends DualFormCall implements ApiCall<BusHeaders> {
+  readonly isWrite = false;
+  readonly isRepeatable = true;
+  readonly timeoutFactor = 1;
+  protected readonly subject: string;
+
+  constructor(
+    { prefix, bucket, requestForms }: ApiBucketTarget,
+    private readonly key: Buffer,
+  ) {
+    super(requestForms, bucket);
+    this.subject = `${prefix}.get.${bucket}`;
+  }
+
+  protected buildBodyForm(): OutgoingMessage {
+    const payload = encodePublicRequest('KvRequest', { key: this.key });
+    return { subject: this.subject, payload, headers: { ...protobufHeaders, [keepsLifetimesHeader]: 'true' } };
+  }
+
+  protected buildKeyForm(): OutgoingMessage | string {
+    const { subject, key } = this;
+    const headers = { [keepsLifetimesHeader]: 'true' };
+    return validateKeyForSubject(key, subject) ?? { subject: `${subject}.${key}`, payload: emptyBytes, headers };
+  }
+
+  parseResponse(message: BusMessage): BusHeaders {
+    try {
+      checkedResponse('KvAnswer', message, this.subject, this.bucket);
+    } catch (error) {
+      // What an older node says about the key does not matter.
+      if (!isRingraftError(error) || error.mayRetry) throw error;
+    }
+    return message.headers ?? {};
+  }
 }
 
 function ignoreDenial(error: unknown): undefined {
@@ -64,7 +104,7 @@ export class LifetimeSupport {
       const { timeout, signal } = steps.nextStep();
       return exchange.request(apiCall, timeout, signal).catch(ignoreDenial);
     };
-    const headers = await request(bucketTraitsCall(target, key));
+    const headers = (await request(bucketTraitsCall(target, key))) ?? (await request(new TraitsOfGetCall(target, key)));
     // A login that may not ask uses the option, and gets a refusal from a cluster that lacks it.
     if (headers === undefined || keepsLifetimesHeader in headers) {
       this.isSupported = true;
@@ -73,7 +113,8 @@ export class LifetimeSupport {
     const { bucket, cluster, nowMs = clock.wallMs() } = (await request(descriptionCall(target, key))) ?? {};
     const offsetMs = nowMs - clock.nowMs();
     const fallback = {
-      bucketTtlMs: bucket?.ttlMs ?? 0,
+      // If the login may not ask, the put is a plain one. Keeping the expiry might let a key in use expire.
+      bucketTtlMs: bucket?.ttlMs ?? Number.POSITIVE_INFINITY,
       isOrdered: bucket?.ordered === true,
       // The cluster has an identity from the feature level that has `keepTtl`.
       canKeepTtl: cluster !== undefined && bucket?.merging === undefined,

@@ -210,3 +210,20 @@ test.serial(
     }
   }),
 );
+
+for (const [login, grants] of Object.entries(logins).slice(1)) {
+  const keepsPermission = (pattern: string): boolean => !/^kv\.(exists|watch|scan)\./.test(pattern);
+  for (const [level, expected] of [
+    [levelFor('keptLifetimes'), ownTtlsKept],
+    [levelFor('keptLifetimes') - 1, { default: 'restarted' }],
+  ] as const) {
+    test.serial(
+      `a login without exists, watch and scan can update at feature level ${level}: ${login}`,
+      storeScenario({ grants, keepsPermission, highestLevel: level }, async (t, s, { store }) => {
+        await setBucketTtls(s);
+        const bucket = store.bucket('sharded', { codec: text });
+        t.like(await s.wait(expiryShifts(s, store, bucket, 'update', update)), expected);
+      }),
+    );
+  }
+}

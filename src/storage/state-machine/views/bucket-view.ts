@@ -142,6 +142,8 @@ export class BucketView {
     const reader: PageReader = {
       headReader: {
         peek: (_, key) => {
+          // Only a read of the value finds its lease.
+          if (this.leasedRevisions.has(bytesToMapKey(key))) return undefined;
           const settledWrite = this.settledWrites.get(bytesToMapKey(key));
           return settledWrite && headOf(settledWrite);
         },

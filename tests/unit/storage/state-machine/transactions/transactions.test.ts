@@ -3,16 +3,19 @@
  * key that another transaction has locked. Method: entries are applied to one state machine, with restarts.
  */
 import test from '#ava';
-import { emptyBytes } from '../../../../../src/base/index.js';
+import { emptyBytes, levelFor, replicaId } from '../../../../../src/base/index.js';
 import {
   Branch,
   CommandKind,
   ComparedPart,
   ComparisonOperator,
   codeNumber,
+  decodeLease,
   decodeTransactionResponse,
+  encodeBarrier,
   encodeTransactionStep,
   OperationKind,
+  type ScanPair,
   StepKind,
   TransactionStatus,
   type TransactionStep,
@@ -45,7 +48,7 @@ const revisionIs = (key: string, revision: number) => ({
 const attempt = (id: string): Buffer => Buffer.from(id.padEnd(8, '-'));
 
 class Shard {
-  private constructor(readonly fixture: StoreFixture) {}
+  constructor(readonly fixture: StoreFixture) {}
 
   static async start(): Promise<Shard> {
     const shard = new Shard(await StoreFixture.start());
@@ -212,4 +215,62 @@ test('an aborted attempt is never decided, though the clock jumped ahead by hour
   t.like(await decide('late'), { status: TransactionStatus.Aborted });
   t.is(await shard.fixture.readText('a'), '5');
   t.like(await decide('fresh'), { status: TransactionStatus.Done }, 'the deadline has not passed');
+});
+
+test('a backup and a snapshot show the lease that a decided write keeps, before it is applied', async (t) => {
+  const shard = new Shard(await StoreFixture.start());
+  const { fixture } = shard;
+  const { checkpoints, bucketViews } = fixture.store;
+  t.teardown(() => fixture.store.close());
+  const featureLevel = levelFor('keptLifetimes');
+  const keys = ['{job}/kept', '{job}/replaced'] as const;
+  await fixture.apply({
+    featureLevel,
+    commands: [{ key: '{job}', kind: CommandKind.GrantLease, expiresAtMs: 11_000 }],
+  });
+  await fixture.apply({ featureLevel, commands: keys.map((key) => ({ key, value: 'old', lease: ['{job}', 0] })) });
+  const thenDo = [
+    { ...operation(OperationKind.Put, keys[0], 'new'), keepsLifetime: true },
+    operation(OperationKind.Put, keys[1], 'new', 1),
+  ];
+  const prepare = { kind: StepKind.Prepare, attempt: attempt('one'), home: name('home'), thenDo };
+  t.like(await shard.respond('one', keys[0], prepare), { status: TransactionStatus.Prepared });
+  const decided = [[attempt('one').toString('base64'), Branch.Then] as const];
+
+  checkpoints.localReplicaId = () => replicaId(2);
+  const barrier = encodeBarrier({ cut: 'cut', replicaId: 2 }).toString('latin1');
+  await fixture.apply({ featureLevel, commands: [{ key: '', kind: CommandKind.Barrier, value: barrier }] });
+  await fixture.sync();
+  const linesOf = async (part: 'settled' | 'leases') => {
+    const chunk = await checkpoints.read('cut', testShard, { part, after: undefined, decided }, 10_000);
+    const lines = `${chunk?.lines}`.trimEnd().split('\n');
+    return lines.map((line) => JSON.parse(line)).map(({ key, value, lease }) => [key, value, lease]);
+  };
+  const [kept, replaced] = [
+    [keys[0], 'new', '{job}'],
+    [keys[1], 'new', undefined],
+  ];
+  t.deepEqual(await linesOf('settled'), [replaced]);
+  t.deepEqual(await linesOf('leases'), [[undefined, undefined, '{job}'], kept]);
+
+  await bucketViews.flush([testShard]);
+  const view = bucketViews.open(bucket, [testShard]);
+  view.applyDecidedTransactions(decided);
+  for (const keysOnly of [false, true]) {
+    const range = { gte: emptyBytes, lt: undefined, reverse: false, accept: () => true, share: 1 };
+    const pairs = await new Promise<readonly ScanPair[]>((resolve, reject) =>
+      view.scan({ ...range, keysOnly, limit: 10, maxBytes: 10_000, nowMs: 1000 }, (error, page) =>
+        error ? reject(error) : resolve(page.pairs),
+      ),
+    );
+    t.deepEqual(
+      pairs.map(({ key, value, lease }) => [
+        `${key}`,
+        `${value}`,
+        lease ? decodeLease(lease)?.name.toString() : undefined,
+      ]),
+      [kept, replaced].map(([key, value, lease]) => [key, keysOnly ? '' : value, lease]),
+    );
+  }
+  await view.close();
 });

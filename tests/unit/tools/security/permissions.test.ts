@@ -177,6 +177,15 @@ test('applications are parsed from the command line, and invalid ones are refuse
   t.throws(() => parseApplications(['a:x', 'a:y']), { message: /named twice/ });
 });
 
+test('a new grant has a dot behind its tag, but a stored one need not', (t) => {
+  for (const grant of ['x.{t}/a.>', 'x.web.{t}a.>', 'x.{a.b}/c.>']) {
+    t.throws(() => parseApplications([`a:${grant}`]), { code: 'BAD_REQUEST', message: /followed by a dot/ }, grant);
+    t.is(grantText(parseGrant(grant)), grant);
+  }
+  for (const grant of ['x.{t}.>', 'x.web.{t}.a.>', 'x.{web.>', 'x.{}/a.>'])
+    t.notThrows(() => parseApplications([`a:${grant}`]), grant);
+});
+
 test('the configuration of nats-server names each user with its key, and quotes paths', (t) => {
   const text = serverConfigText({
     listen: '127.0.0.1:4222',

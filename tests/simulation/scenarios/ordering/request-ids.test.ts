@@ -161,7 +161,7 @@ test(
   clusterScenario(options, async (t, s) => {
     await s.start();
     await limitValues(s, 10);
-    const remove = (key: string) => responseTo(s, s.client.raw.delete(name, key, { requestId: key }));
+    const remove = (key: string) => responseTo(s, s.client.raw.delete(name, key, { requestId: 'same' }));
     const refusal = { code: 'BAD_REQUEST', happened: 'no', message: reusedIdMessage };
     await remove('a');
     t.like(await put(s, 'a', 'x'.repeat(11), 'same'), refusal);

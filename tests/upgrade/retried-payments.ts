@@ -1,6 +1,7 @@
 /**
  * Payments that every client retries under one request id. Each writes a receipt and then increments its own counter. A retry
- * has a new receipt key if both its client and that of the first attempt can find an id without its first key.
+ * has a new receipt key if both its client and that of the first attempt can find an id without its first key. It is
+ * then refused.
  */
 import type { KeyClient } from '../../src/client/core/index.js';
 import { operationTimeoutMs } from './doors.js';
@@ -59,7 +60,8 @@ export class RetriedPayments {
     const outcome = await client
       .transact(buckets[0], { do: steps }, { requestId: id, timeoutMs: operationTimeoutMs })
       .then(({ results }) => results[1]?.number, String);
-    if (outcome !== 1) this.report(`${id} with the receipt ${receipt} got ${outcome}`);
+    const isRight = receipt === 'first' ? outcome === 1 : /has already run under this request id/.test(String(outcome));
+    if (!isRight) this.report(`${id} with the receipt ${receipt} got ${outcome}`);
   }
 
   /** Retries the earliest and the latest payments once more with every client, and checks their keys. */

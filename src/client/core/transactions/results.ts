@@ -2,10 +2,11 @@
  * Builds the result of a transaction from a shard's or a node's response. A response has positions instead of keys, and
  * under a request id it may be that of an attempt with other keys. So a shard stores a digest of the branch with it.
  *
- * Invariant: a retry gets the stored outcome, unless that would show one key's value as that of another.
+ * Invariant: a retry gets the stored outcome, unless it has another first key, or that would show one key's value as that
+ * of another.
  */
 import { createHash } from 'node:crypto';
-import { asBuffer, ConflictError, RingraftError } from '../../../base/index.js';
+import { areBytesEqual, asBuffer, ConflictError, emptyBytes, RingraftError } from '../../../base/index.js';
 import {
   Branch,
   errorCodeOf,
@@ -42,10 +43,23 @@ function digestOf(bucket: string, branch: readonly TransactionWork[] = []): Buff
   return digest;
 }
 
-export const digestsOf = ({ bucket, request }: TransactionInBucket): Digests => ({
-  thenDigest: digestOf(bucket, request.do),
-  elseDigest: digestOf(bucket, request.else),
-});
+/** No multiple of `digestBytesPerOperation`, so the length of a digest shows whether it has them. */
+const firstKeyDigestBytes = 7;
+
+/** `firstKey` is given if the outcome is recorded with another key. Each digest then ends with its hash. */
+export function digestsOf(
+  { bucket, request }: TransactionInBucket,
+  firstKey?: { readonly bucket: string; readonly key: Buffer },
+): Digests {
+  const [thenDigest, elseDigest] = [digestOf(bucket, request.do), digestOf(bucket, request.else)];
+  if (firstKey === undefined) return { thenDigest, elseDigest };
+  const hash = createHash('sha256').update(`${firstKey.bucket} `).update(firstKey.key).digest();
+  const end = hash.subarray(0, firstKeyDigestBytes);
+  return { thenDigest: Buffer.concat([thenDigest, end]), elseDigest: Buffer.concat([elseDigest, end]) };
+}
+
+const firstKeyDigestIn = (digest: Buffer = emptyBytes): Buffer =>
+  digest.length % digestBytesPerOperation === 0 ? emptyBytes : digest.subarray(-firstKeyDigestBytes);
 
 export function outcomeOf(
   operation: TransactionWork,
@@ -92,7 +106,7 @@ export const withoutOperationLabel = (message: string): string =>
 const requestIdReusedError = (): RingraftError =>
   new RingraftError(
     'BAD_REQUEST',
-    'a transaction with other operations or keys has already run under this request id. Repeat those to get its result',
+    'a transaction with other operations or keys has already run under this request id. Repeat those to get its result, or give a different transaction a new id',
     { happened: 'unknown' },
   );
 
@@ -133,6 +147,7 @@ export function transactionResultOf(
     const receiptRevision = outcomes.findLast(({ place }) => place === 0)?.revision ?? 0;
     return { succeeded, results: [], receipt, ...(receiptRevision > 0 && { receiptRevision }) };
   }
+  if (!areBytesEqual(firstKeyDigestIn(digest), firstKeyDigestIn(sentDigest))) throw requestIdReusedError();
   const outcomesByPosition = new Array<OperationOutcome | undefined>(branchOperations.length);
   for (const outcome of outcomes)
     if (outcome.place < branchOperations.length) outcomesByPosition[outcome.place] = outcome;

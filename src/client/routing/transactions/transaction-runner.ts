@@ -64,7 +64,7 @@ export type TransactionRunnerDeps = Pick<Runtime, 'clock' | 'random'> & {
 };
 
 type BucketsByName = ReadonlyMap<string, MapBucket>;
-type TransactionRun = Pick<RefusableTransaction, 'digests' | 'execution' | 'batchMember'> & {
+type TransactionRun = Pick<RefusableTransaction, 'execution' | 'batchMember'> & {
   readonly call: TransactionCall;
   readonly deadline: CallDeadline;
   readonly bucketNames: readonly string[];
@@ -72,12 +72,24 @@ type TransactionRun = Pick<RefusableTransaction, 'digests' | 'execution' | 'batc
   readonly identity: RequestIdentity | undefined;
   /** Set if the request id stands for the call. Otherwise the outcome is recorded with the request's own first key. */
   home: HomeKey | undefined;
+  digests: RefusableTransaction['digests'];
 };
+
+const isSameHome = (a: HomeKey, b: HomeKey): boolean => a.bucket === b.bucket && a.key.equals(b.key);
 
 /** A sequence that is used again must not show one key's counter as that of another. */
 function mayReturnOtherCounter({ do: thenBranch = [], else: elseBranch = [] }: TransactionCall['request']): boolean {
   const operations = concatLists(thenBranch, elseBranch);
   return operations.length > 1 && operations.some(({ op }) => op === 'incr' || op === 'append');
+}
+
+function digestsFor({ call, home }: TransactionRun): TransactionRun['digests'] {
+  const { request, options, session } = call;
+  // The attempts that share a receipt may name different keys, and have no results.
+  const needsDigests = options.requestId === undefined ? session && mayReturnOtherCounter(request) : !request.receipt;
+  if (!needsDigests) return undefined;
+  const firstKey = home && firstKeyOf(request, call.bucket);
+  return digestsOf(call, firstKey && !isSameHome(home, firstKey) ? firstKey : undefined);
 }
 
 const writesOf = ({ thenDo, elseDo }: RefusableTransaction): readonly KeyName[] =>
@@ -98,9 +110,6 @@ export class TransactionRunner {
       if (!this.supports(feature) && appliesTo(call))
         await this.requireFeature(purpose, feature, Math.min(deadline.remainingMs(), maxWaitMs));
     }
-    // The attempts that share a receipt may name different keys, and have no results.
-    const needsDigests = requestId === undefined ? call.session && mayReturnOtherCounter(request) : !request.receipt;
-    const digests = needsDigests ? digestsOf(call) : undefined;
     const run: TransactionRun = {
       call,
       deadline,
@@ -108,19 +117,20 @@ export class TransactionRunner {
       batchMember,
       bucketNames: bucketNamesOf(call),
       identity: requestId === undefined ? call.session : sessionOfRequestId(requestId),
-      digests,
+      digests: undefined,
       home: undefined,
     };
     let response: TransactionStepResponse;
     try {
       if (!call.hasSessionId && isIdOfCall(requestId, request, call.bucket)) run.home = await this.homeOf(run);
+      run.digests = digestsFor(run);
       response = await new TransactionLoop(await this.resolve(run), call.deadlineMs).run();
     } catch (error) {
       const earlierResponse = isRingraftError(error, 'NOT_FOUND') ? await this.outcomeAtAnchor(run) : undefined;
       response = earlierResponse ?? deadline.rethrowWithCallTimeout(error);
     }
     checkRecordedScope(response, call, run.home?.bucket ?? (requestId && firstKeyOf(request, call.bucket)?.bucket));
-    const result = transactionResultOf(throwIfRefused(response), call, digests);
+    const result = transactionResultOf(throwIfRefused(response), call, run.digests);
     return run.bucketNames.some(this.isMirror) ? this.withMirrorReadsMarked(result) : result;
   }
 
@@ -140,7 +150,7 @@ export class TransactionRunner {
     try {
       const request = { identity, firstKey, bucketNames, subjectPrefixes: call.subjectPrefixes };
       const home = await claimHome(request, coordinator.recordLookUp(execution, false, call.deadlineMs));
-      if (home.bucket === firstKey.bucket && home.key.equals(firstKey.key)) return home;
+      if (isSameHome(home, firstKey)) return home;
       // A coordinator of release 0.6 makes no claim, and records the outcome with the first key.
       const bucket = this.deps.buckets.known(firstKey.bucket);
       if (bucket === undefined || bucket.merging !== undefined) return home;

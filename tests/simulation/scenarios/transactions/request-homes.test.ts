@@ -8,9 +8,16 @@ import { TransactionRunner } from '../../../../src/client/routing/transactions/t
 import type { Transacting } from '../../../../src/client/sdk/index.js';
 import { undoable } from '../../../support/patching.js';
 import { clusterScenario } from '../cluster-scenario.js';
-import { bucketName, connectApplication, createUniqueIndex, testBothTransports } from './transaction-fixture.js';
+import {
+  bucketName,
+  connectApplication,
+  createUniqueIndex,
+  outcomeOf,
+  testBothTransports,
+} from './transaction-fixture.js';
 
 const options = { requestId: 'order-17' };
+const ofAnother = { code: 'BAD_REQUEST', happened: 'unknown' };
 const oneNode = { founders: 1, replication: 1, shards: 8, seeds: [1] };
 
 const textOf = async (client: KeyClient, bucket: string, key: string) =>
@@ -52,10 +59,46 @@ testBothTransports('a request runs once in any order of its buckets', async (t, 
       );
       return keys.transact(bucketName, { do: puts }, { requestId });
     };
-    await Promise.all([0, 1, 2, 3].map(send));
-    await send(5);
+    const outcomes = await Promise.allSettled([0, 1, 2, 3].map(send));
+    t.is(outcomes.filter(({ status }) => status === 'fulfilled').length, 1);
+    t.like(await outcomeOf(() => send(5)), ofAnother);
     for (const bucket of buckets) t.is(await keys.count(bucket, { prefix: Buffer.from(`${requestId}/`) }), 1);
   }
+});
+
+testBothTransports('a request with another first key is refused, and not answered as done', async (t, fixture) => {
+  const { bucket, values } = fixture;
+  const order = (key: string) => bucket.transaction().put(key, 1).incr('orders').run(options);
+  const result = await order('anna');
+  t.like(await outcomeOf(() => order('ben')), ofAnother);
+  t.deepEqual(await order('anna'), result);
+  t.deepEqual(await values('anna', 'ben', 'orders'), [1, undefined, 1]);
+
+  // The branch that runs has no operations.
+  const create = (key: string) => bucket.transaction().when(key, { revision: 0 }).put(key, 2).run({ requestId: 'new' });
+  t.false((await create('anna')).succeeded);
+  t.like(await outcomeOf(() => create('ben')), ofAnother);
+});
+
+testBothTransports('a request that has run at the home of another is not taken for that one', async (t, fixture) => {
+  const { keys, values } = fixture;
+  const put = (key: string, bucket = bucketName) =>
+    keys.transact(
+      bucketName,
+      {
+        do: [
+          { op: 'put', key, value: '1' },
+          { op: 'incr', bucket, key: 'sum' },
+        ],
+      },
+      options,
+    );
+  // It has claimed the home before it fails.
+  await t.throwsAsync(put('anna', 'missing'), { code: 'NOT_FOUND' });
+  const result = await put('ben');
+  for (const key of ['anna', 'carl']) t.like(await outcomeOf(() => put(key)), ofAnother);
+  t.deepEqual(await put('ben'), result);
+  t.deepEqual(await values('anna', 'ben', 'carl', 'sum'), [undefined, 1, undefined, 1]);
 });
 
 testBothTransports('an attempt that has not committed leaves the id to one with other keys', async (t, { keys }) => {

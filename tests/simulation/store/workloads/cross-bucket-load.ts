@@ -7,7 +7,7 @@
  * 2. A repeated request id gets its first response, with any login that allows its keys.
  * 3. A subject that names only one of the buckets never gets that response.
  * 4. Nothing that a login allows is denied.
- * 5. A program that repeats its own transaction with another key first does not run it again.
+ * 5. A program that repeats its own transaction with another key first is refused.
  */
 import { isRingraftError, messageOf, supports } from '../../../../src/base/index.js';
 import type { TransactionRequest } from '../../../../src/client/core/index.js';
@@ -97,8 +97,10 @@ export class CrossBucketLoad {
       if (!result.succeeded) return false;
       const sendReversed = async () => {
         const reversed = { ...request, do: (request.do ?? []).toReversed() };
-        const response = await program.keyClient.transact(bucket, reversed, { requestId });
-        return response.succeeded ? result : response;
+        return program.keyClient.transact(bucket, reversed, { requestId }).catch((error: unknown) => {
+          if (isRingraftError(error, 'BAD_REQUEST') && error.happened === 'unknown') return result;
+          throw error;
+        });
       };
       const repeat = async (otherProgram: ClientProgram): Promise<string> => {
         const mayReverse = otherProgram === program && supports(this.run.firstLevel, 'requestAnchors');

@@ -78,6 +78,8 @@ export type LifetimeFallback = {
   readonly bucketTtlMs: number;
   readonly isOrdered: boolean;
   readonly canKeepTtl: boolean;
+  /** The login must send the key in the subject, which limits the leases that it may name. */
+  readonly isKeyRestricted?: boolean;
   /** The clock that expiry times refer to. */
   readonly wallMs: () => number;
 };

@@ -1,5 +1,4 @@
 /** What every client shares: types, methods, option checks, queues, the retry policy and results. */
-export { hashTagPrefix } from '../../protocol/ring/index.js';
 export { maxEditItems } from '../../protocol/wire/index.js';
 export { addExpiries } from '../legacy/core/page-expiries.js';
 export type { ResultOf } from '../legacy/core/released-types.js';
@@ -142,6 +141,7 @@ export {
 export { minInFlightToBatch, SendPacing } from './send-pacing.js';
 export type { StoreEventMap, StoreState } from './store-events.js';
 export { StoreLifetime } from './store-lifetime.js';
+export { missingLeasePrefixOf } from './subject-lease.js';
 export { attachTrace, type TraceSource } from './trace-source.js';
 export * from './transactions/fields.js';
 export {

@@ -7,6 +7,7 @@ import { placementBytes } from '../../protocol/ring/index.js';
 import type { KeyClient } from './client-interface.js';
 import { CoreClient, type LifetimeFallback, type StepSource } from './core-client.js';
 import { withLifetimes } from './scans/scan-hooks.js';
+import { missingLeasePrefixOf } from './subject-lease.js';
 import type { WriteOptions } from './types.js';
 
 export type LifetimeOptions = Pick<WriteOptions, 'keepLifetime' | 'keepTtl' | 'ttlMs' | 'lease' | 'leaseRevision'>;
@@ -35,16 +36,20 @@ function ttlOptionsOf(
   return canKeepTtl ? { keepTtl: true } : { ttlMs: leftMs };
 }
 
-/** Only a scan reports the lease of a key. A login may lack the right to scan it. */
+/** Only a scan reports the lease of a key. A login may lack the right to scan it, or to name its lease. */
 async function leaseOptionsOf(
   client: Pick<KeyClient, 'scan'>,
   { bucket, key }: ReadKey,
+  { isKeyRestricted = false }: LifetimeFallback,
   timeoutMs: number,
 ): Promise<LifetimeOptions> {
   const options = { prefix: key, limit: 1, keysOnly: true, withExpiry: true, [withLifetimes]: true, timeoutMs };
   try {
-    for await (const { key: firstKey, lease } of client.scan(bucket, { ...options, consistency: 'linearizable' }))
-      if (lease !== undefined && firstKey.equals(key)) return { lease: lease.name, leaseRevision: lease.revision };
+    for await (const { key: firstKey, lease } of client.scan(bucket, { ...options, consistency: 'linearizable' })) {
+      if (lease === undefined || !firstKey.equals(key)) return {};
+      if (isKeyRestricted && missingLeasePrefixOf(key, lease.name) !== undefined) return {};
+      return { lease: lease.name, leaseRevision: lease.revision };
+    }
   } catch (error) {
     if (!isRingraftError(error, 'DENIED') && !isRingraftError(error, 'BAD_REQUEST')) throw error;
   }
@@ -73,7 +78,7 @@ export function lifetimeOptions(
     if (fallback === undefined) return keepLifetime;
     const hasHashTag = placementBytes(read.key).length < read.key.length;
     const mayBeLeased = fallback.canKeepTtl && (fallback.isOrdered || hasHashTag);
-    const leaseOptions = mayBeLeased ? await leaseOptionsOf(client, read, steps.nextStep().timeout) : {};
+    const leaseOptions = mayBeLeased ? await leaseOptionsOf(client, read, fallback, steps.nextStep().timeout) : {};
     return { ...leaseOptions, ...ttlOptionsOf(read, fallback, leaseOptions.lease !== undefined) };
   });
   return pendingOptions ?? keepLifetime;

@@ -118,6 +118,7 @@ export class LifetimeSupport {
       isOrdered: bucket?.ordered === true,
       // The cluster has an identity from the feature level that has `keepTtl`.
       canKeepTtl: cluster !== undefined && bucket?.merging === undefined,
+      isKeyRestricted: target.requestForms.isKeyRestricted(target.bucket),
       wallMs: () => clock.nowMs() + offsetMs,
     };
     this.fallbacks.set(target, { fallback, validUntilMs: clock.nowMs() + maxFallbackAgeMs });

@@ -1,30 +1,12 @@
-/**
- * The leases that a put with its key in the subject may name. Its sender may have a login for any key prefix of that
- * subject, so the lease must have the longest of them. It is then the login's own.
- */
+/** Keeps a login for a key prefix off the leases of other logins. */
 import { RingraftError } from '../../../base/index.js';
-import { hashTagPrefix, type Key, toBytes } from '../../../client/core/index.js';
+import { type Key, missingLeasePrefixOf, toBytes } from '../../../client/core/index.js';
 import { quoted } from './fields.js';
-
-/** A login for `web.` also has `{web.`. */
-const withoutOpeningBrace = (name: Buffer): Buffer => (name[0] === 0x7b ? name.subarray(1) : name);
-
-/** No login's prefix ends behind `{tag}/`, so the dots of an address or a host name there do not count. */
-function longestLoginPrefixOf(key: Buffer): Buffer {
-  const tagPrefix = hashTagPrefix(key);
-  const start = tagPrefix !== undefined && key[tagPrefix.length] !== 0x2e ? tagPrefix : key;
-  return start.subarray(0, start.lastIndexOf('.') + 1);
-}
 
 /** Throws DENIED. */
 export function checkLeaseOfSubjectKey(key: Buffer, { lease }: { readonly lease?: Key | undefined }): void {
-  if (lease === undefined) return;
-  const name = toBytes(lease, 'key');
-  // A lease that is named after the tag, as `web.{7}` for `web.{7}.draft`, is that of all logins for the key.
-  if (hashTagPrefix(key)?.equals(name)) return;
-  const prefix = longestLoginPrefixOf(key);
-  const required = withoutOpeningBrace(prefix);
-  if (withoutOpeningBrace(name).subarray(0, required.length).equals(required)) return;
+  const prefix = lease === undefined ? undefined : missingLeasePrefixOf(key, toBytes(lease, 'key'));
+  if (prefix === undefined) return;
   throw new RingraftError(
     'DENIED',
     `with the key in the subject, its lease must also begin with ${quoted(prefix.toString())}; rename the lease, or send the key in the body of a request to the bucket's subject`,

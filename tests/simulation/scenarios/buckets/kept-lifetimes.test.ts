@@ -227,3 +227,13 @@ for (const [login, grants] of Object.entries(logins).slice(1)) {
     );
   }
 }
+
+test.serial(
+  'before the feature level has risen, a key is updated even if the login may not name its lease',
+  storeScenario({ grants: ['sharded.web.>'], highestLevel: levelFor('keptLifetimes') - 1 }, async (t, s, { store }) => {
+    await s.wait(s.client.raw.grant('sharded', '{a}', minuteMs));
+    await s.wait(s.client.raw.put('sharded', 'web.{a}', '1', { lease: '{a}' }));
+    const bucket = store.bucket('sharded', { codec: text });
+    t.like(await s.wait(update(store, bucket, 'web.{a}')), { value: '11' });
+  }),
+);

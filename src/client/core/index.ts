@@ -157,7 +157,7 @@ export {
   type WriteCondition,
 } from './transactions/request.js';
 export { generateRequestId, isIdOfCall, receiptProbe, updateReceiptTags } from './transactions/request-ids.js';
-export { digestsOf, errorOfOutcome, outcomeOf, transactionResultOf } from './transactions/results.js';
+export { checkFirstKey, digestsOf, errorOfOutcome, outcomeOf, transactionResultOf } from './transactions/results.js';
 export {
   forwardedOption,
   maxPipelinedTransactions,

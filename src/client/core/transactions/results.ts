@@ -110,6 +110,14 @@ const requestIdReusedError = (): RingraftError =>
     { happened: 'unknown' },
   );
 
+/** Throws if the response is that of an attempt with another first key, which may be a different transaction. */
+export function checkFirstKey({ status, branch, digest }: TransactionStepResponse, digests: Digests | undefined): void {
+  // A coordinator records TOO_LARGE without a digest.
+  const isUnknown = branch === Branch.None || (status === TransactionStatus.Impossible && !digest?.length);
+  if (digests === undefined || isUnknown) return;
+  if (!areBytesEqual(firstKeyDigestIn(digest), firstKeyDigestIn(digests.thenDigest))) throw requestIdReusedError();
+}
+
 /** Whether the stored outcome at a position is that of another operation or key. Without a digest, that is unknown. */
 function isOfOtherOperation(position: number, stored: Buffer | undefined, sent: Buffer | undefined): boolean {
   const [start, end] = [digestBytesPerOperation * position, digestBytesPerOperation * (position + 1)];
@@ -147,7 +155,6 @@ export function transactionResultOf(
     const receiptRevision = outcomes.findLast(({ place }) => place === 0)?.revision ?? 0;
     return { succeeded, results: [], receipt, ...(receiptRevision > 0 && { receiptRevision }) };
   }
-  if (!areBytesEqual(firstKeyDigestIn(digest), firstKeyDigestIn(sentDigest))) throw requestIdReusedError();
   const outcomesByPosition = new Array<OperationOutcome | undefined>(branchOperations.length);
   for (const outcome of outcomes)
     if (outcome.place < branchOperations.length) outcomesByPosition[outcome.place] = outcome;

@@ -25,6 +25,7 @@ import type { TransactionCall, TransactionResult } from '../../core/index.js';
 import {
   type BucketResolver,
   CallDeadline,
+  checkFirstKey,
   conditionsOf,
   digestsOf,
   firstKeyOf,
@@ -130,6 +131,7 @@ export class TransactionRunner {
       response = earlierResponse ?? deadline.rethrowWithCallTimeout(error);
     }
     checkRecordedScope(response, call, run.home?.bucket ?? (requestId && firstKeyOf(request, call.bucket)?.bucket));
+    checkFirstKey(response, run.digests);
     const result = transactionResultOf(throwIfRefused(response), call, run.digests);
     return run.bucketNames.some(this.isMirror) ? this.withMirrorReadsMarked(result) : result;
   }

@@ -101,6 +101,22 @@ testBothTransports('a request that has run at the home of another is not taken f
   t.deepEqual(await values('anna', 'ben', 'carl', 'sum'), [undefined, 1, undefined, 1]);
 });
 
+testBothTransports("a request with another first key does not get the first one's refusal", async (t, fixture) => {
+  const { bucket } = fixture;
+  await createUniqueIndex(fixture);
+  await bucket.put('anna', { email: 'anna' });
+  const signUp = (key: string, email: string, requestId: string) =>
+    outcomeOf(() => bucket.transaction().put(key, { email }, { ifAbsent: true }).run({ requestId }));
+  for (const [key, email, code] of [
+    ['anna', 'other', 'CONFLICT'],
+    ['other', 'anna', 'NOT_UNIQUE'],
+  ] as const) {
+    t.like(await signUp(key, email, code), { code });
+    t.like(await signUp('ben', 'ben', code), ofAnother);
+    t.like(await signUp(key, email, code), { code });
+  }
+});
+
 testBothTransports('an attempt that has not committed leaves the id to one with other keys', async (t, { keys }) => {
   const send = (key: string, revision: number) =>
     keys.transact(

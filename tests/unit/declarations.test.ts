@@ -53,6 +53,7 @@ const unexported: Readonly<Record<string, readonly string[]>> = {
     'RequestOptionType',
     'RequestsOf',
     'ResponseBody',
+    'Restriction',
     'RoutingClient',
     'SharedOptionKinds',
     'StandbyObstacle',
@@ -65,7 +66,7 @@ const unexported: Readonly<Record<string, readonly string[]>> = {
     'VoterStatus',
     'WriteFlagKindsOf',
   ],
-  './dist/lib/kv.d.cts': ['AddedField', 'BucketMethods', 'FullStatus'],
+  './dist/lib/kv.d.cts': ['AddedField', 'BucketMethods', 'FullStatus', 'Restriction'],
 };
 
 for (const entry of Object.values(exports)) {

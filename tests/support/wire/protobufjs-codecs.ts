@@ -174,7 +174,7 @@ export const stepReference = {
       ...pickFields(step, stepFields),
       ...pickFields(
         step,
-        ['thenDigest', 'elseDigest'].filter((field) => Object.hasOwn(step, field)),
+        ['thenDigest', 'elseDigest', 'keyScope'].filter((field) => Object.hasOwn(step, field)),
       ),
       home: step.home === null ? null : pickFields(step.home, nameFields),
       comparisons: pickFieldsOfAll(step.comparisons, [
@@ -201,6 +201,7 @@ export const stepResponseReference = {
     return {
       ...pickFields(response, ['status', 'attempt', 'branch', 'holds', 'timeMs', 'expiresAtMs']),
       ...(Object.hasOwn(response, 'digest') && { digest: response.digest }),
+      ...(Object.hasOwn(response, 'keyScope') && { keyScope: response.keyScope }),
       outcomes: outcomesOf(response.outcomes),
       elseOutcomes: outcomesOf(response.elseOutcomes),
     };

@@ -92,3 +92,36 @@ export function stringifyExactJson(value: unknown): string {
   if (text === undefined) throw new RingraftError('BAD_REQUEST', 'cannot encode a value of type undefined as JSON');
   return text;
 }
+
+/** Matches every number with more than 15 digits, and also such digits within strings. */
+const longNumberPattern = /\d[\d.]{15,}(?:e[+-]?\d+)?/gi;
+
+const mayBeRounded = (source: string): boolean => !integerPattern.test(source) && String(Number(source)) !== source;
+
+/** Replaces the text of each number but a `bigint`. Its `place` is its value with the name of its field, if it has one. */
+function replaceNumbers(text: string, replace: (place: string, source: string) => string): unknown {
+  return JSON.parse(text, function (this: unknown, name, value, { source = '' }: { readonly source?: string } = {}) {
+    if (typeof value !== 'number') return value;
+    const isBigInt = isUnsafeNumber(value) && integerPattern.test(source);
+    return rawJSON(isBigInt ? source : replace(`${value} ${Array.isArray(this) ? '' : name}`, source));
+  });
+}
+
+/**
+ * For a read-modify-write: gives the numbers that did not change the digits that they had in `previousText`, where
+ * reading has rounded them. A number is recognized by its field's name, not by its path, so it may move within a list.
+ */
+export function withPreviousDigits(text: string, previousText: string): string {
+  if (previousText.match(longNumberPattern)?.some(mayBeRounded) !== true) return text;
+  const sourcesByPlace = new Map<string, string[]>();
+  try {
+    replaceNumbers(previousText, (place, source) => {
+      sourcesByPlace.getOrInsert(place, []).push(source);
+      return source;
+    });
+  } catch {
+    // A transaction may replace a value that it has failed to decode.
+    return text;
+  }
+  return JSON.stringify(replaceNumbers(text, (place, source) => sourcesByPlace.get(place)?.shift() ?? source));
+}

@@ -52,7 +52,7 @@ import {
   semaphore,
 } from '../locks/index.js';
 import { listUnlessAborted, unlessAborted } from './aborting.js';
-import { type Codec, Codecs, encodedChanges } from './codecs.js';
+import { type Codec, Codecs, encodedChanges, encodeModified } from './codecs.js';
 import type { Changed, Entry, History, ListedEntry, Members } from './entries.js';
 import { failFastRanges, type RangeReader } from './fail-fast-ranges.js';
 import { IdempotentUpdate } from './idempotent-update.js';
@@ -312,9 +312,9 @@ export class Bucket<Read, Write = Read, Key = string> {
       clock: this.deps.lifetime ?? systemClock,
       lookUp: async (readOptions) => keyClient.lookUp(this.name, keyBytes, readOptionsOf(readOptions)),
       decode: (item) => this.entryOf(key, item),
-      put: async (value, writeOptions) =>
+      put: async (value, previous, writeOptions) =>
         this.write(writeOptions, acceptedOptions.put, (clientOptions) =>
-          keyClient.put(this.name, keyBytes, valueCodec.encode(value), clientOptions),
+          keyClient.put(this.name, keyBytes, encodeModified(valueCodec, value, previous), clientOptions),
         ),
       createIdempotentUpdate: (requestId, deadline) =>
         new IdempotentUpdate(keyClient, { ...this.coding, keyBytes: () => keyBytes }, key, requestId, deadline),
@@ -487,7 +487,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     return {
       name: this.name,
       keyBytes: (key) => Buffer.from(this.codecs.keyBytes(key)),
-      valueBytes: (value) => Buffer.from(toBytes(valueCodec.encode(value), 'value')),
+      valueBytes: (value, previous) => Buffer.from(toBytes(encodeModified(valueCodec, value, previous), 'value')),
       value: (key, bytes) => this.valueOf(key, bytes),
       [originKey]: { cluster: this.deps.clusterIdentity?.(), bucket: this.name },
     };

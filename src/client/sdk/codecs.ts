@@ -8,6 +8,7 @@ import {
   RingraftError,
   stringifyExactJson,
   toJsonBytes,
+  withPreviousDigits,
 } from '../../base/index.js';
 import { type Change, captureBytes, checkList, type Key } from '../core/index.js';
 
@@ -59,6 +60,16 @@ const jsonCodec: Codec<unknown> = {
     }
   },
 };
+
+/** Encodes a value that a program has derived from the stored value `previous`, if there was one. */
+export const encodeModified = <Write>(
+  codec: Codec<unknown, Write>,
+  value: Write,
+  previous: Buffer | undefined,
+): string | Uint8Array =>
+  codec === jsonCodec && previous !== undefined
+    ? withPreviousDigits(stringifyExactJson(value), previous.toString())
+    : codec.encode(value);
 
 type StoredEntry = {
   readonly key: Buffer;

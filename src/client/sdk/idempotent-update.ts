@@ -52,10 +52,10 @@ export class IdempotentUpdate<Read, Write, Key> {
   }
 
   /** Returns the result of the attempt that committed, which may be an earlier one. Rejects with CONFLICT as a put does. */
-  async write(value: Write, options: PutOptions<Write>): Promise<Changed<Write, Key>> {
+  async write(value: Write, previous: Buffer | undefined, options: PutOptions<Write>): Promise<Changed<Write, Key>> {
     const { ttl, ifRevision = 0 } = options;
     const key = this.keyBytes;
-    const bytes = this.coding.valueBytes(value);
+    const bytes = this.coding.valueBytes(value, previous);
     const ownReceipt = receiptOf(bytes);
     const ttlMs = ttl === undefined ? undefined : millisecondsOf(ttl);
     const request = {

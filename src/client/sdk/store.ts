@@ -25,7 +25,7 @@ import {
 } from '../core/index.js';
 import { adminRequiredError, type BucketInfo, StoreAdministration } from './administration.js';
 import { Bucket } from './bucket.js';
-import { bytes, type Codec, text } from './codecs.js';
+import { bytes, type Codec, json, text } from './codecs.js';
 import { type EnsureBucketOptions, ensureBucket } from './ensure-bucket.js';
 import { transact } from './transact.js';
 import type { Transacting } from './transacting.js';
@@ -59,10 +59,13 @@ const codec = optionKind<Codec<never>>(
  * Binds a codec's methods, because a bucket passes `encode` on as a function and a user's class needs its `this`. What a
  * user's codec returns is copied, since it may encode every key and value into one buffer.
  */
-const bindCodec = (userCodec: Codec<unknown>): Codec<unknown> => ({
-  encode: userCodec === bytes ? userCodec.encode : (value) => copyIfBytes(userCodec.encode(value)),
-  decode: (storedBytes) => userCodec.decode(storedBytes),
-});
+const bindCodec = (userCodec: Codec<unknown>): Codec<unknown> =>
+  userCodec === bytes || userCodec === json()
+    ? userCodec
+    : {
+        encode: (value) => copyIfBytes(userCodec.encode(value)),
+        decode: (storedBytes) => userCodec.decode(storedBytes),
+      };
 
 /** @visibleForTesting */
 export const bucketOptions = lenientOptions('store.bucket', {

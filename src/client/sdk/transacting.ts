@@ -106,6 +106,11 @@ export class ReadWriteSet {
     return bufferedWrite === undefined ? read : incremented(target.key, await read, bufferedWrite.by);
   }
 
+  /** Undefined unless a completed read has found the key. */
+  storedValueOf(target: BucketAndKey): Buffer | undefined {
+    return this.entries.get(nameOf(target))?.value;
+  }
+
   private async fetch({ bucket, key }: BucketAndKey, name: string): Promise<Buffer | undefined> {
     const limits = timeoutAndSignalOf(this.deadline.nextStep());
     const options = { ...limits, consistency: 'linearizable', available: false } as const;
@@ -196,7 +201,9 @@ export class Transacting {
   ): void {
     const { name, keyBytes, valueBytes } = this.codingOf(bucket, 'put');
     const fields = writeFieldsOf(options, acceptedTransactionOptions.write, valueBytes);
-    this.readWriteSet.write({ op: 'put', bucket: name, key: keyBytes(key), value: valueBytes(value), ...fields });
+    const target = { bucket: name, key: keyBytes(key) };
+    const bytes = valueBytes(value, this.readWriteSet.storedValueOf(target));
+    this.readWriteSet.write({ op: 'put', ...target, value: bytes, ...fields });
   }
 
   delete<Read, Write, Key>(

@@ -23,7 +23,8 @@ import {
 export type Coding<Read, Write, Key> = {
   readonly name: string;
   readonly keyBytes: (key: Key) => Buffer;
-  readonly valueBytes: (value: Write) => Buffer;
+  /** `previous` is the stored value that `value` was derived from. */
+  readonly valueBytes: (value: Write, previous?: Buffer) => Buffer;
   readonly value: (key: Key, bytes: Buffer) => Read;
   /** @internal */
   readonly [originKey]?: Origin;

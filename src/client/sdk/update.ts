@@ -36,7 +36,7 @@ export type UpdateDeps<Read, Write, Key> = {
   readonly clock: Clock;
   readonly lookUp: (options: GetOptions) => Promise<LookUpResult>;
   readonly decode: (item: GetResult) => Entry<Read, Key>;
-  readonly put: (value: Write, options: PutOptions<Write>) => Promise<PutResult>;
+  readonly put: (value: Write, previous: Buffer | undefined, options: PutOptions<Write>) => Promise<PutResult>;
   readonly createIdempotentUpdate: (requestId: string, deadline: CallDeadline) => IdempotentUpdate<Read, Write, Key>;
 };
 
@@ -163,8 +163,9 @@ class UpdateCall<Read, Write, Key> {
       ...putOptionsOf(lifetime),
       ...(context === undefined ? condition : { context }),
     };
-    if (this.idempotentUpdate !== undefined) return this.idempotentUpdate.write(value, options);
-    return { key: this.key, value, ...(await this.deps.put(value, { ...options, ...this.deadline.nextStep() })) };
+    if (this.idempotentUpdate !== undefined) return this.idempotentUpdate.write(value, item?.value, options);
+    const result = await this.deps.put(value, item?.value, { ...options, ...this.deadline.nextStep() });
+    return { key: this.key, value, ...result };
   }
 
   private lifetimeOptionsFor({ expiresAtMs }: GetResult): LifetimeOptions | Promise<LifetimeOptions> {

@@ -449,3 +449,19 @@ testBothTransports('transactions on the same keys in several shards all commit o
   t.deepEqual(ends, new Array(12).fill('committed'));
   t.deepEqual(await values(...keys), new Array(6).fill(12));
 });
+
+testBothTransports('a read-modify-write keeps the digits of the numbers that it leaves alone', async (t, fixture) => {
+  const { bucket, keys, transact } = fixture;
+  const textOf = (visits: number) => `{"rate":0.12345678901234567891,"visits":${visits}}`;
+  const visit = (value: unknown) => ({ ...(value as object), visits: (value as { visits: number }).visits + 1 });
+  const changes = [
+    () => bucket.update('k', visit),
+    () => bucket.update('k', visit, { requestId: 'visit' }),
+    () => transact(async (tx) => tx.put(bucket, 'k', visit(await tx.get(bucket, 'k')))),
+  ];
+  await keys.put(bucketName, 'k', textOf(0));
+  for (const [index, change] of changes.entries()) {
+    await change();
+    t.is((await keys.get(bucketName, 'k'))?.value.toString(), textOf(index + 1));
+  }
+});

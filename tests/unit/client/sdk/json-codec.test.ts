@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import { json } from '../../../../src/client/sdk/index.js';
+import { encodeModified, json } from '../../../../src/client/sdk/codecs.js';
 import { fc } from '../../../support/fast-check.js';
 
 const { encode, decode } = json<unknown>();
@@ -39,6 +39,19 @@ test('a large integer keeps its digits when another field changes', (t) => {
   }
   const others = '[9007199254740991,0.12345678901234566,"1234567890123456789",1e+30]';
   t.deepEqual(read(others), JSON.parse(others));
+});
+
+test('a modified value keeps the digits of the decimals that did not change', (t) => {
+  const [a, b] = ['0.10000000000000000001', '0.10000000000000000002'];
+  const cases = [
+    [`{"a":${a},"b":0.1}`, { b: 0.1, a: 0.1, c: 0.1 }, `{"b":0.1,"a":${a},"c":0.1}`],
+    [`{"a":${a},"b":${b}}`, { a: 0.2, b: 0.1 }, `{"a":0.2,"b":${b}}`],
+    [`[7,${a},${b}]`, [0.1, 0.1, 0.1], `[${a},${b},0.1]`],
+    [`[${a},9007199254740992]`, [0.1, 9007199254740993n], `[${a},9007199254740993]`],
+    ['-12345678901234567890.25', -12345678901234567000, '-12345678901234567890.25'],
+    [`not JSON ${a}`, 0.1, '0.1'],
+  ] as const;
+  for (const [previous, value, text] of cases) t.is(encodeModified(json(), value, Buffer.from(previous)), text);
 });
 
 /** What a value stands for in JSON: a date is its text, an undefined field is absent, and a safe integer is a number. */

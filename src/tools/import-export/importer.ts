@@ -23,7 +23,13 @@ import {
 } from '../../base/index.js';
 import type { BatchOperation, PutResult, Settled, WriteOptions } from '../../client/core/index.js';
 import { pagedWritesOf } from '../../client/routing/index.js';
-import { parseIndexSource, uniqueValuesOf } from '../../protocol/indexes/index.js';
+import {
+  type IndexSource,
+  isRoundedEntry,
+  largeIntegersOf,
+  parseIndexSource,
+  uniqueValuesOf,
+} from '../../protocol/indexes/index.js';
 import { enforcesUniqueness, type MapBucket, maxTtlMs } from '../../protocol/wire/index.js';
 import { type CrdtKind, CrdtWriter, crdtKinds } from './crdt-writer.js';
 import { rejectsFileTextOf } from './export-text.js';
@@ -98,9 +104,15 @@ export function storeOptionsFor(
   const merge = bucket?.merging?.kind;
   const sources = (bucket?.indexes ?? []).filter(enforcesUniqueness).map(({ on }) => parseIndexSource(on));
   const valuesOf = ({ key, value }: Pick<ImportedRecord, 'key' | 'value'>): readonly string[] =>
-    uniqueValuesOf(sources, key, value).flatMap(({ entries }, index) =>
-      entries.map((entry) => `${index} ${bytesToMapKey(entry)}`),
-    );
+    uniqueValuesOf(sources, key, value).flatMap(({ entries }, index) => {
+      const exactEntries = entries.filter((entry) => !isRoundedEntry(entry));
+      const integers =
+        exactEntries.length < entries.length ? largeIntegersOf(sources[index] as IndexSource, key, value).keys() : [];
+      return [
+        ...exactEntries.map((entry) => `${index} ${bytesToMapKey(entry)}`),
+        ...Array.from(integers, (digits) => `${index}=${digits}`),
+      ];
+    });
   return {
     merge: crdtKinds.find((kind) => kind === merge),
     holdsSiblings: merge === 'siblings',

@@ -194,6 +194,32 @@ t.test('the keys with a prefix are restored as they were, or nothing is changed'
   t.equal(await kvctl(cluster, 'get', '-b', 'tags', 'eu.a'), '["old"]');
 });
 
+t.test('the restore of a prefix tells large unique integers apart, and checks the quota first', async (t) => {
+  const saved = join(cluster.directory, 'ids');
+  const client = await cluster.client();
+  await kvctl(cluster, 'bucket', 'create', 'ids');
+  await kvctl(cluster, 'bucket', 'index', 'ids', 'id', '$.id', '--unique');
+  // These integers round to one number.
+  const put = (key: string, digit: number, pad = '') =>
+    client.put('ids', key, `{"id":123456789012345678${digit},"pad":"${pad}"}`);
+  await Promise.all([put('eu.a', 1), put('eu.b', 2, 'x'.repeat(5000)), put('us.a', 3)]);
+  await kvctl(cluster, 'backup', 'create', saved);
+  const state = async () => (await scanned(cluster, 'ids')).map(({ key, value }) => [key, value]);
+  const original = await state();
+  const restore = () => cluster.kvctl(['backup', 'restore', saved, 'ids', '--prefix', 'eu.', '--replace']);
+
+  await client.deleteMany('ids', ['eu.a', 'eu.b']);
+  await put('eu.newer', 4);
+  const changed = await scannedText(cluster, 'ids');
+  await kvctl(cluster, 'bucket', 'config', 'ids', '--max-bytes', '4000');
+  t.match((await restore()).stderr, /BUCKET_FULL: nothing was restored/);
+  t.equal(await scannedText(cluster, 'ids'), changed);
+
+  await kvctl(cluster, 'bucket', 'config', 'ids', '--max-bytes', '0');
+  t.match(await restore(), { code: 0, stdout: /^ids: 2 keys; removed 1 newer key\n/ });
+  t.same(await state(), original);
+});
+
 t.test('a modified file is detected', async (t) => {
   const { newestLayer } = await findChainAt(openStorage(directory, { env: {} }));
   const { id, buckets, files } = newestLayer.manifest;

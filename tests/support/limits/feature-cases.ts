@@ -197,11 +197,14 @@ export const featureCases: LimitCases = {
   },
   'indexed elements of a list': {
     async run(p) {
-      const count = p.documented(256);
+      const count = p.documented(10_000);
       await createIndex(p, 'i', '$.list');
-      await p.expectSuccess(p.subject('put', 'k'), { list: times(50_000, (at) => at) });
+      await p.expectSuccess(p.subject('put', 'k'), { list: times(count, (at) => at) });
       p.t.match(await countFound(p, { i: count - 1 }), { count: 1 });
-      p.t.match(await countFound(p, { i: count }), { count: 0 });
+      await p.expectRefusal('TOO_LARGE', /more than 10000 different elements .* index i/, [
+        p.subject('put', 'k'),
+        { list: times(count + 1, (at) => at) },
+      ]);
     },
   },
   'elements of a list in a unique index': {

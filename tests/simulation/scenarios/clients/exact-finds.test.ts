@@ -5,10 +5,19 @@
  * others, so that they share an entry.
  */
 import { inspect } from 'node:util';
+import type { ExecutionContext } from 'ava';
+import test from '#ava';
 import { pause } from '../../../../src/base/index.js';
 import { findDuplicateValues } from '../../../../src/client/admin/duplicate-values.js';
 import { fc } from '../../../support/fast-check.js';
-import { bucketName, createUniqueIndex, testBothTransports } from '../transactions/transaction-fixture.js';
+import { clusterScenario } from '../cluster-scenario.js';
+import {
+  bucketName,
+  createUniqueIndex,
+  type TransactionFixture,
+  testBothTransports,
+  transactionFixtureOf,
+} from '../transactions/transaction-fixture.js';
 
 type Scalar = null | boolean | number | bigint | string;
 
@@ -113,3 +122,26 @@ testBothTransports('a unique index tells large integers apart that round to one 
   const duplicates = await findDuplicateValues(s.client.raw, { name: bucketName, index: 'v' });
   t.deepEqual(duplicates, { count: 1, named: [['v0', 'v2']] });
 });
+
+async function checkLongList(t: ExecutionContext, { s, bucket, clock }: TransactionFixture): Promise<void> {
+  const value = { v: Array.from({ length: 10_001 }, (_, at) => at) };
+  const { revision } = await bucket.put('k', value, { requestId: 'before' });
+  await bucket.put('k', { v: 0 });
+  await s.client.raw.manage({ op: 'createIndex', name: bucketName, index: 'v', on: '$.v' }, 20_000);
+  await pause(clock, 2000);
+  const refused = { code: 'TOO_LARGE', message: /more than 10000 different elements/ };
+  await t.throwsAsync(bucket.put('k', value), refused);
+  await t.throwsAsync(bucket.put('k', value, { requestId: 'after' }), refused);
+  await t.throwsAsync(bucket.transaction().put('k', value).run(), refused);
+  t.like(await bucket.put('k', value, { requestId: 'before' }), { revision });
+  await bucket.put('k', { v: [9], other: value.v });
+  t.is(await bucket.findCount({ v: 9 }), 1);
+}
+
+test(
+  'a list that is too long for an index is refused',
+  clusterScenario({ founders: 1, replication: 1, limits: { maxValueBytes: 50_000 }, seeds: [1] }, async (t, s) => {
+    await s.start();
+    await s.wait(checkLongList(t, transactionFixtureOf(s, s.client.raw)));
+  }),
+);

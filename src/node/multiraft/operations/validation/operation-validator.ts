@@ -36,7 +36,7 @@ import { type OperationResponder, writtenBytesOf } from '../operation-responder.
 import { errorResult } from '../results.js';
 import { validateLeaseOperation } from './lease-checks.js';
 import { validateOrderedOperation } from './ordered-checks.js';
-import { bucketLimitMessage, exceedsBucketLimit, needsLoggedRefusal } from './oversized-writes.js';
+import { isRefusableViaLog, validateBucketLimits } from './oversized-writes.js';
 import { isPageKind, validatePage } from './page-checks.js';
 import { type ValueLimitDeps, validateRestoredSize, validateValueSize } from './value-limit.js';
 
@@ -138,6 +138,7 @@ export function validateSize(
   operation: Pick<Operation, 'key' | 'value' | 'expectedValue'>,
   bucket: MapBucket,
   deps: ValueLimitDeps & { readonly options: { readonly limits: HostLimits } },
+  checksBucketLimits = true,
 ): string | undefined {
   const { limits } = deps.options;
   const prefixBytes = bucket.ringTag === undefined ? 0 : orderedPrefixBytes;
@@ -145,7 +146,7 @@ export function validateSize(
     return `a key can have at most ${limits.maxKeyBytes} bytes`;
   const sizeError = validateValueSize(deps, Math.max(operation.value.length, operation.expectedValue.length), bucket);
   if (sizeError !== undefined) return sizeError;
-  return exceedsBucketLimit(operation, bucket) ? bucketLimitMessage(bucket) : undefined;
+  return checksBucketLimits ? validateBucketLimits(operation, bucket, deps.localMap.featureLevel) : undefined;
 }
 
 /** The error message for a write to a mirror. */
@@ -222,8 +223,7 @@ export class OperationValidator {
       );
     }
     if (kind === OperationKind.Edit) return this.validateEditSize(operation, bucket);
-    const isRefusedViaLog = needsLoggedRefusal(operation, bucket, deps.localMap.featureLevel);
-    return validateSize(operation, isRefusedViaLog ? { ...bucket, maxValueBytes: 0 } : bucket, deps);
+    return validateSize(operation, bucket, deps, !isRefusableViaLog(operation, bucket, deps.localMap.featureLevel));
   }
 
   /**

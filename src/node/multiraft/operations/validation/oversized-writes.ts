@@ -1,5 +1,5 @@
 /**
- * Writes with a request id whose value exceeds the limit of their bucket. The limit can change between two requests with one id, so the
+ * Writes with a request id whose value exceeds a limit of their bucket. The limit can change between two requests with one id, so the
  * shard decides: it repeats the first outcome if it has one, and otherwise records the refusal.
  */
 import { emptyBytes, supports } from '../../../../base/index.js';
@@ -10,19 +10,25 @@ import {
   type Operation,
   OperationKind,
 } from '../../../../protocol/wire/index.js';
+import { validateListLengths } from '../../../../storage/state-machine/index.js';
 import { commandKindOf } from '../../groups/command-builder.js';
 
-export const bucketLimitMessage = ({ name, maxValueBytes }: MapBucket): string =>
-  `a value in bucket ${name} can have at most ${maxValueBytes} bytes`;
-
-export const exceedsBucketLimit = ({ value }: Pick<Operation, 'value'>, { maxValueBytes }: MapBucket): boolean =>
-  maxValueBytes > 0 && value.length > maxValueBytes;
+/** Returns which limit of its bucket the value exceeds, if any. A mirror holds whatever lists its source holds. */
+export function validateBucketLimits(
+  { key, value }: Pick<Operation, 'key' | 'value'>,
+  { name, maxValueBytes, indexes, mirror }: MapBucket,
+  level: number,
+): string | undefined {
+  if (maxValueBytes > 0 && value.length > maxValueBytes)
+    return `a value in bucket ${name} can have at most ${maxValueBytes} bytes`;
+  if (indexes === undefined || mirror !== undefined || !supports(level, 'wholeLists')) return undefined;
+  return validateListLengths(indexes, key, value);
+}
 
 const takesValue = (kind: OperationKind): boolean =>
   kind === OperationKind.Put || kind === OperationKind.Append || kind === OperationKind.Increment;
 
-export const needsLoggedRefusal = (write: Operation, bucket: MapBucket, level: number): boolean =>
-  exceedsBucketLimit(write, bucket) &&
+export const isRefusableViaLog = (write: Operation, bucket: MapBucket, level: number): boolean =>
   hasRequestRecord(write) &&
   takesValue(write.kind) &&
   bucket.merging === undefined &&

@@ -53,7 +53,7 @@ import {
 import { LeaseMemory } from '../validation/lease-memory.js';
 import { LeaseRules } from '../validation/lease-rules.js';
 import { appliesDefaultTtl } from '../validation/operation-validator.js';
-import { bucketLimitMessage, convertToRefusal, needsLoggedRefusal } from '../validation/oversized-writes.js';
+import { convertToRefusal, isRefusableViaLog, validateBucketLimits } from '../validation/oversized-writes.js';
 import { isPageKind, validatePageAgainstSettings } from '../validation/page-checks.js';
 import { appendAdviceOf, appendLimitOf } from '../validation/value-limit.js';
 import { createLockedWrite, takeTimedOut, takeUnlocked } from './locked-writes.js';
@@ -103,8 +103,9 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
       this.counters.puts += isPageKind(kind)
         ? countPageRecords(operation.value, kind === OperationKind.RestorePage)
         : 1;
-    if (bucket !== undefined && needsLoggedRefusal(operation, bucket, this.deps.localMap.featureLevel)) {
-      convertToRefusal(operation, bucketLimitMessage(bucket));
+    if (bucket !== undefined && isRefusableViaLog(operation, bucket, this.deps.localMap.featureLevel)) {
+      const limitError = validateBucketLimits(operation, bucket, this.deps.localMap.featureLevel);
+      if (limitError !== undefined) convertToRefusal(operation, limitError);
     }
     const pageError =
       bucket && kind === OperationKind.PutPage ? validatePageAgainstSettings(operation, bucket, this.deps) : undefined;

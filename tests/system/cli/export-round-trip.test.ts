@@ -146,6 +146,28 @@ for (const [kind, [settings, writes]] of Object.entries(kinds)) {
   });
 }
 
+t.test(
+  'counters without a TTL that release 0.6 exported are imported by the step that the refusal names',
+  async (t) => {
+    const target = await createBucket({ mode: 'leaderless', merge: 'counter', ttlMs: dayMs });
+    const path = join(cluster.directory, 'counters.ndjson');
+    const lines = [
+      `{"key":"a","value":"5","expiresAtMs":${startedMs + 2 * dayMs},"export":"begin"}`,
+      '{"key":"b","value":"7","export":"end 2"}',
+    ];
+    writeFileSync(path, lines.join('\n'));
+    const { stderr } = await cluster.kvctl(['import', '-b', target, path]);
+    t.match(stderr, `kvctl bucket config ${target} --ttl 0`);
+    await cluster.output('bucket', 'config', target, '--ttl', '0');
+    await cluster.output('import', '-b', target, path);
+    await cluster.output('bucket', 'config', target, '--ttl', '1d');
+    t.same(await contentsOf(target), [
+      { key: 'a', values: ['5'], expiry: '2' },
+      { key: 'b', values: ['7'], expiry: 'null' },
+    ]);
+  },
+);
+
 t.test("only a row that says nothing about its expiry gets the bucket's TTL", async (t) => {
   const [source, target] = [await createBucket({ ttlMs: dayMs }), await createBucket({ ttlMs: dayMs })];
   for (const key of ['a', 'b', 'c']) await client.put(source, key, 'lasting');

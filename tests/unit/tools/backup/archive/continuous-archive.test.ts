@@ -2,6 +2,7 @@
 import test from '#ava';
 import { bucketId, RingraftError } from '../../../../../src/base/index.js';
 import { findChainAt, planRestore, type RestoreOptions } from '../../../../../src/tools/backup/index.js';
+import { manifestPathOf } from '../../../../../src/tools/backup/manifest.js';
 import { useSyncGzip } from '../../../../support/backup/sync-gzip.js';
 import { aBucket } from '../../../../support/builders/maps.js';
 import { DamagedStore } from '../damaged-store.js';
@@ -173,4 +174,21 @@ test("an archive that was stopped does not back up today's leaderless keys under
   const restartedMs = cluster.clock.wallMs();
   const { backups } = await cluster.archive(store, 2, undefined, { backupIntervalMs: 3_600_000 });
   t.true((backups[0]?.takenAtMs ?? 0) >= restartedMs);
+});
+
+test('an archive without a key merges no points beside a backup that was encrypted meanwhile', async (t) => {
+  useSyncGzip(t);
+  const [cluster, store, encrypted] = [new ScriptedCluster(), new DamagedStore(), new DamagedStore()];
+  await cluster.create(store);
+  cluster.skip(1000);
+  const { id } = await cluster.create(encrypted.withKey(1));
+  const manifest = await encrypted.get(manifestPathOf(id));
+  const afterPoint = (count: number): void => {
+    if (count === 1) void store.put(manifestPathOf(id), manifest as Buffer);
+    if (count === 2) cluster.skip(3_600_000);
+  };
+  await t.throwsAsync(cluster.archive(store, 10, afterPoint, { backupIntervalMs: 3_600_000 }), {
+    code: 'CONFIG',
+    message: /is encrypted: give --key-file, or --plaintext/,
+  });
 });

@@ -1,5 +1,5 @@
 /** The state that the parts of one whole-store run share. */
-import { newestFeatureLevel, supports } from '../../../src/base/index.js';
+import { newestFeatureLevel, parseExactJson, stringifyExactJson, supports } from '../../../src/base/index.js';
 import type { SimWorld } from '../world/world.js';
 import type { FeatureEffects, StoreFeature } from './features.js';
 import type { BucketEra } from './oracle/eras.js';
@@ -67,12 +67,29 @@ export class StoreRun {
   /** A unique JSON value. Its `group` field is for the non-unique index. */
   newValue(fields: Readonly<Record<string, unknown>> = {}): string {
     const { world } = this;
+    const id = this.issuedAtMs.size + 1;
     const pad = 'x'.repeat(world.chance(0.05) ? 1200 : world.between(0, 60));
-    const value = JSON.stringify({ id: this.issuedAtMs.size + 1, group: world.between(1, 2), ...fields, pad });
+    const group = world.between(1, 2);
+    const groups = [group, largeGroupOf(group)];
+    // An older level indexes only the first elements of a list.
+    const list = supports(this.firstLevel, 'wholeLists') ? [...otherGroups, ...groups] : [...groups, ...otherGroups];
+    const value = stringifyExactJson({
+      id,
+      group: id % 200 === 0 ? list : groups[id % 10 === 0 ? 1 : 0],
+      ...fields,
+      pad,
+    });
     this.issuedAtMs.set(value, world.nowMs);
     return value;
   }
 }
 
-export const fieldOf = (value: string | undefined, name: 'group' | 'email' | 'pair'): unknown =>
-  value?.startsWith('{') === true ? (JSON.parse(value) as Record<string, unknown>)[name] : undefined;
+/** These integers round to one number, so they share an entry of the index. */
+export const largeGroupOf = (group: number): bigint => 2n ** 60n + BigInt(group);
+
+const otherGroups = Array.from({ length: 290 }, (_, index) => 100 + index);
+
+export function fieldOf(value: string | undefined, name: 'group' | 'email' | 'pair'): unknown {
+  if (value?.startsWith('{') !== true) return undefined;
+  return ((name === 'group' ? parseExactJson : JSON.parse)(value) as Record<string, unknown>)[name];
+}

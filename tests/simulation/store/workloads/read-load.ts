@@ -5,7 +5,7 @@ import { validatePair } from '../checkers/pairs.js';
 import { CheckedCall, collectListing, mayHaveExpired, validateListing, validateValue } from '../checkers/reads.js';
 import { type BucketOracle, describeVersion, formatValue } from '../oracle/oracle.js';
 import type { ClientProgram } from '../program.js';
-import { fieldOf, type StoreRun } from '../run.js';
+import { fieldOf, largeGroupOf, type StoreRun } from '../run.js';
 import { filters, hotKey, memberKeys, pairKeys } from './keys.js';
 import { checkBucketSize } from './sizes.js';
 
@@ -76,10 +76,10 @@ export class ReadLoad {
   }
 
   async find(call: CheckedCall): Promise<void> {
-    const group = this.program.between(1, 2);
+    const group = this.program.pick([1, 2, largeGroupOf(1), largeGroupOf(2)]);
     const listing = await collectListing(this.program.keyClient.find(call.bucket, { group }));
     call.check('index', (callWindow) =>
-      validateListing(callWindow, listing, (_, value) => fieldOf(value, 'group') === group),
+      validateListing(callWindow, listing, (_, value) => [fieldOf(value, 'group')].flat().includes(group)),
     );
     if (listing.size > 0) this.run.effects.record('index', call.bucket);
   }

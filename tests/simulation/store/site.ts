@@ -83,6 +83,12 @@ export class SimSite {
   locksSuspendedSinceMs = Number.POSITIVE_INFINITY;
   /** Keys that some client has tried to delete. */
   readonly deletedKeys = new Set<string>();
+  /** The restores of a prefix that the operator has started. `lastingKeys` are in the backup, and never expire. */
+  readonly prefixRestores: {
+    readonly bucket: string;
+    readonly prefix: string;
+    readonly lastingKeys: ReadonlySet<string>;
+  }[] = [];
   /** The trims that some client has requested, in any bucket. */
   readonly trims: { readonly key: string; readonly below: number }[] = [];
   /** Names of the clients, for partitions. */

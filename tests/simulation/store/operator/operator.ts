@@ -4,7 +4,9 @@ import { isRingraftError, messageOf, pause } from '../../../../src/base/index.js
 import { createUniqueIndex, runBucketCommand } from '../../../../src/client/admin/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { evictionPolicies, type RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
+import { latestKeyLines } from '../../../../src/tools/backup/data-files/read-lines.js';
 import { createBackup, findChain, type RestoreOptions, restoreBackup } from '../../../../src/tools/backup/index.js';
+import { recordsIn } from '../../../../src/tools/backup/restore/put-records.js';
 import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';
 import type { MistakeKind } from '../../world/faults/faults.js';
 import { type ActionKind, isMistake } from '../../world/faults/faults.js';
@@ -345,9 +347,18 @@ export class Operator {
       const request = { op: 'createBucket', name: newBucketName, ...this.drawNewSettings(newBucketName) } as const;
       await runAsOperator(site, ({ client }) => runBucketCommand(client, request, commandTimeoutMs));
     }
-    await this.restoreWith({ bucket, newBucketName, prefix: Buffer.from(run.world.pick(['{', 'k'])) });
+    const prefix = run.world.pick(['{', 'k']);
+    site.prefixRestores.push({ bucket: newBucketName, prefix, lastingKeys: await this.lastingKeysInBackup(bucket) });
+    await this.restoreWith({ bucket, newBucketName, prefix: Buffer.from(prefix) });
     run.effects.record('restore-keys', bucket);
     return true;
+  }
+
+  private async lastingKeysInBackup(bucket: string): Promise<ReadonlySet<string>> {
+    const chain = await findChain(this.storage, undefined);
+    const id = chain.newestLayer.manifest.buckets.find(({ name }) => name === bucket)?.id;
+    const records = id === undefined ? [] : await Array.fromAsync(recordsIn(latestKeyLines(chain, id, () => {})));
+    return new Set(records.flat().flatMap(({ key, expiresAtMs }) => (expiresAtMs === undefined ? key.toString() : [])));
   }
 
   private async newCluster(): Promise<boolean> {

@@ -26,8 +26,13 @@ function checkRemoval(site: SimSite, shard: ShardState, keyName: KeyInBucket, ki
     throw new Violation(check, `${key} in ${site.name}/${name}, ${describeVersion(before)}, was removed ${reason}`);
   };
   const lease = shard.leases.attachmentOf(keyName.bucketId, keyName.key)?.lease;
-  // A waiter for a lock deletes its provisional ticket, and the restore of a prefix deletes newer keys from its copy.
-  const isDeletable = site.deletedKeys.has(key) || key.includes('/tickets/') || name.endsWith('-keys');
+  // A waiter for a lock deletes its provisional ticket, and the restore of a prefix deletes the keys that its backup lacks.
+  const isDeletable =
+    site.deletedKeys.has(key) ||
+    key.includes('/tickets/') ||
+    site.prefixRestores.some(
+      ({ bucket, prefix, lastingKeys }) => bucket === name && key.startsWith(prefix) && !lastingKeys.has(key),
+    );
   const wasRequested = kind === KeyChange.Delete && isDeletable;
   if (lease?.isEnded === true || wasRequested) return;
   if (lease !== undefined) fail('lease', 'while its lease was alive');

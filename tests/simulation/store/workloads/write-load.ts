@@ -9,6 +9,7 @@
  *    With `keepLifetime`, it never expires sooner than before, and later only by its bucket's TTL.
  * 6. In an ordered bucket, a write gets a higher revision than every write that was committed before its request.
  */
+
 import { isRingraftError, messageOf, type RingraftError, supports } from '../../../../src/base/index.js';
 import type { WriteOptions } from '../../../../src/client/core/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
@@ -17,6 +18,7 @@ import { type CallWindow, CheckedCall, mayHaveExpired } from '../checkers/reads.
 import { type BucketOracle, describeVersion, formatValue, type OracleVersion } from '../oracle/oracle.js';
 import type { ClientProgram } from '../program.js';
 import type { StoreRun } from '../run.js';
+import type { SimSite } from '../site.js';
 import { coldKey, hotKey, isDeletable, memberKeys, orderKey, pairKeys } from './keys.js';
 
 /** This TTL outlasts the run, unless a wrong clock is trusted. */
@@ -70,6 +72,12 @@ const isRefusal = (error: unknown): boolean =>
 
 const hadUnique = ({ settingsHistory }: BucketOracle): boolean =>
   settingsHistory.some(({ indexes = [] }) => indexes.some(({ unique }) => unique !== undefined));
+
+/** Each restore of a prefix puts a value once, and writes it again to remove the TTL of a bucket that has one. */
+function maxCopiesIn({ prefixRestores }: SimSite, { settingsHistory }: BucketOracle): number {
+  const restoreCount = prefixRestores.filter(({ bucket }) => bucket === settingsHistory[0]?.name).length;
+  return restoreCount === 0 ? 1 : restoreCount * (settingsHistory.some(({ ttlMs }) => ttlMs > 0) ? 2 : 1);
+}
 
 function validateRefusal({ code }: RingraftError, oracle: BucketOracle): string | undefined {
   const hadQuota = oracle.settingsHistory.some(({ maxBytes }) => maxBytes !== undefined);
@@ -398,10 +406,10 @@ export class WriteLoad {
         // A unique write has two steps. If the first is lost with its history, a repeat does not find the second.
         const maxApplications = (oracle: BucketOracle): number =>
           index >= timelineCount && hadUnique(oracle) ? 2 : isLost(oracle) ? 1 : (expectedApplications ?? 1);
-        // No client writes to a copy of `restoreKeys`, where removing the bucket's TTL writes a value again.
-        const originals = [...buckets.values()].filter((oracle) => !oracle.settingsHistory[0]?.name.endsWith('-keys'));
-        const overappliedBucket = originals.find((oracle) =>
-          appliedIn(oracle).some((count) => count > maxApplications(oracle) + maxLostRunsOf(write)),
+        const overappliedBucket = [...buckets.values()].find((oracle) =>
+          appliedIn(oracle).some(
+            (count) => count > maxApplications(oracle) * maxCopiesIn(call.site, oracle) + maxLostRunsOf(write),
+          ),
         );
         if (overappliedBucket !== undefined)
           throw new Violation(

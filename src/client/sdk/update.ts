@@ -98,7 +98,7 @@ class UpdateCall<Read, Write, Key> {
     for (;;) {
       const lookup = await this.withUpdateErrors(this.lookUpLatest());
       if (idempotentUpdate !== undefined && lookup.context !== undefined) throw leaderlessRequestIdError();
-      // The writes of a leaderless bucket never conflict, so turns would save no attempt.
+      // Concurrent updates in a leaderless bucket never conflict, so turns would save no attempt.
       if (lookup.context !== undefined) this.turn.admitAllWaiters();
       // Only a conflict of the write is retried, not one that `change` throws.
       let isWriting = false;
@@ -115,7 +115,7 @@ class UpdateCall<Read, Write, Key> {
             : undefined;
         if (earlierResult !== undefined) return earlierResult;
         if (!isWriting || !isRingraftError(error, 'CONFLICT') || error.happened !== 'no') throw error;
-        // In a leaderless bucket, a conflict means too many siblings.
+        // In a leaderless bucket, a conflict means too many siblings, or a value that has gone.
         const giveUp = () => Promise.reject(lookup.context === undefined ? contentionError(error) : error);
         await this.withUpdateErrors(this.turn.backOff() ?? giveUp());
       }

@@ -191,4 +191,5 @@ test('an archive without a key merges no points beside a backup that was encrypt
     code: 'CONFIG',
     message: /is encrypted: give --key-file, or --plaintext/,
   });
+  t.is((await store.list('')).filter((name) => name.endsWith('/manifest.json')).length, 2);
 });

@@ -140,7 +140,7 @@ async function refreshRights(t: Test, release: Release): Promise<void> {
 
   const lines = new Set(readFileSync(path, 'utf8').split('\n'));
   t.ok(
-    written.split('\n').every((line) => lines.has(line) || /\*\.(KV_)?(orders|stock)/.test(line)),
+    written.split('\n').every((line) => lines.has(line) || /\*\.(KV_)?(orders|stock)|FLOW\.KV_carts\.>/.test(line)),
     'no line is gone but the wildcards',
   );
   t.strictSame(rest(), restBefore, 'and no other file has changed');

@@ -1,4 +1,4 @@
-/** Recognizes the wildcards that releases 0.1 and 0.2 wrote into the permissions of applications. Pure. */
+/** Recognizes the wildcards that releases up to 0.6 wrote into the permissions of applications. Pure. */
 import type { Application } from '../../security/grants.js';
 import { type SubjectRoots, subjectAndDescendants } from '../../security/permissions.js';
 
@@ -9,16 +9,24 @@ import { type SubjectRoots, subjectAndDescendants } from '../../security/permiss
 export const bucketOfDomainWildcard = (subject: string): string | undefined =>
   /^\$JS\.[^.]+\.API\.\*\.\*\.KV_([^.]+)(?:\.>)?$/.exec(subject)?.[1];
 
+/** Releases 0.3 to 0.6 let a login for some keys of a bucket answer the flow control of consumers with any filter. */
+function isWideFlowControl(subject: string, { grants }: Application): boolean {
+  const bucket = /^\$JS\.(?:[^.]+\.)?API\.CONSUMER\.FLOW\.KV_([^.]+)\.>$/.exec(subject)?.[1];
+  const ofBucket = grants.filter((grant) => grant.bucket === bucket);
+  return ofBucket.length > 0 && ofBucket.every(({ keyTokens }) => keyTokens !== undefined);
+}
+
 /**
- * Whether the subject is an obsolete publish permission of this application from release 0.1 or 0.2, with a wildcard in
- * place of the verb.
+ * Whether the subject is an obsolete publish permission of this application: one from release 0.1 or 0.2 with a wildcard in
+ * place of the verb, or one for too much flow control.
  */
 export const isObsoletePermission = (
   subject: string,
-  { grants }: Application,
+  application: Application,
   { subjectPrefix }: SubjectRoots,
 ): boolean =>
-  grants.some(
+  isWideFlowControl(subject, application) ||
+  application.grants.some(
     ({ bucket, keyTokens }) =>
       keyTokens === undefined &&
       (subjectAndDescendants(`${subjectPrefix}.*.${bucket}`).includes(subject) ||

@@ -21,6 +21,7 @@ import {
   type CausalContext,
   contextOf,
   decodeCausalContext,
+  emptyCausalContext,
   encodeCausalContext,
   encodeContextAfter,
 } from '../crdt/causal-context.js';
@@ -198,10 +199,10 @@ export class WriteCoordinator {
     operation,
     respond,
   }: CoordinatedRequest): { readonly context: CausalContext | undefined } | undefined {
+    // A program passes no bytes for a key that it has not found.
+    const bytes = mergeRequest.context?.length === 0 ? emptyCausalContext : mergeRequest.context;
     try {
-      return {
-        context: mergeRequest.context === undefined ? undefined : decodeCausalContext(mergeRequest.context, key),
-      };
+      return { context: bytes === undefined ? undefined : decodeCausalContext(bytes, key) };
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       respond(refusalResult(operation.requestId, 'BAD_REQUEST', error.message, false));

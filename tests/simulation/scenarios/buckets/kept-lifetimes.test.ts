@@ -179,6 +179,8 @@ for (const [login, grants] of Object.entries(logins)) {
       await t.throwsAsync(addPlums(), { code: 'CONFLICT', message: /2 siblings.*\(value, siblings\) =>/ });
       await s.wait(carts.update('web.anna', (_, siblings) => siblings.flat().sort()));
       t.deepEqual((await addPlums()).value, ['apples', 'pears', 'plums']);
+      await s.wait(carts.put('web.anna', ['figs'], { context: '' }));
+      t.is((await s.wait(carts.get('web.anna')))?.siblings?.length, 2, 'an empty context replaces no value');
     }),
   );
 }

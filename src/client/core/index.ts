@@ -42,6 +42,7 @@ export {
   lifetimeOptions,
   lifetimeOptionsInTransaction,
   withKeptLifetime,
+  withLifetimeInquiry,
 } from './kept-lifetime.js';
 export { KeyCall, unorderedOption } from './key-call.js';
 export { leaderlessOperation, requiresLeaderlessError, unsupportedConsistencyError } from './leaderless-operations.js';

@@ -20,7 +20,13 @@ import type {
   TransactionRequest,
   TransactionWork,
 } from '../core/index.js';
-import { lifetimeOptionsInTransaction, originOf, refuseOtherCluster, withErrorContext } from '../core/index.js';
+import {
+  lifetimeOptionsInTransaction,
+  originOf,
+  refuseOtherCluster,
+  withErrorContext,
+  withLifetimeInquiry,
+} from '../core/index.js';
 import { type BufferedWrite, combineWrites, conditionHoldsAfter, incremented } from './buffered-writes.js';
 import type { BucketAndKey, KeyClaim } from './key-turns.js';
 import { timeoutAndSignalOf } from './options.js';
@@ -114,7 +120,13 @@ export class ReadWriteSet {
   private async fetch({ bucket, key }: BucketAndKey, name: string): Promise<Buffer | undefined> {
     const limits = timeoutAndSignalOf(this.deadline.nextStep());
     const options = { ...limits, consistency: 'linearizable', available: false } as const;
-    const entry = await this.client.get(bucket, key, options).catch((error: unknown) => {
+    const read = withLifetimeInquiry(
+      this.client.get(bucket, key, options),
+      this.client,
+      { bucket, key },
+      this.deadline,
+    );
+    const entry = await read.catch((error: unknown) => {
       this.reads.delete(name);
       return this.deadline.rethrowWithCallTimeout(error);
     });

@@ -20,6 +20,7 @@ import {
   lifetimeOptions,
   lifetimeOptionsInTransaction,
   type PutResult,
+  withLifetimeInquiry,
 } from '../core/index.js';
 import type { Changed, Entry } from './entries.js';
 import type { IdempotentUpdate } from './idempotent-update.js';
@@ -96,7 +97,9 @@ class UpdateCall<Read, Write, Key> {
   private async retryConflicts(): Promise<Changed<Write, Key>> {
     const { idempotentUpdate } = this;
     for (;;) {
-      const lookup = await this.withUpdateErrors(this.lookUpLatest());
+      const lookup = await this.withUpdateErrors(
+        withLifetimeInquiry(this.lookUpLatest(), this.deps.client, this.deps.target, this.deadline),
+      );
       if (idempotentUpdate !== undefined && lookup.context !== undefined) throw leaderlessRequestIdError();
       // Concurrent updates in a leaderless bucket never conflict, so turns would save no attempt.
       if (lookup.context !== undefined) this.turn.admitAllWaiters();
@@ -195,7 +198,7 @@ function putOptionsOf({ ttlMs, lease, leaseRevision, ...flags }: LifetimeOptions
 
 const siblingsError = (count: number): ConflictError =>
   new ConflictError(
-    `the key has ${count} siblings, and the function of update takes only one value; nothing was changed. Merge them, as in update(key, (value, siblings) => ...)`,
+    `the key has ${count} siblings, and the function of update takes only one value; nothing was changed. Merge them, as in update(key, (value, siblings) => ...), whose parameters must have no default values`,
     0,
   );
 

@@ -6,8 +6,8 @@ import { RingraftError } from './errors.js';
 import { resemblesKnownName, unknownNameMessage } from './name-suggestions.js';
 import { warnOnce } from './warnings.js';
 
-/** A write has at most one `condition`. A `context` is the causal context of a leaderless write. */
-export type Restriction = 'condition' | 'context' | 'selection' | 'bound';
+/** A write has at most one condition. The context is the causal context of a leaderless write. */
+export type MeaningOfUndefined = 'no condition' | 'no context' | 'all keys' | 'no bound';
 
 export type OptionKind<Value = unknown> = {
   /** The expected type in words, for error messages. */
@@ -23,8 +23,8 @@ export type OptionKind<Value = unknown> = {
   readonly isUnused?: boolean;
   /** Why an unused option is ignored, if the caller should be warned. */
   readonly warning?: string;
-  /** How the option restricts its call, so that the call would do more without it. */
-  readonly restriction?: Restriction;
+  /** Set if the option restricts its call: what `undefined` would mean, if it were not refused. */
+  readonly meaningOfUndefined?: MeaningOfUndefined;
   /** Never set. It carries the type of the value for `OptionsOf`. */
   readonly type?: Value;
 };
@@ -154,16 +154,19 @@ export const orNull = <Value>(kind: OptionKind<Value>): OptionKind<Value> => ({
 });
 
 /** For an option without which a call does more. It must have a value if it is named. */
-export const restricting = <Value>(kind: OptionKind<Value>, restriction: Restriction): OptionKind<Value> => ({
+export const restricting = <Value>(
+  kind: OptionKind<Value>,
+  meaningOfUndefined: MeaningOfUndefined,
+): OptionKind<Value> => ({
   ...kind,
-  restriction,
+  meaningOfUndefined,
 });
 
-const adviceByRestriction: Readonly<Record<Restriction, string>> = {
-  condition: 'Use revision 0 for a key that must not exist, or leave it out to write without a condition',
-  context: 'Use an empty context for a key that was not found, or leave it out to replace all values',
-  selection: 'Leave it out to select everything',
-  bound: 'Leave it out for a range without bounds',
+const adviceByMeaning: Readonly<Record<MeaningOfUndefined, string>> = {
+  'no condition': 'Use revision 0 for a key that must not exist, or leave it out to write without a condition',
+  'no context': 'Use an empty context for a key that was not found, or leave it out to replace all values',
+  'all keys': 'Leave it out to select everything',
+  'no bound': 'Leave it out for a range without bounds',
 };
 
 /**
@@ -175,17 +178,17 @@ export function validateMissingRestriction(
   options: Readonly<Record<string, unknown>>,
   { kinds, noun }: KnownOptions,
 ): RingraftError | undefined {
-  const restriction = kinds.get(name)?.restriction;
-  if (restriction === undefined) return undefined;
+  const meaningOfUndefined = kinds.get(name)?.meaningOfUndefined;
+  if (meaningOfUndefined === undefined) return undefined;
   const missing = options[name];
-  if (restriction === 'condition' || restriction === 'bound') {
+  if (meaningOfUndefined === 'no condition' || meaningOfUndefined === 'no bound') {
     for (const otherName in options) {
       const [value, kind] = [options[otherName], kinds.get(otherName)];
       const isSet = kind?.is === optionKinds.flag.is ? value === true : value !== missing;
-      if (isSet && kind?.restriction === restriction) return undefined;
+      if (isSet && kind?.meaningOfUndefined === meaningOfUndefined) return undefined;
     }
   }
-  const message = `the ${noun} ${name} is ${missing}. ${adviceByRestriction[restriction]}`;
+  const message = `the ${noun} ${name} is ${missing}. ${adviceByMeaning[meaningOfUndefined]}`;
   return new RingraftError('BAD_REQUEST', message, { fields: { [noun]: name } });
 }
 
@@ -203,7 +206,7 @@ export function validateOptions(options: unknown, spec: KnownOptions): RingraftE
     const value = options[name];
     const kind = kinds.get(name);
     if (value === undefined) {
-      const error = kind?.restriction && validateMissingRestriction(name, options, spec);
+      const error = kind?.meaningOfUndefined && validateMissingRestriction(name, options, spec);
       if (error !== undefined) return error;
       continue;
     }

@@ -38,6 +38,7 @@ const unexported: Readonly<Record<string, readonly string[]>> = {
     'Leadership',
     'LeadersSetting',
     'ManagerTable',
+    'MeaningOfUndefined',
     'MethodResult',
     'NatsPathsStatus',
     'OperationNameIn',
@@ -53,7 +54,6 @@ const unexported: Readonly<Record<string, readonly string[]>> = {
     'RequestOptionType',
     'RequestsOf',
     'ResponseBody',
-    'Restriction',
     'RoutingClient',
     'SharedOptionKinds',
     'StandbyObstacle',
@@ -66,7 +66,7 @@ const unexported: Readonly<Record<string, readonly string[]>> = {
     'VoterStatus',
     'WriteFlagKindsOf',
   ],
-  './dist/lib/kv.d.cts': ['AddedField', 'BucketMethods', 'FullStatus', 'Restriction'],
+  './dist/lib/kv.d.cts': ['AddedField', 'BucketMethods', 'FullStatus', 'MeaningOfUndefined'],
 };
 
 for (const entry of Object.values(exports)) {

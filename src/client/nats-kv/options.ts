@@ -127,7 +127,7 @@ const legacyBucketOptions = { maxBucketSize: byteLimit, placementCluster: text, 
 
 const putOptions = {
   /** The key must have this revision. 0: it must not exist. */
-  previousSeq: restricting(revision, 'condition'),
+  previousSeq: restricting(revision, 'no condition'),
   /** The timeout in milliseconds. */
   timeout,
 };
@@ -139,7 +139,7 @@ const getOptions = {
 
 const deleteOptions = {
   /** The key must have this revision. 0 is no condition, as in `@nats-io/kv`. */
-  previousSeq: restricting(revision, 'condition'),
+  previousSeq: restricting(revision, 'no condition'),
 };
 
 const purgeOptions = {
@@ -150,12 +150,12 @@ const purgeOptions = {
 
 const purgeBucketOptions = {
   /** The subject of the keys to purge, such as `$KV.orders.eu.>`. */
-  filter: restricting(optionKinds.text, 'selection'),
+  filter: restricting(optionKinds.text, 'all keys'),
 };
 
 const historyOptions = {
   /** The keys to include. `*` matches one token and `>` all remaining tokens. */
-  key: restricting(filter, 'selection'),
+  key: restricting(filter, 'all keys'),
   /** Omits the values. */
   headers_only: flag,
 };

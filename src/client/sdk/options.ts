@@ -99,9 +99,9 @@ const getOptionKinds = optionKindsFor('exists', stalenessOptionKinds);
 const versionOptionKinds = optionKindsFor('get', stalenessOptionKinds);
 
 export const conditionOptionKinds = {
-  ifAbsent: restricting(flag, 'condition'),
-  ifRevision: restricting(number, 'condition'),
-  ifValue: restricting(bucketValue, 'condition'),
+  ifAbsent: restricting(flag, 'no condition'),
+  ifRevision: restricting(number, 'no condition'),
+  ifValue: restricting(bucketValue, 'no condition'),
 };
 
 export const ttlOptionKinds = {
@@ -118,7 +118,7 @@ const attachOptionKinds = {
 };
 
 const leaderlessOptionKinds: Pick<typeof getOptionKinds, 'field' | 'strict'> = {
-  field: restricting(textOrBytes, 'selection'),
+  field: restricting(textOrBytes, 'all keys'),
   strict: flag,
 };
 
@@ -137,8 +137,8 @@ const ownUpdateOptionKinds = {
 /** Like `incr`, an update always keeps the key's lifetime. */
 const updateOptionKinds = Object.assign({}, ownUpdateOptionKinds, leaderlessOptionKinds, sdkWriteFlagKinds('incr'));
 
-const selectingKey = restricting(bucketKey, 'selection');
-const boundKey = restricting(bucketKey, 'bound');
+const selectingKey = restricting(bucketKey, 'all keys');
+const boundKey = restricting(bucketKey, 'no bound');
 
 const selectionOptionKinds = {
   ...callOptionKinds,

@@ -6,7 +6,7 @@
  * The name of a row is the option's name in the direct client. The comment on a row is what an editor shows to a user of
  * either client. Help texts and error messages list the options in the order of the rows.
  */
-import type { Feature, Restriction } from '../../base/index.js';
+import type { Feature, MeaningOfUndefined } from '../../base/index.js';
 import { type PublicSingleKeyRequest, requestHeaders, type WriteFlags } from '../wire/index.js';
 import { type CatalogueEntry, type OperationName, operations } from './catalogue.js';
 
@@ -56,7 +56,7 @@ type RequestOptionRow = {
   /** A write may have at most one condition. */
   readonly isCondition?: true;
   /** Without the option the operation does more, so it must not be named and left without a value. */
-  readonly restriction?: Restriction;
+  readonly meaningOfUndefined?: MeaningOfUndefined;
   /** A read ignores this option of `writes`, because that weakens no guarantee. */
   readonly isIgnoredByReads?: true;
   readonly isLeaderlessOnly?: true;
@@ -87,7 +87,7 @@ const writeFlag = <const Scope extends readonly OperationName[]>(row: WriteFlagR
 const condition = {
   operations: 'writes',
   isCondition: true,
-  restriction: 'condition',
+  meaningOfUndefined: 'no condition',
   leaderlessRefusal: 'is no condition of a leaderless bucket: give the context of a read',
 } as const;
 const noVersionsRefusal = 'is not for a leaderless bucket: it keeps no older versions';
@@ -275,7 +275,7 @@ export const requestOptionTable = {
     field: 'field',
     header: 'Kv-Field',
     flag: { name: 'field', help: 'Leaderless: the map field to operate on' },
-    restriction: 'selection',
+    meaningOfUndefined: 'all keys',
     isLeaderlessOnly: true,
   }),
   /** Strict quorum: fail if fewer of the key's own replicas take part than requested. Default: the bucket's setting. */
@@ -297,7 +297,7 @@ export const requestOptionTable = {
       name: 'context',
       help: 'Leaderless: causal context from a read; replaces only the values that the read returned',
     },
-    restriction: 'context',
+    meaningOfUndefined: 'no context',
     isIgnoredByReads: true,
     isLeaderlessOnly: true,
   }),

@@ -97,7 +97,7 @@ function kindOfOption(
   if (bucketType === 'leaderless' && optionSpec.leaderlessRefusal !== undefined)
     return {
       ...refusedOption(optionSpec.leaderlessRefusal),
-      ...(optionSpec.restriction && { restriction: optionSpec.restriction }),
+      ...(optionSpec.meaningOfUndefined && { meaningOfUndefined: optionSpec.meaningOfUndefined }),
       accepts: (value) => isFalseFlag(optionSpec, value),
     };
   return clientOptionKinds[optionSpec.name];

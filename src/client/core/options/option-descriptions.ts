@@ -33,15 +33,15 @@ export const filterOptionKinds = {
       'a pattern such as orders.*.open, or a list of them',
       (value) => text.accepts(value) || (Array.isArray(value) && value.every(text.accepts)),
     ),
-    'selection',
+    'all keys',
   ),
 };
 
 export const scanOptionKinds = {
-  prefix: restricting(bytes, 'selection'),
+  prefix: restricting(bytes, 'all keys'),
   ...filterOptionKinds,
-  gte: restricting(bytes, 'bound'),
-  lt: restricting(bytes, 'bound'),
+  gte: restricting(bytes, 'no bound'),
+  lt: restricting(bytes, 'no bound'),
   reverse: orNull(flag),
   keysOnly: orNull(flag),
   /** The maximum number of items. Default: no limit. */

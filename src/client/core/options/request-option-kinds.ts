@@ -41,8 +41,8 @@ export type OptionKindsOf<Name extends OperationName> = Pick<RequestOptionKinds,
 export type WriteFlagKindsOf<Name extends OperationName> = Pick<RequestOptionKinds, OptionNameOf<Name, 'writeFlag'>>;
 
 /** The SDK accepts no null. */
-const sdkKindOf = ({ type, restriction }: RequestOption): OptionKind =>
-  restriction === undefined ? kindsByType[type] : restricting<unknown>(kindsByType[type], restriction);
+const sdkKindOf = ({ type, meaningOfUndefined }: RequestOption): OptionKind =>
+  meaningOfUndefined === undefined ? kindsByType[type] : restricting<unknown>(kindsByType[type], meaningOfUndefined);
 const clientKindOf = (optionSpec: RequestOption): OptionKind =>
   optionSpec.acceptsNull ? orNull(sdkKindOf(optionSpec)) : sdkKindOf(optionSpec);
 

@@ -59,9 +59,9 @@ export const comparisonFields = {
  * nothing.
  */
 const conditionFields = {
-  ifAbsent: restricting(flag, 'condition'),
-  ifRevision: restricting(revision, 'condition'),
-  ifValue: restricting(textOrBytes, 'condition'),
+  ifAbsent: restricting(flag, 'no condition'),
+  ifRevision: restricting(revision, 'no condition'),
+  ifValue: restricting(textOrBytes, 'no condition'),
 };
 const writeFields = { ...keyFields, ...conditionFields, ttlMs: integerKind('a positive integer (milliseconds)', 1) };
 
@@ -138,7 +138,7 @@ const knownRequestFields = fields({
   requestId: refusedOption('must be in the options, not in the request'),
   ...optionsIgnoredBy('a transaction, unless it is in the options', ['timeoutMs']),
   ...requestFields,
-  if: restricting(list, 'condition'),
+  if: restricting(list, 'no condition'),
 });
 const knownComparisonFields = fields({ ...ignoredComparisonFields, ...comparisonFields });
 const knownReceiptFields = fields(receiptFields);

@@ -28,11 +28,11 @@ const { anything, flag } = optionKinds;
 
 const restrictingFields = knownOptions(
   {
-    ifAbsent: restricting(flag, 'condition'),
-    ...describeAllAs(['expectedRevision', 'expectedValue', 'expectedValueB64'], restricting(anything, 'condition')),
-    context: restricting(anything, 'context'),
-    ...describeAllAs(['prefix', 'prefixB64', 'filter', 'field', 'fieldB64'], restricting(anything, 'selection')),
-    ...describeAllAs(['gte', 'gteB64', 'lt', 'ltB64'], restricting(anything, 'bound')),
+    ifAbsent: restricting(flag, 'no condition'),
+    ...describeAllAs(['expectedRevision', 'expectedValue', 'expectedValueB64'], restricting(anything, 'no condition')),
+    context: restricting(anything, 'no context'),
+    ...describeAllAs(['prefix', 'prefixB64', 'filter', 'field', 'fieldB64'], restricting(anything, 'all keys')),
+    ...describeAllAs(['gte', 'gteB64', 'lt', 'ltB64'], restricting(anything, 'no bound')),
   },
   'field',
 );

@@ -364,6 +364,8 @@ const library = await bundle('lib', {
 for (const bundled of [programs, library]) await compactChunk(bundled, 'nats-package');
 // This comes first, because its tree shaking needs the annotations that compacting removes.
 await addCommonJs(library, Object.keys(libraryEntries));
+// The parser of configuration files is mostly zod.
+await compactChunk(library, 'config');
 for (const name of readdirSync(library, { recursive: true }).filter((name) => name.endsWith('.js'))) {
   await indentWithTabs(join(library, name));
   compactPackages(join(library, name));

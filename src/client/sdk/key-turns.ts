@@ -69,7 +69,7 @@ class TurnQueue {
   /** When a holder's attempt last succeeded or lost to another write. */
   movedAtMs = Number.NEGATIVE_INFINITY;
   /** The shortest attempt that has written. */
-  minAttemptMs = Number.POSITIVE_INFINITY;
+  minAttemptMs: number | undefined;
 
   constructor(readonly name: string) {}
 
@@ -102,7 +102,8 @@ export class KeyTurn {
   private readonly joinedQueues = new Map<TurnQueue, number>();
   private conflictCount = 0;
   private waitStartedMs = 0;
-  private attemptStartedMs = 0;
+  /** Undefined if the attempt has begun before the turn. */
+  private attemptStartedMs: number | undefined;
   private wake: (() => void) | undefined;
 
   constructor(private readonly deps: KeyTurnDeps) {
@@ -172,7 +173,8 @@ export class KeyTurn {
       if (outcome !== 'written' || queue.mode === 'read') continue;
       queue.writeCount++;
       queue.backoffStep = Math.max(0, queue.backoffStep - 1);
-      queue.minAttemptMs = Math.min(queue.minAttemptMs, nowMs - this.attemptStartedMs);
+      if (this.attemptStartedMs !== undefined)
+        queue.minAttemptMs = Math.min(queue.minAttemptMs ?? Number.POSITIVE_INFINITY, nowMs - this.attemptStartedMs);
     }
     const changedQueues = this.release();
     this.leaveQueues(changedQueues);
@@ -237,15 +239,16 @@ export class KeyTurn {
     const waitedQueues = [...this.joinedQueues.keys()];
     this.leaveQueues(changedQueues);
     // Under lasting overload the oldest call is always about to time out. If it got the turn, no call would ever finish.
-    const isTooLate = ({ writeCount, minAttemptMs, waiters }: TurnQueue): boolean =>
+    const isTooLate = ({ writeCount, minAttemptMs = 0, waiters }: TurnQueue): boolean =>
       writeCount >= minAttemptSamples && !this.deps.deadline.hasTimeFor((waiters.length > 0 ? 2 : 1) * minAttemptMs);
     if (waitedQueues.some(isTooLate)) return;
+    // A transaction that need not wait has read before its turn, so its turn is shorter than a waiter's attempt.
+    this.attemptStartedMs = waitedQueues.length > 0 ? this.deps.clock.nowMs() : undefined;
     this.hold();
     this.wake?.();
   }
 
   private hold(): void {
-    this.attemptStartedMs = this.deps.clock.nowMs();
     this.heldQueues = Array.from(this.claims, ([name, { mode }]) => {
       const queue = this.queues.get(name) ?? new TurnQueue(name);
       this.queues.set(name, queue);

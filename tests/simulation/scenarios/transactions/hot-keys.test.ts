@@ -319,7 +319,9 @@ testShop(
   'the default timeout ends a wait in a queue that stands still, and any wait after 30 s',
   async (t, s, shop) => {
     const endless = times(100, () => failureOf(shop.count(['hot'], {}, () => s.world.sleep(400))));
-    t.like((await s.wait(endless, 30_250)).at(-1), contention);
+    const lateFailures = (await s.wait(endless, 30_250)).filter((error) => error !== undefined);
+    t.true(lateFailures.length >= 25);
+    for (const error of lateFailures) t.like(error, contention);
 
     shop.delayResponses(10);
     const stalled = times(30, () => failureOf(shop.count(['stalled'])));

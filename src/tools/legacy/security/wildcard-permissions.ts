@@ -1,4 +1,4 @@
-/** Recognizes the wildcards that releases up to 0.6 wrote into the permissions of applications. Pure. */
+/** Recognizes the wildcards that releases 0.1 to 0.6 wrote into the permissions of applications. Pure. */
 import type { Application } from '../../security/grants.js';
 import { type SubjectRoots, subjectAndDescendants } from '../../security/permissions.js';
 

@@ -71,7 +71,7 @@ for (const [signal, code] of [
     job.child.kill(signal);
     await until(
       'the lock is free',
-      async () => (await client.count('default', { prefix: Buffer.from('{terminated}') })) === 0,
+      async () => (await client.count('default', { prefix: Buffer.from('{terminated}/') })) === 0,
     );
     t.equal(job.running(), 0);
     t.equal(await job.exited, code);

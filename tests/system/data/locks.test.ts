@@ -79,7 +79,7 @@ t.test('a holder that loses its lock is notified, and so is a waiter that gives 
   await lost;
   t.notOk(held.isHeld);
   await second.release();
-  t.equal(await client.count('default', { prefix: Buffer.from('{report}') }), 0);
+  t.equal(await client.count('default', { prefix: Buffer.from('{report}/') }), 0);
 });
 
 t.test('a semaphore has a fixed number of permits, and an election one leader', async (t) => {

@@ -142,7 +142,7 @@ t.test('settings and labels are kept, and a bucket is sharded on request', async
   });
 
   await kv.destroy();
-  await kvm.create('kept', { timeout });
+  await kvm.create('kept', { kind: 'sharded', timeout });
   await kv.put('key', 'value');
   await kv.delete('key');
   t.equal(await kv.get('key'), null, 'an open bucket follows a successor of the other kind');

@@ -124,8 +124,8 @@ t.test('two clusters on one prefix', async (t) => {
     await checkWatches(t, await openStore(t, rehearsal, 'administrator'), rehearsal);
     const lock = await second.store.bucket('default').lock('job');
     const nextLock = second.store.bucket('default').lock('job');
-    t.not((await keysIn(rehearsal, '{job}')).length, 0);
-    t.strictSame(await keysIn(live, '{job}'), []);
+    t.not((await keysIn(rehearsal, '{job}/')).length, 0);
+    t.strictSame(await keysIn(live, '{job}/'), []);
     await lock.release();
     await (await nextLock).release();
   });

@@ -103,6 +103,8 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   bucketNamed(name: string): Promise<MapBucket>;
   /** Fetches the cluster map and the known leaders. */
   map(timeoutMs?: number): Promise<ClusterMapAnswer>;
+  /** @internal Whether the connection to NATS is up at the moment. */
+  isConnected?(): boolean;
   /** @internal See the function `latestMap`. It is not part of the public type, which programs may implement. */
   latestMap?(suffices?: (nodeMap: ClusterMap) => boolean, timeoutMs?: number): Promise<ClusterMap>;
   /**

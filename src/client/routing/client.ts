@@ -251,6 +251,11 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     return this.deps.maps.fetch(checkedTimeoutMs(timeoutMs));
   }
 
+  /** @internal */
+  isConnected(): boolean {
+    return this.deps.bus.isConnected('client');
+  }
+
   /** @internal See the function `latestMap`. */
   async latestMap(suffices = (_nodeMap: ClusterMap) => true, timeoutMs = this.timeoutMs): Promise<ClusterMap> {
     this.checkOpen();

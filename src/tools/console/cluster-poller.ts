@@ -29,6 +29,8 @@ const maxRecentChanges = 8;
 /** The poll interval for hot keys. Nodes measure them over half a minute, so they change slowly. */
 const hotKeysIntervalMs = 10_000;
 
+const natsDownMessage = 'kvctl ui has lost its connection to NATS, and keeps trying to reconnect';
+
 export type ClusterPollerDeps = {
   readonly client: RingraftClient;
   readonly clock: Clock;
@@ -134,7 +136,7 @@ export class ClusterPoller {
       this.counters = undefined;
       this.nodeEvents.observeFailedPoll(this.deps.clock.wallMs());
       const sample = { atMs, reads: null, writes: null, failed: null, refused: null, readMs: null, writeMs: null };
-      return { failure: messageOf(error), sample };
+      return { failure: this.deps.client.isConnected?.() === false ? natsDownMessage : messageOf(error), sample };
     }
   }
 
@@ -173,6 +175,8 @@ export class ClusterPoller {
       await surveyNodes(client, ids, requestTimeoutMs),
       requestTimeoutMs,
     );
+    // Without NATS every node is silent, which says nothing about the nodes.
+    if (client.isConnected?.() === false) throw new Error(natsDownMessage);
     this.nodeEvents.observe(nodes, clock.wallMs());
     return { atMs: clock.nowMs(), nodes };
   }
@@ -180,12 +184,8 @@ export class ClusterPoller {
   private async refreshHotKeys(): Promise<void> {
     const nowMs = this.deps.clock.nowMs();
     if (nowMs - this.hotKeysFetchedMs < hotKeysIntervalMs) return;
+    this.hotKeys = await this.deps.fetchHotKeys();
     this.hotKeysFetchedMs = nowMs;
-    try {
-      this.hotKeys = await this.deps.fetchHotKeys();
-    } catch {
-      // Keep the previous hot keys. A later poll retries.
-    }
   }
 
   /** Fetches the recent changes from the map's history, but only if the epoch has changed. */

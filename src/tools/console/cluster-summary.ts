@@ -6,12 +6,14 @@
 import { type NodeId, systemShardId } from '../../base/index.js';
 import { ClusterHealth } from '../../protocol/health/index.js';
 import {
+  allShards,
   type ClusterMapAnswer,
   type ClusterView,
   leadersViewOf,
   type MapBucket,
   type MapChange,
   type MapNode,
+  type MapShard,
   type MoveView,
   type NodeStatus,
   namedMemoryParts,
@@ -71,6 +73,10 @@ function shardsOf({ shards }: ClusterHealth): readonly ShardSummary[] {
   });
 }
 
+/** The manager begins only a few moves at a time, and the replicas that wait for theirs are still assigned to the node. */
+const isHandingOver = ({ id, condition }: MapNode, { replicas, leaving }: MapShard): boolean =>
+  leaving.includes(id) || (condition !== 'up' && replicas.some(({ nodeId }) => nodeId === id));
+
 function nodeSummaryOf(
   { status, state, id, isHeardByPeers }: SurveyedNode,
   { map, view, rates }: ClusterObservation,
@@ -86,7 +92,7 @@ function nodeSummaryOf(
     state,
     ...(isHeardByPeers && { isHeardByPeers }),
     condition: managerNode?.condition ?? mapNode.condition,
-    leaving: managerNode?.leaving ?? 0,
+    leaving: allShards(map).filter((shard) => isHandingOver(mapNode, shard)).length,
     canBeReplaced: replaceabilityOf(id, health) === 'possible',
     replicas: ringReplicas?.length ?? null,
     leaders: status === undefined ? null : health.shards.filter(({ leader }) => leader === id).length,

@@ -1,7 +1,10 @@
 /** The console's requests for leases, and for the locks, elections and semaphores that are built on them. */
 import { RingraftError } from '../../base/index.js';
+import { formatShortList } from '../../base/text/index.js';
 import { fetchLeases } from '../../client/admin/index.js';
 import { leaderKey, lockOfLease, type NamedLock, readQueue } from '../../client/locks/index.js';
+import type { ClusterMap } from '../../protocol/wire/index.js';
+import { fetchHealth } from '../health/index.js';
 import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
 import { requireTypedConfirmation } from './fields.js';
 import { keyDisplayName, keyRow } from './key-display.js';
@@ -44,20 +47,26 @@ async function describeLock(
 }
 
 /** Leaderless buckets and mirrors have no leases. */
-async function bucketsWithLeases({ client, timeoutMs }: ConsoleDeps): Promise<readonly string[]> {
-  const { map } = await client.map(timeoutMs);
-  return map.buckets
+const bucketsWithLeases = ({ buckets }: ClusterMap): readonly string[] =>
+  buckets
     .filter(({ isRemoved, mode, mirror }) => !isRemoved && mode !== 'leaderless' && mirror === undefined)
     .map(({ name }) => name);
-}
 
+/** Only the leader of a shard lists its leases, so this rejects unless every leader has responded. */
 export async function listLeases(deps: ConsoleDeps, query: ConsoleQueryFields['leases']): Promise<LeaseList> {
-  const buckets = query.bucket === undefined ? await bucketsWithLeases(deps) : [query.bucket];
+  const { map, shards } = await fetchHealth(deps.client, nodeTimeoutMs);
+  const buckets = query.bucket === undefined ? bucketsWithLeases(map) : [query.bucket];
   const listings = await Promise.all(
     buckets
       .slice(0, maxListedBuckets)
       .map(async (bucket) => ({ bucket, ...(await fetchLeases(deps.client, bucket, nodeTimeoutMs)) })),
   );
+  const silent = new Set(listings.flatMap((listing) => listing.silent));
+  const unlisted = shards.filter(({ leader }) => leader === null || silent.has(leader)).map(({ shard }) => shard.id);
+  if (unlisted.length > 0) {
+    const shardsText = `${unlisted.length === 1 ? 'shard' : 'shards'} ${formatShortList(unlisted)}`;
+    throw new RingraftError('NO_LEADER', `no leader lists the leases of ${shardsText}`);
+  }
   const isMatch = substringMatcher(query.text ?? '');
   const locks = new Map<string, ListedLock>();
   const otherLeases: LeaseView[] = [];
@@ -75,7 +84,6 @@ export async function listLeases(deps: ConsoleDeps, query: ConsoleQueryFields['l
       }
     }
   }
-  const silent = [...new Set(listings.flatMap((listing) => listing.silent))];
   return {
     locks: await Promise.all([...locks.values()].slice(0, maxShownLocks).map((lock) => describeLock(deps, lock))),
     leases: otherLeases.slice(0, maxShownLeases),
@@ -84,7 +92,6 @@ export async function listLeases(deps: ConsoleDeps, query: ConsoleQueryFields['l
     total: listings.reduce((sum, { leases }) => sum + leases.length, 0),
     bucketCount: listings.length,
     warnings: [
-      ...(silent.length > 0 ? [`No response from ${silent.join(', ')}: leases may be missing.`] : []),
       ...(listings.some(({ isTruncated }) => isTruncated)
         ? ['The list is incomplete: a node has too many leases to list them all.']
         : []),

@@ -1,7 +1,7 @@
 /** The frame around all views: the cluster's name, its health indicator and the navigation. */
 import { useEffect, useRef } from 'preact/hooks';
 import { type PageAddress, useAddress, viewUrlOf } from './address.js';
-import { type PollState, usePolls } from './api/polls.js';
+import { PollContext, type PollState, usePolls } from './api/polls.js';
 import { BucketsView } from './buckets/buckets-view.js';
 import { ClusterView } from './cluster/cluster-view.js';
 import { HealthBadge, HealthBanner, healthOf } from './cluster/health.js';
@@ -78,7 +78,9 @@ export function App() {
         </nav>
       </header>
       <main>
-        <CurrentView view={view} query={query} polls={polls} />
+        <PollContext.Provider value={polls}>
+          <CurrentView view={view} query={query} polls={polls} />
+        </PollContext.Provider>
       </main>
     </>
   );

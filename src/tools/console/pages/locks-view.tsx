@@ -9,16 +9,16 @@ import { useQuery } from './api/query-hooks.js';
 import { isReadOnly } from './buckets/bucket-kinds.js';
 import { BucketSelect } from './components/bucket-select.js';
 import { ConfirmDialog } from './components/confirm-dialog.js';
-import { ErrorMessage, TableHead } from './components/notices.js';
+import { StaleNotice, TableHead } from './components/notices.js';
 import { SearchBox } from './components/search-box.js';
-import { RefreshButton } from './keys/key-results.js';
 import { countText, countWithNoun, durationText } from './quantities.js';
 
+const refreshIntervalMs = 2000;
 /** Each refresh asks every node for all leases of each bucket, so with more than these the user refreshes. */
 const maxLeasesForAutoRefresh = 2000;
 const maxBucketsForAutoRefresh = 20;
 const refreshMs = ({ total, bucketCount }: LeaseList): number | undefined =>
-  total > maxLeasesForAutoRefresh || bucketCount > maxBucketsForAutoRefresh ? undefined : 2000;
+  total > maxLeasesForAutoRefresh || bucketCount > maxBucketsForAutoRefresh ? undefined : refreshIntervalMs;
 
 /** `onRevoke` asks the user for confirmation. */
 type Props = { readonly onRevoke: (lease: LeaseView) => void };
@@ -76,20 +76,22 @@ function LockCard({ lock, onRevoke }: Props & { readonly lock: LockView }) {
 }
 
 function AttachedKeys({ bucket, lease }: { readonly bucket: string; readonly lease: string }) {
-  const { response, failure } = useQuery('lease', { bucket, lease });
-  const { keys = [], keyCount = 0 } = response ?? {};
+  const reading = useQuery('lease', { bucket, lease }, () => refreshIntervalMs);
+  const { keys = [], keyCount = 0 } = reading.response ?? {};
   return (
-    <ul class="attached">
-      {keys.map(({ id, name }) => (
-        <li key={id}>
-          <a class="key" href={viewUrlOf('keys', { bucket, key: id })}>
-            {name}
-          </a>
-        </li>
-      ))}
-      {keyCount > keys.length ? <li>and {countText(keyCount - keys.length)} more</li> : null}
-      {failure === undefined ? null : <li class="failure">{failure}</li>}
-    </ul>
+    <>
+      <StaleNotice reading={reading} />
+      <ul class="attached">
+        {keys.map(({ id, name }) => (
+          <li key={id}>
+            <a class="key" href={viewUrlOf('keys', { bucket, key: id })}>
+              {name}
+            </a>
+          </li>
+        ))}
+        {keyCount > keys.length ? <li>and {countText(keyCount - keys.length)} more</li> : null}
+      </ul>
+    </>
   );
 }
 
@@ -100,7 +102,7 @@ function LeaseRow({ lease, onRevoke }: Props & { readonly lease: LeaseView }) {
     <tr>
       <th scope="row" class="key">
         {name}
-        {isOpen ? <AttachedKeys key={keyCount} bucket={bucket} lease={id} /> : null}
+        {isOpen ? <AttachedKeys bucket={bucket} lease={id} /> : null}
       </th>
       <td data-title="Bucket">{bucket}</td>
       <td data-title="Attached">
@@ -128,28 +130,24 @@ const TruncationNote = ({ shownCount, totalCount }: { readonly shownCount: numbe
   ) : null;
 
 function LocksAndLeases({ bucket, text }: { readonly bucket: string | undefined; readonly text: string }) {
-  const { response, failure, reload } = useQuery('leases', { bucket, text }, refreshMs);
+  const reading = useQuery('leases', { bucket, text }, refreshMs);
+  const { response, failure, reload } = reading;
   const [leaseToRevoke, onRevoke] = useState<LeaseView>();
   if (response === undefined)
-    return failure === undefined ? <p class="quiet hint">Looking ...</p> : <ErrorMessage text={failure} />;
+    return failure === undefined ? <p class="quiet hint">Looking ...</p> : <StaleNotice reading={reading} />;
   const { locks, leases, lockCount, leaseCount, warnings } = response;
   const noneText = bucket === undefined ? 'None.' : 'None in this bucket.';
   const emptyMessage = <p class="quiet">{text === '' ? noneText : 'No name contains this text.'}</p>;
   return (
     <>
-      <ErrorMessage text={failure} />
       {warnings.map((warning) => (
         <p key={warning} class="warning">
           {warning}
         </p>
       ))}
-      {refreshMs(response) === undefined ? (
-        <p>
-          <RefreshButton onClick={reload} />
-        </p>
-      ) : null}
       <section class="card">
         <h2>Locks, elections and semaphores</h2>
+        <StaleNotice reading={reading} />
         {lockCount === 0
           ? emptyMessage
           : locks.map((lock) => (
@@ -159,6 +157,7 @@ function LocksAndLeases({ bucket, text }: { readonly bucket: string | undefined;
       </section>
       <section class="card">
         <h2>Other leases</h2>
+        <StaleNotice reading={reading} />
         {leaseCount === 0 ? (
           emptyMessage
         ) : (

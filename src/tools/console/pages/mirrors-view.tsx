@@ -2,7 +2,7 @@
 import type { MirrorSummary } from '../messages/monitoring.js';
 import { viewUrlOf } from './address.js';
 import { useQuery } from './api/query-hooks.js';
-import { ErrorMessage, TableHead } from './components/notices.js';
+import { StaleNotice, TableHead } from './components/notices.js';
 import { countText, durationText } from './quantities.js';
 
 const refreshMs = 2000;
@@ -15,8 +15,6 @@ const stateLabels = {
   follows: ['following', 'good'],
   fails: ['failing', 'bad'],
 } as const;
-
-const lagText = (ms: number): string => (ms < 10_000 ? `${(ms / 1000).toFixed(1)} sec` : durationText(ms));
 
 function MirrorRow({ mirror, hasOtherSite }: { readonly mirror: MirrorSummary; readonly hasOtherSite: boolean }) {
   const { bucket, source, state, behindMs, otherBehindMs, changes, node, problem } = mirror;
@@ -35,11 +33,11 @@ function MirrorRow({ mirror, hasOtherSite }: { readonly mirror: MirrorSummary; r
           {text}
         </td>
         <td data-title="Lag" class="figure">
-          {behindMs === null ? 'unknown' : lagText(behindMs)}
+          {behindMs === null ? 'unknown' : durationText(behindMs)}
         </td>
         {hasOtherSite ? (
           <td data-title="Other site's lag" class="figure">
-            {otherBehindMs === null ? '-' : lagText(otherBehindMs)}
+            {otherBehindMs === null ? '-' : durationText(otherBehindMs)}
           </td>
         ) : null}
         <td data-title="Changes" class="figure">
@@ -59,13 +57,14 @@ function MirrorRow({ mirror, hasOtherSite }: { readonly mirror: MirrorSummary; r
 }
 
 export function MirrorsView() {
-  const { response: mirrors, failure } = useQuery('mirrors', {}, () => refreshMs);
+  const reading = useQuery('mirrors', {}, () => refreshMs);
+  const mirrors = reading.response;
   const hasOtherSite = mirrors?.some(({ otherBehindMs }) => otherBehindMs !== null) === true;
   const numericTitles = ['Lag', ...(hasOtherSite ? ["Other site's lag"] : []), 'Changes'];
   return (
     <section class="card">
       <h2>Mirrors</h2>
-      <ErrorMessage text={failure} />
+      <StaleNotice reading={reading} />
       {mirrors?.length === 0 ? (
         <p class="quiet">
           This cluster has no mirrors. <code>kvctl mirror create NAME --from SITE</code> creates one.
@@ -73,7 +72,7 @@ export function MirrorsView() {
       ) : null}
       {mirrors === undefined || mirrors.length === 0 ? null : (
         <>
-          <table class={failure === undefined ? 'rows' : 'rows outdated'}>
+          <table class="rows">
             <TableHead titles={['Bucket', 'Source', 'State', ...numericTitles, 'Node']} numericTitles={numericTitles} />
             <tbody>
               {mirrors.map((mirror) => (

@@ -25,19 +25,33 @@ export const countWithNoun = (count: number, singular: string): string =>
 export const rateText = (rate: number): string =>
   countText(rate > 0 && rate < 1 ? Math.max(0.1, Math.round(10 * rate) / 10) : Math.round(rate));
 
-export const msText = (ms: number): string => `${ms > 0 && ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`;
-
 const durationUnits = [
-  ['day', 2 * 86_400_000, 86_400_000],
-  ['hour', 2 * 3_600_000, 3_600_000],
-  ['minute', 120_000, 60_000],
-  ['second', 0, 1000],
+  ['days', 86_400_000],
+  ['hours', 3_600_000],
+  ['minutes', 60_000],
+  ['seconds', 1000],
 ] as const;
+const durationFormat = new Intl.DurationFormat('en', { style: 'short' });
 
-/** Formats a duration, such as `5 hr`. */
-export function durationText(ms: number): string {
-  const [unit, , unitMs] = durationUnits.find(([, minMs]) => ms >= minMs) ?? durationUnits[3];
-  return unitFormat(unit, 0).format(Math.floor(Math.max(0, ms) / unitMs));
+/** Formats a duration: `3.2 ms`, `44 sec`, `2 days, 23 hr`. From a minute on, it is rounded to `unitCount` adjacent units. */
+export function durationText(ms: number, unitCount = 2): string {
+  const largest = durationUnits.findIndex(([, unitMs]) => ms >= unitMs);
+  if (ms < 60_000) {
+    const [unit, value] = largest < 0 ? ['millisecond', Math.max(0, ms)] : ['second', ms / 1000];
+    return unitFormat(unit, value < 10 ? 1 : 0).format(value);
+  }
+  const stepMs = durationUnits[largest + unitCount - 1]?.[1] ?? 1000;
+  const roundedMs = Math.round(ms / stepMs) * stepMs;
+  const amounts = durationUnits.map(([unit, unitMs], index) => [
+    unit,
+    Math.floor((roundedMs % (durationUnits[index - 1]?.[1] ?? Infinity)) / unitMs),
+  ]);
+  return durationFormat.format(Object.fromEntries(amounts));
 }
 
 export const timeOfDayText = (atMs: number): string => new Date(atMs).toLocaleTimeString('en-GB');
+
+const timeFormat = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium', timeStyle: 'medium' });
+
+/** Formats a date and time in the browser's time zone: `9 Jan 2027, 14:03:07`. */
+export const timeText = (atMs: number): string => timeFormat.format(atMs);

@@ -2,12 +2,12 @@
 import type { SlowOperationSummary } from '../messages/monitoring.js';
 import { viewUrlOf } from './address.js';
 import { useQuery } from './api/query-hooks.js';
-import { ErrorMessage, TableHead } from './components/notices.js';
-import { msText, timeOfDayText } from './quantities.js';
+import { StaleNotice, TableHead } from './components/notices.js';
+import { durationText, timeOfDayText } from './quantities.js';
 
 const refreshMs = 5000;
 
-const stepText = ({ ms, text }: SlowOperationSummary['steps'][number]): string => `${msText(ms)} ${text}`;
+const stepText = ({ ms, text }: SlowOperationSummary['steps'][number]): string => `${durationText(ms)} ${text}`;
 
 function SlowOperationRow({ slowOperation }: { readonly slowOperation: SlowOperationSummary }) {
   const { tookMs, atMs, operation, bucket, id, name, shard, node, steps } = slowOperation;
@@ -15,7 +15,7 @@ function SlowOperationRow({ slowOperation }: { readonly slowOperation: SlowOpera
   return (
     <tr>
       <th scope="row" class="figure">
-        {msText(tookMs)}
+        {durationText(tookMs)}
       </th>
       <td data-title="When">{timeOfDayText(atMs)}</td>
       <td data-title="Operation">{operation}</td>
@@ -51,19 +51,22 @@ function SlowOperationRow({ slowOperation }: { readonly slowOperation: SlowOpera
 }
 
 export function SlowLogView() {
-  const { response, failure } = useQuery('slow', {}, () => refreshMs);
+  const reading = useQuery('slow', {}, () => refreshMs);
+  const { response } = reading;
   const { operations = [], silent = [] } = response ?? {};
   return (
     <section class="card">
       <h2>The slowest operations of the last hour</h2>
-      <ErrorMessage text={failure} />
+      <StaleNotice reading={reading} />
       {silent.length === 0 ? null : (
         <p class="warning">No response from {silent.join(', ')}: operations may be missing.</p>
       )}
-      {response?.operations.length === 0 ? <p class="quiet">No operation was recorded.</p> : null}
+      {response?.operations.length === 0 && silent.length === 0 ? (
+        <p class="quiet">No operation was recorded.</p>
+      ) : null}
       {operations.length === 0 ? null : (
         <>
-          <table class={failure === undefined ? 'rows slow' : 'rows slow outdated'}>
+          <table class="rows slow">
             <TableHead
               titles={['Took', 'When', 'Operation', 'Bucket', 'Key', 'Shard', 'Where the time went']}
               numericTitles={['Took']}

@@ -4,7 +4,7 @@ import { nodeId, shardId } from '../../../../src/base/index.js';
 import { type ClusterObservation, summarizeCluster } from '../../../../src/tools/console/cluster-summary.js';
 import { addHistograms, errorRate, quantileMs, ratesBetween } from '../../../../src/tools/console/rates.js';
 import type { SurveyedNode } from '../../../../src/tools/health/index.js';
-import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
+import { aClusterMap, aMapNode, aMapShard } from '../../../support/builders/maps.js';
 import { aLeader, aNode, aShard } from '../../../support/builders/statuses.js';
 import { aMove, aNodeView, aView, threeNodes } from '../../../support/builders/views.js';
 
@@ -50,6 +50,16 @@ test('the leaders count as packed only while the chosen node leads every shard',
   t.is(news({ map }).packedOn, 'n1');
   t.is(news({ map, nodes: [down('n1'), up('n2'), down('n3')] }).packedOn, null);
   t.is(news({ nodes: [down('n1'), up('n2'), down('n3')] }).packedOn, null);
+});
+
+test('a drain counts the replicas that move and those that wait for their move', (t) => {
+  const moving = { ...aMapShard({ id: shardId(8), arcStart: 0, arcEnd: 1 }, ids.slice(0, 2)), leaving: ids.slice(2) };
+  const nodes = ids.map((id) => aMapNode(id, { condition: id === 'n3' ? 'draining' : 'up' }));
+  t.deepEqual(
+    news({ map: aClusterMap(ids, [shard, moving], { nodes }) }).nodes.map(({ leaving }) => leaving),
+    [0, 0, 3],
+    'the shard that moves, the one that waits, and the system shard',
+  );
 });
 
 test('the shard counts of nodes match the ring: the system shard is not counted', (t) => {

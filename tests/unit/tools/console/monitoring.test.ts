@@ -1,19 +1,21 @@
 /** Goal: the console shows who holds and who waits for a lock, how far mirrors lag, and the slowest operations. */
 import test from '#ava';
-import { RingraftError } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import { RingraftError, shardId } from '../../../../src/base/index.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
 import type { LeaseList } from '../../../../src/tools/console/messages/buckets.js';
 import type { SlowOperationList } from '../../../../src/tools/console/messages/monitoring.js';
 import { aBucket } from '../../../support/builders/maps.js';
+import { aLeader, aNode, aShard } from '../../../support/builders/statuses.js';
+import type { FakeClient } from '../../../support/fakes/fake-client.js';
 import { idOf, served } from './served.js';
 
 const bucket = 'default';
 const place = (line: string, digit: string): string => `${line}/q${digit.repeat(16)}`;
 const silence = new RingraftError('TIMEOUT', 'no response');
 
-/** Node n1 has the leases, and n2 does not respond. */
-function grant(client: RingraftClient, names: readonly string[]): void {
+/** Node n1 has the leases, and n2 does not respond to the request for them. */
+function grant(client: FakeClient, names: readonly string[], leader: string | null = 'n1'): void {
+  client.statusOf = (node) => aNode(node, [(node === leader ? aLeader : aShard)({ shardId: shardId(1) })]);
   const metadata = { revision: 7, leftMs: 4000, grantedMs: 10_000, keyCount: 2 };
   client.leases = async (node) => {
     if (node === 'n2') throw silence;
@@ -49,8 +51,16 @@ test('a queue is in the order of its tickets, and has its holders first', async 
     leases.map(({ name }) => name),
     [place('untagged/lock', '5'), 'worker'],
   );
-  t.deepEqual(warnings, ['No response from n2: leases may be missing.']);
+  t.deepEqual(warnings, []);
   t.like(await get('leases', { bucket, text: 'WORK' }), { lockCount: 0, leaseCount: 1, total: 8 });
+});
+
+test('leases are not listed as none while a shard has no leader, or a silent one', async (t) => {
+  const { client, get } = await served(t);
+  for (const leader of [null, 'n2']) {
+    grant(client, [], leader);
+    await t.throwsAsync(get('leases'), { code: 'NO_LEADER', message: 'no leader lists the leases of shard 1' });
+  }
 });
 
 test('without a bucket, the leases of all buckets that can have any are listed', async (t) => {
@@ -71,7 +81,6 @@ test('without a bucket, the leases of all buckets that can have any are listed',
       { bucket: 'jobs', name: 'worker' },
     ],
     total: 4,
-    warnings: ['No response from n2: leases may be missing.'],
   });
 });
 

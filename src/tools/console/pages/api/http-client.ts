@@ -53,17 +53,26 @@ export function queryUrlOf<Path extends keyof ConsoleQueryFields>(
   return `${path}?${new URLSearchParams(presentFields)}`;
 }
 
-async function parseResponse<T>(pendingResponse: Promise<Response>): Promise<T> {
+export const consoleGoneMessage = 'kvctl ui is not responding. Start it again, and open the address that it prints';
+
+async function acceptedResponse(pendingResponse: Promise<Response>): Promise<Response> {
   const response = await pendingResponse.catch((error: unknown) => {
-    if (error instanceof DOMException) throw error;
-    throw new Error('kvctl ui is not responding. Check that it is still running.');
+    throw error instanceof DOMException ? error : new Error(consoleGoneMessage);
   });
-  if (response.ok) return response.json();
-  // A console that was started again has another token, and refuses this page in plain text.
-  if (response.status === 403) throw new Error(await response.text());
+  if (response.ok) return response;
+  // This page was served under its token, so only a later process on the same port can refuse it.
+  if (response.status === 403)
+    throw new Error('kvctl ui was restarted and has a new token. Open the address that it printed');
   const { error } = await response.json();
   throw new ConsoleApiError(error);
 }
+
+const parseResponse = async <T>(pendingResponse: Promise<Response>): Promise<T> =>
+  (await acceptedResponse(pendingResponse)).json();
+
+/** Finds out why an event stream has ended, which `EventSource` does not tell. */
+export const causeOfLostStream = (): Promise<string> =>
+  acceptedResponse(fetch('icon.svg')).then(() => 'the connection to kvctl ui was interrupted', messageOf);
 
 export const sendQuery = <Path extends keyof Responses>(
   path: Path,
@@ -108,10 +117,8 @@ export async function retryRead<Result>(
       return signal.aborted ? undefined : result;
     } catch (error) {
       if (signal.aborted) break;
-      const isFinal = nonRetryableCodes.some((code) => isApiError(error, code));
-      const message = error instanceof ConsoleApiError ? error.told.message : messageOf(error);
-      onFailure(isFinal ? message : `${message} (trying again)`, error);
-      if (isFinal) break;
+      onFailure(error instanceof ConsoleApiError ? error.told.message : messageOf(error), error);
+      if (nonRetryableCodes.some((code) => isApiError(error, code))) break;
     }
     await delayUntilVisible(retryDelayMs, signal);
   }

@@ -1,18 +1,24 @@
 /** Subscribes to the console's cluster polls, which arrive every two seconds while the page is visible. */
+import { createContext } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { ChartSample, ClusterSummary, PollResult } from '../../messages/cluster.js';
+import { causeOfLostStream, consoleGoneMessage } from './http-client.js';
+import type { Reading } from './staleness.js';
 
 const retentionMs = 10 * 60_000;
 /** Even a poll in which every request times out takes less time. */
 const maxSilenceMs = 15_000;
 
-export type PollState = {
+export type PollState = Reading & {
   readonly samples: readonly ChartSample[];
   /** The last known state, or undefined before the first successful poll. */
   readonly cluster: ClusterSummary | undefined;
-  /** The reason why the current state is unavailable. */
-  readonly failure: string | undefined;
 };
+
+const initialPolls: PollState = { samples: [], cluster: undefined };
+
+/** Gives every card the latest poll, which is the first to notice an outage and knows its cause. */
+export const PollContext = createContext(initialPolls);
 
 /**
  * Keeps a subscription open only while the page is visible, because all tabs share the browser's few connections per
@@ -34,14 +40,15 @@ export function whileVisible(subscribe: () => () => void): () => void {
   };
 }
 
-const withPollResult = ({ samples, cluster }: PollState, { sample, ...result }: PollResult): PollState => ({
+const withPollResult = ({ samples, cluster, readAtMs }: PollState, { sample, ...result }: PollResult): PollState => ({
   samples: [...samples.filter(({ atMs }) => atMs > sample.atMs - retentionMs && atMs < sample.atMs), sample],
   cluster: result.cluster ?? cluster,
+  readAtMs: result.cluster === undefined ? readAtMs : Date.now(),
   failure: result.failure,
 });
 
 export function usePolls(): PollState {
-  const [polls, setPolls] = useState<PollState>({ samples: [], cluster: undefined, failure: undefined });
+  const [polls, setPolls] = useState(initialPolls);
   useEffect(
     () =>
       whileVisible(() => {
@@ -49,19 +56,18 @@ export function usePolls(): PollState {
         eventSource.addEventListener('samples', ({ data }) =>
           setPolls((previous) => ({ ...previous, samples: JSON.parse(data) })),
         );
-        const fail = (): void =>
-          setPolls((previous) => ({
-            ...previous,
-            failure: 'kvctl ui is not responding. Check that it is still running.',
-          }));
+        const fail = (failure: string): void => setPolls((previous) => ({ ...previous, failure }));
         // A console that hangs, or a tunnel that has broken, leaves the connection open.
-        let watchdog = setTimeout(fail, maxSilenceMs);
+        let watchdog = setTimeout(fail, maxSilenceMs, consoleGoneMessage);
         eventSource.addEventListener('look', ({ data }) => {
           clearTimeout(watchdog);
-          watchdog = setTimeout(fail, maxSilenceMs);
+          watchdog = setTimeout(fail, maxSilenceMs, consoleGoneMessage);
           setPolls((previous) => withPollResult(previous, JSON.parse(data)));
         });
-        eventSource.addEventListener('error', fail);
+        eventSource.addEventListener('error', () => {
+          clearTimeout(watchdog);
+          void causeOfLostStream().then(fail);
+        });
         return () => {
           clearTimeout(watchdog);
           eventSource.close();

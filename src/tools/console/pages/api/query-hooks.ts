@@ -2,6 +2,7 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { ConsoleQueryFields } from '../../messages/requests.js';
 import { delayUntilVisible, type Responses, retryRead, sendQuery } from './http-client.js';
+import type { Reading } from './staleness.js';
 
 /** Calls `action` when `value` changes, but not at first. */
 export function useOnChange(value: unknown, action: () => void): void {
@@ -12,21 +13,21 @@ export function useOnChange(value: unknown, action: () => void): void {
   }, [value]);
 }
 
-export type QueryState<Result> = {
-  /** The last response. It is outdated if there is also a `failure`. */
+export type QueryState<Result> = Reading & {
+  /** The last response, which stays while later reads fail. */
   readonly response?: Result | undefined;
-  readonly failure?: string;
   readonly reload: () => void;
 };
 
-/** Reads once, and again after the milliseconds that `refreshMs` returns for the response, if any. */
-export function useQuery<Path extends keyof Responses>(
-  path: Path,
-  fields: ConsoleQueryFields[Path],
-  refreshMs: (response: Responses[Path]) => number | undefined = () => undefined,
-): QueryState<Responses[Path]> {
-  const requestKey = JSON.stringify([path, fields]);
-  const [state, setState] = useState<Omit<QueryState<Responses[Path]>, 'reload'> & { readonly requestKey: string }>({
+/**
+ * Reads once for each `requestKey`, and again after the milliseconds that `refreshMs` returns for the response, if any.
+ */
+export function useRead<Result>(
+  requestKey: string,
+  read: (signal: AbortSignal) => Promise<Result>,
+  refreshMs: (response: Result) => number | undefined = () => undefined,
+): QueryState<Result> {
+  const [state, setState] = useState<Omit<QueryState<Result>, 'reload'> & { readonly requestKey: string }>({
     requestKey,
   });
   const [reloadCount, setReloadCount] = useState(0);
@@ -34,16 +35,12 @@ export function useQuery<Path extends keyof Responses>(
     const controller = new AbortController();
     const { signal } = controller;
     const onFailure = (failure: string): void =>
-      setState((previous) => ({
-        requestKey,
-        response: previous.requestKey === requestKey ? previous.response : undefined,
-        failure,
-      }));
+      setState((previous) => ({ ...(previous.requestKey === requestKey && previous), requestKey, failure }));
     const run = async (): Promise<void> => {
       for (;;) {
-        const response = await retryRead(() => sendQuery(path, fields, signal), signal, onFailure);
+        const response = await retryRead(() => read(signal), signal, onFailure);
         if (response === undefined) return;
-        setState({ requestKey, response });
+        setState({ requestKey, response, readAtMs: Date.now() });
         const delayMs = refreshMs(response);
         if (delayMs === undefined) return;
         await delayUntilVisible(delayMs, signal);
@@ -55,10 +52,18 @@ export function useQuery<Path extends keyof Responses>(
   return { ...(state.requestKey === requestKey && state), reload: () => setReloadCount((count) => count + 1) };
 }
 
+export const useQuery = <Path extends keyof Responses>(
+  path: Path,
+  fields: ConsoleQueryFields[Path],
+  refreshMs?: (response: Responses[Path]) => number | undefined,
+): QueryState<Responses[Path]> =>
+  useRead(JSON.stringify([path, fields]), (signal) => sendQuery(path, fields, signal), refreshMs);
+
 /** `next` is the position of the next page, or null at the end. */
 type RowPage<Row> = { readonly rows: readonly Row[]; readonly next: string | null };
 
-type PagedListState<Row> = RowPage<Row> & { readonly isLoading: boolean; readonly failure: string | undefined };
+/** `readAtMs` is that of the first page, which is the oldest. */
+type PagedListState<Row> = RowPage<Row> & Reading & { readonly isLoading: boolean };
 
 export type PagedList<Row> = PagedListState<Row> & {
   readonly loadMore: () => void;
@@ -75,12 +80,7 @@ export function usePages<Row>(
   fetchPage: (position: string | undefined, signal: AbortSignal) => Promise<RowPage<Row>>,
   { maxPages = 1, minRows = 1 } = {},
 ): PagedList<Row> {
-  const [state, setState] = useState<PagedListState<Row>>({
-    rows: [],
-    next: null,
-    isLoading: true,
-    failure: undefined,
-  });
+  const [state, setState] = useState<PagedListState<Row>>({ rows: [], next: null, isLoading: true });
   const controller = useRef<AbortController | undefined>(undefined);
   const loadedPageCount = useRef(0);
   const load = async (from: string | undefined): Promise<void> => {
@@ -107,7 +107,7 @@ export function usePages<Row>(
         rows: shouldReplace ? addedRows : [...previous.rows, ...addedRows],
         next,
         isLoading,
-        failure: undefined,
+        readAtMs: shouldReplace ? Date.now() : previous.readAtMs,
       }));
       loadedPageCount.current = pagesBefore + pageCount;
       if (!isLoading) return;

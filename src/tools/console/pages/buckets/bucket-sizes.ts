@@ -1,56 +1,34 @@
 /** Loads and formats the number of keys and the size of buckets. */
-import { useEffect, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import type { BucketSizeView } from '../../messages/buckets.js';
-import { delayUntilVisible, retryRead, sendQuery } from '../api/http-client.js';
+import { sendQuery } from '../api/http-client.js';
+import { type QueryState, useRead } from '../api/query-hooks.js';
 import { bytesText, countText } from '../quantities.js';
 
-export type SizeMeasurement = { readonly response?: BucketSizeView | undefined; readonly failure?: string | undefined };
+type BucketSizes = QueryState<unknown> & { readonly sizes: ReadonlyMap<string, BucketSizeView> };
 
-/** A count that an error has ended is repeated after this time. */
-export const recountDelayMs = 5000;
-
-/** Measures one bucket after the other, because each measurement is a scan. */
-export function useBucketSizes(names: readonly string[]): ReadonlyMap<string, SizeMeasurement> {
-  const [sizes, setSizes] = useState<ReadonlyMap<string, SizeMeasurement>>(new Map());
-  const [retryCount, setRetryCount] = useState(0);
-  useEffect(() => {
-    const controller = new AbortController();
-    const { signal } = controller;
-    const run = async (): Promise<void> => {
-      let hasProblem = false;
-      for (const bucket of names.filter(
-        (name) => sizes.get(name)?.response === undefined || sizes.get(name)?.failure,
-      )) {
-        const record = (measurement: SizeMeasurement): void =>
-          setSizes((previous) => new Map(previous).set(bucket, measurement));
-        const response = await retryRead(
-          () => sendQuery('size', { bucket }, signal),
-          signal,
-          (failure) => record({ failure }),
-        );
-        if (response !== undefined) record({ response, failure: response.problem });
-        hasProblem ||= response?.problem !== undefined;
-      }
-      if (!hasProblem) return;
-      await delayUntilVisible(recountDelayMs, signal);
-      if (!signal.aborted) setRetryCount(retryCount + 1);
-    };
-    setSizes((previous) => new Map([...previous].filter(([name]) => names.includes(name))));
-    void run();
-    return () => controller.abort();
-  }, [names.join(' '), retryCount]);
-  return sizes;
+/** Measures one bucket after the other, and only once, because each measurement is a scan. */
+export function useBucketSizes(names: readonly string[], all?: 'yes'): BucketSizes {
+  const [sizes, setSizes] = useState<BucketSizes['sizes']>(new Map());
+  const reading = useRead(JSON.stringify([names, all]), async (signal) => {
+    let problem: string | undefined;
+    for (const bucket of names) {
+      const size = await sendQuery('size', { bucket, all }, signal);
+      if (size.problem === undefined) setSizes((previous) => new Map(previous).set(bucket, size));
+      problem ??= size.problem;
+    }
+    if (problem !== undefined) throw new Error(problem);
+    return names;
+  });
+  return { ...reading, sizes };
 }
 
-function textOf({ response, failure }: SizeMeasurement, format: (size: BucketSizeView) => string | undefined): string {
-  if (response === undefined) return failure === undefined ? '...' : 'unknown';
-  const text = response.isComplete || response.keys > 0 ? format(response) : undefined;
-  if (text === undefined) return 'unknown';
-  return response.isComplete ? text : `≥ ${text}`;
+const boundText = ({ isComplete }: BucketSizeView, text: string): string => (isComplete ? text : `≥ ${text}`);
+
+export const keyCountText = (size: BucketSizeView | undefined): string =>
+  size === undefined ? '...' : boundText(size, countText(size.keys));
+
+export function sizeText(size: BucketSizeView | undefined): string {
+  if (size === undefined) return '...';
+  return size.bytes === null ? 'unknown' : boundText(size, bytesText(size.bytes));
 }
-
-export const keyCountText = (measurement: SizeMeasurement = {}): string =>
-  textOf(measurement, ({ keys }) => countText(keys));
-
-export const sizeText = (measurement: SizeMeasurement = {}): string =>
-  textOf(measurement, ({ bytes }) => (bytes === null ? undefined : bytesText(bytes)));

@@ -3,11 +3,11 @@ import { useState } from 'preact/hooks';
 import type { BucketSummary } from '../../messages/keys.js';
 import { viewUrlOf } from '../address.js';
 import { useQuery } from '../api/query-hooks.js';
-import { ErrorMessage } from '../components/notices.js';
+import { StaleNotice } from '../components/notices.js';
 import { Indexes } from './bucket-indexes.js';
 import { kindText } from './bucket-kinds.js';
 import { BucketSettingsForm } from './bucket-settings.js';
-import { keyCountText, recountDelayMs, sizeText } from './bucket-sizes.js';
+import { keyCountText, sizeText, useBucketSizes } from './bucket-sizes.js';
 
 const refreshMs = 3000;
 
@@ -20,21 +20,20 @@ export const MirrorTag = ({ bucket: { source } }: { readonly bucket: BucketSumma
 
 function BucketSizePanel({ bucket }: { readonly bucket: string }) {
   const [countAll, setCountAll] = useState<'yes'>();
-  const measurement = useQuery('size', { bucket, all: countAll }, ({ problem }) =>
-    problem === undefined ? undefined : recountDelayMs,
-  );
-  const { response, failure = response?.problem } = measurement;
-  const isIncomplete = response?.isComplete === false && failure === undefined;
+  const reading = useBucketSizes([bucket], countAll);
+  const size = reading.sizes.get(bucket);
+  const isIncomplete = size?.isComplete === false && reading.response !== undefined;
   return (
     <>
+      <StaleNotice reading={reading} />
       <dl class="figures">
         <div>
           <dt>Keys</dt>
-          <dd>{keyCountText(measurement)}</dd>
+          <dd>{keyCountText(size)}</dd>
         </div>
         <div>
           <dt>Size in one replica</dt>
-          <dd>{sizeText(measurement)}</dd>
+          <dd>{sizeText(size)}</dd>
         </div>
       </dl>
       {isIncomplete && countAll === undefined ? (
@@ -45,14 +44,14 @@ function BucketSizePanel({ bucket }: { readonly bucket: string }) {
       {isIncomplete && countAll !== undefined ? (
         <p class="quiet">Counting timed out, so the count is incomplete.</p>
       ) : null}
-      <ErrorMessage text={failure} />
     </>
   );
 }
 
 export function BucketView({ bucket }: { readonly bucket: BucketSummary }) {
   const { name, source, merge } = bucket;
-  const { response, failure, reload } = useQuery('bucket', { bucket: name }, () => refreshMs);
+  const reading = useQuery('bucket', { bucket: name }, () => refreshMs);
+  const { response, reload } = reading;
   return (
     <>
       <section class="card">
@@ -74,8 +73,8 @@ export function BucketView({ bucket }: { readonly bucket: BucketSummary }) {
           )}
         </p>
         <BucketSizePanel bucket={name} />
-        <ErrorMessage text={failure} />
       </section>
+      <StaleNotice reading={reading} />
       {response === undefined || merge !== null ? null : (
         <Indexes bucket={name} indexes={response.indexes} onDone={reload} />
       )}

@@ -1,21 +1,17 @@
 /** The buckets view: lists the buckets with links to their keys, and creates and removes buckets. */
 import { useState } from 'preact/hooks';
+import type { BucketSizeView } from '../../messages/buckets.js';
 import type { BucketSummary } from '../../messages/keys.js';
 import { viewUrlOf } from '../address.js';
 import { messageOf, sendCommand } from '../api/http-client.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
+import { ErrorMessage, StaleNotice } from '../components/notices.js';
 import { durationText } from '../quantities.js';
 import { bucketKindLabels, type ConsoleBucketKind, kindText } from './bucket-kinds.js';
-import { keyCountText, type SizeMeasurement, sizeText, useBucketSizes } from './bucket-sizes.js';
+import { keyCountText, sizeText, useBucketSizes } from './bucket-sizes.js';
 import { BucketView, MirrorTag } from './bucket-view.js';
 
-function BucketRow({
-  bucket,
-  measurement,
-}: {
-  readonly bucket: BucketSummary;
-  readonly measurement: SizeMeasurement | undefined;
-}) {
+function BucketRow({ bucket, size }: { readonly bucket: BucketSummary; readonly size: BucketSizeView | undefined }) {
   const { name, ttlMs, history, indexes } = bucket;
   const [isConfirming, setIsConfirming] = useState(false);
   return (
@@ -25,13 +21,13 @@ function BucketRow({
         <MirrorTag bucket={bucket} />
       </th>
       <td data-title="Kind">{kindText(bucket)}</td>
-      <td data-title="Keys" class="figure" title={measurement?.failure}>
-        {keyCountText(measurement)}
+      <td data-title="Keys" class="figure">
+        {keyCountText(size)}
       </td>
       <td data-title="Size" class="figure">
-        {sizeText(measurement)}
+        {sizeText(size)}
       </td>
-      <td data-title="TTL">{ttlMs === 0 ? 'none' : durationText(ttlMs)}</td>
+      <td data-title="TTL">{ttlMs === 0 ? 'none' : durationText(ttlMs, Infinity)}</td>
       <td data-title="Versions kept">{history}</td>
       <td data-title="Indexes">{indexes.join(', ') || 'none'}</td>
       <td class="orders">
@@ -111,20 +107,17 @@ function NewBucketForm() {
       <button type="submit" disabled={name === ''}>
         Create
       </button>
-      {failure === undefined ? null : (
-        <p class="failure" role="alert">
-          {failure}
-        </p>
-      )}
+      <ErrorMessage text={failure} />
     </form>
   );
 }
 
 function AllBuckets({ buckets }: { readonly buckets: readonly BucketSummary[] }) {
-  const sizes = useBucketSizes(buckets.map(({ name }) => name));
+  const reading = useBucketSizes(buckets.map(({ name }) => name));
   return (
     <section class="card">
       <h2>Buckets</h2>
+      <StaleNotice reading={reading} />
       <table class="rows buckets">
         <thead>
           <tr>
@@ -138,7 +131,7 @@ function AllBuckets({ buckets }: { readonly buckets: readonly BucketSummary[] })
         </thead>
         <tbody>
           {buckets.map((bucket) => (
-            <BucketRow key={bucket.name} bucket={bucket} measurement={sizes.get(bucket.name)} />
+            <BucketRow key={bucket.name} bucket={bucket} size={reading.sizes.get(bucket.name)} />
           ))}
         </tbody>
       </table>

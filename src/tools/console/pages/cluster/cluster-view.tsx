@@ -4,7 +4,8 @@ import { useMemo } from 'preact/hooks';
 import type { ChartSample, ClusterSummary } from '../../messages/cluster.js';
 import { viewUrlOf } from '../address.js';
 import type { PollState } from '../api/polls.js';
-import { countText, msText, rateText, timeOfDayText } from '../quantities.js';
+import { StaleNotice } from '../components/notices.js';
+import { countText, durationText, rateText, timeText } from '../quantities.js';
 import { Chart } from './chart.js';
 import { HealthBanner } from './health.js';
 import { NodesTable } from './nodes-table.js';
@@ -16,6 +17,7 @@ function HotKeysTable({ keys, advice }: ClusterSummary['busy']) {
   return (
     <section class="card">
       <h2>Hot keys</h2>
+      <StaleNotice />
       <table class="rows">
         <thead>
           <tr>
@@ -57,12 +59,11 @@ function RecentChangesList({ lately }: Pick<ClusterSummary, 'lately'>) {
   return (
     <section class="card changes">
       <h2>Recent changes</h2>
+      <StaleNotice />
       <ol class="lately">
         {lately.map(({ atMs, text, isFailure }) => (
           <li key={`${atMs} ${text}`}>
-            <time dateTime={new Date(atMs).toISOString()} title={new Date(atMs).toString()}>
-              {timeOfDayText(atMs)}
-            </time>{' '}
+            <time dateTime={new Date(atMs).toISOString()}>{timeText(atMs)}</time>{' '}
             <span class={isFailure ? 'failure' : undefined}>{text}</span>
           </li>
         ))}
@@ -100,9 +101,10 @@ function TrafficCharts({ samples, cluster: { uncountedNodes, partlyCountedNodes 
   }, [samples]);
   return (
     <section class="card charts">
+      <StaleNotice />
       <Chart title="Operations per second" atMs={atMs} lines={rates} formatValue={rateText} minYRange={20} />
       <Chart title="Errors per second" atMs={atMs} lines={errors} formatValue={rateText} minYRange={5} />
-      <Chart title="Latency (p99)" atMs={atMs} lines={latencies} formatValue={msText} minYRange={5} />
+      <Chart title="Latency (p99)" atMs={atMs} lines={latencies} formatValue={durationText} minYRange={5} />
       <p class="note">
         Nodes cannot see lost requests, or an administrator's timeouts.
         {uncountedNodes.length === 0 ? null : ` No figures from ${uncountedNodes.join(', ')}.`}
@@ -123,22 +125,15 @@ export function ClusterView(polls: PollState) {
       <HealthBanner polls={polls} />
     );
   }
-  const isStale = failure !== undefined;
   return (
     <>
       <HealthBanner polls={polls} />
-      <div class={isStale ? 'overview stale' : 'overview'}>
+      <div class="overview">
         <Ring cluster={cluster} />
         <RecentChangesList lately={cluster.lately} />
         <TrafficCharts samples={samples} cluster={cluster} />
       </div>
-      <NodesTable
-        nodes={cluster.nodes}
-        leaders={cluster.leaders}
-        receivers={cluster.receivers}
-        manager={isStale ? null : cluster.manager}
-        isStale={isStale}
-      />
+      <NodesTable {...cluster} />
       <HotKeysTable {...cluster.busy} />
     </>
   );

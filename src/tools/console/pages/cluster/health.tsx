@@ -1,6 +1,7 @@
 /** The verdict on the cluster: as a word in the header, and as a sentence above the views. */
 import type { ClusterSummary } from '../../messages/cluster.js';
 import type { PollState } from '../api/polls.js';
+import { sentencesOf } from '../api/staleness.js';
 
 const healthLabels = {
   connecting: 'Connecting',
@@ -30,7 +31,7 @@ const withCodeSpans = (text: string) =>
 
 /** Only the verdict's first sentence, which names the cause, is emphasized. */
 function VerdictHeading({ sentence = '' }: { readonly sentence: string | undefined }) {
-  const [cause, ...effects] = sentence.split(/(?<=\.) /);
+  const [cause, ...effects] = sentencesOf(sentence);
   return (
     <h1>
       {cause} {effects.length === 0 ? null : <span class="effects">{effects.join(' ')}</span>}
@@ -55,16 +56,12 @@ function Findings({ findings }: Pick<ClusterSummary, 'findings'>) {
 export function HealthBanner({ polls, isBrief = false }: { readonly polls: PollState; readonly isBrief?: boolean }) {
   const { cluster, failure } = polls;
   const health = healthOf(polls);
-  const sentence = failure === undefined ? cluster?.sentence : 'Unreachable: the state of the cluster is unknown.';
-  const reason =
-    failure === undefined ? null : (
-      <p>{`${failure}${cluster === undefined ? '' : ' (showing the last known state)'}`}</p>
-    );
+  const sentence = failure === undefined ? cluster?.sentence : `Unreachable: ${failure}.`;
   if (isBrief && health === 'healthy') return null;
   return (
     <section class={`health ${health}`}>
       {isBrief ? <p>{sentence}</p> : <VerdictHeading sentence={sentence} />}
-      {reason ?? (isBrief ? null : <Findings findings={cluster?.findings ?? []} />)}
+      {isBrief || failure !== undefined ? null : <Findings findings={cluster?.findings ?? []} />}
     </section>
   );
 }

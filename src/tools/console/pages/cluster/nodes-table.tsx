@@ -1,9 +1,10 @@
 /** The table of nodes. On a narrow screen each row becomes a card. */
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import type { NodeSummary } from '../../messages/cluster.js';
+import type { ClusterSummary, NodeSummary } from '../../messages/cluster.js';
 import { messageOf, sendCommand } from '../api/http-client.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
+import { StaleNotice } from '../components/notices.js';
 import { bytesText, countText, durationText } from '../quantities.js';
 import { type NodeAction, nodeActionOf } from './node-actions.js';
 import { Swatch } from './node-mark.js';
@@ -111,10 +112,10 @@ function NodeActions({ id, condition, state, replicas, canBeReplaced }: NodeSumm
   );
 }
 
-type RowProps = { node: NodeSummary; nodeIndex: number; isManager: boolean; isStale: boolean };
+type RowProps = { node: NodeSummary; nodeIndex: number; isManager: boolean };
 
-function NodeRow({ node, nodeIndex, isManager, isStale }: RowProps) {
-  const { text, kind: styleClass } = isStale ? { text: 'unknown', kind: '' } : stateLabelOf(node);
+function NodeRow({ node, nodeIndex, isManager }: RowProps) {
+  const { text, kind: styleClass } = stateLabelOf(node);
   return (
     <tr>
       <th scope="row">
@@ -134,24 +135,16 @@ function NodeRow({ node, nodeIndex, isManager, isStale }: RowProps) {
           {render(node)}
         </td>
       ))}
-      {isStale ? <td /> : <NodeActions {...node} />}
+      <NodeActions {...node} />
     </tr>
   );
 }
 
-/** `isStale`: the nodes are from the last poll that succeeded, so their state is unknown. */
-type TableProps = {
-  nodes: readonly NodeSummary[];
-  manager: string | null;
-  leaders: string;
-  receivers: string;
-  isStale: boolean;
-};
-
-export function NodesTable({ nodes, manager, leaders, receivers, isStale }: TableProps) {
+export function NodesTable({ nodes, manager, leaders, receivers }: ClusterSummary) {
   return (
-    <section class={isStale ? 'card stale' : 'card'}>
+    <section class="card">
       <h2>Nodes</h2>
+      <StaleNotice />
       <table class="rows">
         <thead>
           <tr>
@@ -167,13 +160,7 @@ export function NodesTable({ nodes, manager, leaders, receivers, isStale }: Tabl
         </thead>
         <tbody>
           {nodes.map((node, nodeIndex) => (
-            <NodeRow
-              key={node.id}
-              node={node}
-              nodeIndex={nodeIndex}
-              isManager={node.id === manager}
-              isStale={isStale}
-            />
+            <NodeRow key={node.id} node={node} nodeIndex={nodeIndex} isManager={node.id === manager} />
           ))}
         </tbody>
       </table>

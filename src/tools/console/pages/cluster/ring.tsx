@@ -1,7 +1,9 @@
 /** The ring diagram. Each shard is a slice, with its leader on the outer track and its other replicas inside. */
+
 import { useState } from 'preact/hooks';
 import type { ClusterSummary, MoveSummary, ShardSummary } from '../../messages/cluster.js';
 import { messageOf, sendCommand } from '../api/http-client.js';
+import { StaleNotice } from '../components/notices.js';
 import { copyProgressText, countWithNoun } from '../quantities.js';
 import { arcPath } from './arcs.js';
 import { NodeColoredPath, NodePatternDefs, Swatch } from './node-mark.js';
@@ -225,6 +227,7 @@ export function Ring({ cluster }: { readonly cluster: ClusterSummary }) {
   return (
     <section class="card ring">
       <h2>Ring</h2>
+      <StaleNotice />
       <RingDiagram cluster={cluster} selected={selected} select={(shard) => setSelectedId(shard?.id)} />
       <div class="beside-ring">
         {selected === undefined ? (

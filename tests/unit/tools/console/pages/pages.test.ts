@@ -1,10 +1,11 @@
 /** Goal: console pages show values faithfully, and keep live data in order. */
 import test from '#ava';
+import { stalenessOf } from '../../../../../src/tools/console/pages/api/staleness.js';
 import { kindText } from '../../../../../src/tools/console/pages/buckets/bucket-kinds.js';
 import { arcPath } from '../../../../../src/tools/console/pages/cluster/arcs.js';
 import { chartWindow } from '../../../../../src/tools/console/pages/cluster/chart-window.js';
 import { nodeActionOf } from '../../../../../src/tools/console/pages/cluster/node-actions.js';
-import { copyProgressText, rateText } from '../../../../../src/tools/console/pages/quantities.js';
+import { copyProgressText, durationText, rateText } from '../../../../../src/tools/console/pages/quantities.js';
 import { hexDumpOf } from '../../../../../src/tools/console/pages/values/hex-text.js';
 import {
   indentedJson,
@@ -24,6 +25,29 @@ test('a chart shows one minute at first, and grows with its samples to ten', (t)
     [undefined, 990, 800, 0].map((first) => chartWindow(first, 1000)[0]),
     [940, 940, 800, 400],
   );
+});
+
+test('data is current only while it is recent, and neither its read nor the poll fails', (t) => {
+  const healthy = { cluster: { health: 'healthy', sentence: 'Healthy.' } } as const;
+  const down = { cluster: { health: 'down', sentence: 'Down: n2 is down. No majority. No spare node.' } } as const;
+  const [read, failed] = [{ readAtMs: 1000 }, { readAtMs: 1000, failure: 'timed out' }];
+  t.is(stalenessOf(read, healthy, 6000), undefined);
+  t.is(stalenessOf(read, down, 6000), undefined);
+  t.is(stalenessOf({}, healthy, 60_000), undefined, 'the first read is still running');
+  t.deepEqual(stalenessOf(read, healthy, 60_000), {});
+  t.deepEqual(stalenessOf(failed, healthy, 1000), { cause: 'timed out.' });
+  t.deepEqual(stalenessOf(failed, down, 1000), { cause: 'timed out. Down: n2 is down. No majority.' });
+  for (const reading of [read, failed, {}])
+    t.deepEqual(stalenessOf(reading, { ...down, failure: 'no NATS' }, 1000), { cause: 'no NATS.' });
+});
+
+test('a duration is rounded to two units, and a setting keeps all', (t) => {
+  const hourMs = 3_600_000;
+  t.deepEqual(
+    [-5, 3.24, 250.4, 1500, 44_022.683627, 90_000, 2 * hourMs - 900, 71 * hourMs].map((ms) => durationText(ms)),
+    ['0 ms', '3.2 ms', '250 ms', '1.5 sec', '44 sec', '1 min, 30 sec', '2 hr', '2 days, 23 hr'],
+  );
+  t.is(durationText(25.5 * hourMs, Infinity), '1 day, 1 hr, 30 min');
 });
 
 test('a single error does not read as none', (t) => {

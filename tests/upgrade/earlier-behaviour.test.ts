@@ -46,5 +46,6 @@ t.test('a drained node that is stopped fails only a `node ready` that names it',
   await cluster.signal('n2', 'SIGTERM');
   const codeOf = async (...args: string[]) => (await cluster.kvctl(args)).code;
   await until('the cluster is ready without n2', async () => (await codeOf('node', 'ready')) === 0);
-  t.same([await codeOf('status'), await codeOf('node', 'ready', 'n1', 'n2')], [0, 1]);
+  await until('the cluster is healthy without n2', async () => (await codeOf('status')) === 0);
+  t.equal(await codeOf('node', 'ready', 'n1', 'n2'), 1);
 });

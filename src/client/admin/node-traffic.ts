@@ -10,12 +10,24 @@ export type ClusterTraffic = {
   readonly silent: readonly string[];
 };
 
+/** Leaves out the keys of the store's own bucket, such as the gates of unique indexes, and those of removed buckets. */
+function usersTraffic(map: ClusterMap, { keys, tags, slow, ...traffic }: NodeTraffic): NodeTraffic {
+  const bucketIds = new Set<number>(map.buckets.filter(({ isRemoved }) => !isRemoved).map(({ id }) => id));
+  const isUsers = ({ bucketId }: { readonly bucketId: number }): boolean => bucketIds.has(bucketId);
+  return {
+    ...traffic,
+    keys: keys.filter(isUsers),
+    ...(tags && { tags: tags.filter(isUsers) }),
+    slow: slow.filter(isUsers),
+  };
+}
+
 export async function fetchTraffic(client: RingraftClient, timeoutMs: number): Promise<ClusterTraffic> {
   const { map } = await client.map(timeoutMs);
   const silent: string[] = [];
   const requests = map.nodes.map(async ({ id: node }) => {
     try {
-      return [{ ...(await client.traffic(node, timeoutMs)), node }];
+      return [{ ...usersTraffic(map, await client.traffic(node, timeoutMs)), node }];
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       silent.push(node);

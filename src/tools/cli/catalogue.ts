@@ -24,10 +24,11 @@ const keyCommands: readonly CommandEntry[] = [
   ['ttl', async () => (await import('./commands/keys/ttl.js')).ttl],
   ['history', async () => (await import('./commands/keys/history.js')).history],
   ['revert', async () => (await import('./commands/keys/revert.js')).revert],
-  ['mget', async () => (await import('./commands/keys/mget.js')).mget],
 ];
 
 const multiKeyCommands: readonly CommandEntry[] = [
+  ['mget', async () => (await import('./commands/keys/mget.js')).mget],
+  ['mset', async () => (await import('./commands/keys/mset.js')).mset],
   ['keys', async () => (await import('./commands/listing/keys.js')).keys],
   ['scan', async () => (await import('./commands/listing/scan.js')).scan],
   ['count', async () => (await import('./commands/listing/count.js')).count],

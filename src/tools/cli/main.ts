@@ -1,7 +1,6 @@
 /** The composition root of kvctl. Passes the NATS adapter and the process's streams to `run`. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { isatty } from 'node:tty';
 import { nodeVersionProblem, packageRoot } from '../../base/index.js';
 import {
   checkPublicSubjects,
@@ -15,16 +14,10 @@ import {
   readJetStream,
 } from '../../client/connection/index.js';
 import { exitCodes } from '../terminal/index.js';
+import { Interrupts } from './frame/interrupts.js';
 import { run } from './run.js';
 
 const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
-
-const duplicateSigintMs = 500;
-
-/** At a terminal SIGHUP means that it was closed. Elsewhere it asks for a reload, and each connection reads its files anew. */
-function runAsService(): void {
-  if (![0, 1, 2].some(isatty)) process.on('SIGHUP', () => {});
-}
 
 /** 0 is V8's default. The module is loaded on demand, because most commands do not need it. */
 const setHeapGrowth = (percent: number): void =>
@@ -42,19 +35,7 @@ export async function main(): Promise<void> {
     process.stderr.write(`kvctl: ${versionProblem}\n`);
     process.exit(exitCodes.usage);
   }
-  const interrupt = new AbortController();
-  let isInterruptTimeoutDisabled = false;
-  let interruptedMs = 0;
-  process.on('SIGINT', () => {
-    // Under npx one Ctrl-C arrives twice: from the terminal, and passed on by npm.
-    if (isInterruptTimeoutDisabled && interrupt.signal.aborted && performance.now() - interruptedMs < duplicateSigintMs)
-      return;
-    // The first Ctrl-C asks the command to stop. A second one, or a delay of two seconds, ends the process.
-    if (interrupt.signal.aborted) process.exit(exitCodes.interrupted);
-    interruptedMs = performance.now();
-    interrupt.abort();
-    if (!isInterruptTimeoutDisabled) setTimeout(() => process.exit(exitCodes.interrupted), 2000).unref();
-  });
+  const interrupts = new Interrupts();
   // EPIPE is not a failure: the reader has closed the pipe, as in `kvctl scan | head`.
   let cleanUp: (() => Promise<void>) | undefined;
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
@@ -73,10 +54,7 @@ export async function main(): Promise<void> {
     err: process.stderr,
     in: process.stdin,
     env: process.env,
-    signal: interrupt.signal,
-  };
-  const disableInterruptTimeout = (): void => {
-    isInterruptTimeoutDisabled = true;
+    signal: interrupts.signal,
   };
   let isHeapGrowthRaised = false;
   const expectLargeBuffers = (): void => {
@@ -94,16 +72,17 @@ export async function main(): Promise<void> {
     findServingClusters: findServingClusterIds,
     checkPublicSubjects,
   };
-  process.exitCode = await run(process.argv.slice(2), io, {
+  const exitCode = await run(process.argv.slice(2), io, {
     version,
-    disableInterruptTimeout,
-    runAsService,
+    disableInterruptTimeout: () => interrupts.disableTimeout(),
+    runAsService: () => interrupts.runAsService(),
     expectLargeBuffers,
     beforeBrokenPipeExit,
     ...adapters,
   });
+  interrupts.setExitCode(exitCode);
   // V8 rejects a code cache that was saved under other flags.
   if (isHeapGrowthRaised) setHeapGrowth(0);
   // A pending read of standard input would keep the process alive.
-  if (interrupt.signal.aborted) process.stdin.destroy();
+  if (interrupts.signal.aborted) process.stdin.destroy();
 }

@@ -19,19 +19,19 @@ import {
 import { type CliDependencies, Context } from './frame/context.js';
 import {
   findExplicitOptions,
-  overriddenSelectorWarnings,
+  overriddenSelectorDoubts,
   refuseDroppedOptionValues,
   refuseEmptySelectors,
   refuseSentenceAsOption,
 } from './frame/explicit-options.js';
 import { reportFailure, UsageError } from './frame/failure.js';
-import { ambiguityWarnings, translateForeignSyntax } from './frame/foreign-syntax.js';
+import { foreignOptionDoubts, translateForeignSyntax } from './frame/foreign-syntax.js';
 import { globalOptions } from './frame/global-options.js';
 import { firstScreen, fullHelpWords, withExamples, withGroupedCommands, withoutGlobalOptions } from './frame/help.js';
 import { checkHelpRequest } from './frame/help-requests.js';
 import { maskOperands, restoreOperand, restoreOperands, restoreOperandsInMessage } from './frame/operands.js';
 import { withSimilarBucket } from './frame/similar-bucket.js';
-import { checkSwitches, swallowedArgumentWarnings } from './frame/switches.js';
+import { checkSwitches, swallowedArgumentDoubts } from './frame/switches.js';
 import { refuseUnknownCommand } from './frame/unknown-command.js';
 import { usageErrorMessage } from './frame/usage-errors.js';
 import {
@@ -88,7 +88,7 @@ async function parseCommandLine(rawArgv: readonly string[], catalogue: CommandCa
   const end = (nameIndexes.at(-1) ?? -1) + 1;
   const declared = argumentsOf(path.at(-1));
   const takesData = path[0]?.takesData === true && declared.some(isOperand);
-  const firstOperandIndex = path[0]?.readsHelpAsData === true ? end : end + 1;
+  const firstOperandIndex = path[0]?.onlyReads === true ? end : end + 1;
   const { visible: maskedArgv, operands } = isCompleting
     ? { visible: argv, operands: [] }
     : maskOperands(withNamesFirst(argv, located), declared, takesData ? firstOperandIndex : argv.length);
@@ -187,9 +187,12 @@ function finishHelp(output: string, { commands, path, wantsFullHelp }: ParsedCom
   return command !== undefined && output.startsWith('kvctl') ? withExamples(output, command, width) : output;
 }
 
-/** Refuses what yargs has accepted but misread. Returns the options that the user typed, and warnings about likely slips. */
+/**
+ * Refuses what yargs has accepted but misread, and a line that the user may have meant differently, unless the command only
+ * reads. Returns the options that the user typed, and the doubts about a read.
+ */
 function checkArguments(
-  { argv, commandIndex, maskedArgv, declared, takesData }: ParsedCommandLine,
+  { argv, commandIndex, maskedArgv, path, declared, takesData }: ParsedCommandLine,
   parsed: ParsedWords,
   masked: ParsedWords,
 ) {
@@ -199,12 +202,13 @@ function checkArguments(
   refuseEmptySelectors(declared, explicit, parsed);
   if (takesData) refuseSentenceAsOption(declared, maskedArgv, parsed);
   const [program] = declared.filter(({ gives }) => gives === 'program').flatMap(({ name }) => parsed[name] as string[]);
-  const warnings = [
-    ...overriddenSelectorWarnings(declared, explicit),
-    ...ambiguityWarnings(argv, commandIndex, program),
-    ...(takesData ? swallowedArgumentWarnings(declared, maskedArgv) : []),
+  const doubts = [
+    ...overriddenSelectorDoubts(declared, explicit),
+    ...foreignOptionDoubts(argv, commandIndex, program),
+    ...(takesData ? swallowedArgumentDoubts(declared, maskedArgv) : []),
   ];
-  return { typedNames: explicit.map(({ argument }) => argument.name), warnings };
+  if (doubts.length > 0 && path.at(-1)?.onlyReads !== true) throw new UsageError(`nothing was done: ${doubts[0]}`);
+  return { typedNames: explicit.map(({ argument }) => argument.name), doubts };
 }
 
 /** Runs one command line and resolves with the exit code. It never throws for a user error. */
@@ -229,12 +233,16 @@ export async function run(
       throw new UsageError('cannot tell which word is the command. Put the command before its options and arguments');
     const parsed = restoreOperands(declared, masked, operands);
     wantsJson = parsed.output === 'json';
-    const { typedNames, warnings } = checkArguments(line, parsed, masked);
+    const { typedNames, doubts } = checkArguments(line, parsed, masked);
     const typedOptions = Object.fromEntries(typedNames.map((name) => [name, parsed[name]]));
     const invokedAs = String([masked._].flat().at(-1));
-    const globalArgs = { ...readArguments(globalOptions, parsed, typedNames), invokedAs, typedOptions };
-    const context = new Context(io, globalArgs, dependencies);
-    for (const warning of warnings) context.warn(warning);
+    const globalArgs = readArguments(globalOptions, parsed, typedNames);
+    const context = new Context(
+      io,
+      { ...globalArgs, invokedAs, typedOptions, literalOperands: operands },
+      dependencies,
+    );
+    for (const doubt of doubts) context.warn(doubt);
     try {
       exitCode = (await command.run?.(context, readArguments(command.args ?? {}, parsed, typedNames))) ?? exitCodes.ok;
     } catch (error) {

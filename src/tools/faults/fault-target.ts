@@ -20,6 +20,8 @@ export type FaultProcesses = {
 export type FaultTarget = {
   /** The node ids, in the order of the configuration. */
   readonly nodes: readonly string[];
+  /** The nodes that have a broker of their own, even if they have left. A node that was added since the start has none. */
+  readonly hosts: readonly string[];
   /** Undefined if the nodes share their brokers, so that there are no links to disturb. */
   readonly control: FaultControl | undefined;
   readonly processes: FaultProcesses;

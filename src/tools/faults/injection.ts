@@ -85,18 +85,20 @@ export async function healAll(target: FaultTarget): Promise<readonly LedgerEntry
 }
 
 /** Throws BAD_REQUEST if the fault names an unknown node, or needs a topology that this cluster lacks. */
-function checkFaultSpec({ nodes, control }: FaultTarget, spec: FaultSpec): void {
-  for (const node of nodesOf(spec)) {
-    if (!nodes.includes(node)) {
-      throw new RingraftError('BAD_REQUEST', `node ${node} not found. The local cluster has ${nodes.join(', ')}`);
-    }
-  }
-  if (control === undefined && needsBrokerPerNode(spec)) {
+function checkFaultSpec({ nodes, hosts, control }: FaultTarget, spec: FaultSpec): void {
+  const nodesWithoutBroker = nodesOf(spec).filter((node) => !hosts.includes(node));
+  const unknownNode = (needsBrokerPerNode(spec) ? nodesWithoutBroker : nodesOf(spec)).find(
+    (node) => !nodes.includes(node),
+  );
+  if (unknownNode !== undefined)
+    throw new RingraftError('BAD_REQUEST', `node ${unknownNode} not found. The local cluster has ${nodes.join(', ')}`);
+  if (needsBrokerPerNode(spec) && (control === undefined || nodesWithoutBroker.length > 0)) {
+    const requirement =
+      control === undefined
+        ? 'a cluster with a nats-server for each node'
+        : `a nats-server for ${nodesWithoutBroker.join(', ')}, which an added node gets at the next start`;
     const advice = "In the cluster's directory, run `kvctl down` and `kvctl up --topology clustered`";
-    throw new RingraftError(
-      'BAD_REQUEST',
-      `${spec.kind} requires a cluster with a nats-server for each node. ${advice}`,
-    );
+    throw new RingraftError('BAD_REQUEST', `${spec.kind} requires ${requirement}. ${advice}`);
   }
 }
 
@@ -143,7 +145,7 @@ async function applyFault(target: FaultTarget, { id, spec }: ActiveFault): Promi
     case 'reset':
       return;
     default: {
-      const effects = linkEffectsOf(spec, target.nodes);
+      const effects = linkEffectsOf(spec, target.hosts);
       await target.control?.inject({ id, description: describeFault(spec), effects });
     }
   }
@@ -287,7 +289,7 @@ function formatLinks(links: readonly string[]): string {
 async function partitionCheck(target: FaultTarget, spec: FaultSpec): Promise<EvidenceCheck> {
   const { control } = target;
   if (control === undefined) return () => undefined;
-  const blockedLinks = new Set(linkEffectsOf(spec, target.nodes).map(linkText));
+  const blockedLinks = new Set(linkEffectsOf(spec, target.hosts).map(linkText));
   const openLinks = (await control.probe(probeTimeoutMs)).filter(
     (result) => result.reached && blockedLinks.has(linkText(result)),
   );
@@ -306,7 +308,7 @@ const delayProbeCount = 8;
 
 async function delayCheck(target: FaultTarget, spec: FaultSpec & { kind: 'flaky' }): Promise<EvidenceCheck> {
   const { control } = target;
-  const links = linkEffectsOf(spec, target.nodes).map(linkText);
+  const links = linkEffectsOf(spec, target.hosts).map(linkText);
   // TCP retransmits a lost packet after 200 ms at the earliest.
   const expectedMs = Math.max(spec.delayMs, spec.lossShare > 0 ? 150 : 0);
   return async () => {
@@ -326,7 +328,7 @@ async function delayCheck(target: FaultTarget, spec: FaultSpec & { kind: 'flaky'
 
 async function throttleCheck(target: FaultTarget, spec: FaultSpec & { kind: 'throttle' }): Promise<EvidenceCheck> {
   const { control } = target;
-  const links = linkEffectsOf(spec, target.nodes).map(linkText);
+  const links = linkEffectsOf(spec, target.hosts).map(linkText);
   // The probe is sized to take a quarter of a second, within the limit of one message.
   const bytes = Math.min(512 * 1024, Math.ceil(spec.bytesPerSecond / 4));
   const minMs = (bytes / spec.bytesPerSecond) * 500;

@@ -88,6 +88,7 @@ export function localFaultTarget(stateDirectory: string, state: LocalState, syst
   const { topology } = state;
   return {
     nodes: memberNodeIds(stateDirectory, state.configPath),
+    hosts: Object.keys(topology?.nodeUrls ?? {}),
     control: topology === undefined ? undefined : connectFaultControl(topology.socketPath),
     processes: new LocalFaultProcesses(stateDirectory, system),
     setNodeFaults: (id, faults) => writeNodeFaults(faultFileOf(stateDirectory, id), faults),

@@ -8,14 +8,15 @@ import { fileNames, leafBlockAt } from '../security/index.js';
 import type { PreferredPorts } from './address.js';
 import { commandLineFor } from './advice.js';
 import { type BrokerPlan, leafPortConfig } from './broker-cluster.js';
-import { choosePorts, isPortFree } from './ports.js';
+import { choosePorts, freePorts, isPortFree } from './ports.js';
 
 const host = '127.0.0.1';
 
 type SingleBrokerOptions = {
   readonly stateDirectory: string;
-  /** 0 chooses the preferred port, or else a free one or, in a secured cluster, the configured one. */
+  /** 0 chooses the preferred port or a free one. A secured cluster falls back to the configured port instead. */
   readonly port: number;
+  /** An empty list of client ports asks for any free one. */
   readonly preferredPorts?: PreferredPorts | undefined;
   readonly secureDirectory?: string | undefined;
 };
@@ -41,7 +42,8 @@ async function securedLayout(
 ): Promise<BrokerLayout> {
   const path = join(secureDirectory, fileNames.server);
   const configuredPort = portOf(config.nats.servers);
-  const [lastPort] = options.preferredPorts?.client ?? [];
+  const preferred = options.preferredPorts?.client;
+  const [lastPort] = preferred?.length === 0 ? await freePorts(1) : (preferred ?? []);
   const port = options.port || (lastPort !== undefined && (await isPortFree(lastPort)) ? lastPort : configuredPort);
   const configuredLeafPort = config.jetstreamLeafServers && portOf(config.jetstreamLeafServers);
   const preferredLeafPort = port === configuredPort ? configuredLeafPort : options.preferredPorts?.leaf[0];

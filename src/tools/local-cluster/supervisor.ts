@@ -64,12 +64,11 @@ export type StartOptions = {
   readonly addedSettings?: Readonly<Record<string, unknown>> | undefined;
 };
 
-/** Returns the node ids of the configuration, unless `nodes` gives a count for a new cluster. */
-function initialNodeIds({ configPath, stateDirectory, nodes, isBootstrapped }: StartOptions): readonly string[] {
-  if (nodes !== undefined && isBootstrapped !== true)
-    return Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
-  const path = isBootstrapped === true ? effectiveConfigPathOf(stateDirectory) : configPath;
-  return loadConfig(path).nodes.map(({ id }) => id);
+/** Returns the members of an existing cluster. A new one has the nodes of the configuration, unless `nodes` gives a count. */
+function nodeIdsToStart({ configPath, stateDirectory, nodes, isBootstrapped }: StartOptions): readonly string[] {
+  if (isBootstrapped === true) return memberNodeIds(stateDirectory, effectiveConfigPathOf(stateDirectory));
+  if (nodes !== undefined) return Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
+  return loadConfig(configPath).nodes.map(({ id }) => id);
 }
 
 /** Plans the brokers that all nodes share. */
@@ -106,7 +105,7 @@ function writeEffectiveConfig(
   if (options.isBootstrapped === true) Object.assign(input, bootstrapSettings(stateDirectory, input));
   else if (options.shards !== undefined) input.shards = options.shards;
   if (options.nodes !== undefined && options.isBootstrapped !== true) {
-    input.nodes = initialNodeIds(options).map((id, index) => ({ id, zone: `z${index + 1}` }));
+    input.nodes = nodeIdsToStart(options).map((id, index) => ({ id, zone: `z${index + 1}` }));
     input.replication = options.nodes < 3 ? 1 : 3;
   }
   const path = effectiveConfigPathOf(stateDirectory);
@@ -147,7 +146,7 @@ export async function startLocalCluster(
       ? { brokers: await planSharedBrokers(options, natsServer, providedConfig), topology: undefined }
       : await planTopology(
           stateDirectory,
-          initialNodeIds(options),
+          nodeIdsToStart(options),
           natsServer,
           options.backend,
           secureDirectory,

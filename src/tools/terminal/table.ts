@@ -36,7 +36,8 @@ export class StreamingTable {
   add(row: TerminalRow): string {
     const cells = row.map((cell) => mapUntrustedText(String(cell), escapeForCell));
     if (this.areWidthsFixed) return this.formatLine(cells);
-    for (const [index, cell] of cells.entries()) this.widths[index] = Math.max(this.widths[index] ?? 0, widthOf(cell));
+    for (const [index, cell] of cells.entries())
+      this.widths[index] = Math.max(this.widths[index] ?? 0, this.widthInColumn(index, cell));
     this.bufferedRows.push(cells);
     return this.bufferedRows.length < this.rowsToMeasure ? '' : this.flushMeasuredRows();
   }
@@ -55,20 +56,26 @@ export class StreamingTable {
     return heading + firstRows;
   }
 
+  /** No position depends on the end of a line, so a last cell, which may hold a value of megabytes, is not measured. */
+  private widthInColumn(index: number, cell: string): number {
+    return index === this.columns.length - 1 && this.columns[index]?.right !== true ? 0 : widthOf(cell);
+  }
+
   private formatLine(cells: readonly string[]): string {
     let text = '';
     let usedWidth = 0;
     let start = 0;
-    for (const [index, cell] of cells.entries()) {
+    // Empty cells at the end get no padding, and the last other cell keeps its own spaces.
+    for (const [index, cell] of cells.slice(0, cells.findLastIndex(Boolean) + 1).entries()) {
       const width = this.widths[index] ?? 0;
-      const cellWidth = widthOf(cell);
+      const cellWidth = this.widthInColumn(index, cell);
       const alignedStart = this.columns[index]?.right === true ? start + Math.max(0, width - cellWidth) : start;
       const from = Math.max(alignedStart, index === 0 ? 0 : usedWidth + columnGap);
       text += ' '.repeat(from - usedWidth) + cell;
       usedWidth = from + cellWidth;
       start += width + columnGap;
     }
-    return `${text.trimEnd()}\n`;
+    return `${text}\n`;
   }
 }
 

@@ -103,6 +103,8 @@ t.test('a cluster that is secured keeps its name, data, ports, large values and 
     }
     await kvctl('down');
     t.equal((await kvctl('up', '-c', 'keys/cluster.config.json', '--state-dir', '.ringraft')).out, url);
+    await kvctl('down');
+    t.not((await kvctl('up', '--secure', 'keys', '--port', '0')).out, url, '--port 0 is not the configured port');
   }),
 );
 

@@ -53,7 +53,7 @@ await t.test(
     t.match(await recover('--lost', `${first},${second}`, '--yes'), { stderr: `${third} does not respond` });
     t.equal((await client.map()).map.recovery, undefined);
     const { code, stdout } = await cluster.kvctl(['status']);
-    t.equal(code, 1);
+    t.equal(code, 5);
     t.match(stdout.toString(), `\`kvctl cluster recover --lost ${lost.join(',')}\``);
   },
 );
@@ -79,7 +79,7 @@ await t.test('the survivors serve their keys, and a range without a survivor sta
   t.match(unavailable, { code: 5, stderr: 'survived the recovery' });
   for (const command of [['status'], ['cluster', 'status']]) {
     const status = await cluster.kvctl(command);
-    t.equal(status.code, 1);
+    t.equal(status.code, command.length === 1 ? 5 : 1);
     t.match(
       status.stdout.toString(),
       /problem: no replica of shard .*Add 1 more.*warning: after the recovery, no lock is granted/s,

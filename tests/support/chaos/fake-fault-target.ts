@@ -15,6 +15,7 @@ import {
 
 export class FakeFaultTarget implements FaultTarget {
   readonly nodes: readonly string[];
+  readonly hosts: readonly string[];
   readonly ledger = new Ledger(join(mkdtempSync(join(tmpdir(), 'ringraft-ground-')), 'in-force'));
   readonly conditions = new Map<string, ProcessRunState>();
   readonly faultsByNode = new Map<string, NodeFaults>();
@@ -26,8 +27,10 @@ export class FakeFaultTarget implements FaultTarget {
   refusedWrites = 0;
   private timeMs = 0;
 
-  constructor(count: number) {
+  /** The last `addedCount` nodes have no broker. */
+  constructor(count: number, addedCount = 0) {
     this.nodes = Array.from({ length: count }, (_, at) => `n${at + 1}`);
+    this.hosts = this.nodes.slice(0, count - addedCount);
     for (const node of this.nodes) {
       this.conditions.set(node, 'running');
       this.conditions.set(brokerOf(node), 'running');
@@ -63,7 +66,7 @@ export class FakeFaultTarget implements FaultTarget {
 
   private reachability(): readonly ProbeResult[] {
     const effects = this.appliesLinkFaults ? this.links.flatMap((fault) => fault.effects) : [];
-    const brokers = this.nodes.map(brokerOf);
+    const brokers = this.hosts.map(brokerOf);
     return brokers.flatMap((from) =>
       brokers
         .filter((to) => to !== from)

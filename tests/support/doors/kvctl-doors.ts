@@ -35,7 +35,7 @@ import {
 const commands: Partial<Record<ModelOp, string>> = {
   putIfAbsent: 'cas',
   getMany: 'mget',
-  putMany: 'put',
+  putMany: 'mset',
   deleteMany: 'del',
   deletePrefix: 'del',
   grant: 'lease grant',

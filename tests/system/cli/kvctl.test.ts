@@ -3,6 +3,7 @@
  * all tests, whose nodes the last tests kill.
  */
 import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
@@ -23,10 +24,10 @@ t.test('one command handles several keys, or all keys with a prefix', async (t) 
     const { code, stdout, stderr } = await cluster.kvctl(args);
     return [code, stdout.toString(), stderr] as const;
   };
-  t.strictSame(await kvctl('set', 'user/1', 'anna', 'user/2', 'ben', 'user/3', 'cleo', 'other', 'x'), [0, '', '']);
+  t.strictSame(await kvctl('mset', 'user/1', 'anna', 'user/2', 'ben', 'user/3', 'cleo', 'other', 'x'), [0, '', '']);
   t.strictSame(await kvctl('keys', 'user/'), [0, 'user/1\nuser/2\nuser/3\n', '']);
   const long = 'k'.repeat(5000);
-  const [code, , err] = await kvctl('put', long, 'x', 'user/4', 'dora');
+  const [code, , err] = await kvctl('mset', long, 'x', 'user/4', 'dora');
   t.equal(code, 1);
   t.match(err, /^kvctl: TOO_LARGE: k+: /);
   t.strictSame(await kvctl('get', 'user/4'), [0, 'dora', '']);
@@ -251,6 +252,16 @@ t.test('bench that is interrupted reports what it has done', async (t) => {
   const { isInterrupted, ok } = JSON.parse(printed);
   t.equal(isInterrupted, true);
   t.ok(ok >= 3);
+});
+
+t.test('SIGTERM lets a command clean up, and then ends it as that signal does', async (t) => {
+  const child = spawn(process.execPath, [kvctlPath, ...cluster.targetArgs, 'bench', '--rate', '10', '-S', '1h']);
+  t.teardown(() => child.kill('SIGKILL'));
+  const hasBucket = async () => /bench-\d+/.test(await cluster.output('bucket', 'ls'));
+  await until('bench has created its bucket', hasBucket);
+  child.kill('SIGTERM');
+  t.same(await once(child, 'close'), [null, 'SIGTERM']);
+  await until('the bucket is removed', async () => !(await hasBucket()));
 });
 
 t.test('a scan ends quietly when its reader has seen enough, in every form', async (t) => {

@@ -27,7 +27,7 @@ t.test('a bucket that would refuse the variables does without them', async (t) =
   const env = { KVCTL_W: '3', KVCTL_R: '1' };
   t.match((await ran('bucket create jobs', env)).stderr, /ignored KVCTL_W and KVCTL_R: .* leaderless/);
   t.equal((await ran('bucket config jobs --ttl 1h', env)).data.bucket.ttlMs, 3_600_000);
-  for (const line of ['put k 1', 'put a 1 b 2', 'incr k', 'touch k --forever', 'del k', 'del -y -p a'])
+  for (const line of ['put k 1', 'mset a 1 b 2', 'incr k', 'touch k --forever', 'del k', 'del -y -p a'])
     await ran(`${line} -b jobs`, env);
   t.equal((await ran('count -b jobs', {})).data.count, 1);
   for (const text of ['true', '1000'])

@@ -288,6 +288,7 @@ t.test('kvctl describes a bucket to its application, and explains a bucket that 
     return { code, stdout: stdout.toString(), stderr };
   };
   await as('app-till', 'put -b stock chairs 12');
+  t.match(await as('app-till', 'del stock chairs'), { code: 2, stderr: 'stock is a bucket' });
   const [own, whole] = await Promise.all(
     ['app-till', 'admin'].map(async (user) => JSON.parse((await as(user, 'bucket info stock -o json')).stdout)),
   );

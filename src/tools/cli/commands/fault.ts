@@ -53,7 +53,10 @@ const split = defineFault({
     ['kvctl fault split "n1,n2 | n3,n4,n5" --for 10s', 'isolate a minority of two for ten seconds'],
     ['kvctl fault split n1,n2', 'the remaining nodes form the other group'],
   ],
-  specOf: (context, { groups }) => ({ kind: 'split', groups: parseGroups(groups, faultTargetOf(context).nodes) }),
+  specOf(context, { groups }) {
+    const { nodes, hosts, control } = faultTargetOf(context);
+    return { kind: 'split', groups: parseGroups(groups, control === undefined ? nodes : hosts) };
+  },
 });
 
 const isolate = nodeFault('isolate', 'Partition one node from all other nodes', [

@@ -29,11 +29,13 @@ type ArgumentRules = {
   readonly repeats?: true | ((text: string) => boolean);
   /**
    * The argument selects what the command acts on. An empty value is refused, because it may come from an unset shell
-   * variable. A second value causes a warning, as the user may expect both to apply.
+   * variable. A second value makes the line doubtful, as the user may expect both to apply.
    */
   readonly selects?: boolean;
   /** The empty text is a value of this selector like any other, such as the name of a column. */
   readonly mayBeEmpty?: boolean;
+  /** The advice for an empty selector, if leaving the selector out does not select everything. */
+  readonly emptyAdvice?: string;
   /** A second value is refused with this advice. */
   readonly repetitionAdvice?: string;
   /** The argument gives the value to store, or a program with its arguments. Either is easily mistaken for an option. */

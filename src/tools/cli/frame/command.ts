@@ -11,8 +11,11 @@ type CommandDefinition<Declared extends Declarations> = {
   readonly describe: string;
   /** The operands, including those of subcommands, are users' data, which may look like a request for help. */
   readonly takesData?: true;
-  /** Even the first operand is data if it is `help`. Only for a command that changes nothing: `del help` may ask for help. */
-  readonly readsHelpAsData?: true;
+  /**
+   * The command changes nothing, so it runs with a warning where any other refuses a doubtful line. Even its first operand
+   * is data if it is `help`, whereas `del help` may ask for help.
+   */
+  readonly onlyReads?: true;
   readonly args?: Declared;
   /** Two options that cannot be combined. */
   readonly conflicts?: readonly [NoInfer<keyof Declared>, NoInfer<keyof Declared>];

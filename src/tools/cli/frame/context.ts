@@ -40,6 +40,7 @@ import {
   type Io,
   json,
   jsonLine,
+  readAll,
   type TerminalColumn,
   type TerminalRow,
   table,
@@ -54,6 +55,8 @@ import { defaultTimeout, type globalOptions } from './global-options.js';
 export type GlobalArguments = Arguments<typeof globalOptions> & {
   /** The name or alias by which the command was called. */
   readonly invokedAs?: string;
+  /** The operands that can only be data, such as those after `--`. */
+  readonly literalOperands?: readonly string[];
   /** The value-taking options on the command line, by name and in order, for a message that repeats them. */
   readonly typedOptions?: Readonly<Record<string, unknown>>;
 };
@@ -256,7 +259,7 @@ export class Context {
     return this.dependencies.processes ?? systemProcesses;
   }
 
-  /** Aborted by Ctrl-C. */
+  /** Aborted by Ctrl-C, SIGTERM or SIGHUP. */
   get signal(): AbortSignal {
     return this.io.signal;
   }
@@ -499,6 +502,13 @@ export class Context {
     this.client = undefined;
     this.clockConnection = undefined;
     this.applicationConnection = undefined;
+  }
+
+  /** Reads all of standard input. Rejects after Ctrl-C, which also ends the command before a pipe, so the input may be cut short. */
+  async readInput(): Promise<Buffer> {
+    const bytes = await readAll(this.io.in);
+    this.signal.throwIfAborted();
+    return bytes;
   }
 
   parseKey(text: string): Buffer {

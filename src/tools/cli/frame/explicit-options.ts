@@ -1,6 +1,7 @@
 /** Finds the value-taking options on the command line, and reports those whose value yargs would silently drop. */
 import { findFreeTextArgument, inKebabCase, isOperand, type NamedArgument, type ParsedWords } from './arguments.js';
 import { operandAdvice, UsageError } from './failure.js';
+import { commonOptions } from './global-options.js';
 
 /** `value` is undefined if the option was given as `--no-NAME`. */
 export type ExplicitOption = { readonly argument: NamedArgument; readonly value: string | undefined };
@@ -30,14 +31,14 @@ export function findExplicitOptions(
 const hasSeveralValues = (explicitOptions: readonly ExplicitOption[], option: NamedArgument): boolean =>
   new Set(explicitOptions.filter(({ argument }) => argument === option).map(({ value }) => value)).size > 1;
 
-/** As for all options, the last value of a selector overrides earlier ones, such as those of a shell alias. */
-export const overriddenSelectorWarnings = (
+/** As for all options, the last value of a selector overrides earlier ones. */
+export const overriddenSelectorDoubts = (
   declared: readonly NamedArgument[],
   explicitOptions: readonly ExplicitOption[],
 ): readonly string[] =>
   declared
     .filter((argument) => argument.selects && hasSeveralValues(explicitOptions, argument))
-    .map(({ name }) => `--${name} is given more than once: only the last value is used`);
+    .map(({ name }) => `--${name} is given more than once, and only the last value counts. Give it once`);
 
 /**
  * yargs reads the one word `-t 5s` as an option with its value, and `-h is short` as `--no-help`. Throws a UsageError for
@@ -73,17 +74,21 @@ export function refuseDroppedOptionValues(explicitOptions: readonly ExplicitOpti
   }
 }
 
-/** Throws a UsageError for a selector that is empty on the command line, as in `--prefix "$UNSET"`. */
+/**
+ * Throws a UsageError for a selector that is empty on the command line, as in `--prefix "$UNSET"`. That includes the
+ * global options, which select the cluster and the bucket: an empty `--state-dir` would be the working directory.
+ */
 export function refuseEmptySelectors(
   declared: readonly NamedArgument[],
   explicitOptions: readonly ExplicitOption[],
   parsed: ParsedWords,
 ): void {
   for (const argument of declared) {
-    const { name, selects, mayBeEmpty } = argument;
+    const { name, selects = commonOptions.includes(argument), mayBeEmpty, isRequired, emptyAdvice } = argument;
     if (!selects || mayBeEmpty || parsed[name] !== '') continue;
-    if (isOperand(argument)) throw new UsageError(`the ${name} must not be empty. Give a value, or leave it out`);
+    const advice = emptyAdvice ?? (isRequired ? 'Give a value' : 'Give a value, or leave it out');
+    if (isOperand(argument)) throw new UsageError(`the ${name} must not be empty. ${advice}`);
     if (explicitOptions.some((option) => option.argument === argument))
-      throw new UsageError(`--${name} must not be empty. Give a value, or leave the option out`);
+      throw new UsageError(`--${name} must not be empty. ${advice}`);
   }
 }

@@ -126,24 +126,22 @@ export const hintForMissingValue = (option: string, command: string): string =>
   option === 'prefix' ? `, as in kvctl ${command} --prefix PREFIX` : '';
 
 /** Options of redis-cli that mean something else in kvctl. In redis-cli they precede the command. */
-const redisOptionWarnings: Readonly<Record<string, string>> = {
-  '-p': `-p is read as --prefix, not as a port. ${serverHint}`,
-  '-n': `-n is read as --limit, not as a database. ${bucketHint}`,
+const redisOptionDoubts: Readonly<Record<string, string>> = {
+  '-p': `-p is read as --prefix, not as a port. ${serverHint}; for a prefix, write --prefix`,
+  '-n': `-n is read as --limit, not as a database. ${bucketHint}; for a limit, write --limit`,
 };
 
-/** Returns warnings for a valid line that the user may have meant differently. `program` is the one that `lock` runs. */
-export function ambiguityWarnings(
+/** Says how the user may have meant a valid line differently. `program` is the one that `lock` runs. */
+export function foreignOptionDoubts(
   argv: readonly string[],
   commandIndex: number,
   program: string | undefined,
 ): readonly string[] {
-  const redisWarnings = argv
+  const redisDoubts = argv
     .slice(0, commandIndex)
-    .flatMap((word, index) =>
-      /^\d+$/.test(argv[index + 1] ?? '') ? (lookUpHint(redisOptionWarnings, word) ?? []) : [],
-    );
-  if (program === undefined || argv.includes('--')) return redisWarnings;
+    .flatMap((word, index) => (/^\d+$/.test(argv[index + 1] ?? '') ? (lookUpHint(redisOptionDoubts, word) ?? []) : []));
+  if (program === undefined || argv.includes('--')) return redisDoubts;
   const option = argv.slice(argv.indexOf(program, commandIndex + 2)).find((word) => /^--?[A-Za-z]\S*$/.test(word));
-  if (option === undefined) return redisWarnings;
-  return [...redisWarnings, `${option} is read as an option of kvctl, and is not passed to ${program}. ${lockHint}`];
+  if (option === undefined) return redisDoubts;
+  return [...redisDoubts, `${option} is read as an option of kvctl, and is not passed to ${program}. ${lockHint}`];
 }

@@ -38,7 +38,7 @@ export function checkSwitches(
 }
 
 /** yargs reads `true` or `false` after a boolean option as its value, although it may be meant as a key or a value. */
-export function swallowedArgumentWarnings(
+export function swallowedArgumentDoubts(
   declared: readonly NamedArgument[],
   maskedArgv: readonly string[],
 ): readonly string[] {

@@ -40,7 +40,6 @@ export const foreignCommandEquivalents: Readonly<Record<string, string>> = {
   'member add': 'node add',
   'member remove': 'node decommission',
   'move-leader': 'shard transfer-leader',
-  mset: 'put',
   nodes: 'node ls',
   persist: 'touch KEY --forever',
   pexpire: 'touch KEY --ttl 500ms',

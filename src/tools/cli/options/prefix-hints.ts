@@ -3,7 +3,7 @@
  * bucket name.
  */
 import { shellQuote } from '../../../base/text/index.js';
-import { warnIfArgumentIsBucket } from '../connection/bucket-hints.js';
+import { warnIfPrefixIsBucket } from '../connection/bucket-hints.js';
 import type { Context } from '../frame/context.js';
 
 /** Returns the text before the first Redis or NATS wildcard, or undefined if the argument has none. */
@@ -34,5 +34,5 @@ export async function explainEmptyList(context: Context, argument: string | unde
   warnOfPattern(context, argument);
   if (argument === '0') {
     context.io.err.write('kvctl: 0 is read as a prefix, not as a cursor. Leave it out to select all keys\n');
-  } else if (argument !== undefined) await warnIfArgumentIsBucket(context, argument, 'a prefix');
+  } else if (argument !== undefined) await warnIfPrefixIsBucket(context, argument);
 }

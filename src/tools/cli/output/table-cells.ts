@@ -4,24 +4,27 @@ import type { Context } from '../frame/context.js';
 
 const maxCellLength = 60;
 
-/** Truncates long text without splitting a surrogate pair. */
-function truncate(text: string, length = maxCellLength): string {
-  if (text.length <= length) return text;
-  return `${text.slice(0, length - 1).replace(/[\ud800-\udbff]$/, '')}…`;
+const textOf = (bytes: Buffer, encoding: BufferEncoding): string =>
+  encoding === 'utf8' && !isUtf8(bytes) ? `0x${bytes.toString('hex')}` : bytes.toString(encoding);
+
+const singleLineOf = ({ args }: Context, value: Buffer): string =>
+  textOf(value, args.valueEncoding).replace(/\s+/g, ' ');
+
+/** The beginning of a value, for people. It never splits a surrogate pair. */
+export function abbreviateValue(context: Context, value: Buffer): string {
+  const text = singleLineOf(context, value);
+  return text.length <= maxCellLength ? text : `${text.slice(0, maxCellLength - 1).replace(/[\ud800-\udbff]$/, '')}…`;
 }
 
-function singleLineOf(value: Buffer): string {
-  const text = isUtf8(value) ? value.toString() : `0x${value.toString('hex')}`;
-  return text.replace(/\s+/g, ' ');
-}
+/** A pipe or a file gets the whole value. The caller escapes its control characters. */
+export const formatValueCell = (context: Context, value: Buffer): string =>
+  context.io.out.isTTY === true ? abbreviateValue(context, value) : textOf(value, context.args.valueEncoding);
 
-export const formatValueCell = (value: Buffer): string => truncate(singleLineOf(value));
-
-export const isTruncatedInCell = (value: Buffer): boolean => singleLineOf(value).length > maxCellLength;
+export const isTruncatedInCell = (context: Context, value: Buffer): boolean =>
+  context.io.out.isTTY === true && singleLineOf(context, value).length > maxCellLength;
 
 /** Leaderless buckets have no revisions and report 0. */
 export const formatRevisionCell = ({ revision }: { readonly revision: number }): string | number =>
   revision === 0 ? '-' : revision;
 
-export const formatKeyCell = (context: Context, key: Buffer): string =>
-  context.args.keyEncoding === 'utf8' && !isUtf8(key) ? `0x${key.toString('hex')}` : context.keyText(key);
+export const formatKeyCell = (context: Context, key: Buffer): string => textOf(key, context.args.keyEncoding);

@@ -21,7 +21,7 @@ const suggestedCommands = [
   'npx kvctl scan -b cities --prefix IS/ --limit 10',
   'npx kvctl put greeting hello && npx kvctl get greeting',
   'npx kvctl status --shards',
-  'npx kvctl bench -b bench --op get',
+  'npx kvctl bench --op get',
 ];
 
 const consoleTimeoutMs = 5000;

@@ -131,8 +131,7 @@ t.test('a node with damaged state keeps its readable shards, and the others are 
   t.same(await missingKeys(client, written), [], 'n2 and the renewed n3 are a majority');
   cluster.startNode('n1');
   await untilStatus(cluster, client, 'n1', areRebuilt(new Set()));
-  const shown = await cluster.kvctl(['status']);
-  t.equal(shown.code, 0, shown.stdout.toString());
+  t.match(await until('the cluster is healthy', () => cluster.output('status')), /^Healthy/);
 });
 
 t.test('a node that finds damage while serving lets other replicas respond, and rebuilds its state', async (t) => {
@@ -202,7 +201,7 @@ t.test('a silently diverged replica is found, and replaced while writes continue
     return /^replicas .* ago$/m.test(shown) && shown;
   });
   t.match(info, /^replicas +equal, checked .* ago$/m);
-  t.equal((await cluster.kvctl(['status'])).code, 0);
+  t.match(await until('the cluster is healthy', () => cluster.output('status')), /^Healthy/);
   await cluster.signal('n1', 'SIGKILL');
   t.same(await missingKeys(client, written), [], 'n2 and the new replicas of n3 have it all');
 });

@@ -41,7 +41,7 @@ async function startConsole(): Promise<{ readonly url: string; readonly stop: ()
 async function test(): Promise<void> {
   await kvctl('up', '--port', '0', '--nodes', '4', '--shards', '4');
   t.teardown(() => kvctl('down'));
-  await kvctl('put', 'user/anna', '{"name":"Anna"}', 'user/<b>', '<img src=x onerror=alert(1)>', 'other', 'x');
+  await kvctl('mset', 'user/anna', '{"name":"Anna"}', 'user/<b>', '<img src=x onerror=alert(1)>', 'other', 'x');
   await kvctl('bucket', 'create', 'tags', '--mode', 'leaderless', '--merge', 'set');
   await kvctl('add', '-b', 'tags', 'post', 'red');
   await kvctl('bucket', 'create', 'kept', '--history', '5');

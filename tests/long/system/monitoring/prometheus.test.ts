@@ -144,7 +144,9 @@ t.test('metrics, alerts and dashboard on a failing cluster', { skip }, async (t)
   }
   await works('fault', 'disk-slow', 'n1', '--delay', '1s', '--detach');
   const writes = new AbortController();
-  const writing = inProcess(['bench', '--op', 'put', '-S', '3m', '--rate', '50'], { signal: writes.signal });
+  const writing = inProcess(['bench', '-b', 'default', '--op', 'put', '-S', '3m', '--rate', '50'], {
+    signal: writes.signal,
+  });
   await untilFired('RingraftDiskSlow').finally(() => writes.abort());
   await works('fault', 'heal');
   await writing;

@@ -146,3 +146,13 @@ test('every kind of fault has a unique name, and names its nodes', (t) => {
   t.deepEqual(nodesOf({ kind: 'one-way', from: 'n1', to: 'n2' }), ['n1', 'n2']);
   t.deepEqual(nodesOf({ kind: 'majorities-ring' }), []);
 });
+
+test('an added node, which has no broker, is left out of link faults, and is refused as their subject', async (t) => {
+  const ground = new FakeFaultTarget(4, 1);
+  await injectFault(ground, { kind: 'isolate', node: 'n2' }, options);
+  const endpoints = ground.links.flatMap(({ effects }) => effects.map(({ from }) => from));
+  t.deepEqual([...new Set(endpoints)].sort(), ['nats-n1', 'nats-n2', 'nats-n3']);
+  const refusal = { code: 'BAD_REQUEST', message: /a nats-server for n4.*kvctl up --topology clustered/ };
+  await t.throwsAsync(injectFault(ground, { kind: 'isolate', node: 'n4' }, options), refusal);
+  t.is((await injectFault(ground, { kind: 'pause', node: 'n4' }, options)).id, 'pause-1');
+});

@@ -42,12 +42,12 @@ const cases: Record<string, Case> = {
     text: /its disk/,
     status: { diskSpeed: stalled },
     reported: [slowDiskMessage('n1', stalled)],
-    codes: [0, 1],
+    codes: [1, 1],
   },
   'a stalled disk that the manager does not know of': {
     text: /its disk/,
     status: { diskSpeed: stalled },
-    codes: [0, 1],
+    codes: [1, 1],
   },
   'a wrong clock': { text: /clock of n1/, status: { counters: { clockErrorMs: 9000 } }, codes: [0, 0] },
   'full memory': { text: /^n1 has reached its memory limit/, status: { counters: { memoryFull: 1 } }, codes: [0, 0] },
@@ -55,23 +55,23 @@ const cases: Record<string, Case> = {
   'denied subjects': {
     text: /^n1 does not serve kv.>/,
     status: { unserved: [{ cause: 'denied', text: 'kv.>' }] },
-    codes: [0, 0],
+    codes: [1, 0],
   },
   'a broken nats-server': {
     text: /^nats-server s2/,
     status: { nats: { brokenServers: [{ server: 's2', state: 'unreachable' }], brokenRoutes: [] } },
     codes: [0, 0],
   },
-  'a broken leaf link': { text: /no port/, status: { leafProblem: 'no port' }, codes: [0, 0] },
+  'a broken leaf link': { text: /no port/, status: { leafProblem: 'no port' }, codes: [1, 0] },
   'a node that nobody hears': {
     text: /^n2 responds/,
     status: { peers: [{ nodeId: 'n2', heardAgoMs: 9000, isSilent: true } as never] },
-    codes: [0, 1],
+    codes: [1, 1],
   },
   'a full log': {
     text: /cannot write its log/,
     status: { wal: { ...aNode('n1', []).wal, isFull: true } },
-    codes: [0, 1],
+    codes: [1, 1],
   },
   'a diverged mirror': {
     text: /^mirror m/,
@@ -82,7 +82,7 @@ const cases: Record<string, Case> = {
     text: /disk of n1/,
     status: { disk: { state: 'full', freeBytes: 5, reserveBytes: 10 } },
     facts: { diskRoom: 'full', diskFreeBytes: 7 },
-    codes: [0, 1],
+    codes: [1, 1],
   },
   'a diverged shard': {
     text: /differ/,

@@ -11,7 +11,7 @@ import { type Arguments, flag, operand, option } from '../../frame/arguments.js'
 import type { Context } from '../../frame/context.js';
 
 export const directoryArgs = {
-  directory: operand('Backup directory, or s3://BUCKET/FOLDER'),
+  directory: operand('Backup directory, or s3://BUCKET/FOLDER', { selects: true }),
   keyFile: option('File with the encryption key; without this key the backups cannot be restored'),
 };
 
@@ -20,7 +20,9 @@ export type DirectoryArgs = Arguments<typeof directoryArgs>;
 export const backupIdArgs = {
   ...directoryArgs,
   id: option('Backup id from `backup ls` [default: the newest]', { selects: true }),
-  fromCluster: option('Cluster id from `backup ls`, if the directory holds backups of several clusters'),
+  fromCluster: option('Cluster id from `backup ls`, if the directory holds backups of several clusters', {
+    selects: true,
+  }),
 };
 
 export const plaintextOption = flag('Write unencrypted even though the directory holds encrypted backups', {

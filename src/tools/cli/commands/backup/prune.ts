@@ -28,6 +28,7 @@ const pruneArgs = {
   ),
   removeCluster: option('Delete all backups of the cluster with this id from `backup ls`', {
     ignoresEnvironment: true,
+    selects: true,
   }),
 };
 

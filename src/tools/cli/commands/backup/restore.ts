@@ -78,16 +78,6 @@ async function restoreClusterSettings(
   }
 }
 
-/** An alias may give `--bucket` to every command. But if it is meant to limit the restore, other buckets must not be replaced. */
-function checkBucketOption(context: Context, { chain, options }: RestoreJob): void {
-  if (options.bucket !== undefined || !context.isOnCommandLine('bucket')) return;
-  const message =
-    '--bucket does not select what is restored. To restore one bucket, use: kvctl backup restore DIRECTORY BUCKET';
-  const hasOtherBuckets = chain.newestLayer.manifest.buckets.some(({ name }) => name !== context.args.bucket);
-  if (options.shouldReplace && hasOtherBuckets) throw new RingraftError('BAD_REQUEST', message);
-  context.warn(message);
-}
-
 /** A connection reaches either of two clusters with one name, and a restore into the wrong one would roll its data back. */
 async function checkSoleCluster(context: Context): Promise<void> {
   const { map, hasStrays = false } = await (await context.connect()).map();
@@ -233,6 +223,12 @@ export const restore = defineCommand({
         '--as and --prefix require a bucket name: kvctl backup restore DIRECTORY BUCKET',
       );
     }
+    if (bucket === undefined && context.isOnCommandLine('bucket')) {
+      throw new RingraftError(
+        'BAD_REQUEST',
+        '--bucket does not select what is restored. Leave it out, or restore one bucket with: kvctl backup restore DIRECTORY BUCKET',
+      );
+    }
     if (bucket !== undefined && args.settings === true)
       context.warn('--settings is ignored when only one bucket is restored');
     const store = openBackupStorage({ io }, args);
@@ -266,7 +262,6 @@ export const restore = defineCommand({
     });
     const isDryRun = args.dryRun;
     const job = { store, chain, options, excludedBackups: excludedIds };
-    checkBucketOption(context, job);
     await checkSoleCluster(context);
     announceRestore(context, chain, isDryRun);
     return isDryRun

@@ -4,8 +4,8 @@ import { withWriteAdvice } from '../../connection/without-majority.js';
 import { operand, option, optionalOperand } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import { keyFields } from '../../options/key-options.js';
-import { parseWriteOptions, requestFlags } from '../../options/request-flags.js';
-import { readValue } from './key-writes.js';
+import { requestFlags } from '../../options/request-flags.js';
+import { prepareWrite, readValue } from './key-writes.js';
 
 export const append = defineCommand({
   name: 'append',
@@ -22,13 +22,8 @@ export const append = defineCommand({
   async run(context, args) {
     const key = context.parseKey(args.key);
     const value = await readValue(context, args);
-    const client = await context.connectKeyClient();
-    const { bytes, revision } = await client.append(
-      context.args.bucket,
-      key,
-      value,
-      await parseWriteOptions(context, args, key),
-    );
+    const { client, options } = await prepareWrite(context, args, [args.key]);
+    const { bytes, revision } = await client.append(context.args.bucket, key, value, options);
     await context.print({ ...keyFields(key), bytes, revision }, (format) =>
       format === 'table' ? `revision ${revision}, ${bytes} bytes\n` : '',
     );

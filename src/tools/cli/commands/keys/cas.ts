@@ -4,8 +4,8 @@ import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { operand, optionalOperand } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
-import { parseWriteOptions, requestFlags } from '../../options/request-flags.js';
-import { reportWritten } from './key-writes.js';
+import { requestFlags } from '../../options/request-flags.js';
+import { prepareWrite, reportWritten } from './key-writes.js';
 
 export const cas = defineCommand({
   name: 'cas',
@@ -44,13 +44,10 @@ export const cas = defineCommand({
     }
     const firstValue = context.parseValue(args.value);
     const value = replacement === undefined ? firstValue : context.parseValue(replacement);
-    const options = {
-      ...(await parseWriteOptions(context, args, key)),
-      ...(comparesValue ? { ifValue: firstValue } : {}),
-    };
-    const client = await context.connectKeyClient();
+    const { client, options } = await prepareWrite(context, args, [args.key]);
+    const condition = comparesValue ? { ifValue: firstValue } : {};
     try {
-      const writeResult = await client.put(context.args.bucket, key, value, options);
+      const writeResult = await client.put(context.args.bucket, key, value, { ...options, ...condition });
       await reportWritten(context, key, writeResult);
     } catch (error) {
       if (!isRingraftError(error, 'CONFLICT')) throw error;

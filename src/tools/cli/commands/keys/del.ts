@@ -3,7 +3,6 @@
 import { RingraftError } from '../../../../base/index.js';
 import { formatShortList, pluralize, shellQuote } from '../../../../base/text/index.js';
 import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
-import { warnIfArgumentIsBucket } from '../../connection/bucket-hints.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type Arguments, flag, operands, option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
@@ -13,17 +12,16 @@ import { warnIfQuorumMissed, writeResultFields } from '../../options/leaderless-
 import { parseWriteOptions, requestFlags } from '../../options/request-flags.js';
 import { refuseSingleKeyOptions, reportKeyOutcomes } from '../../options/several-keys.js';
 import { deleteWithPrefix } from './delete-prefix.js';
+import { prepareWrite } from './key-writes.js';
 
 async function deleteKey(context: Context, args: DelArgs, name: string): Promise<number> {
   const key = context.parseKey(name);
-  const client = await context.connectKeyClient();
-  const deleteResult = await client.delete(context.args.bucket, key, await parseWriteOptions(context, args, key));
+  const { client, options } = await prepareWrite(context, args, [name]);
+  const deleteResult = await client.delete(context.args.bucket, key, options);
   const { found } = deleteResult;
   await context.print({ ...keyFields(key), found, ...writeResultFields(deleteResult) }, '');
   warnIfQuorumMissed(context, deleteResult, 'stored on');
-  const exitCode = found ? exitCodes.ok : reportKeyNotFound(context, name);
-  if (!found) await warnIfArgumentIsBucket(context, name, 'a key');
-  return exitCode;
+  return found ? exitCodes.ok : reportKeyNotFound(context, name);
 }
 
 async function deleteKeys(context: Context, args: DelArgs, names: readonly string[]): Promise<number> {
@@ -32,17 +30,16 @@ async function deleteKeys(context: Context, args: DelArgs, names: readonly strin
     requestId: '--request-id cannot be used with several keys. Delete one key at a time',
   });
   const keys = names.map((name) => context.parseKey(name));
-  const client = await context.connectKeyClient();
-  const outcomes = await client.deleteMany(context.args.bucket, keys, await parseWriteOptions(context, args, keys[0]));
+  const { client, options } = await prepareWrite(context, args, names);
+  const outcomes = await client.deleteMany(context.args.bucket, keys, options);
   const exitCode = await reportKeyOutcomes(context, { names, keys, outcomes }, (deleteResult) => ({
     item: { found: deleteResult.found, ...writeResultFields(deleteResult) },
     isMissing: !deleteResult.found,
   }));
   const deletedNames = names.filter((_, index) => outcomes[index]?.ok === true && outcomes[index].result.found);
-  const isFirstKeyABucket = await warnIfArgumentIsBucket(context, names[0] as string, 'a key');
-  // In etcdctl two keys are a range, and in `nats kv` the first is the bucket.
+  // In etcdctl two keys are a range.
   const isPartial = deletedNames.length < names.length && !context.wantsJson;
-  if (deletedNames.length > 0 && (isFirstKeyABucket || isPartial || context.io.err.isTTY === true)) {
+  if (deletedNames.length > 0 && (isPartial || context.io.err.isTTY === true)) {
     const keyList = escapeToOneLine(formatShortList(deletedNames.map(shellQuote)));
     context.io.err.write(
       `deleted ${pluralize(deletedNames.length, 'key')} of bucket ${context.args.bucket}: ${keyList}\n`,
@@ -76,7 +73,12 @@ const delArgs = {
   keys: operands('The keys'),
   ...requestFlags('del', { conditions: ['ifRevision'] }),
   // An environment variable set for other commands must not make this one delete more keys, or turn it into a dry run.
-  prefix: option('Delete all keys with this prefix', { alias: 'p', ignoresEnvironment: true, selects: true }),
+  prefix: option('Delete all keys with this prefix', {
+    alias: 'p',
+    ignoresEnvironment: true,
+    selects: true,
+    emptyAdvice: 'To delete all keys, remove the bucket with `kvctl bucket rm BUCKET`, and create it again',
+  }),
   dryRun: flag('With --prefix: only print the number of matching keys', { ignoresEnvironment: true }),
   yes: flag('With --prefix: do not ask for confirmation', { alias: 'y' }),
 };

@@ -11,7 +11,7 @@ export const exists = defineCommand({
   name: 'exists',
   describe: 'Check whether a key exists',
   takesData: true,
-  readsHelpAsData: true,
+  onlyReads: true,
   args: { key: operand('The key'), ...requestFlags('exists') },
   examples: [
     ['kvctl exists paris', 'print true, or false with exit code 3'],

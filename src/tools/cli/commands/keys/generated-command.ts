@@ -11,16 +11,16 @@ import type {
   MembersResult,
 } from '../../../../client/core/index.js';
 import { type CatalogueEntry, type OperationName, operations } from '../../../../protocol/operations/index.js';
-import { exitCodes, readAll } from '../../../terminal/index.js';
+import { exitCodes } from '../../../terminal/index.js';
 import { type Argument, type Arguments, operand, operands, optionalOperand } from '../../frame/arguments.js';
 import { type CliCommand, type CommandExample, defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { consistencyFields, keyFields, reportKeyNotFound, warnIfStale } from '../../options/key-options.js';
 import { encodeValues, warnIfQuorumMissed, writeResultFields } from '../../options/leaderless-options.js';
-import { parseReadOptions, parseWriteOptions, requestFlags } from '../../options/request-flags.js';
+import { parseReadOptions, requestFlags } from '../../options/request-flags.js';
 import { writeValue } from '../../output/value-output.js';
 import { parseEditChanges } from './edit-changes.js';
-import { readValue } from './key-writes.js';
+import { prepareWrite, readValue } from './key-writes.js';
 
 /** The examples for the help. The bucket names stand for any bucket of the matching type. */
 const examples: Partial<Record<OperationName, readonly CommandExample[]>> = {
@@ -58,7 +58,7 @@ async function readOperands(
   if (argument === 'changes') {
     const changesText = args.changes;
     return {
-      changes: parseEditChanges(changesText === undefined ? await readAll(context.io.in) : Buffer.from(changesText)),
+      changes: parseEditChanges(changesText === undefined ? await context.readInput() : Buffer.from(changesText)),
     };
   }
   const amount = args.value;
@@ -142,7 +142,7 @@ export function generateCommand(name: OperationName): CliCommand {
     name,
     describe: summary,
     takesData: true,
-    ...(isRead && argument === undefined && { readsHelpAsData: true }),
+    ...(isRead && argument === undefined && { onlyReads: true }),
     args: {
       key: operand('The key'),
       ...operationOperands(description),
@@ -151,10 +151,11 @@ export function generateCommand(name: OperationName): CliCommand {
     examples: examples[name] ?? [],
     async run(context, args) {
       const key = context.parseKey(args.key);
-      const options = isRead ? parseReadOptions(context, args) : await parseWriteOptions(context, args, key);
-      const operation = { ...(await operationOf(context, args, description)), key, options } as BatchOperation;
-      const client = await context.connectKeyClient();
-      const { result } = await client.run(context.args.bucket, operation);
+      const operation = await operationOf(context, args, description);
+      const { client, options } = isRead
+        ? { options: parseReadOptions(context, args), client: await context.connectKeyClient() }
+        : await prepareWrite(context, args, [args.key]);
+      const { result } = await client.run(context.args.bucket, { ...operation, key, options } as BatchOperation);
       if (result === undefined) return reportKeyNotFound(context, args.key);
       return printResult(context, key, result, description.result);
     },

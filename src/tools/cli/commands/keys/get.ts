@@ -12,7 +12,7 @@ export const get = defineCommand({
   name: 'get',
   describe: 'Get the value of a key',
   takesData: true,
-  readsHelpAsData: true,
+  onlyReads: true,
   args: { key: operand('The key'), ...requestFlags('get') },
   examples: [
     ['kvctl get paris', 'print the raw value'],

@@ -21,11 +21,14 @@ import { formatValueCell } from '../../output/table-cells.js';
 
 const columns = [{ name: 'REVISION', right: true }, { name: 'WRITTEN' }, { name: 'OP' }, { name: 'VALUE' }];
 
-const rowOf = ({ revision, op, value, writtenAtMs, purged }: KeptVersion): readonly (string | number)[] => [
+const rowOf = (
+  context: Context,
+  { revision, op, value, writtenAtMs, purged }: KeptVersion,
+): readonly (string | number)[] => [
   revision,
   writtenAtMs === undefined ? '-' : formatTime(writtenAtMs),
   purged ? 'purge' : op,
-  op === 'put' ? formatValueCell(value) : '',
+  op === 'put' ? formatValueCell(context, value) : '',
 ];
 
 const jsonItemOf = ({ value, ...version }: KeptVersion): object => ({
@@ -54,7 +57,7 @@ export const history = defineCommand({
   name: 'history',
   describe: 'List the retained versions of a key; oldest first',
   takesData: true,
-  readsHelpAsData: true,
+  onlyReads: true,
   args: {
     key: operand('The key'),
     ...requestFlags('history', { help: { revision: 'Only versions up to this revision' } }),
@@ -77,7 +80,10 @@ export const history = defineCommand({
       (format) =>
         format === 'raw'
           ? versions.map((version) => lineOf(context, version)).join('')
-          : context.table(columns, versions.map(rowOf)),
+          : context.table(
+              columns,
+              versions.map((version) => rowOf(context, version)),
+            ),
     );
     const gapEnd = versions.find(({ afterGap }) => afterGap);
     if (gapEnd !== undefined && !context.wantsJson)

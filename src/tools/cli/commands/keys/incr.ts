@@ -7,8 +7,9 @@ import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { keyFields } from '../../options/key-options.js';
 import { warnIfQuorumMissed, writeResultFields } from '../../options/leaderless-options.js';
-import { parseWriteOptions, requestFlags } from '../../options/request-flags.js';
-import { formatValueCell } from '../../output/table-cells.js';
+import { requestFlags } from '../../options/request-flags.js';
+import { abbreviateValue } from '../../output/table-cells.js';
+import { prepareWrite } from './key-writes.js';
 
 function parseIncrement(text: string): number {
   const amount = /^[+-]?\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
@@ -31,7 +32,7 @@ async function withCurrentValue(context: Context, key: Buffer, refusal: unknown)
   const entry = await client.get(context.args.bucket, key, { timeoutMs: context.timeoutMs }).catch(() => undefined);
   // The error of a leaderless bucket already explains what the bucket accepts.
   if (entry === undefined || entry.context !== undefined) return refusal;
-  const value = formatValueCell(entry.value);
+  const value = abbreviateValue(context, entry.value);
   const reason = integerPattern.test(value)
     ? `the result would be outside the range of -2^53 to 2^53; the value is ${value}`
     : `the value is not an integer: ${JSON.stringify(value)}`;
@@ -56,8 +57,8 @@ export const incr = defineCommand({
   async run(context, args) {
     const key = context.parseKey(args.key);
     const increment = args.by ?? 1;
-    const client = await context.connectKeyClient();
-    const incrementing = client.incr(context.args.bucket, key, increment, await parseWriteOptions(context, args, key));
+    const { client, options } = await prepareWrite(context, args, [args.key]);
+    const incrementing = client.incr(context.args.bucket, key, increment, options);
     const incrResult = await incrementing.catch(async (error: unknown) => {
       throw await withCurrentValue(context, key, error);
     });

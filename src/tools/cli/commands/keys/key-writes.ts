@@ -1,11 +1,12 @@
-/** Reads the value for a write (from the argument, a file or standard input), and prints the write's result. */
+/** The steps that all writes of keys share: reading the value, checking the line, and printing the result. */
 import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../../base/index.js';
-import type { PutResult } from '../../../../client/core/index.js';
-import { readAll } from '../../../terminal/index.js';
+import type { KeyClient, PutResult, WriteOptions } from '../../../../client/core/index.js';
+import { refuseBucketAsKey } from '../../connection/bucket-hints.js';
 import type { Context } from '../../frame/context.js';
 import { keyFields } from '../../options/key-options.js';
 import { warnIfQuorumMissed, writeResultFields, writeResultText } from '../../options/leaderless-options.js';
+import { parseWriteOptions } from '../../options/request-flags.js';
 
 type ValueSource = { readonly value?: string | undefined; readonly fromFile?: string | undefined };
 
@@ -19,14 +20,20 @@ export async function readValue(context: Context, { value, fromFile: file }: Val
     });
   }
   if (value !== undefined) return context.parseValue(value);
-  const { in: input } = context.io;
-  if (input.isTTY === true)
+  if (context.io.in.isTTY === true)
     context.warn('reading the value from standard input; end it with Ctrl-D, or cancel with Ctrl-C');
-  const bytes = await readAll(input);
-  // The command before a pipe may have failed, or the value may have been read as an option.
-  if (bytes.length === 0 && !context.signal.aborted)
-    context.warn('the value is empty, because standard input is empty');
-  return bytes;
+  return context.readInput();
+}
+
+/** Connects for a write of the keys that the line names, unless the first of them may be meant as the bucket. */
+export async function prepareWrite(
+  context: Context,
+  args: Parameters<typeof parseWriteOptions>[1],
+  names: readonly string[],
+): Promise<{ readonly client: KeyClient; readonly options: WriteOptions }> {
+  const options = await parseWriteOptions(context, args, context.parseKey(names[0] as string));
+  await refuseBucketAsKey(context, names);
+  return { client: await context.connectKeyClient(), options };
 }
 
 export async function reportWritten(context: Context, key: Buffer, writeResult: PutResult): Promise<void> {

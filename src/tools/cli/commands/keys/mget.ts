@@ -13,7 +13,7 @@ export const mget = defineCommand({
   name: 'mget',
   describe: 'Get the values of several keys',
   takesData: true,
-  readsHelpAsData: true,
+  onlyReads: true,
   args: {
     keys: operands('The keys', { isRequired: true }),
     ...requestFlags('get', { excludedOptions: ['revision'] }),
@@ -43,7 +43,7 @@ export const mget = defineCommand({
           ...metadataFields(metadata),
         });
         for (const sibling of siblings ?? [value]) {
-          rows.push([formatKeyCell(context, key), formatRevisionCell(metadata), formatValueCell(sibling)]);
+          rows.push([formatKeyCell(context, key), formatRevisionCell(metadata), formatValueCell(context, sibling)]);
           rawLines.push(`${context.keyText(key)}\t${context.valueText(sibling)}\n`);
         }
         continue;

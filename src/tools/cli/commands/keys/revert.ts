@@ -9,8 +9,8 @@ import { operand } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import { reportKeyNotFound } from '../../options/key-options.js';
 import { countFrom } from '../../options/parsers.js';
-import { parseWriteOptions, requestFlags } from '../../options/request-flags.js';
-import { reportWritten } from './key-writes.js';
+import { requestFlags } from '../../options/request-flags.js';
+import { prepareWrite, reportWritten } from './key-writes.js';
 
 /** Explains why the history has no value with this revision. */
 function notRevertibleError({ versions }: HistoryResult, revision: number, bucket: string, key: string): RingraftError {
@@ -42,8 +42,7 @@ export const revert = defineCommand({
     const name = args.key;
     const key = context.parseKey(name);
     const { revision } = args;
-    const options = await parseWriteOptions(context, args, key);
-    const client = await context.connectKeyClient();
+    const { client, options } = await prepareWrite(context, args, [name]);
     const history = await client.history(bucket, key, { timeoutMs, consistency: 'linearizable' });
     if (history === undefined) return reportKeyNotFound(context, name);
     const oldVersion = history.versions.find((version) => version.revision === revision);

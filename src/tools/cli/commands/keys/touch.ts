@@ -7,7 +7,8 @@ import { flag, operand } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import { keyFields, reportKeyNotFound } from '../../options/key-options.js';
 import { warnIfQuorumMissed, writeResultFields, writeResultText } from '../../options/leaderless-options.js';
-import { parseWriteOptions, requestFlags } from '../../options/request-flags.js';
+import { requestFlags } from '../../options/request-flags.js';
+import { prepareWrite } from './key-writes.js';
 
 export const touch = defineCommand({
   name: 'touch',
@@ -29,9 +30,9 @@ export const touch = defineCommand({
       throw new RingraftError('BAD_REQUEST', 'touch requires --ttl DURATION or --forever');
     }
     const key = context.parseKey(args.key);
-    const { ttlMs, ...options } = await parseWriteOptions(context, args, key);
-    const client = await context.connectKeyClient();
-    const touchResult = await client.touch(context.args.bucket, key, ttlMs, options);
+    const { client, options } = await prepareWrite(context, args, [args.key]);
+    const { ttlMs, ...otherOptions } = options;
+    const touchResult = await client.touch(context.args.bucket, key, ttlMs, otherOptions);
     const { found } = touchResult;
     await context.print({ ...keyFields(key), found, ...writeResultFields(touchResult) }, (format) =>
       format === 'table' && found ? `${writeResultText(touchResult)}\n` : '',

@@ -51,7 +51,7 @@ export const ttl = defineCommand({
   name: 'ttl',
   describe: 'Get the remaining TTL of a key',
   takesData: true,
-  readsHelpAsData: true,
+  onlyReads: true,
   args: { key: operand('The key'), ...requestFlags('ttl') },
   examples: [
     ['kvctl ttl lock', 'print a duration, the lease of the key, or "for ever"'],

@@ -12,7 +12,7 @@ export const count = defineCommand({
   name: 'count',
   describe: 'Count keys: all keys of a bucket, or those with a prefix',
   takesData: true,
-  readsHelpAsData: true,
+  onlyReads: true,
   args: {
     ...prefixArgs,
     // `KVCTL_PREFIX`, set for `scan`, must not silently reduce the count.

@@ -8,7 +8,7 @@ export const keys = defineCommand({
   name: 'keys',
   describe: 'List keys without their values',
   takesData: true,
-  readsHelpAsData: true,
+  onlyReads: true,
   args: listingArgs,
   examples: [
     ['kvctl keys user/', 'list the keys with the prefix user/'],

@@ -55,8 +55,8 @@ function tablePrinter(context: Context, keysOnly: boolean): ItemPrinter {
       const leadingCells = [formatKeyCell(context, item.key), formatRevisionCell(item)];
       if (keysOnly) return table.add(leadingCells);
       const { value, siblings = [value] } = item;
-      hasTruncated ||= siblings.some(isTruncatedInCell);
-      return siblings.map((sibling) => table.add([...leadingCells, formatValueCell(sibling)])).join('');
+      hasTruncated ||= siblings.some((sibling) => isTruncatedInCell(context, sibling));
+      return siblings.map((sibling) => table.add([...leadingCells, formatValueCell(context, sibling)])).join('');
     },
     end,
     abort: end,

@@ -10,7 +10,7 @@ export const scan = defineCommand({
   aliases: ['ls'],
   describe: 'List keys and values in key order',
   takesData: true,
-  readsHelpAsData: true,
+  onlyReads: true,
   args: { ...listingArgs, keysOnly: flag('Print only the keys', { alias: 'k' }) },
   examples: [
     ['kvctl scan -b cities FR/ --limit 10', 'print the first ten, and the option for the next page'],

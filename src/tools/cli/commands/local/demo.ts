@@ -6,7 +6,6 @@ import { shellQuote } from '../../../../base/text/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { flag, option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
-import { terminationSignal } from '../../frame/termination.js';
 import { countFrom } from '../../options/parsers.js';
 import { makeOrders } from '../../quickstart/orders.js';
 import { runTour } from '../../quickstart/tour.js';
@@ -32,11 +31,11 @@ export const demo = defineCommand({
     const configPath = join(directory, 'demo.config.json');
     writeFileSync(configPath, JSON.stringify(demoConfig));
     const commandPrefix = `kvctl --state-dir ${shellQuote(directory)}`;
-    const { signal, removeListeners } = terminationSignal(context.signal);
+    context.disableInterruptTimeout();
     let exitCode: number = exitCodes.error;
     try {
       exitCode = await runTour({
-        io: { ...context.io, signal },
+        io: context.io,
         connect: (state, timeoutMs) => context.connectLocal(state, timeoutMs),
         configPath,
         stateDirectory: directory,
@@ -52,7 +51,6 @@ export const demo = defineCommand({
       });
       return exitCode;
     } finally {
-      removeListeners();
       if (!shouldKeep || exitCode !== exitCodes.ok) rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
     }
   },

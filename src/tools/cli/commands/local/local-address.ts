@@ -46,7 +46,7 @@ export function preferredPorts({ port, firstPort, savedAddress, configuredPort }
   const useSavedPorts = port !== 0 && (configuredPort === undefined || configuredPort === savedAddress?.configuredPort);
   const { client, leaf } =
     savedAddress !== undefined && useSavedPorts ? portsOf(savedAddress) : { client: [], leaf: [] };
-  const preferredPort = port || client[0] || configuredPort || (port ?? firstPort);
+  const preferredPort = port ?? client[0] ?? configuredPort ?? firstPort;
   return {
     client:
       preferredPort === 0 ? [] : [preferredPort, ...client.slice(1).filter((savedPort) => savedPort !== preferredPort)],

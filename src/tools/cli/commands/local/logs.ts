@@ -54,6 +54,7 @@ function lineOf(context: Context, { line, ...entry }: LocalLogEntry, sourceWidth
 
 export const logs = defineCommand({
   name: 'logs',
+  onlyReads: true,
   describe: 'Show the logs of the local cluster: its nodes and nats-servers, also after they have stopped',
   args: {
     nodes: operands('Nodes or nats-servers, such as n1 or nats-server [default: all]'),

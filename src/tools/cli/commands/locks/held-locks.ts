@@ -83,12 +83,17 @@ const forwardedSignals = ['SIGTERM', 'SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGUSR1', '
  * keep running without the lock.
  */
 function forwardSignals(forward: (signal: NodeJS.Signals) => void): () => void {
-  const previousListeners = process.rawListeners('SIGINT') as NodeJS.SignalsListener[];
-  process.removeAllListeners('SIGINT');
-  for (const signal of forwardedSignals) process.on(signal, forward);
+  const restorers = forwardedSignals.map((signal) => {
+    const previousListeners = process.rawListeners(signal) as NodeJS.SignalsListener[];
+    process.on(signal, forward);
+    for (const listener of previousListeners) process.off(signal, listener);
+    return () => {
+      for (const listener of previousListeners) process.on(signal, listener);
+      process.off(signal, forward);
+    };
+  });
   return () => {
-    for (const signal of forwardedSignals) process.off(signal, forward);
-    for (const listener of previousListeners) process.on('SIGINT', listener);
+    for (const restore of restorers) restore();
   };
 }
 

@@ -10,6 +10,7 @@ import { comparisonTable, comparisonWarnings, formatReport } from '../../bench/r
 import type { BenchResult } from '../../bench/result.js';
 import { type BenchOptions, runBench } from '../../bench/run.js';
 import { benchOperations, prepopulateKeys, type Workload } from '../../bench/workload.js';
+import { createTemporaryBucket, removeTemporaryBucket } from '../../connection/temporary-bucket.js';
 import { type Arguments, choice, option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
@@ -69,6 +70,31 @@ async function withDefaultConsistency(
   return bucket?.merging === undefined ? workload : { ...workload, consistency: 'quorum' };
 }
 
+/** Returns undefined if Ctrl-C came before the measurement. */
+async function measure(context: Context, requestedOptions: BenchOptions): Promise<BenchResult | undefined> {
+  const { io, clock } = context;
+  const client = await context.connect();
+  const workload = await withDefaultConsistency(context, client, requestedOptions.workload);
+  if (workload.operation !== 'put') {
+    const progress = startProgress(io, 'loading', workload.keys, 'keys');
+    await prepopulateKeys(client, workload, { signal: io.signal, onLoaded: (keys) => progress.advance(keys) });
+    progress.stop();
+    if (io.signal.aborted) return undefined;
+  }
+  return runBench(client, { ...requestedOptions, workload }, { io, clock });
+}
+
+async function measureInTemporaryBucket(context: Context, options: BenchOptions): Promise<BenchResult | undefined> {
+  const bucket = await createTemporaryBucket(context, 'bench');
+  try {
+    const result = await measure(context, { ...options, workload: { ...options.workload, bucket } });
+    // The random name would make any two runs differ in their settings.
+    return result && { ...result, setting: { ...result.setting, bucket: '(temporary)' } };
+  } finally {
+    await removeTemporaryBucket(context, [await context.connect()], bucket, context.timeoutMs);
+  }
+}
+
 async function printResult(
   context: Context,
   result: BenchResult,
@@ -111,19 +137,20 @@ export const bench = defineCommand({
   describe: 'Benchmark throughput and latency: in a closed loop, or at a fixed rate',
   args: benchArgs,
   examples: [
-    ['kvctl bench -b bench --op get -C 256', 'linearizable reads, 256 in flight'],
+    ['kvctl bench --op get -C 256', 'linearizable reads, 256 in flight'],
     ['kvctl bench --op put -C 1 -o json', 'the latency of a single write'],
     ['kvctl bench --rate 5000 -S 10m', '5,000 writes per second for ten minutes'],
     ['kvctl bench --rate 5000 -o json > before.json', 'save a run ...'],
     ['kvctl bench --rate 5000 --compare-to before.json', '... and compare a later run with it'],
   ],
   epilogue:
+    "It needs an administrator's login, and uses a temporary bucket. With -b it uses that bucket instead, and leaves its keys there, under bench/.\n" +
     'With --rate, the row "due" measures latency from the time at which an operation was scheduled, and ' +
     '"sent" from the time at which it was sent. Latencies cover only successful operations.',
   async run(context, args) {
-    const { io, clock, version } = context;
+    const { io, version } = context;
     const earlierRunPath = args.compareTo;
-    const requestedOptions: BenchOptions = {
+    const options: BenchOptions = {
       workload: workloadOf(context, args),
       intensity: parseLoadIntensity(args),
       seconds: args.seconds / 1000,
@@ -133,21 +160,8 @@ export const bench = defineCommand({
     };
     // Read the file first, so that an invalid one fails before the benchmark runs.
     const earlierRun = earlierRunPath === undefined ? undefined : readEarlierRun(earlierRunPath);
-    const client = await context.connect();
-    const options = {
-      ...requestedOptions,
-      workload: await withDefaultConsistency(context, client, requestedOptions.workload),
-    };
-    if (options.workload.operation !== 'put') {
-      const progress = startProgress(io, 'loading', options.workload.keys, 'keys');
-      await prepopulateKeys(client, options.workload, {
-        signal: io.signal,
-        onLoaded: (keys) => progress.advance(keys),
-      });
-      progress.stop();
-      if (io.signal.aborted) return exitCodes.interrupted;
-    }
-    const result = await runBench(client, options, { io, clock });
+    const result = await (context.isOnCommandLine('bucket') ? measure : measureInTemporaryBucket)(context, options);
+    if (result === undefined) return exitCodes.interrupted;
     await printResult(context, result, earlierRun === undefined ? undefined : compareRuns(earlierRun, result));
     return result.isInterrupted ? exitCodes.interrupted : exitCodes.ok;
   },

@@ -1,15 +1,13 @@
 /** kvctl check: runs a load in a bucket of its own, and checks that the cluster keeps its guarantees meanwhile. */
-import { randomInt } from 'node:crypto';
-import { isRingraftError, messageOf, RingraftError, systemRandom } from '../../../../base/index.js';
+import { messageOf, RingraftError, systemRandom } from '../../../../base/index.js';
 import { formatAge, formatCount } from '../../../../base/text/index.js';
-import { runBucketCommand } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import { type CheckClient, type ClusterCheckResult, checkCluster } from '../../../checker/index.js';
 import { exitCodes } from '../../../terminal/index.js';
+import { createTemporaryBucket, removalAdvice, removeTemporaryBucket } from '../../connection/temporary-bucket.js';
 import { type Arguments, flag, option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { terminationSignal } from '../../frame/termination.js';
 import { countFrom, durationMs } from '../../options/parsers.js';
 import { formatProgress, formatResult, toJsonResult } from './check-report.js';
 
@@ -96,47 +94,16 @@ async function connectClients(context: Context, count: number): Promise<readonly
   return clients;
 }
 
-const removalAdvice = (bucket: string): string => `Remove it with \`kvctl bucket rm ${bucket}\``;
-
-async function createBucket(context: Context, admin: RingraftClient): Promise<string> {
-  const name = `check-${randomInt(1e11, 1e12)}`;
-  try {
-    await runBucketCommand(admin, { op: 'createBucket', name }, context.timeoutMs);
-    return name;
-  } catch (error) {
-    if (isRingraftError(error) && error.happened !== 'no')
-      context.warn(`bucket ${name} may have been created. ${removalAdvice(name)}`);
-    throw error;
-  }
-}
-
-/** Asks through every server at once, because some may still be cut off. Returns whether the bucket is gone. */
-async function removeBucket(clients: readonly AdminClient[], name: string, timeoutMs: number): Promise<boolean> {
-  const clientByServer = new Map(clients.map(({ server, client }) => [server, client]));
-  const removals = [...clientByServer.values()].map((client) =>
-    runBucketCommand(client, { op: 'removeBucket', name }, timeoutMs).catch((error: unknown) => {
-      if (!isRingraftError(error, 'NOT_FOUND')) throw error;
-    }),
-  );
-  return Promise.any(removals).then(
-    () => true,
-    () => false,
-  );
-}
-
 async function checkInBucket(
   context: Context,
   clients: readonly AdminClient[],
   load: Load,
   keepsBucket: boolean,
-  signal: AbortSignal,
 ): Promise<number> {
-  const { clock, args, timeoutMs } = context;
+  const { clock, args, timeoutMs, signal } = context;
   const admin = await context.connect();
   const { map } = await admin.map(timeoutMs);
-  if (signal.aborted) return exitCodes.interrupted;
-  context.disableInterruptTimeout();
-  const bucket = await createBucket(context, admin);
+  const bucket = await createTemporaryBucket(context, 'check');
   let result: ClusterCheckResult | undefined;
   let isBucketRemoved = false;
   try {
@@ -164,9 +131,9 @@ async function checkInBucket(
   } finally {
     // A cluster that has not answered for all of `--wait` is not given that time again.
     const removalMs = result?.isReadBack === true ? Math.max(timeoutMs, load.waitMs) : timeoutMs;
-    isBucketRemoved = !keepsBucket && (await removeBucket(clients, bucket, removalMs));
-    if (!isBucketRemoved)
-      context.warn(`bucket ${bucket} ${keepsBucket ? 'is kept' : 'could not be removed'}. ${removalAdvice(bucket)}`);
+    const clientPerServer = [...new Map(clients.map(({ server, client }) => [server, client])).values()];
+    if (keepsBucket) context.warn(`bucket ${bucket} is kept. ${removalAdvice(bucket)}`);
+    else isBucketRemoved = await removeTemporaryBucket(context, clientPerServer, bucket, removalMs);
   }
   const clientsLeftOut = load.clientCount - clients.length;
   const data = { cluster: context.cluster, bucket, bucketRemoved: isBucketRemoved, clientsLeftOut };
@@ -194,11 +161,9 @@ export const check = defineCommand({
     // This connection comes first, because its errors explain a wrong address or login.
     await context.connect();
     const clients = await connectClients(context, load.clientCount);
-    const { signal, removeListeners } = terminationSignal(context.signal);
     try {
-      return await checkInBucket(context, clients, load, args.keep, signal);
+      return await checkInBucket(context, clients, load, args.keep);
     } finally {
-      removeListeners();
       await Promise.allSettled(clients.map(({ client }) => client.close()));
     }
   },

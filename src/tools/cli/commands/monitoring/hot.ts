@@ -6,6 +6,7 @@ import { colorsFor, escapeToOneLine, table } from '../../../terminal/index.js';
 import { hotSpotAdvice, type Rates, summarizeTraffic } from '../../diagnostics/hot-keys.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { formatKeyCell } from '../../output/table-cells.js';
 
 const maxListedKeys = 10;
 const maxListedShards = 5;
@@ -20,7 +21,7 @@ async function run(context: Context): Promise<void> {
   context.warnOfBucketOption();
   const { map, nodes, silent } = await fetchTraffic(await context.connect(), timeoutMs);
   const traffic = summarizeTraffic(nodes);
-  const formatKey = (key: Buffer): string => escapeToOneLine(context.keyText(key));
+  const formatKey = (key: Buffer): string => escapeToOneLine(formatKeyCell(context, key));
   const advice = hotSpotAdvice(traffic, map, formatKey);
   const keys = traffic.keys.map((item) => ({ ...item, bucket: bucketNameById(map, item.bucketId) }));
   const jsonKeys = keys.map(({ key, bucketId: _, ...rates }) => ({ key: context.keyText(key), ...rates }));

@@ -9,6 +9,7 @@ import { option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { countFrom } from '../../options/parsers.js';
+import { formatKeyCell } from '../../output/table-cells.js';
 
 const formatMs = (ms: number): string => `${ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`;
 
@@ -23,7 +24,7 @@ async function run(context: Context, { limit }: { readonly limit: number }): Pro
   const { map, nodes, silent } = await fetchTraffic(await context.connect(), timeoutMs);
   const slowest = slowestOf(nodes, limit).map(({ key, ...slowOperation }) => ({
     ...slowOperation,
-    key: context.keyText(Buffer.from(key, 'base64')),
+    key: formatKeyCell(context, Buffer.from(key, 'base64')),
     operation: operationNameOf(slowOperation.kind),
     bucket: bucketNameById(map, slowOperation.bucketId),
   }));

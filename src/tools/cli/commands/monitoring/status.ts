@@ -223,11 +223,6 @@ type StatusReport = {
   }[];
 };
 
-const isNodeHealthyForExit = ({ running, rebuilding, differing, waitingCopies, mirrors = [] }: NodeRow): boolean =>
-  running &&
-  rebuilding + differing.length + (waitingCopies?.differing ?? 0) === 0 &&
-  !mirrors.some(({ isDiverged }) => isDiverged);
-
 /** The conditions appear only in the table. `kvctl node ls` has them as JSON. */
 type StatusObservation = {
   readonly report: StatusReport;
@@ -451,13 +446,6 @@ const verdictExitCodes = {
   down: exitCodes.noLeaderOrQuorum,
 } as const;
 
-/** Without `--check`, lag, full disks and the like do not fail the command, because existing scripts rely on that. */
-function exitCodeOf({ healthy, leaderless, nodes, recovery = [] }: StatusReport): number {
-  const isAcceptable =
-    leaderless === 0 && nodes.every(isNodeHealthyForExit) && recovery.every(({ severity }) => severity !== 'problem');
-  return healthy || isAcceptable ? exitCodes.ok : exitCodes.error;
-}
-
 /** Says how to start the stopped nodes of a local cluster. */
 function printStartAdvice({ localCluster, processes, stateDirectory, io }: Context): void {
   const { removed } = readMembership(stateDirectory);
@@ -471,10 +459,9 @@ function printStartAdvice({ localCluster, processes, stateDirectory, io }: Conte
 
 export const status = defineCommand({
   name: 'status',
-  describe:
-    'Show the health of nodes and shards (exit code 1 if a node is down, a shard has no leader, or a replica is rebuilding or has diverged)',
+  describe: 'Show the health of nodes and shards (exit code 0 if healthy, 1 if degraded, 5 if down)',
   args: {
-    check: flag('Exit with the verdict: 0 if healthy, 1 if degraded, 5 if down'),
+    check: flag('Exit with the verdict, which is the default'),
     shards: flag('Also list every shard with its replicas'),
     memory: flag('Show a breakdown of the memory use of every node'),
     verbose: flag(
@@ -482,10 +469,7 @@ export const status = defineCommand({
       { alias: 'v', ignoresInvalidVariable: true },
     ),
   },
-  examples: [
-    ['kvctl status', 'show the verdict, the nodes and any problems'],
-    ['kvctl status --check', 'for a monitoring script: the exit code is the verdict'],
-  ],
+  examples: [['kvctl status', 'show the verdict, the nodes and any problems']],
   async run(context, args) {
     const { out, env } = context.io;
     const observation = await fetchStatus(context);
@@ -495,6 +479,6 @@ export const status = defineCommand({
     const sections = { withShards: args.shards, withMemory: args.memory, isVerbose };
     await context.print(report, () => render(observation, sections, colorsFor(out, env)));
     if (!context.wantsJson) printStartAdvice(context);
-    return args.check ? verdictExitCodes[report.verdict.state] : exitCodeOf(report);
+    return verdictExitCodes[report.verdict.state];
   },
 });

@@ -5,14 +5,15 @@ import type { Application } from '../../../security/index.js';
 
 export type InitialBucket = RequestedBucketSettings & { readonly name: string; readonly id: number };
 
-/** The settings that cannot be changed once a bucket exists. A leaderless bucket is named by how it merges. */
+/** The settings that cannot be changed once a bucket exists. A leaderless bucket may be named by how it merges. */
 const settingsByKind = new Map<string, RequestedBucketSettings>([
   ['sharded', {}],
   ['ordered', { ordered: true }],
+  ['leaderless', { mode: 'leaderless' }],
   ...mergeKinds.map((merge) => [merge, { mode: 'leaderless', merge }] as const),
 ]);
 
-export const bucketKindHelp = `sharded, ordered, or for a leaderless bucket ${mergeKinds.join(', ')}`;
+export const bucketKindHelp = `sharded, ordered, leaderless, or how a leaderless bucket merges: ${mergeKinds.join(', ')}`;
 
 /** `--bucket-kind`, and `--no-buckets` as false. */
 type BucketChoices = { readonly bucketKind: readonly string[]; readonly buckets: boolean | undefined };

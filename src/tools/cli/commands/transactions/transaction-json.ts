@@ -29,7 +29,6 @@ import {
 import { fieldOfOption } from '../../../../protocol/operations/index.js';
 
 type JsonObject = Readonly<Record<string, unknown>>;
-type WarningSink = (message: string) => void;
 
 const badRequest = (message: string, field: string): RingraftError =>
   new RingraftError('BAD_REQUEST', message, { fields: { field } });
@@ -87,23 +86,7 @@ function parseBytesField(fields: JsonObject, name: string): Buffer | undefined {
   throw badRequest(`${name} and ${name}B64 differ. Give only one of them`, name);
 }
 
-/**
- * A program may give all parts the same fields. `ignorableFields` names those that cannot be meant to change this part, and that
- * are ignored if it does not have them.
- */
-function parseItem(
-  rawFields: JsonObject,
-  { description, knownFields, jsonNameOf }: TransactionItemSchema,
-  ignorableFields: readonly string[],
-  warn: WarningSink,
-): JsonObject {
-  const isUsed = ([name, value]: readonly [string, unknown]): boolean => {
-    const field = name.replace(/^(key|value)B64$/, '$1');
-    if (value === undefined || field in description || !ignorableFields.includes(field)) return true;
-    warn(`the field ${name} has no effect`);
-    return false;
-  };
-  const fields = Object.fromEntries(Object.entries(rawFields).filter(isUsed));
+function parseItem(fields: JsonObject, { description, knownFields, jsonNameOf }: TransactionItemSchema): JsonObject {
   checkedOptions(fields, knownFields);
   const entries = Object.entries(description).map(([field, kind]) => {
     const name = jsonNameOf(field);
@@ -112,29 +95,24 @@ function parseItem(
   return Object.fromEntries(entries.filter(([, value]) => value !== undefined));
 }
 
-const parseJsonComparison = (fields: JsonObject, warn: WarningSink): JsonObject =>
-  parseItem(fields, comparisonSchema, ['by', 'ttlMs', ...(fields.op === (fields.is ?? '=') ? ['op'] : [])], warn);
+const parseJsonComparison = (fields: JsonObject): JsonObject => parseItem(fields, comparisonSchema);
 
-function parseJsonOperation({ op: name, ...fields }: JsonObject, warn: WarningSink): JsonObject {
+function parseJsonOperation({ op: name, ...fields }: JsonObject): JsonObject {
   if (typeof name !== 'string') throw badRequest(`op must be a string, not ${describeValue(name)}`, 'op');
   const op = transactionOpNames.get(name) ?? name;
   const schema = operationSchemas.get(op);
   if (schema === undefined) throw badRequest(unknownNameMessage('op', name, [...transactionOpNames.keys()]), 'op');
-  // The `value` of an `incr` is a mistake for `by`, and the `revision` of a write one for `expectedRevision`.
-  const ignorableFields = op === 'incr' ? [] : ['value', 'by', 'ttlMs', ...(op === 'get' ? ['revision'] : [])];
-  return { op, ...parseItem(fields, schema, ignorableFields, warn) };
+  return { op, ...parseItem(fields, schema) };
 }
 
 function parseItemList(
   body: JsonObject,
   name: string,
-  parse: (fields: JsonObject, warn: WarningSink) => JsonObject,
-  warn: WarningSink,
+  parse: (fields: JsonObject) => JsonObject,
 ): readonly JsonObject[] {
   return ((body[name] ?? []) as readonly unknown[]).map((item, index) => {
     try {
-      if (isRecord(item))
-        return parse(withNullAsUndefined(item), (message) => warn(`item ${index + 1} of "${name}": ${message}`));
+      if (isRecord(item)) return parse(withNullAsUndefined(item));
       throw badRequest(`must be an object, not ${describeValue(item)}`, name);
     } catch (error) {
       if (!(error instanceof RingraftError)) throw error;
@@ -155,10 +133,7 @@ function parseJsonBody(text: string): JsonObject {
   }
 }
 
-export function parseJsonTransaction(
-  text: string,
-  warn: WarningSink,
-): {
+export function parseJsonTransaction(text: string): {
   readonly request: TransactionRequest;
   readonly requestId: string | undefined;
 } {
@@ -168,9 +143,9 @@ export function parseJsonTransaction(
   if (duplicateField !== undefined)
     throw badRequest(`the field ${JSON.stringify(duplicateField)} is given twice`, duplicateField);
   const request = {
-    if: parseItemList(body, 'if', parseJsonComparison, warn),
-    do: parseItemList(body, 'then', parseJsonOperation, warn),
-    else: parseItemList(body, 'else', parseJsonOperation, warn),
+    if: parseItemList(body, 'if', parseJsonComparison),
+    do: parseItemList(body, 'then', parseJsonOperation),
+    else: parseItemList(body, 'else', parseJsonOperation),
   };
   checkTransaction(request, undefined);
   return { request: request as TransactionRequest, requestId: body.requestId as string | undefined };

@@ -18,8 +18,6 @@ import { isWellFormedUnicode } from './transaction-json.js';
 export type TokenDecoder = {
   readonly key: (text: string) => Buffer;
   readonly value: (text: string) => Buffer;
-  /** Reports how a doubtful line was read. */
-  readonly warn: (message: string) => void;
 };
 
 /**
@@ -51,13 +49,8 @@ function unquote(text: string): string {
   throw badRequest('invalid quoted text. It must end with its closing quote, and use only JSON escapes');
 }
 
-/** A value may begin with an apostrophe, as `'90s` does, or have one inside a word between single quotes. */
-function parseValue(text: string, { warn }: TokenDecoder): string {
-  if (/^'(?:[^']|\b'\b)*'$/.test(text)) return text.slice(1, -1);
-  if (!/^'[^']*$/.test(text)) return unquote(text);
-  warn(`${text} has no closing quote, so the quote is part of the value`);
-  return text;
-}
+/** A value between single quotes may have an apostrophe inside a word. */
+const parseValue = (text: string): string => (/^'(?:[^']|\b'\b)*'$/.test(text) ? text.slice(1, -1) : unquote(text));
 
 function parseInteger(text: string): number {
   const number = integerPattern.test(text) ? Number(text) : Number.NaN;
@@ -92,22 +85,17 @@ const existenceTargets: readonly string[] = ['create', 'c', 'version', 'ver'];
 /** Matches a second comparison that follows an unquoted value, as in `1&&value(b)=2`. */
 const joinedComparisonPattern = /^[^"'].*?[&|,;\s](?:revision|value|number|mod|val|create|version)\(.+\)\s*[=!<>]/;
 
-/** Matches words after a quoted value, a comment, a flag, and an operation on the line of its comparison. */
-const trailingTextPattern = /^"|^'.*'\s|\s(?:#|\/\/|&&|\|\|)\s|\s--[a-z]|\sthen\s+(?:get|put|del|incr|append|touch)\s/;
-
 /** Parses the compared value, which is the rest of the line. */
-function parseOperand(text: string, decoder: TokenDecoder): string {
+function parseOperand(text: string): string {
   const tokens = text.match(tokenPattern) ?? [];
   if (tokens.length === 0) throw badRequest('a value is missing after the operator. Write "" for an empty value');
   if (typeof tryParseJson(text) === 'object') return text;
-  if (joinedComparisonPattern.test(text) || (tokens.length > 1 && trailingTextPattern.test(text))) {
+  if (joinedComparisonPattern.test(text) || tokens.length > 1) {
     throw badRequest(
       'unexpected text after the compared value. Quote a value that contains spaces, and put each comparison on its own line',
     );
   }
-  if (tokens.length > 1)
-    decoder.warn(`all of ${JSON.stringify(text)} is read as the value to compare. Quote it if that is intended`);
-  return parseValue(text, decoder);
+  return parseValue(text);
 }
 
 const trailingBucketPattern = /^(.*\S)\s+--bucket(?:=|\s+)([\w-]+)$/s;
@@ -130,7 +118,7 @@ export function parseComparison(line: string, decoder: TokenDecoder): Transactio
       `invalid operator ${operatorText}. Use one of ${comparisonOperators.join(' ')}, and quote a value that begins with such a character`,
     );
   const common = { key: parseKey(key, decoder), is: operator, ...(bucket !== undefined && { bucket }) };
-  const text = parseOperand(operandText, decoder);
+  const text = parseOperand(operandText);
   if (target === 'revision') return { ...common, revision: parseRevision(text) };
   if (target === 'value') return { ...common, value: decoder.value(text) };
   if (target === 'number') return { ...common, number: parseInteger(text) };
@@ -153,20 +141,12 @@ const flagsByOperation: Readonly<Record<TransactionWork['op'], readonly string[]
   touch: ['--ttl', '--forever', ...conditionFlags],
 };
 
-/** The last two are flags of etcdctl, which are refused by name. */
-const flagNames = [...flagsWithValue, ...valuelessFlags, '--prefix', '--lease'];
-
-/**
- * Removes the flags from `tokens` and returns them. In the place of a key or value, only an unquoted word with the name
- * of a flag is one: `--verbose` may be a value.
- */
+/** Removes the flags from `tokens` and returns them. In the place of a key or value, only an unquoted word is a flag. */
 function extractFlags(tokens: string[]): ReadonlyMap<string, string> {
   const flags = new Map<string, string>();
   const isFlag = (text: string, index: number): boolean => {
     const operandCount = /^["']?(put|append)/.test(tokens[0] ?? '') ? 2 : 1;
-    return index > 0 && index <= operandCount
-      ? flagNames.includes(text.replace(/=.*/s, ''))
-      : /^["']?--[a-z]/i.test(text);
+    return (index > 0 && index <= operandCount ? /^--[a-z]/i : /^["']?--[a-z]/i).test(text);
   };
   for (let index = tokens.findIndex(isFlag); index >= 0; index = tokens.findIndex(isFlag)) {
     const [name = '', inlineValue] = unquote(tokens.splice(index, 1)[0] as string).split(/=(.*)/s);
@@ -183,11 +163,11 @@ function extractFlags(tokens: string[]): ReadonlyMap<string, string> {
 function parseFlagOptions(flags: ReadonlyMap<string, string>, name: string, op: TransactionWork['op']): object {
   const unknownFlag = [...flags.keys()].find((flag) => flag !== '--bucket' && !flagsByOperation[op].includes(flag));
   if (unknownFlag !== undefined) {
-    throw badRequest(
+    const problem =
       op === 'get'
         ? `get does not accept ${unknownFlag}`
-        : unknownNameMessage(`flag of ${name}`, unknownFlag, flagsByOperation[op]),
-    );
+        : unknownNameMessage(`flag of ${name}`, unknownFlag, flagsByOperation[op]);
+    throw badRequest(`${problem} (quote a key or value that begins with two dashes)`);
   }
   for (const pair of [conditionFlags, ['--ttl', '--forever']]) {
     if (pair.every((flag) => flags.has(flag))) throw badRequest(`${pair.join(' cannot be combined with ')}`);
@@ -223,13 +203,11 @@ export function parseOperation(line: string, decoder: TokenDecoder): Transaction
     }
     throw badRequest(`unknown operation ${name}. Use one of ${[...transactionOpNames.keys()].join(', ')}`);
   }
-  for (const text of tokens.filter((token) => /^--[a-z]/i.test(token)))
-    decoder.warn(`${text} is read as a key or value, not as a flag`);
   const options = parseFlagOptions(flags, name, op);
   if (op === 'put' || op === 'append') {
     if (key === undefined || value === undefined || extraTokens.length > 0)
       throw badRequest(`${name} requires exactly one key and one value. Quote text that contains spaces`);
-    return { op, key: parseKey(key, decoder), value: decoder.value(parseValue(value, decoder)), ...options };
+    return { op, key: parseKey(key, decoder), value: decoder.value(parseValue(value)), ...options };
   }
   if (op === 'incr') {
     if (key === undefined || extraTokens.length > 0)

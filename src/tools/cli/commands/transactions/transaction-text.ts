@@ -2,7 +2,7 @@
  * Parses a transaction in the text format of `etcdctl txn`: the comparisons, the operations on success and the
  * operations on failure, separated by empty lines. Throws BAD_REQUEST with the number of the invalid line.
  *
- * Invariant: an extra empty line never moves a write into the else part in silence.
+ * Invariant: an extra empty line never moves a write into the else part.
  */
 import { isUtf8 } from 'node:buffer';
 import { bytesToMapKey, encodingFromBom, isRingraftError, RingraftError } from '../../../../base/index.js';
@@ -72,30 +72,21 @@ function paragraphsOf(lines: readonly NumberedLine[]): Paragraph[] {
  */
 const elseCommentPattern = /^#\s*(else|otherwise|(on )?failure)\b/i;
 
-/** Whether an empty line ends the paragraph, as etcdctl requires of each part. The last of `allLines` follows the last line ending. */
-const endsWithEmptyLine = ({ lines }: Paragraph, allLines: readonly NumberedLine[]): boolean =>
-  allLines.slice(lines.at(-1)?.number, -1).some(({ text }) => text === '');
-
 const isReadOnly = ({ lines }: Paragraph): boolean => lines.every(({ text }) => /^get\s/.test(text));
 
 /** Splits the operations into the then part and the else part when only empty lines separate them. */
 function branchesOf(
   [first, second, third]: readonly Paragraph[],
   allLines: readonly NumberedLine[],
-  decoder: TokenDecoder,
 ): readonly NumberedLine[][] {
   if (first === undefined) return [];
   const [line] = first.lines;
   if (first.emptyLinesBefore > 1) {
     const hasElseLabel = elseCommentPattern.test(allLines[line.number - 2]?.text ?? '');
     // Two empty lines are etcdctl's form of an empty then part. The second empty line may be a mistake, so without a
-    // label this form is accepted only if no write can be lost, or if the text also ends as etcdctl requires.
+    // label this form is accepted only if no write can be lost.
     const mayBeElse = second === undefined && (hasElseLabel || first.emptyLinesBefore === 2);
     if (mayBeElse && (hasElseLabel || isReadOnly(first))) return [[], first.lines];
-    if (mayBeElse && endsWithEmptyLine(first, allLines)) {
-      decoder.warn(`line ${line.number} follows two empty lines, so it begins the else part`);
-      return [[], first.lines];
-    }
     throw lineError(
       line,
       'too many empty lines before this operation. To run it if all comparisons are true, leave one empty line; to run it otherwise, put a line `else` before it',
@@ -121,25 +112,13 @@ function splitSections(lines: readonly NumberedLine[], decoder: TokenDecoder): r
     if (unreachableLine === undefined) return [[], linesOf(paragraphs)];
     // If the first line looks like a misspelt comparison, report that mistake.
     if (firstParagraph !== undefined && /^\w+\s*\(/.test(firstParagraph.lines[0].text)) return [firstParagraph.lines];
-    // A program that writes all three parts may have no comparison for the first.
-    const [lastParagraph, extraParagraph] = otherParagraphs;
-    const hasThreeParts =
-      firstParagraph?.emptyLinesBefore === 1 &&
-      lastParagraph?.emptyLinesBefore === 1 &&
-      (extraParagraph ?? elseLine) === undefined;
-    if (hasThreeParts && (isReadOnly(lastParagraph) || endsWithEmptyLine(lastParagraph, lines))) {
-      decoder.warn(
-        `line ${unreachableLine.number} begins the else part, which never runs, because there is no comparison`,
-      );
-      return [[], firstParagraph.lines, lastParagraph.lines];
-    }
     parseOperations(firstParagraph?.lines ?? [], decoder);
     throw lineError(
       unreachableLine,
       'this begins the else part, which would never run. Add a comparison, or remove the empty line or `else` that separates it',
     );
   }
-  if (elseLine === undefined) return [firstParagraph.lines, ...branchesOf(otherParagraphs, lines, decoder)];
+  if (elseLine === undefined) return [firstParagraph.lines, ...branchesOf(otherParagraphs, lines)];
   return [firstParagraph.lines, linesOf(otherParagraphs), linesOf(paragraphsOf(lines.slice(elseLine.number)))];
 }
 

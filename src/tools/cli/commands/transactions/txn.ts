@@ -3,7 +3,7 @@
 import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../../base/index.js';
 import { type TransactionOutcome, type TransactionResult, transactionOpNames } from '../../../../client/core/index.js';
-import { exitCodes, readAll } from '../../../terminal/index.js';
+import { exitCodes } from '../../../terminal/index.js';
 import { optionalOperand } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
@@ -23,8 +23,8 @@ const jsonItemOf = ({ key, value, op, bucket: _bucket, ...metadata }: Transactio
   ...metadata,
 });
 
-function resultText({ op, found, value, number, bytes }: TransactionOutcome): string {
-  if (value !== undefined) return formatValueCell(value);
+function resultText(context: Context, { op, found, value, number, bytes }: TransactionOutcome): string {
+  if (value !== undefined) return formatValueCell(context, value);
   if (number !== undefined) return String(number);
   if (bytes !== undefined) return `${bytes} bytes`;
   if (op === 'put') return 'stored';
@@ -50,7 +50,7 @@ async function printResult(
     operationName(result.op),
     formatKeyCell(context, result.key),
     result.revision ?? '-',
-    resultText(result),
+    resultText(context, result),
   ]);
   await context.print(
     { succeeded, results: results.map(jsonItemOf) },
@@ -63,7 +63,7 @@ async function printResult(
 }
 
 async function readInput(context: Context, file: string | undefined): Promise<Buffer> {
-  if (file === undefined || file === '-') return readAll(context.io.in);
+  if (file === undefined || file === '-') return context.readInput();
   return readFile(file).catch((cause: unknown) => {
     throw new RingraftError('BAD_REQUEST', `cannot read ${file}: ${messageOf(cause)}`, { cause });
   });
@@ -109,19 +109,17 @@ export const txn = defineCommand({
   epilogue: syntaxHelp,
   async run(context, args) {
     const text = decodeInput(await readInput(context, args.file));
-    const warn = (message: string): void => context.warn(message);
     const parsers = {
-      warn,
       key: (token: string) => context.parseKey(token),
       value: (token: string) => context.parseValue(token),
     };
     const isJson = /^\s*\{/.test(text);
     const parsed = isJson
-      ? parseJsonTransaction(text, warn)
+      ? parseJsonTransaction(text)
       : { request: parseTextTransaction(text, parsers), requestId: undefined };
     const requestId = args.requestId ?? parsed.requestId;
     if (parsed.requestId !== undefined && parsed.requestId !== requestId) {
-      warn('--request-id overrides the requestId of the JSON');
+      throw new RingraftError('BAD_REQUEST', '--request-id differs from the requestId of the JSON. Give only one');
     }
     const client = await context.connectKeyClient();
     const { request } = parsed;

@@ -49,7 +49,7 @@ function textLine(context: Context, change: WatchedChange, value: Buffer): strin
   }
   const time = new Date(context.clock.wallMs()).toTimeString().slice(0, 8);
   const columns = [time, op.padEnd(opWidth), formatKeyCell(context, key), formatRevisionCell(change)];
-  return `${escapeToOneLine([...columns, ...(isPut ? [formatValueCell(value)] : [])].join('  '))}\n`;
+  return `${escapeToOneLine([...columns, ...(isPut ? [formatValueCell(context, value)] : [])].join('  '))}\n`;
 }
 
 /** With JSON output, returns the event as a line. Otherwise writes a message to stderr and returns an empty string. */

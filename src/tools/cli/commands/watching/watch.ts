@@ -3,7 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { type ChangePage, type WatchedKeyRange, WatchPosition } from '../../../../client/connection/index.js';
 import { escapeToOneLine, exitCodes, write } from '../../../terminal/index.js';
-import { warnIfArgumentIsBucket } from '../../connection/bucket-hints.js';
+import { warnIfPrefixIsBucket } from '../../connection/bucket-hints.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { type Arguments, option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
@@ -93,7 +93,7 @@ async function run(context: Context, args: WatchArgs): Promise<number> {
   const keys = parseWatchedKeyRange(context, args);
   const startRevision = args.afterRevision?.toString();
   warnOfPattern(context, args.PREFIX);
-  await warnIfArgumentIsBucket(context, args.PREFIX ?? '', 'a prefix');
+  await warnIfPrefixIsBucket(context, args.PREFIX ?? '');
   let isCaughtUp = false;
   const savedToken = await sinceFile?.read();
   const position = new WatchPosition(savedToken ?? startRevision);
@@ -150,7 +150,7 @@ export const watch = defineCommand({
   name: 'watch',
   describe: 'Watch keys for changes: prints the current keys first, and runs until Ctrl-C',
   takesData: true,
-  readsHelpAsData: true,
+  onlyReads: true,
   args: watchArgs,
   examples: [
     ['kvctl watch -b cities FR/', 'print the keys with the prefix FR/, then their changes'],

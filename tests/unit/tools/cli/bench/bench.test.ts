@@ -5,8 +5,9 @@ import { join } from 'node:path';
 import test from '#ava';
 import { bucketId, type Clock, pause, RingraftError } from '../../../../../src/base/index.js';
 import type { Key, WriteOptions } from '../../../../../src/client/core/index.js';
+import type { ManagerRequest } from '../../../../../src/protocol/wire/index.js';
 import { aBucket, aClusterMap } from '../../../../support/builders/maps.js';
-import { FakeClient, type FakeRunOptions, kvctl } from '../../../../support/fakes/fake-client.js';
+import { FakeClient, type FakeRunOptions, fakeServerEnv, kvctl } from '../../../../support/fakes/fake-client.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
 /** Responds to each operation after a given delay. */
@@ -18,6 +19,7 @@ class SlowClient extends FakeClient {
     super();
     const merging = { kind: 'siblings', writeQuorum: 2, readQuorum: 2, isStrict: false } as const;
     const buckets = [aBucket(), aBucket({ id: bucketId(2), name: 'carts', mode: 'leaderless', merging })];
+    this.onManage = () => ({ done: true, bucket: aBucket(), epoch: 2 });
     this.clusterMap = { map: aClusterMap([], [], { buckets }), leaders: [] };
   }
 
@@ -127,10 +129,32 @@ test('errors are counted by kind', async (t) => {
   const client = new FakeClient();
   client.failure = new RingraftError('TIMEOUT', 'no answer', { happened: 'unknown' });
   const clock = new VirtualClock();
-  const argv = ['bench', '--rate', '100', '-S', '1', '--warmup', '0', '-o', 'json'];
+  const argv = ['bench', '--rate', '100', '-S', '1', '--warmup', '0', '-o', 'json', '-b', 'default'];
   const { code, out } = await clock.until(kvctl(argv, { client, clock }));
   t.is(code, 0);
   t.like(JSON.parse(out.toString()), { ok: 0, failed: 0, unknown: 100, errors: { TIMEOUT: 100 } });
+});
+
+test('without -b the keys go to a temporary bucket, which is removed also after Ctrl-C or a failure', async (t) => {
+  for (const [ending, exitCode] of [
+    ['time', 0],
+    ['Ctrl-C', 130],
+    ['failure', 5],
+  ] as const) {
+    const clock = new VirtualClock();
+    const client = new SlowClient(clock, 4);
+    const interrupt = new AbortController();
+    if (ending === 'Ctrl-C') clock.after(500, () => interrupt.abort());
+    if (ending === 'failure') client.putMany = () => Promise.reject(new RingraftError('NO_LEADER', 'no leader'));
+    const argv = ['bench', '--op', 'mixed', '-N', '10', '--rate', '20', '-S', '1', '--warmup', '0'];
+    const env = { ...fakeServerEnv, KVCTL_BUCKET: 'carts' };
+    t.is((await clock.until(kvctl(argv, { client, clock, env, signal: interrupt.signal }))).code, exitCode);
+    const [creation, ...load] = client.calls;
+    const { op, name } = (creation?.options ?? {}) as ManagerRequest & { name: string };
+    t.regex(`${op} ${name}`, /^createBucket bench-\d+$/);
+    t.like(load.pop()?.options, { op: 'removeBucket', name }, ending);
+    t.deepEqual([...new Set(load.map(({ bucket }) => bucket))], ending === 'failure' ? [] : [name]);
+  }
 });
 
 test('Ctrl-C ends it early with the report of what was done, and exit code 130', async (t) => {
@@ -142,7 +166,7 @@ test('Ctrl-C ends it early with the report of what was done, and exit code 130',
   const { code, out } = await clock.until(kvctl(argv, { client, clock, signal: interrupt.signal }));
   t.is(code, 130);
   t.regex(out.toString(), /put +100 .*\n(.*\n)+interrupted after measuring for 2\.5 s\n/);
-  const json = await bench([...argv.slice(1), '-o', 'json'], { signal: interrupt.signal });
+  const json = await bench([...argv.slice(1), '-o', 'json', '-b', 'default'], { signal: interrupt.signal });
   t.like(JSON.parse(json.out.toString()), { isInterrupted: true, ok: 0, seconds: 0 });
 });
 

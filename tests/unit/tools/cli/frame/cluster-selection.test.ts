@@ -73,7 +73,7 @@ test('a cluster name alone, or an empty NATS_URL, names no server; an empty --se
     }
     const empty = await kvctl(['put', 'k', 'v', ...where, '--server', ''], { env: { NATS_URL: 'nats://a:1' } });
     t.is(empty.code, 2);
-    t.is(empty.err, 'kvctl: BAD_REQUEST: --server is empty: it must be the URL of a NATS server\n');
+    t.is(empty.err, 'kvctl: --server must not be empty. Give a value, or leave it out\n');
     t.deepEqual(empty.requests, []);
   }));
 

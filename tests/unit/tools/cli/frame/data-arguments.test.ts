@@ -127,12 +127,11 @@ test('a request for help that cannot be data exits with 0', async (t) => {
   }
 });
 
-test('a valid line that is a habit of another tool gets a warning', async (t) => {
+test('a read that is a habit of another tool gets a warning', async (t) => {
   for (const [line, warning] of [
-    ['put k v EX 60', /EX is stored/],
     ['-p 6379 keys', /-p is read as --prefix, not as a port/],
     ['-n 1 keys', /-n is read as --limit, not as a database/],
-    ['put k --keep-ttl true', /"true" is read as the value of --keep-ttl.*\n.*the value is empty/],
+    ['scan --reverse true', /"true" is read as the value of --reverse/],
   ] as const) {
     const { code, err } = await kvctl(line.split(' '));
     t.is(code, 0, line);
@@ -161,11 +160,8 @@ test('a write that finds no leader says what to check', async (t) => {
   }
 });
 
-test('at a terminal, a command on several keys names them', async (t) => {
+test('at a terminal, del names the keys that it deleted', async (t) => {
   const options = { client: new FakeClient(), errIsTTY: true };
-  t.is(
-    (await kvctl(['put', 'greeting', 'hello', 'big', 'world'], options)).err,
-    'stored 2 keys: greeting, big. To store one value with spaces, quote it\n',
-  );
+  await kvctl(['mset', 'greeting', 'hello', 'big', 'world'], options);
   t.is((await kvctl(['del', 'big', 'greeting'], options)).err, 'deleted 2 keys of bucket default: big, greeting\n');
 });

@@ -38,15 +38,11 @@ test("set honours the TTL options and NX of Redis' SET, in any case and order", 
   t.like((await ran('set k v EX 60', [], { KVCTL_TTL: '1h' })).calls[0]?.options, { ttlMs: 60_000 });
 });
 
-test('put takes every word as a key or a value, and so does set if the words are not options', async (t) => {
+test('several pairs need mset, and the key and value of set are never options', async (t) => {
   const expected: Readonly<Record<string, string>> = {
-    'put k v EX 60': 'k=v EX=60',
-    'put k v NX XX': 'k=v NX=XX',
-    'set a 1 b 2': 'a=1 b=2',
+    'mset k v EX 60': 'k=v EX=60',
     'set EX 60': 'EX=60',
     'set k NX': 'k=NX',
-    'set a EX b GET': 'a=EX b=GET',
-    'set ny 1 nx 2 get 3': 'ny=1 nx=2 get=3',
   };
   for (const [line, stored] of Object.entries(expected)) t.like(await ran(line), { code: 0, stored }, line);
 });
@@ -69,8 +65,24 @@ test('a line with a word that would be lost or misread is refused by its name, a
     'set k v EXAT 60': /EXAT 60 is in the past/,
     'set k v EX 1 PX 2': /PX sets a second TTL/,
     'set k v EX 1 --ttl 2': /EX sets a second TTL/,
-    'set k v EX 60 b 2': /"b" is not an option/,
-    'set k v b 2 EX 60': /EX is an option .* --ttl/,
+    'set k v EX 60 b 2': /unexpected "b" after the value/,
+    'set k v a 2': /unexpected "a"/,
+    'put k v EX 60': /unexpected "EX" .* --ttl/,
+    'put motd shop a closed': /unexpected "a" .* Quote .* `kvctl mset`/,
+    'put a': /standard input is empty.* `kvctl put a ''`/,
+    'del --prefix a -p b --yes': /--prefix is given more than once/,
+    'del -yp a --prefix=b': /--prefix is given more than once/,
+    'put a --from-file x --fromFile /dev/null': /--from-file is given more/,
+    'backup prune d --remove-cluster x --remove-cluster y': /--remove-cluster is given more/,
+    'del a --purge true': /"true" is read as the value of --purge/,
+    '-p 6379 del --yes': /-p is read as --prefix/,
+    'lock job true -t 5': /-t is read as an option of kvctl/,
+    'backup restore d -b users': /--bucket does not select/,
+    'del --yes --prefix ': /--prefix must not be empty. To delete all keys, .*`kvctl bucket rm BUCKET`/,
+    'del a -b ': /--bucket must not be empty/,
+    'del a --config ': /--config must not be empty/,
+    'del a --state-dir ': /--state-dir must not be empty/,
+    'backup prune --dry-run --keep 1 ': /the directory must not be empty. Give a value\n/,
     'keys --filter a --filter b': /--filter can be given only once/,
     'del a --keys b': /unknown option --keys\b/,
     'put a v --value w': /unknown option --value\b/,
@@ -90,14 +102,9 @@ test('a line with a word that would be lost or misread is refused by its name, a
   }
 });
 
-test('a doubtful line does what it did in release 0.2, with a warning', async (t) => {
+test('a doubt about a read, or an option without effect, is only a warning', async (t) => {
   for (const [line, expected, warning] of [
-    ['set k v px 10 py 20', { code: 0, stored: 'a=old b=old k=v px=10 py=20' }, /px is stored as a key/],
-    ['set k v NX 60', { code: 0, stored: 'a=old b=old k=v NX=60' }, /NX is stored as a key/],
-    ['set k v EX Exeter', { code: 0, stored: 'a=old b=old k=v EX=Exeter' }, /EX is stored as a key/],
-    ['del --prefix a -p b --yes', { code: 0, stored: 'a=old' }, /--prefix is given more than once/],
-    ['del -yp a --prefix=b', { code: 0, stored: 'a=old' }, /--prefix is given more than once/],
-    ['put k --from-file x --fromFile /dev/null', { code: 0, stored: 'a=old b=old k=' }, /--from-file is given more/],
+    ['keys -p a -p b', { code: 0, out: 'b\n' }, /--prefix is given more than once/],
     ['find age --count --rank a', { code: 0 }, /--rank has no effect/],
     ['elect primary --wait 5s', { code: 3 }, /--wait has no effect without a value/],
   ] as const) {
@@ -106,7 +113,7 @@ test('a doubtful line does what it did in release 0.2, with a warning', async (t
     t.regex(result.err, warning, line);
   }
   const watched = await kvctl(['watch', '--key', 'a', '--key', 'b'], { signal: AbortSignal.abort() });
-  t.regex(watched.err, /--key is given more than once: only the last/);
+  t.regex(watched.err, /--key is given more than once, and only the last/);
   t.regex((await ran('shard move 1 --cancel --wait')).err, /^kvctl: --cancel does not wait/);
   t.regex((await ran('backup restore nowhere orders --settings')).err, /--settings is ignored.*NOT_FOUND/s);
   t.regex(
@@ -152,13 +159,26 @@ test('an argument that had no effect is explained on standard error', async (t) 
   t.regex((await kvctl(['watch', 'a.>'], { signal: AbortSignal.abort() })).err, /pattern\. Use a\. instead/);
 });
 
-test('a first argument that names a bucket is still a key, with a warning', async (t) => {
-  const warning = 'kvctl: users is read as a key in bucket default. To use the bucket users, pass -b users\n';
-  t.like(await ran('put users anna'), { code: 0, err: warning });
-  t.like(await ran('put users anna -b default'), { code: 0, err: '' });
-  const deleted = await ran('del users anna', ['anna']);
-  t.is(deleted.code, 3);
-  t.regex(deleted.err, new RegExp(`^kvctl: NOT_FOUND: .*: users\n${warning}deleted 1 key .*: anna\n$`));
-  t.regex((await ran('del users')).err, /pass -b users/);
-  t.regex((await ran('count users')).err, /pass -b users/);
+test('a write whose first key is the name of a bucket is refused, unless the line removes the doubt', async (t) => {
+  const writes = ['del users anna', 'del users', 'put users anna', 'mset users 1 anna 2', 'cas users old new'];
+  writes.push('incr users', 'append users anna', 'touch users --ttl 1', 'revert users 1', 'getdel users');
+  writes.push('add users anna red', 'remove users anna red', 'edit users []', 'enable users', 'disable users');
+  for (const line of writes) {
+    const result = await ran(line, ['users', 'anna']);
+    t.like(result, { code: 2, stored: 'users=old anna=old' }, line);
+    t.deepEqual(result.calls, [], line);
+    t.regex(result.err, /users is a bucket.* write -b users;.* add -b default\n$/, line);
+  }
+  for (const line of ['del users anna -b default', 'del -- users anna', 'del anna users'])
+    t.like(await ran(line, ['users', 'anna']), { code: 0, err: '', stored: '' }, line);
+  t.like(await ran('get users', ['users']), { code: 0, out: 'old' });
+});
+
+test('input that Ctrl-C may have cut short is not written', async (t) => {
+  for (const line of ['put a', 'append a', 'txn']) {
+    const client = new FakeClient();
+    const input = [Buffer.from('del a')];
+    t.is((await kvctl(line.split(' '), { client, input, signal: AbortSignal.abort() })).code, 130, line);
+    t.deepEqual(client.calls, [], line);
+  }
 });

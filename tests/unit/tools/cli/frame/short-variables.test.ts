@@ -34,7 +34,7 @@ test('two prefixes on the line are refused, even if one equals the variable or i
 });
 
 test('KVCTL_W is the quorum of writes to a leaderless bucket, and of no others', async (t) => {
-  const writes = ['put k v', 'put a 1 b 2', 'del us/1', 'del us/1 us/2', 'del -y -p us/', 'incr n'];
+  const writes = ['put k v', 'mset a 1 b 2', 'del us/1', 'del us/1 us/2', 'del -y -p us/', 'incr n'];
   for (const line of writes) {
     t.like(await ran(`${line} -b carts`, { KVCTL_W: '3' }), { code: 0, options: { writeQuorum: 3 } }, line);
     t.like(await ran(`${line} -b carts -W1`, { KVCTL_W: '3' }), { code: 0, options: { writeQuorum: 1 } }, line);

@@ -45,7 +45,7 @@ test('a value may be `help`; after a command that takes no data it requests help
   const client = new FakeClient();
   t.is((await kvctl(['put', 'k', 'help'], { client })).code, 0);
   t.is(client.valueOf('k')?.toString(), 'help');
-  t.is((await kvctl(['-b', 'default', 'put', 'k', 'v', 'help', 'help'], { client })).code, 0);
+  t.is((await kvctl(['-b', 'default', 'mset', 'k', 'v', 'help', 'help'], { client })).code, 0);
   t.is(client.valueOf('help')?.toString(), 'help');
   for (const argv of [
     ['status', 'help'],

@@ -29,9 +29,9 @@ test('set is put, rm and delete are del, ls is scan', async (t) => {
   }
 });
 
-test('put stores several pairs in one request, with the same TTL', async (t) => {
+test('mset stores several pairs in one request, with the same TTL', async (t) => {
   const client = new FakeClient();
-  const { code, out, err } = await kvctl(['put', 'a', '1', 'b', '', '--ttl', '5m', '--', '-c', '-3'], { client });
+  const { code, out, err } = await kvctl(['mset', 'a', '1', 'b', '', '--ttl', '5m', '--', '-c', '-3'], { client });
   t.deepEqual([code, out.toString(), err], [0, '', '']);
   t.deepEqual(client.calls, [{ method: 'putMany', bucket: 'default', options: { timeoutMs: 5000, ttlMs: 300_000 } }]);
   t.deepEqual(
@@ -40,14 +40,14 @@ test('put stores several pairs in one request, with the same TTL', async (t) => 
   );
 });
 
-test('put reports each pair that failed, stores the rest, and exits with the code of the worst failure', async (t) => {
+test('mset reports each pair that failed, stores the rest, and exits with the code of the worst failure', async (t) => {
   const long = 'x'.repeat(101);
   const client = new FakeClient();
-  const some = await kvctl(['put', long, '1', 'b', '2', '', '3'], { client });
+  const some = await kvctl(['mset', long, '1', 'b', '2', '', '3'], { client });
   t.is(some.code, 2);
   t.is(some.err, `kvctl: TOO_LARGE: ${long}: key too long\nkvctl: BAD_REQUEST: '': the key is empty\n`);
   t.deepEqual(keysOf(client), ['b']);
-  const json = await kvctl(['put', long, '1', 'b', '2', '-o', 'json'], { client });
+  const json = await kvctl(['mset', long, '1', 'b', '2', '-o', 'json'], { client });
   t.is(json.code, 1);
   t.is(json.err, '');
   t.deepEqual(JSON.parse(json.out.toString()), [
@@ -58,7 +58,7 @@ test('put reports each pair that failed, stores the rest, and exits with the cod
     { ok: true, result: { revision: 1 } },
     { ok: false, error: new RingraftError('TIMEOUT', 'no answer', { happened: 'unknown' }) },
   ];
-  const late = await kvctl(['put', 'a', '1', 'b', '2'], { client });
+  const late = await kvctl(['mset', 'a', '1', 'b', '2'], { client });
   t.is(late.code, 6);
   t.regex(late.err, /^kvctl: TIMEOUT: outcome unknown \(.*\): b: no answer\n$/);
 });
@@ -67,10 +67,10 @@ test('invalid pairs are refused before anything is sent', async (t) => {
   for (const [argv, reason] of [
     [['a', '1', 'b'], /"b" has no value/],
     [['a', '1', 'a', '2'], /"a" is given more than once/],
-    [['a', '1', 'b', '2', '--from-file', 'f'], /--from-file cannot be used with several keys/],
-    [['a', '1', 'b', '2', '--request-id', 'x'], /--request-id cannot be used with several keys/],
+    [['a', '1', 'b', '2', '--from-file', 'f'], /unknown option --from-file/],
+    [['a', '1', 'b', '2', '--request-id', 'x'], /unknown option --request-id/],
   ] as const) {
-    const { code, err, requests } = await kvctl(['put', ...argv], { input: [Buffer.from('input')] });
+    const { code, err, requests } = await kvctl(['mset', ...argv], { input: [Buffer.from('input')] });
     t.is(code, 2, argv.join(' '));
     t.regex(err, reason);
     t.is(requests.length, 0);

@@ -53,7 +53,7 @@ test('a table that truncates values says once how to get them in full', async (t
   const client = await started();
   await client.put('users', 'short', 'and so on…');
   const commands = [['find', 'n'], ['scan']];
-  const run = (...args: string[]) => kvctl([...args, '-b', 'users'], { client });
+  const run = (...args: string[]) => kvctl([...args, '-b', 'users'], { client, isTTY: true });
   for (const command of commands) t.is((await run(...command)).err, '');
   for (const key of ['d', 'e']) await client.put('users', key, 'x'.repeat(61));
   for (const command of commands) {

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import test from '#ava';
 import { RingraftError } from '../../../../../../src/base/index.js';
 import type { ScanItem } from '../../../../../../src/client/core/index.js';
-import { FakeClient, kvctl } from '../../../../../support/fakes/fake-client.js';
+import { FakeClient, fakeServerEnv, kvctl } from '../../../../../support/fakes/fake-client.js';
 import { fc } from '../../../../../support/fast-check.js';
 
 async function filled(): Promise<FakeClient> {
@@ -22,8 +22,9 @@ async function filled(): Promise<FakeClient> {
 const scan = async (...argv: string[]): Promise<string> =>
   (await kvctl(['scan', ...argv], { client: await filled() })).out.toString();
 
-test('the table has a heading, aligned columns and values cut to one line', async (t) => {
-  const lines = (await scan()).split('\n');
+test('at a terminal the table has a heading, aligned columns and values cut to one line', async (t) => {
+  const options = { client: await filled(), isTTY: true, env: { ...fakeServerEnv, NO_COLOR: '1' } };
+  const lines = (await kvctl(['scan'], options)).out.toString().split('\n');
   t.regex(lines[0] ?? '', /^KEY +REVISION +VALUE$/);
   t.regex(lines[1] ?? '', /^a\/1 +1 +one$/);
   t.regex(lines[2] ?? '', /^a\/2 +2 +two lines$/);

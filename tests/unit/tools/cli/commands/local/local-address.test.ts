@@ -25,6 +25,7 @@ test('--port precedes a newly configured port, the last ports and the default', 
   t.deepEqual(portsFor({ savedAddress }), { client: [5000], leaf: [5001] });
   t.deepEqual(portsFor({ savedAddress, port: 6000 }), { client: [6000], leaf: [5001] });
   t.deepEqual(portsFor({ savedAddress, port: 0 }), { client: [], leaf: [] });
+  t.deepEqual(portsFor({ port: 0, configuredPort: 4222 }), { client: [], leaf: [] });
   t.deepEqual(portsFor({ savedAddress, configuredPort: 7000 }), { client: [7000], leaf: [] });
   t.deepEqual(
     portsFor({ savedAddress: { ...savedAddress, configuredPort: 7000 }, configuredPort: 7000 }).client,

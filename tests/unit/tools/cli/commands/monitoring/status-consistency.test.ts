@@ -74,12 +74,13 @@ test('no part of the status contradicts another', async (t) => {
     const rules = {
       headline: sentence.startsWith(verdict.sentence) && sentence.toLowerCase().startsWith(verdict.state),
       check: { 0: 'healthy', 1: 'degraded', 5: 'down' }[checked.code] === verdict.state,
+      exitCode: code === checked.code,
       healthy: healthy === (verdict.state === 'healthy'),
       faultless: healthy || drawn.some((each) => each !== 'ok'),
       faulty: !healthy || drawn.slice(1).every((each) => each === 'ok'),
       nothingWrong: !healthy || (code === 0 && ready.code === 0 && !/problem:|REBUILDING/.test(text)),
       leaders: /has no (leader|majority)/.test(sentence) === text.includes('0 of 1 shards have a leader'),
-      unled: leaderless === 0 || (code === 1 && nodes[0].leaders === 0),
+      unled: leaderless === 0 || (code === 5 && nodes[0].leaders === 0),
       down: (verdict.state === 'down') === (margin === -1),
       noMargin: /no margin|one more failure [wc]ould stop/.test(sentence) === (margin === 0),
       survives: /survives? (\w+)/.exec(sentence)?.[1]?.replace('one', '1') === (margin > 0 ? `${margin}` : undefined),
@@ -105,8 +106,7 @@ test('every command names the node that waits for a snapshot', async (t) => {
   const client = clusterOf(['ok', 'ok', 'snapshot']);
   const reason = /n3 is not ready: its replica of the system shard needs a snapshot/;
   for (const [line, expected] of Object.entries({
-    status: 0,
-    'status --check': 1,
+    status: 1,
     'cluster status': 1,
     'node ready': 1,
   })) {

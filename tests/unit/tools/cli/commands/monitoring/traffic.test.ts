@@ -35,6 +35,19 @@ test('hot combines the keys of all nodes, and gives advice when one stands out',
   t.notRegex(text, /more hash tags/);
 });
 
+test('hot and slow list only keys of existing buckets', async (t) => {
+  const client = clientOf();
+  const keys = [key('anna', 0, 200), { ...key('gate', 0, 900), bucketId: 65_535 }];
+  const slow = keys.map(({ key, bucketId }) => ({ key, bucketId, atMs: 0, kind: 2, shardId: 1, tookMs: 9 }));
+  const shards = [{ shardId: 1, readsPerSecond: 0, writesPerSecond: 1100 }];
+  client.trafficOf = () => ({ seconds: 30, keys, tags: keys, shards, slow });
+  for (const command of ['hot', 'slow']) {
+    const text = (await kvctl([command], { client })).out.toString();
+    t.regex(text, /anna +default/);
+    t.notRegex(text, /gate|65535/);
+  }
+});
+
 test('hot reports shards even when the load on keys is uniform', async (t) => {
   const client = clientOf();
   const shards = [{ shardId: 1, readsPerSecond: 0, writesPerSecond: 100 }];

@@ -57,12 +57,11 @@ test('autoscale refuses what cannot work', async (t) => {
   }
 });
 
-test('of two shell commands for --add or --remove the last one wins, with a warning', async (t) => {
+test('two shell commands for --add or --remove are refused', async (t) => {
   for (const option of ['--add', '--remove']) {
-    // The last command is blank, which is refused. So is `--min 2`, but only after the commands were accepted.
-    const argv = ['autoscale', '--min', '2', '--max', '4', '--add', 'true', '--remove', 'true', option, ' '];
+    const argv = ['autoscale', '--min', '2', '--max', '4', '--add', 'true', '--remove', 'true', option, 'false'];
     const { err } = await kvctl(argv, { client: busyClient() });
-    t.regex(err, new RegExp(`^kvctl: ${option} is given more than once.*\\n.*--add and --remove`));
+    t.regex(err, new RegExp(`nothing was done: ${option} is given more than once`));
   }
 });
 

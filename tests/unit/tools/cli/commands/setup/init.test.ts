@@ -305,7 +305,7 @@ test('the kind of a bucket is chosen with --bucket-kind, or left open with --no-
   const kinds = (): unknown => JSON.parse(read('cluster.config.json')).buckets.slice(1);
   for (const [kind, message] of [
     ['orders', /expected BUCKET=KIND, not \\"orders\\"/],
-    ['orders=leaderless', /unknown kind.*siblings/],
+    ['orders=sorted', /unknown kind.*siblings/],
     ['order=ordered', /\\"order\\" must also be granted with --app/],
     ['default=ordered', /the bucket default is already in the configuration file/],
     ['orders=ordered,orders=set', /named twice/],
@@ -322,8 +322,8 @@ test('the kind of a bucket is chosen with --bucket-kind, or left open with --no-
     { name: 'carts', id: 4 },
   ]);
   t.is((await run('--add-app', 'web:pages', '--bucket-kind', 'pages=ordered')).code, 2);
-  const { users } = await init(...app, '--force', '--no-buckets', '--bucket-kind', 'carts=sharded');
-  t.deepEqual(kinds(), [{ name: 'carts', id: 2 }]);
+  const { users } = await init(...app, '--force', '--no-buckets', '--bucket-kind', 'carts=leaderless');
+  t.deepEqual(kinds(), [{ name: 'carts', id: 2, mode: 'leaderless' }]);
   t.true(users.at(-1)?.publish.includes('kv.put.orders'));
   t.is(loadConfig(path('cluster.config.json')).buckets.length, 2);
 });

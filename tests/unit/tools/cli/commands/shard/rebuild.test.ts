@@ -125,10 +125,10 @@ test('status shows damaged and unfinished replicas, and is then unhealthy', asyn
   const learner = shard({ shardId: shardId(8), role: 'learner' });
   const client = clusterOf([damaged, learner]);
   const drawn = await kvctl(statusArguments, { client });
-  t.is(drawn.code, 1, drawn.err);
+  t.is(drawn.code, 5, drawn.err);
   t.regex(drawn.out.toString(), /REBUILDING\n.* 2\n/);
   const { code, out } = await kvctl([...statusArguments, '-o', 'json'], { client });
-  t.is(code, 1);
+  t.is(code, 5);
   t.like(JSON.parse(out.toString()), {
     healthy: false,
     nodes: [{ id: 'n2', damaged: [{ shardId: 7, reason: 'segment 3 does not read' }], rebuilding: 2 }],

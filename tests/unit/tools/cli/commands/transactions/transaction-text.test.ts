@@ -7,8 +7,7 @@ import {
 } from '../../../../../../src/tools/cli/commands/transactions/transaction-text.js';
 import { FakeClient, kvctl } from '../../../../../support/fakes/fake-client.js';
 
-const warn = (): void => {};
-const read = { warn, key: (text: string) => Buffer.from(text), value: (text: string) => Buffer.from(text) };
+const read = { key: (text: string) => Buffer.from(text), value: (text: string) => Buffer.from(text) };
 const parse = (text: string) => parseTextTransaction(text, read);
 const key = (text: string): Buffer => Buffer.from(text);
 
@@ -72,54 +71,26 @@ test('texts that differ in signs, empty lines, labels or quotes alone mean the s
     ['value(k) = 7\n\n# success requests:\n\n# failure requests:\nput a 1\n\n', 'value(k) = 7\nelse\nput a 1'],
     ['value(k) = 7\n\n\nget k\n', 'value(k) = 7\nelse\nget k'],
     ['touch a --forever', 'touch a'],
+    ["value(k) = 'it's'", `value(k) = "it's"`],
+    ['value(k)=<b>', 'value(k) = "<b>"'],
+    ['value(k)!=~/bin', 'value(k) != "~/bin"'],
+    ['"put" "a" "1" "--ttl" "1s"', 'put a 1 --ttl 1s'],
   ] as const) {
     t.deepEqual(parse(text), parse(plain), text);
   }
   t.like(parse('value(k) = 7\nelse\nput a 1'), { do: { length: 0 }, else: [{ op: 'put' }] });
 });
 
-test('texts for release 0.2 keep their meaning, with a warning where another is likely', (t) => {
-  for (const [text, plain, warning] of [
-    ['value(k) = 7\n\n\nput a 1\n\n', 'value(k) = 7\nelse\nput a 1', /line 4 .* begins the else part/],
-    ['value(k) = in progress', 'value(k) = "in progress"', /all of "in progress"/],
-    ["value(k) = 'it's'", `value(k) = "it's"`, /^$/],
-    ['value(k)=<b>', 'value(k) = "<b>"', /^$/],
-    ['value(k)!=~/bin', 'value(k) != "~/bin"', /^$/],
-    ["put a '90s", `put a "'90s"`, /no closing quote/],
-    ['put --color --dark --ttl 1s', 'put "--color" "--dark" --ttl 1s', /--color is read as a key.*--dark/],
-    ['"put" "a" "1" "--ttl" "1s"', 'put a 1 --ttl 1s', /^$/],
-  ] as const) {
-    const warnings: string[] = [];
-    t.deepEqual(parseTextTransaction(text, { ...read, warn: (message) => warnings.push(message) }), parse(plain), text);
-    t.regex(warnings.join(), warning, text);
-  }
-  t.like(parse('\nput a 1\n\nget a\n'), { if: { length: 0 }, do: [{ op: 'put' }], else: [{ op: 'get' }] });
-});
-
-test('JSON fields that cannot change their part are ignored with a warning', (t) => {
-  const warnings: string[] = [];
-  const { request } = parseJsonTransaction(
-    '{"if":[{"key":"a","op":"=","value":"1","valueB64":"MQ=="}],"then":[{"op":"del","key":"a","keyB64":null,"value":null,"ttlMs":5}]}',
-    (message) => warnings.push(message),
-  );
-  t.deepEqual(request, { if: [{ key: key('a'), value: key('1') }], do: [{ op: 'delete', key: key('a') }], else: [] });
-  t.deepEqual(warnings, [
-    'item 1 of "if": the field op has no effect',
-    'item 1 of "then": the field ttlMs has no effect',
-  ]);
-});
-
 test('a condition that is null is refused', (t) => {
   for (const name of ['expectedRevision', 'expectedValue', 'ifAbsent']) {
     const text = `{"then":[{"op":"put","key":"a","value":"1","${name}":null}]}`;
-    t.throws(() => parseJsonTransaction(text, (message) => t.fail(message)), { code: 'BAD_REQUEST' });
+    t.throws(() => parseJsonTransaction(text), { code: 'BAD_REQUEST' });
   }
 });
 
 test('null in any other JSON field means that the field is absent', (t) => {
   const { request } = parseJsonTransaction(
     '{"if":[{"key":"a","bucket":null,"is":null,"revision":0,"number":null}],"then":[{"op":"put","key":"a","value":"1","ttlMs":null}],"timeoutMs":null}',
-    (message) => t.fail(message),
   );
   t.deepEqual(request, {
     if: [{ key: key('a'), revision: 0 }],
@@ -157,6 +128,11 @@ test('a meaningless or ambiguous text is refused with its line number', (t) => {
     ['value(a) = 1\n\n\nput b 1', 4, /leave one empty line/],
     ['value(a) = 1\n\n\nput b 1\n', 4, /leave one empty line/],
     ['\nput a 1\n\nput b 1\n', 4, /else part, which would never run/],
+    ['value(a) = 1\n\n\nput b 1\n\n', 4, /leave one empty line/],
+    ['\nput a 1\n\nput b 1\n\n', 4, /else part, which would never run/],
+    ['value(a) = in progress', 1, /Quote a value that contains spaces/],
+    ["put a '90s", 1, /closing quote/],
+    ['put a --dark', 1, /quote a key or value that begins with two dashes/],
     ['value(a) = 1 then put b 1', 1, /unexpected text after the compared value/],
     ['value(a) = 1\n\n# the order\n\nput b 1', 5, /leave one empty line/],
     ['value(a) = 1\n\nget a\n\n\nget b', 6, /three parts/],
@@ -192,7 +168,6 @@ test('a meaningless or ambiguous text is refused with its line number', (t) => {
 test('the JSON form is that of kv.txn', (t) => {
   const { request, requestId } = parseJsonTransaction(
     '{"if":[{"key":"a","revision":0}],"then":[{"op":"del","keyB64":"/w==","expectedValue":"\\"a\\":"}],"requestId":"r"}',
-    warn,
   );
   t.deepEqual(request, {
     if: [{ key: key('a'), revision: 0 }],
@@ -217,9 +192,10 @@ test('JSON with a field that is unknown, repeated, mistyped or misplaced is refu
     [operation('"op":"put","key":"a","value":"1","revision":3'), /item 2 of "then": unknown field revision/],
     [operation('"op":"put","key":"a"'), /value is required/],
     [operation('"op":"incr","key":"a","value":"5"'), /unknown field value/],
+    [operation('"op":"del","key":"a","value":"only if it is this"'), /unknown field value/],
     [operation('"op":"del","key":"a","ttl":5'), /unknown field ttl/],
   ] as const) {
-    t.throws(() => parseJsonTransaction(text, warn), { code: 'BAD_REQUEST', message: said }, text);
+    t.throws(() => parseJsonTransaction(text), { code: 'BAD_REQUEST', message: said }, text);
   }
 });
 
@@ -232,11 +208,11 @@ test('a byte-order mark names the encoding, and bytes that are no text are refus
   });
 });
 
-test('--request-id overrides the request id of the JSON', async (t) => {
+test('a --request-id that differs from the one in the JSON is refused', async (t) => {
   const client = new FakeClient();
   const input = [Buffer.from('{"then":[{"op":"incr","key":"a"}],"requestId":"one"}')];
-  t.regex((await kvctl(['txn', '--request-id', 'other'], { client, input })).err, /--request-id overrides/);
-  t.like(client.calls[0]?.options, { options: { requestId: 'other' } });
+  t.regex((await kvctl(['txn', '--request-id', 'other'], { client, input })).err, /--request-id differs/);
+  t.deepEqual(client.calls, []);
 });
 
 test('exit code 4 when a comparison fails and there is no else branch', async (t) => {

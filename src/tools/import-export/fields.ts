@@ -9,7 +9,7 @@ import { decodeText, type Encoding, encodings, parseDuration } from '../../base/
 import { joinKeyParts, splitKeyColumns } from './composite-key.js';
 import { expiriesIn, tryParseJson } from './member-expiries.js';
 import type { ImportedRecord, ImportReporter } from './record.js';
-import { errorAtLine, quotedExcerpt, withAdvice } from './record-errors.js';
+import { errorAtLine, quotedExcerpt, withAdvice, withKey } from './record-errors.js';
 import { siblingsIn } from './siblings.js';
 
 /** A row of an input file. Field values are strings or, in JSON, any JSON value. */
@@ -162,7 +162,11 @@ function standardRowReader(options: ColumnOptions): RowReader {
       else if (name === 'key') fieldValues.key = keyOf(row, writtenName);
       else fieldValues[name as StandardField] = row.textOf(writtenName);
     }
-    return standardRecord(fieldValues, row, options);
+    try {
+      return standardRecord(fieldValues, row, options);
+    } catch (error) {
+      throw withKey(fieldValues.key ?? '', error);
+    }
   };
 }
 
@@ -346,10 +350,14 @@ export function columnReader(options: ColumnOptions): (row: InputRow, name?: str
   return (row, name = '') => {
     const { line, source } = row;
     const key = readKey?.(row) ?? decodeField(name, options.keyEncoding, 'key', line);
-    const value =
-      options.value === undefined
-        ? Buffer.from(row.asJson())
-        : decodeField(textIn(...resolveField(row, options.value)), options.valueEncoding, 'value', line);
-    return { key, value, line, source };
+    try {
+      const value =
+        options.value === undefined
+          ? Buffer.from(row.asJson())
+          : decodeField(textIn(...resolveField(row, options.value)), options.valueEncoding, 'value', line);
+      return { key, value, line, source };
+    } catch (error) {
+      throw withKey(key, error);
+    }
   };
 }

@@ -87,7 +87,7 @@ export async function openRecords(input: AsyncIterable<Uint8Array>, options: Imp
   if (isRedisFile(head)) {
     refuseTableAndJsonOptions('a Redis dump', options);
     if (options.redisLeftOut !== undefined) await refuseIfUnrelatedFile(options.redisLeftOut);
-    return { description: 'a Redis file', records: readRedis(stream, options) };
+    return { description: 'a Redis file', records: readRedis(stream, options), isBinary: true };
   }
   const { format } = options;
   if (format === 'redis' || options.redisLeftOut !== undefined) {
@@ -100,6 +100,11 @@ export async function openRecords(input: AsyncIterable<Uint8Array>, options: Imp
     options.notify('--redis-database is ignored, because the file is not a Redis dump');
   const encoding = detectEncoding(head, options.encoding);
   const headText = new TextDecoder(encoding).decode(head, { stream: true });
+  // A value may have a zero byte, but a header has none, and neither has text in a legacy encoding.
+  if (/^[^\n]*\0/.test(headText) || (headText.includes('\0') && headText.includes('\ufffd'))) {
+    const advice = 'Export the data as CSV or JSON, as `etcdctl get --prefix "" -w json` does for etcd';
+    throw new RingraftError('BAD_REQUEST', `the file is binary, and not a Redis dump. ${advice}`);
+  }
   if (options.skipLines === undefined && looksLikeMarkup(headText)) {
     const hint = 'A download may have returned an error page or a preview: download the raw file';
     throw new RingraftError('BAD_REQUEST', `the file is an HTML page or XML, which cannot be imported. ${hint}`);

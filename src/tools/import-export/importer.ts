@@ -42,7 +42,7 @@ import {
   neverExpires,
   type RecordGroups,
 } from './record.js';
-import { badRecord, detachString, errorAtLine } from './record-errors.js';
+import { badRecord, detachString, errorOfRecord } from './record-errors.js';
 import { estimateRecordBytes } from './record-groups.js';
 import { siblingsNotSupported, storeSiblings } from './siblings.js';
 
@@ -78,6 +78,8 @@ export type StoreRecordsOptions = {
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
   readonly onStored?: (records: readonly ImportedRecord[]) => void;
+  /** Receives each key that `ifAbsent` found in the bucket. */
+  readonly onPresent?: (key: Buffer) => void;
   /** Receives each record that cannot be stored. If undefined, the first such record stops the import. */
   readonly onRejected?: ((rejectedRecord: BadRecord) => void) | undefined;
   readonly ifAbsent?: boolean;
@@ -158,7 +160,7 @@ type Batch = {
   /** Records with an empty key. Each is rejected when the batch is sent; they do not count as duplicates. */
   readonly keyless: ImportedRecord[];
   readonly uniqueValues: Set<string>;
-  readonly firstLine: number;
+  readonly first: ImportedRecord;
   readonly maxRecords: number;
   rows: number;
   bytes: number;
@@ -236,7 +238,7 @@ class Importer {
     // The records read before a parse error are still stored, so that the import of the repaired file can resume there.
     if (!this.isStopped) await this.flush();
     await this.inFlight.waitForAll();
-    this.result.allBefore = Math.min(line, this.firstFailedLine, this.batch?.firstLine ?? line);
+    this.result.allBefore = Math.min(line, this.firstFailedLine, this.batch?.first.line ?? line);
     this.result.failure ??= readFailure?.error;
     return this.result;
   }
@@ -273,7 +275,7 @@ class Importer {
       records: new Map(),
       keyless: [],
       uniqueValues: new Set(),
-      firstLine: record.line,
+      first: record,
       maxRecords: this.usesPagedWrites ? recordsPerPagedBatch : recordsPerBatch,
       rows: 0,
       bytes: 0,
@@ -312,7 +314,7 @@ class Importer {
     await this.throttle(batch.records.size);
     await this.options.debtThrottle?.acquire(batch.bytes);
     const done = this.send(batch, this.inFlight.waitForAll()).catch((error: unknown) => {
-      this.recordFailure(batch.firstLine, withLine(batch.firstLine, error));
+      this.recordFailure(batch.first.line, errorOfRecord(batch.first, error));
     });
     this.inFlight.add(done, batch);
   }
@@ -326,7 +328,7 @@ class Importer {
   }
 
   private async send({ records, keyless }: Batch, earlierBatchesDone: Promise<unknown>): Promise<void> {
-    const { ifAbsent = false, onStored } = this.options;
+    const { ifAbsent = false, onStored, onPresent } = this.options;
     for (const record of keyless) this.rejectRecord(emptyKeyRecord(record));
     for (let pendingByKey = [...records.values()]; pendingByKey.length > 0;) {
       const attemptedRecords = pendingByKey.map(
@@ -340,14 +342,12 @@ class Importer {
       onStored?.(stored);
       pendingByKey = pendingByKey.filter((sameKeyRecords, index) => {
         const outcome = outcomes[index] as Settled<unknown>;
+        const record = attemptedRecords[index] as ImportedRecord;
         if (outcome.ok) this.result[ifAbsent ? 'present' : 'replaced'] += sameKeyRecords.length;
-        else if (ifAbsent && isRingraftError(outcome.error, 'CONFLICT'))
+        else if (ifAbsent && isRingraftError(outcome.error, 'CONFLICT')) {
           this.result.present += 1 + sameKeyRecords.length;
-        else
-          return (
-            this.rejectOrStop(attemptedRecords[index] as ImportedRecord, outcome.error, sameKeyRecords) &&
-            sameKeyRecords.length > 0
-          );
+          onPresent?.(record.key);
+        } else return this.rejectOrStop(record, outcome.error, sameKeyRecords) && sameKeyRecords.length > 0;
         return false;
       });
     }
@@ -490,12 +490,12 @@ class Importer {
    */
   private rejectOrStop(record: ImportedRecord, error: Error, sameKeyRecords: readonly ImportedRecord[]): boolean {
     const { onRejected } = this.options;
-    const errorWithLine = withLine(record.line, error);
+    const recordError = errorOfRecord(record, error);
     if (onRejected === undefined || !isInputError(error)) {
-      this.recordFailure(Math.min(record.line, sameKeyRecords[0]?.line ?? record.line), errorWithLine);
+      this.recordFailure(Math.min(record.line, sameKeyRecords[0]?.line ?? record.line), recordError);
       return false;
     }
-    onRejected(badRecord(record.line, rejectsFileTextOf(record), errorWithLine));
+    onRejected(badRecord(record.line, rejectsFileTextOf(record), recordError));
     return true;
   }
 
@@ -513,11 +513,8 @@ const ttlNotRemovable = (bucket: string, kind: CrdtKind | undefined): RingraftEr
   );
 
 const emptyKeyRecord = (record: ImportedRecord): BadRecord =>
-  badRecord(record.line, rejectsFileTextOf(record), errorAtLine(record.line, 'the key is empty'));
-
-function withLine(line: number, error: unknown): unknown {
-  if (!(error instanceof RingraftError)) return error;
-  const { code, happened, fields } = error;
-  const message = `line ${line}: ${error.message}`;
-  return new RingraftError(code, message, { happened, fields: { ...fields, line }, cause: error });
-}
+  badRecord(
+    record.line,
+    rejectsFileTextOf(record),
+    errorOfRecord(record, new RingraftError('BAD_REQUEST', 'the key is empty')),
+  );

@@ -1,6 +1,6 @@
-/** Words the errors of an import, which name a line and may quote the file. */
+/** Words the errors of an import, which name a line and a key, and may quote the file. */
 import { RingraftError } from '../../base/index.js';
-import type { BadRecord } from './record.js';
+import type { BadRecord, ImportedRecord } from './record.js';
 
 /** Error messages are limited, because they may quote the file and many can be in memory at once. */
 const maxMessageLength = 2000;
@@ -12,6 +12,12 @@ export const detachString = (text: string): string => Buffer.from(text, 'utf16le
 export const quotedExcerpt = (text: string): string =>
   JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}...` : text);
 
+const maxShownKeyLength = 100;
+
+/** The start of a key, in quotation marks. */
+export const quotedKey = (key: Buffer | string): string =>
+  `${JSON.stringify(key.slice(0, maxShownKeyLength).toString())}${key.length > maxShownKeyLength ? '...' : ''}`;
+
 /** Cuts out the middle of a long message, because the end often says what to do. */
 const shortenMessage = (message: string): string =>
   message.length <= maxMessageLength
@@ -20,6 +26,24 @@ const shortenMessage = (message: string): string =>
 
 export const errorAtLine = (line: number, message: string): RingraftError =>
   new RingraftError('BAD_REQUEST', `line ${line}: ${shortenMessage(message)}`, { fields: { line } });
+
+/** Names the key in an error of `errorAtLine`. A line is not enough, because one line of JSON can hold a whole file. */
+export function withKey(key: Buffer | string, error: unknown): unknown {
+  if (!(error instanceof RingraftError) || key.length === 0) return error;
+  const message = error.message.replace(/^line \d+(?=:)/, (line) => `${line}, key ${quotedKey(key)}`);
+  return new RingraftError(error.code, message, { fields: error.fields });
+}
+
+/** Places an error at a record, by its line, or its number in a binary source, and by its key. */
+export function errorOfRecord<Failure>(
+  { line, source, key }: Pick<ImportedRecord, 'line' | 'source' | 'key'>,
+  error: Failure,
+): Failure | RingraftError {
+  if (!(error instanceof RingraftError)) return error;
+  const { code, happened, fields } = error;
+  const place = `${source === undefined ? 'record' : 'line'} ${line}${key.length === 0 ? '' : `, key ${quotedKey(key)}`}`;
+  return new RingraftError(code, `${place}: ${error.message}`, { happened, fields: { ...fields, line }, cause: error });
+}
 
 /** Appends advice to the message of an error. It is not shortened, because it may end in a command. `option` names an option that the advice asks for. */
 export const withAdvice = ({ code, message, fields }: RingraftError, advice: string, option?: string): RingraftError =>

@@ -50,8 +50,8 @@ export type ImportSource = {
   readonly rejectsFraming?: RecordFraming | undefined;
   /** Returns the additional options that an import of the rejects file needs. */
   readonly reimportOptions?: () => string | undefined;
-  /** Whether the user probably meant other keys, and was warned of that. */
-  readonly mayBeMisread?: boolean;
+  /** Set if the source has no lines, so that the `line` of a record is its number. */
+  readonly isBinary?: true;
 };
 
 export type ImportReporter = {
@@ -59,6 +59,8 @@ export type ImportReporter = {
   readonly notify: (text: string) => void;
   /** Reports rows that a reader skips. */
   readonly onSkipped?: (reason: string, rows: number) => void;
+  /** Reports that the source has data which the import cannot store, and under which key if it has one. */
+  readonly onLost?: (key?: Buffer) => void;
 };
 
 /** What an import needs of a client. */

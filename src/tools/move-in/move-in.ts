@@ -35,7 +35,7 @@ export type MoveInDeps = TargetDeps &
     readonly onProgress: (progress: MoveInProgress) => void;
   };
 
-export type MoveInResult = Omit<VersionComparisonResult, 'withExtras' | 'delivered'> & {
+export type MoveInResult = Omit<VersionComparisonResult, 'delivered'> & {
   /** `changing`: the source was written during every comparison. */
   readonly outcome: 'equal' | 'different' | 'changing';
   readonly isCreated: boolean;
@@ -99,7 +99,8 @@ class BucketMove {
       comparisonResult = await this.compare(
         await this.catchUp(switchOverSignal === undefined ? 'copying' : 'draining'),
       );
-    const { withExtras, delivered: _, ...comparisonFields } = comparisonResult ?? emptyComparison;
+    const { delivered: _, ...comparisonFields } = comparisonResult ?? emptyComparison;
+    const { withExtras } = comparisonFields;
     if (withExtras > 0)
       warn(
         `custom headers, or the payload or TTL of a marker, were not copied for ${pluralize(withExtras, 'version')}`,

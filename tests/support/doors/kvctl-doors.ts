@@ -333,7 +333,10 @@ export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 
       send,
       ignoredOptions: (op) => ignoredOptionsByOp[op] ?? [],
       adapterNames: (op) => adapterFlags[commandOf(op).join(' ')] ?? [],
-      canExpress: (call) => withParts(call).every(hasCommandLineForm) && !hasElseWithoutCondition(call),
+      canExpress: (call) =>
+        withParts(call).every(hasCommandLineForm) &&
+        !withParts(call).some(mayMissTextNumbers) &&
+        !hasElseWithoutCondition(call),
       // A size may have a fraction, as in 1.5GiB, and so may a duration in seconds.
       canMistype: (_op, option, value) =>
         isBadAsText(option, value) && !((option.endsWith('Bytes') || option === 'markerTtlMs') && value === 1.5),
@@ -361,6 +364,13 @@ const ignoredOptionsByOp: typeof ignoredListOptions = {
   // `cas` has these flags, and an absent key has no TTL to keep.
   putIfAbsent: ['keepTtl', 'keepLifetime'],
 };
+
+/** One of the ages is the text "18", so kvctl refuses to compare that index with a number, or to list it. */
+function mayMissTextNumbers({ op, key, options }: ModelCall): boolean {
+  const operands = Object.values(options);
+  const isNumeric = operands.length === 0 || operands.some((operand) => typeof operand === 'number');
+  return op === 'find.where' && key === 'age' && isNumeric;
+}
 
 /** A text without comparisons has no else part. */
 const hasElseWithoutCondition = ({ parts = [] }: ModelCall): boolean =>

@@ -29,7 +29,7 @@ export async function runImport(
     Buffer.from(key, 'latin1').toString(),
     value.toString(),
   ]);
-  const summary = code === 0 ? (JSON.parse(out.toString()) as ImportSummaryJson) : undefined;
+  const summary = code === 0 || code === 8 ? (JSON.parse(out.toString()) as ImportSummaryJson) : undefined;
   // The error is JSON too; tests match its message.
   const errorMessage = err.replace(/^\{$.*?^\}$/ms, (text) => (JSON.parse(text) as { error: Error }).error.message);
   return { code, err: errorMessage, summary, stored: Object.fromEntries(entries) as Record<string, string> };

@@ -163,12 +163,16 @@ t.test('a dry run warns of a missing bucket, and reports all rejected records at
   t.equal((await cluster.kvctl(early, { input: `${ndjson(good)}nonsense\n` })).code, 2, 'the file is still checked');
   const input = `${ndjson(sized('k'.repeat(101), 1), good)}nonsense\n`;
   const { stderr } = await cluster.kvctl(['import', '--dry-run'], { input });
-  t.match(stderr, /2 records would be rejected.*\n {2}line 1: .*\n {2}line 3: invalid JSON/);
+  t.match(stderr, /2 records would be rejected.*\n {2}line 1, key "k+"\.+: .*\n {2}line 3: invalid JSON/);
   t.equal(errorOf(stderr), 'TOO_LARGE: line 1');
 });
 
-t.test('index and find say that numbers are stored as text, until the table is imported with types', async (t) => {
-  const input = 'name,age,member\nanna,31,TRUE\nbob,9,FALSE\ncarla,102,TRUE\n';
+t.test('find refuses to compare numbers that are stored as text, until the table is imported with types', async (t) => {
+  const input = `name,age,member,zip,fee,id
+anna,31,TRUE,01234,$2.50,9007199254740993123
+bob,9,FALSE,90210,$7.00,9007199254740993124
+carla,102,TRUE,02110,$9.00,9007199254740993125
+`;
   const run = (...args: string[]) => cluster.kvctl(['-b', 'people', ...args], { input });
   await cluster.output('bucket', 'create', 'people');
   await run('import', '--key', 'name');
@@ -178,12 +182,27 @@ t.test('index and find say that numbers are stored as text, until the table is i
   );
   t.match((await run('bucket', 'index', 'people', 'member', '$.member')).stderr, /holds booleans as text/);
   t.notMatch((await run('bucket', 'index', 'people', 'name', '$.name')).stderr, /as text/);
-  t.match(
-    (await run('find', 'age>=18', '--count')).stderr,
-    /index age holds numbers as text, such as "102", so this query does not match them/,
-  );
-  t.match((await run('find', 'age', '--reverse')).stderr, /sorted as text/);
-  t.match((await run('find', 'member=true')).stderr, /index member holds booleans as text/);
+  for (const name of ['zip', 'fee', 'id']) await run('bucket', 'index', 'people', name, `$.${name}`);
+  for (const [query, cause] of [
+    ['age>=18 --count', /index age holds numbers as text, such as "102", so this query would miss them/],
+    ['age=31', /a condition such as 'age="31"'/],
+    ['age --reverse', /would be sorted as text/],
+    ['age --rank anna', /would be sorted as text/],
+    ['member=true', /index member holds booleans as text/],
+    ['zip=90210', /index zip holds numbers as text, such as "01234"/],
+    ['fee<5', /index fee holds numbers as text, such as "\$2.50"/],
+    ['id=9007199254740993123', /index id holds numbers as text/],
+  ] as const) {
+    const { code, stdout, stderr } = await run('find', ...query.split(' '));
+    t.same([code, stdout.toString()], [2, ''], query);
+    t.match(stderr, cause);
+  }
+  for (const [query, keys] of [
+    ['age=*', 'carla anna bob'],
+    ['zip', 'anna carla bob'],
+    ['zip="90210"', 'bob'],
+  ] as const)
+    t.equal((await run('find', query, '-k', '-o', 'raw')).stdout.toString().trim().replaceAll('\n', ' '), keys);
   t.equal((await run('find', 'age="31"')).stderr, '');
   await run('import', '--key', 'name', '--types', 'auto');
   for (const condition of ['age>=18', 'member=true']) {
@@ -192,24 +211,18 @@ t.test('index and find say that numbers are stored as text, until the table is i
   }
 });
 
-t.test('a bucket in the place of the file gets a hint', async (t) => {
+t.test('a bucket in the place of the file is refused', async (t) => {
   const before = process.cwd();
   process.chdir(cluster.directory);
   t.teardown(() => process.chdir(before));
   await cluster.output('bucket', 'create', 'users');
-  t.match(
-    (await cluster.kvctl(['export', 'users'])).stderr,
-    'this exports bucket default. To export bucket users, use -b users',
-  );
-  t.match(
-    (await cluster.kvctl(['import', 'users'])).stderr,
-    'this imports into bucket default. To import into bucket users, use -b users',
-  );
+  for (const command of ['export', 'import'])
+    t.match(await cluster.kvctl([command, 'users']), { code: 2, stderr: 'For that bucket, use -b users' });
   t.match(await cluster.kvctl(['import', 'users', 'my rows.csv']), {
     code: 2,
     stderr: 'import takes one file. Name a bucket with -b BUCKET',
   });
-  for (const args of [['users', '-b', 'default'], ['others'], ['users.ndjson']]) {
-    t.notMatch((await cluster.kvctl(['export', ...args])).stderr, /use -b/);
+  for (const args of [['users', '-b', 'default'], ['./users'], ['others'], ['users.ndjson']]) {
+    t.equal((await cluster.kvctl(['export', ...args])).code, 0);
   }
 });

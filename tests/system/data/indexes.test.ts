@@ -117,7 +117,7 @@ t.test('kvctl queries an index', async (t) => {
   });
   t.match(await cluster.kvctl(['find', '-b', 'users', 'name=1']), {
     code: 0,
-    stderr: /nothing found\. To match the string "1", write/,
+    stderr: /nothing found/,
   });
 });
 

@@ -90,9 +90,9 @@ t.test('a value of the wrong kind is refused with its line, or put aside', async
   writeFileSync(path, '{"key":"k0","value":"1"}\n{"key":"b","value":"much"}\n{"key":"k1","value":"3"}\n');
   const { code, stderr } = await cluster.kvctl(['import', '-b', 'counter', path]);
   t.equal(code, 2);
-  t.match(stderr, /line 2: a value in a bucket of counters must be an integer, not much/);
+  t.match(stderr, /line 2, key "b": a value in a bucket of counters must be an integer, not much/);
   const aside = join(cluster.directory, 'aside.ndjson');
-  await kvctl('import', '-b', 'counter', path, '--skip-errors', aside);
+  t.equal((await cluster.kvctl(['import', '-b', 'counter', path, '--skip-errors', aside])).code, 8);
   t.equal((await kvctl('get', '-b', 'counter', 'k1')).trim(), '3');
 });
 
@@ -157,7 +157,7 @@ t.test('members and fields keep their TTLs through an export and through a backu
 
 t.test('a bucket without sets or maps refuses members that expire at different times', async (t) => {
   const { stderr } = await cluster.kvctl(['import', '-b', 'newest', join(cluster.directory, 'maps.csv')]);
-  t.match(stderr, /line 2: the members or fields of the key expire at different times/);
+  t.match(stderr, /line 2, key ".+": the members or fields of the key expire at different times/);
 });
 
 t.test('the NATS API removes a field by del or by delete', async (t) => {

@@ -261,7 +261,7 @@ t.test('large values come in several pages, and one beyond a limit is named', as
   extra.set('Trace', '1');
   await there.jetstream().publish('$KV.large.traced', 'x', { headers: extra });
   const result = await moveIn('large');
-  t.match(result, { code: 0, equal: 13 });
+  t.match(result, { code: 8, equal: 13 });
   t.match(result.notes.at(-1), /headers.* not copied .* 1 version/);
   // The first value leaves a gap before the second.
   for (const bytes of [1, 999_000]) await source.put('huge', Buffer.alloc(bytes));

@@ -3,7 +3,7 @@ import { messageOf } from '../../../base/index.js';
 import { decodeText, formatCount, pluralize } from '../../../base/text/index.js';
 import { utf8Of } from '../fields.js';
 import type { ImportReporter, ParsedRecord, RecordFraming } from '../record.js';
-import { errorAtLine } from '../record-errors.js';
+import { errorAtLine, withKey } from '../record-errors.js';
 import { consulFields, etcdFields } from './json-kind.js';
 import { elementsOf, expectEnd, membersOf, parseRecord } from './json-records.js';
 import type { JsonStreamReader, JsonValueText } from './json-text.js';
@@ -30,41 +30,49 @@ function fromBase64(value: unknown, fieldName: string, line: number): Buffer {
 const maxShownFields = 10;
 const maxShownNameLength = 40;
 
-/** Returns a function that reports each field beyond the `knownFields` ones once. */
+/** Returns a function that reports each field beyond `knownFields` once. It says whether the field is such a one. */
 function unknownFieldReporter(
   knownFields: readonly string[],
   notify: ImportReporter['notify'],
-): (name: string) => void {
+): (name: string) => boolean {
   const reportedFields = new Set<string>();
   return (name) => {
-    if (knownFields.includes(name) || reportedFields.has(name) || reportedFields.size > maxShownFields) return;
+    if (knownFields.includes(name)) return false;
+    if (reportedFields.has(name) || reportedFields.size > maxShownFields) return true;
     reportedFields.add(name);
     notify(
       reportedFields.size > maxShownFields
         ? 'further fields are not imported'
         : `the field ${JSON.stringify(name.slice(0, maxShownNameLength))} is not imported`,
     );
+    return true;
   };
 }
 
+/** `decodePair` returns the key, and the value in base64. */
 const parsePairRecord = (
   jsonValue: JsonValueText,
-  onField: (name: string) => void,
-  decodePair: (fields: Fields) => readonly [Buffer, Buffer],
+  decodePair: (fields: Fields) => readonly [key: Buffer, value: unknown],
 ): ParsedRecord =>
   parseRecord(jsonValue, (row) => {
     const { fields, line } = row;
-    for (const name of Object.keys(fields)) onField(name);
     const [key, value] = decodePair(fields);
     if (key.length === 0) throw errorAtLine(line, 'the key is missing');
-    return { key, value, line, source: row.asJson() };
+    try {
+      return { key, value: fromBase64(value, 'value', line), line, source: row.asJson() };
+    } catch (error) {
+      throw withKey(key, error);
+    }
   });
 
 /**
  * Reads the output of `etcdctl get --prefix "" -w json`. It has no expiry times for leases, so keys with a lease are
  * left out.
  */
-export async function* readEtcd(json: JsonStreamReader, { notify }: ImportReporter): AsyncGenerator<ParsedRecord> {
+export async function* readEtcd(
+  json: JsonStreamReader,
+  { notify, onSkipped, onLost }: ImportReporter,
+): AsyncGenerator<ParsedRecord> {
   let [readCount, leasedCount, declaredCount] = [0, 0, 0];
   const onMember = unknownFieldReporter(etcdFields.response, notify);
   const onField = unknownFieldReporter(etcdFields.pair, notify);
@@ -81,15 +89,15 @@ export async function* readEtcd(json: JsonStreamReader, { notify }: ImportReport
     for await (const jsonValue of elementsOf(json)) {
       readCount++;
       const leasedBefore = leasedCount;
-      const pair = parsePairRecord(jsonValue, onField, (fields) => {
-        const keyAndValue = [
-          fromBase64(fields.key, 'key', jsonValue.line),
-          fromBase64(fields.value, 'value', jsonValue.line),
-        ] as const;
-        if (Number(fields.lease ?? 0) !== 0) leasedCount++;
-        return keyAndValue;
+      const pair = parsePairRecord(jsonValue, (fields) => {
+        const key = fromBase64(fields.key, 'key', jsonValue.line);
+        const hasLease = Number(fields.lease ?? 0) !== 0;
+        if (hasLease) leasedCount++;
+        if (Object.keys(fields).filter(onField).length > 0 || hasLease) onLost?.(key);
+        return [key, fields.value];
       });
       if (leasedCount === leasedBefore) yield pair;
+      else onSkipped?.('etcd lease', 1);
     }
   }
   if (hasMembers && !isResponse)
@@ -98,26 +106,34 @@ export async function* readEtcd(json: JsonStreamReader, { notify }: ImportReport
     notify(
       `skipped ${pluralize(leasedCount, 'key')} with an etcd lease, because the file does not say when the lease expires`,
     );
-  if (declaredCount > readCount)
+  if (declaredCount > readCount) {
+    onLost?.();
     notify(
       `etcd had ${pluralize(declaredCount, 'key')}, but the file has only ${formatCount(readCount)}. To get all, run etcdctl without --limit`,
     );
+  }
   await expectEnd(json);
 }
 
 /** Reads the output of `consul kv export`, or a response of Consul's HTTP API, whose field names are capitalized. */
-export async function* readConsul(json: JsonStreamReader, { notify }: ImportReporter): AsyncGenerator<ParsedRecord> {
+export async function* readConsul(
+  json: JsonStreamReader,
+  { notify, onLost }: ImportReporter,
+): AsyncGenerator<ParsedRecord> {
   const onField = unknownFieldReporter(consulFields, notify);
   let [flaggedCount, scopedCount, emptyCount] = [0, 0, 0];
   for await (const jsonValue of elementsOf(json)) {
-    yield parsePairRecord(jsonValue, onField, (fields) => {
-      const key = fields.key ?? fields.Key;
-      if (typeof key !== 'string') throw errorAtLine(jsonValue.line, 'the key is missing');
-      if (!('value' in fields || 'Value' in fields)) emptyCount++;
-      if (Number(fields.flags ?? fields.Flags ?? 0) !== 0) flaggedCount++;
+    yield parsePairRecord(jsonValue, (fields) => {
+      const name = fields.key ?? fields.Key;
+      const key = utf8Of(typeof name === 'string' ? name : '', 'key', jsonValue.line);
+      const hasFlags = Number(fields.flags ?? fields.Flags ?? 0) !== 0;
       const scopes = [fields.namespace, fields.Namespace, fields.partition, fields.Partition];
-      if (scopes.some((scope) => Boolean(scope) && scope !== 'default')) scopedCount++;
-      return [utf8Of(key, 'key', jsonValue.line), fromBase64(fields.value ?? fields.Value, 'value', jsonValue.line)];
+      const hasScope = scopes.some((scope) => Boolean(scope) && scope !== 'default');
+      if (!('value' in fields || 'Value' in fields)) emptyCount++;
+      if (hasFlags) flaggedCount++;
+      if (hasScope) scopedCount++;
+      if (Object.keys(fields).filter(onField).length > 0 || hasFlags || hasScope) onLost?.(key);
+      return [key, fields.value ?? fields.Value];
     });
   }
   if (emptyCount > 0) notify(`${pluralize(emptyCount, 'key')} had no value in the file, and got an empty one`);

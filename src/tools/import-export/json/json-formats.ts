@@ -1,9 +1,8 @@
 /** Chooses the reader for a JSON file. */
 import { RingraftError } from '../../../base/index.js';
 import { type ColumnOptions, rowReader, usesStandardColumnNames } from '../fields.js';
-import type { AdviceOptions } from '../key-advice.js';
+import { type AdviceOptions, commandSuggestion } from '../key-advice.js';
 import {
-  type BadRecord,
   type ImportReporter,
   type ImportSource,
   isBadRecord,
@@ -12,7 +11,6 @@ import {
   type RecordGroups,
 } from '../record.js';
 import { inGroups } from '../record-groups.js';
-import { maxRecordTextLength } from '../record-limits.js';
 import { etcdFrame, readConsul, readEtcd } from './etcd-consul.js';
 import { isGeoJson, jsonKeyAdvice, longestList } from './json-advice.js';
 import {
@@ -20,7 +18,6 @@ import {
   isKvctlExport,
   isMongoExport,
   type JsonKind,
-  type JsonPath,
   jsonKindOf,
   pathsOfRows,
 } from './json-kind.js';
@@ -36,19 +33,13 @@ import { endOfObject, hasSecondValue, JsonStreamReader, membersIn } from './json
 
 export type JsonFormat = 'ndjson' | 'json' | 'map' | 'etcd' | 'consul';
 
-/** `rows` is the field that holds the array of rows; `a.b` means `b` inside `a`. */
+/** `rows` is the field that holds the rows; `a.b` means `b` inside `a`. */
 export type JsonOptions = ColumnOptions &
   ImportReporter &
   AdviceOptions & { readonly rows?: string | undefined; readonly fromLine?: number; readonly skipsErrors?: boolean };
 
 const listFrame: RecordFraming = { opening: '[\n', separator: ',', closing: ']\n' };
 const mapFrame: RecordFraming = { opening: '{\n', separator: ',', closing: '}\n' };
-
-const wrappedFrame = (path: JsonPath): RecordFraming => ({
-  opening: `${path.map((name) => `{${JSON.stringify(name)}:`).join('')}[\n`,
-  separator: ',',
-  closing: `]${'}'.repeat(path.length)}\n`,
-});
 
 /** Reports `--key` and `--value` for a format that has fixed key and value fields. */
 export function warnOfUnusedColumns(formatName: string, { key = 'key', value = 'value', notify }: JsonOptions): void {
@@ -97,27 +88,17 @@ function warnOfInnerRows(head: string, options: JsonOptions): void {
   options.notify(`the outer object was read as one row, but its list ${path.join('.')} may hold the rows. ${advice}`);
 }
 
-/**
- * Suggests `--rows` and `--key` for an object that is read as a map, if it seems to wrap a list of rows. GeoJSON always
- * does, so it is refused unless a format is given. Returns whether it warned.
- */
-function warnIfMapWrapsRows(
-  head: string,
-  format: JsonFormat | undefined,
-  listName: string | undefined,
-  options: JsonOptions,
-): boolean {
+/** Refuses an object that may be a map or a wrapper of a list of rows, and offers the command for each. */
+function refuseIfMapWrapsRows(head: string, listName: string | undefined, options: JsonOptions): void {
   const list = longestList(head);
-  if (list === undefined || format === 'map' || (options.key ?? options.value) !== undefined) return false;
-  const advice = jsonKeyAdvice(head, list.path, options);
-  if (format === undefined && isGeoJson(head)) {
-    throw new RingraftError('BAD_REQUEST', `--key is required to import the features of a GeoJSON file. ${advice}`);
-  }
-  if (listName === undefined && list.path[0] !== 'data' && 2 * list.text.length < head.length) return false;
-  const name = JSON.stringify(list.path.join('.'));
-  const effect = `each outer field becomes a key, and the list ${name} is stored inside one value instead of as rows`;
-  options.notify(`warning: without --key, ${effect}. ${advice}`);
-  return true;
+  if (list === undefined || (options.key ?? options.value) !== undefined) return;
+  if (listName === undefined && list.path[0] !== 'data' && 2 * list.text.length < head.length) return;
+  const choices = [
+    `--key or --format map is required, because the list ${JSON.stringify(list.path.join('.'))} may hold the rows.`,
+    jsonKeyAdvice(head, list.path, options),
+    `To store each outer field as a key${commandSuggestion(options, { format: 'map' })}`,
+  ];
+  throw new RingraftError('BAD_REQUEST', choices.join('\n'));
 }
 
 /** `head` is the start of `text`. */
@@ -137,10 +118,8 @@ export function openJson(
   if (kind.type === 'lines' || kind.type === 'sequence') warnOfInnerRows(head, options);
   // The rejects file is NDJSON, unless an import with the same options would misread that.
   const rowsFrame = format === 'json' ? listFrame : undefined;
-  const withKeyCheck = (groups: RecordGroups): RecordGroups => {
-    if (options.key !== undefined || (options.fromLine ?? 1) !== 1) return groups;
-    return options.skipsErrors === true ? warnOfKeyOption(groups, options) : requireKeyOption(groups);
-  };
+  const mayNeedKey = options.key === undefined && (options.fromLine ?? 1) === 1 && options.skipsErrors !== true;
+  const withKeyCheck = (groups: RecordGroups): RecordGroups => (mayNeedKey ? requireKeyOption(groups) : groups);
   if (kind.type === 'lines')
     return {
       description: 'NDJSON',
@@ -176,62 +155,26 @@ export function openJson(
       const [path = [], secondPath] = kind.paths;
       if (secondPath !== undefined) throw ambiguousListsError(1, path, secondPath, options);
       const isDetected = options.rows === undefined;
-      const records = readWrappedRows(json, rowReader(options), { ...options, path, isDetected });
-      return openedSource(`a list in ${path.join('.')} of JSON`, records, isDetected ? rowsFrame : wrappedFrame(path));
+      const records = readWrappedRows(json, { ...options, path, isDetected });
+      return openedSource(`the rows in ${path.join('.')} of JSON`, records, isDetected ? rowsFrame : undefined);
     }
     case 'map': {
-      const mayBeMisread = warnIfMapWrapsRows(head, format, kind.listName, options);
+      if (format !== 'map') refuseIfMapWrapsRows(head, kind.listName, options);
       const asMembers = format !== undefined || options.key !== undefined || options.value !== undefined;
       const records = readMap(json, options, asMembers);
-      return { ...openedSource('an object in JSON', records, asMembers ? mapFrame : undefined), mayBeMisread };
+      return openedSource('an object in JSON', records, asMembers ? mapFrame : undefined);
     }
   }
 }
 
-/** With `--skip-errors` no file is refused as a whole, because a valid row may follow any number of others. */
-async function* warnOfKeyOption(groups: RecordGroups, { notify }: ImportReporter): RecordGroups {
+/** Refuses a file whose first row has the wrong fields as a whole. A dry run would otherwise list every row. */
+async function* requireKeyOption(groups: RecordGroups): RecordGroups {
   let isAtStart = true;
   for await (const group of groups) {
     const [first] = group;
     if (isAtStart && first !== undefined && isBadRecord(first) && first.error.fields.option === 'key')
-      notify('warning: the first record has the wrong fields. Check whether the file needs --key');
+      throw first.error;
     isAtStart &&= first === undefined;
     yield group;
   }
-}
-
-const maxBufferedRows = 1000;
-
-/**
- * Refuses a JSON file that needs `--key` as a whole, instead of rejecting each of its rows. If the first row has the
- * wrong fields, holds the rows back until a valid one shows that the file has the form of an export. Throws the first
- * row's error if none comes.
- */
-async function* requireKeyOption(groups: RecordGroups): RecordGroups {
-  let bufferedRows: readonly BadRecord[] | undefined = [];
-  let bufferedLength = 0;
-  try {
-    for await (const group of groups) {
-      if (bufferedRows === undefined) yield group;
-      else if (!group.every(isBadRecord) || (bufferedRows[0] ?? group[0])?.error.fields.option !== 'key') {
-        const releasedRows = [...bufferedRows, ...group];
-        if (releasedRows.length > 0) bufferedRows = undefined;
-        yield releasedRows;
-      } else {
-        bufferedRows = [...bufferedRows, ...group];
-        bufferedLength += group.reduce((sum, { source }) => sum + source.length, 0);
-        if (bufferedRows.length >= maxBufferedRows || bufferedLength > maxRecordTextLength) break;
-        // The empty group lets the caller notice Ctrl-C.
-        yield [];
-      }
-    }
-  } catch (error) {
-    yield bufferedRows ?? [];
-    throw error;
-  }
-  const [first, second] = bufferedRows ?? [];
-  if (first === undefined) return;
-  // A single row with a key may be a faulty row of an export.
-  if (second !== undefined || !/"key(b64)?"\s*:/i.test(first.source)) throw first.error;
-  yield [first];
 }

@@ -1,10 +1,10 @@
 /** Readers for records in JSON: NDJSON, an array, an array inside a wrapper object, and an object as a map. */
-import { messageOf, type RingraftError, unknownNameMessage } from '../../../base/index.js';
-import { type ColumnOptions, columnReader, decodeField, type InputRow, type RowReader } from '../fields.js';
+import { describeValue, messageOf, type RingraftError, unknownNameMessage } from '../../../base/index.js';
+import { type ColumnOptions, columnReader, decodeField, type InputRow, type RowReader, rowReader } from '../fields.js';
 import { linesOf } from '../files/input.js';
 import { type AdviceOptions, commandSuggestion } from '../key-advice.js';
-import type { ImportReporter, ParsedRecord } from '../record.js';
-import { badRecord, errorAtLine, withAdvice } from '../record-errors.js';
+import type { ParsedRecord } from '../record.js';
+import { badRecord, errorAtLine, withAdvice, withKey } from '../record-errors.js';
 import { jsonTooDeepError, maxJsonDepth, maxRecordTextLength, recordTooLongError } from '../record-limits.js';
 import { type JsonPath, pathsOfRows } from './json-kind.js';
 import {
@@ -171,30 +171,49 @@ export function ambiguousListsError(
   return withAdvice(error, `. To import ${rows}${commandSuggestion(adviceOptions, { rows })}`);
 }
 
-export type WrapperOptions = ImportReporter &
+type WrapperOptions = ColumnOptions &
   AdviceOptions & {
     readonly path: JsonPath;
     /** Whether the path was detected rather than given with `--rows`. A second array of rows is then an error. */
     readonly isDetected: boolean;
-    readonly key?: string | undefined;
   };
 
 const maxShownMembers = 10;
 
 /**
- * Reads the rows of `{"data":[...],"total":2}`, or of several such objects in sequence, such as the pages of an API.
+ * Reads the rows of `{"data":[...],"total":2}`, or of several such objects in sequence, such as the pages of an API. An
+ * object in the place of the list is read as a map.
  */
 export async function* readWrappedRows(
   json: JsonStreamReader,
-  readRow: RowReader,
   wrapperOptions: WrapperOptions,
 ): AsyncGenerator<ParsedRecord> {
   const { path, isDetected, key, notify } = wrapperOptions;
   const skippedFields = new Set<string>();
+  const opening = path.map((name) => `{${JSON.stringify(name)}:`).join('');
+  /** In the rejects file each record is a page of its own, so that the same `--rows` finds it. */
+  const asPage = (record: ParsedRecord, [open, close]: '[]' | '{}'): ParsedRecord =>
+    isDetected ? record : { ...record, source: `${opening}${open}${record.source}${close}${'}'.repeat(path.length)}` };
+  let readRow: RowReader | undefined;
   async function* readAtDepth(depth: number): AsyncGenerator<ParsedRecord> {
     const requestedName = path[depth];
+    const start = await json.peek();
+    if (requestedName === undefined && start === '[') {
+      readRow ??= rowReader(wrapperOptions);
+      for await (const jsonValue of elementsOf(json)) yield asPage(parseRecord(jsonValue, readRow), '[]');
+      return;
+    }
+    if (start !== '{') {
+      const jsonValue = await json.readValue();
+      const holder = depth === 0 ? 'the file' : `the field ${path.slice(0, depth).join('.')}`;
+      const wanted = requestedName === undefined ? 'a list or an object' : `an object with the field ${requestedName}`;
+      throw errorAtLine(
+        jsonValue.line,
+        `${holder} must hold ${wanted}, not ${describeValue(parseJsonValue(jsonValue))}`,
+      );
+    }
     if (requestedName === undefined) {
-      for await (const jsonValue of elementsOf(json)) yield parseRecord(jsonValue, readRow);
+      for await (const record of readMembers(json, wrapperOptions, true)) yield asPage(record, '{}');
       return;
     }
     const seenNames: string[] = [];
@@ -214,10 +233,7 @@ export async function* readWrappedRows(
       if (skippedFields.size <= maxShownMembers) skippedFields.add([...parentPath, name].join('.'));
     }
     if (!isFound)
-      throw errorAtLine(
-        json.line,
-        `cannot find the list of rows: ${unknownNameMessage('field', requestedName, seenNames)}`,
-      );
+      throw errorAtLine(json.line, `cannot find the rows: ${unknownNameMessage('field', requestedName, seenNames)}`);
   }
   do yield* readAtDepth(0);
   while ((await json.peek()) === '{');
@@ -232,6 +248,15 @@ export async function* readWrappedRows(
  * object instead of as NDJSON.
  */
 export async function* readMap(
+  json: JsonStreamReader,
+  options: ColumnOptions,
+  asMembers: boolean,
+): AsyncGenerator<ParsedRecord> {
+  yield* readMembers(json, options, asMembers);
+  await expectEnd(json);
+}
+
+async function* readMembers(
   json: JsonStreamReader,
   options: ColumnOptions,
   asMembers: boolean,
@@ -257,8 +282,7 @@ export async function* readMap(
       const pair = hasColumns ? readRow(new JsonRow(jsonValue), name) : readPair(name, jsonValue);
       yield { ...pair, line, source: sourceWith(onOneLine(jsonValue.text)) };
     } catch (error) {
-      yield badRecord(line, sourceWith(rejectedText(jsonValue)), error);
+      yield badRecord(line, sourceWith(rejectedText(jsonValue)), withKey(name, error));
     }
   }
-  await expectEnd(json);
 }

@@ -12,7 +12,7 @@ import { openAtomicFile } from '../files/atomic-file.js';
 import type { Chunks } from '../files/input.js';
 import { readTwice } from '../files/read-twice.js';
 import type { BadRecord, ImportReporter, ParsedRecord, RecordGroups } from '../record.js';
-import { errorAtLine } from '../record-errors.js';
+import { errorOfRecord } from '../record-errors.js';
 import { inGroups } from '../record-groups.js';
 import { maxRecordSizeText } from '../record-limits.js';
 import { refuseAppendOnlyContent } from './redis-append-only.js';
@@ -64,12 +64,13 @@ function oversizedRecord({ key, keyBytes, value }: DumpKey, line: number): BadRe
   const valueBytes = typeof value === 'number' ? value : value?.length;
   const sizeText = keyBytes === undefined ? `a value of ${valueBytes}` : `a key of ${keyBytes}`;
   const name = isUtf8(key) ? { key: key.toString() } : { keyB64: key.toString('base64') };
-  const error = errorAtLine(line, `${sizeText} bytes exceeds the maximum record size of ${maxRecordSizeText}`);
+  const message = `${sizeText} bytes exceeds the maximum record size of ${maxRecordSizeText}`;
+  const error = errorOfRecord({ line, key }, new RingraftError('BAD_REQUEST', message));
   return { key, line, error, source: JSON.stringify({ ...name, keyBytes, valueBytes }) };
 }
 
 async function* readStringKeys(dump: RedisDump, options: RedisOptions): AsyncGenerator<ParsedRecord> {
-  const { redisDatabase, redisLeftOut, nowMs, notify } = options;
+  const { redisDatabase, redisLeftOut, nowMs, notify, onLost } = options;
   const file = redisLeftOut === undefined ? undefined : await openAtomicFile(redisLeftOut);
   const skippedKeys = new SkippedRedisKeys(file, options.onSkipped);
   let database = redisDatabase;
@@ -79,9 +80,14 @@ async function* readStringKeys(dump: RedisDump, options: RedisOptions): AsyncGen
       const { key, value, expiresAtMs } = dumpKey;
       keyNumber++;
       database ??= dumpKey.database;
-      if (dumpKey.database !== database) await skippedKeys.add(dumpKey, 'database');
-      else if (value === undefined) await skippedKeys.add(dumpKey, 'type');
-      else {
+      if (dumpKey.database !== database) {
+        // The other databases are left out on purpose only if the user has chosen one.
+        if (redisDatabase === undefined) onLost?.(key);
+        await skippedKeys.add(dumpKey, 'database');
+      } else if (value === undefined) {
+        onLost?.(key);
+        await skippedKeys.add(dumpKey, 'type');
+      } else {
         // Expired records are passed on: the importer drops and counts them, as for every format.
         const isExpired = expiresAtMs !== undefined && expiresAtMs <= nowMs;
         if (isExpired) await skippedKeys.writeToFile(dumpKey, 'expired');

@@ -11,6 +11,7 @@ import { escapeToOneLine } from '../../terminal/index.js';
 import type { FileOutput } from '../files/atomic-file.js';
 import { decompress } from '../files/input.js';
 import type { ImportReporter } from '../record.js';
+import { quotedKey } from '../record-errors.js';
 import type { DumpKey } from './redis-dump.js';
 
 const maxShownKeys = 20;
@@ -19,11 +20,6 @@ const maxShownKeys = 20;
  * number of databases.
  */
 const maxReasons = 1000;
-const maxShownKeyBytes = 100;
-
-const formatKey = (key: Buffer): string =>
-  escapeToOneLine(JSON.stringify(key.toString('utf8', 0, maxShownKeyBytes))) +
-  (key.length > maxShownKeyBytes ? '...' : '');
 
 /** Matches the first line of a `--redis-left-out` file, or the start of that line if the key is very long. */
 const firstLinePattern = /^\{"key(B64)?":"([^\n]{60000}|[^\n]*","database":\d+,"type":"[^"]*","reason":"\w+"\}\n)/;
@@ -58,7 +54,7 @@ export class SkippedRedisKeys {
     const reasonText = isTracked ? specificReason : 'further databases';
     const keys = this.byReason.get(reasonText) ?? { count: 0, names: [] };
     this.byReason.set(reasonText, keys);
-    if (++keys.count <= maxShownKeys) keys.names.push(formatKey(key));
+    if (++keys.count <= maxShownKeys) keys.names.push(escapeToOneLine(quotedKey(key)));
     this.onSkipped?.(reason === 'type' ? `type ${type}` : 'another database', 1);
     await this.writeToFile(dumpKey, reason);
   }

@@ -30,9 +30,6 @@ export class NonRowDetector {
   private hasDataInFooter = false;
   /** Whether the first row has a space after a delimiter. Otherwise such a space is a sign of prose. */
   private hasSpaceAfterDelimiter: boolean | undefined;
-  /** The first comment of several lines. */
-  private firstMultilineComment: string | undefined;
-  private multilineCommentCount = 0;
   /** The line below the last imported row. */
   private nextLine: number | undefined;
   private readonly totals = new TotalsDetector();
@@ -51,7 +48,7 @@ export class NonRowDetector {
     return comment !== undefined && text.startsWith(comment, offset) ? 'comment' : undefined;
   }
 
-  /** Whether a row is a comment like those above the table. Like any row, it extends to the end of its quoted cells. */
+  /** Whether a row is a comment like those above the table. */
   isComment(source: string, cells: Cells, isValidRow: boolean): boolean {
     const isExpected = this.layout.hasComments || (this.layout.hasSkippedComments && !isValidRow);
     if (!isExpected || this.options.comment !== undefined || !source.startsWith('#')) return false;
@@ -77,12 +74,6 @@ export class NonRowDetector {
   /** The option that skips a footer. It also turns off the detection of totals, so it must exclude those too. */
   private optionToSkipFrom(line: number): string {
     return `--to-line ${Math.min(line, this.skippedTotals[0]?.line ?? line) - 1}`;
-  }
-
-  onComment(line: number, lines: number): void {
-    if (lines === 1) return;
-    this.firstMultilineComment ??= `lines ${line} to ${line + lines - 1}`;
-    this.multilineCommentCount++;
   }
 
   onImported(source: string, cells: Cells, line: number, lines: number): void {
@@ -133,16 +124,6 @@ export class NonRowDetector {
       const rows = `${pluralize(count, 'line')} beginning with ${mark} as data, such as ${text} in line ${line}`;
       return `read ${rows}. To skip such lines as comments, import with ${commentOption(mark)}`;
     });
-    if (this.firstMultilineComment !== undefined) {
-      const advice = "To skip only the lines that begin with #, import with --comment '#'";
-      const moreText =
-        this.multilineCommentCount > 1
-          ? `, and ${pluralize(this.multilineCommentCount - 1, 'later comment')} likewise`
-          : '';
-      notes.push(
-        `warning: skipped ${this.firstMultilineComment} as one comment, because a quotation mark encloses them${moreText}. ${advice}`,
-      );
-    }
     for (const { text, line, lastLine } of this.skippedTotals) {
       notes.push(`skipped ${text} in line ${line} as a footer. To import it, add --to-line ${lastLine}`);
     }

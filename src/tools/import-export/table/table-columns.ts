@@ -20,7 +20,7 @@ import {
   type TableOptions,
 } from './table-layout.js';
 import { maxCells } from './table-rows.js';
-import { columnList, TableSurvey, typesOptionItem } from './table-survey.js';
+import { TableSurvey, typesOptionItem } from './table-survey.js';
 
 type Cells = readonly (string | null)[];
 
@@ -31,9 +31,6 @@ export type TableColumnOptions = ColumnOptions &
     /** The result of the first pass of `--types auto`, by the index of the column. */
     readonly detectedTypes?: ReadonlyMap<number, ColumnType> | undefined;
   };
-
-/** Without `--types`, this many rows are examined for numbers that are stored as text. */
-const maxSurveyedRows = 1000;
 
 /** Key, value and encoding. An exported row with fewer cells was truncated. */
 const minExportCells = 3;
@@ -80,7 +77,9 @@ export class TableColumns {
   readonly isExport: boolean;
   /** The indexes of the key columns, or just -1 if the keys are in `keyB64`. */
   readonly keyIndexes: readonly number[];
-  /** Examines the columns without a type, if whole rows are stored. */
+  /** Whether the value is the whole row as JSON. */
+  readonly storesRows: boolean;
+  /** Examines the columns without a type, in the first pass of `--types auto`. */
   readonly survey: TableSurvey | undefined;
   /** The types that were requested or detected, by the name of the column. */
   private readonly types = new Map<string, ColumnType>();
@@ -108,8 +107,8 @@ export class TableColumns {
     // Some programs write row numbers in an unnamed first column. It keeps its empty name.
     const rowNumberIndex = options.key === undefined ? 0 : names.indexOf('');
     for (const [index, name] of names.entries()) {
-      if (name !== '' || index === rowNumberIndex) continue;
-      names[index] = `column ${index + 1}`;
+      if (name !== '') continue;
+      if (index !== rowNumberIndex) names[index] = `column ${index + 1}`;
       this.unnamedIndexes.add(index);
     }
     const keyColumns = options.key === undefined ? undefined : resolveKeyColumns(names, options.key);
@@ -121,7 +120,7 @@ export class TableColumns {
     this.headerNames = new Set(layout.names.every(isColumnNumber) ? [] : layout.names);
     this.keyIndexes = (keyColumns ?? ['key']).map((name) => indexOfColumn(names, name));
     const isFullExport = this.isExport && usesStandardColumnNames({ key, value });
-    const keyAdvice = key === undefined ? () => tableKeyAdvice(layout, userOptions)?.text : undefined;
+    const keyAdvice = key === undefined ? () => tableKeyAdvice(layout, userOptions) : undefined;
     this.readRow = rowReader({
       ...options,
       keyAdvice,
@@ -137,7 +136,8 @@ export class TableColumns {
         cells.map((cell, index) => (this.keyIndexes.includes(index) ? withoutObjectId(cell) : cell));
     }
     if (!hasRequiredColumns(names, { key, value })) throw this.missingColumnError(key);
-    this.survey = this.assignTypes(key !== undefined && value === undefined);
+    this.storesRows = key !== undefined && value === undefined;
+    this.survey = this.assignTypes();
     const seenNames = new Set<string>();
     const duplicateName = names.find((name) => seenNames.size === seenNames.add(name).size);
     if (duplicateName === undefined) return;
@@ -157,25 +157,26 @@ export class TableColumns {
   }
 
   /** Returns the survey of the columns that get no type here. */
-  private assignTypes(storesRows: boolean): TableSurvey | undefined {
+  private assignTypes(): TableSurvey | undefined {
     const { names, types: assignedTypes } = this;
     const { types, detectedTypes, hasDecimalComma = false } = this.userOptions;
-    if (!storesRows) {
-      if (types === undefined) return undefined;
+    if (types === undefined) return undefined;
+    if (!this.storesRows) {
       const message =
         '--types requires --key and cannot be combined with --value: it applies to rows that are stored as JSON';
       throw new RingraftError('BAD_REQUEST', message);
     }
     for (const [index, type] of detectedTypes ?? []) assignedTypes.set(names[index] as string, type);
-    for (const [column, type] of types?.byColumn ?? []) {
+    for (const [column, type] of types.byColumn) {
       const name = names.includes(column) ? column : names[indexOfColumn(names, resolveColumn(names, column))];
       if (name === undefined)
         throw new RingraftError('BAD_REQUEST', `--types: ${unknownNameMessage('column', column, names)}`);
       assignedTypes.set(name, type);
     }
-    if (detectedTypes !== undefined || types?.isAuto === false) return undefined;
-    const columns = this.namedIndexes.map((index) => ({ name: names[index] as string, columnIndex: index }));
-    const untypedColumns = columns.filter(({ name }) => !assignedTypes.has(name));
+    if (detectedTypes !== undefined || !types.isAuto) return undefined;
+    const untypedColumns = names.flatMap((name, columnIndex) =>
+      assignedTypes.has(name) || (name !== '' && this.unnamedIndexes.has(columnIndex)) ? [] : { name, columnIndex },
+    );
     return new TableSurvey(untypedColumns, this.layout.delimiter, hasDecimalComma);
   }
 
@@ -209,9 +210,7 @@ export class TableColumns {
     }
     const preparedCells = this.prepareCells(cells);
     const record = this.readRow(this.rowOf(preparedCells, line, source));
-    const { survey } = this;
-    const isSurveyed = survey !== undefined && (this.userOptions.types !== undefined || survey.rows < maxSurveyedRows);
-    if (isSurveyed && record.key.length > 0) survey.add(preparedCells, line);
+    if (record.key.length > 0) this.survey?.add(preparedCells, line);
     return record;
   }
 
@@ -252,7 +251,7 @@ export class TableColumns {
     const { header } = this.layout;
     const advice = key === undefined ? tableKeyAdvice(this.layout, this.userOptions) : undefined;
     if (header === undefined) {
-      const remedy = advice?.text ?? 'Choose among them with --key and --value';
+      const remedy = advice ?? 'Choose among them with --key and --value';
       return new RingraftError('BAD_REQUEST', `the table has the columns ${this.names.join(', ')}. ${remedy}`);
     }
     if (header.line > 1 && /^\s*[{[]/.test(header.source)) {
@@ -263,14 +262,8 @@ export class TableColumns {
     }
     const line = header.line + header.lines;
     // A table with one of the standard columns may only have misspelled the other, which the reader's error points out.
-    if (advice !== undefined && !this.names.some((name) => /^(key|value)(b64)?$/i.test(name))) {
-      const { header, text } = advice;
-      const headerText =
-        header === undefined
-          ? 'the table seems to have no header'
-          : `the header in line ${header.line} (--no-header if it is a row) has the ${columnList(header.names)}`;
-      return new RingraftError('BAD_REQUEST', `--key is required: ${headerText}. ${text}`, { fields: { line } });
-    }
+    if (advice !== undefined && !this.names.some((name) => /^(key|value)(b64)?$/i.test(name)))
+      return new RingraftError('BAD_REQUEST', `--key is required. ${advice}`, { fields: { line } });
     let message = `line ${line}: the key column is missing`;
     try {
       this.readRow(this.rowOf(Array<string>(this.width).fill(''), line, ''));

@@ -55,13 +55,15 @@ export type TableLayout = {
   readonly hasComments: boolean;
   /** Whether `--skip-lines` skipped a `#` comment. Later ones are then recognized if they cannot be rows. */
   readonly hasSkippedComments: boolean;
+  /** The delimiter that an option or the file has declared. */
+  readonly declaredDelimiter: string | undefined;
   /** The first rows of the file, including titles, comments and the header. */
   readonly topRows: readonly TopRow[];
 };
 
 const delimiters = [',', ';', '\t', '|'] as const;
 /** Excel's line before the header that declares the delimiter. */
-const declaredDelimiter = /^sep=(.)(\r\n|\n|\r)/;
+const delimiterLinePattern = /^sep=(.)(\r\n|\n|\r)/;
 /**
  * The maximum length of the header. It allows thousands of columns, but keeps the cells of an endless line from filling
  * the memory.
@@ -100,7 +102,7 @@ export async function readLayout(window: TextWindow, userOptions: LayoutOptions)
   const hasSkippedComments = await skipLines(window, userOptions.skipLines ?? 0);
   await window.lookAhead(minLookAheadLength);
   const [delimiterLine = '', fileDelimiter] =
-    declaredDelimiter.exec(window.text.slice(window.offset, window.offset + 7)) ?? [];
+    delimiterLinePattern.exec(window.text.slice(window.offset, window.offset + 7)) ?? [];
   if (fileDelimiter !== undefined) window.consume({ next: window.offset + delimiterLine.length, lines: 1 });
   const options = { ...userOptions, delimiter: userOptions.delimiter ?? fileDelimiter };
   let rows = topRows(window, options);
@@ -118,7 +120,7 @@ export async function readLayout(window: TextWindow, userOptions: LayoutOptions)
   }
   const hasHeader = options.hasHeading ?? options.columns === undefined;
   if (!hasHeader && options.delimiter === undefined) {
-    rows = topRows(window, { ...options, delimiter: delimiterOfData(rows) });
+    rows = topRows(window, { ...options, delimiter: onlyDelimiterOf(rows) });
     if (rows.length === 0) return undefined;
   }
   const firstRow = hasHeader ? findHeader(rows, options) : firstDataRow(rows, options);
@@ -142,6 +144,7 @@ export async function readLayout(window: TextWindow, userOptions: LayoutOptions)
     delimiter: firstRow.delimiter,
     header: hasHeader ? firstRow : undefined,
     delimiterLine,
+    declaredDelimiter: options.delimiter,
     names,
     topRows: rows,
   };
@@ -183,7 +186,12 @@ function topRows(window: TextWindow, options: LayoutOptions): readonly TopRow[] 
 }
 
 /** Splits a row at the delimiter that yields the wanted columns, or else at the most frequent one outside quotes. */
-function topRow(text: TextSlice, from: number, line: number, options: LayoutOptions): TopRow | undefined {
+export function topRow(
+  text: TextSlice,
+  from: number,
+  line: number,
+  options: TableOptions & KeyValueColumns,
+): TopRow | undefined {
   const firstLine = lineExtentAt(text, from);
   if (firstLine === undefined || firstLine.end - from > maxHeaderSearchLength) return undefined;
   const hasCommentMark = options.comment !== undefined && text.text.startsWith(options.comment, from);
@@ -206,12 +214,8 @@ function topRow(text: TextSlice, from: number, line: number, options: LayoutOpti
   if (options.delimiter !== undefined) return split(options.delimiter);
   const unquoted = withoutQuoted(text.text.slice(from, firstLine.end));
   const counts = delimiters.map((delimiter) => unquoted.split(delimiter).length);
-  // In a data row a tab wins: data often contains commas, but seldom tabs.
-  const isData = options.hasHeading === false || (options.hasHeading === undefined && options.columns !== undefined);
-  const defaultSplit = split(
-    isData && unquoted.includes('\t') ? '\t' : (delimiters[counts.indexOf(highest(counts))] as string),
-  );
-  if (isData || hasRequiredColumns(defaultSplit.names, options)) return defaultSplit;
+  const defaultSplit = split(delimiters[counts.indexOf(highest(counts))] as string);
+  if (hasRequiredColumns(defaultSplit.names, options)) return defaultSplit;
   const otherSplits = delimiters
     .filter((delimiter, index) => delimiter !== defaultSplit.delimiter && counts[index] !== 1)
     .map(split);
@@ -219,27 +223,30 @@ function topRow(text: TextSlice, from: number, line: number, options: LayoutOpti
 }
 
 /**
- * Returns the delimiter that gives the most rows the same number of cells. One row is not enough: `a;1,5` has a decimal
- * comma.
+ * Returns the delimiters that give the most rows the same number of cells. One row is not enough: `a;1,5` has a decimal
+ * comma. A tab in the first row wins, because data often contains commas, but seldom tabs.
  */
-function delimiterOfData(rows: readonly TopRow[]): string {
+export function likeliestDelimiters(rows: readonly TopRow[]): readonly string[] {
   const dataRows = rows.every(isComment) ? rows : rows.filter((row) => !isComment(row));
-  const [first] = dataRows as [TopRow];
-  if (first.delimiter === '\t') return '\t';
   const texts = dataRows.map(({ source }) => withoutQuoted(source));
+  if (texts[0]?.includes('\t')) return ['\t'];
   const scores = delimiters.map((delimiter) => {
     const widths = texts.map((text) => text.split(delimiter).length).filter((width) => width > 1);
     return 2 * widths.length > texts.length ? (mostFrequent(widths)?.count ?? 0) : 0;
   });
   const topScore = highest(scores);
-  const [best = first.delimiter, runnerUp] = delimiters.filter(
-    (_, index) => topScore > 0 && scores[index] === topScore,
-  );
-  if (runnerUp === undefined) return best;
-  const choicesText = `${JSON.stringify(best)} or ${JSON.stringify(runnerUp)}`;
+  if (topScore === 0) return [(dataRows[0] as TopRow).delimiter];
+  return delimiters.filter((_, index) => scores[index] === topScore);
+}
+
+function onlyDelimiterOf(rows: readonly TopRow[]): string {
+  const choices = likeliestDelimiters(rows);
+  if (choices.length === 1) return choices[0] as string;
+  const { line, source } = rows.find((row) => !isComment(row)) ?? (rows[0] as TopRow);
+  const choicesText = choices.map((delimiter) => JSON.stringify(delimiter)).join(' or ');
   throw errorAtLine(
-    first.line,
-    `the delimiter in ${quotedExcerpt(first.source)} may be ${choicesText}. Choose one with --delimiter`,
+    line,
+    `the delimiter in ${quotedExcerpt(source)} may be ${choicesText}. Choose one with --delimiter`,
   );
 }
 
@@ -273,7 +280,7 @@ export function wouldDetectHeader(
   options: TableOptions & KeyValueColumns,
 ): boolean {
   try {
-    return findHeader(rows, { ...options, notify: () => {} }) === header;
+    return findHeader(rows, { ...options, notify: () => {} }).line === header.line;
   } catch (error) {
     if (isRingraftError(error)) return false;
     throw error;

@@ -102,20 +102,15 @@ class TableReader {
     const isQuoted = delimiter !== '\t' || this.columns.isExport || (header?.quotedCells ?? 0) > 0;
     const hasLineFeeds =
       header === undefined ? window.text.includes('\n', window.offset) : window.text[header.next - 1] === '\n';
-    this.dialect = { delimiter, quoting: options.quoting ?? (isQuoted ? 'csv' : 'none'), hasLineFeeds };
+    const laterNames = header?.cells.slice(1).filter(Boolean) ?? [];
+    const isPadded =
+      options.delimiter === undefined && laterNames.length > 0 && laterNames.every((name) => name?.[0] === ' ');
+    this.dialect = { delimiter, quoting: options.quoting ?? (isQuoted ? 'csv' : 'none'), hasLineFeeds, isPadded };
     this.mustDetectQuoting = options.quoting === undefined && !isQuoted;
     this.isQuotingDecided = !this.mustDetectQuoting;
     this.quotingStyles = this.mustDetectQuoting ? possibleStyles(window.text) : [];
-    if (header === undefined) return;
-    if (header.fault !== undefined && this.dialect.quoting !== 'none') {
+    if (header?.fault !== undefined && this.dialect.quoting !== 'none')
       throw this.malformedError(header.line, header.fault);
-    }
-    const isPadded = header.cells.length > 1 && header.cells.slice(1).every((cell) => cell?.[0] === ' ');
-    if (isPadded && delimiter.length === 1 && delimiter !== '\t') {
-      options.notify(
-        `the spaces after each delimiter are stored as part of the cells. To drop them, use --delimiter '${delimiter} '`,
-      );
-    }
   }
 
   /** The detected quoting, as an option. The few rows in the rejects file may not be enough to detect it again. */
@@ -181,7 +176,13 @@ class TableReader {
       return;
     }
     const isComment = this.nonRowDetector.isComment(source, row.cells, true);
-    if (isComment) this.nonRowDetector.onComment(line, row.lines);
+    if (isComment && row.lines > 1) {
+      const advice = "To skip only the lines that begin with #, add --comment '#'";
+      throw errorAtLine(
+        line,
+        `a quotation mark in this comment encloses ${row.lines} lines, which may be rows. ${advice}`,
+      );
+    }
     if (isComment || columns.isRepeatedHeader(row.cells, line)) {
       this.options.onSkipped?.(isComment ? 'comment' : 'repeated heading', 1);
       return;
@@ -218,10 +219,9 @@ class TableReader {
         rejectedRecord.error.fields.option === 'key'
           ? ''
           : this.nonRowDetector.adviceFor(source, row.cells, line, window);
-      if (this.nonRowDetector.isComment(source, row.cells, false)) {
-        this.nonRowDetector.onComment(line, row.lines);
+      if (row.lines === 1 && this.nonRowDetector.isComment(source, row.cells, false))
         this.options.onSkipped?.('comment', 1);
-      } else
+      else
         group.push(
           advice === '' ? rejectedRecord : { ...rejectedRecord, error: withAdvice(rejectedRecord.error, advice) },
         );
@@ -383,8 +383,7 @@ class TableReader {
       notify(`${rows} had fewer cells than the table has columns, starting in line ${this.firstShortLine}`);
     }
     for (const text of this.nonRowDetector.notes()) notify(text);
-    const { survey, keyIndexes } = this.columns;
-    const textNote = this.options.types === undefined ? survey?.storedAsTextNotice(keyIndexes) : undefined;
-    if (textNote !== undefined) notify(textNote);
+    if (this.columns.storesRows && this.options.types === undefined)
+      notify('every cell is stored as text. To query numbers and booleans, import with --types auto');
   }
 }

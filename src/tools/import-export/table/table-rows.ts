@@ -19,6 +19,8 @@ export type TableDialect = {
    * escape it.
    */
   readonly hasLineFeeds?: boolean;
+  /** Whether a space after a delimiter is padding, as in `a, b`. It applies to CSV quoting only. */
+  readonly isPadded?: boolean;
 };
 
 /** `isLast` is true if the text reaches the end of the file. */
@@ -81,12 +83,12 @@ function cellsIn(line: string, delimiter: string): readonly string[] {
 
 /** Returns undefined if more text is needed to find the end of the row. */
 export function parseRowAt(source: TextSlice, from: number, dialect: TableDialect): SplitRow | undefined {
-  const { delimiter, quoting, hasLineFeeds = false } = dialect;
+  const { delimiter, quoting, hasLineFeeds = false, isPadded } = dialect;
   const lineEnds = hasLineFeeds && quoting !== 'csv' ? lineFeed : anyLineEnd;
   const line = lineExtentAt(source, from, lineEnds);
   if (line === undefined) return undefined;
   const text = source.text.slice(from, line.end);
-  if (quoting === 'csv' && text.includes('"')) return parseQuotedRow(source, from, delimiter, line);
+  if (quoting === 'csv' && (isPadded || text.includes('"'))) return parseQuotedRow(source, from, dialect, line);
   if (quoting === 'backslash' && text.includes('\\')) return parseEscapedRow(source, from, delimiter, lineEnds);
   return { end: line.end, next: line.next, lines: 1, cells: cellsIn(text, delimiter) };
 }
@@ -107,7 +109,7 @@ function endOfCell(text: string, from: number, delimiter: string): number {
 function parseQuotedRow(
   source: TextSlice,
   from: number,
-  delimiter: string,
+  { delimiter, isPadded }: TableDialect,
   firstLine: RowExtent,
 ): SplitRow | undefined {
   const { text, isLast } = source;
@@ -121,6 +123,7 @@ function parseQuotedRow(
   let upToLineEnd = text.slice(0, line.end);
   let [quotedCells, hasBareQuote] = [0, false];
   for (let offset = from; offset <= line.end; offset += delimiter.length) {
+    if (isPadded && offset > from && text[offset] === ' ') offset++;
     if (text[offset] !== '"') {
       const cell = text.slice(offset, endOfCell(upToLineEnd, offset, delimiter));
       // With `a, "b"` the quotation marks may be meant as text or as quoting.

@@ -15,7 +15,7 @@ type SurveyedColumn = IndexedColumn & {
 
 const maxShownColumns = 10;
 
-export function columnList(names: readonly string[]): string {
+function columnList(names: readonly string[]): string {
   const hiddenCount = names.length - maxShownColumns;
   const formattedNames = names.slice(0, maxShownColumns).map(quotedExcerpt).join(', ');
   return `${names.length === 1 ? 'column' : 'columns'} ${formattedNames}${hiddenCount > 0 ? ` and ${formatCount(hiddenCount)} more` : ''}`;
@@ -38,7 +38,6 @@ function numberAdvice(column: SurveyedColumn): string {
 }
 
 export class TableSurvey {
-  rows = 0;
   private readonly columns: readonly SurveyedColumn[];
 
   constructor(columns: readonly IndexedColumn[], delimiter: string, hasDecimalComma: boolean) {
@@ -51,7 +50,6 @@ export class TableSurvey {
   }
 
   add(cells: readonly (string | null)[], line: number): void {
-    this.rows++;
     for (const { columnIndex: index, survey, decimalCommaSurvey } of this.columns) {
       if (index >= cells.length) return;
       survey.add(cells[index], line);
@@ -89,31 +87,5 @@ export class TableSurvey {
         ? []
         : [`stored as text: ${namesOf(commaColumns)}. If the commas are decimal commas, add --decimal-comma`]),
     ];
-  }
-
-  /** The note of an import without `--types`. */
-  storedAsTextNotice(keyIndexes: readonly number[]): string | undefined {
-    const typedColumns = this.typedColumns(keyIndexes);
-    if (typedColumns === undefined) return undefined;
-    const { what, names, options } = typedColumns;
-    const advice = `To query them as ${what}, import with ${options}`;
-    return `the ${what} in ${names} are stored as text, and an index compares them as text. ${advice}`;
-  }
-
-  /** The columns that `--types` would change, and the options that do so. The key columns alone are not worth them. */
-  typedColumns(keyIndexes: readonly number[]): Readonly<Record<'what' | 'names' | 'options', string>> | undefined {
-    const isTyped = (column: SurveyedColumn): boolean =>
-      column.survey.typeWithNulls !== 'string' || needsDecimalComma(column);
-    const columns = this.columns.filter((column) => !keyIndexes.includes(column.columnIndex) && isTyped(column));
-    if (columns.length === 0) return undefined;
-    const booleanCount = columns.filter(({ survey }) => survey.typeWithNulls === 'boolean').length;
-    const what = booleanCount === 0 ? 'numbers' : booleanCount === columns.length ? 'booleans' : 'numbers and booleans';
-    // Detection takes `NA` for text, so such a column must be named.
-    const explicitTypes = columns.flatMap((column) => {
-      const { type, typeWithNulls } = (needsDecimalComma(column) && column.decimalCommaSurvey) || column.survey;
-      return type === typeWithNulls ? [] : [typesOptionItem(column, typeWithNulls)];
-    });
-    const options = `--types ${shellQuote(['auto', ...explicitTypes].join())}${columns.some(needsDecimalComma) ? ' --decimal-comma' : ''}`;
-    return { what, names: namesOf(columns), options };
   }
 }

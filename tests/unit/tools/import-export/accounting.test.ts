@@ -27,7 +27,7 @@ test('the summary counts each outcome, for keys that repeat within a batch and a
   const text = `key,value,expiresAtMs\n${[...rows, ...others].join('\n')}\n`;
   const args = ['--prefix', 'k', '--add-prefix', 'p/', '--from-line', '4', ...skipping];
   const { code, err, summary, stored } = await runImport(text, args);
-  t.is(code, 0, err);
+  t.is(code, 8, err);
   const leftOut = { 'before --from-line': 2, 'outside --prefix': 1 };
   const counts = { read: 3007, stored: 1000, replaced: 2000, putAside: 3, expired: 1, leftOut };
   t.like(summary, { ...counts, imported: 1000 });
@@ -40,6 +40,58 @@ test('the summary counts each outcome, for keys that repeat within a batch and a
   t.like((await runImport(text, [...args, '--dry-run'])).summary, counts);
   const kept = await runImport(text, [...args, '--if-absent']);
   t.like(kept.summary, { ...counts, replaced: 0, present: 2000 });
+});
+
+const etcdWith = (pair: string, count = 2): string =>
+  `{"header":{"cluster_id":1},"kvs":[{"key":"YQ==","value":"MQ=="},${pair}],"count":${count}}`;
+
+test('an import and its dry run exit as partial if, and only if, something of the source is lost', async (t) => {
+  const distantRepeat = Array.from({ length: 5000 }, (_, at) => `k${at % 4999},${at}\n`).join('');
+  const leased = etcdWith('{"key":"Yg==","value":"Mg==","lease":7}');
+  for (const [text, args, code] of [
+    ['id,n\na,1\na,2\n', ['--key', 'id'], 8],
+    ['id,n\na,1\na,2\n', ['--key', 'id', '--if-absent'], 8],
+    [`key,value\n${distantRepeat}`, [], 8],
+    [`key,value\n${distantRepeat}`, ['--if-absent'], 8],
+    ['{"key":"a","value":1}\n{"key":"a","value":2}\n', [], 8],
+    ['{"a":1,"a":2}', [], 8],
+    ['key,value\na,1\nb\n', skipping, 8],
+    [leased, [], 8],
+    [etcdWith('{"key":"Yg==","value":"Mg=="}', 3), [], 8],
+    ['[{"key":"a","flags":7,"value":"MQ=="}]', [], 8],
+    [leased, ['--prefix', 'a'], 0],
+    ['key,value\na,1\nb,1\nb,2\n', ['--prefix', 'a'], 0],
+    ['key,value\na,1\n', skipping, 0],
+    ['key,value\nold,1\nnew,2\n', ['--if-absent'], 0],
+    ['key,value,expiresAtMs\na,1,1\n', [], 0],
+  ] as const) {
+    for (const mode of [[], ['--dry-run']]) {
+      const client = new FakeClient();
+      await client.put('default', 'old', '0');
+      const ran = await runImport(text, [...args, ...mode], { client });
+      t.deepEqual([ran.code, /^the import .* partial: /m.test(ran.err)], [code, code === 8], ran.err);
+    }
+  }
+});
+
+test('the error of a record names its key, in every format', async (t) => {
+  const long = 'k'.repeat(101);
+  for (const [text, args, said] of [
+    [`{"a":1,"${long}":2}`, '', /line 1, key "k{100}"\.\.\.: key too long/],
+    ['{"a":1,"b":tru}', '', /line 1, key "b": invalid JSON/],
+    ['[{"key":"a","value":1},{"key":"b","value":1,"ttl":"soon"}]', '', /line 1, key "b": ttl: /],
+    ['id,n\nb,x\n', '--key id --types n:number', /line 2, key "b": "x" in column "n" is not a number/],
+    ['{"r":{"b":{"m":1}}}', '--rows r --value n', /line 1, key "b": unknown column n/],
+    [etcdWith('{"key":"Yg==","value":"?"}'), '', /line 1, key "b": the value is not valid base64/],
+  ] as const)
+    t.regex((await runImport(text, args.split(' ').filter(Boolean))).err, said);
+  const jetStream = ['a', long].map((key) => ({
+    key: Buffer.from(key),
+    value: Buffer.from('1'),
+    expiresAtMs: undefined,
+  }));
+  const { err } = await kvctl(['import', '--from-nats-kv', 'old'], { jetStream });
+  t.regex(err, /correct record 2 and .*\n.*record 2, key "k+"\.+: key too long/);
 });
 
 test('the error of an import says `happened: no` only if no key was stored', async (t) => {
@@ -152,8 +204,8 @@ test('whatever a table holds, each of its lines is stored or put aside', async (
   const tail = fc.string({ unit: fc.constantFrom('v', '"', ',', ' '), maxLength: 5 });
   const check = async (tails: readonly string[]): Promise<void> => {
     const lines = tails.map((text, at) => `<${at}>,${text}`);
-    const { code, err, stored } = await runImport(`key,value\n${lines.join('\n')}`, skipping);
-    t.is(code, 0, err);
+    const { code, err, stored, summary } = await runImport(`key,value\n${lines.join('\n')}`, skipping);
+    t.is(code, summary?.putAside === 0 ? 0 : 8, err);
     const putAside = asideText().split('\n');
     const all = JSON.stringify(stored);
     for (const [at, line] of lines.entries()) t.not(putAside.includes(line), all.includes(`<${at}>`), line);
@@ -170,6 +222,8 @@ test('the file of rows put aside is imported with the same options once it is re
     ['{"b":2,"":"é"}', '--format json', '""', '"a"'],
     ['[{"id":"b","n":2},{"id":null,\n"n":"é"}]', '--format json --key id --value n', 'null', '"a"'],
     ['{"x":{"y":[{"key":"b","value":2},{"key":"","value":"é"}]}}', '--rows x.y', '""', '"a"'],
+    ['{"x":{"y":{"b":2,"":"é"}}}', '--rows x.y', '""', '"a"'],
+    ['{"x":{"b":{"n":2},"a":{"m":"é"}}}', '--rows x --value n', '"m"', '"n"'],
     ['[{"key":"b","flags":0,"value":"Mg=="},{"key":"","flags":0,"value":"w6k="}]', '', '""', '"a"'],
     ['{"header":{"revision":1},"kvs":[{"key":"Yg==","value":"Mg=="},{"key":"","value":"w6k="}]}', '', '""', '"YQ=="'],
     ['{"key":"","value":"é","export":"begin"}\n{"key":"b","value":"2","export":"end 2"}\n', '', '""', '"a"'],
@@ -207,7 +261,7 @@ test('the file of --skip-errors holds the wrong rows of the last run, and nothin
   t.is((await run('', path, '--dry-run')).code, 0);
   t.deepEqual(contents(), [data]);
   t.regex((await run(wrong, '--dry-run')).err, /the previous content of .*jan\.csv was moved to .*jan\.csv\.~1~/);
-  t.is((await run(wrong)).code, 0);
+  t.is((await run(wrong)).code, 8);
   t.deepEqual(contents(), [wrong, data]);
   t.is((await run('key,value\nfeb,2\n')).code, 0);
   t.deepEqual(contents(), ['', data, wrong]);
@@ -224,7 +278,7 @@ test('an import that the cluster stops names the first refused line, and says th
   const { err, stored } = await runImport(`key,value\n${rows.join('')}`);
   t.deepEqual(Object.keys(stored), ['a', 'b', 'c']);
   t.regex(err, /3 records stored\. Every record before line 4 is done, and some later ones are stored too/);
-  t.regex(err, /continue with --from-line 4\n.*line 4: key too long/);
+  t.regex(err, /continue with --from-line 4\n.*line 4, key "x+"\.+: key too long/);
 });
 
 test('of rows that share a unique value the first is stored, whichever write would arrive first', async (t) => {
@@ -261,7 +315,7 @@ test('a wrong column or a page of HTML is not put aside row by row', async (t) =
 test('an export that was cut off is noticed although a whole one stands beside it', async (t) => {
   const [first, last] = ['{"key":"a","value":1,"export":"begin"}\n', '{"key":"b","value":1,"export":"end 2"}\n'];
   const both = await runImport(first + last + first + last);
-  t.is(both.code, 0);
+  t.is(both.code, 8);
   t.notRegex(both.err, /the export wrote/);
   for (const text of [first + last + first, first + first + last])
     t.regex((await runImport(text)).err, /export is truncated/);

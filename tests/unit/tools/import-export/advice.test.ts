@@ -12,13 +12,12 @@ import { runImport } from '../../../support/fakes/fake-import.js';
 const directory = mkdtempSync(join(tmpdir(), "ringraft it's $HOME "));
 test.after.always(() => rmSync(directory, { recursive: true }));
 
-function suggestedIn(err: string): readonly string[] {
-  const command = /^ {2}kvctl (import.*)$/m.exec(err)?.[1];
-  if (command === undefined) throw new Error(`no command in: ${err}`);
-  return execFileSync('sh', ['-c', `printf '%s\\0' ${command}`], { encoding: 'utf8' })
-    .split('\0')
-    .slice(0, -1);
-}
+const suggestedIn = (err: string): readonly (readonly string[])[] =>
+  Array.from(err.matchAll(/^ {2}kvctl (import.*)$/gm), ([, command]) =>
+    execFileSync('sh', ['-c', `printf '%s\\0' ${command}`], { encoding: 'utf8' })
+      .split('\0')
+      .slice(0, -1),
+  );
 
 const feature = (name: string): object => ({ type: 'Feature', properties: { kind: 'city', name }, geometry: null });
 const geoJson = JSON.stringify(
@@ -36,7 +35,6 @@ for (const [name, text, ...args] of [
   ['padded title.csv', 'Report;;\nsku;name;n\na;x;1\nb;x;1\n'],
   ['commented.tsv', '# About\n#zone\tn\na\t1\nb\t1\n'],
   ['short first row.tsv', '#zone\tn\tnote\na\t1\nb\t1\tx\n'],
-  ['no header.csv', 'x;a;1,5\nx;b;1,5\n'],
   ['told no header.csv', 'x,a,1\nx,b,1\n', '--no-header'],
   ['years.csv', 'land,2023,2024\na,1,2\nb,3,4\n'],
   ['key only.csv', 'key,name\na,x\nb,x\n'],
@@ -52,15 +50,38 @@ for (const [name, text, ...args] of [
   ['nested key.geojson', geoJson.replace('"name": "cities",', ''), '--key', 'name'],
   ['outer key.geojson', geoJson, '--key', 'name'],
 ] as const) {
-  test(`the command that is suggested for ${name} imports its rows, with the user's other options`, async (t) => {
+  test(`the first command that is suggested for ${name} imports its rows, with the user's other options`, async (t) => {
     const path = join(directory, name);
     writeFileSync(path, text);
     const { err } = await kvctl(['-b', 'shop', 'import', path, '--add-prefix', 'a b/', '--if-absent', ...args]);
     const client = new FakeClient();
-    const ran = await kvctl(suggestedIn(err), { client });
+    const ran = await kvctl(suggestedIn(err)[0] ?? [], { client });
     t.is(ran.code, 0, ran.err);
     t.deepEqual([...client.entries.keys()], ['a b/a', 'a b/b'], err);
     t.like(client.calls.at(-1), { bucket: 'shop', options: { ifAbsent: true } });
+  });
+}
+
+for (const [name, text, condition] of [
+  ['words', 'a,x\nb,y\nc,z\n', 'has no header'],
+  ['a comment that names the columns', '# FROM\tTO\na\tx\nb\ty\nc\tz\n', 'has no header'],
+  ['a list with bars', 'a,x,p|q|r|s\nb,y,p|q|r|t\nc,z,p\n', 'has no header'],
+  ['a first row without bars', 'a,x,p\nb,y,p|q|r|s\nc,z,p|q|r|t\n', 'has no header'],
+  ['as many bars in every row', 'a,p|q|r\nb,p|q|s\nc,p|q|t\n', 'has no header, and the delimiter ","'],
+  ['decimal commas', 'x;a;1,5\nx;b;1,5\nx;c;1,5\n', 'has no header, and the delimiter ";"'],
+  ['a blank line after the first row', 'a,x\n\nb,y\nc,z\n', 'has no header'],
+  ['numbers as column names', 'id,1,2\na,x,x\nb,x,x\nc,x,x\n', 'has the header "id,1,2"'],
+  ['bars in the header', 'id,p|q|r|s\na,1\nb,1\nc,1\n', 'has the header "id,p|q|r|s"'],
+  ['a comment like a header', '#by Anna,today\nid,n\na,1\nb,1\nc,1\n', 'has the header "id,n"'],
+] as const) {
+  test(`a table with ${name} gets a choice of commands, and the one that fits imports every row`, async (t) => {
+    const { code, err } = await runImport(text);
+    const conditions = Array.from(err.matchAll(/^If the table (.*?): /gm), ([, offered]) => offered);
+    t.true(code === 2 && conditions.length > 1, err);
+    const client = new FakeClient();
+    const command = suggestedIn(err)[conditions.indexOf(condition)] ?? [];
+    t.is((await kvctl(command, { client, input: [Buffer.from(text)] })).code, 0, err);
+    t.deepEqual([...client.entries.keys()], ['a', 'b', 'c']);
   });
 }
 

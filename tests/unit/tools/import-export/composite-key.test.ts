@@ -96,11 +96,7 @@ test('two columns are advised if no single one is unique', async (t) => {
     t.regex((await keysOf(text)).err, /"year" and "title", which together are unique .*\n.* --key '?year,title/);
 });
 
-test('rows that replace each other cause a warning, also in a dry run', async (t) => {
-  for (const args of [[], ['--dry-run']]) {
-    const { code, err } = await keysOf(filmsCsv, '--key', 'title', ...args);
-    t.is(code, 0);
-    t.regex(err, /^warning: --key is not unique, so later rows replace 1 row\. .* --key title,COLUMN$/m);
-  }
-  t.notRegex((await keysOf('key,value\na,1\na,2\n')).err, /warning/);
+test('a --key that is not unique gets the advice to add a column', async (t) => {
+  t.regex((await keysOf(filmsCsv, '--key', 'title')).err, /^--key is not unique\. .* --key title,COLUMN$/m);
+  t.notRegex((await keysOf('key,value\na,1\na,2\n')).err, /--key/);
 });

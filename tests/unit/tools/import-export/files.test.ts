@@ -125,7 +125,7 @@ test('a misspelt name or an invalid record is reported, and nothing is stored', 
     [{ bytes: 'id,name\n1,a\n', args: ['--key', 'iata'] }, /line 2: unknown column iata; expected one of: id, name/],
     [{ bytes: 'id,name\n1,a\n', args: ['--key', 'id', '--value', 'nmae'] }, /did you mean name\?/],
     [{ bytes: 'id,name\n1,a\n', args: ['--value', 'name'] }, /--value requires --key/],
-    [{ bytes: 'id,name\n1,a\n' }, /--key is required: .* "id", "name"\. .*\n {2}kvctl import --key id\n/],
+    [{ bytes: 'id,name\n1,a\n' }, /--key is required\. .*\n.* header "id,name".*\n {2}kvctl import --key id\n/],
     [
       { bytes: `{"key":"deep","value":${'['.repeat(200_000)}${']'.repeat(200_000)}}` },
       /line 1: the JSON is nested more than 1000/,

@@ -1,5 +1,4 @@
 /** Goal: a first import of an everyday file, with titles, comments, totals or an API's wrapper, ends with the right keys. */
-import { execFileSync } from 'node:child_process';
 import test from '#ava';
 import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
 import { runImport } from '../../../support/fakes/fake-import.js';
@@ -24,18 +23,11 @@ test('a suggested command has only the options that the file needs, and imports 
     [products, '--key sku', ['007', '010']],
     ['land,2023,2024\na,1,2\nb,3,4\n', '--key land', ['a', 'b']],
     ['Zones\n#zone\tn\na\t1\nb\t1\n', "--key '#zone'", ['a', 'b']],
-    [`${'Title\n'.repeat(11)}# c\nid,n\n# d\n${'a,1\n'.repeat(12)}`, '--skip-lines 12 --key COLUMN', ['a']],
+    [`${'Title\n'.repeat(11)}# c\nid,n\n# d\n${'a,1\n'.repeat(12)}`, '--header --skip-lines 12 --key COLUMN', ['a']],
   ] as const) {
     t.is(/kvctl import --output json (.*)/.exec((await run(text)).err)?.[1], options);
-    t.like(await run(text, options.replaceAll("'", '').replace('COLUMN', 'id')), { code: 0, keys });
+    t.like(await run(text, options.replaceAll("'", '').replace('COLUMN', 'id')), { keys });
   }
-});
-
-test('the line below a suggested command offers --types auto for columns of numbers', async (t) => {
-  const offer = 'To query columns "price", "in_stock" as numbers and booleans, add --types auto';
-  t.regex((await run(products)).err, new RegExp(` --key sku\n${offer}\n`));
-  t.notRegex((await run(products, '--types auto')).err, /add --types/);
-  t.notRegex((await run('id,name\n1,a\n2,b\n')).err, /--types/);
 });
 
 test('with --skip-lines, comments are skipped if they cannot be rows', async (t) => {
@@ -115,20 +107,15 @@ test('a total that may be data is imported with a warning', async (t) => {
   t.deepEqual((await run('key,value,ttl\na,1,1h\ntotal,3,\n')).keys, ['a', 'total']);
 });
 
-test('an API response that is stored field by field gets a warning, and a command that deletes what was stored', async (t) => {
-  const input = [Buffer.from('{"status":"ok","it\'s":{"page":1},"errors":[],"data":[{"id":1},{"id":2}]}')];
-  const client = new FakeClient();
-  await client.put('shop', '-errors', 'mine');
-  const args = ['import', '-b', 'shop', '--cluster', 'c', '--add-prefix=-', '--if-absent'];
-  t.notRegex((await kvctl([...args, '--dry-run'], { client, input })).err, /kvctl del/);
-  const { code, err } = await kvctl(args, { client, input });
-  t.is(code, 0);
-  t.regex(err, /^warning: without --key, .* the list "data" is stored inside one value.*\n.* --rows data --key id\n/m);
-  const [, command] = /^To delete the 3 keys that this import stored, run:\n {2}kvctl (.*)$/m.exec(err) ?? [];
-  t.regex(command ?? err, /^del -b shop --cluster c -- /);
-  const words = execFileSync('sh', ['-c', `printf '%s\\0' ${command}`], { encoding: 'utf8' }).split('\0');
-  t.is((await kvctl(words.slice(0, -1), { client })).code, 0);
-  t.deepEqual([...client.entries.keys()], ['-errors']);
+test('an API response is refused with a command for its rows, and one for its fields', async (t) => {
+  const text = '{"status":"ok","data":[{"id":1},{"id":2}]}';
+  const { code, err, keys } = await run(text);
+  t.deepEqual([code, keys], [2, []]);
+  const offers = Array.from(err.matchAll(/^ {2}kvctl import (.*)$/gm), ([, options]) => run(text, options));
+  t.like(await Promise.all(offers), [
+    { code: 0, keys: ['1', '2'] },
+    { code: 0, keys: ['status', 'data'] },
+  ]);
 });
 
 test('the preview of a dry run shows the types in a row', async (t) => {

@@ -127,12 +127,12 @@ test('invalid records are put aside verbatim, with the heading, and can be read 
     '--skip-errors',
     path,
   ]);
-  t.is(code, 0, err);
+  t.is(code, 8, err);
   t.deepEqual([...client.entries.keys()], ['a', 'c']);
   t.is(readFileSync(path, 'utf8'), `key,value\nb,1,2\n,2\n${'x'.repeat(101)},3\n`);
   t.regex(
     err,
-    /3 records rejected and written to .*\n.*line 4: the row has 3 cells.*\n.*line 3: .* empty.*\n.*line 5: key too long/,
+    /3 records rejected and written to .*\n.*line 4: the row has 3 cells.*\n.*line 3: .* empty.*\n.*line 5, key .*: key too long/,
   );
   const nowhere = await from('key,value\n,1\n', ['--skip-errors', join(directory, 'nowhere', 'bad.csv')]);
   t.is(nowhere.code, 2);

@@ -96,20 +96,20 @@ test('a mistake in NDJSON is named with its line', async (t) => {
   for (const [bad, message] of [
     ['{"key":', /line 3: invalid JSON/],
     ['{"value":"x"}', /line 3: the field "key" .* is missing/],
-    ['{"key":"x"}', /line 3: the field "value" .* is missing/],
+    ['{"key":"x"}', /line 3, key "x": the field "value" .* is missing/],
     ['{"key":true,"value":"x"}', /line 3: .* field key .* not true/],
     ['null', /line 3: /],
     ['[1]', /line 3: /],
     ['"text"', /line 3: /],
     ['{"keyB64":"!!","value":"x"}', /line 3: .*base64/],
     ['{"keyB64":7,"key":"x","value":"x"}', /line 3: "keyB64" must be a base64 string, not 7/],
-    ['{"key":"x","value":"x","valueB64":"eQ=="}', /line 3: "value" and "valueB64" have different contents/],
-    ['{"key":"x","value":{},"valueB64":"eQ=="}', /line 3: "value" and "valueB64" have different contents/],
+    ['{"key":"x","value":"x","valueB64":"eQ=="}', /line 3, key "x": "value" and "valueB64" have different contents/],
+    ['{"key":"x","value":{},"valueB64":"eQ=="}', /line 3, key "x": "value" and "valueB64" have different contents/],
     ['{"key":"x","value":"x","valeuB64":"eQ=="}', /line 3: .*valeuB64.* valueB64\?/],
     ['{"key":"x","Key":"x","value":"x"}', /line 3: the field key occurs twice/],
-    ['{"key":"x","value":"x","ttl":"soon"}', /line 3: ttl: invalid duration: soon/],
-    ['{"key":"x","value":"x","ttl":"1h","ttlMs":5}', /line 3: ttlMs and ttl cannot be combined/],
-    ['{"key":"x","value":"x","expiresAtMs":"tomorrow"}', /line 3: expiresAtMs must be a whole number/],
+    ['{"key":"x","value":"x","ttl":"soon"}', /line 3, key "x": ttl: invalid duration: soon/],
+    ['{"key":"x","value":"x","ttl":"1h","ttlMs":5}', /line 3, key "x": ttlMs and ttl cannot be combined/],
+    ['{"key":"x","value":"x","expiresAtMs":"tomorrow"}', /line 3, key "x": expiresAtMs must be a whole number/],
     ['{"key":"x","value":"x","__proto__":{}}', /line 3: unknown field __proto__/],
   ] as const) {
     const { code, err } = await importText(`${good}\n${bad}\n${good}`, 'ndjson');
@@ -175,8 +175,8 @@ test('a mistake in CSV is named with its line', async (t) => {
     ['key,vaule\na,b\n', /line 2: .*vaule.* value\?/],
     ['key,value\na,b,c\n', /line 2: the row has 3 cells, but the columns are "key", "value"/],
     ['key,value,key\na,b,c\n', /line 1: two columns .* "key"/],
-    ['key,value,encoding\na,b,rot13\n', /line 2: unknown encoding rot13/],
-    ['key,value,encoding\na,b,utf8\n!!,b,base64\n', /line 3: .*base64/],
+    ['key,value,encoding\na,b,rot13\n', /line 2, key "a": unknown encoding rot13/],
+    ['key,value,encoding\na,b,utf8\n!!,b,base64\n', /line 3, key "!!": .*base64/],
     ['key,value\n"a,b\n', /line 2: invalid CSV/],
   ] as const) {
     const { code, err } = await importText(text, 'csv');
@@ -195,7 +195,7 @@ test('CSV with its columns elsewhere, a byte order mark and Windows lines is rea
 test('a key that the cluster refuses is named with its line', async (t) => {
   const { code, err } = await importText(`{"key":"a","value":""}\n{"key":"${'x'.repeat(101)}","value":""}\n`, 'ndjson');
   t.is(code, 1);
-  t.regex(err, /TOO_LARGE: line 2: key too long/);
+  t.regex(err, /TOO_LARGE: line 2, key "x+"\.+: key too long/);
 });
 
 test('a file that cannot be read or written is a usage error', async (t) => {

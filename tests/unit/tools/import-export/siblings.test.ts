@@ -135,7 +135,7 @@ test('a bucket with one value per key refuses a key with siblings', async (t) =>
   for (const client of [new FakeClient(), new SideBySide('newest')]) {
     const { code, err } = await kvctl(['import'], { client, input: [out] });
     t.is(code, 2);
-    t.regex(err, /line 1: the key has 3 siblings, but bucket default holds one value per key/);
+    t.regex(err, /line 1, key "cart": the key has 3 siblings, but bucket default holds one value per key/);
   }
 });
 
@@ -148,9 +148,9 @@ test('other buckets are exported without a siblings column', async (t) => {
 
 test('a sibling list that is not a list, or lacks the value, is reported with its line', async (t) => {
   for (const [siblings, said] of [
-    ['"pears"', /line 1: "siblings" must be a JSON list/],
-    ['[1]', /line 1: "siblings" must be a JSON list/],
-    ['["plums","figs"]', /line 1: "siblings" must include the record's "value"/],
+    ['"pears"', /line 1, key "a": "siblings" must be a JSON list/],
+    ['[1]', /line 1, key "a": "siblings" must be a JSON list/],
+    ['["plums","figs"]', /line 1, key "a": "siblings" must include the record's "value"/],
   ] as const) {
     const input = [Buffer.from(`{"key":"a","value":"pears","siblings":${siblings}}\n`)];
     const { code, err } = await kvctl(['import'], { client: new SideBySide(), input });

@@ -60,10 +60,10 @@ test('a footer of several lines is named', async (t) => {
   t.notRegex((await run(`id,n\na,1\nTotal,1\n${'b,2\n'.repeat(9)}`, '--key id')).err, /footer/);
 });
 
-test('a comment with a quoted cell of several lines is skipped as a whole', async (t) => {
+test('a comment with a quoted cell of several lines stops the import, because it may hide rows', async (t) => {
   const { code, keys, err } = await run('# c\nid,t\n1,a\n# x,"multi\n2,hidden\nend"\n3,c\n', '--key id');
-  t.deepEqual([code, keys], [0, ['1', '3']]);
-  t.regex(err, /skipped lines 4 to 6 as one comment/);
+  t.deepEqual([code, keys], [2, ['1']]);
+  t.regex(err, /line 4: .* encloses 3 lines, .* --comment '#'/);
   for (const comment of ['# x,"open', '# x, "y" z']) {
     t.like(await run(`# c\nid,t\n1,a\n${comment}\n2,b\n3,c\n`, '--key id'), { code: 0, keys: ['1', '2', '3'] });
   }
@@ -72,18 +72,13 @@ test('a comment with a quoted cell of several lines is skipped as a whole', asyn
 const rowsWithoutKey = Array.from({ length: 1200 }, (_, id) => `{"id":${id}}\n`).join('');
 const filesWithoutKey = ['[{"id":1,"n":"x"},{"id":2,"n":"y"}]', '[{"id":1}]', rowsWithoutKey];
 
-test('--skip-errors continues past any number of JSON rows without a key, and warns', async (t) => {
+test('--skip-errors continues past any number of JSON rows without a key, and suggests --key', async (t) => {
   for (const text of filesWithoutKey) {
     const { code, err } = await run(text, skipping());
-    t.deepEqual([code, err.match(/kvctl import .*--key id/g)?.length], [0, 1], err);
-    t.regex(err, /^warning: .*--key/m);
+    t.deepEqual([code, err.match(/kvctl import .*--key id/g)?.length], [8, 1], err);
   }
-  const { summary, err } = await runImport(
-    `${rowsWithoutKey}{"key":"a","value":"1"}\n{"id":1}\n`,
-    skipping().split(' '),
-  );
+  const { summary } = await runImport(`${rowsWithoutKey}{"key":"a","value":"1"}\n{"id":1}\n`, skipping().split(' '));
   t.like(summary, { read: 1202, stored: 1, putAside: 1201 });
-  t.is(err.match(/^warning: /gm)?.length, 1);
 });
 
 test('JSON that needs --key stops with one command', async (t) => {
@@ -95,9 +90,9 @@ test('JSON that needs --key stops with one command', async (t) => {
     }
   }
   const firstIsBad = '{"id":1}\n{"key":"a","value":"1"}\n{"id":2}\n';
-  t.like(await run(firstIsBad, skipping()), { code: 0, keys: ['a'] });
+  t.like(await run(firstIsBad, skipping()), { code: 8, keys: ['a'] });
   t.is((await run(firstIsBad, '--dry-run')).err.match(/kvctl import /g)?.length, 1);
-  t.is((await run('{"key":"a","value":"1","other":1}\n', skipping())).code, 0);
+  t.is((await run('{"key":"a","value":"1","other":1}\n', skipping())).code, 8);
 });
 
 const column = (cells: string, args: string) =>
@@ -112,14 +107,12 @@ test('the type number is offered only if every cell can have it, and with what i
   t.regex((await column('1e5 +1 01', '--types auto')).err, /\(which drops plus signs and leading zeros\)\n/);
 });
 
-test('missing values do not hide that numbers are stored as text', async (t) => {
+test('a column with missing values gets its type if --types names it', async (t) => {
+  t.regex((await column('31 NA 9', '--types auto')).err, /"NA" in line 3 is not a number.* add n:number to --types/);
   for (const [cells, options, first] of [
     ['31 NA 9', '--types auto,n:number', 31],
     ['1,5 NULL', '--types auto,n:number --decimal-comma', 1.5],
     ['true NA', '--types auto,n:boolean', true],
-  ] as const) {
-    t.regex((await column(cells, '')).err, new RegExp(`column "n" .* as text.* import with ${options}\n`));
+  ] as const)
     t.is(JSON.parse((await column(cells, options)).stored.k0 as string).n, first);
-  }
-  t.notRegex((await column('NA 007', '')).err, /as text/);
 });

@@ -34,7 +34,7 @@ import {
   reportSalvageOutcome,
   salvageOptions,
 } from '../backup/salvage.js';
-import { namesOtherBucket, refuseUrls } from './file-arguments.js';
+import { refuseBucketAsFile, refuseUrls } from './file-arguments.js';
 
 const stdoutOutput = ({ io }: Context): FileOutput => ({
   write: (text) => write(io.out, text),
@@ -131,10 +131,7 @@ async function runExport(context: Context, args: ExportArgs): Promise<number> {
   if (args.snapshot === false && !isLevelOne)
     throw new RingraftError('BAD_REQUEST', `an export reads a snapshot. ${withoutSnapshotAdvice}`);
   await (isLevelOne ? context.connect() : context.connectKeyClient());
-  if (!isLevelOne && (await namesOtherBucket(context, path))) {
-    const explanation = `${path} is read as the file name, so this exports bucket ${context.args.bucket}`;
-    context.warn(`${explanation}. To export bucket ${path}, use -b ${path}`);
-  }
+  if (!isLevelOne) await refuseBucketAsFile(context, path);
   const format = args.format ?? formatOfPath(path) ?? 'ndjson';
   const bucket = await tryFetchBucket(context, prefix.prefix);
   const snapshot = args.snapshot ?? bucket?.merging === undefined;

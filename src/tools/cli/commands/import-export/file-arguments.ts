@@ -14,19 +14,14 @@ export function refuseUrls(paths: readonly (string | undefined)[]): void {
 
 const bucketNamePattern = /^\w[\w-]*$/;
 
-/** Whether the file argument is the name of another bucket than the command uses. A failure to find out counts as no. */
-export async function namesOtherBucket(context: Context, path: string | undefined): Promise<boolean> {
-  if (
-    path === undefined ||
-    !bucketNamePattern.test(path) ||
-    path === context.args.bucket ||
-    context.isOnCommandLine('bucket')
-  )
-    return false;
-  try {
-    return (await lookUpBucket(context, path)).bucket !== undefined;
-  } catch (error) {
+/** Refuses a file argument that is the name of another bucket than the command uses. A failure to find out counts as no. */
+export async function refuseBucketAsFile(context: Context, path = ''): Promise<void> {
+  const { bucket: name } = context.args;
+  if (!bucketNamePattern.test(path) || path === name || context.isOnCommandLine('bucket')) return;
+  const lookup = await lookUpBucket(context, path).catch((error: unknown) => {
     if (!isRingraftError(error)) throw error;
-    return false;
-  }
+  });
+  if (lookup?.bucket === undefined) return;
+  const advice = `For that bucket, use -b ${path}. For a file of this name and bucket ${name}, write ./${path}`;
+  throw new RingraftError('BAD_REQUEST', `${path} is a bucket, but this argument names a file. ${advice}`);
 }

@@ -1,7 +1,6 @@
 /** Writes commands with the options of the user's import, so that a message can offer them for pasting. */
-import { pluralize, shellQuote } from '../../../../base/text/index.js';
+import { shellQuote } from '../../../../base/text/index.js';
 import type { AddedOptions } from '../../../import-export/index.js';
-import { inKebabCase } from '../../frame/arguments.js';
 import type { Context } from '../../frame/context.js';
 import type { ImportArgs } from './import-options.js';
 
@@ -44,21 +43,4 @@ export function importCommandLine(context: Context, args: ImportArgs, addedOptio
   const file = path === undefined ? [] : [shellQuote(/^-./.test(path) ? `./${path}` : path)];
   const optionArgs = Object.entries(options).flatMap(([name, value]) => optionArguments(name, value));
   return ['kvctl import', ...file, ...optionArgs].join(' ');
-}
-
-export const maxKeysInDeleteHint = 30;
-
-/** Says how to delete the `count` keys that an import stored. `firstKeys` has up to `maxKeysInDeleteHint` of them. */
-export function deletionAdvice(context: Context, firstKeys: readonly Buffer[], count: number): string {
-  const targetOptions = (['bucket', 'server', 'cluster', 'config', 'stateDir'] as const).filter((key) =>
-    context.isOnCommandLine(key),
-  );
-  const options = [...targetOptions, 'keyEncoding' as const].flatMap((key) =>
-    optionArguments(inKebabCase(key), context.args[key]),
-  );
-  const keys = firstKeys.map((key) => context.keyText(key)).filter((key) => !/\p{Cc}/u.test(key));
-  const separator = keys.some((key) => key.startsWith('-')) ? ['--'] : [];
-  const command = ['kvctl del', ...options, ...separator, ...keys.map(shellQuote)].join(' ');
-  const subsetText = keys.length < count ? `${keys.length} of ` : '';
-  return `To delete ${subsetText}the ${pluralize(count, 'key')} that this import stored, run:\n  ${command}`;
 }

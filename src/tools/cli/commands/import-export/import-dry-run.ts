@@ -136,12 +136,7 @@ export class RejectedRecords {
     if (this.count + Number(failure !== undefined) < 2) return '';
     const omittedCount = this.count - this.firstRejects.length;
     const reasons = [
-      // The command's error repeats the first reason, with its command.
-      ...this.firstRejects.map(({ error }, index) =>
-        index === 0 && error === this.firstErrorOr(failure)
-          ? error.message.replace(/:\n {2}kvctl .*$/s, ' the command below')
-          : error.message,
-      ),
+      ...this.firstRejects.map(({ error }) => error.message),
       ...(omittedCount === 0 ? [] : [`and ${formatCount(omittedCount)} more`]),
       ...(failure instanceof Error ? [`the check stopped early: ${failure.message}`] : []),
     ];

@@ -49,7 +49,7 @@ const parsingOptions = {
   skipLines: option('Number of lines to skip before the table', { parse: countFrom(0) }),
   toLine: option('Last line of a table to import, to skip a footer', { parse: countFrom(1) }),
   comment: option("Skip the lines of a table that begin with this text, such as '#'", { parse: parseComment }),
-  rows: option('Field of a JSON object that holds the array of rows'),
+  rows: option('Field of a JSON object that holds the list of rows, or an object of values'),
   encoding: option('Character encoding, such as windows-1252 [default: UTF-8, or as the byte-order mark says]'),
 };
 
@@ -124,6 +124,7 @@ Tables:
 whose type you name, NA and NULL become null too, and a cell of another type is an invalid record.
   Titles and # comments above the header are skipped and reported. So is a last row that begins \
 with a word such as Total and holds the sums of its columns, unless you pass --to-line or --value.
+  If the header has a space after each delimiter, that space is dropped in every row, unless you pass --delimiter.
   A tab-separated file is read literally, unless it clearly uses CSV quoting.
 
 Invalid records:
@@ -131,6 +132,10 @@ Invalid records:
 record, some later ones may be stored too. Importing a file again is safe, also for counters, sets \
 and maps. With --skip-errors, repair that file and import it with the same options, except those \
 that count lines. A missing column, a record above 8 MiB or a wrong encoding always stops.
+
+Exit code 8:
+  The import, or its dry run, reached the end but did not keep everything: rows share a key, \
+--skip-errors rejected records, or the source has data that cannot be imported, such as Redis hashes.
 
 With -o json, the rows in "read" are divided among these fields:
   stored      supplied the final value of a key

@@ -43,8 +43,8 @@ import { escapeKeepingLines, exitCodes, type ProgressReporter, startProgress, wr
 import { tryFetchBucket } from '../../connection/bucket-lookup.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { namesOtherBucket, refuseUrls } from './file-arguments.js';
-import { deletionAdvice, importCommandLine, maxKeysInDeleteHint } from './import-command-line.js';
+import { refuseBucketAsFile, refuseUrls } from './file-arguments.js';
+import { importCommandLine } from './import-command-line.js';
 import { ImportPreview, lookUpDryRunTarget, RejectedRecords } from './import-dry-run.js';
 import { type ImportArgs, importArgs, importEpilogue, importExamples } from './import-options.js';
 
@@ -53,10 +53,7 @@ async function openInput(
   path: string | undefined,
 ): Promise<{ input: Readable; totalBytes?: number }> {
   if (path === undefined || path === '-') return { input: Readable.from(context.io.in) };
-  if (await namesOtherBucket(context, path)) {
-    const explanation = `${path} is read as the file name, so this imports into bucket ${context.args.bucket}`;
-    context.warn(`${explanation}. To import into bucket ${path}, use -b ${path}`);
-  }
+  await refuseBucketAsFile(context, path);
   try {
     const stats = await stat(path);
     const input = createReadStream(path);
@@ -114,19 +111,20 @@ type ImportReport = {
   readonly rowLedger: RowLedger;
   /** Called once keys are or may be stored, so that no later error claims `happened: no`. */
   readonly onPossiblyStored: () => void;
+  /** The reasons why the bucket lacks a part of the source. With any, the import exits as partial. */
+  readonly losses: Set<string>;
 };
 
 type ImportJob = ImportReport & {
   readonly recordSource: ImportSource;
   readonly records: RecordGroups;
   readonly rejectsFile: RejectsFile | undefined;
-  /** Counts distinct keys. The key of every write is added to it. */
+  /** Counts distinct keys. The key of every write, also of one that `--if-absent` prevented, is added to it. */
   readonly distinctKeys: DistinctKeyCounter;
-  /** The first keys that were written, if the file may be misread. */
-  readonly firstKeys: Buffer[];
 };
 
-function importOptions(context: Context, args: ImportArgs, { notes, rowLedger }: ImportReport): ImportOptions {
+function importOptions(context: Context, args: ImportArgs, { notes, rowLedger, losses }: ImportReport): ImportOptions {
+  const prefix = context.parseKey(args.prefix ?? '');
   return {
     format: args.format,
     path: args.file,
@@ -155,6 +153,9 @@ function importOptions(context: Context, args: ImportArgs, { notes, rowLedger }:
       rowLedger.recordRead(rows);
       rowLedger.recordSkipped(reason, rows);
     },
+    onLost: (key = prefix) => {
+      if (key.subarray(0, prefix.length).equals(prefix)) losses.add('the source has data that an import cannot store');
+    },
   };
 }
 
@@ -170,7 +171,12 @@ async function runImport(context: Context, args: ImportArgs): Promise<number> {
     mayHaveStored = true;
   };
   try {
-    return await importFromSource(context, args, { notes: [], rowLedger: new RowLedger(), onPossiblyStored });
+    return await importFromSource(context, args, {
+      notes: [],
+      rowLedger: new RowLedger(),
+      losses: new Set(),
+      onPossiblyStored,
+    });
   } catch (error) {
     throw mayHaveStored ? withUnknownOutcome(error, undefined, { isPartlyStored: true }) : error;
   }
@@ -195,7 +201,7 @@ async function importFromSource(context: Context, args: ImportArgs, report: Impo
     return runImportJob(
       context,
       args,
-      { description: `bucket ${natsBucket} of JetStream`, records: inGroups(withLineNumbers(entries)) },
+      { description: `bucket ${natsBucket} of JetStream`, records: inGroups(withLineNumbers(entries)), isBinary: true },
       progress,
       report,
     );
@@ -241,12 +247,13 @@ async function runImportJob(
       records: filterRecords(allRecords, selection, report.rowLedger),
       rejectsFile,
       distinctKeys,
-      firstKeys: [],
     };
     exitCode = args.dryRun
       ? await runDryRun(context, args, job, progress)
       : await storeImportedRecords(context, args, job, progress);
-    return exitCode;
+    if (exitCode !== exitCodes.ok || report.losses.size === 0) return exitCode;
+    report.notes.push(`the import ${args.dryRun ? 'would be' : 'is'} partial: ${[...report.losses].join('; ')}`);
+    return exitCodes.incomplete;
   } finally {
     progress.stop();
     distinctKeys.close();
@@ -260,26 +267,27 @@ async function runImportJob(
 
 type StoredCounts = Pick<StoreRecordsResult, 'stored' | 'replaced' | 'present' | 'expired'>;
 
-/** Accounts for every row read. If a key was written several times, all writes but the last count as replaced. */
+/**
+ * Accounts for every row read, and records the losses. Of the rows of one key, all but the last count as replaced or,
+ * with `--if-absent`, all but the first as present.
+ */
 function rowBalanceOf(
-  { key }: ImportArgs,
+  { key, ifAbsent }: ImportArgs,
   job: ImportJob,
   counts: StoredCounts,
   isFinished: boolean,
   putAside = job.rejectsFile?.count ?? 0,
 ): RowBalance {
-  const { rowLedger, distinctKeys, notes } = job;
-  const stored = distinctKeys.count();
-  if (distinctKeys.failure !== undefined) {
-    notes.push(
-      `rows that were replaced may be counted as stored, because TMPDIR is not writable: ${distinctKeys.failure}`,
-    );
-  }
-  const replaced = counts.replaced + counts.stored - stored;
-  if (replaced > 0 && key !== undefined) {
-    const advice = `To keep every row, add a column to the key: --key ${shellQuote(`${key},COLUMN`)}`;
-    notes.push(`warning: --key is not unique, so later rows replace ${pluralize(replaced, 'row')}. ${advice}`);
-  }
+  const { rowLedger, distinctKeys, notes, losses } = job;
+  const keyCount = distinctKeys.count();
+  const repeated = counts.stored + counts.replaced + counts.present - keyCount;
+  if (distinctKeys.failure !== undefined)
+    losses.add(`repeated keys may have gone unnoticed, because TMPDIR is not writable (${distinctKeys.failure})`);
+  if (putAside > 0) losses.add(`${pluralize(putAside, 'record')} rejected`);
+  if (repeated > 0) losses.add(`${pluralize(repeated, 'row')} dropped for a repeated key`);
+  if (repeated > 0 && key !== undefined)
+    notes.push(`--key is not unique. To keep every row, add a column to it: --key ${shellQuote(`${key},COLUMN`)}`);
+  const [stored, replaced] = ifAbsent ? [counts.stored, 0] : [keyCount, repeated];
   const balance = rowLedger.balance({ ...counts, stored, replaced, putAside }, isFinished);
   const outsidePrefixCount = balance.leftOut[leftOutReasons.prefix];
   if (outsidePrefixCount !== undefined) notes.push(`skipped ${pluralize(outsidePrefixCount, 'key')} outside --prefix`);
@@ -308,11 +316,9 @@ function storeOptions(
     timeoutMs: Math.max(context.timeoutMs, 30_000),
     signal: context.signal,
     onStored: (stored) => {
-      for (const { key } of stored) {
-        job.distinctKeys.add(key);
-        if (job.recordSource.mayBeMisread && job.firstKeys.length < maxKeysInDeleteHint) job.firstKeys.push(key);
-      }
+      for (const { key } of stored) job.distinctKeys.add(key);
     },
+    onPresent: (key) => job.distinctKeys.add(key),
     ifAbsent: args.ifAbsent === true,
     ...storeOptionsFor(bucket),
     wallMs: () => context.clock.wallMs(),
@@ -353,8 +359,7 @@ async function storeImportedRecords(
   const { stored, present, expired } = balance;
   const mayHaveStored = stored > 0 || storeResult.hasUnknownWrites;
   if (mayHaveStored) job.onPossiblyStored();
-  if (job.firstKeys.length > 0) job.notes.push(deletionAdvice(context, job.firstKeys, stored));
-  const advice = mayHaveStored ? resumeAdvice(stored, storeResult, balance.putAside > 0) : 'nothing was stored';
+  const advice = mayHaveStored ? resumeAdvice(balance, storeResult, job.recordSource) : 'nothing was stored';
   // The first write has found this out, but its row is not at fault.
   if (!mayHaveStored && isRingraftError(storeResult.failure) && storeResult.failure.fields.missing === 'bucket') {
     io.err.write(`${advice}. To create the bucket, run \`kvctl bucket create ${context.args.bucket}\`\n`);
@@ -378,19 +383,24 @@ async function storeImportedRecords(
 }
 
 /** An import that resumes at a fault in the input would fail again, so the advice asks for the repair first. */
-function repairAdvice(failure: unknown): string {
+function repairAdvice(failure: unknown, unit: string): string {
   if (!isInputError(failure)) return '';
   const { line } = failure.fields;
-  return `correct ${line === undefined ? 'the error' : `line ${line}`} and `;
+  return `correct ${line === undefined ? 'the error' : `${unit} ${line}`} and `;
 }
 
-function resumeAdvice(stored: number, storeResult: StoreRecordsResult, hasRejects: boolean): string {
+function resumeAdvice(
+  { stored, putAside }: RowBalance,
+  storeResult: StoreRecordsResult,
+  { isBinary }: ImportSource,
+): string {
   const { allBefore, lastStoredLine, hasUnknownWrites, failure } = storeResult;
   if (stored === 0) return 'stopped: no record is confirmed as stored. It is safe to import the file again';
-  const rejectsAdvice = hasRejects ? ' and another file for --skip-errors' : '';
+  const unit = isBinary ? 'record' : 'line';
+  const rejectsAdvice = putAside > 0 ? ' and another file for --skip-errors' : '';
   const resumeText =
-    allBefore > 1 ? `, or to ${repairAdvice(failure)}continue with --from-line ${allBefore}${rejectsAdvice}` : '';
-  const line = `line ${formatCount(allBefore)}`;
+    allBefore > 1 ? `, or to ${repairAdvice(failure, unit)}continue with --from-line ${allBefore}${rejectsAdvice}` : '';
+  const line = `${unit} ${formatCount(allBefore)}`;
   const hasLaterRecords = lastStoredLine >= allBefore;
   const laterRecordsText = `. Every record before ${line} is done, and some later ones ${hasLaterRecords ? 'are' : 'may be'} stored too`;
   const storedRangeText = hasLaterRecords || hasUnknownWrites ? laterRecordsText : `, all before ${line}`;

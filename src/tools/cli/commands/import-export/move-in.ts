@@ -101,10 +101,12 @@ async function runMoveIn(
       }),
     )
     .finally(() => stream.close());
-  const data = { cluster: context.cluster, bucket: name, source, ...result, notes };
+  const { withExtras, ...resultFields } = result;
+  const data = { cluster: context.cluster, bucket: name, source, ...resultFields, notes };
   await context.print(data, resultText(name, result));
-  if (result.outcome === 'equal') context.remark(switchOverNote(name));
-  return result.outcome === 'equal' ? exitCodes.ok : exitCodes.error;
+  if (result.outcome !== 'equal') return exitCodes.error;
+  context.remark(switchOverNote(name));
+  return withExtras > 0 ? exitCodes.incomplete : exitCodes.ok;
 }
 
 const moveInArgs = {

@@ -12,7 +12,7 @@ import type { Context } from '../../frame/context.js';
 import { countFrom } from '../../options/parsers.js';
 import { prefixOption } from '../../options/prefix.js';
 import { availableOption, scanConsistencyOptions } from '../../options/scan-consistency.js';
-import { warnOfMistypedIndexValues } from './index-type-warnings.js';
+import { refuseMistypedQuery } from './index-type-warnings.js';
 import { itemPrinter } from './scan-output.js';
 
 type ParsedFindQuery = { readonly where: Where; readonly selection: IndexSelection };
@@ -114,24 +114,16 @@ async function runQuery(context: Context, args: FindArgs, { where, selection }: 
     context.warn('--rank has no effect with --count');
   }
   const client = await context.connectKeyClient();
-  // Later pages do not repeat the warning, and a count of the whole index does not depend on types.
-  const shouldCheckTypes =
-    options.after === undefined && !(args.count && Object.keys(selection.conditions).length === 0);
-  const samplingOptions = {
-    ...scanConsistencyOptions(context, args.available),
-    ...(options.prefix && { prefix: options.prefix }),
-  };
-  const warnOfStringValues = async (): Promise<void> => {
-    if (shouldCheckTypes && !context.signal.aborted)
-      await warnOfMistypedIndexValues(context, selection, samplingOptions);
-  };
-  if (args.count || rankKey !== undefined) {
-    const exitCode = await (rankKey === undefined || args.count
-      ? printCount(context, await client.findCount(context.args.bucket, where, options))
-      : printRank(context, client, where, rankKey, options));
-    await warnOfStringValues();
-    return exitCode;
+  // The first page has checked the types, and a count of the whole index does not depend on them.
+  if (options.after === undefined && !(args.count && Object.keys(selection.conditions).length === 0)) {
+    const { onLevel: _, ...readOptions } = scanConsistencyOptions(context, args.available);
+    await refuseMistypedQuery(context, selection, {
+      ...readOptions,
+      ...(options.prefix && { prefix: options.prefix }),
+    });
   }
+  if (args.count) return printCount(context, await client.findCount(context.args.bucket, where, options));
+  if (rankKey !== undefined) return printRank(context, client, where, rankKey, options);
   let nextCursor: string | undefined;
   const onMore = (after: string): void => {
     nextCursor = after;
@@ -140,15 +132,8 @@ async function runQuery(context: Context, args: FindArgs, { where, selection }: 
   const count = await printItems(context, items, args.keysOnly);
   const { err, signal } = context.io;
   if (nextCursor !== undefined) err.write(`there are more: --after ${shellQuote(nextCursor)}\n`);
-  if (count === 0) context.remark(`nothing found${emptyResultHint(selection)}\n`);
-  await warnOfStringValues();
+  if (count === 0) context.remark('nothing found\n');
   return signal.aborted ? exitCodes.interrupted : exitCodes.ok;
-}
-
-/** The hint for an empty result: the stored field may be a string such as "18", which does not equal the number 18. */
-function emptyResultHint({ index, conditions: { eq } }: IndexSelection): string {
-  if (eq === undefined || typeof eq === 'string') return '';
-  return `. To match the string "${eq}", write '${index}="${eq}"'`;
 }
 
 async function printItems(context: Context, items: AsyncIterable<FoundItem>, keysOnly: boolean): Promise<number> {

@@ -1,10 +1,10 @@
 /**
- * Warns when an index holds numbers or booleans as JSON strings, as after the import of a table without `--types`. A
- * condition such as `age>=18` then misses them. Also warns when a new index finds no values. The checks read a sample,
- * and a check that fails is dropped.
+ * Finds numbers or booleans that an index holds as JSON strings, as after the import of a table without `--types`. A
+ * condition such as `age>=18` would miss them, so `find` refuses it. A new index gets a warning, also if it finds no
+ * values.
  */
-import { closestName, isRingraftError } from '../../../../base/index.js';
-import { pluralize } from '../../../../base/text/index.js';
+import { closestName, isRingraftError, RingraftError } from '../../../../base/index.js';
+import { pluralize, shellQuote } from '../../../../base/text/index.js';
 import type { FindOptions, ScanItem } from '../../../../client/core/index.js';
 import {
   type IndexConditions,
@@ -12,7 +12,7 @@ import {
   indexedValues,
   parseIndexSource,
 } from '../../../../protocol/indexes/index.js';
-import { lookUpBucket } from '../../connection/bucket-lookup.js';
+import { tryFetchBucket } from '../../connection/bucket-lookup.js';
 import type { Context } from '../../frame/context.js';
 
 const maxSampleKeys = 50;
@@ -24,8 +24,11 @@ type SampledEntry = Pick<ScanItem, 'key' | 'value'>;
 const looksLikeNumber = (text: string): boolean => /^-?(0|[1-9]\d{0,14})([.,]\d+)?$/.test(text);
 const looksLikeBoolean = (text: string): boolean => /^(true|false)$/i.test(text);
 
-/** The strings that begin with a minus sign or a digit. */
-const numberLikeRange: IndexConditions = { gte: '-', lt: ':' };
+/** Any spelling of a number or a date: `007`, ` 18`, `$1,200.50`, `1e-7`, `2024-01-31`. */
+const isFigure = (text: string): boolean => /\p{Nd}/u.test(text) && !/\p{L}/u.test(text.replace(/\de[+-]?\d+$/i, ''));
+
+/** The strings that begin with a digit, and the first strings of any kind, which may begin with a sign or a currency. */
+const figureRanges: readonly IndexConditions[] = [{ gte: '0', lt: ':' }, { gt: '' }];
 
 const remedy = (typeName: string): string =>
   `Store them as JSON ${typeName}; for a CSV or TSV file, import it again with --types auto`;
@@ -97,39 +100,36 @@ export async function warnOfUnsuitablePath(context: Context, bucket: string, pat
   context.warn(`${problem}, so conditions on ${typeName} will not match them. ${remedy(typeName)}`);
 }
 
-async function sampleIndexAndWarn(
+/** Throws if a query would miss strings of its index that spell a number or a boolean, or would sort numbers as text. */
+export async function refuseMistypedQuery(
   context: Context,
   { index, conditions }: IndexSelection,
   options: FindOptions,
 ): Promise<void> {
   const operands = Object.values(conditions);
   const isListing = operands.length === 0;
-  const booleanOperand = operands.find((operand) => typeof operand === 'boolean');
-  if (!isListing && booleanOperand === undefined && !operands.some((operand) => typeof operand === 'number')) return;
-  const spellings = booleanOperand ? ['true', 'TRUE', 'True'] : ['false', 'FALSE', 'False'];
-  const probes = booleanOperand === undefined ? [numberLikeRange] : spellings.map((eq) => ({ eq }));
+  const operand = operands.find((candidate) => candidate !== null && typeof candidate !== 'string');
+  if (!isListing && operand === undefined) return;
+  const isBoolean = typeof operand === 'boolean';
+  const spellings = operand ? ['true', 'TRUE', 'True'] : ['false', 'FALSE', 'False'];
+  const probes = isBoolean ? spellings.map((eq) => ({ eq })) : figureRanges;
   const client = await context.connectKeyClient();
   const { bucket: name } = context.args;
   const fetchSample = (probe: IndexConditions) =>
     collectSample(client.find(name, { [index]: probe }, { ...options, limit: maxSampleKeys }));
   const items = (await Promise.all(probes.map(fetchSample))).flat();
   if (items.length === 0) return;
-  const { bucket } = await lookUpBucket(context, name, items[0]?.key);
+  const bucket = await tryFetchBucket(context, items[0]?.key);
   const path = bucket?.indexes?.find((candidate) => candidate.name === index)?.on;
   const strings = path === undefined ? [] : stringsIn(items, path);
-  const example = strings.find(booleanOperand === undefined ? looksLikeNumber : looksLikeBoolean);
-  // A listing of codes, some of which happen to be numbers, is in the order that the user expects.
+  const example = strings.find(isBoolean ? looksLikeBoolean : isFigure);
+  // A listing of codes or dates, some of which happen to be numbers, is in the order that the user expects.
   if (example === undefined || (isListing && !strings.every(looksLikeNumber))) return;
-  const typeName = booleanOperand === undefined ? 'numbers' : 'booleans';
-  const effect = isListing ? 'they are sorted as text ("10" before "9")' : 'this query does not match them';
-  context.warn(
-    `index ${index} holds ${typeName} as text, such as ${JSON.stringify(example)}, so ${effect}. ${remedy(typeName)}`,
+  const typeName = isBoolean ? 'booleans' : 'numbers';
+  const effect = isListing ? 'they would be sorted as text ("10" before "9")' : 'this query would miss them';
+  const textQuery = shellQuote(`${index}=${isListing ? '*' : JSON.stringify(isBoolean ? example : String(operand))}`);
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `index ${index} holds ${typeName} as text, such as ${JSON.stringify(example.slice(0, 40))}, so ${effect}. ${remedy(typeName)}. To query the text, use a condition such as ${textQuery}`,
   );
 }
-
-/** For a query: examines the strings in its index. */
-export const warnOfMistypedIndexValues = (
-  context: Context,
-  query: IndexSelection,
-  options: FindOptions,
-): Promise<void> => sampleIndexAndWarn(context, query, options).catch(ignoreRingraftError);

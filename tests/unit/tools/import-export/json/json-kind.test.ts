@@ -53,22 +53,16 @@ const readable: readonly Case[] = [
     { a: '1' },
     /its list data may hold the rows.*\n.* --rows data\n/,
   ],
-  ['a list among settings', '{"tags":[{"key":"a","value":1}]}', '', { tags: '[{"key":"a","value":1}]' }],
+  ['an object of values in a field', '{"base":"x",\n"rates":{"a":1,"b":"2"},"at":3}', '--rows rates', two],
+  ['an object of rows two levels down', '{"r":{"s":{"a":{"n":1},"b":{"n":2}}}}', '--rows r.s --value n', two],
+  ['an object of rows with their keys', '{"r":{"x":{"id":"a","n":1},"y":{"id":"b","n":2}}}', `--rows r ${named}`, two],
   [
-    'items among settings',
-    '{"theme":"dark","items":[{"key":"a","value":1}]}',
+    'a short list among settings',
+    '{"theme":"dark green","tags":[{"a":1}]}',
     '',
-    { theme: 'dark', items: '[{"key":"a","value":1}]' },
-    /"items" .* one value/,
+    { theme: 'dark green', tags: '[{"a":1}]' },
   ],
   ['items of an API', '{"totalCount":1,"items":[{"key":"a","value":1}],"next":null}', '', { a: '1' }],
-  [
-    'rows in data without --key',
-    `{"data":${rows}}`,
-    '',
-    { data: rows },
-    /kvctl import --output json --rows data --key id\n/,
-  ],
   ['told to be a map', '{"data":[{"key":"a","value":1}]}', '--format map', { data: '[{"key":"a","value":1}]' }],
   ['mongoexport', `${document}\n`, '--key _id', { [oid]: document }],
   ['mongoexport without --key', `[${document}]`, '', { [oid]: document }, /the keys come from field _id/],
@@ -118,18 +112,22 @@ test('what only looks like a known kind, or would be stored changed, is refused'
     [`{"users":${rows}}`, '--key di', /unknown column di/],
     ['[{"key":"a","flags":["x"],"value":"MQ=="}]', '', /unknown field flags/],
     ['[{"key":"a","flags":0,"value":"MQ=="},{"key":"b","flags":0,"value":"on"}]', '', /unknown field flags/],
-    ['[{"key":"a","flags":0,"value":"hello"}]', '--format consul', /line 1: the value is not valid base64/],
+    ['[{"key":"a","flags":0,"value":"hello"}]', '--format consul', /line 1, key "a": the value is not valid base64/],
+    ['{"theme":"dark","items":[{"key":"a","value":1}]}', '', /"items" may hold the rows.*--format map/s],
+    [`{"items":${rows},"data":${rows}}`, '', /may hold the rows/],
+    ['{"r":{"s":7}}', '--rows r.s', /the field r\.s must hold a list or an object, not /],
+    ['{"r":[]}', '--rows r.s', /the field r must hold an object with the field s, not a list/],
     ['{"a":1}', '--format etcd', /line 1: not an etcd export/],
     [`{"x":${rows},"y":${rows}}`, named, /both x and y hold rows, .*\n.* --rows x/],
-    [`{"data":${rows}}`, `${named} --rows date`, /cannot find the list of rows: unknown field date/],
+    [`{"data":${rows}}`, `${named} --rows date`, /cannot find the rows: unknown field date/],
     ['{"key":"a","value":"1","value":"2"}', '', /line 1: the field value occurs twice/],
     ['{"id":1,"id":2}', '--key id', /line 1: the field id occurs twice/],
     [
       '{"key":"a","value":"\\ud83d"}',
       '',
-      /line 1: the value is not valid Unicode: it contains the unpaired surrogate "\\ud83d"/,
+      /line 1, key "a": the value is not valid Unicode: it contains the unpaired surrogate "\\ud83d"/,
     ],
-    ['{"\\udc00":1}', '', /line 1: the key is not valid Unicode/],
+    ['{"\\udc00":1}', '', /line 1, key ".*": the key is not valid Unicode/],
     ['{"key":"a","value":"x","siblings":["x","\\ud83d"]}', '', /"siblings" must be a JSON list of strings/],
     ['{"_id":{"a":"1"}}', '--key _id', /the key field _id must be a string or a number, not an object/],
   ];
@@ -154,7 +152,6 @@ test('a second document, or a page after the first, fails the import', async (t)
 });
 
 test('files that release 0.2 read rightly are imported, with a note of what is not kept', async (t) => {
-  const list = '[{"key":"a","value":"1"}]';
   for (const [text, args, stored, note] of [
     [etcd, '--key id', { a: '1' }, /--key and --value are ignored/],
     [etcd.replace('"cluster_id":1', '"cluster_id":"cdf8"'), '', { a: '1' }],
@@ -168,11 +165,10 @@ test('files that release 0.2 read rightly are imported, with a note of what is n
     ['[{"key":"a","flags":"0","value":"MQ==","by":1}]', '', { a: '1' }, /"by" is not imported/],
     ['[{"key":"a","flags":0}]', '--format consul', { a: '' }, /1 key had no value/],
     ['{"key":"a","value":"1","key":"a","revision":1,"revision":2}', '', { a: '1' }],
-    [`{"items":${list},"data":${list}}`, '', { items: list, data: list }, /inside one value/],
     ['{"key":"","value":"0"}\n{"key":"a","value":"1"}', '--prefix a', { a: '1' }, /skipped 1 key/],
   ] as const) {
     const result = await runImport(text, args.split(' ').filter(Boolean));
-    t.deepEqual([result.code, result.stored], [0, stored], text);
+    t.deepEqual([result.code, result.stored], [text.includes('"by"') ? 8 : 0, stored], text);
     if (note !== undefined) t.regex(result.err, note, text);
   }
 });

@@ -53,6 +53,25 @@ async function imported(bytes: Buffer, ...argv: string[]) {
   return { ...ran, client, stored };
 }
 
+test('a dump with keys that are not imported exits as partial, unless an option excludes them', async (t) => {
+  const hash = saved(database(0), typed(0, 'a', text('1')), typed(4, 'h', length(1), text('f'), text('v')));
+  const databases = saved(database(0), typed(0, 'a', text('1')), database(1), typed(0, 'b', text('2')));
+  for (const [dump, args, code] of [
+    [hash, [], 8],
+    [hash, ['--dry-run'], 8],
+    [hash, ['--prefix', 'a'], 0],
+    [databases, [], 8],
+    [databases, ['--redis-database', '0'], 0],
+  ] as const)
+    t.is((await imported(dump, ...args)).code, code, args.join(' '));
+});
+
+test('an error names the key and its number, because a dump has no lines', async (t) => {
+  const { err } = await imported(saved(database(0), typed(0, 'a', text('1')), typed(0, 'k'.repeat(101), text('2'))));
+  t.regex(err, /record 2, key "k+"\.+: key too long/);
+  t.notRegex(err, / line \d/);
+});
+
 test('the checksum is that of Redis', (t) => {
   const checksum = new Crc64();
   checksum.add(Buffer.from('12345'));
@@ -159,7 +178,7 @@ test('values of other types are skipped and counted by type', async (t) => {
       typed(0, 'after', text('all of them')),
     ),
   );
-  t.is(code, 0, err);
+  t.is(code, 8, err);
   t.deepEqual(stored, { after: 'all of them' });
   for (const left of [
     '2 keys of type list',
@@ -222,7 +241,7 @@ test('type numbers from 22 on and opcode 243 mean what the magic string of the f
     ['VALKEY081', valkey, redis],
   ] as const) {
     const read = await imported(savedAs(header, ...own, after));
-    t.deepEqual([read.code, read.stored], [0, { after: '1' }], read.err);
+    t.deepEqual([read.code, read.stored], [8, { after: '1' }], read.err);
     const refused = await imported(savedAs(header, ...foreign, after));
     t.deepEqual([refused.code, refused.stored], [2, {}], refused.err);
   }
@@ -279,7 +298,7 @@ test('the list of keys that are left out overwrites an earlier list, and no othe
   inDirectory('redis', async (directory) => {
     const dump = saved(typed(0, 'key', text('1')), typed(11, 'set', text('packed')));
     for (const name of ['list', 'list', 'list.gz', 'list.gz']) {
-      t.is((await imported(dump, '--redis-left-out', join(directory, name))).code, 0);
+      t.is((await imported(dump, '--redis-left-out', join(directory, name))).code, 8);
     }
     const path = join(directory, 'data');
     for (const content of [dump, Buffer.from('{"key":"a","value":"1"}\n')]) {

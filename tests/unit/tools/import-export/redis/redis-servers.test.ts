@@ -52,7 +52,7 @@ for (const server of servers) {
     inDirectory('redis', async (directory) => {
       const list = join(directory, 'left-out.ndjson');
       const { code, err, stored, client } = await imported([join(root, server, 'dump.rdb'), '--redis-left-out', list]);
-      t.deepEqual([code, stored], [0, strings], err);
+      t.deepEqual([code, stored], [8, strings], err);
       const expiring = [...client.entries].filter(([, { expiresAtMs }]) => expiresAtMs !== undefined);
       const days = expiring.map(([key, { expiresAtMs = 0 }]) => [key, Math.round(expiresAtMs / 86_400_000)]);
       t.deepEqual(days, [['expiring', Date.UTC(2100, 0, 1) / 86_400_000]]);

@@ -88,7 +88,7 @@ test('a type that is named applies to every cell, or makes the row invalid', asy
   t.deepEqual((await column(['yes', '0', 't'], '--types 2:boolean')).json, ['true', 'false', 'true']);
   t.deepEqual((await column(['1'], '--types auto,N:string')).json, ['"1"']);
   for (const [args, said] of [
-    ['--types n:number', /line 2: "many" in column "n" is not a number/],
+    ['--types n:number', /line 2, key "k0": "many" in column "n" is not a number/],
     ['--types m:number', /--types: unknown column m/],
     ['--types n:int', /invalid --types "n:int"/],
     ['--types auto --value n', /cannot be combined with --value/],
@@ -124,11 +124,9 @@ test('a row without a key does not affect the types, and is rejected for its key
   t.regex(err, /line 3: .* empty/);
 });
 
-test('without --types all cells are text, and a note says so if that affects numbers', async (t) => {
+test('without --types all cells are text, and a note says so', async (t) => {
   const { json, err } = await column(['31', '9'], '');
   t.deepEqual(json, ['"31"', '"9"']);
-  t.regex(err, /the numbers in column "n" are stored as text.* import with --types auto\n/);
-  t.regex((await column(['1,5'], '')).err, /--types auto --decimal-comma\n/);
-  t.notRegex((await column(['007', '9'], '')).err, /as text/);
+  t.regex(err, /every cell is stored as text.* import with --types auto\n/);
   t.notRegex((await column(['31'], '--value n')).err, /as text/);
 });

@@ -77,7 +77,11 @@ const readable: readonly Case[] = [
   ['a colon', 'key:value\na:1\nb:2\n', '--delimiter :', two],
   ['two colons', 'a::1\nb::2\n', '--delimiter :: --no-header', two],
   ['a tab by its name', 'a\t1,2,3\n', '--delimiter tab --no-header', { a: '1,2,3' }],
-  ['blanks after the commas', 'key, value\na, 1\n', '', { a: ' 1' }, /To drop them, use --delimiter ', '/],
+  ['a space after each comma', 'key, value\na, 1\nb, "x, y"\nc,3\nd, \n', '', { a: '1', b: 'x, y', c: '3', d: '' }],
+  ['spaces that are told to be data', 'key, value\na, 1\n', '--delimiter ,', { a: ' 1' }],
+  ['a space before one value', 'key,value\na, 1\n', '', { a: ' 1' }],
+  ['a comma at the end of each line', 'id,n,\na,1,\n', '--key id', { a: '{"id":"a","n":"1"}' }],
+  ['blank columns on both sides', ',id,n,,\n,a,1,,\n', '--key id --types auto', { a: '{"id":"a","n":1}' }],
   ['more commas than semicolons in the heading', 'id;name;x, y, z, w\na;1;\nb;2;\n', named, two],
   ['no heading', 'a,1\nb,2\n', '--no-header', two],
   ['no heading, by numbers', 'x\t1\ta\tp,q,r,s,t\ny\t2\tb\t\n', '--no-header --key 3 --value 2', two],
@@ -152,8 +156,8 @@ for (const [name, text, args, stored, said] of readable) {
 
 test('ambiguous or non-tabular input is refused with its line and a remedy, and nothing is stored', async (t) => {
   const wrong: readonly (readonly [text: string, args: string, said: RegExp])[] = [
-    ['a,1\nb,2\n', '', /seems to have no header.*\n.* --no-header --key 1$/m],
-    ['a,1\n', '', /--key is required: the table seems to have no header/],
+    ['a,1\nb,2\n', '', /If the table has no header.*\n.* --no-header --key 1$/m],
+    ['a,1\n', '', /--key is required\. Choose the command/],
     ['key:value\na:1\n', '', /--delimiter/],
     ['a,1\nb,2\n', '--key 1 --value 2', /line 1: "a,1" may be a header or a row\. Add --header or --no-header/],
     ['1,Anna\n2,Bert\n', '--key 1', /line 1: "1,Anna" may be a header or a row/],
@@ -189,7 +193,7 @@ test('ambiguous or non-tabular input is refused with its line and a remedy, and 
     ['a;1,5\nb;2,5\n', '--no-header', /line 1: the delimiter in .* may be "," or ";"\. Choose one with --delimiter/],
     ['key,value\n<html><body>502, Bad Gateway</body></html>\n', '', /line 2: an HTML page begins here/],
     ['a,1,x\n', '--no-header', /has the columns 1, 2, 3\. .*\n.* --no-header --key 1/],
-    ['id,more,name\na,1\n', named, /line 2: the row has no cell for column name/],
+    ['id,more,name\na,1\n', named, /line 2, key "a": the row has no cell for column name/],
     ['name,more,id\na,1\n', named, /line 2: the row has no cell for column id/],
     ['key,value,\na,1,x\n', '', /line 2: unknown field .*column 3/],
     ['key,value,encoding,expiresAtMs,export\na,PTE\n', '', /line 2: the row has 2 cells/],
@@ -197,7 +201,7 @@ test('ambiguous or non-tabular input is refused with its line and a remedy, and 
     ['id,name\nname,id\n', named, /line 2: a second table begins here/],
     [tabs('\\N\t1'), '', /line 2: the field "key" .* is missing/],
     [tabs('a\tC:\\data'), '--quoting backslash', /line 2: invalid escape sequence \\d/],
-    ['id\tname\na\t\\N\n', `${named} --quoting backslash`, /line 2: column name is NULL/],
+    ['id\tname\na\t\\N\n', `${named} --quoting backslash`, /line 2, key "a": column name is NULL/],
     ['<!DOCTYPE html><html><body>Not found</body></html>', '', /the file is an HTML page/],
     ['\n<html>\n<p>a,b</p>\n</html>\n', '--no-header --format csv', /the file is an HTML page/],
     ['404: Not Found', named, /unknown column id/],
@@ -212,6 +216,17 @@ test('ambiguous or non-tabular input is refused with its line and a remedy, and 
     t.regex(err, said);
     t.deepEqual(stored, {}, text);
   }
+});
+
+test('a binary file is named as such, whatever its first bytes and the options', async (t) => {
+  for (const hex of ['0000000000000000eddad00c', '89504e470d0a1a0a0000000d', '0100020000000000', '7f454c4602010100']) {
+    for (const args of [[], ['--no-header'], ['--format', 'ndjson']]) {
+      const { code, err } = await runImport(Buffer.from(hex, 'hex'), args);
+      t.is(code, 2);
+      t.regex(err, /the file is binary/);
+    }
+  }
+  t.like(await runImport('key,value\na,x\0y\n'), { code: 0, stored: { a: 'x\0y' } });
 });
 
 const filler = Array.from({ length: 3000 }, (_, at) => `k${at}\t${'v'.repeat(100)}`);

@@ -14,7 +14,7 @@ test('conditions become a query on one index', async (t) => {
   const asked = async (...args: string[]) => {
     const { code, err } = await kvctl(['find', '-b', 'users', ...args], { client });
     t.is(code, 0, err);
-    return client.calls.find(({ method }) => method === 'find')?.options;
+    return client.calls.findLast(({ method }) => method === 'find')?.options;
   };
   t.like(await asked('age>=18', 'age<30', '--reverse', '-p', 'x'), {
     where: { age: { gte: 18, lt: 30 } },

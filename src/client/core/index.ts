@@ -39,6 +39,7 @@ export {
 export { FailFast, startIfConnected } from './fail-fast.js';
 export {
   type LifetimeOptions,
+  leaseOptionsOf,
   lifetimeOptions,
   lifetimeOptionsInTransaction,
   withKeptLifetime,

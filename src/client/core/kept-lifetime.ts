@@ -8,7 +8,7 @@ import type { KeyClient } from './client-interface.js';
 import { CoreClient, type LifetimeFallback, type StepSource } from './core-client.js';
 import { withLifetimes } from './scans/scan-hooks.js';
 import { missingLeasePrefixOf } from './subject-lease.js';
-import type { WriteOptions } from './types.js';
+import type { ReadOptions, WriteOptions } from './types.js';
 
 export type LifetimeOptions = Pick<WriteOptions, 'keepLifetime' | 'keepTtl' | 'ttlMs' | 'lease' | 'leaseRevision'>;
 
@@ -37,10 +37,10 @@ function ttlOptionsOf(
 }
 
 /** Only a scan reports the lease of a key. A login may lack the right to scan it, or to name its lease. */
-async function leaseOptionsOf(
+export async function leaseOptionsOf(
   client: Pick<KeyClient, 'scan'>,
-  { bucket, key }: ReadKey,
-  { isKeyRestricted = false }: LifetimeFallback,
+  { bucket, key }: Pick<ReadKey, 'bucket' | 'key'>,
+  { isKeyRestricted = false }: Pick<LifetimeFallback, 'isKeyRestricted'>,
   timeoutMs: number,
 ): Promise<LifetimeOptions> {
   const options = { prefix: key, limit: 1, keysOnly: true, withExpiry: true, [withLifetimes]: true, timeoutMs };
@@ -102,9 +102,10 @@ export async function withKeptLifetime(
   bucket: string,
   key: Buffer,
   options: WriteOptions & { readonly timeoutMs: number },
+  readOptions: ReadOptions = {},
 ): Promise<WriteOptions> {
   const { field, ttlMs, keepTtl, timeoutMs } = options;
-  const facts = await client.exists(bucket, key, { ...(field !== undefined && { field }), timeoutMs });
+  const facts = await client.exists(bucket, key, { ...readOptions, ...(field !== undefined && { field }), timeoutMs });
   if (facts === undefined) return options;
   const read = { ...facts, bucket, key, hasTtlOption: ttlMs !== undefined || keepTtl === true };
   return {

@@ -38,21 +38,27 @@ export const sizeOfBucket = (
 ): Promise<BucketSizeView> =>
   measureBucket(client, bucket, { clock, ...(all === undefined ? defaultCountLimits : fullCountLimits) });
 
-/** A change that deletes data needs the typed name. Without it, the error names the field `typed` and states the loss. */
+/**
+ * A change that deletes data needs the typed name. Without it, the error names the field `typed` and states the loss.
+ * The manager has no conditional change, so the comparison with the shown settings is not atomic.
+ */
 export async function configureBucket(
   { client, timeoutMs }: ConsoleDeps,
-  { bucket: name, typed, ...settingTexts }: ConsoleCommandFields['configure-bucket'],
+  { bucket: name, typed, shown = {}, ...settingTexts }: ConsoleCommandFields['configure-bucket'],
 ): Promise<object> {
   const settings = parseSettings(settingTexts);
   if (Object.keys(settings).length === 0) throw new RingraftError('BAD_REQUEST', 'at least one setting is required');
-  if (typed === undefined) {
-    const { map } = await client.map(timeoutMs);
-    const dataLossWarning = describeDataLoss(
-      (await fetchBucket(client, map.cluster, name, timeoutMs)).bucket,
-      settings,
+  const { map } = await client.map(timeoutMs);
+  const { bucket: current } = await fetchBucket(client, map.cluster, name, timeoutMs);
+  const changed = settingViewsOf(current).find(({ name, text }) => (shown[name] ?? text) !== text);
+  if (changed !== undefined)
+    throw new RingraftError(
+      'CONFLICT',
+      `nothing was saved: ${changed.label} has been changed to ${changed.text} meanwhile`,
     );
-    if (dataLossWarning !== undefined) throw invalidFieldError('typed', dataLossWarning);
-  } else requireTypedConfirmation(typed, name);
+  const dataLossWarning = describeDataLoss(current, settings);
+  if (typed !== undefined) requireTypedConfirmation(typed, name);
+  else if (dataLossWarning !== undefined) throw invalidFieldError('typed', dataLossWarning);
   const { bucket } = await runBucketCommand(client, { op: 'configureBucket', name, ...settings }, timeoutMs);
   return { settings: settingViewsOf(bucket) };
 }

@@ -7,10 +7,10 @@ import {
   type ConsoleCommandFields,
   type ConsoleQueryFields,
   commandDescriptions,
-  crdtCommonFields,
-  crdtDescriptions,
+  commonWriteFields,
   queryDescriptions,
   type RequestDescription,
+  writeDescriptions,
 } from './messages/requests.js';
 
 type RequestFields = Readonly<Record<string, unknown>>;
@@ -23,11 +23,7 @@ export const duplicateFieldError = (name: string): RingraftError =>
 
 /** The request may have the fields of all `descriptions` combined. */
 function checkFields(fields: RequestFields, ...descriptions: readonly RequestDescription[]): void {
-  const groups = descriptions.flatMap(({ required, optional, alternatives = [] }) => [
-    required,
-    optional,
-    ...alternatives,
-  ]);
+  const groups = descriptions.flatMap(({ required, optional }) => [required, optional]);
   const knownFields = knownOptions(Object.assign({}, ...groups), 'field');
   // `validateOptions` ignores names such as `constructor`, because an options object in a program may inherit them. In a
   // request they are unknown fields, so check for those here.
@@ -36,16 +32,10 @@ function checkFields(fields: RequestFields, ...descriptions: readonly RequestDes
     throw invalidFieldError(unknownField, unknownNameMessage('field', unknownField, [...knownFields.kinds.keys()]));
   const validationError = validateOptions(fields, knownFields);
   if (validationError !== undefined) throw validationError;
-  for (const { required = {}, alternatives = [] } of descriptions) {
-    for (const name of Object.keys(required)) requireExactlyOneOf(fields, [name]);
-    for (const group of alternatives) requireExactlyOneOf(fields, Object.keys(group));
-  }
-}
-
-function requireExactlyOneOf(fields: RequestFields, names: readonly string[]): void {
-  const [first, second] = names.filter((name) => fields[name] !== undefined);
-  if (first === undefined) throw invalidFieldError(names[0] ?? '', `${names.join(' or ')} is required`);
-  if (second !== undefined) throw invalidFieldError(second, `${first} cannot be combined with ${second}`);
+  const missingField = descriptions
+    .flatMap(({ required = {} }) => Object.keys(required))
+    .find((name) => fields[name] === undefined);
+  if (missingField !== undefined) throw invalidFieldError(missingField, `${missingField} is required`);
 }
 
 export function validateQuery<Path extends keyof ConsoleQueryFields>(
@@ -71,10 +61,10 @@ export function validateCommand<Path extends keyof ConsoleCommandFields>(
       `${JSON.stringify(queryField.slice(0, 80))} must be in the body of a POST request, not in the query`,
     );
   }
-  if (path === 'merge') {
+  if (path === 'write') {
     // `op` decides which other fields there are.
-    checkFields({ op: body.op }, { required: { op: crdtCommonFields.required.op } });
-    checkFields(body, crdtCommonFields, crdtDescriptions[body.op as keyof typeof crdtDescriptions]);
+    checkFields({ op: body.op }, { required: { op: commonWriteFields.required.op } });
+    checkFields(body, commonWriteFields, writeDescriptions[body.op as keyof typeof writeDescriptions]);
   } else {
     checkFields(body, commandDescriptions[path as keyof typeof commandDescriptions]);
   }

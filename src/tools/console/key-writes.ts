@@ -1,146 +1,174 @@
 /**
- * The console's single-key writes. Each is conditional on the version that the page showed, so it never overwrites a
- * concurrent write.
+ * The one path of the console's writes to keys. It reads the key at the strongest level, compares it with the version
+ * that the page showed, and writes with the revision or causal context of that read.
+ *
+ * Invariants:
+ * 1. A write replaces or deletes only values that the page showed. A leaderless bucket has no conditions, so there a
+ *    `newest` value or a map's field that is written between the read and the write can still be lost.
+ * 2. A request id is applied at most once, however often a page sends it.
  */
-import { assertNever, keyAfter, RingraftError } from '../../base/index.js';
+import { assertNever, isRingraftError, RingraftError } from '../../base/index.js';
 import { parseDuration } from '../../base/text/index.js';
-import { latestMap } from '../../client/admin/index.js';
-import { type RingraftClient, type WriteOptions, withKeptLifetime } from '../../client/core/index.js';
+import {
+  leaseOptionsOf,
+  type Merged,
+  type ReadOptions,
+  type WriteOptions,
+  withKeptLifetime,
+} from '../../client/core/index.js';
+import type { MapBucket } from '../../protocol/wire/index.js';
 import type { ConsoleDeps } from './deps.js';
-import { invalidFieldError, requireTypedConfirmation } from './fields.js';
+import { requireTypedConfirmation } from './fields.js';
 import { keyDisplayName } from './key-display.js';
+import { keyStateOf } from './key-state.js';
 import { decodeKeyId } from './keys.js';
+import { fieldOf, type KeyState, missingFieldVersion, missingKeyVersion, type WriteOutcome } from './messages/keys.js';
 import type { ConsoleCommandFields } from './messages/requests.js';
 
-type WriteCommand = ConsoleCommandFields['put' | 'put-back'];
+type Request = ConsoleCommandFields['write'];
+type Target = ConsoleDeps & { readonly bucket: MapBucket; readonly replication: number; readonly key: Buffer };
+type Send = () => Promise<Partial<Merged>>;
 
-/**
- * Builds the write condition. `revision` 0 means that the key did not exist. A leaderless bucket uses the causal
- * context instead, and no condition for a new key.
- */
-async function writeConditionOf(
-  { client }: ConsoleDeps,
-  { bucket, revision, context }: WriteCommand | ConsoleCommandFields['delete'],
-): Promise<WriteOptions> {
-  if (typeof context === 'string') {
-    if (revision) throw invalidFieldError('revision', 'revision cannot be combined with context');
-    return { context };
-  }
-  // The bucket may have been recreated with another mode since the console last fetched the map.
-  await latestMap(client);
-  const { mode } = await client.bucketNamed(bucket);
-  if (mode === 'leaderless') {
-    if (revision) throw invalidFieldError('revision', `bucket ${bucket} is leaderless: its keys have no revision`);
-    return {};
-  }
-  if (revision === undefined) throw invalidFieldError('revision', 'revision is required');
-  return revision === 0 ? { ifAbsent: true } : { ifRevision: revision };
+/** The number of request ids that are remembered. A page repeats only its latest requests. */
+const maxRememberedRequests = 1000;
+
+const replacingOperations: readonly Request['op'][] = ['put', 'delete', 'drop'];
+
+/** Whether the request would discard something that the page has not shown, or create something that exists. */
+function isConflict({ op, field, version }: Request, current: KeyState): boolean {
+  if (version === current.version || (field !== undefined && version === fieldOf(current, field).version)) return false;
+  // The removal of a key stays in its history, so a restore discards nothing.
+  if (op === 'restore') return current.version !== missingKeyVersion;
+  // The other operations merge with concurrent writes.
+  return replacingOperations.includes(op) || version === missingKeyVersion || version === missingFieldVersion;
 }
 
-/** Derives the TTL from the duration `ttl` or from `expiresAtMs`. With neither, the bucket's default applies. */
-function ttlOf({ ttl = '', expiresAtMs = null }: WriteCommand, wallMs: number): WriteOptions {
-  if (ttl.trim() === '') return expiresAtMs === null ? {} : { ttlMs: Math.max(1, expiresAtMs - wallMs) };
-  if (expiresAtMs !== null) throw invalidFieldError('expiresAtMs', 'ttl cannot be combined with expiresAtMs');
-  return { ttlMs: parseDuration(ttl) };
+const strongestRead = ({ bucket, replication, timeoutMs }: Target): ReadOptions =>
+  bucket.mode === 'leaderless'
+    ? { readQuorum: replication, strict: false, timeoutMs }
+    : { consistency: 'linearizable', available: false, timeoutMs };
+
+async function readCurrent(target: Target) {
+  const { client, bucket, key } = target;
+  const { item, ...served } = await client.lookUp(bucket.name, key, strongestRead(target));
+  return { ...served, current: keyStateOf(bucket, key, item) };
 }
 
-/**
- * Looks up the key's lease, so that an edit keeps the key attached to it. If the key has changed since the page showed
- * it, the write fails its condition anyway.
- */
-async function fetchLeaseOptions(
-  { client, timeoutMs }: ConsoleDeps,
-  { bucket, revision }: WriteCommand,
-  key: Buffer,
-): Promise<WriteOptions> {
-  if (!revision) return {};
-  const scanOptions = {
-    gte: key,
-    lt: keyAfter(key),
-    keysOnly: true,
-    consistency: 'linearizable',
-    available: false,
-    timeoutMs,
-  } as const;
-  for await (const { lease } of client.scan(bucket, scanOptions)) {
-    if (lease !== undefined) return { lease: lease.name, leaseRevision: lease.revision };
-  }
-  return {};
+/** Where the last write wins, a write from a minority would discard the values that only the other replicas have. */
+async function requireMajority({ client, bucket, key, replication, timeoutMs }: Target): Promise<void> {
+  if (bucket.merging?.kind !== 'newest' && bucket.merging?.kind !== 'map') return;
+  const readQuorum = Math.floor(replication / 2) + 1;
+  await client.exists(bucket.name, key, { readQuorum, strict: true, timeoutMs }).catch((cause: unknown) => {
+    if (!isRingraftError(cause, 'NO_QUORUM')) throw cause;
+    const message = `nothing was written: a majority of the key's replicas cannot be read, and may have a newer value. Try again later, or overwrite it with kvctl`;
+    throw new RingraftError('NO_QUORUM', message, { cause });
+  });
 }
 
-async function writeOptionsOf(deps: ConsoleDeps, fields: WriteCommand, key: Buffer): Promise<WriteOptions> {
-  const { clock, timeoutMs } = deps;
-  const options = { ...(await writeConditionOf(deps, fields)), ...ttlOf(fields, clock.wallMs()), timeoutMs };
-  // A TTL that is given again would become the key's own, even if it was the bucket's.
-  const keepsExpiry = 'from' in fields ? !fields.ttl?.trim() : typeof fields.expiresAtMs === 'number';
-  const keepTtl = Boolean(fields.revision) && keepsExpiry;
-  return { ...options, keepTtl, ...(await fetchLeaseOptions(deps, fields, key)) };
+/** A put keeps the key's lease, and its TTL unless `ttl` is given. A blank `ttl` means the bucket's. */
+async function withLifetime(target: Target, ttl: string | undefined, options: WriteOptions): Promise<WriteOptions> {
+  const { client, bucket, key, timeoutMs } = target;
+  if (ttl === undefined)
+    return withKeptLifetime(client, bucket.name, key, { ...options, timeoutMs }, strongestRead(target));
+  const lease = options.ifRevision && (await leaseOptionsOf(client, { bucket: bucket.name, key }, {}, timeoutMs));
+  return { ...options, ...lease, ...(ttl.trim() !== '' && { ttlMs: parseDuration(ttl) }) };
 }
 
-const requestedKey = (fields: WriteCommand | ConsoleCommandFields['delete' | 'merge']): Buffer =>
-  fields.name === undefined ? decodeKeyId(fields.key) : Buffer.from(fields.name);
-
-export async function putKey(deps: ConsoleDeps, fields: ConsoleCommandFields['put']): Promise<object> {
-  const { client } = deps;
-  const key = requestedKey(fields);
-  const value = fields.base64 === undefined ? Buffer.from(fields.text) : Buffer.from(fields.base64, 'base64');
-  const options = await writeOptionsOf(deps, fields, key);
-  const { revision } = await client.put(fields.bucket, key, value, options);
-  return { id: key.toString('base64url'), revision };
-}
-
-/** Restores the value that the key had at revision `from`. */
-export async function restoreVersion(deps: ConsoleDeps, fields: ConsoleCommandFields['put-back']): Promise<object> {
-  const { client, timeoutMs } = deps;
-  const { bucket, from } = fields;
-  const key = requestedKey(fields);
-  const oldVersion = await client.get(bucket, key, { revision: from, timeoutMs });
-  if (oldVersion === undefined)
-    throw new RingraftError('NOT_FOUND', `revision ${from} is no longer in the history of the key`);
-  const options = await writeOptionsOf(deps, fields, key);
-  const { revision } = await client.put(bucket, key, oldVersion.value, options);
-  return { id: key.toString('base64url'), revision };
-}
-
-export async function deleteKey(deps: ConsoleDeps, fields: ConsoleCommandFields['delete']): Promise<object> {
-  const { client, timeoutMs } = deps;
-  const key = requestedKey(fields);
-  requireTypedConfirmation(fields.typed, keyDisplayName(key));
-  return client.delete(fields.bucket, key, { ...(await writeConditionOf(deps, fields)), timeoutMs });
-}
-
-/** Applies an operation to a CRDT value (counter, set, flag or map), which cannot be replaced with a put. */
-export async function updateCrdt(
-  { client, timeoutMs }: ConsoleDeps,
-  fields: ConsoleCommandFields['merge'],
-): Promise<object> {
-  const key = requestedKey(fields);
-  const { field } = fields;
-  await applyCrdtOperation(client, key, fields, { timeoutMs, ...(field !== undefined && { field }) });
-  return { id: key.toString('base64url') };
-}
-
-async function applyCrdtOperation(
-  client: RingraftClient,
-  key: Buffer,
-  fields: ConsoleCommandFields['merge'],
-  options: WriteOptions & { readonly timeoutMs: number },
-): Promise<object> {
-  const { bucket } = fields;
-  switch (fields.op) {
+async function prepare(target: Target, request: Request, options: WriteOptions): Promise<Send> {
+  const { client, key, timeoutMs } = target;
+  const { bucket } = request;
+  const preparePut = async (value: Buffer, ttl?: string): Promise<Send> => {
+    const putOptions = await withLifetime(target, ttl, options);
+    return () => client.put(bucket, key, value, putOptions);
+  };
+  switch (request.op) {
+    case 'put':
+      return preparePut(Buffer.from(request.base64, 'base64'), request.ttl);
+    case 'restore': {
+      const oldVersion = await client.get(bucket, key, { revision: request.from, timeoutMs });
+      if (oldVersion !== undefined) return preparePut(oldVersion.value);
+      throw new RingraftError('NOT_FOUND', `revision ${request.from} is no longer in the history of the key`);
+    }
+    case 'delete':
+    case 'drop':
+      return () => client.delete(bucket, key, options);
     case 'incr':
-      return client.incr(bucket, key, fields.by ?? 1, options);
+      return () => client.incr(bucket, key, request.by, options);
     case 'add':
     case 'remove':
-      return client[fields.op](bucket, key, fields.member ?? Buffer.from(fields.memberBase64, 'base64'), options);
-    case 'put':
-      return client.put(bucket, key, fields.text, await withKeptLifetime(client, bucket, key, options));
-    case 'drop':
-      return client.delete(bucket, key, options);
+      return () => client[request.op](bucket, key, Buffer.from(request.base64, 'base64'), options);
     case 'enable':
     case 'disable':
-      return client[fields.op](bucket, key, options);
+      return () => client[request.op](bucket, key, options);
     default:
-      return assertNever(fields);
+      return assertNever(request);
+  }
+}
+
+/** `repeat` responds to a repetition of a request that was applied, or may have been. */
+type Attempt = ({ readonly outcome: WriteOutcome } | { readonly error: unknown }) & {
+  readonly repeat?: (() => Promise<Attempt>) | undefined;
+};
+
+function savedAttempt(result: Partial<Merged>, isRepeat: boolean): Attempt {
+  const copies = result.quorum === 'missed' ? result.copies : undefined;
+  return { outcome: { type: 'saved', isRepeat, copies }, repeat: async () => savedAttempt(result, true) };
+}
+
+async function sendWrite(target: Target, request: Request, send: Send, isRepeat = false): Promise<Attempt> {
+  try {
+    return savedAttempt(await send(), isRepeat);
+  } catch (error) {
+    if (isRingraftError(error) && error.happened === 'no') {
+      // A unique index also refuses with CONFLICT.
+      const current = error.code === 'CONFLICT' ? (await readCurrent(target)).current : undefined;
+      return current && isConflict(request, current) ? { outcome: { type: 'conflict', current } } : { error };
+    }
+    // A shard recognizes the request id. A leaderless bucket would apply the write twice, so the user must decide.
+    const repeat = async (): Promise<Attempt> =>
+      target.bucket.mode === 'leaderless'
+        ? { outcome: { type: 'conflict', current: (await readCurrent(target)).current }, repeat }
+        : sendWrite(target, request, send, true);
+    return { error, repeat };
+  }
+}
+
+async function firstAttempt(deps: ConsoleDeps, request: Request): Promise<Attempt> {
+  const { client, timeoutMs } = deps;
+  const { op, field, requestId } = request;
+  const key = decodeKeyId(request.key);
+  if (op === 'delete') requireTypedConfirmation(request.typed, keyDisplayName(key));
+  const { replication } = (await client.map(timeoutMs)).map;
+  const target = { ...deps, key, replication, bucket: await client.bucketNamed(request.bucket) };
+  const { current, context, quorum } = await readCurrent(target);
+  if (isConflict(request, current)) return { outcome: { type: 'conflict', current } };
+  if (quorum === 'missed' && replacingOperations.includes(op)) await requireMajority(target);
+  const condition = context === undefined ? { ifRevision: current.revision, requestId } : { context };
+  const options = { ...condition, ...(field !== undefined && { field }), timeoutMs };
+  return sendWrite(target, request, await prepare(target, request, options));
+}
+
+export class KeyWriter {
+  /** By request id, oldest first. A repetition waits for the attempt before it. */
+  private readonly repeats = new Map<string, Promise<Attempt['repeat']>>();
+
+  constructor(private readonly deps: ConsoleDeps) {}
+
+  async write(request: Request): Promise<WriteOutcome> {
+    const { repeats } = this;
+    const pendingAttempt = this.attemptAfter(repeats.get(request.requestId), request);
+    repeats.set(
+      request.requestId,
+      pendingAttempt.then(({ repeat }) => repeat),
+    );
+    if (repeats.size > maxRememberedRequests) repeats.delete(repeats.keys().next().value as string);
+    const attempt = await pendingAttempt;
+    if ('error' in attempt) throw attempt.error;
+    return attempt.outcome;
+  }
+
+  private async attemptAfter(previous: Promise<Attempt['repeat']> | undefined, request: Request): Promise<Attempt> {
+    const repeat = await previous;
+    return (repeat?.() ?? firstAttempt(this.deps, request)).catch((error: unknown) => ({ error, repeat }));
   }
 }

@@ -4,8 +4,9 @@ import { keyAfter, RingraftError } from '../../base/index.js';
 import type { GetResult } from '../../client/core/index.js';
 import { sendJson } from './bodies.js';
 import type { ConsoleDeps } from './deps.js';
-import { keyDisplayName, keyRow, keyVersionRow, toDisplayValue } from './key-display.js';
-import type { KeyPage, KeyRow, KeyVersionRow, KeyWithDisplayValues } from './messages/keys.js';
+import { keyDisplayName, keyRow, keyVersionRow } from './key-display.js';
+import { keyStateOf } from './key-state.js';
+import type { KeyPage, KeyRow, KeyState, KeyVersionRow } from './messages/keys.js';
 import type { ConsoleQueryFields } from './messages/requests.js';
 
 export const keysPerPage = 100;
@@ -38,30 +39,20 @@ export async function sendKeys(
   sendJson(response, 200, { rows, more: hasMore } satisfies KeyPage);
 }
 
-async function fetchEntry(
+const fetchEntry = (
   { client, timeoutMs }: ConsoleDeps,
-  query: ConsoleQueryFields['value'],
-): Promise<GetResult & { key: Buffer }> {
-  const key = decodeKeyId(query.key);
-  const { revision } = query;
-  const options = { timeoutMs, ...(revision !== undefined && { revision: Number(revision) }) };
-  const entry = await client.get(query.bucket, key, options);
-  if (entry === undefined) throw new RingraftError('NOT_FOUND', `key ${keyDisplayName(key)} no longer exists`);
-  return { ...entry, key };
-}
+  { bucket, key, revision, field }: ConsoleQueryFields['file'],
+): Promise<GetResult | undefined> =>
+  client.get(bucket, decodeKeyId(key), {
+    timeoutMs,
+    ...(field !== undefined && { field }),
+    ...(revision !== undefined && { revision: Number(revision) }),
+  });
 
-export async function sendValue(
-  deps: ConsoleDeps,
-  query: ConsoleQueryFields['value'],
-  response: ServerResponse,
-): Promise<void> {
+/** A key that does not exist has a state too, because a write can refer to it. */
+export async function describeKey(deps: ConsoleDeps, query: ConsoleQueryFields['value']): Promise<KeyState> {
   const entry = await fetchEntry(deps, query);
-  const displayValues = (entry.siblings ?? [entry.value]).map(toDisplayValue);
-  sendJson(response, 200, {
-    ...keyRow(entry),
-    shown: displayValues,
-    context: entry.context ?? null,
-  } satisfies KeyWithDisplayValues);
+  return keyStateOf(await deps.client.bucketNamed(query.bucket), decodeKeyId(query.key), entry);
 }
 
 /** Sends the retained versions of a key, newest first. */
@@ -79,8 +70,10 @@ export async function sendValueAsDownload(
   query: ConsoleQueryFields['file'],
   response: ServerResponse,
 ): Promise<void> {
-  const { key, value, siblings } = await fetchEntry(deps, query);
-  const bytes = (siblings ?? [value])[Number(query.value ?? 0)];
+  const key = decodeKeyId(query.key);
+  const entry = await fetchEntry(deps, query);
+  if (entry === undefined) throw new RingraftError('NOT_FOUND', `key ${keyDisplayName(key)} no longer exists`);
+  const bytes = (entry.siblings ?? [entry.value])[Number(query.value ?? 0)];
   if (bytes === undefined)
     throw new RingraftError('NOT_FOUND', `key ${keyDisplayName(key)} no longer has sibling ${query.value}`);
   const name = keyDisplayName(key)

@@ -10,14 +10,18 @@ import { validateCommand, validateQuery } from './fields.js';
 import { streamKeyChanges } from './key-changes.js';
 import { findByIndex, searchKeys } from './key-search.js';
 import { listFolder } from './key-tree.js';
-import { deleteKey, putKey, restoreVersion, updateCrdt } from './key-writes.js';
-import { sendKeys, sendValue, sendValueAsDownload, sendVersions } from './keys.js';
+import type { KeyWriter } from './key-writes.js';
+import { describeKey, sendKeys, sendValueAsDownload, sendVersions } from './keys.js';
 import { describeLease, listLeases, revokeLease } from './leases.js';
 import type { ConsoleCommandFields, ConsoleQueryFields } from './messages/requests.js';
 import { listMirrors, listSlowOperations } from './monitoring.js';
 
 /** `closeSignal` is aborted when the console ends. */
-type RequestDeps = ConsoleDeps & { readonly poller: ClusterPoller; readonly closeSignal: AbortSignal };
+type RequestDeps = ConsoleDeps & {
+  readonly poller: ClusterPoller;
+  readonly keyWriter: KeyWriter;
+  readonly closeSignal: AbortSignal;
+};
 type QueryHandlers = {
   readonly [Path in keyof ConsoleQueryFields]: (
     deps: RequestDeps,
@@ -57,7 +61,7 @@ const queryHandlers: QueryHandlers = {
   lease: jsonQueryHandler(describeLease),
   mirrors: jsonQueryHandler(listMirrors),
   slow: jsonQueryHandler(listSlowOperations),
-  value: sendValue,
+  value: jsonQueryHandler(describeKey),
   file: sendValueAsDownload,
   versions: sendVersions,
   looks: ({ poller }, _query, response) => streamPolls(poller, new EventStream(response)),
@@ -65,10 +69,7 @@ const queryHandlers: QueryHandlers = {
 };
 
 const commandHandlers: CommandHandlers = {
-  put: putKey,
-  'put-back': restoreVersion,
-  delete: deleteKey,
-  merge: updateCrdt,
+  write: ({ keyWriter }, request) => keyWriter.write(request),
   lead: transferLeader,
   drain,
   recommission,

@@ -11,6 +11,7 @@ import { type AdmittedRequest, admit } from './admission.js';
 import { sendError, sendJson } from './bodies.js';
 import { ClusterPoller } from './cluster-poller.js';
 import type { ConsoleDeps } from './deps.js';
+import { KeyWriter } from './key-writes.js';
 import { readPageFiles } from './page-files.js';
 import { handleCommand, handleQuery, isCommandPath, isQueryPath } from './requests.js';
 
@@ -68,7 +69,7 @@ export async function startConsole(deps: ConsoleDeps, port: number): Promise<Run
   const token = randomBytes(24).toString('base64url');
   const poller = new ClusterPoller(deps);
   const closeController = new AbortController();
-  const requestDeps = { ...deps, poller, closeSignal: closeController.signal };
+  const requestDeps = { ...deps, poller, keyWriter: new KeyWriter(deps), closeSignal: closeController.signal };
 
   async function handleRequest(
     { path, query }: AdmittedRequest,

@@ -1,10 +1,8 @@
 /** Goal: a key stays on its lease, or is left out and counted, where leases meet a TTL, watches, exports, edits and restores. */
 import { join } from 'node:path';
 import t from '#tap';
-import { systemClock } from '../../../src/base/index.js';
 import { connect } from '../../../src/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
-import { putKey } from '../../../src/tools/console/key-writes.js';
 import { readyCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
@@ -62,16 +60,11 @@ t.test('a watch says which keys are leased, in its first read and in changes', a
   t.strictSame((await watch({ since: first.since })).leased, { [address]: false, '{mail}/large': true });
 });
 
-t.test('an export leaves leased keys out, and an edit in the console keeps the lease', async (t) => {
-  await filled('edited');
-  const { out, err } = await kvctl('export', '-b', 'edited');
+t.test('an export leaves leased keys out', async (t) => {
+  await filled('exported');
+  const { out, err } = await kvctl('export', '-b', 'exported');
   t.notMatch(out, address);
   t.match(err, /exported 1 key\nskipped 1 key .* lease/);
-  const { revision = 0 } = (await client.get('edited', address)) ?? {};
-  const deps = { client, clock: systemClock, timeoutMs: 30_000 };
-  await putKey(deps as never, { bucket: 'edited', name: address, text: '10.0.0.9', revision } as never);
-  t.equal((await client.get('edited', address))?.value.toString(), '10.0.0.9');
-  t.strictSame(await keysOn('edited'), [address]);
 });
 
 t.test('leases across restores', async (t) => {

@@ -97,7 +97,7 @@ export class FakeClient extends KeyMethods implements RingraftClient {
     const { ifAbsent, ifRevision, ifValue } = options;
     const conditionHolds =
       (ifAbsent !== true || entry === undefined) &&
-      (ifRevision === undefined || entry?.revision === ifRevision) &&
+      (ifRevision === undefined || (entry?.revision ?? 0) === ifRevision) &&
       (ifValue === undefined || entry?.value.equals(ifValue) === true);
     if (!conditionHolds)
       throw new RingraftError('CONFLICT', 'condition', { fields: { revision: entry?.revision ?? 0 } });

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
 import type { PollResult } from '../../../src/tools/console/messages/cluster.js';
-import type { KeyPage, KeyRowChanges, TreePage } from '../../../src/tools/console/messages/keys.js';
+import type { KeyPage, KeyRowChanges, KeyState, TreePage } from '../../../src/tools/console/messages/keys.js';
 import { readyCluster } from '../../support/cluster.js';
 import { startKvctlServer } from '../../support/real-cluster/kvctl-server.js';
 import { untilReplicasAgree } from '../../support/real-cluster/leaderless-replicas.js';
@@ -62,6 +62,11 @@ const post = (path: string, fields: object): Promise<Response> =>
     body: JSON.stringify({ bucket: 'default', ...fields }),
   });
 
+const read = async (path: string): Promise<unknown> => (await fetch(`${ui.url}${path}`)).json();
+const idOf = (key: string): string => Buffer.from(key).toString('base64url');
+const write = async (key: string, version: string, change: object): Promise<unknown> =>
+  (await post('write', { key: idOf(key), version, requestId: crypto.randomUUID(), ...change })).json();
+
 t.test('the exporter has the metrics of all nodes and of the cluster', async (t) => {
   const writes = (text: string) => valuesOf(text, 'ringraft_write_seconds_count').reduce((sum, n) => sum + n, 0);
   const before = writes(await scrapeAll());
@@ -106,9 +111,10 @@ t.test('the console serves its page, and shows a healthy cluster', async (t) => 
 });
 
 t.test('the console writes, lists and watches keys', async (t) => {
-  t.equal((await post('put', { name: 'user/anna', text: 'Anna', revision: 0 })).status, 200);
+  const put = { op: 'put', base64: btoa('Anna') };
+  t.has(await write('user/anna', 'no-key', put), { type: 'saved' });
   t.equal(await cluster.output('get', 'user/anna'), 'Anna');
-  t.equal((await post('put', { name: 'user/anna', text: 'too late', revision: 0 })).status, 409);
+  t.has(await write('user/anna', 'no-key', put), { type: 'conflict' });
   const { rows } = (await (await fetch(`${ui.url}keys?bucket=default&prefix=user/`)).json()) as KeyPage;
   t.same(
     rows.map(({ name, preview }) => [name, preview]),
@@ -121,7 +127,32 @@ t.test('the console writes, lists and watches keys', async (t) => {
   t.match(changes, [{ row: { name: 'new/key', preview: 'live' } }]);
 });
 
-const read = async (path: string): Promise<unknown> => (await fetch(`${ui.url}${path}`)).json();
+t.test(
+  'an edit in the console keeps the TTL and the lease, and a restore does not take a TTL that is over',
+  async (t) => {
+    const bucket = 'lifetimes';
+    await client.manage({ op: 'createBucket', name: bucket, ordered: true, history: 9 });
+    const versionOf = async () => ((await read(`value?bucket=${bucket}&key=${idOf('k')}`)) as KeyState).version;
+    const edit = async (ttl?: string) => {
+      t.has(await write('k', await versionOf(), { bucket, op: 'put', base64: btoa('edited'), ttl }), { type: 'saved' });
+      t.equal((await client.lease(bucket, 'worker'))?.keyCount, 1);
+      return (await client.get(bucket, 'k'))?.expiresAtMs;
+    };
+    await client.grant(bucket, 'worker', 3_600_000);
+    const { revision } = await client.put(bucket, 'k', 'first', { lease: 'worker', ttlMs: 3_600_000 });
+    const expiresAtMs = Number((await client.get(bucket, 'k'))?.expiresAtMs);
+    t.equal(await edit(), expiresAtMs);
+    t.ok(Number(await edit('100h')) > expiresAtMs + 98 * 3_600_000);
+    t.equal(await edit(''), undefined);
+
+    const shown = await versionOf();
+    await client.touch(bucket, 'k', 1);
+    await until('the key has expired', async () => (await client.get(bucket, 'k')) === undefined);
+    t.has(await write('k', shown, { bucket, op: 'restore', from: revision }), { type: 'saved' });
+    const restored = await client.get(bucket, 'k');
+    t.same([String(restored?.value), restored?.expiresAtMs], ['first', undefined]);
+  },
+);
 
 t.test('the console browses, searches, counts and configures every kind of bucket', async (t) => {
   for (const [bucket, settings] of Object.entries({

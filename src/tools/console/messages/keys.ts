@@ -1,4 +1,5 @@
 /** The JSON messages with which the console describes buckets, keys and values to its pages. */
+import type { JsonBytes } from '../../../base/index.js';
 import type { BucketLevel } from '../../../protocol/wire/index.js';
 
 export type BucketSummary = {
@@ -77,14 +78,54 @@ export type DisplayValue = {
   readonly isCut: boolean;
 };
 
-export type KeyWithDisplayValues = KeyRow & {
+/** A `value` is replaced as a whole. The other kinds are CRDTs, which are changed by operations. */
+export type ValueKind = 'value' | 'counter' | 'set' | 'flag' | 'map';
+
+export const valueKindOf = (merge: BucketSummary['merge']): ValueKind =>
+  merge === null || merge === 'siblings' || merge === 'newest' ? 'value' : merge;
+
+export const missingKeyVersion = 'no-key';
+export const missingFieldVersion = 'no-field';
+
+/** What a field of a map holds. A key has the same properties. */
+export type FieldState = {
+  readonly name: string;
+  readonly kind: ValueKind;
+  /** Identifies the revision and the whole value. A write carries the version that its user has seen. */
+  readonly version: string;
+  /** The value or its siblings. Empty if the key or field does not exist. */
   readonly shown: readonly DisplayValue[];
-  /**
-   * The causal context of a read from a leaderless bucket. A write with this context replaces the values that were
-   * read.
-   */
-  readonly context: string | null;
+  /** All members of a set. */
+  readonly members: readonly JsonBytes[];
 };
+
+export type KeyState = FieldState &
+  Pick<KeyRow, 'id' | 'revision' | 'expiresAtMs'> & {
+    /** All fields of a map. */
+    readonly fields: readonly FieldState[];
+  };
+
+export const missingField = (name: string, kind: ValueKind = 'value'): FieldState => ({
+  name,
+  kind,
+  version: missingFieldVersion,
+  shown: [],
+  members: [],
+});
+
+export const fieldOf = ({ fields }: KeyState, name: string): FieldState =>
+  fields.find((field) => field.name === name) ?? missingField(name);
+
+export type SavedOutcome = {
+  readonly type: 'saved';
+  /** Whether the request had been sent before. It was applied only once. */
+  readonly isRepeat: boolean;
+  /** The number of nodes that have the write, if it missed its quorum. */
+  readonly copies?: number | undefined;
+};
+
+/** After a conflict, this attempt has written nothing. */
+export type WriteOutcome = SavedOutcome | { readonly type: 'conflict'; readonly current: KeyState };
 
 /** One entry in the history of a key. */
 export type KeyVersionRow = Pick<KeyRow, 'revision' | 'bytes' | 'preview'> & {

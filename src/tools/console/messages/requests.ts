@@ -1,13 +1,13 @@
 /** The fields of every request that a page sends. The server's checks and the types on both sides come from these descriptions. */
 import {
   type ExactOptionsOf,
+  isRecord,
   type OptionDescription,
   type OptionKind,
   type OptionsOf,
   oneOf,
   optionKind,
   optionKinds,
-  orNull,
 } from '../../../base/index.js';
 import { type BucketSettingName, bucketSettingList } from '../../../protocol/wire/index.js';
 import type { BucketSummary } from './keys.js';
@@ -15,8 +15,6 @@ import type { BucketSummary } from './keys.js';
 export type RequestDescription = {
   readonly required?: OptionDescription;
   readonly optional?: OptionDescription;
-  /** Groups of mutually exclusive fields. Exactly one field of each group must be given. */
-  readonly alternatives?: readonly OptionDescription[];
 };
 
 const textKind = (description: string, accepts: (text: string) => boolean): OptionKind<string> =>
@@ -39,9 +37,6 @@ const separators = textKind('one or more of the characters / . :', (value) => /^
 const integer = optionKind<number>('an integer', Number.isSafeInteger);
 const count = optionKind<number>('a non-negative integer', (value) => integer.accepts(value) && Number(value) >= 0);
 
-/** For fields that a page copies from a response, where null means none. */
-const nullable = <Value>(kind: OptionKind<Value>): OptionKind<Value | null> => orNull(kind);
-
 const bucket = { bucket: name };
 const storedKeyFields = { ...bucket, key: keyIdKind };
 
@@ -55,7 +50,7 @@ export const queryDescriptions = {
   find: { required: { ...bucket, index: name }, optional: { where: text, after: keyIdKind } },
   value: { required: storedKeyFields, optional: { revision: digitsKind } },
   /** `value` is the index of a sibling. */
-  file: { required: storedKeyFields, optional: { revision: digitsKind, value: digitsKind } },
+  file: { required: storedKeyFields, optional: { revision: digitsKind, value: digitsKind, field: name } },
   versions: { required: storedKeyFields },
   bucket: { required: bucket },
   size: { required: bucket, optional: { all: oneOf(['yes']) } },
@@ -69,15 +64,6 @@ export const queryDescriptions = {
   changes: { required: bucket, optional: { prefix: text, until: keyIdKind } },
 } as const satisfies Record<string, RequestDescription>;
 
-/** An existing key is sent as `key`. A new key is sent as `name`, as the user typed it. */
-const keyAlternatives = { key: keyIdKind, name };
-/**
- * The version that the page showed. `revision` is 0 if the key did not exist, or if the bucket is leaderless and uses
- * `context` instead.
- */
-const expectedVersion = { revision: count, context: nullable(text) };
-/** `ttl` is a duration such as `90s`. A blank one counts as absent. */
-const expiryFields = { ttl: text, expiresAtMs: nullable(count) };
 /** The name of the thing to remove, typed by the user as confirmation. */
 const typed = { typed: text };
 const node = { node: name };
@@ -89,19 +75,13 @@ const settings = Object.fromEntries(bucketSettingList.map((setting) => [setting.
   typeof text
 >;
 
+const settingTexts = optionKind<Readonly<Record<string, string>>>(
+  'an object of texts',
+  (value) => isRecord(value) && Object.values(value).every((item) => text.accepts(item)),
+);
+
 /** POST requests, by path. Their fields are a JSON object. */
 export const commandDescriptions = {
-  put: {
-    required: bucket,
-    optional: { ...expectedVersion, ...expiryFields },
-    alternatives: [keyAlternatives, { text, base64 }],
-  },
-  'put-back': {
-    required: { ...bucket, from: count },
-    optional: { ...expectedVersion, ...expiryFields },
-    alternatives: [keyAlternatives],
-  },
-  delete: { required: { ...bucket, ...typed }, optional: expectedVersion, alternatives: [keyAlternatives] },
   lead: { required: { shard: count, to: name } },
   drain: { required: { ...node, ...typed } },
   recommission: { required: node },
@@ -111,60 +91,59 @@ export const commandDescriptions = {
     optional: { merge: mergeKind, ordered: optionKinds.flag },
   },
   'remove-bucket': { required: { ...bucket, ...typed } },
-  'configure-bucket': { required: bucket, optional: { ...settings, ...typed } },
+  /** `shown` has the values that the page showed when the user began to change them. */
+  'configure-bucket': { required: bucket, optional: { ...settings, ...typed, shown: settingTexts } },
   'create-index': { required: { ...bucket, index: name, on: name }, optional: { unique: optionKinds.flag } },
   'drop-index': { required: { ...bucket, index: name, ...typed } },
   /** `revision` is that of the grant, so that a newer lease of the same name is not revoked. */
   revoke: { required: { ...bucket, lease: keyIdKind, revision: count, ...typed } },
 } as const satisfies Record<string, RequestDescription>;
 
-/**
- * A field of a CRDT map. `put` and `drop` require it, because they would otherwise change the whole key without the
- * user typing its name to confirm.
- */
+/** A field of a map. */
 const field = { field: name };
-const member = { member: text, memberBase64: base64 };
 
-/** The variants of the POST request `merge`, by its field `op`. Each also has the fields of `crdtCommonFields`. */
-export const crdtDescriptions = {
-  incr: { optional: { ...field, by: integer } },
-  add: { optional: field, alternatives: [member] },
-  remove: { optional: field, alternatives: [member] },
-  put: { required: { ...field, text } },
+/** The variants of the POST request `write`, by its field `op`. Each also has the fields of `commonWriteFields`. */
+export const writeDescriptions = {
+  /** `ttl` is a duration such as `90s`, or blank for the bucket's. Without it, the key keeps its TTL. */
+  put: { required: { base64 }, optional: { ttl: text } },
+  /** `from` is the revision whose value is written again. */
+  restore: { required: { from: count } },
+  delete: { required: typed },
+  /** Deletes one field, which needs no typed confirmation. */
   drop: { required: field },
-  enable: { optional: field },
-  disable: { optional: field },
+  incr: { required: { by: integer } },
+  add: { required: { base64 } },
+  remove: { required: { base64 } },
+  enable: {},
+  disable: {},
 } as const satisfies Record<string, RequestDescription>;
 
-type CrdtOperation = keyof typeof crdtDescriptions;
+type WriteOperation = keyof typeof writeDescriptions;
 
-export const crdtCommonFields = {
-  required: { ...bucket, op: oneOf(Object.keys(crdtDescriptions) as CrdtOperation[]) },
-  alternatives: [keyAlternatives],
+/** `version` is that of the key or field as the page showed it. A page repeats `requestId` if it got no response. */
+export const commonWriteFields = {
+  required: {
+    ...storedKeyFields,
+    op: oneOf(Object.keys(writeDescriptions) as WriteOperation[]),
+    version: name,
+    requestId: name,
+  },
+  optional: field,
 } as const satisfies RequestDescription;
 
 type AllOf<Group> = Required<ExactOptionsOf<Group>>;
 
-type OneOf<Group> = {
-  [Name in keyof Group]: AllOf<Pick<Group, Name>> & { readonly [Other in Exclude<keyof Group, Name>]?: undefined };
-}[keyof Group];
-
-type OneOfEach<Groups> = Groups extends readonly [infer First, ...infer Rest]
-  ? OneOf<First> & OneOfEach<Rest>
-  : unknown;
-
 type FieldsOf<Description> = (Description extends { required: infer Group } ? AllOf<Group> : unknown) &
-  (Description extends { optional: infer Group } ? OptionsOf<Group> : unknown) &
-  (Description extends { alternatives: infer Groups } ? OneOfEach<Groups> : unknown);
+  (Description extends { optional: infer Group } ? OptionsOf<Group> : unknown);
 
 export type ConsoleQueryFields = {
   readonly [Path in keyof typeof queryDescriptions]: FieldsOf<(typeof queryDescriptions)[Path]>;
 };
 
-export type CrdtChange = {
-  [Op in CrdtOperation]: { readonly op: Op } & FieldsOf<(typeof crdtDescriptions)[Op]>;
-}[CrdtOperation];
+export type KeyChange = {
+  [Op in WriteOperation]: { readonly op: Op } & FieldsOf<(typeof writeDescriptions)[Op]>;
+}[WriteOperation];
 
 export type ConsoleCommandFields = {
   readonly [Path in keyof typeof commandDescriptions]: FieldsOf<(typeof commandDescriptions)[Path]>;
-} & { readonly merge: FieldsOf<typeof crdtCommonFields> & CrdtChange };
+} & { readonly write: FieldsOf<typeof commonWriteFields> & KeyChange };

@@ -180,7 +180,7 @@ async function test(): Promise<void> {
       await collide('Bergen', 'Paris');
       await client.delete(bucket, 'city');
       await button(page, 'Save yours').click();
-      await page.getByText('Another client has deleted this key').waitFor();
+      await page.getByText('This key has been deleted').waitFor();
       t.equal(await stored(bucket, 'city'), undefined);
       await button(page, 'Save yours').click();
       await button(page, 'Edit').waitFor();
@@ -189,6 +189,8 @@ async function test(): Promise<void> {
       await page.getByLabel('Key', { exact: true }).fill('city');
       await button(page, 'Save').click();
       await shows('Theirs', 'Bergen');
+      await button(page, 'Keep theirs').click();
+      await button(page, 'Edit').waitFor();
     });
   }
 
@@ -211,11 +213,8 @@ async function test(): Promise<void> {
     await saveMine();
     t.ok(Number(await expiry()) > Date.now() + 99 * hourMs, 'the key stays extended');
 
-    await edit(async () => {
-      await client.delete('ordered', 'session');
-      await page.evaluate(`Date.now = () => ${Date.now() + 101 * hourMs}; undefined`);
-    });
-    await page.getByText('This key has expired').waitFor();
+    await edit(() => client.delete('ordered', 'session'));
+    await page.getByText('This key has been deleted, or has expired').waitFor();
     await page.getByLabel('TTL').fill('2h');
     await saveMine();
     t.ok(Number(await expiry()) < Date.now() + 3 * hourMs, 'the key has the new TTL');

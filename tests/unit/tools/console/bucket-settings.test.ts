@@ -92,6 +92,15 @@ test('only the given settings are sent, and a wrong one is refused by name', asy
   t.deepEqual(commandsOf(client), [{ op: 'configureBucket', name: bucket, ttlMs: 3_600_000, announce: false }]);
 });
 
+test('a setting that has changed since the page showed it is not overwritten', async (t) => {
+  const { client, post } = await served(t, [kinds.ordered]);
+  const stale = post('configure-bucket', { bucket, history: '9', ttlMs: '1h', shown: { history: '3', ttlMs: '0' } });
+  await t.throwsAsync(stale, { code: 'CONFLICT', message: /history has been changed to 5/ });
+  t.deepEqual(commandsOf(client), []);
+  await post('configure-bucket', { bucket, history: '9', shown: { history: '5' } });
+  t.deepEqual(commandsOf(client), [{ op: 'configureBucket', name: bucket, history: 9 }]);
+});
+
 test('a change that deletes versions, keys or an index needs the typed name', async (t) => {
   const { client, post } = await served(t, [kinds.ordered]);
   const refused = await t.throwsAsync(post('configure-bucket', { bucket, history: '2' }), {

@@ -1,12 +1,12 @@
 /**
- * Goal: the console serves only its own pages, changes a key only at the revision that was shown, and removes nothing
+ * Goal: the console serves only its own pages, refuses invalid requests, and removes nothing
  * unless its name was typed.
  */
 import test from '#ava';
 import { bucketId, nodeId } from '../../../../src/base/index.js';
 import { normalizeBucket } from '../../../../src/protocol/wire/index.js';
 import { startConsole } from '../../../../src/tools/console/index.js';
-import type { KeyPage, KeyWithDisplayValues } from '../../../../src/tools/console/messages/keys.js';
+import type { KeyPage, KeyState } from '../../../../src/tools/console/messages/keys.js';
 import { aClusterMap } from '../../../support/builders/maps.js';
 import { FakeClient } from '../../../support/fakes/fake-client.js';
 
@@ -51,6 +51,14 @@ const post = (path: string, fields: object, type = 'application/json'): Promise<
     body: JSON.stringify('node' in fields ? fields : { bucket: 'default', ...fields }),
   });
 
+const newKey = (name: string, base64: string) => ({
+  key: id(name),
+  op: 'put',
+  base64,
+  version: 'no-key',
+  requestId: name,
+});
+
 test.serial('pages come with a strict content security policy, and are not served without the token', async (t) => {
   const page = await get('');
   t.regex(await page.text(), /<title>Ringraft/);
@@ -63,24 +71,11 @@ test.serial('pages come with a strict content security policy, and are not serve
   t.is((await fetch(console.url, { method: 'DELETE' })).status, 405);
 });
 
-test.serial('a write is conditional on the revision that was shown', async (t) => {
-  const created = await (await post('put', { name: 'ü/1', text: '{"a":1}', revision: 0 })).json();
-  t.deepEqual(created, { id: id('ü/1'), revision: 1 });
-  t.is((await post('put', { name: 'ü/1', text: 'x', revision: 0 })).status, 409);
-  t.is((await post('put', { key: id('ü/1'), text: 'x' })).status, 400);
-  const late = await post('put', { key: id('ü/1'), text: 'x', revision: 7 });
-  t.like(await errorOf(late), { code: 'CONFLICT', happened: 'no', fields: { revision: 1 } });
-  t.is((await post('put', { key: id('ü/1'), base64: '/wA=', revision: 1, ttl: '1m' })).status, 200);
-  t.like(client.calls.at(-1)?.options, { ifRevision: 1, ttlMs: 60_000 });
-  await post('put', { key: id('ü/1'), text: 'y', revision: 2, expiresAtMs: 5000 });
-  t.like(client.calls.at(-1)?.options, { ttlMs: 4000 });
-});
-
 test.serial('values are returned with their kind', async (t) => {
   const value = async (bytes: Uint8Array | string) => {
     await client.put('default', 'v', bytes);
-    const { shown } = await told<KeyWithDisplayValues>(`value?bucket=default&key=${id('v')}`);
-    return shown[0] as KeyWithDisplayValues['shown'][number];
+    const { shown } = await told<KeyState>(`value?bucket=default&key=${id('v')}`);
+    return shown[0] as KeyState['shown'][number];
   };
   t.deepEqual(await value('<b>'), { type: 'text', data: '<b>', bytes: 3, isCut: false });
   t.like(await value('[1]'), { type: 'json', data: '[1]' });
@@ -92,7 +87,8 @@ test.serial('values are returned with their kind', async (t) => {
   const file = await get(`file?bucket=default&key=${id('v')}`);
   t.is((await file.arrayBuffer()).byteLength, 80_000);
   t.is(file.headers.get('content-disposition'), 'attachment; filename="v"');
-  t.is((await get(`value?bucket=default&key=${id('nowhere')}`)).status, 404);
+  t.like(await told(`value?bucket=default&key=${id('nowhere')}`), { name: 'nowhere', shown: { length: 0 } });
+  t.is((await get(`file?bucket=default&key=${id('nowhere')}`)).status, 404);
 });
 
 test.serial('keys come a page at a time', async (t) => {
@@ -107,54 +103,51 @@ test.serial('keys come a page at a time', async (t) => {
 
 test.serial('nothing is removed unless its name was typed', async (t) => {
   await client.put('default', 'gone', 'x');
-  const { revision } = (await client.get('default', 'gone')) ?? { revision: 0 };
+  const { version } = await told<KeyState>(`value?bucket=default&key=${id('gone')}`);
+  const gone = { key: id('gone'), version, requestId: 'gone' };
   const calls = client.calls.length;
   for (const [path, fields] of [
-    ['delete', { key: id('gone'), revision, typed: 'gon' }],
-    ['delete', { key: id('gone'), revision }],
+    ['write', { ...gone, op: 'delete', typed: 'gon' }],
+    ['write', { ...gone, op: 'delete' }],
     ['drain', { node: 'n1', typed: '' }],
     ['decommission', { node: 'n1' }],
     ['remove-bucket', { typed: 'other' }],
-    ['merge', { key: id('gone'), op: 'drop' }],
-    ['merge', { key: id('gone'), op: 'drop', field: '' }],
+    ['write', { ...gone, op: 'drop' }],
+    ['write', { ...gone, op: 'drop', field: '' }],
   ] as const) {
     const response = await post(path, fields);
     t.is(response.status, 400, path);
     t.regex((await errorOf(response)).message, /type "|typed is required|field is required|field must be/);
   }
   t.is(client.calls.length, calls);
-  t.is((await post('delete', { key: id('gone'), revision, typed: 'gone' })).status, 200);
+  t.is((await post('write', { ...gone, op: 'delete', typed: 'gone' })).status, 200);
   t.is(client.valueOf('gone'), undefined);
 });
 
 test.serial('a request that a cross-site form could send is refused', async (t) => {
-  const response = await post('put', { name: 'form', text: 'x', revision: 0 }, 'text/plain');
+  const response = await post('write', newKey('form', 'eA=='), 'text/plain');
   t.is(response.status, 400);
   t.is(client.valueOf('form'), undefined);
 });
 
-test.serial('an unknown, repeated, mistyped or conflicting field of a body is refused by name', async (t) => {
-  const put = '"bucket":"default","name":"k","revision":0';
-  const merge = '"bucket":"default","name":"k"';
+test.serial('an unknown, repeated, mistyped or missing field of a body is refused by name', async (t) => {
+  const write = '"bucket":"default","key":"aw","version":"no-key","requestId":"k"';
+  const put = `${write},"op":"put","base64":"dg=="`;
   const calls = client.calls.length;
   for (const [path, members, field, message] of [
-    ['put', `${put},"text":"v","tll":"1m"`, 'tll', /tll.* ttl\?/],
-    ['put', `${put},"text":"v","constructor":1`, 'constructor', /unknown field constructor/],
-    ['put', `${put},"text":"v","__proto__":{}`, '__proto__', /unknown field __proto__/],
-    ['put', `${put},"text":"\\":{","\\u0074ext":"w"`, 'text', /"text" is given twice/],
-    ['put', `${put},"text":"v","base64":"dg=="`, 'base64', /text cannot be combined with base64/],
-    ['put', `${put},"text":"v","key":"aw"`, 'name', /key cannot be combined with name/],
-    ['put', `${put},"text":"v","ttl":"1m","expiresAtMs":5`, 'expiresAtMs', /cannot be combined with/],
-    ['put', `${merge},"text":"v","revision":3,"context":"c"`, 'revision', /cannot be combined with/],
-    ['put', `${put},"base64":"not base64!"`, 'base64', /base64 must be base64, not/],
-    ['put', `${put},"text":"\\ud800"`, 'text', /text must be well-formed text/],
-    ['put', put, 'text', /text or base64 is required/],
-    ['put?ttl=1m', `${put},"text":"v"`, 'ttl', /"ttl" must be in the body/],
-    ['delete', `${put},"typed":"k","purge":true`, 'purge', /unknown field purge/],
-    // A page sends null for a count that is not a number.
-    ['merge', `${merge},"op":"incr","by":null`, 'by', /by must be an integer, not null/],
-    ['merge', `${merge},"op":"add","member":"m","by":2`, 'by', /unknown field by/],
-    ['merge', `${merge},"op":"inc"`, 'op', /did you mean incr/],
+    ['write', `${put},"tll":"1m"`, 'tll', /tll.* ttl\?/],
+    ['write', `${put},"constructor":1`, 'constructor', /unknown field constructor/],
+    ['write', `${put},"__proto__":{}`, '__proto__', /unknown field __proto__/],
+    ['write', `${put},"ttl":"\\":{","\\u0074tl":"w"`, 'ttl', /"ttl" is given twice/],
+    ['write', `${write},"op":"put","base64":"not base64!"`, 'base64', /base64 must be base64, not/],
+    ['write', `${put},"ttl":"\\ud800"`, 'ttl', /ttl must be well-formed text/],
+    ['write', `${write},"op":"put"`, 'base64', /base64 is required/],
+    ['write', '"bucket":"default","key":"aw","requestId":"k","op":"enable"', 'version', /version is required/],
+    ['write?ttl=1m', put, 'ttl', /"ttl" must be in the body/],
+    ['write', `${write},"op":"delete","typed":"k","purge":true`, 'purge', /unknown field purge/],
+    ['write', `${write},"op":"incr","by":null`, 'by', /by must be an integer, not null/],
+    ['write', `${write},"op":"add","base64":"dg==","by":2`, 'by', /unknown field by/],
+    ['write', `${write},"op":"inc"`, 'op', /did you mean incr/],
     ['lead', '"shard":"1","to":"n1"', 'shard', /shard must be a non-negative integer/],
     ['create-bucket', '"bucket":"b","mode":"consistent","history":5', 'history', /unknown field history/],
   ] as const) {
@@ -165,9 +158,9 @@ test.serial('an unknown, repeated, mistyped or conflicting field of a body is re
     t.regex(error.message, message);
   }
   t.is(client.calls.length, calls);
-  const fromPage = { name: 'k', text: '"text":1,"text":😀', revision: 0, context: null, expiresAtMs: null, ttl: '' };
-  t.is((await post('put', fromPage)).status, 200);
-  t.is(String(client.valueOf('k')), fromPage.text);
+  const looksRepeated = { ...newKey('k', 'dg=='), requestId: '"op":1,"op":😀' };
+  t.is((await post('write', looksRepeated)).status, 200);
+  t.is(String(client.valueOf('k')), 'v');
 });
 
 test.serial('an invalid query parameter is refused by name, also for an event stream', async (t) => {
@@ -193,7 +186,7 @@ test.serial('an invalid query parameter is refused by name, also for an event st
 
 test.serial('a body of more than 6 MiB is refused', async (t) => {
   const calls = client.calls.length;
-  const refused = await post('put', { name: 'large', text: 'x'.repeat(6 * 2 ** 20), revision: 0 });
+  const refused = await post('write', newKey('large', 'x'.repeat(6 * 2 ** 20)));
   t.like(await errorOf(refused), { code: 'TOO_LARGE', happened: 'no' });
   t.is(client.calls.length, calls);
 });

@@ -1,6 +1,13 @@
 /** The HTTP client with which pages send queries and commands to the console server. */
 import type { BucketDetail, BucketSizeView, LeaseKeys, LeaseList } from '../../messages/buckets.js';
-import type { KeyPage, KeyVersionRow, KeyWithDisplayValues, SearchResultPage, TreePage } from '../../messages/keys.js';
+import type {
+  KeyPage,
+  KeyState,
+  KeyVersionRow,
+  SearchResultPage,
+  TreePage,
+  WriteOutcome,
+} from '../../messages/keys.js';
 import type { MirrorSummary, SlowOperationList } from '../../messages/monitoring.js';
 import type { ConsoleCommandFields, ConsoleQueryFields } from '../../messages/requests.js';
 
@@ -27,7 +34,7 @@ export type Responses = {
   readonly tree: TreePage;
   readonly search: SearchResultPage;
   readonly find: SearchResultPage;
-  readonly value: KeyWithDisplayValues;
+  readonly value: KeyState;
   readonly versions: readonly KeyVersionRow[];
   readonly bucket: BucketDetail;
   readonly size: BucketSizeView;
@@ -36,9 +43,8 @@ export type Responses = {
   readonly mirrors: readonly MirrorSummary[];
   readonly slow: SlowOperationList;
 };
-/** The response to a write includes the key's id. */
-type ConsoleCommandResult<Path> = Path extends 'put' | 'put-back' | 'merge'
-  ? { readonly id: string }
+type ConsoleCommandResult<Path> = Path extends 'write'
+  ? WriteOutcome
   : Path extends 'configure-bucket'
     ? Pick<BucketDetail, 'settings'>
     : unknown;

@@ -16,7 +16,8 @@ export function useOnChange(value: unknown, action: () => void): void {
 export type QueryState<Result> = Reading & {
   /** The last response, which stays while later reads fail. */
   readonly response?: Result | undefined;
-  readonly reload: () => void;
+  /** Reads again. Resolves once that read has succeeded or failed. */
+  readonly reload: () => Promise<void>;
 };
 
 /**
@@ -31,25 +32,37 @@ export function useRead<Result>(
     requestKey,
   });
   const [reloadCount, setReloadCount] = useState(0);
+  const controller = useRef<AbortController | undefined>(undefined);
+  const reloadWaiters = useRef<(() => void)[]>([]).current;
+  const settle: typeof setState = (nextState) => {
+    setState(nextState);
+    for (const resolve of reloadWaiters.splice(0)) resolve();
+  };
   useEffect(() => {
-    const controller = new AbortController();
-    const { signal } = controller;
+    controller.current = new AbortController();
+    const { signal } = controller.current;
     const onFailure = (failure: string): void =>
-      setState((previous) => ({ ...(previous.requestKey === requestKey && previous), requestKey, failure }));
+      settle((previous) => ({ ...(previous.requestKey === requestKey && previous), requestKey, failure }));
     const run = async (): Promise<void> => {
       for (;;) {
         const response = await retryRead(() => read(signal), signal, onFailure);
         if (response === undefined) return;
-        setState({ requestKey, response, readAtMs: Date.now() });
+        settle({ requestKey, response, readAtMs: Date.now() });
         const delayMs = refreshMs(response);
         if (delayMs === undefined) return;
         await delayUntilVisible(delayMs, signal);
       }
     };
     void run();
-    return () => controller.abort();
+    return () => controller.current?.abort();
   }, [requestKey, reloadCount]);
-  return { ...(state.requestKey === requestKey && state), reload: () => setReloadCount((count) => count + 1) };
+  const reload = (): Promise<void> => {
+    // A read in flight may have an older state.
+    controller.current?.abort();
+    setReloadCount((count) => count + 1);
+    return new Promise((resolve) => reloadWaiters.push(resolve));
+  };
+  return { ...(state.requestKey === requestKey && state), reload };
 }
 
 export const useQuery = <Path extends keyof Responses>(

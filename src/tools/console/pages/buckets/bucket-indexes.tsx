@@ -4,6 +4,7 @@ import type { IndexView } from '../../messages/buckets.js';
 import { viewUrlOf } from '../address.js';
 import { messageOf, sendCommand } from '../api/http-client.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
+import { useDraft } from '../components/drafts.js';
 import { ErrorMessage, TableHead } from '../components/notices.js';
 import { indexPrefix } from '../keys/key-location.js';
 
@@ -53,6 +54,7 @@ function NewIndexForm({ bucket, onDone }: Props) {
   const [fields, setFields] = useState(emptyFields);
   const [failure, setFailure] = useState<string>();
   const [isBusy, setIsBusy] = useState(false);
+  useDraft(fields.index !== '' || fields.on !== '');
   const create = async (event: Event): Promise<void> => {
     event.preventDefault();
     setIsBusy(true);

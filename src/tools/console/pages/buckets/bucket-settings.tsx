@@ -5,22 +5,27 @@ import type { BucketSummary } from '../../messages/keys.js';
 import { isApiError, messageOf, sendCommand } from '../api/http-client.js';
 import { useOnChange } from '../api/query-hooks.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
+import { useDraft } from '../components/drafts.js';
 import { ErrorMessage } from '../components/notices.js';
 import { isReadOnly } from './bucket-kinds.js';
 
+/** `shown` is the setting's value when the user began to change it. */
+type SettingDraft = { readonly text: string; readonly shown: string };
+
 type FieldProps = {
   readonly setting: SettingView;
-  readonly draft: string | undefined;
-  readonly onEdit: (text: string) => void;
+  readonly draft: SettingDraft | undefined;
+  readonly onDraft: (draft: SettingDraft | undefined) => void;
 };
 
-function SettingField({ setting, draft, onEdit }: FieldProps) {
+function SettingField({ setting, draft, onDraft }: FieldProps) {
   const { name, label, help, text, choices } = setting;
   const controlProps = {
     id: `setting-${name}`,
     'aria-describedby': `help-${name}`,
-    value: draft ?? text,
-    onInput: ({ currentTarget }: { readonly currentTarget: { readonly value: string } }) => onEdit(currentTarget.value),
+    value: draft?.text ?? text,
+    onInput: ({ currentTarget: { value } }: { readonly currentTarget: { readonly value: string } }) =>
+      onDraft(value === text ? undefined : { text: value, shown: draft?.shown ?? text }),
   };
   return (
     <div class={controlProps.value === text ? 'setting' : 'setting changed'}>
@@ -37,6 +42,19 @@ function SettingField({ setting, draft, onEdit }: FieldProps) {
         </select>
       )}
       <small id={`help-${name}`}>{help}</small>
+      {draft === undefined || draft.shown === text || draft.text === text ? null : (
+        <p class="warning" role="alert">
+          <span>
+            Meanwhile {label} has been changed from <code>{draft.shown}</code> to <code>{text}</code>.
+          </span>
+          <button type="button" class="caution" onClick={() => onDraft({ ...draft, shown: text })}>
+            Keep yours
+          </button>
+          <button type="button" onClick={() => onDraft(undefined)}>
+            Keep theirs
+          </button>
+        </p>
+      )}
     </div>
   );
 }
@@ -51,7 +69,7 @@ type Props = {
 function useSettingDrafts({ bucket, settings: polledSettings, onDone }: Props) {
   const [settings, setSettings] = useState(polledSettings);
   useOnChange(polledSettings, () => setSettings(polledSettings));
-  const [drafts, setDrafts] = useState<Readonly<Record<string, string>>>({});
+  const [drafts, setDrafts] = useState<Readonly<Record<string, SettingDraft | undefined>>>({});
   const [outcome, setOutcome] = useState<{
     readonly failure?: string;
     readonly dataLossWarning?: string;
@@ -59,14 +77,16 @@ function useSettingDrafts({ bucket, settings: polledSettings, onDone }: Props) {
   }>({});
   const [isBusy, setIsBusy] = useState(false);
   // Only the changed settings are sent, so that another administrator's changes to the others stay.
-  const changedSettings = settings.filter(({ name, text }) => (drafts[name] ?? text) !== text);
-  const send = async (confirmation?: string): Promise<void> => {
-    const texts = Object.fromEntries(changedSettings.map(({ name }) => [name, drafts[name]]));
-    const saved = await sendCommand('configure-bucket', { ...texts, bucket: bucket.name, typed: confirmation });
+  const changedSettings = settings.filter(({ name, text }) => (drafts[name]?.text ?? text) !== text);
+  useDraft(changedSettings.length > 0);
+  const send = async (typed?: string): Promise<void> => {
+    const texts = (part: keyof SettingDraft) =>
+      Object.fromEntries(changedSettings.map(({ name }) => [name, (drafts[name] as SettingDraft)[part]]));
+    const request = { ...texts('text'), shown: texts('shown'), bucket: bucket.name, typed };
+    const saved = await sendCommand('configure-bucket', request).finally(onDone);
     setSettings(saved.settings);
     setDrafts({});
     setOutcome({ isSaved: true });
-    onDone();
   };
   const save = async (event: Event): Promise<void> => {
     event.preventDefault();
@@ -102,7 +122,7 @@ export function BucketSettingsForm(props: Props) {
             key={setting.name}
             setting={setting}
             draft={drafts[setting.name]}
-            onEdit={(text) => setDrafts((previous) => ({ ...previous, [setting.name]: text }))}
+            onDraft={(draft) => setDrafts((previous) => ({ ...previous, [setting.name]: draft }))}
           />
         ))}
         <ErrorMessage text={outcome.failure} />

@@ -1,5 +1,6 @@
 /** A search input whose text is kept in the URL. The `/` key focuses it. */
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { navigationRefused } from '../address.js';
 import { useOnChange } from '../api/query-hooks.js';
 
 const debounceMs = 250;
@@ -22,6 +23,11 @@ export function SearchBox({ label, placeholder, text, addressOf, focusResults }:
     if (text !== lastSearch.current) setDraft(text);
     lastSearch.current = undefined;
   });
+  useEffect(() => {
+    const reset = (): void => setDraft(text);
+    addEventListener(navigationRefused, reset);
+    return () => removeEventListener(navigationRefused, reset);
+  }, [text]);
   const address = addressOf(draft);
   useEffect(() => {
     if (draft === text) return;

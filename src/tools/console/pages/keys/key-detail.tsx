@@ -1,34 +1,27 @@
 /** The detail view of one key: its value, its metadata and the available actions. */
 import { useEffect, useState } from 'preact/hooks';
-import type { BucketSummary, KeyRow, KeyWithDisplayValues } from '../../messages/keys.js';
-import { isApiError, messageOf, queryUrlOf, retryRead, sendCommand, sendQuery } from '../api/http-client.js';
+import type { BucketSummary, DisplayValue, KeyState } from '../../messages/keys.js';
+import { queryUrlOf } from '../api/http-client.js';
+import { useQuery } from '../api/query-hooks.js';
 import { isReadOnly } from '../buckets/bucket-kinds.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
+import { ErrorMessage } from '../components/notices.js';
 import { bytesText, countText, countWithNoun, durationText } from '../quantities.js';
-import { CrdtValue } from '../values/crdt-value.js';
+import { crdtEditors } from '../values/crdt-editors.js';
 import { EditForm } from '../values/edit-form.js';
+import { hexDumpOf } from '../values/hex-text.js';
+import { MapEditor } from '../values/map-value.js';
+import { textToBase64 } from '../values/value-formats.js';
 import { ValueView } from '../values/value-view.js';
+import { useWrite, type WriteTarget } from '../values/write.js';
 import { Versions } from './versions.js';
 
-type ValueState = { readonly value?: KeyWithDisplayValues; readonly failure?: string; readonly isDeleted?: boolean };
+type LoadedKey = { readonly bucket: BucketSummary; readonly target: WriteTarget; readonly value: KeyState };
 
-/** Loads a value, and reloads it whenever `version` changes or the returned function is called. */
-function useValue(bucket: string, id: string, version: string): [ValueState, () => void] {
-  const [state, setState] = useState<ValueState>({});
-  const [reloadCount, setReloadCount] = useState(0);
-  // `version` and `reloadCount` are dependencies only to trigger a reload.
-  useEffect(() => {
-    const controller = new AbortController();
-    const { signal } = controller;
-    const onFailure = (failure: string, error: unknown): void =>
-      setState((previous) => ({ ...previous, failure, isDeleted: isApiError(error, 'NOT_FOUND') }));
-    void retryRead(() => sendQuery('value', { bucket, key: id }, signal), signal, onFailure).then(
-      (value) => value && setState({ value }),
-    );
-    return () => controller.abort();
-  }, [bucket, id, version, reloadCount]);
-  return [state, () => setReloadCount((count) => count + 1)];
-}
+const bytesOf = ({ shown }: KeyState): number => shown.reduce((sum, { bytes }) => sum + bytes, 0);
+
+/** The open key is polled, because no list need watch it. Each megabyte of its value adds a second. */
+const refreshMs = (value: KeyState): number => 1000 + bytesOf(value) / 1000;
 
 /** A countdown of the remaining TTL. */
 function TtlCountdown({ expiresAtMs }: { readonly expiresAtMs: number }) {
@@ -41,185 +34,131 @@ function TtlCountdown({ expiresAtMs }: { readonly expiresAtMs: number }) {
 }
 
 /** Describes the size and type of a value. */
-function sizeText({ values, bytes, shown }: KeyWithDisplayValues, merge: BucketSummary['merge']): string {
-  if (merge !== null && merge !== 'siblings' && merge !== 'newest') return `a ${merge}`;
-  if (values > 1) return `${values} siblings`;
+function sizeText(value: KeyState): string {
+  const { kind, shown } = value;
+  if (kind !== 'value') return `a ${kind}`;
+  if (shown.length > 1) return `${shown.length} siblings`;
   const type = { text: ' of text', json: ' of JSON', bytes: '' }[shown[0]?.type ?? 'text'];
-  return `${bytesText(bytes)}${type}`;
+  return `${bytesText(bytesOf(value))}${type}`;
 }
 
-function ValueMetadata({
-  value,
-  merge,
-}: {
-  readonly value: KeyWithDisplayValues;
-  readonly merge: BucketSummary['merge'];
-}) {
-  const { revision, expiresAtMs } = value;
+function ValueMetadata({ value }: Pick<LoadedKey, 'value'>) {
+  const { revision, expiresAtMs, shown } = value;
+  if (shown.length === 0) return <p class="facts">This key does not exist.</p>;
   return (
     <p class="facts">
       {revision === 0 ? null : <span>revision {countText(revision)}</span>}
-      <span>{sizeText(value, merge)}</span>
+      <span>{sizeText(value)}</span>
       <span>{expiresAtMs === null ? 'no expiry' : <TtlCountdown expiresAtMs={expiresAtMs} />}</span>
     </p>
   );
 }
 
-/** Shows the siblings that concurrent writes have left, and lets the user keep one of them. */
-function Siblings({ bucket, value, onDone }: { bucket: string; value: KeyWithDisplayValues; onDone: () => void }) {
-  const [failure, setFailure] = useState<string>();
-  const keepSibling = async (index: number): Promise<void> => {
-    const { type, data } = value.shown[index] as KeyWithDisplayValues['shown'][number];
-    try {
-      const content = type === 'bytes' ? { base64: data } : { text: data };
-      const { id: key, context, expiresAtMs } = value;
-      await sendCommand('put', { bucket, key, context, expiresAtMs, ...content });
-      onDone();
-    } catch (error) {
-      setFailure(messageOf(error));
-    }
+/** Shows the value. If concurrent writes have left siblings, the user can keep one of them. */
+function Values({ bucket, target, value: { id, version, shown } }: LoadedKey) {
+  const { write, status } = useWrite(target);
+  const keep = ({ type, data }: DisplayValue): Promise<void> => {
+    const base64 = type === 'bytes' ? data : textToBase64(data);
+    return write({ change: { op: 'put', base64 }, version, mine: type === 'bytes' ? hexDumpOf(data) : data });
   };
+  const hasSiblings = shown.length > 1;
   return (
     <>
-      <p>These values were written concurrently. Keep one of them, or edit the key to replace them all.</p>
-      <div class="beside">
-        {value.shown.map((sibling, index) => (
-          <article key={sibling.data}>
+      {hasSiblings ? (
+        <p>These values were written concurrently. Keep one of them, or edit the key to replace them all.</p>
+      ) : null}
+      <div class={hasSiblings ? 'beside' : undefined}>
+        {shown.map((sibling, index) => (
+          <article key={index}>
             <ValueView
               value={sibling}
-              downloadUrl={queryUrlOf('file', { bucket, key: value.id, value: String(index) })}
+              downloadUrl={queryUrlOf('file', { bucket: bucket.name, key: id, value: String(index) })}
             />
-            <button type="button" disabled={sibling.isCut} onClick={() => keepSibling(index)}>
-              Keep this one
-            </button>
+            {hasSiblings ? (
+              <button type="button" disabled={sibling.isCut} onClick={() => keep(sibling)}>
+                Keep this one
+              </button>
+            ) : null}
           </article>
         ))}
       </div>
-      {failure === undefined ? null : <p class="failure">{failure}</p>}
+      {status}
     </>
   );
 }
 
-function ValuePanel({
+function ValuePanel(props: LoadedKey) {
+  const Panel = { ...crdtEditors, map: MapEditor, value: Values }[props.value.kind];
+  return <Panel {...props} />;
+}
+
+function KeyActions({
   bucket,
+  target,
   value,
-  onDone,
-}: {
-  bucket: BucketSummary;
-  value: KeyWithDisplayValues;
-  onDone: () => void;
-}) {
-  const [onlyValue] = value.shown;
-  if (bucket.merge !== null && !['siblings', 'newest'].includes(bucket.merge)) {
-    return <CrdtValue bucket={bucket} value={value} onDone={onDone} />;
-  }
-  if (value.shown.length > 1 || onlyValue === undefined) {
-    return <Siblings bucket={bucket.name} value={value} onDone={onDone} />;
-  }
-  return <ValueView value={onlyValue} downloadUrl={queryUrlOf('file', { bucket: bucket.name, key: value.id })} />;
-}
-
-function KeyHeader({ name, closeUrl }: { readonly name: string; readonly closeUrl: string }) {
-  return (
-    <header>
-      <a class="back" href={closeUrl} aria-label="Back to the keys">
-        ←
-      </a>
-      <h2 class="key">{name}</h2>
-    </header>
-  );
-}
-
-type KeyAction = 'edit' | 'delete' | 'versions';
-
-type LoadedKey = { readonly id: string; readonly bucket: BucketSummary; readonly value: KeyWithDisplayValues };
-
-type KeyActionsProps = LoadedKey & {
-  readonly isDeleted: boolean | undefined;
-  readonly action: KeyAction | undefined;
-  readonly onAction: (action: KeyAction | undefined) => void;
-};
-
-function KeyActions({ id, bucket, value, isDeleted, action, onAction }: KeyActionsProps) {
-  const isWritable = !isReadOnly(bucket);
-  const canEdit = isWritable && (bucket.merge === null || bucket.merge === 'siblings' || bucket.merge === 'newest');
-  return (
-    <footer class="actions">
-      {canEdit && !isDeleted ? (
-        <button type="button" class="main" onClick={() => onAction('edit')}>
-          {value.shown.some(({ isCut }) => isCut) ? 'Replace' : 'Edit'}
-        </button>
-      ) : null}
-      <a class="button" href={queryUrlOf('file', { bucket: bucket.name, key: id })}>
-        Download
-      </a>
-      {bucket.history > 1 ? (
-        <button
-          type="button"
-          aria-expanded={action === 'versions'}
-          onClick={() => onAction(action === 'versions' ? undefined : 'versions')}
-        >
-          Versions
-        </button>
-      ) : null}
-      {isWritable ? (
-        <button type="button" class="danger" disabled={isDeleted} onClick={() => onAction('delete')}>
-          Delete ...
-        </button>
-      ) : null}
-    </footer>
-  );
-}
-
-function DeleteDialog({
-  id,
-  bucket,
-  value,
+  onEdit,
   onDeleted,
-  onClose,
-}: LoadedKey & { onDeleted: () => void; onClose: () => void }) {
+}: LoadedKey & { onEdit: () => void; onDeleted: () => void }) {
+  const exists = value.shown.length > 0;
+  const isWritable = !isReadOnly(bucket);
+  const [showsVersions, setShowsVersions] = useState(!exists);
+  // The deletion refers to the state at which its dialog was opened.
+  const [doomed, setDoomed] = useState<KeyState>();
+  const deletion = useWrite({
+    ...target,
+    onSettled: (saved) => target.onSettled(saved).then(() => saved && onDeleted()),
+  });
   return (
-    <ConfirmDialog
-      title="Delete this key?"
-      text={`This deletes the key and its value (${countWithNoun(value.bytes, 'byte')}).`}
-      name={value.name}
-      buttonLabel="Delete"
-      onConfirm={async (typedName) => {
-        const { revision, context } = value;
-        await sendCommand('delete', { bucket: bucket.name, key: id, revision, context, typed: typedName });
-        onDeleted();
-      }}
-      onClose={onClose}
-    />
+    <>
+      {deletion.status}
+      <footer class="actions">
+        {isWritable && exists && value.kind === 'value' ? (
+          <button type="button" class="main" onClick={onEdit}>
+            {value.shown.some(({ isCut }) => isCut) ? 'Replace' : 'Edit'}
+          </button>
+        ) : null}
+        {exists ? (
+          <a class="button" href={queryUrlOf('file', { bucket: bucket.name, key: value.id })}>
+            Download
+          </a>
+        ) : null}
+        {bucket.history > 1 ? (
+          <button type="button" aria-expanded={showsVersions} onClick={() => setShowsVersions(!showsVersions)}>
+            Versions
+          </button>
+        ) : null}
+        {isWritable && exists ? (
+          <button type="button" class="danger" onClick={() => setDoomed(value)}>
+            Delete ...
+          </button>
+        ) : null}
+      </footer>
+      {showsVersions && bucket.history > 1 ? <Versions target={target} value={value} isWritable={isWritable} /> : null}
+      {doomed === undefined ? null : (
+        <ConfirmDialog
+          title="Delete this key?"
+          text={`This deletes the key and its value (${countWithNoun(bytesOf(doomed), 'byte')}).`}
+          name={doomed.name}
+          buttonLabel="Delete"
+          onConfirm={(typed) =>
+            deletion.write({ change: { op: 'delete', typed }, version: doomed.version, mine: 'Delete the key' })
+          }
+          onClose={() => setDoomed(undefined)}
+        />
+      )}
+    </>
   );
 }
 
-type Props = {
-  readonly id: string;
-  readonly bucket: BucketSummary;
-  /** The key's row in the list, or undefined if the list does not show the key. */
-  readonly row: KeyRow | undefined;
-  readonly closeUrl: string;
-  /** Called after the user has changed or deleted the key. */
-  readonly onWritten: () => void;
-};
+type Props = Omit<LoadedKey, 'value'> & { readonly closeUrl: string; readonly onDeleted: () => void };
 
-export function KeyDetail({ id, bucket, row, closeUrl, onWritten }: Props) {
-  const version = row === undefined ? '' : `${row.revision} ${row.bytes} ${row.preview}`;
-  const [{ value, failure, isDeleted }, reloadValue] = useValue(bucket.name, id, version);
-  const [action, setAction] = useState<KeyAction>();
-  const reload = (): void => {
-    reloadValue();
-    onWritten();
-  };
-  const finishAction = (): void => {
-    setAction(undefined);
-    reload();
-  };
-  const onDeleted = (): void => {
-    onWritten();
-    location.replace(closeUrl);
-  };
+export function KeyDetail({ bucket, target: outerTarget, closeUrl, onDeleted }: Props) {
+  const {
+    response: value,
+    failure,
+    reload,
+  } = useQuery('value', { bucket: bucket.name, key: outerTarget.key }, refreshMs);
+  const [isEditing, setIsEditing] = useState(false);
   if (value === undefined) {
     return (
       <p class="quiet hint">
@@ -230,46 +169,26 @@ export function KeyDetail({ id, bucket, row, closeUrl, onWritten }: Props) {
       </p>
     );
   }
+  const target: WriteTarget = { ...outerTarget, onSettled: (saved) => outerTarget.onSettled(saved).then(reload) };
+  const loadedKey = { bucket, target, value };
   return (
     <>
-      <KeyHeader name={value.name} closeUrl={closeUrl} />
-      <ValueMetadata value={value} merge={bucket.merge} />
-      {failure === undefined ? null : (
-        <p class="failure">{isDeleted ? 'This key no longer exists. Its last value is shown below.' : failure}</p>
-      )}
-      {action === 'edit' ? (
-        <EditForm bucket={bucket} value={value} onDone={finishAction} onCancel={() => setAction(undefined)} />
+      <header>
+        <a class="back" href={closeUrl} aria-label="Back to the keys">
+          ←
+        </a>
+        <h2 class="key">{value.name}</h2>
+      </header>
+      <ValueMetadata value={value} />
+      <ErrorMessage text={failure} />
+      {isEditing ? (
+        <EditForm {...loadedKey} onClose={() => setIsEditing(false)} />
       ) : (
         <>
-          <ValuePanel bucket={bucket} value={value} onDone={reload} />
-          <KeyActions
-            id={id}
-            bucket={bucket}
-            value={value}
-            isDeleted={isDeleted}
-            action={action}
-            onAction={setAction}
-          />
-          {action === 'versions' ? (
-            <Versions
-              bucket={bucket.name}
-              value={value}
-              isDeleted={isDeleted === true}
-              isWritable={!isReadOnly(bucket)}
-              onDone={reload}
-            />
-          ) : null}
+          <ValuePanel {...loadedKey} />
+          <KeyActions {...loadedKey} onEdit={() => setIsEditing(true)} onDeleted={onDeleted} />
         </>
       )}
-      {action === 'delete' ? (
-        <DeleteDialog
-          id={id}
-          bucket={bucket}
-          value={value}
-          onDeleted={onDeleted}
-          onClose={() => setAction(undefined)}
-        />
-      ) : null}
     </>
   );
 }

@@ -30,7 +30,7 @@ const compareKeyRows = (a: KeyRow, b: KeyRow): number => {
 };
 
 const isSameRow = (a: KeyRow | undefined, b: KeyRow): boolean =>
-  a?.revision === b.revision && a.preview === b.preview && a.bytes === b.bytes;
+  a?.revision === b.revision && a.preview === b.preview && a.bytes === b.bytes && a.expiresAtMs === b.expiresAtMs;
 
 function withChanges(
   rows: readonly ListedKey[],

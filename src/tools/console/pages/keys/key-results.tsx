@@ -1,5 +1,5 @@
 /** The flat views of the key browser: the keys with a prefix, and the results of a search by substring or by index. */
-import { useEffect, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import type { KeyRow } from '../../messages/keys.js';
 import { sendQuery } from '../api/http-client.js';
 import { type PagedList, useOnChange, usePages } from '../api/query-hooks.js';
@@ -61,15 +61,8 @@ function LiveStatus({ liveStatus, startWatching, next }: KeyList) {
   }
 }
 
-/** `onRow` receives the row of the selected key whenever it changes. */
-export function KeysUnderPrefix({
-  keyLocation,
-  version,
-  onRow,
-}: ResultsProps & { readonly onRow: (row: KeyRow | undefined) => void }) {
+export function KeysUnderPrefix({ keyLocation, version }: ResultsProps) {
   const list = useKeyList(keyLocation.bucket, keyLocation.text, version);
-  const row = list.rows.find(({ id }) => id === keyLocation.key);
-  useEffect(() => onRow(row), [row]);
   return (
     <>
       <p class="status">

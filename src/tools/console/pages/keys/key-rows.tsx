@@ -12,7 +12,8 @@ function KeyListItem({ row, keyLocation }: { readonly row: ListedKey; readonly k
         <span class="key">{row.name}</span>
         {row.expiresAtMs === null ? null : (
           <span class="tag" title={`Until ${new Date(row.expiresAtMs).toLocaleString('en-GB')}`}>
-            expires
+            {/* A leaderless bucket sends no event when a key expires. */}
+            {row.expiresAtMs > Date.now() ? 'expires' : 'expired'}
           </span>
         )}
         {row.values > 1 ? <span class="tag busy">{row.values} siblings</span> : null}

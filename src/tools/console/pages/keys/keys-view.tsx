@@ -1,14 +1,13 @@
 /** The key browser: the keys of a bucket on one side, the selected key on the other. */
-import { useState } from 'preact/hooks';
+import { useRef, useState } from 'preact/hooks';
 import type { ClusterSummary } from '../../messages/cluster.js';
-import type { BucketSummary, KeyRow } from '../../messages/keys.js';
+import type { BucketSummary } from '../../messages/keys.js';
 import { viewUrlOf } from '../address.js';
 import { isReadOnly } from '../buckets/bucket-kinds.js';
 import { BucketSelect, selectedBucketName } from '../components/bucket-select.js';
 import { SearchBox } from '../components/search-box.js';
-import { isCreatedByCrdtOperation, NewCrdtKey } from '../values/crdt-value.js';
-import { EditForm } from '../values/edit-form.js';
-import { KeyDetail } from './key-detail.js';
+import { keyIdOf } from '../values/value-formats.js';
+import { DetailCard } from './detail-card.js';
 import { indexPrefix, type KeyBrowserLocation, keyLocationUrl, parseKeyLocation } from './key-location.js';
 import { IndexResults, KeysUnderPrefix, SubstringResults } from './key-results.js';
 import { focusFirstRow } from './key-rows.js';
@@ -58,40 +57,16 @@ function KeyResultsPane(props: Parameters<typeof KeysUnderPrefix>[0]) {
   return by === '' && tree !== '' ? <KeyTree {...props} /> : <KeysUnderPrefix {...props} />;
 }
 
-type DetailProps = {
-  readonly keyLocation: KeyBrowserLocation;
-  readonly bucket: BucketSummary;
-  readonly row: KeyRow | undefined;
-  readonly onWritten: () => void;
-};
-
-function DetailPane({ keyLocation, bucket, row, onWritten }: DetailProps) {
-  const closeUrl = keyLocationUrl({ ...keyLocation, key: '', isNew: false });
-  if (keyLocation.isNew && !isReadOnly(bucket)) {
-    const openKey = (id: string): void => {
-      onWritten();
-      location.replace(keyLocationUrl({ ...keyLocation, key: id, isNew: false }));
-    };
-    const NewKeyForm = isCreatedByCrdtOperation(bucket) ? NewCrdtKey : EditForm;
-    return <NewKeyForm bucket={bucket} onDone={openKey} onCancel={() => location.replace(closeUrl)} />;
-  }
-  if (keyLocation.key === '') {
-    return (
-      <p class="quiet hint">
-        Choose a key to see its value. <kbd>/</kbd> searches, <kbd>↑</kbd> <kbd>↓</kbd> move between keys,{' '}
-        <kbd>Enter</kbd> opens one.
-      </p>
-    );
-  }
+/** A deleted key is in no list, so its history is found by its whole name. */
+function HistoryLink({ keyLocation }: { readonly keyLocation: KeyBrowserLocation }) {
+  const { by, text } = keyLocation;
+  if (by !== '' || text === '') return null;
   return (
-    <KeyDetail
-      key={keyLocation.key}
-      id={keyLocation.key}
-      bucket={bucket}
-      row={row}
-      closeUrl={closeUrl}
-      onWritten={onWritten}
-    />
+    <p class="status">
+      <a href={keyLocationUrl({ ...keyLocation, key: keyIdOf(text), isNew: false })}>
+        Open this exact key, even if it is deleted
+      </a>
+    </p>
   );
 }
 
@@ -100,7 +75,9 @@ export function KeysView({ buckets, query }: Pick<ClusterSummary, 'buckets'> & {
   const bucket = buckets.find((candidate) => candidate.name === name);
   const keyLocation = parseKeyLocation(query, name);
   const [version, setVersion] = useState(0);
-  const [row, setRow] = useState<KeyRow>();
+  // The detail card outlasts the removal of its bucket, because it may have a draft.
+  const lastBucket = useRef<BucketSummary | undefined>(undefined);
+  if (bucket !== undefined || lastBucket.current?.name !== name) lastBucket.current = bucket;
   const isWritable = bucket !== undefined && !isReadOnly(bucket);
   const isOpen = bucket !== undefined && (keyLocation.key !== '' || (keyLocation.isNew && isWritable));
   const listKey = JSON.stringify([name, keyLocation.by, keyLocation.text, keyLocation.tree]);
@@ -121,6 +98,7 @@ export function KeysView({ buckets, query }: Pick<ClusterSummary, 'buckets'> & {
           ) : null}
         </div>
         <KeySearchBar keyLocation={keyLocation} indexes={bucket?.indexes ?? []} />
+        {bucket !== undefined && bucket.history > 1 ? <HistoryLink keyLocation={keyLocation} /> : null}
         {bucket !== undefined && isReadOnly(bucket) ? (
           <p class="status">
             <span>
@@ -131,19 +109,16 @@ export function KeysView({ buckets, query }: Pick<ClusterSummary, 'buckets'> & {
         {bucket === undefined ? (
           <p class="quiet hint">Bucket {name} not found.</p>
         ) : (
-          <KeyResultsPane key={listKey} keyLocation={keyLocation} version={version} onRow={setRow} />
+          <KeyResultsPane key={listKey} keyLocation={keyLocation} version={version} />
         )}
       </section>
-      {bucket === undefined ? null : (
-        <section class="card detail">
-          <DetailPane
-            key={name}
-            keyLocation={keyLocation}
-            bucket={bucket}
-            row={row?.id === keyLocation.key ? row : undefined}
-            onWritten={() => setVersion((previous) => previous + 1)}
-          />
-        </section>
+      {lastBucket.current === undefined ? null : (
+        <DetailCard
+          key={name}
+          keyLocation={keyLocation}
+          bucket={lastBucket.current}
+          onWritten={() => setVersion((previous) => previous + 1)}
+        />
       )}
     </div>
   );

@@ -1,43 +1,55 @@
 /** The version history of a key, if its bucket retains one. The user can restore any retained value. */
-import { useEffect, useState } from 'preact/hooks';
-import type { KeyVersionRow, KeyWithDisplayValues } from '../../messages/keys.js';
-import { messageOf, queryUrlOf, sendCommand, sendQuery } from '../api/http-client.js';
+import { useState } from 'preact/hooks';
+import type { KeyState, KeyVersionRow } from '../../messages/keys.js';
+import { queryUrlOf } from '../api/http-client.js';
+import { useOnChange, useQuery } from '../api/query-hooks.js';
+import { ErrorMessage } from '../components/notices.js';
 import { countText } from '../quantities.js';
 import { ValueView } from '../values/value-view.js';
+import { useWrite, type WriteTarget } from '../values/write.js';
 
 const versionLabel = ({ op, preview }: KeyVersionRow): string =>
   ({ put: preview === '' ? 'empty' : preview, del: 'deleted', expire: 'expired' })[op];
 
-type Props = {
-  readonly bucket: string;
-  readonly value: KeyWithDisplayValues;
-  readonly isDeleted: boolean;
-  readonly isWritable: boolean;
-  readonly onDone: () => void;
-};
+type Props = { readonly target: WriteTarget; readonly value: KeyState; readonly isWritable: boolean };
 
-export function Versions({ bucket, value, isDeleted, isWritable, onDone }: Props) {
-  const { id: key, revision, expiresAtMs } = value;
-  const [versions, setVersions] = useState<readonly KeyVersionRow[]>([]);
-  const [openedVersion, setOpenedVersion] = useState<KeyWithDisplayValues>();
-  const [failure, setFailure] = useState<string>();
-  const showError = (error: unknown): void => setFailure(messageOf(error));
-  // Reload when `revision` or `isDeleted` changes, because each write adds a version.
-  useEffect(() => {
-    sendQuery('versions', { bucket, key }).then(setVersions, showError);
-  }, [bucket, key, revision, isDeleted]);
-  const openVersion = (version: KeyVersionRow): void => {
-    sendQuery('value', { bucket, key, revision: String(version.revision) }).then(setOpenedVersion, showError);
-  };
-  const restoreVersion = (): void => {
-    if (openedVersion === undefined) return;
-    const from = openedVersion.revision;
-    sendCommand('put-back', { bucket, key, from, revision: isDeleted ? 0 : revision, expiresAtMs }).then(
-      onDone,
-      showError,
-    );
-  };
-  const [displayValue] = openedVersion?.shown ?? [];
+/** `keyVersion` is the version of the key at which the user chose the revision. */
+type Choice = { readonly revision: number; readonly keyVersion: string };
+
+function OldValue({ target, value, isWritable, choice, onDone }: Props & { choice: Choice; onDone: () => void }) {
+  const { revision, keyVersion } = choice;
+  const query = { bucket: target.bucket, key: target.key, revision: String(revision) };
+  const { response, failure } = useQuery('value', query);
+  const { write, isBusy, status } = useWrite(target, { onDone });
+  const [oldValue] = response?.shown ?? [];
+  if (oldValue === undefined) return <ErrorMessage text={failure} />;
+  const restore = (): Promise<void> =>
+    write({
+      change: { op: 'restore', from: revision },
+      version: keyVersion,
+      mine: `Restore revision ${countText(revision)}`,
+    });
+  return (
+    <>
+      <ValueView value={oldValue} downloadUrl={queryUrlOf('file', query)} />
+      {status}
+      {isWritable ? (
+        <div class="actions">
+          <button type="button" disabled={revision === value.revision} aria-disabled={isBusy} onClick={restore}>
+            Restore this version
+          </button>
+        </div>
+      ) : null}
+    </>
+  );
+}
+
+export function Versions(props: Props) {
+  const { target, value } = props;
+  const { response, failure, reload } = useQuery('versions', { bucket: target.bucket, key: target.key });
+  useOnChange(value.version, reload);
+  const [choice, setChoice] = useState<Choice>();
+  const versions = response ?? [];
   return (
     <section class="versions">
       <h3>Versions</h3>
@@ -47,8 +59,8 @@ export function Versions({ bucket, value, isDeleted, isWritable, onDone }: Props
             <button
               type="button"
               disabled={version.op !== 'put'}
-              aria-pressed={version.revision === openedVersion?.revision}
-              onClick={() => openVersion(version)}
+              aria-pressed={version.revision === choice?.revision}
+              onClick={() => setChoice({ revision: version.revision, keyVersion: value.version })}
             >
               <span class="quiet">{countText(version.revision)}</span>
               <time>{version.writtenAtMs === null ? '' : new Date(version.writtenAtMs).toLocaleString('en-GB')}</time>
@@ -57,31 +69,16 @@ export function Versions({ bucket, value, isDeleted, isWritable, onDone }: Props
           </li>
         ))}
       </ol>
+      {response?.length === 0 ? <p class="quiet">No version of this key is kept.</p> : null}
       {versions.some(({ afterGap }) => afterGap) ? (
         <p class="quiet">
           Earlier versions were dropped, because those of one key can have at most 900,000 bytes together.
         </p>
       ) : null}
-      {openedVersion === undefined || displayValue === undefined ? null : (
-        <>
-          <ValueView
-            value={displayValue}
-            downloadUrl={queryUrlOf('file', { bucket, key, revision: String(openedVersion.revision) })}
-          />
-          {isWritable ? (
-            <div class="actions">
-              <button
-                type="button"
-                disabled={openedVersion.revision === revision && !isDeleted}
-                onClick={restoreVersion}
-              >
-                Restore this version
-              </button>
-            </div>
-          ) : null}
-        </>
+      {choice === undefined ? null : (
+        <OldValue key={choice.revision} {...props} choice={choice} onDone={() => setChoice(undefined)} />
       )}
-      {failure === undefined ? null : <p class="failure">{failure}</p>}
+      <ErrorMessage text={failure} />
     </section>
   );
 }

@@ -1,56 +1,26 @@
-/** Shows the stored value next to the user's, after another client has changed the key during an edit. */
-import type { KeyWithDisplayValues } from '../../messages/keys.js';
-import { isApiError, queryUrlOf, sendQuery } from '../api/http-client.js';
-import { bytesText, countText } from '../quantities.js';
-import { hexDumpOf } from './hex-text.js';
+/** Shows the stored value next to the user's, after a write has found another version than the page showed. */
+import { type FieldState, missingFieldVersion, missingKeyVersion } from '../../messages/keys.js';
+import { queryUrlOf } from '../api/http-client.js';
+import { countText } from '../quantities.js';
 import { indentIfJson, markUniqueLines } from './json-text.js';
-import { bytesOf, type EditorContent } from './value-field.js';
-import { toBase64 } from './value-formats.js';
 import { ValueView } from './value-view.js';
+import type { Write } from './write.js';
 
-/** `theirs` is undefined if the key was deleted. */
-export type EditConflict = { readonly id: string; readonly theirs: KeyWithDisplayValues | undefined };
-
-export const fetchCurrentValue = (bucket: string, key: string): Promise<KeyWithDisplayValues | undefined> =>
-  sendQuery('value', { bucket, key }).catch((error: unknown) => {
-    if (isApiError(error, 'NOT_FOUND')) return undefined;
-    throw error;
-  });
-
-const contentFingerprint = (value: KeyWithDisplayValues | undefined): string =>
-  JSON.stringify(value?.shown.map(({ bytes, data }) => `${bytes} ${data}`).sort() ?? null);
-
-export const isSameValue = (a: KeyWithDisplayValues | undefined, b: KeyWithDisplayValues | undefined): boolean =>
-  contentFingerprint(a) === contentFingerprint(b);
-
-const maxDumpedBytes = 4096;
-
-/** The user's value as text or as a hex dump, or the reason why it is not valid. */
-function textOf(content: EditorContent): string {
-  if (content.form === 'text') return indentIfJson(content.text);
-  try {
-    const bytes = bytesOf(content);
-    const truncationNote = bytes.length > maxDumpedBytes ? `\n... ${bytesText(bytes.length)} in total` : '';
-    return hexDumpOf(toBase64(bytes.subarray(0, maxDumpedBytes))) + truncationNote;
-  } catch (error) {
-    return (error as Error).message;
-  }
-}
+export type WriteConflict = {
+  readonly write: Write;
+  readonly theirs: FieldState & { readonly revision?: number };
+  /** Undefined if `theirs` is the whole key. */
+  readonly field: string | undefined;
+  /** Whether an earlier attempt got no response, so that `theirs` may be its result. */
+  readonly isRepeat: boolean;
+};
 
 /** Highlights the lines that `other` lacks. */
-function DiffView({
-  text,
-  other,
-  isHex = false,
-}: {
-  readonly text: string;
-  readonly other: string | undefined;
-  readonly isHex?: boolean;
-}) {
+function DiffView({ text, other = text }: { readonly text: string; readonly other: string | undefined }) {
   return (
     <div class="value">
-      <pre class={isHex ? 'bytes' : 'text'}>
-        {markUniqueLines(text, other ?? text).map(([line, isUnique], index) =>
+      <pre class="text">
+        {markUniqueLines(text, other).map(([line, isUnique], index) =>
           isUnique ? <mark key={index}>{`${line}\n`}</mark> : `${line}\n`,
         )}
       </pre>
@@ -58,37 +28,46 @@ function DiffView({
   );
 }
 
+function headlineOf({ write: { version }, theirs, field, isRepeat }: WriteConflict): string {
+  const noun = field === undefined ? 'key' : 'field';
+  if (isRepeat) return 'Your earlier attempt may have been saved, so this one was not.';
+  if (theirs.shown.length === 0) return `This ${noun} has been deleted, or has expired. Nothing was written.`;
+  const isNew = version === missingKeyVersion || version === missingFieldVersion;
+  return `${isNew ? `This ${noun} already exists` : `Another client has changed this ${noun}`}. Nothing was written.`;
+}
+
 type Props = {
   readonly bucket: string;
-  readonly conflict: EditConflict;
-  readonly isNew: boolean;
-  readonly hasExpired: boolean;
-  readonly mine: EditorContent;
+  readonly id: string;
+  readonly conflict: WriteConflict;
+  readonly isBusy: boolean;
+  readonly onOverwrite: (version: string) => void;
+  readonly onKeepTheirs: () => void;
 };
 
-export function ConflictView({ bucket, conflict: { id, theirs }, isNew, hasExpired, mine }: Props) {
-  const { shown = [], revision = 0 } = theirs ?? {};
+export function ConflictView({ bucket, id, conflict, isBusy, onOverwrite, onKeepTheirs }: Props) {
+  const { write, theirs, field } = conflict;
+  const { shown, version, revision = 0 } = theirs;
   const [firstValue] = shown;
   const isComparable =
-    shown.length === 1 && firstValue?.type !== 'bytes' && firstValue?.isCut === false && mine.form === 'text';
-  const [theirText, myText] = [isComparable ? indentIfJson(firstValue.data) : undefined, textOf(mine)];
-  const changeVerb = theirs === undefined ? 'deleted' : isNew ? 'created' : 'changed';
+    write.change.op === 'put' && shown.length === 1 && firstValue?.type !== 'bytes' && firstValue?.isCut === false;
+  const [theirText, myText] = [isComparable ? indentIfJson(firstValue.data) : undefined, indentIfJson(write.mine)];
+  const isDeletion = write.change.op === 'delete' || write.change.op === 'drop';
   return (
     <section class="conflict">
       <p class="warning" role="alert">
-        <b>{hasExpired ? 'This key has expired' : `Another client has ${changeVerb} this key`}. Nothing was written.</b>{' '}
-        Choose a value, or merge them in the editor below.
+        <b>{headlineOf(conflict)}</b>
       </p>
       <div class="beside">
         <article aria-label="Theirs">
           <h3>Theirs{revision === 0 ? '' : `, revision ${countText(revision)}`}</h3>
-          {theirs === undefined ? <p class="quiet">The key does not exist.</p> : null}
+          {shown.length === 0 ? <p class="quiet">No value.</p> : null}
           {theirText === undefined ? (
             shown.map((sibling, index) => (
               <ValueView
                 key={index}
                 value={sibling}
-                downloadUrl={queryUrlOf('file', { bucket, key: id, value: String(index) })}
+                downloadUrl={queryUrlOf('file', { bucket, key: id, field, value: String(index) })}
               />
             ))
           ) : (
@@ -97,8 +76,18 @@ export function ConflictView({ bucket, conflict: { id, theirs }, isNew, hasExpir
         </article>
         <article aria-label="Yours">
           <h3>Yours</h3>
-          <DiffView text={myText} other={theirText} isHex={mine.form !== 'text'} />
+          <DiffView text={myText} other={theirText} />
         </article>
+      </div>
+      <div class="actions">
+        {isDeletion && shown.length === 0 ? null : (
+          <button type="button" class="caution" disabled={isBusy} onClick={() => onOverwrite(version)}>
+            {isDeletion ? 'Delete anyway' : 'Save yours'}
+          </button>
+        )}
+        <button type="button" disabled={isBusy} onClick={onKeepTheirs}>
+          {shown.length === 0 ? 'Leave it deleted' : 'Keep theirs'}
+        </button>
       </div>
     </section>
   );

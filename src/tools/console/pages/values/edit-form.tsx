@@ -1,130 +1,113 @@
-/**
- * The form for editing a value. The write is conditional on the displayed revision, so that no concurrent write is
- * lost.
- */
+/** The form that replaces a value, or creates a key or a field of any kind. */
 import { useState } from 'preact/hooks';
-import type { BucketSummary, KeyWithDisplayValues } from '../../messages/keys.js';
-import { isApiError, messageOf, sendCommand } from '../api/http-client.js';
+import type { BucketSummary, FieldState, ValueKind } from '../../messages/keys.js';
+import { messageOf } from '../api/http-client.js';
+import { useDraft } from '../components/drafts.js';
+import { ErrorMessage } from '../components/notices.js';
 import { durationText } from '../quantities.js';
-import { ConflictView, type EditConflict, fetchCurrentValue, isSameValue } from './conflict.js';
-import { indentedJson, jsonSyntaxError } from './json-text.js';
-import { JsonWarning } from './json-warning.js';
-import { bytesOf, contentOf, type EditorContent, ValueField } from './value-field.js';
-import { keyIdOf, toBase64 } from './value-formats.js';
+import { indentedJson, indentIfJson, jsonSyntaxError } from './json-text.js';
+import { bytesOf, contentOf, displayTextOf, type EditorContent, ValueField } from './value-field.js';
+import { keyIdOf, textToBase64, toBase64 } from './value-formats.js';
+import { useWrite, type Write, type WriteTarget } from './write.js';
 
 type Props = {
   readonly bucket: BucketSummary;
-  /** Undefined for a new key. */
-  readonly value?: KeyWithDisplayValues;
-  /** Called with the id of the key that was written. */
-  readonly onDone: (id: string) => void;
-  readonly onCancel: () => void;
+  /** Its `key` is empty for a new key. */
+  readonly target: WriteTarget;
+  /** What is replaced. If its kind is `map`, the form adds a field. */
+  readonly value: FieldState & { readonly expiresAtMs?: number | null };
+  /** Called with the id of the key, or without one if the user cancels. */
+  readonly onClose: (id?: string) => void;
 };
 
-const isJson = (text: string): boolean => {
-  try {
-    return typeof JSON.parse(text) === 'object';
-  } catch {
-    return false;
+type Inputs = {
+  readonly keyName: string;
+  readonly fieldName: string;
+  readonly kind: Exclude<ValueKind, 'map'>;
+  readonly content: EditorContent;
+  /** The count of a counter, or the first member of a set. */
+  readonly operand: string;
+  /** Undefined keeps the key's TTL. */
+  readonly ttl: string | undefined;
+};
+
+const operandLabels = { value: undefined, counter: 'Count', set: 'First member', flag: undefined };
+
+/** Throws an error with a message for the user if an input is invalid. */
+function writeOf({ kind, content, operand, ttl }: Inputs): Omit<Write, 'version'> {
+  switch (kind) {
+    case 'value':
+      return { change: { op: 'put', base64: toBase64(bytesOf(content)), ttl }, mine: displayTextOf(content) };
+    case 'counter':
+      if (!/^\s*[+-]?\d+\s*$/.test(operand)) throw new Error('The count must be an integer.');
+      return { change: { op: 'incr', by: Number(operand) }, mine: `Add ${operand}` };
+    case 'set':
+      return { change: { op: 'add', base64: textToBase64(operand) }, mine: `Add ${operand}` };
+    case 'flag':
+      return { change: { op: 'enable' }, mine: 'on' };
   }
-};
-
-/** When the written value expires: at the same time as the one that it replaces, or after a new TTL. */
-function useExpiry(value: KeyWithDisplayValues | undefined, activeConflict: EditConflict | undefined) {
-  const [ttl, setTtl] = useState('');
-  const [keepsExpiry, setKeepsExpiry] = useState(true);
-  // The expiry that can be kept is that of the replaced value. With an older one, the key would vanish too early.
-  const lastExpiryMs = value === undefined ? null : (activeConflict?.theirs ?? value).expiresAtMs;
-  const isDeleted = activeConflict !== undefined && activeConflict.theirs === undefined;
-  const hasExpired = isDeleted && lastExpiryMs !== null && lastExpiryMs <= Date.now();
-  const expiresAtMs = hasExpired ? null : lastExpiryMs;
-  const fields = expiresAtMs !== null && keepsExpiry ? { expiresAtMs } : { ttl };
-  return { ttl, setTtl, keepsExpiry, setKeepsExpiry, hasExpired, expiresAtMs, fields };
 }
 
-/** The state of an edit, and how it is saved. */
-function useEdit({ bucket, value: latestValue, onDone }: Props) {
+/** The state of the form, and how it is saved. */
+function useEdit({ target, value: latestValue, onClose }: Props) {
   // The key may change during the edit. The write must refer to the value that the edit began with.
   const [value] = useState(latestValue);
-  const [name, setName] = useState('');
-  const [content, setContent] = useState(() => contentOf(value));
-  const [conflict, setConflict] = useState<EditConflict>();
-  const [warning, setWarning] = useState<{ readonly text: string; readonly content: EditorContent }>();
-  const [failure, setFailure] = useState<string>();
-  const [isBusy, setIsBusy] = useState(false);
-
-  const id = value?.id ?? keyIdOf(name);
-  const activeConflict = conflict?.id === id ? conflict : undefined;
-  const activeWarning = warning?.content === content ? warning.text : undefined;
-  const expiry = useExpiry(value, activeConflict);
-
-  /** Replaces `baseValue`, or creates the key if that is undefined. Shows both values if the key has changed since. */
-  const write = async (bytes: Uint8Array, baseValue: KeyWithDisplayValues | undefined): Promise<void> => {
-    // A leaderless bucket has no conditional writes, so compare first.
-    if (bucket.merge !== null) {
-      const theirs = await fetchCurrentValue(bucket.name, id);
-      if (!isSameValue(theirs, baseValue)) return setConflict({ id, theirs });
-    }
-    const condition = { revision: baseValue?.revision ?? 0, context: baseValue?.context ?? null };
+  const [initialInputs] = useState<Inputs>(() => ({
+    keyName: '',
+    fieldName: '',
+    kind: value.kind === 'map' ? 'value' : value.kind,
+    content: contentOf(value.shown),
+    operand: '',
+    ttl: undefined,
+  }));
+  const [inputs, setInputs] = useState(initialInputs);
+  const [problem, setProblem] = useState<{ invalid?: string; json?: string; version?: string; inputs: Inputs }>();
+  const hasDraft = inputs !== initialInputs;
+  const draft = useDraft(hasDraft);
+  const key = target.key || keyIdOf(inputs.keyName);
+  const field = value.kind === 'map' ? inputs.fieldName : target.field;
+  const close = (id?: string): void => {
+    draft.release();
+    onClose(id);
+  };
+  const writer = useWrite(
+    { ...target, key, field },
+    { onDone: () => close(key), overwrite: (version) => save(version) },
+  );
+  const activeProblem = problem?.inputs === inputs ? problem : undefined;
+  function save(version: string, isWarned = false): void {
     try {
-      await sendCommand('put', {
-        bucket: bucket.name,
-        key: id,
-        base64: toBase64(bytes),
-        ...condition,
-        ...expiry.fields,
-      });
-      onDone(id);
+      const { content, kind } = inputs;
+      const isChecked = kind === 'value' && !isWarned && (content.form === 'text' || value.shown[0]?.type === 'json');
+      const json = isChecked ? jsonSyntaxError(new TextDecoder().decode(bytesOf(content)), value.shown[0]) : undefined;
+      setProblem(json === undefined ? undefined : { json, version, inputs });
+      if (json === undefined) void writer.write({ ...writeOf(inputs), version });
     } catch (error) {
-      if (!isApiError(error, 'CONFLICT') || typeof error.told.fields.revision !== 'number') throw error;
-      setConflict({ id, theirs: await fetchCurrentValue(bucket.name, id) });
+      setProblem({ invalid: messageOf(error), inputs });
     }
+  }
+  const cancel = async (): Promise<void> => {
+    if (await draft.mayDiscard()) close();
   };
-  const save = async ({ overwrites: shouldOverwrite = false, isWarned = false }): Promise<void> => {
-    if (isBusy) return;
-    setIsBusy(true);
-    setFailure(undefined);
-    try {
-      const bytes = bytesOf(content);
-      const originalValue = value?.shown[0];
-      const isText = content.form === 'text';
-      const problem =
-        isText || originalValue?.type === 'json'
-          ? jsonSyntaxError(new TextDecoder().decode(bytes), originalValue)
-          : undefined;
-      if (problem !== undefined && !isWarned) setWarning({ text: problem, content });
-      else await write(bytes, shouldOverwrite && activeConflict !== undefined ? activeConflict.theirs : value);
-    } catch (error) {
-      setFailure(messageOf(error));
-    }
-    setIsBusy(false);
-  };
-  return {
-    id,
-    value,
-    name,
-    setName,
-    content,
-    setContent,
-    expiry,
-    activeConflict,
-    activeWarning,
-    failure,
-    isBusy,
-    save,
-  };
+  const update = (changed: Partial<Inputs>): void => setInputs((previous) => ({ ...previous, ...changed }));
+  return { value, inputs, hasDraft, update, writer, problem: activeProblem, save, cancel };
 }
 
-function KeyField({ name, onName }: { readonly name: string; readonly onName: (name: string) => void }) {
+type Edit = ReturnType<typeof useEdit>;
+
+function TextInput({ label, name, edit }: { label: string; name: 'keyName' | 'fieldName' | 'operand'; edit: Edit }) {
+  const text = edit.inputs[name];
   return (
     <label>
-      <span>Key</span>
+      <span>{label}</span>
       <input
         class="key"
         required
-        value={name}
-        onInput={({ currentTarget }) => onName(currentTarget.value)}
-        ref={(input) => (name === '' && document.activeElement === document.body ? input?.focus() : undefined)}
+        value={text}
+        onInput={({ currentTarget }) => edit.update({ [name]: currentTarget.value })}
+        ref={(input) =>
+          name === 'keyName' && text === '' && document.activeElement === document.body ? input?.focus() : undefined
+        }
         autocapitalize="off"
         spellcheck={false}
       />
@@ -132,34 +115,49 @@ function KeyField({ name, onName }: { readonly name: string; readonly onName: (n
   );
 }
 
-function ExpiryFields({ bucket, expiry }: { bucket: BucketSummary; expiry: ReturnType<typeof useExpiry> }) {
-  const { ttl, setTtl, keepsExpiry, setKeepsExpiry, expiresAtMs } = expiry;
+function KindSelect({ edit: { inputs, update } }: { edit: Edit }) {
+  return (
+    <select
+      aria-label="Kind"
+      value={inputs.kind}
+      onChange={({ currentTarget }) => update({ kind: currentTarget.value as Inputs['kind'] })}
+    >
+      {Object.keys(operandLabels).map((kind) => (
+        <option key={kind}>{kind}</option>
+      ))}
+    </select>
+  );
+}
+
+/** `value` is the key's latest state, because that is the one whose TTL a write would keep. */
+function ExpiryFields({ bucket, value, edit }: Pick<Props, 'bucket' | 'value'> & { edit: Edit }) {
+  const { ttl } = edit.inputs;
+  const { expiresAtMs = null, shown } = value;
+  const defaultText =
+    bucket.ttlMs > 0
+      ? `${durationText(bucket.ttlMs)} (the bucket's default)`
+      : 'No expiry. For example: 90s, 1h30m, 7d';
   return (
     <>
       {expiresAtMs === null ? null : (
         <label class="line">
           <input
             type="checkbox"
-            checked={keepsExpiry}
-            onChange={({ currentTarget }) => setKeepsExpiry(currentTarget.checked)}
+            checked={ttl === undefined}
+            onChange={({ currentTarget }) => edit.update({ ttl: currentTarget.checked ? undefined : '' })}
           />
-          <span>Keep the current expiry (in {durationText(expiresAtMs - Date.now())})</span>
+          <span>Keep the time to live (expires in {durationText(expiresAtMs - Date.now())})</span>
         </label>
       )}
-      {expiresAtMs !== null && keepsExpiry ? null : (
+      {expiresAtMs !== null && ttl === undefined ? null : (
         <label>
           <span>TTL</span>
           <input
-            value={ttl}
-            placeholder={
-              bucket.ttlMs > 0
-                ? `${durationText(bucket.ttlMs)} (the bucket's default)`
-                : 'No expiry. For example: 90s, 1h30m, 7d'
+            value={ttl ?? ''}
+            placeholder={shown.length > 0 && ttl === undefined ? 'Unchanged. For example: 90s, 1h30m, 7d' : defaultText}
+            onInput={({ currentTarget: { value: text } }) =>
+              edit.update({ ttl: text === '' && expiresAtMs === null ? undefined : text })
             }
-            onInput={({ currentTarget }) => {
-              setTtl(currentTarget.value);
-              setKeepsExpiry(false);
-            }}
           />
         </label>
       )}
@@ -167,90 +165,89 @@ function ExpiryFields({ bucket, expiry }: { bucket: BucketSummary; expiry: Retur
   );
 }
 
-function EditActions({
-  edit,
-  onDone,
-  onCancel,
-}: Pick<Props, 'onDone' | 'onCancel'> & { edit: ReturnType<typeof useEdit> }) {
-  const { id, content, setContent, activeConflict, isBusy, save } = edit;
-  const isWarned = edit.activeWarning !== undefined;
+function EditActions({ bucket, label, edit }: { bucket: BucketSummary; label: string; edit: Edit }) {
+  const { inputs, update, writer, problem, save, cancel } = edit;
+  const { content } = inputs;
+  const { json, version = '' } = problem ?? {};
   return (
-    <footer class="actions">
-      {activeConflict === undefined && !isWarned ? (
-        <button key="save" type="submit" class="main" disabled={isBusy || id === ''} title="Ctrl+Enter">
-          Save
-        </button>
-      ) : (
-        <button
-          key="override"
-          type="button"
-          class="caution"
-          disabled={isBusy}
-          onClick={() => save({ overwrites: true, isWarned })}
-        >
-          {activeConflict === undefined ? 'Save anyway' : isWarned ? 'Save yours anyway' : 'Save yours'}
-        </button>
+    <>
+      <ErrorMessage text={problem?.invalid} />
+      {json === undefined ? null : (
+        <p class="warning" role="alert">
+          <b>This is not valid JSON, and was not saved.</b> {json}.
+          {bucket.indexes.length > 0 ? ' Indexes on JSON fields would not find the key.' : ''}
+        </p>
       )}
-      {activeConflict === undefined ? null : (
-        <button type="button" onClick={() => (activeConflict.theirs === undefined ? onCancel() : onDone(id))}>
-          {activeConflict.theirs === undefined ? 'Leave it deleted' : 'Keep theirs'}
+      {writer.status}
+      <footer class="actions">
+        {json === undefined ? null : (
+          <button type="button" class="caution" onClick={() => save(version, true)}>
+            Save anyway
+          </button>
+        )}
+        {json === undefined && writer.conflict === undefined ? (
+          <button type="submit" class="main" aria-disabled={writer.isBusy} title="Ctrl+Enter">
+            {label}
+          </button>
+        ) : null}
+        <button type="button" onClick={cancel} title="Esc">
+          Cancel
         </button>
-      )}
-      <button type="button" onClick={onCancel} title="Esc">
-        Cancel
-      </button>
-      {content.form === 'text' && isJson(content.text) ? (
-        <button type="button" onClick={() => setContent({ ...content, text: indentedJson(content.text) })}>
-          Indent
-        </button>
-      ) : null}
-    </footer>
+        {content.form === 'text' && indentIfJson(content.text) !== content.text ? (
+          <button type="button" onClick={() => update({ content: { ...content, text: indentedJson(content.text) } })}>
+            Indent
+          </button>
+        ) : null}
+      </footer>
+    </>
   );
 }
 
 export function EditForm(props: Props) {
-  const { bucket, onDone, onCancel } = props;
+  const { bucket, target } = props;
   const edit = useEdit(props);
-  const { value, name, content, setContent, expiry, activeConflict, activeWarning, failure, save } = edit;
+  const { value, inputs, update, writer } = edit;
+  const [isNewKey, isNewField] = [target.key === '', value.kind === 'map'];
+  const operandLabel = operandLabels[inputs.kind];
+  // Below the fields of a map, the form is a single input until it is used.
+  const isCollapsed = isNewField && !isNewKey && !edit.hasDraft;
   return (
     <form
       class="edit"
       onSubmit={(event) => {
         event.preventDefault();
         // Overriding a conflict or a warning takes a button of its own, so that a repeated Ctrl+Enter does neither.
-        void save({});
+        edit.save(value.version);
       }}
       onKeyDown={(event) => {
-        if (event.key === 'Escape') onCancel();
         if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) event.currentTarget.requestSubmit();
+        if (event.key !== 'Escape' || event.isComposing) return;
+        // The key would also close the question that it opens.
+        event.preventDefault();
+        void edit.cancel();
       }}
     >
-      {value === undefined ? (
+      {isNewKey ? <h2>New key in {bucket.name}</h2> : null}
+      {isNewKey ? <TextInput label="Key" name="keyName" edit={edit} /> : null}
+      {isNewField ? <TextInput label="New field" name="fieldName" edit={edit} /> : null}
+      {isCollapsed ? null : (
         <>
-          <h2>New key in {bucket.name}</h2>
-          <KeyField name={name} onName={edit.setName} />
+          {isNewField ? <KindSelect edit={edit} /> : null}
+          {operandLabel === undefined ? null : <TextInput label={operandLabel} name="operand" edit={edit} />}
+          {inputs.kind === 'value' ? (
+            <ValueField
+              content={inputs.content}
+              onContent={(content) => update({ content })}
+              hasFocus={value.shown.length > 0}
+              isReadOnly={writer.isBusy}
+            />
+          ) : null}
+          {inputs.kind === 'value' && bucket.merge !== 'map' ? (
+            <ExpiryFields bucket={bucket} value={props.value} edit={edit} />
+          ) : null}
+          <EditActions bucket={bucket} label={isNewField && !isNewKey ? 'Add' : 'Save'} edit={edit} />
         </>
-      ) : null}
-      {activeConflict === undefined ? null : (
-        <ConflictView
-          bucket={bucket.name}
-          conflict={activeConflict}
-          isNew={value === undefined}
-          hasExpired={expiry.hasExpired}
-          mine={content}
-        />
       )}
-      <ValueField content={content} onContent={setContent} hasFocus={value !== undefined} />
-      <ExpiryFields bucket={bucket} expiry={expiry} />
-      {failure === undefined ? null : (
-        <p class="failure" role="alert">
-          {failure}
-        </p>
-      )}
-      {activeWarning === undefined ? null : (
-        <JsonWarning problem={activeWarning} hasIndexes={bucket.indexes.length > 0} />
-      )}
-      <EditActions edit={edit} onDone={onDone} onCancel={onCancel} />
     </form>
   );
 }

@@ -1,126 +1,84 @@
-/** The editor for a CRDT map: each field with the controls for its type. */
+/** The editor for a CRDT map: each field with the controls for its kind. */
 import { useState } from 'preact/hooks';
-import {
-  type ApplyCrdtChange,
-  CounterEditor,
-  type CrdtValueChange,
-  FlagEditor,
-  SetEditor,
-  type SetMemberValue,
-} from './crdt-editors.js';
-import { useJsonCheck } from './json-warning.js';
+import { type BucketSummary, type FieldState, type KeyState, missingField } from '../../messages/keys.js';
+import { queryUrlOf } from '../api/http-client.js';
+import { crdtEditors } from './crdt-editors.js';
+import { EditForm } from './edit-form.js';
+import { ValueView } from './value-view.js';
+import { useWrite, type WriteTarget } from './write.js';
 
-type MapFieldValue = boolean | number | SetMemberValue | readonly SetMemberValue[];
+type Props = { readonly bucket: BucketSummary; readonly target: WriteTarget };
 
-function TextFieldEditor({
-  value,
-  applyChange,
-}: {
-  readonly value: string;
-  readonly applyChange: ApplyCrdtChange<CrdtValueChange>;
-}) {
-  const [draft, setDraft] = useState(value);
-  const [save, warning] = useJsonCheck(draft, value, () => applyChange({ op: 'put', text: draft }));
+/** A field is pinned while it may have a draft, so that it stays on the page if another client deletes it. */
+function Field({ bucket, target, field, onPin }: Props & { field: FieldState; onPin: (isPinned: boolean) => void }) {
+  const { name, kind, version, shown } = field;
+  const [isEditing, setIsEditing] = useState(false);
+  const { write, isBusy, status } = useWrite(target, { onDone: () => onPin(false) });
+  const Editor = kind === 'value' || kind === 'map' ? undefined : crdtEditors[kind];
+  const edit = (isOpen: boolean): void => {
+    setIsEditing(isOpen);
+    onPin(isOpen);
+  };
+  const downloadUrl = queryUrlOf('file', { bucket: bucket.name, key: target.key, field: name });
   return (
-    <form class="actions" onSubmit={save}>
-      <textarea
-        aria-label="Value"
-        rows={Math.min(8, value.split('\n').length)}
-        value={draft}
-        onInput={({ currentTarget }) => setDraft(currentTarget.value)}
-      />
-      <button type="submit" disabled={draft === value}>
-        Save
-      </button>
-      {warning}
-    </form>
+    <div>
+      <dt class="key">
+        {name}
+        {Editor === undefined && !isEditing ? (
+          <button type="button" class="link" aria-label={`Edit ${name}`} onClick={() => edit(true)}>
+            Edit
+          </button>
+        ) : null}
+        <button
+          type="button"
+          aria-label={`Remove ${name}`}
+          disabled={isBusy || isEditing}
+          onClick={() => write({ change: { op: 'drop', field: name }, version, mine: 'Delete the field' })}
+        >
+          ×
+        </button>
+      </dt>
+      <dd onInput={() => kind === 'set' && onPin(true)}>
+        {status}
+        {Editor === undefined ? null : <Editor target={target} value={field} />}
+        {isEditing ? <EditForm bucket={bucket} target={target} value={field} onClose={() => edit(false)} /> : null}
+        {Editor === undefined && !isEditing && shown[0] ? (
+          <ValueView value={shown[0]} downloadUrl={downloadUrl} />
+        ) : null}
+      </dd>
+    </div>
   );
 }
 
-function FieldEditor({
-  value,
-  applyChange,
-}: {
-  readonly value: MapFieldValue;
-  readonly applyChange: ApplyCrdtChange<CrdtValueChange>;
-}) {
-  if (typeof value === 'string') return <TextFieldEditor key={value} value={value} applyChange={applyChange} />;
-  if (typeof value === 'number') return <CounterEditor data={String(value)} applyChange={applyChange} />;
-  if (typeof value === 'boolean') return <FlagEditor data={String(value)} applyChange={applyChange} />;
-  if ('base64' in value) return <code>{value.base64} (base64)</code>;
-  return <SetEditor data={JSON.stringify(value)} applyChange={applyChange} />;
-}
-
-const fieldKinds = {
-  value: { label: 'Value', toChange: (text: string): CrdtValueChange => ({ op: 'put', text }) },
-  counter: { label: 'Count', toChange: (text: string): CrdtValueChange => ({ op: 'incr', by: Number(text) }) },
-  set: { label: 'First member', toChange: (member: string): CrdtValueChange => ({ op: 'add', member }) },
-  flag: { label: undefined, toChange: (): CrdtValueChange => ({ op: 'enable' }) },
-} as const;
-
-/** The form for adding a field. */
-export function NewFieldForm({ applyChange }: { readonly applyChange: ApplyCrdtChange }) {
-  const [kind, setKind] = useState<keyof typeof fieldKinds>('value');
-  const [field, setField] = useState('');
-  const [draft, setDraft] = useState('');
-  const { label, toChange } = fieldKinds[kind];
-  const [save, warning] = useJsonCheck(kind === 'value' ? draft : '', undefined, async () => {
-    await applyChange({ ...toChange(draft), field });
-    setField('');
-    setDraft('');
-  });
-  return (
-    <form class="actions" onSubmit={save}>
-      <input
-        aria-label="New field"
-        placeholder="New field"
-        required
-        value={field}
-        onInput={({ currentTarget }) => setField(currentTarget.value)}
-      />
-      <select
-        aria-label="Kind"
-        value={kind}
-        onChange={({ currentTarget }) => setKind(currentTarget.value as keyof typeof fieldKinds)}
-      >
-        {Object.keys(fieldKinds).map((fieldKind) => (
-          <option key={fieldKind}>{fieldKind}</option>
-        ))}
-      </select>
-      {label === undefined ? null : (
-        <input
-          aria-label={label}
-          placeholder={label}
-          value={draft}
-          onInput={({ currentTarget }) => setDraft(currentTarget.value)}
-        />
-      )}
-      <button type="submit">Add</button>
-      {warning}
-    </form>
-  );
-}
-
-export function MapEditor({ data, applyChange }: { readonly data: string; readonly applyChange: ApplyCrdtChange }) {
-  const fields = Object.entries(JSON.parse(data) as Readonly<Record<string, MapFieldValue>>);
+export function MapEditor({ bucket, target, value }: Props & { readonly value: KeyState }) {
+  const [pinnedFields, setPinnedFields] = useState<readonly FieldState[]>([]);
+  const [addedCount, setAddedCount] = useState(0);
+  const removedFields = pinnedFields.filter(({ name }) => !value.fields.some((field) => field.name === name));
+  const pin = ({ name, kind }: FieldState, isPinned: boolean): void =>
+    setPinnedFields((fields) => [
+      ...fields.filter((field) => field.name !== name),
+      ...(isPinned ? [missingField(name, kind)] : []),
+    ]);
   return (
     <>
       <dl class="fields">
-        {fields.map(([field, value]) => (
-          <div key={field}>
-            <dt class="key">
-              {field}
-              <button type="button" aria-label={`Remove ${field}`} onClick={() => applyChange({ op: 'drop', field })}>
-                ×
-              </button>
-            </dt>
-            <dd>
-              <FieldEditor value={value} applyChange={(fieldChange) => applyChange({ ...fieldChange, field })} />
-            </dd>
-          </div>
+        {[...value.fields, ...removedFields].map((field) => (
+          <Field
+            key={field.name}
+            bucket={bucket}
+            target={{ ...target, field: field.name }}
+            field={field}
+            onPin={(isPinned) => pin(field, isPinned)}
+          />
         ))}
       </dl>
-      <NewFieldForm applyChange={applyChange} />
+      <EditForm
+        key={addedCount}
+        bucket={bucket}
+        target={target}
+        value={missingField('', 'map')}
+        onClose={() => setAddedCount(addedCount + 1)}
+      />
     </>
   );
 }

@@ -1,9 +1,10 @@
 /** The input for a value: text, hex, base64 or a file upload. */
 import { useState } from 'preact/hooks';
-import type { KeyWithDisplayValues } from '../../messages/keys.js';
+import type { DisplayValue } from '../../messages/keys.js';
 import { messageOf } from '../api/http-client.js';
 import { bytesText } from '../quantities.js';
-import { formatBytesAs, fromBase64, parseBytes, type ValueInputFormat } from './value-formats.js';
+import { hexDumpOf } from './hex-text.js';
+import { editableFormOf, formatBytesAs, parseBytes, toBase64, type ValueInputFormat } from './value-formats.js';
 
 export type EditorContent =
   | { readonly form: ValueInputFormat; readonly text: string; readonly lineEnd: string }
@@ -18,18 +19,9 @@ const contentFromBytes = (form: ValueInputFormat, bytes: Uint8Array): EditorCont
   return text === undefined ? undefined : { form, text, lineEnd: text.includes('\r\n') ? '\r\n' : '\n' };
 };
 
-/** Returns the initial content of the editor. Siblings are concatenated, so that the user can merge them. */
-export function contentOf(value: KeyWithDisplayValues | undefined): EditorContent {
-  const displayValues = value?.shown ?? [];
-  if (displayValues.some(({ isCut }) => isCut)) return { form: 'file', file: undefined };
-  const [firstValue] = displayValues;
-  const bytes =
-    firstValue?.type === 'bytes'
-      ? fromBase64(firstValue.data)
-      : new TextEncoder().encode(displayValues.map(({ data }) => data).join('\n'));
-  const textContent = firstValue?.type === 'bytes' ? undefined : contentFromBytes('text', bytes);
-  return textContent ?? (contentFromBytes('hex', bytes) as EditorContent);
-}
+/** The initial content of the editor. A value that is shown only in part can only be replaced by a file. */
+export const contentOf = (values: readonly DisplayValue[]): EditorContent =>
+  values.some(({ isCut }) => isCut) ? { form: 'file', file: undefined } : editableFormOf(values);
 
 /** Throws an error with a message for the user if the content is invalid. */
 export function bytesOf(content: EditorContent): Uint8Array {
@@ -38,15 +30,26 @@ export function bytesOf(content: EditorContent): Uint8Array {
   return content.file;
 }
 
+const maxDumpedBytes = 4096;
+
+/** Valid content as text, or as the hex dump of its beginning. */
+export function displayTextOf(content: EditorContent): string {
+  if (content.form === 'text') return content.text;
+  const bytes = bytesOf(content);
+  const truncationNote = bytes.length > maxDumpedBytes ? `\n... ${bytesText(bytes.length)} in total` : '';
+  return hexDumpOf(toBase64(bytes.subarray(0, maxDumpedBytes))) + truncationNote;
+}
+
 const formatLabels = { text: 'Text', hex: 'Hex', base64: 'Base64', file: 'A file' } as const;
 
 type Props = {
   readonly content: EditorContent;
   readonly onContent: (content: EditorContent) => void;
   readonly hasFocus: boolean;
+  readonly isReadOnly: boolean;
 };
 
-export function ValueField({ content, onContent, hasFocus }: Props) {
+export function ValueField({ content, onContent, hasFocus, isReadOnly }: Props) {
   const [failure, setFailure] = useState<string>();
   const chooseFormat = (form: EditorContent['form']): void => {
     setFailure(undefined);
@@ -98,6 +101,7 @@ export function ValueField({ content, onContent, hasFocus }: Props) {
           <span>Value</span>
           <textarea
             rows={12}
+            readOnly={isReadOnly}
             value={content.text}
             onInput={({ currentTarget }) => onContent({ ...content, text: currentTarget.value })}
             ref={(area) => (hasFocus && document.activeElement === document.body ? area?.focus() : undefined)}

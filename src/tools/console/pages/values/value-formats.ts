@@ -1,4 +1,5 @@
 /** Converts between bytes and their editable forms: text, hex and base64. Pure. */
+import type { DisplayValue } from '../../messages/keys.js';
 
 export type ValueInputFormat = 'text' | 'hex' | 'base64';
 
@@ -13,9 +14,11 @@ export function toBase64(bytes: Uint8Array): string {
   return btoa(binaryString);
 }
 
+export const textToBase64 = (text: string): string => toBase64(new TextEncoder().encode(text));
+
 /** Encodes the name of a key like `KeyRow.id`. */
 export const keyIdOf = (name: string): string =>
-  toBase64(new TextEncoder().encode(name)).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
+  textToBase64(name).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
 
 /** The bytes of a `KeyRow.id`, one per character. Such strings compare like their keys. */
 export const bytesOfId = (id: string): string => atob(id.replaceAll('-', '+').replaceAll('_', '/'));
@@ -44,6 +47,25 @@ function asHex(bytes: Uint8Array): string {
 export function formatBytesAs(format: ValueInputFormat, bytes: Uint8Array): string | undefined {
   if (format === 'text') return asText(bytes);
   return format === 'hex' ? asHex(bytes) : toBase64(bytes);
+}
+
+/**
+ * The editable form of a value, or of siblings one below the other, so that the user can merge them. Text is joined by
+ * its own line ending. If one sibling is not text, all become hex, and a blank line that is not saved divides them.
+ */
+export function editableFormOf(values: readonly Pick<DisplayValue, 'type' | 'data'>[]): {
+  form: ValueInputFormat;
+  text: string;
+  lineEnd: string;
+} {
+  const lineEnd = values.some(({ data }) => data.includes('\r\n')) ? '\r\n' : '\n';
+  const text = values.map(({ data }) => data).join(lineEnd);
+  if (values.every(({ type }) => type !== 'bytes') && hasUniformLineEndings(text))
+    return { form: 'text', text, lineEnd };
+  const hexTexts = values.map(({ type, data }) =>
+    asHex(type === 'bytes' ? fromBase64(data) : new TextEncoder().encode(data)),
+  );
+  return { form: 'hex', text: hexTexts.join('\n\n'), lineEnd };
 }
 
 /** Throws if the input is invalid. `lineEnd` is the text's original line ending, which a textarea does not preserve. */

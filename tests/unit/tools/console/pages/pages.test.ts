@@ -14,6 +14,7 @@ import {
   tokenizeJson,
 } from '../../../../../src/tools/console/pages/values/json-text.js';
 import {
+  editableFormOf,
   formatBytesAs,
   keyIdOf,
   parseBytes,
@@ -102,6 +103,21 @@ test('bytes come back from the form in which they were typed', (t) => {
   // A text field returns the lines with different line endings.
   const typed = formatBytesAs('text', lines)?.replaceAll('\r', '') ?? '';
   t.deepEqual(Buffer.from(parseBytes('text', typed, '\r\n')), lines);
+});
+
+test('siblings keep their bytes in the editor', (t) => {
+  const saved = (...values: Parameters<typeof editableFormOf>[0]): string => {
+    const { form, text, lineEnd } = editableFormOf(values);
+    return Buffer.from(parseBytes(form, text.replaceAll('\r\n', '\n'), lineEnd)).toString('latin1');
+  };
+  const [text, binary] = [
+    { type: 'text', data: 'a\r\nb' },
+    { type: 'bytes', data: 'AP8=' },
+  ] as const;
+  t.is(saved(text, { type: 'text', data: 'c' }), 'a\r\nb\r\nc');
+  t.is(saved(text, { type: 'text', data: 'c\n' }), 'a\r\nbc\n');
+  t.is(saved(text, binary), 'a\r\nb\x00\xff');
+  t.is(saved(binary, text), '\x00\xffa\r\nb');
 });
 
 test('bytes that would not round-trip are not text, and invalid hex or base64 is refused', (t) => {

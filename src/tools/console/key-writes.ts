@@ -48,17 +48,21 @@ const strongestRead = ({ bucket, replication, timeoutMs }: Target): ReadOptions 
     ? { readQuorum: replication, strict: false, timeoutMs }
     : { consistency: 'linearizable', available: false, timeoutMs };
 
-async function readCurrent(target: Target) {
+async function readCurrent(target: Target, options = strongestRead(target)) {
   const { client, bucket, key } = target;
-  const { item, ...served } = await client.lookUp(bucket.name, key, strongestRead(target));
+  const { item, ...served } = await client.lookUp(bucket.name, key, options);
   return { ...served, current: keyStateOf(bucket, key, item) };
 }
 
 /** Where the last write wins, a write from a minority would discard the values that only the other replicas have. */
-async function requireMajority({ client, bucket, key, replication, timeoutMs }: Target): Promise<void> {
-  if (bucket.merging?.kind !== 'newest' && bucket.merging?.kind !== 'map') return;
+async function readForComparison(target: Target, request: Request) {
+  const { bucket, replication, timeoutMs } = target;
+  const read = await readCurrent(target);
+  const isLastWriteWins = bucket.merging?.kind === 'newest' || bucket.merging?.kind === 'map';
+  const needsMajority = isLastWriteWins && replacingOperations.includes(request.op);
+  if (read.quorum !== 'missed' || !needsMajority || isConflict(request, read.current)) return read;
   const readQuorum = Math.floor(replication / 2) + 1;
-  await client.exists(bucket.name, key, { readQuorum, strict: true, timeoutMs }).catch((cause: unknown) => {
+  return readCurrent(target, { readQuorum, strict: true, timeoutMs }).catch((cause: unknown) => {
     if (!isRingraftError(cause, 'NO_QUORUM')) throw cause;
     const message = `nothing was written: a majority of the key's replicas cannot be read, and may have a newer value. Try again later, or overwrite it with kvctl`;
     throw new RingraftError('NO_QUORUM', message, { cause });
@@ -140,9 +144,8 @@ async function firstAttempt(deps: ConsoleDeps, request: Request): Promise<Attemp
   if (op === 'delete') requireTypedConfirmation(request.typed, keyDisplayName(key));
   const { replication } = (await client.map(timeoutMs)).map;
   const target = { ...deps, key, replication, bucket: await client.bucketNamed(request.bucket) };
-  const { current, context, quorum } = await readCurrent(target);
+  const { current, context } = await readForComparison(target, request);
   if (isConflict(request, current)) return { outcome: { type: 'conflict', current } };
-  if (quorum === 'missed' && replacingOperations.includes(op)) await requireMajority(target);
   const condition = context === undefined ? { ifRevision: current.revision, requestId } : { context };
   const options = { ...condition, ...(field !== undefined && { field }), timeoutMs };
   return sendWrite(target, request, await prepare(target, request, options));

@@ -319,7 +319,7 @@ async function test(): Promise<void> {
     await open('#keys');
     await live.waitFor();
     await cluster.signal('n1', 'SIGKILL');
-    await page.getByText('Out of date').waitFor();
+    await page.getByText('Stale, as of').waitFor();
     t.equal(await live.count(), 0);
     await restart();
     await client.put('default', 'city', 'Tromsø');
@@ -328,13 +328,13 @@ async function test(): Promise<void> {
 
     await cluster.signal('n1', 'SIGKILL');
     await page.getByRole('searchbox').fill('cit');
-    await page.getByText('(trying again)').waitFor();
+    await page.getByText('Cannot be read').waitFor();
     t.equal(await live.count(), 0);
     await restart();
     await link(page, 'city Tromsø').waitFor();
     await live.waitFor();
     await ui.stop();
-    await page.getByText('Out of date').waitFor();
+    await page.getByText('Stale, as of').waitFor();
   });
 
   t.same(complaints, []);

@@ -64,7 +64,7 @@ async function test(): Promise<void> {
     open(`#keys?bucket=${bucket}&key=${Buffer.from(key).toString('base64url')}${more}`);
   const save = async (name = 'Save'): Promise<void> => {
     await button(name).click();
-    await shows(/^Saved\.$/);
+    await shows(/^Saved\./);
     await editor.waitFor({ state: 'detached' });
   };
   /** The console applies the next write, but the page gets no response. */
@@ -329,6 +329,7 @@ async function test(): Promise<void> {
     await editor.fill('mine');
     await button('Save').click();
     await shows('The write missed its quorum: it is on 1 node');
+    await editor.waitFor({ state: 'detached' });
 
     await input('Bucket').selectOption('newest');
     await link('cart base').click();
@@ -353,7 +354,7 @@ async function test(): Promise<void> {
       .filter({ hasText: /^a\s+b/ })
       .getByRole('button')
       .click();
-    await shows(/^Saved\.$/);
+    await shows(/^Saved\./);
     const { value, siblings } = (await client.get('siblings', 'cart')) ?? {};
     t.same([String(value), siblings], ['a\r\nb', undefined]);
   });

@@ -164,10 +164,9 @@ test('without a majority, a write says that it missed its quorum, or is refused 
     const { client, cluster, store, write, writes } = await consoleOf(t, kind);
     const { version } = await store('a');
     cluster.quorum = 'missed';
-    client.exists = async (_bucket, _key, options: { strict?: boolean } = {}) => {
-      if (options.strict) throw new RingraftError('NO_QUORUM', 'one replica responded');
-      return undefined;
-    };
+    const { lookUp } = client;
+    client.lookUp = (bucket, key, options: { strict?: boolean } = {}) =>
+      options.strict ? Promise.reject(new RingraftError('NO_QUORUM', 'one replica responded')) : lookUp(bucket, key);
     if (kind === 'siblings') t.like(await write(version, put), { type: 'saved', copies: 1 });
     else t.like(await t.throwsAsync(write(version, put)), { code: 'NO_QUORUM', happened: 'no' });
     t.is(writes.length, kind === 'siblings' ? 1 : 0);

@@ -5,7 +5,7 @@ import { queryUrlOf } from '../api/http-client.js';
 import { useQuery } from '../api/query-hooks.js';
 import { isReadOnly } from '../buckets/bucket-kinds.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
-import { ErrorMessage } from '../components/notices.js';
+import { StaleNotice } from '../components/notices.js';
 import { bytesText, countText, countWithNoun, durationText } from '../quantities.js';
 import { crdtEditors } from '../values/crdt-editors.js';
 import { EditForm } from '../values/edit-form.js';
@@ -153,23 +153,23 @@ function KeyActions({
 type Props = Omit<LoadedKey, 'value'> & { readonly closeUrl: string; readonly onDeleted: () => void };
 
 export function KeyDetail({ bucket, target: outerTarget, closeUrl, onDeleted }: Props) {
-  const {
-    response: value,
-    failure,
-    reload,
-  } = useQuery('value', { bucket: bucket.name, key: outerTarget.key }, refreshMs);
+  const reading = useQuery('value', { bucket: bucket.name, key: outerTarget.key }, refreshMs);
+  const { response: value, failure, reload } = reading;
   const [isEditing, setIsEditing] = useState(false);
   if (value === undefined) {
     return (
-      <p class="quiet hint">
-        {failure ?? 'Reading ...'}{' '}
-        <a class="back" href={closeUrl}>
-          Back to the keys
-        </a>
-      </p>
+      <>
+        <StaleNotice reading={reading} />
+        <p class="quiet hint">
+          {failure === undefined ? 'Reading ... ' : null}
+          <a class="back" href={closeUrl}>
+            Back to the keys
+          </a>
+        </p>
+      </>
     );
   }
-  const target: WriteTarget = { ...outerTarget, onSettled: (saved) => outerTarget.onSettled(saved).then(reload) };
+  const target: WriteTarget = { ...outerTarget, onSettled: (saved) => reload().then(() => outerTarget.onSettled(saved)) };
   const loadedKey = { bucket, target, value };
   return (
     <>
@@ -179,8 +179,8 @@ export function KeyDetail({ bucket, target: outerTarget, closeUrl, onDeleted }: 
         </a>
         <h2 class="key">{value.name}</h2>
       </header>
+      <StaleNotice reading={reading} />
       <ValueMetadata value={value} />
-      <ErrorMessage text={failure} />
       {isEditing ? (
         <EditForm {...loadedKey} onClose={() => setIsEditing(false)} />
       ) : (

@@ -1,8 +1,8 @@
 /** The state of the key list: loaded page by page, then kept up to date by a watch. */
-import { useEffect, useState } from 'preact/hooks';
+import { useContext, useEffect, useRef, useState } from 'preact/hooks';
 import type { KeyRow, KeyRowChange, KeyRowChanges } from '../../messages/keys.js';
-import { queryUrlOf, sendQuery } from '../api/http-client.js';
-import { whileVisible } from '../api/polls.js';
+import { consoleGoneMessage, queryUrlOf, sendQuery } from '../api/http-client.js';
+import { PollContext, whileVisible } from '../api/polls.js';
 import { type PagedList, useOnChange, usePages } from '../api/query-hooks.js';
 import { bytesOfId } from '../values/value-formats.js';
 
@@ -81,9 +81,7 @@ function watchKeys(
     reason = JSON.parse(data).message;
   });
   // The stream has ended, and the browser reconnects.
-  eventSource.addEventListener('error', () =>
-    onLiveStatus({ state: 'lost', reason: reason ?? 'kvctl ui is not responding' }),
-  );
+  eventSource.addEventListener('error', () => onLiveStatus({ state: 'lost', reason: reason ?? consoleGoneMessage }));
   return () => {
     eventSource.close();
     onLiveStatus({ state: 'starting' });
@@ -108,9 +106,16 @@ export function useKeyList(bucket: string, prefix: string, writeCount: number): 
     if (!isWatchRequested) return;
     return whileVisible(() => watchKeys({ bucket, prefix, until: next ?? undefined }, updateRows, setLiveStatus));
   }, [bucket, prefix, isWatchRequested, next]);
+  // The poll of the cluster notices some outages before the watch does.
+  const { failure: outage } = useContext(PollContext);
+  const status: LiveUpdateStatus = outage === undefined ? liveStatus : { state: 'lost', reason: outage };
+  const lastLiveMs = useRef(0);
+  if (status.state === 'live') lastLiveMs.current = Date.now();
   return {
     ...pages,
-    liveStatus: isWatchRequested ? liveStatus : { state: 'no' },
+    readAtMs: pages.readAtMs && Math.max(pages.readAtMs, lastLiveMs.current),
+    failure: status.state === 'lost' ? status.reason : pages.failure,
+    liveStatus: isWatchRequested ? status : { state: 'no' },
     startWatching: () => setIsWatchRequested(true),
   };
 }

@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import type { KeyRow } from '../../messages/keys.js';
 import { sendQuery } from '../api/http-client.js';
 import { type PagedList, useOnChange, usePages } from '../api/query-hooks.js';
-import { ErrorMessage, LoadMoreButton } from '../components/notices.js';
+import { LoadMoreButton, StaleNotice } from '../components/notices.js';
 import { countText, countWithNoun } from '../quantities.js';
 import { type KeyList, useKeyList } from './key-list.js';
 import { indexPrefix, type KeyBrowserLocation } from './key-location.js';
@@ -42,15 +42,10 @@ function LiveStatus({ liveStatus, startWatching, next }: KeyList) {
           live
         </span>
       );
-    case 'lost':
-      return (
-        <span class="state bad" role="alert">
-          Out of date, reconnecting: {liveStatus.reason}
-        </span>
-      );
     case 'tooMany':
       return <span>too many keys for live updates: type a longer prefix</span>;
     case 'starting':
+    case 'lost':
       return <span>connecting ...</span>;
     default:
       return next === null ? null : (
@@ -65,13 +60,13 @@ export function KeysUnderPrefix({ keyLocation, version }: ResultsProps) {
   const list = useKeyList(keyLocation.bucket, keyLocation.text, version);
   return (
     <>
+      <StaleNotice reading={list} />
       <p class="status">
         <span>{countLabel(list)}</span>
         <LiveStatus {...list} />
       </p>
       <KeyRows rows={list.rows} keyLocation={keyLocation} />
       {list.rows.length === 0 && hasLoaded(list) ? <NothingFound keyLocation={keyLocation} /> : null}
-      <ErrorMessage text={list.failure} />
       <LoadMoreButton pages={list} />
     </>
   );
@@ -86,7 +81,7 @@ export function SubstringResults({ keyLocation, version }: ResultsProps) {
     setSearched((previous) => ({ keys: keys + (after === undefined ? 0 : previous.keys), until }));
     return page;
   }, searchStepLimits);
-  const { rows, next, isLoading, failure, reload } = pages;
+  const { rows, next, isLoading, reload } = pages;
   const foundText = `${countText(rows.length)} found`;
   // A long search is repeated only on request.
   const [isContinued, setIsContinued] = useState(false);
@@ -97,6 +92,7 @@ export function SubstringResults({ keyLocation, version }: ResultsProps) {
   };
   return (
     <>
+      <StaleNotice reading={{ readAtMs: pages.readAtMs, failure: pages.failure }} />
       <p class="status">
         {next !== null ? (
           <span>
@@ -113,7 +109,6 @@ export function SubstringResults({ keyLocation, version }: ResultsProps) {
       </p>
       <KeyRows rows={rows} keyLocation={keyLocation} />
       {rows.length === 0 && next === null && hasLoaded(pages) ? <NothingFound keyLocation={keyLocation} /> : null}
-      <ErrorMessage text={failure} />
       <LoadMoreButton pages={{ ...pages, loadMore }} text="Search further" />
     </>
   );
@@ -128,6 +123,7 @@ export function IndexResults({ keyLocation, version }: ResultsProps) {
   const rows = [...new Map(pages.rows.map((row) => [row.id, row])).values()];
   return (
     <>
+      <StaleNotice reading={{ readAtMs: pages.readAtMs, failure: pages.failure }} />
       <p class="status">
         <span>{countLabel({ ...pages, rows })}</span>
         <span>sorted by {index}</span>
@@ -140,7 +136,6 @@ export function IndexResults({ keyLocation, version }: ResultsProps) {
           <code>an*</code>. A number that is stored as a string needs quotes: <code>"8001"</code>.
         </p>
       ) : null}
-      <ErrorMessage text={pages.failure} />
       <LoadMoreButton pages={pages} />
     </>
   );

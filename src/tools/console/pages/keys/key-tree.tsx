@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import type { KeyFolder } from '../../messages/keys.js';
 import { sendQuery } from '../api/http-client.js';
 import { useOnChange, usePages } from '../api/query-hooks.js';
-import { ErrorMessage, LoadMoreButton } from '../components/notices.js';
+import { LoadMoreButton, StaleNotice } from '../components/notices.js';
 import { countText } from '../quantities.js';
 import { bytesOfId } from '../values/value-formats.js';
 import { keyLocationUrl } from './key-location.js';
@@ -56,11 +56,20 @@ function TreeLevel({ folder, ...props }: ResultsProps & { readonly folder?: stri
     return { rows: entries, next };
   });
   useOnChange(version, pages.reload);
-  const { rows, isLoading, failure } = pages;
+  const { rows, isLoading, failure, readAtMs } = pages;
+  // The root speaks for its folders, unless the read of one fails.
+  const notice = folder === undefined || failure !== undefined ? <StaleNotice reading={{ readAtMs, failure }} /> : null;
   const isEmpty = rows.length === 0 && failure === undefined;
-  if (isEmpty && !isLoading && folder === undefined) return <NothingFound keyLocation={keyLocation} />;
+  if (isEmpty && !isLoading && folder === undefined)
+    return (
+      <>
+        {notice}
+        <NothingFound keyLocation={keyLocation} />
+      </>
+    );
   return (
     <div class="level">
+      {notice}
       <ul>
         {rows.map((entry) =>
           entry.type === 'folder' ? (
@@ -79,7 +88,6 @@ function TreeLevel({ folder, ...props }: ResultsProps & { readonly folder?: stri
         )}
       </ul>
       {isEmpty ? <p class="quiet">{isLoading ? 'Loading ...' : 'No keys.'}</p> : null}
-      <ErrorMessage text={failure} />
       <LoadMoreButton pages={pages} />
     </div>
   );

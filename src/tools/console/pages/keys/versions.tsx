@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import type { KeyState, KeyVersionRow } from '../../messages/keys.js';
 import { queryUrlOf } from '../api/http-client.js';
 import { useOnChange, useQuery } from '../api/query-hooks.js';
-import { ErrorMessage } from '../components/notices.js';
+import { StaleNotice } from '../components/notices.js';
 import { countText } from '../quantities.js';
 import { ValueView } from '../values/value-view.js';
 import { useWrite, type WriteTarget } from '../values/write.js';
@@ -22,7 +22,7 @@ function OldValue({ target, value, isWritable, choice, onDone }: Props & { choic
   const { response, failure } = useQuery('value', query);
   const { write, isBusy, status } = useWrite(target, { onDone });
   const [oldValue] = response?.shown ?? [];
-  if (oldValue === undefined) return <ErrorMessage text={failure} />;
+  if (oldValue === undefined) return <StaleNotice reading={{ failure }} />;
   const restore = (): Promise<void> =>
     write({
       change: { op: 'restore', from: revision },
@@ -46,13 +46,14 @@ function OldValue({ target, value, isWritable, choice, onDone }: Props & { choic
 
 export function Versions(props: Props) {
   const { target, value } = props;
-  const { response, failure, reload } = useQuery('versions', { bucket: target.bucket, key: target.key });
+  const { response, failure, readAtMs, reload } = useQuery('versions', { bucket: target.bucket, key: target.key });
   useOnChange(value.version, reload);
   const [choice, setChoice] = useState<Choice>();
   const versions = response ?? [];
   return (
     <section class="versions">
       <h3>Versions</h3>
+      {failure === undefined ? null : <StaleNotice reading={{ failure, readAtMs }} />}
       <ol>
         {versions.map((version) => (
           <li key={version.revision}>
@@ -78,7 +79,6 @@ export function Versions(props: Props) {
       {choice === undefined ? null : (
         <OldValue key={choice.revision} {...props} choice={choice} onDone={() => setChoice(undefined)} />
       )}
-      <ErrorMessage text={failure} />
     </section>
   );
 }

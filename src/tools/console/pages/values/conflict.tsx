@@ -1,5 +1,5 @@
 /** Shows the stored value next to the user's, after a write has found another version than the page showed. */
-import { type FieldState, missingFieldVersion, missingKeyVersion } from '../../messages/keys.js';
+import { type FieldState, type KeyState, missingFieldVersion, missingKeyVersion } from '../../messages/keys.js';
 import { queryUrlOf } from '../api/http-client.js';
 import { countText } from '../quantities.js';
 import { indentIfJson, markUniqueLines } from './json-text.js';
@@ -8,7 +8,7 @@ import type { Write } from './write.js';
 
 export type WriteConflict = {
   readonly write: Write;
-  readonly theirs: FieldState & { readonly revision?: number };
+  readonly theirs: FieldState & Partial<KeyState>;
   /** Undefined if `theirs` is the whole key. */
   readonly field: string | undefined;
   /** Whether an earlier attempt got no response, so that `theirs` may be its result. */
@@ -40,18 +40,19 @@ type Props = {
   readonly bucket: string;
   readonly id: string;
   readonly conflict: WriteConflict;
+  readonly mine: string;
   readonly isBusy: boolean;
   readonly onOverwrite: (version: string) => void;
   readonly onKeepTheirs: () => void;
 };
 
-export function ConflictView({ bucket, id, conflict, isBusy, onOverwrite, onKeepTheirs }: Props) {
+export function ConflictView({ bucket, id, conflict, mine, isBusy, onOverwrite, onKeepTheirs }: Props) {
   const { write, theirs, field } = conflict;
   const { shown, version, revision = 0 } = theirs;
   const [firstValue] = shown;
   const isComparable =
     write.change.op === 'put' && shown.length === 1 && firstValue?.type !== 'bytes' && firstValue?.isCut === false;
-  const [theirText, myText] = [isComparable ? indentIfJson(firstValue.data) : undefined, indentIfJson(write.mine)];
+  const [theirText, myText] = [isComparable ? indentIfJson(firstValue.data) : undefined, indentIfJson(mine)];
   const isDeletion = write.change.op === 'delete' || write.change.op === 'drop';
   return (
     <section class="conflict">

@@ -48,6 +48,14 @@ function writeOf({ kind, content, operand, ttl }: Inputs): Omit<Write, 'version'
   }
 }
 
+function textOf(inputs: Inputs): string {
+  try {
+    return writeOf(inputs).mine;
+  } catch (error) {
+    return messageOf(error);
+  }
+}
+
 /** The state of the form, and how it is saved. */
 function useEdit({ target, value: latestValue, onClose }: Props) {
   // The key may change during the edit. The write must refer to the value that the edit began with.
@@ -72,7 +80,7 @@ function useEdit({ target, value: latestValue, onClose }: Props) {
   };
   const writer = useWrite(
     { ...target, key, field },
-    { onDone: () => close(key), overwrite: (version) => save(version) },
+    { onDone: () => close(key), form: { text: () => textOf(inputs), save } },
   );
   const activeProblem = problem?.inputs === inputs ? problem : undefined;
   function save(version: string, isWarned = false): void {
@@ -132,7 +140,7 @@ function KindSelect({ edit: { inputs, update } }: { edit: Edit }) {
 /** `value` is the key's latest state, because that is the one whose TTL a write would keep. */
 function ExpiryFields({ bucket, value, edit }: Pick<Props, 'bucket' | 'value'> & { edit: Edit }) {
   const { ttl } = edit.inputs;
-  const { expiresAtMs = null, shown } = value;
+  const { expiresAtMs = null, shown } = edit.writer.conflict?.theirs ?? value;
   const defaultText =
     bucket.ttlMs > 0
       ? `${durationText(bucket.ttlMs)} (the bucket's default)`
@@ -190,9 +198,10 @@ function EditActions({ bucket, label, edit }: { bucket: BucketSummary; label: st
             {label}
           </button>
         ) : null}
+        {writer.conflict === undefined ? (
         <button type="button" onClick={cancel} title="Esc">
           Cancel
-        </button>
+        </button>) : null}
         {content.form === 'text' && indentIfJson(content.text) !== content.text ? (
           <button type="button" onClick={() => update({ content: { ...content, text: indentedJson(content.text) } })}>
             Indent

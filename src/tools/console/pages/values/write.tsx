@@ -35,8 +35,8 @@ export type Writer = {
 type Options = {
   /** Called when the write is saved, or the user has chosen the stored value. */
   readonly onDone?: () => void;
-  /** For a form that stays editable during a conflict: saves its present content over this version. */
-  readonly overwrite?: (version: string) => void;
+  /** A form stays editable during a conflict, so its present content takes the place of the write that failed. */
+  readonly form?: { readonly text: () => string; readonly save: (version: string) => void };
 };
 
 function conflictOf(write: Write, current: KeyState, field: string | undefined, isRepeat: boolean): WriteConflict {
@@ -46,7 +46,7 @@ function conflictOf(write: Write, current: KeyState, field: string | undefined, 
   return { write, theirs: isOfKey ? current : part, field: isOfKey ? undefined : field, isRepeat };
 }
 
-export function useWrite({ bucket, key, field, onSettled }: WriteTarget, { onDone, overwrite }: Options = {}): Writer {
+export function useWrite({ bucket, key, field, onSettled }: WriteTarget, { onDone, form }: Options = {}): Writer {
   type State = { readonly isBusy?: true; readonly failure?: string; readonly conflict?: WriteConflict | undefined };
   const [state, setState] = useState<State & { readonly subject?: string }>({});
   const isSending = useRef(false);
@@ -76,7 +76,6 @@ export function useWrite({ bucket, key, field, onSettled }: WriteTarget, { onDon
       return {};
     } catch (error) {
       if (!(error instanceof ConsoleApiError && error.told.happened === 'no')) uncertainIds.set(content, requestId);
-      void onSettled(undefined);
       const advice = uncertainIds.has(content) ? ' It is safe to try again: the write is not applied twice.' : '';
       return { failure: messageOf(error) + advice, conflict };
     }
@@ -97,7 +96,8 @@ export function useWrite({ bucket, key, field, onSettled }: WriteTarget, { onDon
           id={key}
           conflict={conflict}
           isBusy={isBusy}
-          onOverwrite={overwrite ?? ((version) => write({ ...conflict.write, version }))}
+          mine={form?.text() ?? conflict.write.mine}
+          onOverwrite={form?.save ?? ((version) => write({ ...conflict.write, version }))}
           onKeepTheirs={() => {
             setState({});
             onDone?.();

@@ -169,7 +169,10 @@ export function KeyDetail({ bucket, target: outerTarget, closeUrl, onDeleted }: 
       </>
     );
   }
-  const target: WriteTarget = { ...outerTarget, onSettled: (saved) => reload().then(() => outerTarget.onSettled(saved)) };
+  const target: WriteTarget = {
+    ...outerTarget,
+    onSettled: (saved) => reload().then(() => outerTarget.onSettled(saved)),
+  };
   const loadedKey = { bucket, target, value };
   return (
     <>

@@ -199,9 +199,10 @@ function EditActions({ bucket, label, edit }: { bucket: BucketSummary; label: st
           </button>
         ) : null}
         {writer.conflict === undefined ? (
-        <button type="button" onClick={cancel} title="Esc">
-          Cancel
-        </button>) : null}
+          <button type="button" onClick={cancel} title="Esc">
+            Cancel
+          </button>
+        ) : null}
         {content.form === 'text' && indentIfJson(content.text) !== content.text ? (
           <button type="button" onClick={() => update({ content: { ...content, text: indentedJson(content.text) } })}>
             Indent

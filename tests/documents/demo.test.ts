@@ -61,7 +61,7 @@ t.test('a demo that is terminated stops its cluster', (t) =>
     const state = readState(join(temporary, demoDirectory(temporary) ?? 'nothing'));
     t.equal(state?.nodes.length, 3);
     child.kill('SIGTERM');
-    t.same(await ended, [130, null]);
+    t.same(await ended, [null, 'SIGTERM']);
     t.notOk([...(state?.nodes ?? []), ...(state?.brokers ?? [])].some(isRunning), 'nothing runs on');
     t.equal(demoDirectory(temporary), undefined);
   }),

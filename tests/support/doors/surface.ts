@@ -67,7 +67,7 @@ function compareClasses({ direct, admin }: DoorCluster['doors']): SurfaceCompari
       'client/direct',
       'Client',
       client,
-      `${nodeAdminMembers} comparisons leases inspectSource traffic mapEpoch clusterId scanReplicas askForBackup askForRecovery restoreMany takeOverMany paged ordered stamped snapshots bucketNamed latestMap hasSingleServer maxPayloadBytes homeDoor errorForRepeatedRequest lifetimeFallbackOf enableFailFast beginClose close`,
+      `${nodeAdminMembers} comparisons leases inspectSource traffic mapEpoch clusterId scanReplicas askForBackup askForRecovery restoreMany takeOverMany paged ordered stamped snapshots bucketNamed latestMap hasSingleServer isConnected maxPayloadBytes homeDoor errorForRepeatedRequest lifetimeFallbackOf enableFailFast beginClose close`,
     ],
     ['client/nats-kv', 'Kvm', [], 'open create list'],
     [

@@ -22,7 +22,12 @@ async function printed(line: string, isTTY: boolean): Promise<string> {
   });
   const interrupt = new AbortController();
   async function* changes(): AsyncGenerator<ChangePage> {
-    yield { changes: [{ op: 'put', key, value, revision: 1, expiresAtMs: 0 }], since: 's', isCaughtUp: true };
+    yield {
+      changes: [{ op: 'put', key, value, revision: 1, expiresAtMs: 0 }],
+      since: 's',
+      isCaughtUp: true,
+      isReset: false,
+    };
     interrupt.abort();
   }
   const options = { client, isTTY, input: [Buffer.from('get k')], changes: changes(), signal: interrupt.signal };

@@ -317,6 +317,27 @@ async function test(): Promise<void> {
     t.same([found.length, found.includes('member-15999'), found.includes('mine-1599')], [6000, false, true]);
   });
 
+  await t.test('the last of many fields is reached, and a flag is switched', async (t) => {
+    await client.edit(
+      'map',
+      'wide',
+      Array.from({ length: 250 }, (_, at) => ({ op: 'enable', field: `f${1000 + at}` })),
+    );
+    await openKey('map', 'wide');
+    await button('Show more fields').click();
+    await save('Remove f1249');
+    t.same([await stored('map', 'wide', 'f1248'), await stored('map', 'wide', 'f1249')], ['true', undefined]);
+    await openKey('flag', 'anna');
+    for (const [from, to, text] of [
+      ['on', 'off', 'false'],
+      ['off', 'on', 'true'],
+    ] as const) {
+      await input(from).click();
+      await input(to).waitFor();
+      t.equal(await stored('flag', 'anna'), text);
+    }
+  });
+
   await t.test('in a partition a write says that it missed its quorum, and both sides keep their bytes', async (t) => {
     const routes = mesh.pathsOf('s1').filter(({ kind }) => kind === 'route');
     await client.put('siblings', 'cart', 'base', { writeQuorum: 3 });

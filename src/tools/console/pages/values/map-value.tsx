@@ -7,6 +7,8 @@ import { EditForm } from './edit-form.js';
 import { ValueView } from './value-view.js';
 import { useWrite, type WriteTarget } from './write.js';
 
+const fieldsPerPage = 200;
+
 type Props = { readonly bucket: BucketSummary; readonly target: WriteTarget };
 
 /** A field is pinned while it may have a draft, so that it stays on the page if another client deletes it. */
@@ -53,6 +55,10 @@ function Field({ bucket, target, field, onPin }: Props & { field: FieldState; on
 export function MapEditor({ bucket, target, value }: Props & { readonly value: KeyState }) {
   const [pinnedFields, setPinnedFields] = useState<readonly FieldState[]>([]);
   const [addedCount, setAddedCount] = useState(0);
+  const [listedCount, setListedCount] = useState(fieldsPerPage);
+  const listedFields = value.fields.filter(
+    ({ name }, index) => index < listedCount || pinnedFields.some((field) => field.name === name),
+  );
   const removedFields = pinnedFields.filter(({ name }) => !value.fields.some((field) => field.name === name));
   const pin = ({ name, kind }: FieldState, isPinned: boolean): void =>
     setPinnedFields((fields) => [
@@ -62,7 +68,7 @@ export function MapEditor({ bucket, target, value }: Props & { readonly value: K
   return (
     <>
       <dl class="fields">
-        {[...value.fields, ...removedFields].map((field) => (
+        {[...listedFields, ...removedFields].map((field) => (
           <Field
             key={field.name}
             bucket={bucket}
@@ -72,6 +78,11 @@ export function MapEditor({ bucket, target, value }: Props & { readonly value: K
           />
         ))}
       </dl>
+      {listedCount < value.fields.length ? (
+        <button type="button" class="more" onClick={() => setListedCount(listedCount + fieldsPerPage)}>
+          Show more fields
+        </button>
+      ) : null}
       <EditForm
         key={addedCount}
         bucket={bucket}

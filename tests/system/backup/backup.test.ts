@@ -78,11 +78,7 @@ t.test('a backup is taken while money moves', async (t) => {
 
 t.test('a backup restores into a cluster with a different number of nodes and shards', async (t) => {
   const other = await readyCluster(t, { inProcess: true, nodes: 1, shards: 3 });
-  t.match(
-    await kvctl(other, '-b', 'default', 'backup', 'restore', directory),
-    /^settings: maxMoves=7$/m,
-    'not zones that it lacks',
-  );
+  t.match(await kvctl(other, 'backup', 'restore', directory), /^settings: maxMoves=7$/m, 'not zones that it lacks');
   t.match(await kvctl(other, 'cluster', 'settings'), /maxMoves +7/);
   const bank = await scanned(other, 'bank');
   t.equal(bank.length, accounts.length);

@@ -75,6 +75,7 @@ export const find = defineCommand({
   name: 'find',
   describe: 'Query a secondary index',
   takesData: true,
+  onlyReads: true,
   args: findArgs,
   examples: [
     ['kvctl find -b users email=anna@example.org', 'create the index first with kvctl bucket index'],

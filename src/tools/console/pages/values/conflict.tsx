@@ -1,10 +1,18 @@
 /** Shows the stored value next to the user's, after a write has found another version than the page showed. */
 import { type FieldState, type KeyState, missingFieldVersion, missingKeyVersion } from '../../messages/keys.js';
+import type { KeyChange } from '../../messages/requests.js';
 import { queryUrlOf } from '../api/http-client.js';
 import { countText } from '../quantities.js';
 import { indentIfJson, markUniqueLines } from './json-text.js';
 import { ValueView } from './value-view.js';
-import type { Write } from './write.js';
+
+export type Write = {
+  readonly change: KeyChange;
+  /** The version that the page showed when the user began. */
+  readonly version: string;
+  /** What a conflict shows as the user's side. */
+  readonly mine: string;
+};
 
 export type WriteConflict = {
   readonly write: Write;

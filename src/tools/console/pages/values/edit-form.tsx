@@ -5,10 +5,11 @@ import { messageOf } from '../api/http-client.js';
 import { useDraft } from '../components/drafts.js';
 import { ErrorMessage } from '../components/notices.js';
 import { durationText } from '../quantities.js';
+import type { Write } from './conflict.js';
 import { indentedJson, indentIfJson, jsonSyntaxError } from './json-text.js';
 import { bytesOf, contentOf, displayTextOf, type EditorContent, ValueField } from './value-field.js';
 import { keyIdOf, textToBase64, toBase64 } from './value-formats.js';
-import { useWrite, type Write, type WriteTarget } from './write.js';
+import { useWrite, type WriteTarget } from './write.js';
 
 type Props = {
   readonly bucket: BucketSummary;

@@ -2,10 +2,9 @@
 import type { ComponentChildren } from 'preact';
 import { useRef, useState } from 'preact/hooks';
 import { fieldOf, type KeyState, missingKeyVersion, type SavedOutcome } from '../../messages/keys.js';
-import type { KeyChange } from '../../messages/requests.js';
 import { ConsoleApiError, messageOf, sendCommand } from '../api/http-client.js';
 import { ErrorMessage } from '../components/notices.js';
-import { ConflictView, type WriteConflict } from './conflict.js';
+import { ConflictView, type Write, type WriteConflict } from './conflict.js';
 
 export type WriteTarget = {
   readonly bucket: string;
@@ -13,14 +12,6 @@ export type WriteTarget = {
   readonly field?: string | undefined;
   /** Called when a write has ended, with the outcome if it was saved. Resolves once the page shows the key's new state. */
   readonly onSettled: (saved: SavedOutcome | undefined) => Promise<void>;
-};
-
-export type Write = {
-  readonly change: KeyChange;
-  /** The version that the page showed when the user began. */
-  readonly version: string;
-  /** What a conflict shows as the user's side. */
-  readonly mine: string;
 };
 
 export type Writer = {

@@ -65,6 +65,7 @@ export const allowed = {
   'client/nats-kv': ['base', 'client/core', 'protocol/wire'],
   'client/mirror': [
     'base',
+    'base/text',
     'client/admin',
     'client/api',
     'client/core',

@@ -200,6 +200,8 @@ export const featureLevels = {
   wholeLists: 19,
   /** A write needs a uniqueness check if it changes only the last digits of a large integer. */
   exactUniqueIntegers: 19,
+  /** Direct clients report their scans and failed calls, for the nodes' metrics. */
+  callReports: 19,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

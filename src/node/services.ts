@@ -222,7 +222,8 @@ function startApis(context: ServicesContext, watches: Watches, reception: Recept
   });
   const { jetstreamDomain: domain, jetstreamDefault: isDefault, jetstreamManagesBuckets: managesBuckets } = config;
   const { responder } = service;
-  host.counterSources.push(service.rangeReadAdmission, responder.refusalCounts, responder);
+  host.counterSources.push(service.rangeReadAdmission, responder.requestCounts, responder);
+  host.onCallReport((report) => responder.requestCounts.addReport(report));
   const { maxBytes } = admission?.limits ?? defaultLimits;
   host.statusSources.push({
     get status() {

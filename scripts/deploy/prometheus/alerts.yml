@@ -3,11 +3,23 @@ groups:
   - name: ringraft
     rules:
       - alert: RingraftSilent
-        expr: absent(ringraft_cluster_nodes)
+        expr: absent(ringraft_cluster_nodes) and absent(ringraft_cluster_reachable)
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: No metrics are arriving from the cluster or its exporter
+          summary: No metrics are arriving from the exporter
+      - alert: RingraftAllNodesDown
+        expr: ringraft_cluster_reachable == 0 and ringraft_cluster_nats_connected == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: 'No node of {{ $labels.cluster }} responds, although NATS does: no key can be read or written'
+      - alert: RingraftNatsUnreachable
+        expr: ringraft_cluster_nats_connected == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: 'The exporter of {{ $labels.cluster }} cannot connect to NATS, so the state of the nodes is unknown'
       - alert: RingraftShardsWithoutLeader
         expr: ringraft_cluster_shards_without_leader > 0
         for: 30s

@@ -1,5 +1,5 @@
 /** Parses and formats human-readable durations and counts. */
-import { RingraftError, tryParseDuration } from '../index.js';
+import { msPerDurationUnit, RingraftError, tryParseDuration } from '../index.js';
 
 /**
  * Parses `500ms`, `90s`, `1h30m`, `30d` or `1w` to milliseconds. A bare number is seconds. Refuses less than `minMs`.
@@ -32,12 +32,19 @@ function parseInteger(digits: string, text: string, label: string, min: number):
   return value;
 }
 
-/** Formats an elapsed time: `80 ms`, `3.2 s`, `12 m`, `5 h`, `3 d`. */
+const ageUnits = ['d', 'h', 'm', 's'].map((unit) => [unit, msPerDurationUnit[unit] as number] as const);
+
+/** Formats a measured time, rounded to two units: `80 ms`, `3.2 s`, `12 m 30 s`, `5 h`, `2 d 23 h`. */
 export function formatAge(ms: number): string {
   if (ms < 1000) return `${Math.max(0, Math.round(ms))} ms`;
-  if (ms < 60_000) return `${(ms / 1000).toFixed(1)} s`;
-  const [unit, unitMs] = ms < 3_600_000 ? ['m', 60_000] : ms < 2 * 86_400_000 ? ['h', 3_600_000] : ['d', 86_400_000];
-  return `${Math.floor(ms / Number(unitMs))} ${unit}`;
+  const stepMs = ageUnits[ageUnits.findIndex(([, unitMs]) => ms >= unitMs) + 1]?.[1];
+  if (stepMs === undefined) return `${(ms / 1000).toFixed(1)} s`;
+  const roundedMs = Math.round(ms / stepMs) * stepMs;
+  return ageUnits
+    .map(([unit, unitMs], index) => [Math.floor((roundedMs % (ageUnits[index - 1]?.[1] ?? Infinity)) / unitMs), unit])
+    .filter(([amount]) => amount !== 0)
+    .flat()
+    .join(' ');
 }
 
 export const formatCount = (value: number): string => Math.round(value).toLocaleString('en-US');

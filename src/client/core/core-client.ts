@@ -40,7 +40,7 @@ export type Abortable = { readonly [abortSignal]?: AbortSignal | undefined };
 export type CallSink = Pick<CallScheduler, 'submit' | 'close' | 'failWaitingCalls'> &
   Partial<Pick<CallScheduler, 'repeatedWrites' | 'enableFailFast'>>;
 
-export type CallLimits = Pick<SchedulerDeps, 'maxInFlight' | 'maxBulkInFlight' | 'writer' | 'onOverload'>;
+export type CallLimits = Pick<SchedulerDeps, 'maxInFlight' | 'maxBulkInFlight' | 'writer' | 'onOverload' | 'onError'>;
 
 /** For a program's client, whose calls on one key keep their order. */
 export const createOrderedScheduler = (

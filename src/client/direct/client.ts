@@ -1,7 +1,13 @@
 /** The direct client: the routing layer behind the core's key queues and admission. */
 import type { Bus } from '../../protocol/transport/index.js';
 import { type CallScheduler, type CaptureMode, type ConnectOptions, createOrderedScheduler } from '../core/index.js';
-import { type ConnectStepRunner, connectRouting, RoutingClient, type RoutingDeps } from '../routing/index.js';
+import {
+  CallReporter,
+  type ConnectStepRunner,
+  connectRouting,
+  RoutingClient,
+  type RoutingDeps,
+} from '../routing/index.js';
 
 const defaultMaxInFlight = 8192;
 
@@ -12,12 +18,14 @@ export class Client extends RoutingClient {
 
   /** @internal */
   constructor(deps: RoutingDeps, options: ConnectOptions, capture: CaptureMode) {
-    super(deps, options, capture);
+    const reporter = new CallReporter(deps);
+    super(deps, options, capture, reporter);
     const maxInFlight = options.maxInFlight ?? defaultMaxInFlight;
     this.calls = createOrderedScheduler(this.transport, deps.clock, deps.random, {
       maxInFlight,
       maxBulkInFlight: maxInFlight,
       writer: this.writer,
+      onError: reporter.onError,
     });
   }
 

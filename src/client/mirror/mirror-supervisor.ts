@@ -6,13 +6,13 @@ import {
   type BucketId,
   type Clock,
   emptyBytes,
-  formatDuration,
   messageOf,
   pauseUnlessAborted,
   type Runtime,
   type ShardId,
   supports,
 } from '../../base/index.js';
+import { formatAge } from '../../base/text/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import {
   type ClusterMap,
@@ -339,7 +339,7 @@ export class MirrorSupervisor {
     { remote, sourceMonitor, reporter }: SourceConnection,
   ): RemoteBucket {
     const onSilence = (silentMs: number): void =>
-      void reporter.reportProblem(`${from} has not responded for ${formatDuration(silentMs)}`);
+      void reporter.reportProblem(`${from} has not responded for ${formatAge(silentMs)}`);
     return new RemoteBucket({
       clock: this.deps.clusterClock,
       reader: remote.openReader(watchedKeys, since),

@@ -28,6 +28,7 @@ import type {
 } from '../core/index.js';
 import { CallDeadline, checkedTimeoutMs, defaultTimeoutMs } from '../core/index.js';
 import { AdministeredClient, type Administration } from './administration/administration.js';
+import type { CallReporter } from './call-reporter.js';
 import { type BucketNames, minMapRefetchAgeMs } from './cluster-map/bucket-names.js';
 import { findLookupError, hadNoEffect } from './cluster-map/map-waits.js';
 import type { OrderedCalls } from './ordered-buckets/ordered-calls.js';
@@ -93,13 +94,15 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   /** Used by the node in this process to resolve transaction locks. */
   readonly homeDoor: PrimaryClient;
   private readonly shutdown: Shutdown;
+  private readonly reporter: CallReporter | undefined;
 
-  /** @internal */
-  constructor(deps: RoutingDeps, options: ConnectOptions, capture: CaptureMode) {
+  /** @internal A node's client has no `reporter`, because the node's APIs count their requests. */
+  constructor(deps: RoutingDeps, options: ConnectOptions, capture: CaptureMode, reporter?: CallReporter) {
     const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
     super({ timeoutMs, traceparent: options.traceparent, capture, findBulkError: findLookupError });
     const { bus, routes, clock } = deps;
     this.deps = deps;
+    this.reporter = reporter;
     this.timeoutMs = timeoutMs;
     const context = this.wiringContextFor(options);
     const { checkOpen, uniqueWrites } = context;
@@ -152,8 +155,18 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     this.transport = createTransport(deps, keyPath, transactionCalls);
     const get: RingraftClient['get'] = (...args) => this.get(...args);
     const finds = new BucketFinds({ buckets, scans, checkOpen: () => this.checkOpen(), get });
-    ({ find: this.find, findCount: this.findCount, findRank: this.findRank } = finds);
+    this.find = (...args) => this.listed(finds.find(...args));
+    this.findCount = (...args) => this.counted(finds.findCount(...args));
+    this.findRank = (...args) => this.counted(finds.findRank(...args));
     listenForResults(context, senders);
+  }
+
+  private listed<Item>(items: AsyncGenerator<Item>): AsyncGenerator<Item> {
+    return this.reporter?.countListing(items) ?? items;
+  }
+
+  private counted<Result>(result: Promise<Result>): Promise<Result> {
+    return this.reporter?.countRangeRead(result) ?? result;
   }
 
   private wiringContextFor(options: ConnectOptions): WiringContext {
@@ -214,11 +227,11 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   }
 
   count(bucket: string, options: Omit<ScanOptions, 'keysOnly'> = {}): Promise<number> {
-    return this.scans.count(bucket, options);
+    return this.counted(this.scans.count(bucket, options));
   }
 
   scan(bucket: string, options: ScanOptions = {}): AsyncGenerator<ScanItem> {
-    return this.scans.scan(bucket, options);
+    return this.listed(this.scans.scan(bucket, options));
   }
 
   /** Refreshes the map in the background, one request at a time. It ignores errors: operations will report them. */
@@ -276,6 +289,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   }
 
   private stop(): void {
+    this.reporter?.close();
     this.snapshots.open.releaseAll();
     this.pipeline.close();
     this.replicaReads.close();

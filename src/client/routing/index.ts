@@ -1,4 +1,6 @@
 /** Routes operations to the nodes that hold their keys. Both the direct client and a node's APIs are built on it. */
+
+export { CallReporter } from './call-reporter.js';
 export { RoutingClient } from './client.js';
 export { type ConnectStepRunner, connectRouting } from './connect.js';
 export {

@@ -39,10 +39,10 @@ export type RequestContext = {
   readonly cancellations: Cancellations;
   /** Undefined if the client cannot cancel the request. */
   readonly cancelKey: string | undefined;
-  /** Counts an operation of a streamed batch in the statistics of its own endpoint, which a malformed one lacks. */
-  readonly countOperation: (endpoint: string | undefined, elapsedMs: number, error: RingraftError | undefined) => void;
-  /** Set for a request without a reply subject. A batch reports its failed writes here. */
-  readonly onLostWrite?: ((error: RingraftError) => void) | undefined;
+  /** Counts an operation of a batch in the statistics of its own endpoint. */
+  readonly countOperation: (endpoint: string, elapsedMs: number, error: RingraftError | undefined) => void;
+  /** A batch succeeds although its operations fail, so it reports each of their errors here. */
+  readonly onItemError: (error: RingraftError, isRead?: boolean) => void;
 };
 
 /** Sends a small response that is not the last one. `weight` is what remains of the request's weight. */

@@ -2,7 +2,7 @@
  * Admission control and response sending, shared by the NATS API and the JetStream API of a node. A flood of requests
  * on either one is held to the same limits.
  */
-import { type Clock, type ErrorCode, type Logger, RingraftError, withUnknownOutcome } from '../../base/index.js';
+import { type Clock, type Logger, RingraftError, withUnknownOutcome } from '../../base/index.js';
 import {
   type Bus,
   LargeResponsePacer,
@@ -11,7 +11,12 @@ import {
   minLargeResponseBytes,
   type PublishOptions,
 } from '../../protocol/transport/index.js';
-import { announcementRoot, responseTooLargeAdvice } from '../../protocol/wire/index.js';
+import {
+  announcementRoot,
+  type CallReport,
+  isRequestFailure,
+  responseTooLargeAdvice,
+} from '../../protocol/wire/index.js';
 import {
   AdmissionController,
   type AdmissionLimits,
@@ -47,16 +52,29 @@ const responseBacklogError = new RingraftError(
   'this node has too many responses waiting to be sent; retry later',
 );
 
-/** These responses report the state of the data, so the request has not failed. */
-const outcomeCodes: readonly ErrorCode[] = ['NOT_FOUND', 'CONFLICT', 'NOT_UNIQUE', 'LEASE_OVER'];
+/**
+ * Counts the failed requests, and among them those that have exceeded a limit (docs/limits.md). It also counts the requests
+ * that are no operations on keys. Those operations are counted by the replicas that serve them.
+ */
+class RequestCounts {
+  readonly counters = {
+    rangeReads: 0,
+    apiOtherRequests: 0,
+    apiFailures: 0,
+    apiBusy: 0,
+    apiTooLarge: 0,
+    apiBadRequests: 0,
+    apiBucketFull: 0,
+  };
 
-/** Counts the failed requests, and among them those that have exceeded a limit (docs/limits.md). */
-class RefusalCounts {
-  readonly counters = { apiFailures: 0, apiBusy: 0, apiTooLarge: 0, apiBadRequests: 0, apiBucketFull: 0 };
+  addReport({ rangeReads, failures }: CallReport): void {
+    this.counters.rangeReads += rangeReads;
+    this.counters.apiFailures += failures;
+  }
 
-  record({ code, fields }: RingraftError): void {
-    // Clients find out by trying whether they can use a session.
-    if (fields.option === 'session' || outcomeCodes.includes(code)) return;
+  recordError(error: RingraftError): void {
+    if (!isRequestFailure(error)) return;
+    const { code } = error;
     this.counters.apiFailures++;
     if (code === 'BUSY') this.counters.apiBusy++;
     else if (code === 'TOO_LARGE') this.counters.apiTooLarge++;
@@ -78,7 +96,7 @@ export class Responder {
   readonly leaderlessAdmission: AdmissionController;
   readonly queueBudget: QueueBudget;
   readonly lostWrites: LostWriteLog;
-  readonly refusalCounts = new RefusalCounts();
+  readonly requestCounts = new RequestCounts();
   private readonly clock: Clock;
   private readonly largeResponses: LargeResponsePacer;
   private readonly reservedPrefixes: readonly string[];

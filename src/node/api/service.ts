@@ -338,8 +338,10 @@ class KvService implements Service {
       cancellations: this.cancellations,
       cancelKey,
       countOperation: this.countOperation,
-      onLostWrite:
-        replyTo === undefined ? (error) => this.responder.lostWrites.record(subject, errorText(error)) : undefined,
+      onItemError: (error, isRead) => {
+        this.responder.requestCounts.recordError(error);
+        if (replyTo === undefined && !isRead) this.responder.lostWrites.record(subject, errorText(error));
+      },
     };
   }
 
@@ -406,6 +408,8 @@ class KvService implements Service {
         return;
       }
       ticket.raiseWeight(prepared.weight);
+      if (endpoint.readsRange) this.responder.requestCounts.counters.rangeReads++;
+      else if (endpoint.isLongPoll) this.responder.requestCounts.counters.apiOtherRequests++;
       const context = this.contextFor(received, ticket, cancelKey);
       if ('wait' in prepared) {
         const request = new LongPollRequestState(this.longPollDeps, received, ticket, cancelKey);
@@ -447,8 +451,7 @@ class KvService implements Service {
   }
 
   private readonly countOperation: RequestContext['countOperation'] = (endpoint, elapsedMs, error) => {
-    if (error !== undefined) this.responder.refusalCounts.record(error);
-    if (endpoint !== undefined) this.endpointCounters.get(endpoint)?.count(elapsedMs, error && errorText(error));
+    this.endpointCounters.get(endpoint)?.count(elapsedMs, error && errorText(error));
   };
 
   /** Only operating errors become responses. Any other error is a bug, and stops the node. */
@@ -501,7 +504,7 @@ class KvService implements Service {
     cause: unknown,
   ): string {
     if (!isRingraftError(cause)) throw cause;
-    this.responder.refusalCounts.record(cause);
+    this.responder.requestCounts.recordError(cause);
     if (this.lastError?.cause !== cause || this.lastError.form !== form)
       this.lastError = { cause, form, response: errorResponse(form, cause) };
     const { payload, headers, text } = this.lastError.response;

@@ -10,8 +10,8 @@ export type JetStreamResponse = {
   readonly payload: Buffer;
   readonly headers: BusHeaders;
   readonly status?: MessageStatus;
-  /** The description of the error in a JSON body. */
-  readonly errorDescription?: string | undefined;
+  /** The error in a JSON body. */
+  readonly bodyError?: JetStreamRefusal['error'] | undefined;
   /** The messages of a batch, which this one ends. */
   readonly precedingMessages?: readonly JetStreamResponse[];
 };
@@ -28,8 +28,17 @@ const responseTypeOf = (operation: string): string => {
 export const jsonResponse = (body: object): JetStreamResponse => ({
   payload: Buffer.from(JSON.stringify(body)),
   headers: {},
-  errorDescription: (body as Partial<JetStreamRefusal>).error?.description,
+  bodyError: (body as Partial<JetStreamRefusal>).error,
 });
+
+/** These errors report the state of the data: no such message or consumer, a wrong last sequence, an existing stream. */
+const outcomeErrorCodes: readonly number[] = [10037, 10014, 10071, 10164, 10058];
+
+/** See `isRequestFailure`. It does not apply to the statuses with which pull requests end. */
+export const reportsFailure = ({ bodyError, status }: JetStreamResponse): boolean =>
+  bodyError === undefined
+    ? status !== undefined && status.code >= 400 && status.code !== 404
+    : !outcomeErrorCodes.includes(bodyError.err_code);
 
 /** The responses to these operations have the fields of a page even if they list nothing, or report an error. */
 const pagedPattern = /^STREAM\.INFO$|\.(?:NAMES|LIST)$/;

@@ -41,7 +41,7 @@ import {
   isSearch,
   type JetStreamHandlerDeps,
 } from './requests.js';
-import { apiResponse, type JetStreamResponse } from './responses.js';
+import { apiResponse, type JetStreamResponse, reportsFailure } from './responses.js';
 import { ShardedBucketCounter } from './sharded-bucket-counter.js';
 import { streamNameOf } from './streams.js';
 
@@ -257,6 +257,7 @@ export class JetStreamService implements JetStreamApi {
     }
     this.inFlight++;
     if (isWrite) this.writeCounts.pending++;
+    else if (!isGet(apiSubject) && !isFlowControl(apiSubject)) this.responder.requestCounts.counters.apiOtherRequests++;
     const isFlow = isPull(apiSubject)
       ? payload.length <= maxPullRequestBytes
       : isFlowControl(apiSubject) && payload.length === 0 && replyTo === undefined;
@@ -305,6 +306,8 @@ export class JetStreamService implements JetStreamApi {
       if (!isNonWriteRequest(apiSubject)) this.writeCounts.succeeded++;
       const pendingSend = message && this.send(apiSubject, replyTo, message);
       if (pendingSend !== undefined) await pendingSend;
+      if (message !== undefined && reportsFailure(message) && !isPull(apiSubject))
+        this.responder.requestCounts.counters.apiFailures++;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       this.refuse(apiSubject, replyTo, error);
@@ -315,7 +318,7 @@ export class JetStreamService implements JetStreamApi {
 
   /** Hot path under overload. An error response is small, so it is sent at once. */
   private refuse(apiSubject: string, replyTo: string | undefined, error: RingraftError): void {
-    this.responder.refusalCounts.record(error);
+    this.responder.requestCounts.recordError(error);
     void this.send(apiSubject, replyTo, errorResponse(apiSubject, error));
     this.endRequest(apiSubject);
   }
@@ -332,8 +335,8 @@ export class JetStreamService implements JetStreamApi {
   ): Promise<undefined> | undefined {
     if (replyTo !== undefined)
       return this.responder.send(replyTo, response, isNonWriteRequest(apiSubject), smallerResponseHint);
-    if (response.errorDescription !== undefined && !isNonWriteRequest(apiSubject))
-      this.responder.lostWrites.record(apiSubject, response.errorDescription);
+    if (response.bodyError !== undefined && !isNonWriteRequest(apiSubject))
+      this.responder.lostWrites.record(apiSubject, response.bodyError.description);
     return undefined;
   }
 

@@ -315,6 +315,10 @@ export class Host {
     return this.components.leaderTransfers.isUnfitToLead(node);
   }
 
+  onCallReport(listener: HostComponents['mapServer']['onCallReport']): void {
+    this.components.mapServer.onCallReport = listener;
+  }
+
   /** See `LeaderTransfers.isCutOff`. */
   avoidLeadersOn(isCutOff: (node: NodeId) => boolean): void {
     this.components.leaderTransfers.isCutOff = isCutOff;

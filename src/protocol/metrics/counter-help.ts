@@ -41,8 +41,9 @@ export const totalHelp: Readonly<Record<string, string>> = {
   apiBucketFull: 'BUCKET_FULL responses of the NATS and JetStream APIs',
   apiBusy: 'BUSY responses of the NATS and JetStream APIs',
   apiFailures:
-    'Error responses of the NATS and JetStream APIs, other than NOT_FOUND, CONFLICT, NOT_UNIQUE and LEASE_OVER',
+    'Requests and operations of batches that failed, from any client; a missing key or a failed condition is no failure',
   apiLostWrites: 'Writes without a usable reply subject that were refused or failed',
+  apiOtherRequests: 'Requests of watchers, and JetStream requests on streams and consumers',
   apiQueueTimeouts: 'Requests whose timeout passed while they waited for admission',
   apiScansDropped: 'Scans, finds and counts of the NATS API that were dropped because their timeout had passed',
   apiScansRefused: 'Scans, finds and counts of the NATS API that were refused with BUSY',
@@ -102,6 +103,7 @@ export const totalHelp: Readonly<Record<string, string>> = {
   quorumsMissed: 'Batches of leaderless writes that reached fewer nodes than the write quorum',
   raftMessagesDropped: 'Raft messages dropped for lack of a connection, or because of an unknown or outdated sender',
   raftMessagesSent: 'Raft messages sent to other nodes',
+  rangeReads: 'Scans, counts and finds, from any client',
   readIndexRequests: 'Requests for a read index sent to leaders',
   readRepairs: 'Updates sent to leaderless replicas that a read found outdated',
   refused: 'Operations that the node refused on arrival, from any client',

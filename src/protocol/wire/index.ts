@@ -14,6 +14,7 @@ export * from './buckets/unique.js';
 export * from './buckets/value-sizes.js';
 export * from './buckets/versions.js';
 export * from './call-order.js';
+export * from './call-report.js';
 export * from './changes.js';
 export * from './cluster/cluster-id.js';
 export * from './cluster/cluster-map.js';

@@ -14,10 +14,10 @@ import { NodeEventLog } from './node-events.js';
 import {
   addHistograms,
   type CounterSnapshot,
-  errorRate,
   type NodeTrafficRates,
   quantileMs,
   ratesBetween,
+  requestRate,
 } from './rates.js';
 
 const pollIntervalMs = 2000;
@@ -28,6 +28,17 @@ const requestTimeoutMs = 1500;
 const maxRecentChanges = 8;
 /** The poll interval for hot keys. Nodes measure them over half a minute, so they change slowly. */
 const hotKeysIntervalMs = 10_000;
+
+const unknownFigures = {
+  reads: null,
+  writes: null,
+  scans: null,
+  other: null,
+  failed: null,
+  refused: null,
+  readMs: null,
+  writeMs: null,
+};
 
 const natsDownMessage = 'kvctl ui has lost its connection to NATS, and keeps trying to reconnect';
 
@@ -117,26 +128,29 @@ export class ClusterPoller {
     const atMs = Date.now();
     try {
       const mapResponse = await this.deps.client.map(requestTimeoutMs);
-      const probeReadMs = await this.measureProbeRead(mapResponse.map);
       const previousPollMs = this.counters?.atMs ?? 0;
       const { summary, rates, counters } = await this.summarize(mapResponse);
+      // A probe that fails would count among the cluster's failed requests.
+      const probeReadMs = summary.health === 'down' ? null : await this.measureProbeRead(mapResponse.map);
       // The console issues one probe read per poll.
       const probeRate = 1000 / (counters.atMs - previousPollMs);
       const sample = {
         atMs,
         reads: totalRate(rates, 'reads', probeRate),
         writes: totalRate(rates, 'writes', 0),
-        failed: errorRate(rates, 'failed'),
-        refused: errorRate(rates, 'refused'),
+        scans: requestRate(rates, 'scans'),
+        other: requestRate(rates, 'other'),
+        failed: requestRate(rates, 'failed'),
+        refused: requestRate(rates, 'refused'),
         readMs: tailLatencyMs(rates, 'readTimes') ?? probeReadMs,
         writeMs: tailLatencyMs(rates, 'writeTimes'),
       };
       return { cluster: summary, sample };
     } catch (error) {
       this.counters = undefined;
-      this.nodeEvents.observeFailedPoll(this.deps.clock.wallMs());
-      const sample = { atMs, reads: null, writes: null, failed: null, refused: null, readMs: null, writeMs: null };
-      return { failure: this.deps.client.isConnected?.() === false ? natsDownMessage : messageOf(error), sample };
+      const hasLostNats = this.deps.client.isConnected?.() === false;
+      this.nodeEvents.observeFailedPoll(this.deps.clock.wallMs(), hasLostNats ? 'NATS' : 'the cluster');
+      return { failure: hasLostNats ? natsDownMessage : messageOf(error), sample: { atMs, ...unknownFigures } };
     }
   }
 
@@ -145,6 +159,8 @@ export class ClusterPoller {
     const ids = mapResponse.map.nodes.map(({ id }) => id);
     const [view, counters] = await Promise.all([tryFetchView(client, requestTimeoutMs), this.survey(ids)]);
     const { nodes } = counters;
+    const stoppedIds = view?.nodes.filter(({ liveness }) => liveness === 'left').map(({ id }) => id);
+    this.nodeEvents.observe(nodes, clock.wallMs(), stoppedIds);
     const rates =
       this.counters === undefined ? new Map<string, NodeTrafficRates>() : ratesBetween(this.counters, counters);
     this.counters = counters;
@@ -177,7 +193,6 @@ export class ClusterPoller {
     );
     // Without NATS every node is silent, which says nothing about the nodes.
     if (client.isConnected?.() === false) throw new Error(natsDownMessage);
-    this.nodeEvents.observe(nodes, clock.wallMs());
     return { atMs: clock.nowMs(), nodes };
   }
 

@@ -41,7 +41,7 @@ import type {
   ShardSummary,
 } from './messages/cluster.js';
 import type { BucketSummary } from './messages/keys.js';
-import { countsAllFailures, type NodeTrafficRates } from './rates.js';
+import { countsAllRequests, type NodeTrafficRates } from './rates.js';
 import { recentChangesOf } from './recent-changes.js';
 
 export type ClusterObservation = ClusterMapAnswer & {
@@ -203,7 +203,7 @@ export function summarizeCluster(observation: ClusterObservation, formatFinding:
     leaders: leadersView.message,
     packedOn: shards.every(({ leader }) => leader === leadersView.node) ? leadersView.node : null,
     uncountedNodes: rates.size === 0 ? [] : nodes.filter(({ id }) => !rates.has(id)).map(({ id }) => id),
-    partlyCountedNodes: statuses.filter((status) => !countsAllFailures(status)).map(({ nodeId }) => nodeId),
+    partlyCountedNodes: statuses.filter((status) => !countsAllRequests(status)).map(({ nodeId }) => nodeId),
     receivers: receiversOf(health.nodes).message,
     health: verdict.state,
     sentence: headlineOf(verdict),

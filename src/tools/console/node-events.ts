@@ -22,7 +22,8 @@ function absenceText({ id, state, isHeardByPeers }: SurveyedNode): string {
 export class NodeEventLog {
   private retainedEvents: readonly RecentChange[] = [];
   private readonly lastSightings = new Map<NodeId, Sighting>();
-  private readonly absentNodes = new Set<NodeId>();
+  /** The event with which each current absence began. */
+  private readonly absentNodes = new Map<NodeId, RecentChange>();
   private isClusterUnreachable = false;
 
   /** The latest events, newest first. */
@@ -30,11 +31,11 @@ export class NodeEventLog {
     return this.retainedEvents;
   }
 
-  /** Records a survey of all nodes of the map. */
-  observe(nodes: readonly SurveyedNode[], wallMs: number): void {
+  /** Records a survey of all nodes of the map. `stoppedIds` are those that have told their peers that they shut down. */
+  observe(nodes: readonly SurveyedNode[], wallMs: number, stoppedIds: readonly NodeId[] = []): void {
     if (this.isClusterUnreachable) this.add({ atMs: wallMs, text: 'the console reaches the cluster again' });
     this.isClusterUnreachable = false;
-    for (const id of [...this.lastSightings.keys(), ...this.absentNodes]) {
+    for (const id of [...this.lastSightings.keys(), ...this.absentNodes.keys()]) {
       if (nodes.some((node) => node.id === id)) continue;
       this.lastSightings.delete(id);
       this.absentNodes.delete(id);
@@ -43,12 +44,12 @@ export class NodeEventLog {
       if (node.status === undefined) this.observeAbsence(node, nodes, wallMs);
       else this.observeResponse(node.id, node.status, wallMs);
     }
+    for (const id of stoppedIds) this.observeStop(id);
   }
 
-  /** Records a poll that failed. The console cannot tell whether the nodes or its own connection are the cause. */
-  observeFailedPoll(wallMs: number): void {
+  observeFailedPoll(wallMs: number, lost: 'NATS' | 'the cluster'): void {
     if (!this.isClusterUnreachable)
-      this.add({ atMs: wallMs, text: 'the console lost contact with the cluster', isFailure: true });
+      this.add({ atMs: wallMs, text: `the console lost contact with ${lost}`, isFailure: true });
     this.isClusterUnreachable = true;
   }
 
@@ -61,10 +62,18 @@ export class NodeEventLog {
     const lastSeenMs = this.lastSightings.get(id)?.atMs;
     // A node that has been added, and has yet to start, has not failed.
     if (lastSeenMs === undefined && contactsMs.length === 0) return;
-    this.absentNodes.add(id);
     // The peers date the failure more exactly than the polls, and also if it happened before the console started.
     const atMs = contactsMs.length === 0 ? wallMs : highest(contactsMs, lastSeenMs ?? 0);
-    this.add({ atMs, node: id, text: absenceText(node), isFailure: true });
+    const event = { atMs, node: id, text: absenceText(node), isFailure: true } as const;
+    this.absentNodes.set(id, event);
+    this.add(event);
+  }
+
+  /** A node that was the manager is known to have been stopped only once it has a successor, so its event is corrected. */
+  private observeStop(id: NodeId): void {
+    this.retainedEvents = this.retainedEvents.map((event) =>
+      event === this.absentNodes.get(id) ? { atMs: event.atMs, node: id, text: `${id} was stopped` } : event,
+    );
   }
 
   private observeResponse(id: NodeId, status: NodeStatus, wallMs: number): void {

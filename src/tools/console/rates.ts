@@ -16,10 +16,10 @@ type OperationTotals = {
 };
 
 /** See `ChartSample`. */
-type ErrorTotals = { readonly failed: number; readonly refused: number };
+type RequestTotals = Readonly<Record<'scans' | 'other' | 'failed' | 'refused', number>>;
 
 /** The numbers are per second. The histograms cover the operations since the previous poll. */
-export type NodeTrafficRates = OperationTotals & ErrorTotals;
+export type NodeTrafficRates = OperationTotals & RequestTotals;
 
 export const addHistograms = (histograms: readonly LatencyHistogramCounts[]): LatencyHistogramCounts =>
   (histograms.find(({ length }) => length > 0) ?? []).map((_, index) =>
@@ -50,12 +50,12 @@ function operationTotalsOf({ latencies, counters }: NodeStatus): OperationTotals
   };
 }
 
-/** A node up to release 0.5 counts only the failed requests that have exceeded a limit or were invalid. */
-export const countsAllFailures = ({ counters }: NodeStatus): boolean => counters.apiFailures !== undefined;
+/** A node up to release 0.6 counts no scans, and only some failures. */
+export const countsAllRequests = ({ counters }: NodeStatus): boolean => counters.rangeReads !== undefined;
 
-function errorTotalsOf({ counters }: NodeStatus): ErrorTotals {
-  const { apiFailures, apiBusy = 0, apiTooLarge = 0, apiBadRequests = 0, apiBucketFull = 0, refused = 0 } = counters;
-  return { failed: apiFailures ?? apiBusy + apiTooLarge + apiBadRequests + apiBucketFull, refused };
+function requestTotalsOf({ counters }: NodeStatus): RequestTotals {
+  const { rangeReads: scans = 0, apiOtherRequests: other = 0, apiFailures: failed = 0, refused = 0 } = counters;
+  return { scans, other, failed, refused };
 }
 
 /** A node that has lost its data directory counts its incarnations anew, so the uptime is compared too. */
@@ -75,13 +75,15 @@ export function ratesBetween(before: CounterSnapshot, after: CounterSnapshot): R
     if (status === undefined || previousStatus === undefined || hasRestarted(previousStatus, status)) continue;
     // A survey ends late if another node is silent, so the node's own uptime tells best how far apart its counters are.
     const seconds = ((status.uptimeMs ?? 0) - (previousStatus.uptimeMs ?? 0) || after.atMs - before.atMs) / 1000;
-    const [errors, previousErrors] = [errorTotalsOf(status), errorTotalsOf(previousStatus)];
+    const [requests, previousRequests] = [requestTotalsOf(status), requestTotalsOf(previousStatus)];
     const [current, previous] = [operationTotalsOf(status), operationTotalsOf(previousStatus)];
     rates.set(id, {
       reads: (current.reads - previous.reads) / seconds,
       writes: (current.writes - previous.writes) / seconds,
-      failed: (errors.failed - previousErrors.failed) / seconds,
-      refused: (errors.refused - previousErrors.refused) / seconds,
+      scans: (requests.scans - previousRequests.scans) / seconds,
+      other: (requests.other - previousRequests.other) / seconds,
+      failed: (requests.failed - previousRequests.failed) / seconds,
+      refused: (requests.refused - previousRequests.refused) / seconds,
       readTimes: subtractHistograms(current.readTimes, previous.readTimes),
       writeTimes: subtractHistograms(current.writeTimes, previous.writeTimes),
     });
@@ -89,8 +91,8 @@ export function ratesBetween(before: CounterSnapshot, after: CounterSnapshot): R
   return rates;
 }
 
-/** Sums the errors per second of all nodes, unrounded, so that a single error shows. Null if no rate is known. */
-export const errorRate = (rates: ReadonlyMap<string, NodeTrafficRates>, kind: keyof ErrorTotals): number | null =>
+/** Sums the requests per second of all nodes, unrounded, so that a single one shows. Null if no rate is known. */
+export const requestRate = (rates: ReadonlyMap<string, NodeTrafficRates>, kind: keyof RequestTotals): number | null =>
   rates.size === 0 ? null : [...rates.values()].reduce((total, rate) => total + rate[kind], 0);
 
 /**

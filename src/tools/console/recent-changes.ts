@@ -1,4 +1,6 @@
 /** Merges the history of the cluster map and the events of nodes into one list in plain words. Pure. */
+import { formatDuration } from '../../base/index.js';
+import { formatExactSize } from '../../base/text/index.js';
 import type { Leadership, MapChange } from '../../protocol/wire/index.js';
 import type { RecentChange } from './messages/cluster.js';
 
@@ -27,9 +29,26 @@ function leadershipText(leadership: Leadership): string {
   return `chose ${node} to lead all shards${successor === undefined ? '' : `, and ${successor} to take over if it fails`}`;
 }
 
+/** The history of the map records a setting as its field name and its value in JSON. */
+const settingPattern = /(?<=^|[:,] )(\w+)=(.*?)(?=, |$)/g;
+
+function settingText(_match: string, name: string, json: string): string {
+  if (name.endsWith('Ms')) return `${name.slice(0, -2)} ${Number(json) > 0 ? formatDuration(Number(json)) : 'none'}`;
+  if (/bytes/i.test(name) && Number(json) > 0) return `${name} ${formatExactSize(Number(json))}`;
+  if (json === 'true' || json === 'false') return `${name} ${json === 'true' ? 'on' : 'off'}`;
+  return `${name} ${
+    json
+      .replaceAll(/["[\]{}]/g, '')
+      .replaceAll(':', ' ')
+      .replaceAll(',', ', ') || 'none'
+  }`;
+}
+
 function entriesOf(change: MapChange): readonly RecentChange[] {
-  const { atMs, kind, summary, leadership, settings, nodes = [], buckets = [] } = change;
-  if (kind === 'settingsChanged' && settings !== undefined) return [{ atMs, text: `changed the setting ${summary}` }];
+  const { atMs, kind, leadership, settings, nodes = [], buckets = [] } = change;
+  const summary = change.summary.replaceAll(settingPattern, settingText);
+  if (kind === 'settingsChanged' && settings !== undefined)
+    return [{ atMs, text: `changed the cluster's settings: ${summary}` }];
   if (leadership !== undefined && (kind === 'leadersPacked' || kind === 'leadersSpread'))
     return [{ atMs, text: leadershipText(leadership) }];
   const clauses = summary.split('; ');

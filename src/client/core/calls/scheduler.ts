@@ -22,7 +22,7 @@ import { waitingSweepIntervalMs } from '../retry-policy.js';
 import { AbandonedWrites } from './abandoned-writes.js';
 import { abortedError, CallsByAbortSignal } from './aborts.js';
 import { type AdmissionDeps, type AdmissionLane, bytesOf, CallAdmission } from './admission.js';
-import { type Call, type CallOwner, CallState, type CallTurn } from './call.js';
+import { accessesOf, type Call, type CallOwner, CallState, type CallTurn } from './call.js';
 import { KeyQueues } from './key-queues.js';
 import type { MixedBatchSupport } from './mixed-batches.js';
 import { UncertainRequestTracker } from './repeated-writes.js';
@@ -45,6 +45,8 @@ export type SchedulerDeps = AdmissionDeps & {
   readonly mixedBatches?: MixedBatchSupport;
   /** Called when calls have been refused because the cluster is too slow for them. */
   readonly onOverload?: () => void;
+  /** Called for each call that ends in an error, except for the unordered ones that serve another call. */
+  readonly onError?: (error: Error) => void;
   /** Must not throw, and must settle each call by its deadline. */
   readonly dispatch: (turn: CallTurn) => void;
 };
@@ -152,6 +154,7 @@ export class CallScheduler implements CallOwner {
 
   onSettled(call: Call, error: Error | undefined): void {
     const { idempotencyKey } = call;
+    if (error !== undefined && accessesOf(call).length > 0) this.deps.onError?.(error);
     if (idempotencyKey !== undefined) this.repeatedWrites.onSettled(idempotencyKey, error);
     if (call.state !== CallState.Dispatched) this.waitingListOf(call).remove(call);
     else if (call.mayApplyAgain || (isRingraftError(error) && error.happened === 'unknown'))

@@ -60,7 +60,7 @@ const toFoundItem = (pair: ScanPair): FoundItem => ({
 export class BucketFinds {
   constructor(private readonly deps: BucketFindsDeps) {}
 
-  readonly find: RingraftClient['find'] = (name, where, options = {}) =>
+  readonly find = (...[name, where, options = {}]: Parameters<RingraftClient['find']>): AsyncGenerator<FoundItem> =>
     startEagerly(() => this.findItems(name, copyCheckedRangeOptions(options, findOptions), parseWhere(where)));
 
   private async *findItems(name: string, options: FindOptions, selection: IndexSelection): AsyncGenerator<FoundItem> {

@@ -243,8 +243,9 @@ export class BatchRun {
 
   private storeEncodedOutcome(position: number, outcome: KeyOperationOutcome): void {
     const item = this.items[position] as ParsedOperation | RingraftError;
-    if (isRingraftError(outcome) && (isRingraftError(item) || !item.operation.isRead))
-      this.context.onLostWrite?.(outcome);
+    // The client repeats a read that did not fit.
+    if (isRingraftError(outcome) && outcome !== resultTooLargeError)
+      this.context.onItemError(outcome, isValidItem(item) && item.operation.isRead);
     if (returnsOldValue(item)) this.freeBytes += this.bytesPerOldValue;
     const valueBytes = isRingraftError(outcome) ? 0 : minValueBytesOf(outcome, this.form);
     const fullForm = valueBytes - maxShortOutcomeBytes > this.freeBytes ? undefined : this.encode(outcome);

@@ -113,7 +113,8 @@ async function runKeyBatch(
     const item = items[index] as BatchItems[number];
     const name = isValidItem(item) ? item.operation.name : undefined;
     // The request itself counts as one operation of its endpoint.
-    if (index > 0 || name !== subjectOperation) context.countOperation(name, clock.nowMs() - startedMs, error);
+    if (name !== undefined && (index > 0 || name !== subjectOperation))
+      context.countOperation(name, clock.nowMs() - startedMs, error);
   });
 }
 

@@ -62,7 +62,7 @@ function prepareWrite(
 }
 
 async function runRawBatch(
-  { client, onLostWrite }: RequestContext,
+  { client, onItemError }: RequestContext,
   bucketName: string,
   preparedWrites: readonly PreparedWrite[],
 ): Promise<EncodedResponse> {
@@ -89,7 +89,7 @@ async function runRawBatch(
   });
   const results = outcomes.map((outcome): RawWriteResult => {
     if (!isRingraftError(outcome)) return outcome as RawWriteResult;
-    onLostWrite?.(outcome);
+    onItemError(outcome);
     return { error: errorFields(outcome) };
   });
   return { payload: Buffer.from(JSON.stringify(results)), headers: { [contentTypeHeader]: 'application/json' } };

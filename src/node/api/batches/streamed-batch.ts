@@ -84,15 +84,14 @@ class StreamedBatch {
   }
 
   private refuse(position: number, error: RingraftError): void {
-    this.context.countOperation(undefined, 0, error);
-    this.context.onLostWrite?.(error);
+    this.context.onItemError(error);
     this.addError(position, error);
   }
 
   private addOutcome(position: number, { operation }: ParsedOperation, outcome: KeyOperationOutcome): void {
     const { clock, countOperation } = this.context;
     const isError = outcome instanceof RingraftError;
-    if (isError && !operation.isRead) this.context.onLostWrite?.(outcome);
+    if (isError) this.context.onItemError(outcome, operation.isRead);
     const bytes = isError ? 0 : sizeOf(outcome);
     const fits = bytes <= this.stream.maxResultBytes;
     // The client repeats a read that did not fit, and it is counted then.

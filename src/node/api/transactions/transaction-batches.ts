@@ -56,7 +56,7 @@ export function prepareIndependentBatch<Parsed extends Weighted>(
   return {
     weight,
     stream(context, sendEarly) {
-      const { clock, countOperation, onLostWrite } = context;
+      const { clock, countOperation, onItemError } = context;
       const stream = new ResponseStream(context, sendEarly, format);
       const startedMs = clock.nowMs();
       /** In the statistics, the request itself counts as one transaction that has succeeded. */
@@ -64,7 +64,7 @@ export function prepareIndependentBatch<Parsed extends Weighted>(
       const addError = (position: number, error: RingraftError): void => {
         const payload = transactionErrorPayload(error);
         countOperation('txn', clock.nowMs() - startedMs, error);
-        onLostWrite?.(error);
+        onItemError(error);
         stream.add(position, payload, payload.length + itemOverheadBytes);
       };
       const addResult = (position: number, { payload }: EncodedResponse): void => {

@@ -1,8 +1,16 @@
 /**
  * Answers requests for the cluster map, which may go to any node. The response includes the leaders known to this node.
+ * The reports of direct clients arrive on the same subject.
  */
 import type { BusSubscription } from '../../../protocol/transport/index.js';
-import { type ClusterMapAnswer, encodeJsonResponse, mapSubject, queueGroup } from '../../../protocol/wire/index.js';
+import {
+  type CallReport,
+  type ClusterMapAnswer,
+  decodeCallReport,
+  encodeJsonResponse,
+  mapSubject,
+  queueGroup,
+} from '../../../protocol/wire/index.js';
 import type { HostContext } from '../context.js';
 
 export type MapServerDeps = HostContext & {
@@ -10,6 +18,7 @@ export type MapServerDeps = HostContext & {
 };
 
 export class MapServer {
+  onCallReport: (report: CallReport) => void = () => {};
   private subscription: BusSubscription | undefined;
 
   constructor(private readonly deps: MapServerDeps) {}
@@ -19,7 +28,9 @@ export class MapServer {
     this.subscription = bus.subscribe(
       'client',
       mapSubject(options.cluster),
-      ({ replyTo }) => {
+      ({ replyTo, payload }) => {
+        const report = replyTo === undefined ? decodeCallReport(payload) : undefined;
+        if (report !== undefined) this.onCallReport(report);
         if (replyTo !== undefined) for (const chunk of this.encodeResponse()) bus.publish('client', replyTo, chunk);
       },
       { queue: queueGroup },

@@ -87,7 +87,7 @@ export type ClusterSummary = {
   readonly packedOn: string | null;
   /** The nodes that the latest sample lacks, because they did not respond or have just started. */
   readonly uncountedNodes: readonly string[];
-  /** The nodes whose release does not count the requests that time out or find no leader. */
+  /** The nodes whose release counts no scans, and only some failures. */
   readonly partlyCountedNodes: readonly string[];
   /** Which nodes receive plain requests, as in `kvctl status`. */
   readonly receivers: string;
@@ -111,7 +111,11 @@ export type ChartSample = {
   /** Reads and writes per second, summed over all nodes. Null if unknown. */
   readonly reads: number | null;
   readonly writes: number | null;
-  /** Error responses of the NATS and JetStream APIs per second, without outcomes such as NOT_FOUND or CONFLICT. */
+  /** Scans, counts and finds per second. */
+  readonly scans: number | null;
+  /** Requests of watchers, and JetStream requests on streams and consumers, per second. */
+  readonly other: number | null;
+  /** Failed requests per second. A missing key or a failed condition is no failure. */
   readonly failed: number | null;
   /**
    * Attempts per second that a node did not accept, mostly because it was not the leader or was busy. Clients retry

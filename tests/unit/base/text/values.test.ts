@@ -101,12 +101,18 @@ test('a value formatted for input parses back to the same value', async (t) => {
       t.is(parseCount(formatCount(value), 'n'), value);
       // These two round, so reading gives a value within half of the last digit, or one unit of an age.
       t.true(Math.abs(parseSize(formatBytes(value)) - value) <= 0.05 * value, formatBytes(value));
-      const unitMs = parseDuration(formatAge(value).replace(/^\S+/, '1'));
+      const unitMs = parseDuration(formatAge(value).replace(/^.* /, '1'));
       t.true(Math.abs(parseDuration(formatAge(value)) - value) < unitMs, formatAge(value));
       t.is(parseSize(formatExactSize(value)), value);
       t.is(parseDuration(formatDuration(value)), value);
     }),
   );
+  t.deepEqual([44_022.683627, 750_000, 7_199_100, 255_600_000].map(formatAge), [
+    '44.0 s',
+    '12 m 30 s',
+    '2 h',
+    '2 d 23 h',
+  ]);
   t.deepEqual(
     [formatExactSize(2 ** 26), formatExactSize(1e8), formatExactSize(65_537), formatExactSize(0)],
     ['64MiB', '100MB', '65537B', '0B'],

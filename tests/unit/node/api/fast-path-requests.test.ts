@@ -52,7 +52,7 @@ const requests = fc.record({
 });
 
 const countsOf = ({ service }: ServiceFixture) => ({
-  refusals: service.responder.refusalCounts.counters,
+  refusals: service.responder.requestCounts.counters,
   endpoints: service.statistics.map(({ name, requests, errors, lastError }) => ({ name, requests, errors, lastError })),
 });
 

@@ -52,13 +52,31 @@ test('key in the subject: a missing key is 404', async (t) => {
 
 test('a timeout counts as a failure, but a missing key or a lost compare-and-swap does not', async (t) => {
   const { request, cluster, service } = await startServiceFixture();
-  const { counters } = service.responder.refusalCounts;
+  const { counters } = service.responder.requestCounts;
   await request('kv.get.default.k');
   await request('kv.cas.default.k', 'v', { 'Kv-Expected-Revision': '5' });
   t.is(counters.apiFailures, 0);
   cluster.script = () => 'lost';
   await request('kv.put.default.k', 'v');
   t.is(counters.apiFailures, 1);
+});
+
+test('a missing bucket is a failure, and so is each failed operation of a batch', async (t) => {
+  const { request, service } = await startServiceFixture();
+  const { counters } = service.responder.requestCounts;
+  await request('kv.get.none.k');
+  t.is(counters.apiFailures, 1);
+  const ops = [{ op: 'get', key: 'absent' }, { op: 'put', key: 'k', value: 'v' }, { op: 'fly' }, { op: 'get' }];
+  t.is(JSON.parse((await request('kv.batch.default', { ops })).body).results.length, 4);
+  t.is(counters.apiFailures, 3);
+});
+
+test('scans, counts, finds and watches are counted once each, and gets are not among them', async (t) => {
+  const { request, service } = await startServiceFixture();
+  for (const subject of ['kv.get.default.k', 'kv.scan.default', 'kv.count.default', 'kv.watch.default'])
+    await request(subject);
+  await request('kv.find.default', { where: { age: 1 } });
+  t.like(service.responder.requestCounts.counters, { rangeReads: 3, apiOtherRequests: 1 });
 });
 
 test('key in the subject: compare and swap by revision', async (t) => {

@@ -25,6 +25,20 @@ async function start(limits?: Limits): Promise<ServiceFixture & { readonly door:
 const put = '$JS.d.API.$KV.cities.paris';
 const directGet = '$JS.d.API.DIRECT.GET.KV_cities.$KV.cities.paris';
 
+test('a refusal or a missing stream counts as one failure, but a missing key or a wrong sequence does not', async (t) => {
+  const { request, service } = await start();
+  const { counters } = service.responder.requestCounts;
+  await request(directGet);
+  await request(put, 'v', { 'Nats-Expected-Last-Subject-Sequence': '5' });
+  t.like(counters, { apiFailures: 0, apiOtherRequests: 0 });
+  await request('$JS.d.API.$KV.none.k', 'v');
+  await request('$JS.d.API.DIRECT.GET.KV_none.$KV.none.k');
+  await request('$JS.d.API.DIRECT.GET.KV_cities', 'not JSON');
+  await request(put, 'v', { 'Nats-TTL': 'soon' });
+  await request('$JS.d.API.STREAM.INFO.other');
+  t.like(counters, { apiFailures: 5, apiOtherRequests: 1 });
+});
+
 test('a value comes with the headers that clients need, and a missing value as a status', async (t) => {
   const { request, bus } = await start();
   await request(directGet);

@@ -2,7 +2,7 @@
 import test from '#ava';
 import { nodeId, shardId } from '../../../../src/base/index.js';
 import { type ClusterObservation, summarizeCluster } from '../../../../src/tools/console/cluster-summary.js';
-import { addHistograms, errorRate, quantileMs, ratesBetween } from '../../../../src/tools/console/rates.js';
+import { addHistograms, quantileMs, ratesBetween, requestRate } from '../../../../src/tools/console/rates.js';
 import type { SurveyedNode } from '../../../../src/tools/health/index.js';
 import { aClusterMap, aMapNode, aMapShard } from '../../../support/builders/maps.js';
 import { aLeader, aNode, aShard } from '../../../support/builders/statuses.js';
@@ -158,18 +158,22 @@ test('rates come from nodes whose counters were not reset', (t) => {
     atMs: 2000,
     nodes: [up('n1', { gets: 300, puts: 14, deletes: 2 }), up('n2', { gets: 1 }, 2), up('n3', { gets: 5 })],
   };
-  const untimed = { failed: 0, refused: 0, readTimes: [], writeTimes: [] };
+  const untimed = { scans: 0, other: 0, failed: 0, refused: 0, readTimes: [], writeTimes: [] };
   t.deepEqual([...ratesBetween(before, after)], [[nodeId('n1'), { reads: 100, writes: 3, ...untimed }]]);
   t.is(ratesBetween(after, after).size, 0);
 });
 
-test('errors are summed over the nodes, and a node of an older release adds those that it counts', (t) => {
-  const before = { atMs: 0, nodes: [up('n1', { apiFailures: 4, apiBusy: 4, refused: 10 }), up('n2', { apiBusy: 1 })] };
-  const nodes = [up('n1', { apiFailures: 9, apiBusy: 6, refused: 50 }), up('n2', { apiBusy: 2, apiBucketFull: 1 })];
-  const rates = ratesBetween(before, { atMs: 2000, nodes });
-  t.deepEqual([errorRate(rates, 'failed'), errorRate(rates, 'refused')], [3.5, 20]);
+test('scans and errors are summed over the nodes, and a node of an older release adds those that it counts', (t) => {
+  const n1 = (count: number) =>
+    up('n1', { rangeReads: count, apiOtherRequests: 2 * count, apiFailures: 3 * count, refused: 4 * count });
+  const nodes = [n1(6), up('n2', { apiFailures: 2 })];
+  const rates = ratesBetween({ atMs: 0, nodes: [n1(4), up('n2', { apiFailures: 1 })] }, { atMs: 2000, nodes });
+  t.deepEqual(
+    (['scans', 'other', 'failed', 'refused'] as const).map((kind) => requestRate(rates, kind)),
+    [1, 2, 3.5, 4],
+  );
   t.like(news({ nodes: [...nodes, down('n3')], rates }), { uncountedNodes: ['n3'], partlyCountedNodes: ['n2'] });
-  t.is(errorRate(new Map(), 'failed'), null);
+  t.is(requestRate(new Map(), 'failed'), null);
 });
 
 test('a restart or a return gives no negative rate and no spike, and a late survey no dip', (t) => {
@@ -186,7 +190,7 @@ test('a restart or a return gives no negative rate and no spike, and a late surv
     running('n4', 900, 1),
   ];
   const rates = ratesBetween({ atMs: 0, nodes: before }, { atMs: 3500, nodes: after });
-  t.deepEqual([[...rates.keys()], errorRate(rates, 'failed')], [['n1'], 3]);
+  t.deepEqual([[...rates.keys()], requestRate(rates, 'failed')], [['n1'], 3]);
 });
 
 test('nodes that report latencies count the operations of every bucket', (t) => {

@@ -26,7 +26,7 @@ const hearing = (id: string, heardAgoMs: number | null) => ({
 function listAfter(polls: readonly (readonly SurveyedNode[] | undefined)[], changes: readonly MapChange[] = []) {
   const log = new NodeEventLog();
   for (const [index, nodes] of polls.entries()) {
-    if (nodes === undefined) log.observeFailedPoll(1000 * (index + 1));
+    if (nodes === undefined) log.observeFailedPoll(1000 * (index + 1), 'the cluster');
     else log.observe(nodes, 1000 * (index + 1));
   }
   // Unless a test says otherwise, the nodes have started long before time 0.
@@ -49,6 +49,20 @@ test('each absence is listed once, although the majority is lost and the map doe
     '3000 n2 went down!',
     '2000 n3 stopped responding!',
   ]);
+});
+
+test('a node that was shut down has not failed, even if that becomes known a poll later', (t) => {
+  const log = new NodeEventLog();
+  log.observe([up('n1'), up('n2')], 1000);
+  log.observe([absent('n1'), absent('n2')], 2000);
+  log.observe([absent('n1'), absent('n2')], 3000, [nodeId('n1')]);
+  t.deepEqual(
+    log.events.filter(({ atMs }) => atMs >= 2000),
+    [
+      { atMs: 2000, node: 'n2', text: 'n2 went down', isFailure: true },
+      { atMs: 2000, node: 'n1', text: 'n1 was stopped' },
+    ],
+  );
 });
 
 test('a node that its peers still hear is not called down', (t) => {
@@ -122,7 +136,16 @@ test('changes of the map have a verb and no internal terms, and equal steps are 
     packing,
     packing,
     { ...packing, kind: 'leadersSpread', leadership: { mode: 'spread', reason: 'load', operationsPerSecond: 9 } },
-    { kind: 'settingsChanged', summary: 'maxMoves=4', settings: {} as never },
+    {
+      kind: 'settingsChanged',
+      summary: 'downAfterMs=90000, rebalance=false, leaderZones=["a","b"]',
+      settings: {} as never,
+    },
+    {
+      kind: 'bucketChanged',
+      summary: 'bucket locks (8): ttlMs=255600000, maxBytes=1048576, mode="available"',
+      buckets,
+    },
   ] as const;
   const changes = drafts.map((draft, index) => ({ ...draft, epoch: index, atMs: index })).reverse();
   t.deepEqual(listAfter([], changes).reverse(), [
@@ -132,6 +155,7 @@ test('changes of the map have a verb and no internal terms, and equal steps are 
     '3 began to move shard 2: n1 → n4',
     '4 chose n3 to lead all shards, and n1 to take over if it fails',
     '6 spread the leaders over the nodes, because one node could not keep up',
-    '7 changed the setting maxMoves=4',
+    "7 changed the cluster's settings: downAfter 90s, rebalance off, leaderZones a, b",
+    '8 changed bucket locks: ttl 71h, maxBytes 1MiB, mode available',
   ]);
 });

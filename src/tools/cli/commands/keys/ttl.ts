@@ -1,6 +1,6 @@
 /** kvctl ttl: prints the remaining TTL of a key. */
 
-import { isRingraftError, msPerDurationUnit } from '../../../../base/index.js';
+import { isRingraftError } from '../../../../base/index.js';
 import { formatAge } from '../../../../base/text/index.js';
 import { type KeyClient, withLifetimes } from '../../../../client/core/index.js';
 import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
@@ -10,24 +10,6 @@ import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { keyFields, metadataFields, reportKeyNotFound, warnIfStale } from '../../options/key-options.js';
 import { parseReadOptions, requestFlags } from '../../options/request-flags.js';
-
-const units = ['d', 'h', 'm', 's'].map((unit) => [unit, msPerDurationUnit[unit] as number] as const);
-
-/** Rounds to two units, so that a TTL of two hours is not shown as one hour a moment after it was set. */
-function formatRemaining(ms: number): string {
-  const largestUnitIndex = units.findIndex(([, unitMs]) => ms >= unitMs);
-  const stepMs = units[largestUnitIndex + 1]?.[1];
-  if (largestUnitIndex < 0 || stepMs === undefined) return formatAge(ms);
-  const roundedMs = Math.round(ms / stepMs) * stepMs;
-  const amounts = units.map(([unit, unitMs], index) => [
-    Math.floor((roundedMs % (units[index - 1]?.[1] ?? Infinity)) / unitMs),
-    unit,
-  ]);
-  return amounts
-    .filter(([amount]) => amount !== 0)
-    .flat()
-    .join(' ');
-}
 
 const maxLeaseSearchMs = 1000;
 
@@ -69,7 +51,7 @@ export const ttl = defineCommand({
     const ttlMs = expiresAtMs === undefined ? -1 : Math.max(0, expiresAtMs - context.clock.wallMs());
     await context.print({ ...keyFields(key), ttlMs, ...metadataFields(metadata) }, async (format) => {
       if (format === 'raw') return `${ttlMs}\n`;
-      if (ttlMs >= 0) return `${formatRemaining(ttlMs)}\n`;
+      if (ttlMs >= 0) return `${formatAge(ttlMs)}\n`;
       // A leaderless bucket has no leases.
       return `${metadata.context === undefined ? await describeKeyWithoutTtl(context, client, key) : 'for ever'}\n`;
     });

@@ -1,5 +1,6 @@
 /** kvctl exporter: a Prometheus exporter that serves the metrics of all nodes and of the cluster at one endpoint. */
 
+import { hasCode, noResponseCodes } from '../../../../base/index.js';
 import { tryFetchView } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { ClusterHealth } from '../../../../protocol/health/index.js';
@@ -46,24 +47,39 @@ export function clusterGauges(health: ClusterHealth, view: ClusterView | undefin
   ];
 }
 
-async function scrape(client: RingraftClient, timeoutMs: number): Promise<TextPage> {
-  const [health, view] = await Promise.all([
-    fetchHealth(client, timeoutMs),
-    // The node metrics are exported even if no manager responds.
-    tryFetchView(client, Math.min(timeoutMs, managerTimeoutMs)),
-  ]);
-  const { map, nodes } = health;
-  const clusterMetrics = {
-    cluster: map.cluster,
-    silentNodes: nodes.filter(({ status }) => status === undefined).map(({ id }) => id),
-    gauges: clusterGauges(health, view),
-  };
-  const statuses = nodes.flatMap(({ status }) => status ?? []);
-  return { status: 200, text: await metricsText(statuses, clusterMetrics), type: metricsContentType };
-}
+/** A scrape waits for the map and then for the nodes, and stays below Prometheus' default timeout of ten seconds. */
+const maxRequestTimeoutMs = 3000;
 
-/** Stays well below Prometheus' default scrape timeout of ten seconds. */
-const managerTimeoutMs = 2000;
+/** Returns the handler of scrapes. An outage is a result too, with gauges that tell NATS and the nodes apart as its cause. */
+export function clusterScraper(client: RingraftClient, cluster: string, timeoutMs: number): () => Promise<TextPage> {
+  const requestTimeoutMs = Math.min(timeoutMs, maxRequestTimeoutMs);
+  let knownNodes: readonly string[] = [];
+  return async () => {
+    const [surveyedHealth, view] = await Promise.all([
+      fetchHealth(client, requestTimeoutMs).catch((error: unknown) => {
+        if (!hasCode(error, noResponseCodes)) throw error;
+      }),
+      // The node metrics are exported even if no manager responds.
+      tryFetchView(client, requestTimeoutMs),
+    ]);
+    const isConnected = client.isConnected?.() !== false;
+    // Without NATS every node is silent, which says nothing about the nodes.
+    const health = isConnected && surveyedHealth ? surveyedHealth : undefined;
+    knownNodes = health?.nodes.map(({ id }) => id) ?? knownNodes;
+    const statuses = health?.nodes.flatMap(({ status }) => status ?? []) ?? [];
+    const silentNodes = isConnected ? knownNodes.filter((id) => statuses.every(({ nodeId }) => nodeId !== id)) : [];
+    const gauges = [
+      { name: 'nats_connected', help: '1 if the exporter is connected to NATS', value: Number(isConnected) },
+      { name: 'reachable', help: '1 if any node responds to the exporter', value: Number(health !== undefined) },
+      ...(health === undefined ? [] : clusterGauges(health, view)),
+    ];
+    return {
+      status: 200,
+      text: await metricsText(statuses, { cluster, silentNodes, gauges }),
+      type: metricsContentType,
+    };
+  };
+}
 
 export const exporter = defineCommand({
   name: 'exporter',
@@ -77,7 +93,7 @@ export const exporter = defineCommand({
     context.runAsService();
     const client = await context.connect();
     const endpoint = await openHttpEndpoint(args.http, {
-      '/metrics': () => scrape(client, context.timeoutMs),
+      '/metrics': clusterScraper(client, context.cluster, context.timeoutMs),
     });
     await write(context.io.out, `${endpoint.url}/metrics\n`);
     await context.waitForInterrupt();

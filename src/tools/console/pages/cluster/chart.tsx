@@ -9,7 +9,7 @@ const heightPixels = 104;
 type ChartSeries = {
   readonly name: string;
   /** A class of the style sheet, which gives the colour and the kind of line. */
-  readonly look: `series-${'reads' | 'writes' | 'failed' | 'refused'}`;
+  readonly look: `series-${'reads' | 'writes' | 'scans' | 'other' | 'failed' | 'refused'}`;
   /** What the series counts, for a tooltip. */
   readonly meaning?: string;
   /** Null marks an unknown value. */

@@ -72,8 +72,9 @@ function RecentChangesList({ lately }: Pick<ClusterSummary, 'lately'>) {
   );
 }
 
-const failedMeaning =
-  'Requests of the NATS and JetStream APIs that ended in an error. A missing key or a failed condition is not an error.';
+const scansMeaning = 'Scans, counts and finds.';
+const otherMeaning = 'Requests of watchers, and JetStream requests on streams and consumers.';
+const failedMeaning = 'Requests that ended in an error. A missing key or a failed condition is not an error.';
 const refusedMeaning =
   'Attempts that a node did not accept, mostly because it was not the leader. Clients retry them, and often succeed.';
 
@@ -88,6 +89,8 @@ function TrafficCharts({ samples, cluster: { uncountedNodes, partlyCountedNodes 
       rates: [
         { name: 'reads', look: 'series-reads', values: seriesOf('reads') },
         { name: 'writes', look: 'series-writes', values: seriesOf('writes') },
+        { name: 'scans', look: 'series-scans', meaning: scansMeaning, values: seriesOf('scans') },
+        { name: 'other', look: 'series-other', meaning: otherMeaning, values: seriesOf('other') },
       ] as const,
       errors: [
         { name: 'failed requests', look: 'series-failed', meaning: failedMeaning, values: seriesOf('failed') },
@@ -106,11 +109,11 @@ function TrafficCharts({ samples, cluster: { uncountedNodes, partlyCountedNodes 
       <Chart title="Errors per second" atMs={atMs} lines={errors} formatValue={rateText} minYRange={5} />
       <Chart title="Latency (p99)" atMs={atMs} lines={latencies} formatValue={durationText} minYRange={5} />
       <p class="note">
-        Nodes cannot see lost requests, or an administrator's timeouts.
+        Nodes cannot count requests that NATS has lost.
         {uncountedNodes.length === 0 ? null : ` No figures from ${uncountedNodes.join(', ')}.`}
         {partlyCountedNodes.length === 0
           ? null
-          : ` The release on ${partlyCountedNodes.join(', ')} does not count timeouts and outages as failed requests.`}
+          : ` The release on ${partlyCountedNodes.join(', ')} counts no scans, and only some failures.`}
       </p>
     </section>
   );

@@ -81,7 +81,7 @@ test('the calls of a batch that have their results no longer count in admission 
     for (const key of keys) void outcomeOf(client.incr('default', key));
     await clock.advance(50);
   }
-  t.is(service.responder.refusalCounts.counters.apiBusy, 0);
+  t.is(service.responder.requestCounts.counters.apiBusy, 0);
 });
 
 test('if the response is lost, reads are retried, and writes are not and may have happened', async (t) => {
@@ -206,10 +206,10 @@ test('a read that goes ahead of a stuck write is sent alone, so that it never sh
 });
 
 test('the refusal of a session does not count as a bad request', async (t) => {
-  const { refusalCounts } = (await startServiceFixture()).service.responder;
-  refusalCounts.record(leaderlessSessionError('carts'));
-  refusalCounts.record(new RingraftError('BAD_REQUEST', 'the key is empty'));
-  t.is(refusalCounts.counters.apiBadRequests, 1);
+  const { requestCounts } = (await startServiceFixture()).service.responder;
+  requestCounts.recordError(leaderlessSessionError('carts'));
+  requestCounts.recordError(new RingraftError('BAD_REQUEST', 'the key is empty'));
+  t.is(requestCounts.counters.apiBadRequests, 1);
 });
 
 test('the calls of a batch that a busy node refuses share messages again', async (t) => {

@@ -69,7 +69,7 @@ test('a renewal does not wait behind other requests', async (t) => {
   for (const operation of ['get', 'get', 'renew']) void bus.request(`kv.${operation}.default.{a}`, emptyBytes);
   await clock.advance(1);
   t.like(service.responder.counters, { apiQueuedRequests: 1 });
-  t.is(service.responder.refusalCounts.counters.apiBusy, 0);
+  t.is(service.responder.requestCounts.counters.apiBusy, 0);
 });
 
 test('a leaderless request does not wait behind those for Raft shards', async (t) => {

@@ -1,6 +1,6 @@
 /** The console's requests for leases, and for the locks, elections and semaphores that are built on them. */
 import { RingraftError } from '../../base/index.js';
-import { formatShortList } from '../../base/text/index.js';
+import { pluralize } from '../../base/text/index.js';
 import { fetchLeases } from '../../client/admin/index.js';
 import { leaderKey, lockOfLease, type NamedLock, readQueue } from '../../client/locks/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
@@ -62,11 +62,9 @@ export async function listLeases(deps: ConsoleDeps, query: ConsoleQueryFields['l
       .map(async (bucket) => ({ bucket, ...(await fetchLeases(deps.client, bucket, nodeTimeoutMs)) })),
   );
   const silent = new Set(listings.flatMap((listing) => listing.silent));
-  const unlisted = shards.filter(({ leader }) => leader === null || silent.has(leader)).map(({ shard }) => shard.id);
-  if (unlisted.length > 0) {
-    const shardsText = `${unlisted.length === 1 ? 'shard' : 'shards'} ${formatShortList(unlisted)}`;
-    throw new RingraftError('NO_LEADER', `no leader lists the leases of ${shardsText}`);
-  }
+  const unlisted = shards.filter(({ leader }) => leader === null || silent.has(leader));
+  if (unlisted.length > 0)
+    throw new RingraftError('NO_LEADER', `no leader lists the leases of ${pluralize(unlisted.length, 'shard')}`);
   const isMatch = substringMatcher(query.text ?? '');
   const locks = new Map<string, ListedLock>();
   const otherLeases: LeaseView[] = [];

@@ -137,7 +137,7 @@ function LocksAndLeases({ bucket, text }: { readonly bucket: string | undefined;
     return failure === undefined ? <p class="quiet hint">Looking ...</p> : <StaleNotice reading={reading} />;
   const { locks, leases, lockCount, leaseCount, warnings } = response;
   const noneText = bucket === undefined ? 'None.' : 'None in this bucket.';
-  const emptyMessage = <p class="quiet">{text === '' ? noneText : 'No name contains this text.'}</p>;
+  const emptyMessage = <p class="quiet none">{text === '' ? noneText : 'No name contains this text.'}</p>;
   return (
     <>
       {warnings.map((warning) => (

@@ -66,7 +66,7 @@ export function MirrorsView() {
       <h2>Mirrors</h2>
       <StaleNotice reading={reading} />
       {mirrors?.length === 0 ? (
-        <p class="quiet">
+        <p class="quiet none">
           This cluster has no mirrors. <code>kvctl mirror create NAME --from SITE</code> creates one.
         </p>
       ) : null}

@@ -62,7 +62,7 @@ export function SlowLogView() {
         <p class="warning">No response from {silent.join(', ')}: operations may be missing.</p>
       )}
       {response?.operations.length === 0 && silent.length === 0 ? (
-        <p class="quiet">No operation was recorded.</p>
+        <p class="quiet none">No operation was recorded.</p>
       ) : null}
       {operations.length === 0 ? null : (
         <>

@@ -60,7 +60,7 @@ test('leases are not listed as none while a shard has no leader, or a silent one
   const { client, get } = await served(t);
   for (const leader of [null, 'n2']) {
     grant(client, [], leader);
-    await t.throwsAsync(get('leases'), { code: 'NO_LEADER', message: 'no leader lists the leases of shard 1' });
+    await t.throwsAsync(get('leases'), { code: 'NO_LEADER', message: 'no leader lists the leases of 1 shard' });
   }
 });
 

@@ -7,7 +7,7 @@ import { timeText } from '../quantities.js';
 
 /**
  * Every card has one, which shows nothing while the card's data is current. Otherwise it gives the time of the data and
- * the cause, and the style sheet greys out the elements that follow it. Without `reading`, the data is the poll's.
+ * the cause, and the style sheet greys out the elements that follow it, and hides those of class `none`. Without `reading`, the data is the poll's.
  */
 export function StaleNotice({ reading }: { readonly reading?: Reading & { readonly reload?: () => void } }) {
   const polls = useContext(PollContext);

@@ -409,9 +409,9 @@ class KvService implements Service {
       }
       ticket.raiseWeight(prepared.weight);
       if (endpoint.readsRange) this.responder.requestCounts.counters.rangeReads++;
-      else if (endpoint.isLongPoll) this.responder.requestCounts.counters.apiOtherRequests++;
       const context = this.contextFor(received, ticket, cancelKey);
       if ('wait' in prepared) {
+        this.responder.requestCounts.counters.apiOtherRequests++;
         const request = new LongPollRequestState(this.longPollDeps, received, ticket, cancelKey);
         prepared.wait(context, request);
         if (cancelKey !== undefined) this.cancellations.add(cancelKey, request);

@@ -4,12 +4,15 @@ const numberPattern = String.raw`\d+(?:[.,:]\d+)*`;
 const unitPattern = String.raw`(?: ?(?:µs|ms|min|[smhd]|[kKMG]i?B|B)(?![\p{L}\p{N}]))?`;
 const quantityPattern = new RegExp(numberPattern + unitPattern, 'gu');
 
+/** The second unit of a time, as in `1 m 30 s`. */
+const smallerUnit = /(?<=\d [dhm]) \d+ [hms]\b/g;
+
 /** The suffix in the name of a backup that was made in the same second as the one before. */
 const backupSuffix = /(?<=T\d\d-\d\d-\d\dZ)-\d+/g;
 
 /** A line without what may differ: numbers with their units, and the width of columns. */
 const normalizeLine = (line: string): string =>
-  line.trim().replace(/\s+/g, ' ').replace(backupSuffix, '').replace(quantityPattern, '0');
+  line.trim().replace(smallerUnit, '').replace(/\s+/g, ' ').replace(backupSuffix, '').replace(quantityPattern, '0');
 
 export const isSameLine = (expected: string, printed: string): boolean =>
   normalizeLine(expected) === normalizeLine(printed);

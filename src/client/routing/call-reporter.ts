@@ -20,24 +20,19 @@ export class CallReporter {
     if (isRingraftError(error) && error.code !== 'CLOSED' && isRequestFailure(error)) this.count('failures');
   };
 
-  async countRangeRead<Result>(result: Promise<Result>): Promise<Result> {
+  onRangeRead(): void {
     this.count('rangeReads');
-    try {
-      return await result;
-    } catch (error) {
-      this.onError(error);
-      throw error;
-    }
   }
 
-  async *countListing<Item>(items: AsyncGenerator<Item>): AsyncGenerator<Item> {
-    this.count('rangeReads');
-    try {
-      yield* items;
-    } catch (error) {
-      this.onError(error);
-      throw error;
-    }
+  /** Wraps a range read with a single result. A listing reports by itself, because a wrapper would slow every item. */
+  counting<Args extends unknown[], Result>(read: (...args: Args) => Promise<Result>): typeof read {
+    return (...args) => {
+      this.onRangeRead();
+      return read(...args).catch((error: unknown) => {
+        this.onError(error);
+        throw error;
+      });
+    };
   }
 
   close(): void {

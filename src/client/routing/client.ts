@@ -135,6 +135,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     });
     const { snapshots, scans } = buildScans(context, senders, {
       capture,
+      reporter,
       checkOpen: () => this.checkOpen(),
       batch: (bucket, operations) => this.batch(bucket, operations),
     });
@@ -154,19 +155,11 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     const transactionCalls = new TransactionCalls({ clock, transactionRunner, callOrdering });
     this.transport = createTransport(deps, keyPath, transactionCalls);
     const get: RingraftClient['get'] = (...args) => this.get(...args);
-    const finds = new BucketFinds({ buckets, scans, checkOpen: () => this.checkOpen(), get });
-    this.find = (...args) => this.listed(finds.find(...args));
-    this.findCount = (...args) => this.counted(finds.findCount(...args));
-    this.findRank = (...args) => this.counted(finds.findRank(...args));
+    const finds = new BucketFinds({ buckets, scans, checkOpen: () => this.checkOpen(), get, reporter });
+    this.find = finds.find;
+    this.findCount = reporter?.counting(finds.findCount) ?? finds.findCount;
+    this.findRank = reporter?.counting(finds.findRank) ?? finds.findRank;
     listenForResults(context, senders);
-  }
-
-  private listed<Item>(items: AsyncGenerator<Item>): AsyncGenerator<Item> {
-    return this.reporter?.countListing(items) ?? items;
-  }
-
-  private counted<Result>(result: Promise<Result>): Promise<Result> {
-    return this.reporter?.countRangeRead(result) ?? result;
   }
 
   private wiringContextFor(options: ConnectOptions): WiringContext {
@@ -227,11 +220,11 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   }
 
   count(bucket: string, options: Omit<ScanOptions, 'keysOnly'> = {}): Promise<number> {
-    return this.counted(this.scans.count(bucket, options));
+    return this.scans.count(bucket, options);
   }
 
   scan(bucket: string, options: ScanOptions = {}): AsyncGenerator<ScanItem> {
-    return this.listed(this.scans.scan(bucket, options));
+    return this.scans.scan(bucket, options);
   }
 
   /** Refreshes the map in the background, one request at a time. It ignores errors: operations will report them. */

@@ -139,7 +139,7 @@ export function buildBulkWrites(
 export function buildScans(
   { deps, options: { cluster }, timeoutMs, onMapDoubted }: WiringContext,
   { administration, backlog, buckets, levels, reachability }: Senders,
-  client: Pick<BucketScansDeps, 'capture' | 'checkOpen' | 'batch'>,
+  client: Pick<BucketScansDeps, 'capture' | 'checkOpen' | 'batch' | 'reporter'>,
 ) {
   const onPageRefused = (): void => {
     onMapDoubted();

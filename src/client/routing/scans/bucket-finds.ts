@@ -28,6 +28,7 @@ import {
   toBytes,
   toScanItem,
 } from '../../core/index.js';
+import type { CallReporter } from '../call-reporter.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
 import { type BucketScans, withFirstPageBy } from './bucket-scans.js';
 import { exactMatches, inExactOrder } from './exact-finds.js';
@@ -37,6 +38,7 @@ export type BucketFindsDeps = {
   readonly scans: BucketScans;
   readonly get: RingraftClient['get'];
   readonly checkOpen: () => void;
+  readonly reporter: CallReporter | undefined;
 };
 
 /** An index from the cluster map and the range queried in it. `indexRange` is undefined if nothing can match. */
@@ -60,45 +62,51 @@ const toFoundItem = (pair: ScanPair): FoundItem => ({
 export class BucketFinds {
   constructor(private readonly deps: BucketFindsDeps) {}
 
-  readonly find = (...[name, where, options = {}]: Parameters<RingraftClient['find']>): AsyncGenerator<FoundItem> =>
+  readonly find: RingraftClient['find'] = (name, where, options = {}) =>
     startEagerly(() => this.findItems(name, copyCheckedRangeOptions(options, findOptions), parseWhere(where)));
 
   private async *findItems(name: string, options: FindOptions, selection: IndexSelection): AsyncGenerator<FoundItem> {
     this.deps.checkOpen();
     const limit = scanLimit(options);
     if (limit === 0) return;
-    const deadline = this.deps.scans.startDeadline(options);
-    let queryPlan = await this.resolveIndex(name, selection, deadline);
-    let yieldedCount = 0;
-    let lastPosition = emptyBytes;
-    // The first tie among the results. From there on, they are read with their values.
-    let tie: Buffer | undefined;
-    for (;;) {
-      try {
-        const isExact = tie !== undefined || needsValues(queryPlan, options);
-        const items = isExact
-          ? this.readExactly(queryPlan, options, limit + 1 - yieldedCount, tie)
-          : this.read(queryPlan, options, limit + 1, toFoundItem);
-        for await (const item of items) {
-          if (yieldedCount === limit) {
-            options.onMore?.(continuationTokenOf(lastPosition));
-            return;
+    this.deps.reporter?.onRangeRead();
+    try {
+      const deadline = this.deps.scans.startDeadline(options);
+      let queryPlan = await this.resolveIndex(name, selection, deadline);
+      let yieldedCount = 0;
+      let lastPosition = emptyBytes;
+      // The first tie among the results. From there on, they are read with their values.
+      let tie: Buffer | undefined;
+      for (;;) {
+        try {
+          const isExact = tie !== undefined || needsValues(queryPlan, options);
+          const items = isExact
+            ? this.readExactly(queryPlan, options, limit + 1 - yieldedCount, tie)
+            : this.read(queryPlan, options, limit + 1, toFoundItem);
+          for await (const item of items) {
+            if (yieldedCount === limit) {
+              options.onMore?.(continuationTokenOf(lastPosition));
+              return;
+            }
+            if (!isExact && sortsTies(queryPlan, options)) {
+              tie = tieOf(item.place as Buffer);
+              if (tie !== undefined) break;
+            }
+            yieldedCount++;
+            lastPosition = item.place as Buffer;
+            yield item;
           }
-          if (!isExact && sortsTies(queryPlan, options)) {
-            tie = tieOf(item.place as Buffer);
-            if (tie !== undefined) break;
-          }
-          yieldedCount++;
-          lastPosition = item.place as Buffer;
-          yield item;
+          if (isExact || tie === undefined) return;
+          queryPlan = this.withNextDeadline(queryPlan, options);
+        } catch (error) {
+          if (yieldedCount > 0 || !isBucketGone(error)) throw error;
+          tie = undefined;
+          queryPlan = await this.resolveIndex(name, selection, deadline, queryPlan);
         }
-        if (isExact || tie === undefined) return;
-        queryPlan = this.withNextDeadline(queryPlan, options);
-      } catch (error) {
-        if (yieldedCount > 0 || !isBucketGone(error)) throw error;
-        tie = undefined;
-        queryPlan = await this.resolveIndex(name, selection, deadline, queryPlan);
       }
+    } catch (error) {
+      this.deps.reporter?.onError(error);
+      throw error;
     }
   }
 

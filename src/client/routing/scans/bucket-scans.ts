@@ -45,6 +45,7 @@ import {
   unsupportedConsistencyError,
   withSizes,
 } from '../../core/index.js';
+import type { CallReporter } from '../call-reporter.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
 import { type LevelWait, featureLevelError as lacksFeature } from '../cluster-map/feature-gates.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
@@ -73,6 +74,7 @@ export type BucketScansDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly checkOpen: () => void;
   readonly onMapDoubted: () => void;
   readonly batch: RingraftClient['batch'];
+  readonly reporter: CallReporter | undefined;
 };
 
 /** Selects one node's replicas of the shards that start within these ring ranges. */
@@ -104,47 +106,53 @@ export class BucketScans {
   }
 
   private async *scanItems(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
-    const { buckets, checkOpen } = this.deps;
+    const { buckets, checkOpen, reporter } = this.deps;
     checkOpen();
-    const deadline = this.startDeadline(options);
-    const bounds = scanBounds(options);
-    const limit = scanLimit(options);
-    const isEmpty = bounds === undefined || limit === 0;
-    if (options.snapshot === true) checkSnapshotLevel(options);
-    const isSnapshotUnsupported = ({ merging }: MapBucket): boolean =>
-      merging !== undefined && options.snapshot === true;
-    if (options.filter !== undefined) await this.requireFilterSupport(options);
-    const cachedBucket = buckets.known(bucket);
-    // A scan that is empty or refused by the client reaches no node, so no node would report that the bucket is gone.
-    if (
-      cachedBucket !== undefined &&
-      (isLevelUnsupported(cachedBucket, options) || isSnapshotUnsupported(cachedBucket))
-    )
-      await buckets.confirm(deadline.nextStepMs);
-    else if (cachedBucket !== undefined && isEmpty) await buckets.renew(deadline.nextStepMs);
-    const mapBucket = await buckets.find(bucket, undefined, deadline.nextStepMs);
-    if (isSnapshotUnsupported(mapBucket)) throw snapshotUnsupportedError(mapBucket);
-    if (isEmpty) return;
-    let hasYielded = false;
-    const convert = (pair: ScanPair): ScanItem => {
-      hasYielded = true;
-      return toScanItem(pair);
-    };
-    const read = (
-      source: MapBucket,
-      effectiveOptions = withFirstPageBy(deadline, options),
-    ): AsyncGenerator<ScanItem> =>
-      effectiveOptions.snapshot === true && effectiveOptions[inSnapshot] === undefined
-        ? this.scanInNewSnapshot(source, effectiveOptions, (snapshotOptions) => read(source, snapshotOptions))
-        : this.read(source, bounds, limit, effectiveOptions, convert);
+    reporter?.onRangeRead();
     try {
-      yield* read(mapBucket);
+      const deadline = this.startDeadline(options);
+      const bounds = scanBounds(options);
+      const limit = scanLimit(options);
+      const isEmpty = bounds === undefined || limit === 0;
+      if (options.snapshot === true) checkSnapshotLevel(options);
+      const isSnapshotUnsupported = ({ merging }: MapBucket): boolean =>
+        merging !== undefined && options.snapshot === true;
+      if (options.filter !== undefined) await this.requireFilterSupport(options);
+      const cachedBucket = buckets.known(bucket);
+      // A scan that is empty or refused by the client reaches no node, so no node would report that the bucket is gone.
+      if (
+        cachedBucket !== undefined &&
+        (isLevelUnsupported(cachedBucket, options) || isSnapshotUnsupported(cachedBucket))
+      )
+        await buckets.confirm(deadline.nextStepMs);
+      else if (cachedBucket !== undefined && isEmpty) await buckets.renew(deadline.nextStepMs);
+      const mapBucket = await buckets.find(bucket, undefined, deadline.nextStepMs);
+      if (isSnapshotUnsupported(mapBucket)) throw snapshotUnsupportedError(mapBucket);
+      if (isEmpty) return;
+      let hasYielded = false;
+      const convert = (pair: ScanPair): ScanItem => {
+        hasYielded = true;
+        return toScanItem(pair);
+      };
+      const read = (
+        source: MapBucket,
+        effectiveOptions = withFirstPageBy(deadline, options),
+      ): AsyncGenerator<ScanItem> =>
+        effectiveOptions.snapshot === true && effectiveOptions[inSnapshot] === undefined
+          ? this.scanInNewSnapshot(source, effectiveOptions, (snapshotOptions) => read(source, snapshotOptions))
+          : this.read(source, bounds, limit, effectiveOptions, convert);
+      try {
+        yield* read(mapBucket);
+      } catch (error) {
+        if (hasYielded) throw error;
+        if (!isBucketGone(error)) deadline.rethrowWithCallTimeout(error);
+        const successor = await buckets.after(mapBucket, deadline.nextStepMs);
+        if (successor === undefined) throw error;
+        yield* read(successor);
+      }
     } catch (error) {
-      if (hasYielded) throw error;
-      if (!isBucketGone(error)) deadline.rethrowWithCallTimeout(error);
-      const successor = await buckets.after(mapBucket, deadline.nextStepMs);
-      if (successor === undefined) throw error;
-      yield* read(successor);
+      reporter?.onError(error);
+      throw error;
     }
   }
 

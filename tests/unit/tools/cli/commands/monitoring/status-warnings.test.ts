@@ -66,8 +66,8 @@ test('the newest backup that a node knows is shown, as a warning after 26 hours'
   };
   t.is(await lineOf(), undefined);
   t.is(await lineOf({}, { lastBackup: null }), 'last good backup: none recorded');
-  t.is(await lineOf({ lastBackup: null }, aged(40), aged(26)), 'last good backup: 26 h ago, in "/b/"');
-  t.is(await lineOf(aged(27)), 'warning: last good backup: 27 h ago, in "/b/"');
+  t.is(await lineOf({ lastBackup: null }, aged(40), aged(26)), 'last good backup: 1 d 2 h ago, in "/b/"');
+  t.is(await lineOf(aged(27)), 'warning: last good backup: 1 d 3 h ago, in "/b/"');
 });
 
 test('at a terminal, only what needs attention follows the verdict and the table', async (t) => {

@@ -33,10 +33,10 @@ test('node ls distinguishes up, silent and down, and shows when each node was la
     out.toString(),
     [
       'cluster test, 2 of 3 nodes up',
-      'NODE  STATE  ZONE  WEIGHT  REPLICAS  LEADERS  QUIET   MEMORY      LOG  VERSION  UPTIME   HEARD',
-      'n1    up     z1         1         1        1      0  96.0 MB  16.8 MB  1.2.3       1 h   30 ms',
-      'n2    up     z2         1         1        0      1  96.0 MB  16.8 MB  1.2.3       1 h   20 ms',
-      'n3    down   z3         1         -        -      -        -        -  -             -  900 ms',
+      'NODE  STATE  ZONE  WEIGHT  REPLICAS  LEADERS  QUIET   MEMORY      LOG  VERSION   UPTIME   HEARD',
+      'n1    up     z1         1         1        1      0  96.0 MB  16.8 MB  1.2.3    1 h 2 m   30 ms',
+      'n2    up     z2         1         1        0      1  96.0 MB  16.8 MB  1.2.3    1 h 2 m   20 ms',
+      'n3    down   z3         1         -        -      -        -        -  -              -  900 ms',
       '',
     ].join('\n'),
   );
@@ -164,10 +164,10 @@ test('with a manager: condition, liveness, disk and when it last heard each node
     out.toString(),
     [
       'cluster test, 2 of 3 nodes up, managed by n1',
-      'NODE  STATE  CONDITION   ZONE  WEIGHT  GROUPS  LEADERS      USED     FREE  VERSION  HEARD',
-      'n1    alive  up          z1         1       1        1  123.5 MB  20.0 GB  1.2.3     0 ms',
-      'n2    alive  draining 3  b          2       1        0         -  20.0 GB  1.2.3    40 ms',
-      'n3    dead   down        z3         1       3        -         -        -  -          1 m',
+      'NODE  STATE  CONDITION   ZONE  WEIGHT  GROUPS  LEADERS      USED     FREE  VERSION     HEARD',
+      'n1    alive  up          z1         1       1        1  123.5 MB  20.0 GB  1.2.3        0 ms',
+      'n2    alive  draining 3  b          2       1        0         -  20.0 GB  1.2.3       40 ms',
+      'n3    dead   down        z3         1       3        -         -        -  -        1 m 30 s',
       '',
     ].join('\n'),
   );
@@ -227,10 +227,10 @@ test('a terminal gets the words of status, in 80 columns', async (t) => {
     return (await kvctl(['node', 'ls', ...options], { client, isTTY: true, env })).out.toString();
   };
   t.deepEqual((await shown(managed())).split('\n').slice(1, -1), [
-    'NODE  STATE  CONDITION   ZONE  REPLICAS  LEADERS  DISK FREE  VERSION  HEARD',
-    'n1    up     -           z1           1        1    20.0 GB  1.2.3     0 ms',
-    'n2    up     draining 3  b            1        0    20.0 GB  1.2.3    40 ms',
-    'n3    down   down        z3           3        -          -  -          1 m',
+    'NODE  STATE  CONDITION   ZONE  REPLICAS  LEADERS  DISK FREE  VERSION     HEARD',
+    'n1    up     -           z1           1        1    20.0 GB  1.2.3        0 ms',
+    'n2    up     draining 3  b            1        0    20.0 GB  1.2.3       40 ms',
+    'n3    down   down        z3           3        -          -  -        1 m 30 s',
   ]);
   t.notRegex(await shown(clusterReporting(first(), second(), 'down')), /.{81}/);
   t.regex(await shown(managed(), '--wide'), /WEIGHT +REPLICAS .* DISK USED +DISK FREE /);

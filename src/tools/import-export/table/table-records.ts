@@ -384,6 +384,6 @@ class TableReader {
     }
     for (const text of this.nonRowDetector.notes()) notify(text);
     if (this.columns.storesRows && this.options.types === undefined)
-      notify('every cell is stored as text. To query numbers and booleans, import with --types auto');
+      notify('every cell is read as text. To query numbers and booleans, import with --types auto');
   }
 }

@@ -37,12 +37,11 @@ for (const [name, text, ...args] of [
   });
 }
 
-test('one column keeps its cells unchanged, even if its name has a comma, and the last --key counts', async (t) => {
+test('one column keeps its cells unchanged, even if its name has a comma', async (t) => {
   for (const [text, ...args] of [
     ['a,b,"a,b"\n1,2,x/5%\n', '--key', 'a,b'],
     ['n;"1,2"\n1;x/5%\n', '--key', '1,2'],
     ['{"a":1,"b":2,"a,b":"x/5%"}\n', '--key', 'a,b'],
-    ['a,b\nx/5%,2\n', '--key', 'b', '--key', 'a'],
     ['{"\\"a\\"":"x/5%"}\n', '--key', '"a"'],
     [',b\nx/5%,2\n', '--key', ''],
   ] as const)

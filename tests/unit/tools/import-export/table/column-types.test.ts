@@ -127,6 +127,6 @@ test('a row without a key does not affect the types, and is rejected for its key
 test('without --types all cells are text, and a note says so', async (t) => {
   const { json, err } = await column(['31', '9'], '');
   t.deepEqual(json, ['"31"', '"9"']);
-  t.regex(err, /every cell is stored as text.* import with --types auto\n/);
+  t.regex(err, /every cell is read as text.* import with --types auto\n/);
   t.notRegex((await column(['31'], '--value n')).err, /as text/);
 });

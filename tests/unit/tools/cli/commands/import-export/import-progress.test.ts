@@ -36,10 +36,13 @@ test('a refused import shows no progress, and a missing bucket is not blamed on 
     }
     const client = new FakeClient();
     client.failure = notInClusterError('test', 'bucket', 'people');
-    t.like(await kvctl(['import', file, '--key', 'id', '-b', 'people', '--cluster', 'test'], { client }), {
-      code: 3,
-      err:
-        'nothing was stored. To create the bucket, run `kvctl bucket create people`\n' +
-        'kvctl: NOT_FOUND: cluster test has no bucket "people"; `kvctl bucket ls` lists the buckets\n',
-    });
+    t.like(
+      await kvctl(['import', file, '--key', 'id', '--value', 'name', '-b', 'people', '--cluster', 'test'], { client }),
+      {
+        code: 3,
+        err:
+          'nothing was stored. To create the bucket, run `kvctl bucket create people`\n' +
+          'kvctl: NOT_FOUND: cluster test has no bucket "people"; `kvctl bucket ls` lists the buckets\n',
+      },
+    );
   }));

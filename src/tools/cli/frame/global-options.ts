@@ -11,7 +11,7 @@ export const defaultTimeout = '5s';
 
 export const globalOptions = {
   output: choice('Output format', outputFormats, { alias: 'o' }),
-  bucket: option('Bucket to use', { alias: 'b', default: 'default' }),
+  bucket: option('Bucket to use', { alias: 'b', default: 'default', selects: true }),
   server: option('NATS URL [default: the local cluster, otherwise from --config]', { alias: 's' }),
   cluster: option('Cluster name [default: from the configuration, or the only cluster on the server]'),
   config: option(

@@ -72,6 +72,7 @@ test('a line with a word that would be lost or misread is refused by its name, a
     'put a': /standard input is empty.* `kvctl put a ''`/,
     'del --prefix a -p b --yes': /--prefix is given more than once/,
     'del -yp a --prefix=b': /--prefix is given more than once/,
+    '-b users del a -b default': /--bucket is given more than once/,
     'put a --from-file x --fromFile /dev/null': /--from-file is given more/,
     'backup prune d --remove-cluster x --remove-cluster y': /--remove-cluster is given more/,
     'del a --purge true': /"true" is read as the value of --purge/,
@@ -105,6 +106,7 @@ test('a line with a word that would be lost or misread is refused by its name, a
 test('a doubt about a read, or an option without effect, is only a warning', async (t) => {
   for (const [line, expected, warning] of [
     ['keys -p a -p b', { code: 0, out: 'b\n' }, /--prefix is given more than once/],
+    ['-b users get a -b default', { code: 0, out: 'old' }, /--bucket is given more than once/],
     ['find age --count --rank a', { code: 0 }, /--rank has no effect/],
     ['elect primary --wait 5s', { code: 3 }, /--wait has no effect without a value/],
   ] as const) {
@@ -123,7 +125,7 @@ test('a doubt about a read, or an option without effect, is only a warning', asy
 });
 
 test('the last value of a repeated setting wins, and a line that loses no word is accepted', async (t) => {
-  t.like((await ran('-b x put k v -b y --ttl 1h --ttl 1s')).calls[0], { bucket: 'y', options: { ttlMs: 1000 } });
+  t.like((await ran('-b y put k v -b y --ttl 1h --ttl 1s')).calls[0], { bucket: 'y', options: { ttlMs: 1000 } });
   t.is((await ran('put k --value v')).stored, 'k=v');
   t.is((await ran('put k -- --key')).stored, 'k=--key');
   t.is((await ran('keys -p a --prefix a', ['a', 'b'])).out, 'a\n');

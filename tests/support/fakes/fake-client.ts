@@ -352,6 +352,7 @@ export type FakeRunResult = {
 
 export type FakeRunOptions = {
   readonly onInterruptTimeoutDisabled?: () => void;
+  readonly onConnect?: () => void;
   /** The content of a JetStream bucket. */
   readonly jetStream?: readonly JetStreamEntry[];
   /** Called with the connection settings with which it is read. */
@@ -425,6 +426,7 @@ export async function kvctl(argv: readonly string[], options: FakeRunOptions = {
     disableInterruptTimeout: () => options.onInterruptTimeoutDisabled?.(),
     connect: async (request) => {
       requests.push(request);
+      options.onConnect?.();
       return client;
     },
     openJetStream: () => Promise.reject(new Error('the fake has no JetStream stream')),

@@ -429,6 +429,13 @@ export class Context {
     return (await this.connectApplication())?.keyClient ?? this.connect();
   }
 
+  /** Rejects after Ctrl-C. The process may handle that signal only after the end of the input that it has cut short. */
+  async connectWriter(): Promise<KeyClient> {
+    const client = await this.connectKeyClient();
+    this.signal.throwIfAborted();
+    return client;
+  }
+
   /**
    * Watches the command's bucket: yields the current keys, or the changes since a resume token, then each new change
    * until the signal is aborted.

@@ -33,7 +33,7 @@ export async function prepareWrite(
 ): Promise<{ readonly client: KeyClient; readonly options: WriteOptions }> {
   const options = await parseWriteOptions(context, args, context.parseKey(names[0] as string));
   await refuseBucketAsKey(context, names);
-  return { client: await context.connectKeyClient(), options };
+  return { client: await context.connectWriter(), options };
 }
 
 export async function reportWritten(context: Context, key: Buffer, writeResult: PutResult): Promise<void> {

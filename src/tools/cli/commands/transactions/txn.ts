@@ -121,7 +121,7 @@ export const txn = defineCommand({
     if (parsed.requestId !== undefined && parsed.requestId !== requestId) {
       throw new RingraftError('BAD_REQUEST', '--request-id differs from the requestId of the JSON. Give only one');
     }
-    const client = await context.connectKeyClient();
+    const client = await context.connectWriter();
     const { request } = parsed;
     const options = { timeoutMs: context.timeoutMs, ...(requestId === undefined ? {} : { requestId }) };
     const result = await client.transact(context.args.bucket, request, options);

@@ -184,3 +184,13 @@ test('input that Ctrl-C may have cut short is not written', async (t) => {
     t.deepEqual(client.calls, [], line);
   }
 });
+
+test('a write is not sent if the signal comes after the end of the input, while kvctl connects', async (t) => {
+  for (const line of ['put a', 'append a', 'txn', 'del a', 'mset a 1 b 2']) {
+    const client = new FakeClient();
+    const interrupt = new AbortController();
+    const options = { client, input: [Buffer.from('del a')], signal: interrupt.signal };
+    const { code } = await kvctl(line.split(' '), { ...options, onConnect: () => interrupt.abort() });
+    t.deepEqual([code, client.calls], [130, []], line);
+  }
+});

@@ -264,6 +264,17 @@ t.test('SIGTERM lets a command clean up, and then ends it as that signal does', 
   await until('the bucket is removed', async () => !(await hasBucket()));
 });
 
+t.test('two signals at once, as from a closed terminal or from `timeout`, still let a command clean up', async (t) => {
+  const child = spawn(process.execPath, [kvctlPath, ...cluster.targetArgs, 'lock', 'twice', '--ttl', '1h']);
+  t.teardown(() => child.kill('SIGKILL'));
+  const isHeld = async () => (await cluster.output('lease', 'ls')).includes('{twice}');
+  await once(child.stdout, 'data');
+  t.ok(await isHeld());
+  for (const signal of ['SIGSTOP', 'SIGHUP', 'SIGTERM', 'SIGCONT'] as const) child.kill(signal);
+  await once(child, 'close');
+  t.notOk(await isHeld(), 'the lock is released');
+});
+
 t.test('a scan ends quietly when its reader has seen enough, in every form', async (t) => {
   // Several times what a pipe holds.
   const records = Array.from({ length: 8000 }, (_, at) => `{"key":"city${at}","value":"${'x'.repeat(50)}"}\n`).join('');

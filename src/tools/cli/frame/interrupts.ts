@@ -48,8 +48,8 @@ export class Interrupts {
       if (this.hasTimeout) setTimeout(() => this.exit(), stopTimeoutMs).unref();
       return;
     }
-    // Under npx one signal arrives twice: from the terminal, and passed on by npm.
-    if (this.hasTimeout || performance.now() - this.first.atMs >= duplicateSignalMs) this.exit();
+    // One request can arrive as two signals: from npx, from `timeout`, or from a terminal that closes and its shell.
+    if (performance.now() - this.first.atMs >= duplicateSignalMs) this.exit();
   }
 
   private exit(): never {

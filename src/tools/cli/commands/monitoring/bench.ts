@@ -146,7 +146,7 @@ export const bench = defineCommand({
   epilogue:
     "It needs an administrator's login, and uses a temporary bucket. With -b it uses that bucket instead, and leaves its keys there, under bench/.\n" +
     'With --rate, the row "due" measures latency from the time at which an operation was scheduled, and ' +
-    '"sent" from the time at which it was sent. Latencies cover only successful operations.',
+    '"sent" from the time at which it was sent. Latencies cover only successful operations. The exit code is 1 if every operation fails.',
   async run(context, args) {
     const { io, version } = context;
     const earlierRunPath = args.compareTo;
@@ -163,6 +163,7 @@ export const bench = defineCommand({
     const result = await (context.isOnCommandLine('bucket') ? measure : measureInTemporaryBucket)(context, options);
     if (result === undefined) return exitCodes.interrupted;
     await printResult(context, result, earlierRun === undefined ? undefined : compareRuns(earlierRun, result));
-    return result.isInterrupted ? exitCodes.interrupted : exitCodes.ok;
+    if (result.isInterrupted) return exitCodes.interrupted;
+    return result.ok === 0 && result.failed + result.unknown > 0 ? exitCodes.error : exitCodes.ok;
   },
 });

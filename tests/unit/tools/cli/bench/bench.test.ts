@@ -125,14 +125,19 @@ test('a run of two minutes compares its last minute with its first', async (t) =
   );
 });
 
-test('errors are counted by kind', async (t) => {
+test('errors are counted by kind, and fail the run only if no operation succeeds', async (t) => {
   const client = new FakeClient();
   client.failure = new RingraftError('TIMEOUT', 'no answer', { happened: 'unknown' });
   const clock = new VirtualClock();
   const argv = ['bench', '--rate', '100', '-S', '1', '--warmup', '0', '-o', 'json', '-b', 'default'];
   const { code, out } = await clock.until(kvctl(argv, { client, clock }));
-  t.is(code, 0);
+  t.is(code, 1);
   t.like(JSON.parse(out.toString()), { ok: 0, failed: 0, unknown: 100, errors: { TIMEOUT: 100 } });
+  clock.after(500, () => {
+    client.failure = undefined;
+  });
+  const recovered = await clock.until(kvctl(argv, { client, clock }));
+  t.deepEqual([recovered.code, Object.keys(JSON.parse(recovered.out.toString()).errors)], [0, ['TIMEOUT']]);
 });
 
 test('without -b the keys go to a temporary bucket, which is removed also after Ctrl-C or a failure', async (t) => {

@@ -212,12 +212,13 @@ function mayBeRefused(target: Target, argv: string[], orderedUses: Use[]) {
 }
 
 /** Whether a command that changes something may take the line for doubtful. */
-function mayBeDoubtful({ command }: Target, orderedUses: Use[]) {
+function mayBeDoubtful({ command }: Target, argv: string[], orderedUses: Use[]) {
   const isDoubtfulUse = ({ option, words: [typed = '', value = ''] }: Use) =>
     (option.kind === 'flag' && value !== '') ||
     (['-p', '-n'].includes(typed) && /^\d+$/.test(value)) ||
     (option.selects === true && orderedUses.filter((use) => use.option === option).length > 1);
-  return command.onlyReads !== true && (command.name === 'lock' || orderedUses.some(isDoubtfulUse));
+  const mayOptionFollowProgram = command.name === 'lock' && !argv.includes('--');
+  return command.onlyReads !== true && (mayOptionFollowProgram || orderedUses.some(isDoubtfulUse));
 }
 
 /** Of an option that joins only some values, the others have a meaning of their own. */
@@ -229,7 +230,7 @@ test('options in any position give the same command and arguments', async (t) =>
     const property = fc.property(draftOf(target).filter(isModelled), async (draft) => {
       const { argv, orderedUses } = spell(target, draft);
       const { code, calls, err } = await record(argv);
-      if (calls.length === 0 && err.includes('nothing was done: ') && mayBeDoubtful(target, orderedUses)) return;
+      if (calls.length === 0 && err.includes('nothing was done: ') && mayBeDoubtful(target, argv, orderedUses)) return;
       lineCount++;
       if (code === 2 && calls.length === 0 && mayBeRefused(target, argv, orderedUses)) return void refusalCount++;
       const call = { id: target.id, values: expectedValues(target, draft.operands, orderedUses) };

@@ -41,5 +41,5 @@ export const hiddenSteps: readonly HiddenStep[] = [
     after: /stop n2 --kill/,
     script: until("kvctl status 2>&1 | grep 'shards and the system shard have no majority'"),
   },
-  { page: 'docs/backup.md', after: /--release-locks$/, script: 'kvctl node ready --wait && kvctl status' },
+  { page: 'docs/backup.md', after: /--release-locks$/, script: `kvctl node ready --wait && ${until('kvctl status')}` },
 ];

@@ -4,6 +4,7 @@
  */
 import t from '#tap';
 import { readyCluster } from '../../support/cluster.js';
+import { until } from '../../support/until.js';
 
 const cluster = await readyCluster(t, { inProcess: true, shards: 2 });
 
@@ -54,6 +55,7 @@ t.test('a valid variable counts beside an invalid one', async (t) => {
 });
 
 t.test('status and node ls do not fail for a variable that is meant for something else', async (t) => {
-  t.ok((await ran('status', { KVCTL_V: '0.4', KVCTL_VERBOSE: '2' })).data.verdict);
+  const { data } = await until('the cluster is healthy', () => ran('status', { KVCTL_V: '0.4', KVCTL_VERBOSE: '2' }));
+  t.ok(data.verdict);
   t.equal((await ran('node ls', { KVCTL_W: '3' })).stderr, '');
 });

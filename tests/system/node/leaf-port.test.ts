@@ -31,9 +31,7 @@ const leafUrl = `nats://${cluster.nats.leafAddress}`;
 t.test('an open port is a warning in the log and in kvctl status', async (t) => {
   const warning = `the leafnode port ${leafUrl} accepts`;
   await cluster.untilLogged('n1', warning);
-  const { code, stdout } = await cluster.kvctl(['status']);
-  t.equal(code, 0);
-  t.match(stdout.toString(), `warning: n1: ${warning}`);
+  t.match(await until('the cluster is healthy', () => cluster.output('status')), `warning: n1: ${warning}`);
   const { nodes } = JSON.parse((await cluster.kvctl(['status', '--output', 'json'])).stdout.toString());
   t.same(nodes[0].openLeafPorts, [leafUrl]);
 });

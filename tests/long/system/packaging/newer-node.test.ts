@@ -9,6 +9,7 @@ import { packageRoot } from '../../../../src/base/index.js';
 import { install, npm, readJson, runCommand } from '../../../support/deployment/installed.js';
 import { isFullRun } from '../../../support/sampled.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
+import { until } from '../../../support/until.js';
 import { lastRelease, releasedBuild, releases } from '../../../upgrade/releases.js';
 
 const olderLines = isFullRun ? [20, 22, 24] : [20, 24];
@@ -28,7 +29,11 @@ async function visit(t: Test, { node, kvctl, home, engine }: Visit, keys: string
   mkdirSync(home, { recursive: true });
   try {
     const { stderr } = await run('up', '--shards', '4');
-    const { nodes }: { nodes: { engine: string }[] } = JSON.parse((await run('status', '-o', 'json')).stdout);
+    const status = await until('the cluster is healthy', async () => {
+      const result = await runCommand(home, node, kvctl, 'status', '-o', 'json');
+      return result.code === 0 && result;
+    });
+    const { nodes }: { nodes: { engine: string }[] } = JSON.parse(status.stdout);
     t.same(
       nodes.map((each) => each.engine),
       [engine, engine, engine],

@@ -2,9 +2,12 @@
  * Reports to the nodes what only a direct client can count. A node sees the pages of a scan and the attempts of a call, but
  * not how many calls they belong to, and nothing of a call that times out or names a missing bucket.
  */
-import { isRingraftError, supports, type Timer } from '../../base/index.js';
+import { type Clock, isRingraftError, supports, type Timer } from '../../base/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
 import { type CallReport, featureLevelOf, isRequestFailure, mapSubject } from '../../protocol/wire/index.js';
-import type { RoutingDeps } from './wiring.js';
+import type { RoutingTable } from './cluster-map/routing-table.js';
+
+type CallReporterDeps = { readonly bus: Bus; readonly clock: Clock; readonly routes: RoutingTable };
 
 /** A client sends at most one report in this time, and none while it has nothing to report. */
 const reportDelayMs = 1000;
@@ -14,7 +17,7 @@ export class CallReporter {
   private timer: Timer | undefined;
   private isClosed = false;
 
-  constructor(private readonly deps: RoutingDeps) {}
+  constructor(private readonly deps: CallReporterDeps) {}
 
   readonly onError = (error: unknown): void => {
     if (isRingraftError(error) && error.code !== 'CLOSED' && isRequestFailure(error)) this.count('failures');

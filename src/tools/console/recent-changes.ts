@@ -36,12 +36,8 @@ function settingText(_match: string, name: string, json: string): string {
   if (name.endsWith('Ms')) return `${name.slice(0, -2)} ${Number(json) > 0 ? formatDuration(Number(json)) : 'none'}`;
   if (/bytes/i.test(name) && Number(json) > 0) return `${name} ${formatExactSize(Number(json))}`;
   if (json === 'true' || json === 'false') return `${name} ${json === 'true' ? 'on' : 'off'}`;
-  return `${name} ${
-    json
-      .replaceAll(/["[\]{}]/g, '')
-      .replaceAll(':', ' ')
-      .replaceAll(',', ', ') || 'none'
-  }`;
+  const words = json.replaceAll('":', ' ').replaceAll(',"', ', ');
+  return `${name} ${words.replaceAll(/^[[{]|[\]}]$|"/g, '') || 'none'}`;
 }
 
 function entriesOf(change: MapChange): readonly RecentChange[] {

@@ -75,7 +75,12 @@ async function test(t: Test): Promise<void> {
 
   await cluster.signal('n1', 'SIGKILL');
   await untilMarked('Unreachable');
-  await page.locator('.card', { hasText: 'Nodes' }).getByRole('status').getByText('cannot reach any node').first().waitFor();
+  await page
+    .locator('.card', { hasText: 'Nodes' })
+    .getByRole('status')
+    .getByText('cannot reach any node')
+    .first()
+    .waitFor();
 
   for (const id of cluster.nodeIds) cluster.startNode(id);
   await untilMarked('Healthy');

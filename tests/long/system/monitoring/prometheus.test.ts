@@ -178,6 +178,11 @@ t.test('metrics, alerts and dashboard on a failing cluster', { skip }, async (t)
   await untilFired('RingraftNodeSilent', 'RingraftShardsShort', 'RingraftNoMargin');
   await works('fault', 'kill', 'n2', '--detach');
   await untilFired('RingraftShardsWithoutLeader', 'RingraftUnmanaged', 'RingraftWritesStopped');
+  await works('fault', 'kill', 'n1', '--detach');
+  await untilFired('RingraftAllNodesDown');
+  await works('down');
+  await untilFired('RingraftNatsUnreachable');
+  t.notOk((await prometheus.firingAlerts()).has('RingraftSilent'), 'the exporter is not blamed');
   await exporter.stop();
   await untilFired('RingraftSilent');
 

@@ -143,7 +143,7 @@ test('changes of the map have a verb and no internal terms, and equal steps are 
     },
     {
       kind: 'bucketChanged',
-      summary: 'bucket locks (8): ttlMs=255600000, maxBytes=1048576, mode="available"',
+      summary: 'bucket locks (8): ttlMs=255600000, maxBytes=1048576, mirror={"from":"nats://a:4222","bucket":"b"}',
       buckets,
     },
   ] as const;
@@ -156,6 +156,6 @@ test('changes of the map have a verb and no internal terms, and equal steps are 
     '4 chose n3 to lead all shards, and n1 to take over if it fails',
     '6 spread the leaders over the nodes, because one node could not keep up',
     "7 changed the cluster's settings: downAfter 90s, rebalance off, leaderZones a, b",
-    '8 changed bucket locks: ttl 71h, maxBytes 1MiB, mode available',
+    '8 changed bucket locks: ttl 71h, maxBytes 1MiB, mirror from nats://a:4222, bucket b',
   ]);
 });

@@ -48,7 +48,7 @@ export function clusterGauges(health: ClusterHealth, view: ClusterView | undefin
 }
 
 /** A scrape waits for the map and then for the nodes, and stays below Prometheus' default timeout of ten seconds. */
-const maxRequestTimeoutMs = 3000;
+const maxRequestTimeoutMs = 2000;
 
 /** Returns the handler of scrapes. An outage is a result too, with gauges that tell NATS and the nodes apart as its cause. */
 export function clusterScraper(client: RingraftClient, cluster: string, timeoutMs: number): () => Promise<TextPage> {

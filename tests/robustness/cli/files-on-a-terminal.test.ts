@@ -23,7 +23,7 @@ t.test('rows that are put aside are shown on a terminal, and exact in a file', {
         env,
         encoding: 'utf8',
       });
-      t.equal(status, 8, error?.message ?? 'the import is partial');
+      t.equal(status, 0, error?.message ?? 'the import ends well');
       return stdout;
     };
     const shown = onTerminal('/dev/tty');

@@ -92,7 +92,7 @@ t.test('a value of the wrong kind is refused with its line, or put aside', async
   t.equal(code, 2);
   t.match(stderr, /line 2, key "b": a value in a bucket of counters must be an integer, not much/);
   const aside = join(cluster.directory, 'aside.ndjson');
-  t.equal((await cluster.kvctl(['import', '-b', 'counter', path, '--skip-errors', aside])).code, 8);
+  await kvctl('import', '-b', 'counter', path, '--skip-errors', aside);
   t.equal((await kvctl('get', '-b', 'counter', 'k1')).trim(), '3');
 });
 

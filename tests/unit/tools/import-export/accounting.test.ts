@@ -55,13 +55,13 @@ test('an import and its dry run exit as partial if, and only if, something of th
     [`key,value\n${distantRepeat}`, ['--if-absent'], 8],
     ['{"key":"a","value":1}\n{"key":"a","value":2}\n', [], 8],
     ['{"a":1,"a":2}', [], 8],
-    ['key,value\na,1\nb\n', skipping, 8],
+    ['key,value\na,1\nb\na,2\n', skipping, 8],
     [leased, [], 8],
     [etcdWith('{"key":"Yg==","value":"Mg=="}', 3), [], 8],
     ['[{"key":"a","flags":7,"value":"MQ=="}]', [], 8],
     [leased, ['--prefix', 'a'], 0],
     ['key,value\na,1\nb,1\nb,2\n', ['--prefix', 'a'], 0],
-    ['key,value\na,1\n', skipping, 0],
+    ['key,value\na,1\nb\n', skipping, 0],
     ['key,value\nold,1\nnew,2\n', ['--if-absent'], 0],
     ['key,value,expiresAtMs\na,1,1\n', [], 0],
   ] as const) {
@@ -204,8 +204,8 @@ test('whatever a table holds, each of its lines is stored or put aside', async (
   const tail = fc.string({ unit: fc.constantFrom('v', '"', ',', ' '), maxLength: 5 });
   const check = async (tails: readonly string[]): Promise<void> => {
     const lines = tails.map((text, at) => `<${at}>,${text}`);
-    const { code, err, stored, summary } = await runImport(`key,value\n${lines.join('\n')}`, skipping);
-    t.is(code, summary?.putAside === 0 ? 0 : 8, err);
+    const { code, err, stored } = await runImport(`key,value\n${lines.join('\n')}`, skipping);
+    t.is(code, 0, err);
     const putAside = asideText().split('\n');
     const all = JSON.stringify(stored);
     for (const [at, line] of lines.entries()) t.not(putAside.includes(line), all.includes(`<${at}>`), line);
@@ -261,7 +261,7 @@ test('the file of --skip-errors holds the wrong rows of the last run, and nothin
   t.is((await run('', path, '--dry-run')).code, 0);
   t.deepEqual(contents(), [data]);
   t.regex((await run(wrong, '--dry-run')).err, /the previous content of .*jan\.csv was moved to .*jan\.csv\.~1~/);
-  t.is((await run(wrong)).code, 8);
+  t.is((await run(wrong)).code, 0);
   t.deepEqual(contents(), [wrong, data]);
   t.is((await run('key,value\nfeb,2\n')).code, 0);
   t.deepEqual(contents(), ['', data, wrong]);

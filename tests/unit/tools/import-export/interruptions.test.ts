@@ -127,7 +127,7 @@ test('invalid records are put aside verbatim, with the heading, and can be read 
     '--skip-errors',
     path,
   ]);
-  t.is(code, 8, err);
+  t.is(code, 0, err);
   t.deepEqual([...client.entries.keys()], ['a', 'c']);
   t.is(readFileSync(path, 'utf8'), `key,value\nb,1,2\n,2\n${'x'.repeat(101)},3\n`);
   t.regex(

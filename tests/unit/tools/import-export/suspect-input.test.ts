@@ -75,7 +75,7 @@ const filesWithoutKey = ['[{"id":1,"n":"x"},{"id":2,"n":"y"}]', '[{"id":1}]', ro
 test('--skip-errors continues past any number of JSON rows without a key, and suggests --key', async (t) => {
   for (const text of filesWithoutKey) {
     const { code, err } = await run(text, skipping());
-    t.deepEqual([code, err.match(/kvctl import .*--key id/g)?.length], [8, 1], err);
+    t.deepEqual([code, err.match(/kvctl import .*--key id/g)?.length], [0, 1], err);
   }
   const { summary } = await runImport(`${rowsWithoutKey}{"key":"a","value":"1"}\n{"id":1}\n`, skipping().split(' '));
   t.like(summary, { read: 1202, stored: 1, putAside: 1201 });
@@ -90,9 +90,9 @@ test('JSON that needs --key stops with one command', async (t) => {
     }
   }
   const firstIsBad = '{"id":1}\n{"key":"a","value":"1"}\n{"id":2}\n';
-  t.like(await run(firstIsBad, skipping()), { code: 8, keys: ['a'] });
+  t.like(await run(firstIsBad, skipping()), { code: 0, keys: ['a'] });
   t.is((await run(firstIsBad, '--dry-run')).err.match(/kvctl import /g)?.length, 1);
-  t.is((await run('{"key":"a","value":"1","other":1}\n', skipping())).code, 8);
+  t.is((await run('{"key":"a","value":"1","other":1}\n', skipping())).code, 0);
 });
 
 const column = (cells: string, args: string) =>

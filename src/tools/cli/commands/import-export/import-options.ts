@@ -135,7 +135,8 @@ that count lines. A missing column, a record above 8 MiB or a wrong encoding alw
 
 Exit code 8:
   The import, or its dry run, reached the end but did not keep everything: rows share a key, \
---skip-errors rejected records, or the source has data that cannot be imported, such as Redis hashes.
+or the source has data that cannot be imported, such as Redis hashes. The records that --skip-errors copies to its \
+file count as kept.
 
 With -o json, the rows in "read" are divided among these fields:
   stored      supplied the final value of a key

@@ -283,7 +283,6 @@ function rowBalanceOf(
   const repeated = counts.stored + counts.replaced + counts.present - keyCount;
   if (distinctKeys.failure !== undefined)
     losses.add(`repeated keys may have gone unnoticed, because TMPDIR is not writable (${distinctKeys.failure})`);
-  if (putAside > 0) losses.add(`${pluralize(putAside, 'record')} rejected`);
   if (repeated > 0) losses.add(`${pluralize(repeated, 'row')} dropped for a repeated key`);
   if (repeated > 0 && key !== undefined)
     notes.push(`--key is not unique. To keep every row, add a column to it: --key ${shellQuote(`${key},COLUMN`)}`);

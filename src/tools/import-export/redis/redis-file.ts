@@ -93,10 +93,11 @@ async function* readStringKeys(dump: RedisDump, options: RedisOptions): AsyncGen
         if (isExpired) await skippedKeys.writeToFile(dumpKey, 'expired');
         if (typeof value !== 'number' && dumpKey.keyBytes === undefined)
           yield { key, value, expiresAtMs, isExpiryStated: true, line: keyNumber };
-        else
-          yield isExpired
-            ? { key, value: emptyBytes, expiresAtMs, line: keyNumber }
-            : oversizedRecord(dumpKey, keyNumber);
+        else if (isExpired) yield { key, value: emptyBytes, expiresAtMs, line: keyNumber };
+        else {
+          onLost?.(key);
+          yield oversizedRecord(dumpKey, keyNumber);
+        }
       }
     }
     await file?.finish();
@@ -105,7 +106,11 @@ async function* readStringKeys(dump: RedisDump, options: RedisOptions): AsyncGen
     await file?.abandon();
   }
   for (const text of skippedKeys.notes()) notify(text);
-  if (dump.functionLibraries > 0) notify(`skipped the dump's function libraries (${dump.functionLibraries})`);
+  if (dump.functionLibraries > 0) {
+    // They have no key, so any `--prefix` excludes them.
+    onLost?.(emptyBytes);
+    notify(`skipped the dump's function libraries (${dump.functionLibraries})`);
+  }
   if (dump.isAppendOnlyBase) {
     notify('this is the base of an append-only file, so it lacks all writes since that file was last rewritten');
   }

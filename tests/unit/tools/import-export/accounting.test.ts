@@ -247,6 +247,10 @@ test('rows can be put aside into the file that is being imported', async (t) => 
   t.is(readFileSync(path, 'utf8'), 'key,value\n,1\n');
   t.deepEqual(readdirSync(place), ['bad.csv', 'bad.csv.~1~']);
   t.is(readFileSync(`${path}.~1~`, 'utf8'), `key,value\n${rows.join('')},1\n`);
+  const repeated = 'key,value\na,1\na,2\n,3\n';
+  writeFileSync(path, repeated);
+  t.is((await runImport('', [path, '--skip-errors', path])).code, 8);
+  t.is(readFileSync(path, 'utf8'), repeated, 'a partial import does not replace its input');
 });
 
 test('the file of --skip-errors holds the wrong rows of the last run, and nothing that it held before is lost', async (t) => {

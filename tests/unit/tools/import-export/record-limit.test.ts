@@ -127,6 +127,8 @@ test('a Redis string beyond the limit is neither read nor decompressed, and --pr
   t.like(small, { value: Buffer.from('v') });
   const { code, err } = await kvctl(['import', '--prefix', 's'], { client: new FakeClient(), input: [dump] });
   t.is(code, 0, err);
+  const skipping = await kvctl(['import', '--skip-errors', '/dev/null'], { client: new FakeClient(), input: [dump] });
+  t.is(skipping.code, 8, 'the rejects file gets only the length of such a value');
 });
 
 test('a Redis key beyond the limit is a bad record, and does not end an import that leaves it out', async (t) => {

@@ -259,9 +259,10 @@ async function runImportJob(
     distinctKeys.close();
     for (const text of report.notes) err.write(`${escapeKeepingLines(text)}\n`);
     const hasAllRows = !args.dryRun && selection.fromLine === 1 && selection.prefix === undefined;
+    const hasLosses = report.losses.size > 0;
     const isOk = exitCode === exitCodes.ok;
     const hasReadNothing = report.rowLedger.isEmpty && !(isOk && (args.file ?? args.fromNatsKv) !== undefined);
-    await rejectsFile?.close(err, { hasStoredAll: isOk && hasAllRows, hasReadNothing });
+    await rejectsFile?.close(err, { hasStoredAll: isOk && hasAllRows && !hasLosses, hasReadNothing });
   }
 }
 

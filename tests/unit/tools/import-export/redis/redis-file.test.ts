@@ -56,7 +56,10 @@ async function imported(bytes: Buffer, ...argv: string[]) {
 test('a dump with keys that are not imported exits as partial, unless an option excludes them', async (t) => {
   const hash = saved(database(0), typed(0, 'a', text('1')), typed(4, 'h', length(1), text('f'), text('v')));
   const databases = saved(database(0), typed(0, 'a', text('1')), database(1), typed(0, 'b', text('2')));
+  const functions = saved(Buffer.of(245), text('#!lua name=f'), database(0), typed(0, 'a', text('1')));
   for (const [dump, args, code] of [
+    [functions, [], 8],
+    [functions, ['--prefix', 'a'], 0],
     [hash, [], 8],
     [hash, ['--dry-run'], 8],
     [hash, ['--prefix', 'a'], 0],

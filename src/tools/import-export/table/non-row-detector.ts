@@ -2,7 +2,8 @@
  * Recognizes the comments and footers among the rows of a table.
  *
  * Invariant: a line that is a valid row is skipped only if an option says so, if it is a comment like those above the
- * table, or if it has the sums of the columns. Any other suspicious line is imported, and named in a note.
+ * table and does not look like a whole row, or if it has the sums of the columns. Any other suspicious line is rejected,
+ * or is imported and named in a note.
  */
 import { pluralize, shellQuote } from '../../../base/text/index.js';
 import type { TextWindow } from '../files/text-window.js';

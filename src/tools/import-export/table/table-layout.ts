@@ -55,6 +55,8 @@ export type TableLayout = {
   readonly hasComments: boolean;
   /** Whether `--skip-lines` skipped a `#` comment. Later ones are then recognized if they cannot be rows. */
   readonly hasSkippedComments: boolean;
+  /** The line of the header, or else of the first row. */
+  readonly firstLine: number;
   /** The delimiter that an option or the file has declared. */
   readonly declaredDelimiter: string | undefined;
   /** The first rows of the file, including titles, comments and the header. */
@@ -143,6 +145,7 @@ export async function readLayout(window: TextWindow, userOptions: LayoutOptions)
     hasSkippedComments,
     delimiter: firstRow.delimiter,
     header: hasHeader ? firstRow : undefined,
+    firstLine: firstRow.line,
     delimiterLine,
     declaredDelimiter: options.delimiter,
     names,

@@ -9,7 +9,7 @@ import { pluralize } from '../../../base/text/index.js';
 import { isFullWebPage, looksLikeMarkup } from '../files/input.js';
 import { TextWindow } from '../files/text-window.js';
 import type { ImportSource, ParsedRecord } from '../record.js';
-import { badRecord, errorAtLine, withAdvice } from '../record-errors.js';
+import { badRecord, errorAtLine, quotedExcerpt, withAdvice } from '../record-errors.js';
 import { maxRecordTextLength, recordTooLongError } from '../record-limits.js';
 import { NonRowDetector } from './non-row-detector.js';
 import { possibleStyles, type QuotingStyle, quotingEvidence, stylesFittingRow } from './tab-quoting.js';
@@ -103,8 +103,9 @@ class TableReader {
     const hasLineFeeds =
       header === undefined ? window.text.includes('\n', window.offset) : window.text[header.next - 1] === '\n';
     const laterNames = header?.cells.slice(1).filter(Boolean) ?? [];
-    const isPadded =
-      options.delimiter === undefined && laterNames.length > 0 && laterNames.every((name) => name?.[0] === ' ');
+    // A space inside quotation marks belongs to the name.
+    const mayBePadded = options.delimiter === undefined && header?.source.includes(`${delimiter}"`) === false;
+    const isPadded = mayBePadded && laterNames.length > 0 && laterNames.every((name) => name?.[0] === ' ');
     this.dialect = { delimiter, quoting: options.quoting ?? (isQuoted ? 'csv' : 'none'), hasLineFeeds, isPadded };
     this.mustDetectQuoting = options.quoting === undefined && !isQuoted;
     this.isQuotingDecided = !this.mustDetectQuoting;
@@ -182,6 +183,12 @@ class TableReader {
         line,
         `a quotation mark in this comment encloses ${row.lines} lines, which may be rows. ${advice}`,
       );
+    }
+    if (isComment && row.cells.length === columns.namedWidth && (row.cells.length > 1 || /^#\w/.test(source))) {
+      const advice = `To skip it, add --comment '#'. To import it, add --skip-lines ${this.layout.firstLine - 1}`;
+      const error = errorAtLine(line, `${quotedExcerpt(source)} may be a comment or a row. ${advice}`);
+      group.push({ line, source, error });
+      return;
     }
     if (isComment || columns.isRepeatedHeader(row.cells, line)) {
       this.options.onSkipped?.(isComment ? 'comment' : 'repeated heading', 1);

@@ -69,6 +69,21 @@ test('a comment with a quoted cell of several lines stops the import, because it
   }
 });
 
+test('a line that is both a comment like those above the table and a whole row is not dropped', async (t) => {
+  for (const [text, key] of [
+    ['# Survey\nid,n\na,1\n# of seats,12\n', '# of seats'],
+    ['# Colours\nid\na\n#fff\n', '#fff'],
+  ] as const) {
+    const { code, err } = await run(text, '--key id');
+    t.is(code, 2, err);
+    t.regex(err, /line 4: .* may be a comment or a row\. .*--comment '#'.*--skip-lines 1/);
+    t.like(await run(text, '--key id --comment #'), { code: 0, keys: ['a'] });
+    t.like(await run(text, '--key id --skip-lines 1'), { code: 0, keys: ['a', key] });
+    t.like(await run(text, `--key id ${skipping()}`), { code: 0, keys: ['a'] });
+  }
+  t.like(await run('# Hosts\nid\na\n#\n# Spare\nb\n', '--key id'), { code: 0, keys: ['a', 'b'] });
+});
+
 const rowsWithoutKey = Array.from({ length: 1200 }, (_, id) => `{"id":${id}}\n`).join('');
 const filesWithoutKey = ['[{"id":1,"n":"x"},{"id":2,"n":"y"}]', '[{"id":1}]', rowsWithoutKey];
 

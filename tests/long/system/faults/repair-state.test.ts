@@ -59,7 +59,7 @@ t.test(
       );
     }
     const shown = await cluster.kvctl(['status', '-o', 'json']);
-    t.equal(shown.code, 1, 'kvctl status: not well');
+    t.equal(shown.code, 5, 'kvctl status: down');
     const { nodes } = JSON.parse(shown.stdout.toString());
     t.match(nodes[2], {
       id: 'n3',

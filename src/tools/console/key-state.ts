@@ -1,7 +1,7 @@
 /** Describes the state of a key to a page, with the versions to which the page's writes refer. Pure. */
 import { createHash } from 'node:crypto';
 import { fromJsonBytes, type JsonBytes } from '../../base/index.js';
-import type { GetResult } from '../../client/core/index.js';
+import type { LookUpResult } from '../../client/core/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import { keyDisplayName, toDisplayValue } from './key-display.js';
 import { type FieldState, type KeyState, missingKeyVersion, type ValueKind, valueKindOf } from './messages/keys.js';
@@ -31,10 +31,10 @@ function fieldStateOf([name, json]: readonly [string, FieldJson]): FieldState {
   };
 }
 
-export function keyStateOf({ merging }: MapBucket, key: Buffer, readEntry: GetResult | undefined): KeyState {
+export function keyStateOf({ merging }: MapBucket, key: Buffer, { item, quorum, maybeStale }: LookUpResult): KeyState {
   const kind = valueKindOf(merging?.kind ?? null);
   // A flag that does not exist reads as `false`.
-  const entry = kind === 'flag' && String(readEntry?.value) === 'false' ? undefined : readEntry;
+  const entry = kind === 'flag' && String(item?.value) === 'false' ? undefined : item;
   const values = entry === undefined ? [] : (entry.siblings ?? [entry.value]);
   return {
     id: key.toString('base64url'),
@@ -43,6 +43,8 @@ export function keyStateOf({ merging }: MapBucket, key: Buffer, readEntry: GetRe
     version: entry === undefined ? missingKeyVersion : versionOf(entry.revision, values),
     revision: entry?.revision ?? 0,
     expiresAtMs: entry?.expiresAtMs ?? null,
+    // No read of a leaderless bucket is linearizable, so there the quorum decides.
+    maybeStale: quorum === undefined ? maybeStale : quorum === 'missed',
     shown: values.map(toDisplayValue),
     members: entry && kind === 'set' ? JSON.parse(String(entry.value)) : [],
     fields: entry && kind === 'map' ? Object.entries<FieldJson>(JSON.parse(String(entry.value))).map(fieldStateOf) : [],

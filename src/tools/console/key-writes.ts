@@ -7,7 +7,7 @@
  *    `newest` value or a map's field that is written between the read and the write can still be lost.
  * 2. A request id is applied at most once, however often a page sends it.
  */
-import { assertNever, isRingraftError, RingraftError } from '../../base/index.js';
+import { assertNever, isRingraftError, majorityOf, RingraftError } from '../../base/index.js';
 import { parseDuration } from '../../base/text/index.js';
 import {
   leaseOptionsOf,
@@ -50,8 +50,8 @@ const strongestRead = ({ bucket, replication, timeoutMs }: Target): ReadOptions 
 
 async function readCurrent(target: Target, options = strongestRead(target)) {
   const { client, bucket, key } = target;
-  const { item, ...served } = await client.lookUp(bucket.name, key, options);
-  return { ...served, current: keyStateOf(bucket, key, item) };
+  const read = await client.lookUp(bucket.name, key, options);
+  return { ...read, current: keyStateOf(bucket, key, read) };
 }
 
 /** Where the last write wins, a write from a minority would discard the values that only the other replicas have. */
@@ -61,12 +61,13 @@ async function readForComparison(target: Target, request: Request) {
   const isLastWriteWins = bucket.merging?.kind === 'newest' || bucket.merging?.kind === 'map';
   const needsMajority = isLastWriteWins && replacingOperations.includes(request.op);
   if (read.quorum !== 'missed' || !needsMajority || isConflict(request, read.current)) return read;
-  const readQuorum = Math.floor(replication / 2) + 1;
-  return readCurrent(target, { readQuorum, strict: true, timeoutMs }).catch((cause: unknown) => {
-    if (!isRingraftError(cause, 'NO_QUORUM')) throw cause;
-    const message = `nothing was written: a majority of the key's replicas cannot be read, and may have a newer value. Try again later, or overwrite it with kvctl`;
-    throw new RingraftError('NO_QUORUM', message, { cause });
-  });
+  return readCurrent(target, { readQuorum: majorityOf(replication), strict: true, timeoutMs }).catch(
+    (cause: unknown) => {
+      if (!isRingraftError(cause, 'NO_QUORUM')) throw cause;
+      const message = `nothing was written: a majority of the key's replicas cannot be read, and may have a newer value. Try again later, or overwrite it with kvctl`;
+      throw new RingraftError('NO_QUORUM', message, { cause });
+    },
+  );
 }
 
 /** A put keeps the key's lease, and its TTL unless `ttl` is given. A blank `ttl` means the bucket's. */
@@ -78,11 +79,13 @@ async function withLifetime(target: Target, ttl: string | undefined, options: Wr
   return { ...options, ...lease, ...(ttl.trim() !== '' && { ttlMs: parseDuration(ttl) }) };
 }
 
-async function prepare(target: Target, request: Request, options: WriteOptions): Promise<Send> {
+async function prepare(target: Target, request: Request, current: KeyState, options: WriteOptions): Promise<Send> {
   const { client, key, timeoutMs } = target;
-  const { bucket } = request;
+  const { bucket, field } = request;
+  // A counter, set or flag that a put replaces has no lifetime that a value could keep.
+  const replacesValue = field === undefined || fieldOf(current, field).kind === 'value';
   const preparePut = async (value: Buffer, ttl?: string): Promise<Send> => {
-    const putOptions = await withLifetime(target, ttl, options);
+    const putOptions = await withLifetime(target, replacesValue ? ttl : (ttl ?? ''), options);
     return () => client.put(bucket, key, value, putOptions);
   };
   switch (request.op) {
@@ -131,7 +134,7 @@ async function sendWrite(target: Target, request: Request, send: Send, isRepeat 
     // A shard recognizes the request id. A leaderless bucket would apply the write twice, so the user must decide.
     const repeat = async (): Promise<Attempt> =>
       target.bucket.mode === 'leaderless'
-        ? { outcome: { type: 'conflict', current: (await readCurrent(target)).current }, repeat }
+        ? { outcome: { type: 'conflict', current: (await readCurrent(target)).current } }
         : sendWrite(target, request, send, true);
     return { error, repeat };
   }
@@ -148,7 +151,7 @@ async function firstAttempt(deps: ConsoleDeps, request: Request): Promise<Attemp
   if (isConflict(request, current)) return { outcome: { type: 'conflict', current } };
   const condition = context === undefined ? { ifRevision: current.revision, requestId } : { context };
   const options = { ...condition, ...(field !== undefined && { field }), timeoutMs };
-  return sendWrite(target, request, await prepare(target, request, options));
+  return sendWrite(target, request, await prepare(target, request, current, options));
 }
 
 export class KeyWriter {
@@ -172,6 +175,9 @@ export class KeyWriter {
 
   private async attemptAfter(previous: Promise<Attempt['repeat']> | undefined, request: Request): Promise<Attempt> {
     const repeat = await previous;
-    return (repeat?.() ?? firstAttempt(this.deps, request)).catch((error: unknown) => ({ error, repeat }));
+    return {
+      repeat,
+      ...(await (repeat?.() ?? firstAttempt(this.deps, request)).catch((error: unknown) => ({ error }))),
+    };
   }
 }

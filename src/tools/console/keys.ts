@@ -1,7 +1,7 @@
 /** The console's read requests: a page of keys, one value, its versions, and a value as a download. */
 import type { ServerResponse } from 'node:http';
 import { keyAfter, RingraftError } from '../../base/index.js';
-import type { GetResult } from '../../client/core/index.js';
+import type { LookUpResult } from '../../client/core/index.js';
 import { sendJson } from './bodies.js';
 import type { ConsoleDeps } from './deps.js';
 import { keyDisplayName, keyRow, keyVersionRow } from './key-display.js';
@@ -39,11 +39,11 @@ export async function sendKeys(
   sendJson(response, 200, { rows, more: hasMore } satisfies KeyPage);
 }
 
-const fetchEntry = (
+const lookUp = (
   { client, timeoutMs }: ConsoleDeps,
   { bucket, key, revision, field }: ConsoleQueryFields['file'],
-): Promise<GetResult | undefined> =>
-  client.get(bucket, decodeKeyId(key), {
+): Promise<LookUpResult> =>
+  client.lookUp(bucket, decodeKeyId(key), {
     timeoutMs,
     ...(field !== undefined && { field }),
     ...(revision !== undefined && { revision: Number(revision) }),
@@ -51,8 +51,8 @@ const fetchEntry = (
 
 /** A key that does not exist has a state too, because a write can refer to it. */
 export async function describeKey(deps: ConsoleDeps, query: ConsoleQueryFields['value']): Promise<KeyState> {
-  const entry = await fetchEntry(deps, query);
-  return keyStateOf(await deps.client.bucketNamed(query.bucket), decodeKeyId(query.key), entry);
+  const read = await lookUp(deps, query);
+  return keyStateOf(await deps.client.bucketNamed(query.bucket), decodeKeyId(query.key), read);
 }
 
 /** Sends the retained versions of a key, newest first. */
@@ -71,7 +71,7 @@ export async function sendValueAsDownload(
   response: ServerResponse,
 ): Promise<void> {
   const key = decodeKeyId(query.key);
-  const entry = await fetchEntry(deps, query);
+  const { item: entry } = await lookUp(deps, query);
   if (entry === undefined) throw new RingraftError('NOT_FOUND', `key ${keyDisplayName(key)} no longer exists`);
   const bytes = (entry.siblings ?? [entry.value])[Number(query.value ?? 0)];
   if (bytes === undefined)

@@ -101,6 +101,8 @@ export type FieldState = {
 
 export type KeyState = FieldState &
   Pick<KeyRow, 'id' | 'revision' | 'expiresAtMs'> & {
+    /** Whether the read may have missed a write: it had no leader or quorum, or its bucket allows stale reads. */
+    readonly maybeStale: boolean;
     /** All fields of a map. */
     readonly fields: readonly FieldState[];
   };

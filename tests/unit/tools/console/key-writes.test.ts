@@ -100,6 +100,38 @@ test('a field of a map conflicts only with changes of that field', async (t) => 
   t.like(writes, [{ field: 'name', keepLifetime: true }, { field: 'other' }]);
 });
 
+test('a value replaces a field of another kind, which has no lifetime to keep', async (t) => {
+  const { store, write, writes } = await consoleOf(t, 'map');
+  const shown = await store('{"count":5,"set":["a"],"flag":true}');
+  for (const { name: field, version } of shown.fields) await write(version, { ...put, field });
+  t.deepEqual(
+    writes.map(({ keepLifetime }) => keepLifetime),
+    [undefined, undefined, undefined],
+  );
+});
+
+test("a TTL that is entered replaces the key's, and a blank one leaves it to the bucket", async (t) => {
+  const { store, write, writes } = await consoleOf(t);
+  const { version } = await store('a');
+  for (const ttl of ['1m', ' ']) await write(version, { ...put, ttl });
+  t.like(writes, [
+    { ttlMs: 60_000, keepLifetime: undefined },
+    { ttlMs: undefined, keepLifetime: undefined },
+  ]);
+});
+
+test('a value that was read without a quorum or a leader is marked, even if it is missing', async (t) => {
+  const leaderless = await consoleOf(t, 'siblings');
+  t.like(await leaderless.store('a'), { maybeStale: false });
+  leaderless.cluster.quorum = 'missed';
+  t.like(await leaderless.store(undefined), { maybeStale: true });
+  const { client, store } = await consoleOf(t);
+  t.like(await store('a'), { maybeStale: false });
+  const { lookUp } = client;
+  client.lookUp = async (...args) => ({ ...(await lookUp(...args)), maybeStale: true });
+  t.like(await store('a'), { maybeStale: true });
+});
+
 test('operations that merge need no unchanged value, unless they are to create the key', async (t) => {
   for (const [kind, before, after, change] of [
     ['counter', '1', '2', { op: 'incr', by: 1 }],
@@ -157,6 +189,18 @@ test('after a timeout, a shard gets the same write again, and a leaderless bucke
     );
     t.deepEqual(writes, kind ? [writes[0]] : [writes[0], writes[0]]);
   }
+});
+
+test('a repetition that is refused does not forget the attempt that may have been applied', async (t) => {
+  const { cluster, store, write, writes } = await consoleOf(t);
+  const { version } = await store('a');
+  cluster.onWrite = () => {
+    if (writes.length < 3) throw writes.length === 1 ? timeout : new RingraftError('NO_LEADER', 'no leader');
+  };
+  await t.throwsAsync(write(version, put, 'id'), { code: 'TIMEOUT' });
+  await store('mine');
+  t.like(await t.throwsAsync(write(version, put, 'id')), { code: 'NO_LEADER' });
+  t.deepEqual(await write(version, put, 'id'), { type: 'saved', isRepeat: true });
 });
 
 test('without a majority, a write says that it missed its quorum, or is refused where the last write wins', async (t) => {

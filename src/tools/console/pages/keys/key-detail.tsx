@@ -43,13 +43,15 @@ function sizeText(value: KeyState): string {
 }
 
 function ValueMetadata({ value }: Pick<LoadedKey, 'value'>) {
-  const { revision, expiresAtMs, shown } = value;
-  if (shown.length === 0) return <p class="facts">This key does not exist.</p>;
+  const { revision, expiresAtMs, shown, maybeStale } = value;
+  const staleMark = maybeStale ? <span class="state busy">may be stale</span> : null;
+  if (shown.length === 0) return <p class="facts">This key does not exist.{staleMark}</p>;
   return (
     <p class="facts">
       {revision === 0 ? null : <span>revision {countText(revision)}</span>}
       <span>{sizeText(value)}</span>
       <span>{expiresAtMs === null ? 'no expiry' : <TtlCountdown expiresAtMs={expiresAtMs} />}</span>
+      {staleMark}
     </p>
   );
 }

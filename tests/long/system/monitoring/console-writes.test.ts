@@ -217,6 +217,33 @@ async function test(): Promise<void> {
     t.equal((await client.history('ordered', 'anna'))?.versions.length, 2);
   });
 
+  await t.test('a deletion whose response was lost does not stand for that of a later value', async (t) => {
+    const remove = async (): Promise<void> => {
+      await button('Delete ...').click();
+      await page.getByRole('dialog').getByRole('textbox').fill('beat');
+      await button('Delete').click();
+    };
+    await client.put('default', 'beat', 'first');
+    await openKey('default', 'beat');
+    await loseResponse();
+    await remove();
+    await shows('It is safe to try again');
+    await client.put('default', 'beat', 'second');
+    await page.locator('.detail').getByText('second').waitFor();
+    await remove();
+    await shows('Choose a key');
+    t.equal(await stored('default', 'beat'), undefined);
+  });
+
+  await t.test("a new bucket's name is not lost without a question, also by the browser's Back", async (t) => {
+    await open('#locks');
+    await link('Buckets').click();
+    await input('Bucket name').fill('draft');
+    await page.evaluate('history.back()');
+    await button('Keep editing').click();
+    t.equal(await input('Bucket name').inputValue(), 'draft');
+  });
+
   await t.test('a draft is not lost without a question', async (t) => {
     await client.put('default', 'bob', 'b');
     await openKey('default', 'anna');
@@ -354,6 +381,7 @@ async function test(): Promise<void> {
 
     await input('Bucket').selectOption('newest');
     await link('cart base').click();
+    await shows('may be stale');
     await button('Edit').click();
     await editor.fill('minority');
     await button('Save').click();

@@ -5,6 +5,7 @@ import type { BucketSummary } from '../../messages/keys.js';
 import { viewUrlOf } from '../address.js';
 import { messageOf, sendCommand } from '../api/http-client.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
+import { useDraft } from '../components/drafts.js';
 import { ErrorMessage, StaleNotice } from '../components/notices.js';
 import { durationText } from '../quantities.js';
 import { bucketKindLabels, type ConsoleBucketKind, kindText } from './bucket-kinds.js';
@@ -58,6 +59,7 @@ function NewBucketForm() {
   const [isAvailable, setIsAvailable] = useState(false);
   const isLeaderless = kind !== 'sharded' && kind !== 'ordered';
   const [failure, setFailure] = useState<string>();
+  useDraft(name !== '');
   const create = async (event: Event): Promise<void> => {
     event.preventDefault();
     try {

@@ -48,7 +48,8 @@ export function useWrite({ bucket, key, field, onSettled }: WriteTarget, { onDon
   const { failure, conflict }: State = state.subject === subject ? state : {};
 
   const send = async (write: Write): Promise<State> => {
-    const content = JSON.stringify([subject, write.change]);
+    // The same change of another version is another write, but a counter's version changes with the first attempt.
+    const content = JSON.stringify([subject, write.change, write.change.op === 'incr' || write.version]);
     const wasUncertain = uncertainIds.size > 0;
     const requestId = uncertainIds.get(content) ?? crypto.randomUUID();
     try {

@@ -8,7 +8,7 @@ import { durationText } from '../quantities.js';
 import type { Write } from './conflict.js';
 import { indentedJson, indentIfJson, jsonSyntaxError } from './json-text.js';
 import { bytesOf, contentOf, displayTextOf, type EditorContent, ValueField } from './value-field.js';
-import { keyIdOf, textToBase64, toBase64 } from './value-formats.js';
+import { keyIdOf, textToBase64 } from './value-formats.js';
 import { useWrite, type WriteTarget } from './write.js';
 
 type Props = {
@@ -38,7 +38,7 @@ const operandLabels = { value: undefined, counter: 'Count', set: 'First member',
 function writeOf({ kind, content, operand, ttl }: Inputs): Omit<Write, 'version'> {
   switch (kind) {
     case 'value':
-      return { change: { op: 'put', base64: toBase64(bytesOf(content)), ttl }, mine: displayTextOf(content) };
+      return { change: { op: 'put', base64: bytesOf(content).toBase64(), ttl }, mine: displayTextOf(content) };
     case 'counter':
       if (!/^\s*[+-]?\d+\s*$/.test(operand)) throw new Error('The count must be an integer.');
       return { change: { op: 'incr', by: Number(operand) }, mine: `Add ${operand}` };

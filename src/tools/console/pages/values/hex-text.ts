@@ -1,12 +1,11 @@
 /** Formats bytes as a hex dump with offsets and ASCII characters. Pure. */
-import { fromBase64 } from './value-formats.js';
 
 const rowBytes = 16;
 
 const asciiOf = (byte: number): string => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : '·');
 
 export function hexDumpOf(base64: string): string {
-  const bytes = fromBase64(base64);
+  const bytes = Uint8Array.fromBase64(base64);
   const rows: string[] = [];
   for (let offset = 0; offset < bytes.length; offset += rowBytes) {
     const row = Array.from(bytes.subarray(offset, offset + rowBytes));

@@ -4,7 +4,7 @@ import type { DisplayValue } from '../../messages/keys.js';
 import { messageOf } from '../api/http-client.js';
 import { bytesText } from '../quantities.js';
 import { hexDumpOf } from './hex-text.js';
-import { editableFormOf, formatBytesAs, parseBytes, toBase64, type ValueInputFormat } from './value-formats.js';
+import { editableFormOf, formatBytesAs, parseBytes, type ValueInputFormat } from './value-formats.js';
 
 export type EditorContent =
   | { readonly form: ValueInputFormat; readonly text: string; readonly lineEnd: string }
@@ -37,7 +37,7 @@ export function displayTextOf(content: EditorContent): string {
   if (content.form === 'text') return content.text;
   const bytes = bytesOf(content);
   const truncationNote = bytes.length > maxDumpedBytes ? `\n... ${bytesText(bytes.length)} in total` : '';
-  return hexDumpOf(toBase64(bytes.subarray(0, maxDumpedBytes))) + truncationNote;
+  return hexDumpOf(bytes.subarray(0, maxDumpedBytes).toBase64()) + truncationNote;
 }
 
 const formatLabels = { text: 'Text', hex: 'Hex', base64: 'Base64', file: 'A file' } as const;

@@ -5,20 +5,11 @@ export type ValueInputFormat = 'text' | 'hex' | 'base64';
 
 const rowBytes = 16;
 
-export const fromBase64 = (text: string): Uint8Array =>
-  Uint8Array.from(atob(text), (character) => character.charCodeAt(0));
-
-export function toBase64(bytes: Uint8Array): string {
-  let binaryString = '';
-  for (const byte of bytes) binaryString += String.fromCharCode(byte);
-  return btoa(binaryString);
-}
-
-export const textToBase64 = (text: string): string => toBase64(new TextEncoder().encode(text));
+export const textToBase64 = (text: string): string => new TextEncoder().encode(text).toBase64();
 
 /** Encodes the name of a key like `KeyRow.id`. */
 export const keyIdOf = (name: string): string =>
-  textToBase64(name).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
+  new TextEncoder().encode(name).toBase64({ alphabet: 'base64url', omitPadding: true });
 
 /** The bytes of a `KeyRow.id`, one per character. Such strings compare like their keys. */
 export const bytesOfId = (id: string): string => atob(id.replaceAll('-', '+').replaceAll('_', '/'));
@@ -46,7 +37,7 @@ function asHex(bytes: Uint8Array): string {
 /** Returns undefined if the bytes would not survive a round trip as text. */
 export function formatBytesAs(format: ValueInputFormat, bytes: Uint8Array): string | undefined {
   if (format === 'text') return asText(bytes);
-  return format === 'hex' ? asHex(bytes) : toBase64(bytes);
+  return format === 'hex' ? asHex(bytes) : bytes.toBase64();
 }
 
 /**
@@ -63,7 +54,7 @@ export function editableFormOf(values: readonly Pick<DisplayValue, 'type' | 'dat
   if (values.every(({ type }) => type !== 'bytes') && hasUniformLineEndings(text))
     return { form: 'text', text, lineEnd };
   const hexTexts = values.map(({ type, data }) =>
-    asHex(type === 'bytes' ? fromBase64(data) : new TextEncoder().encode(data)),
+    asHex(type === 'bytes' ? Uint8Array.fromBase64(data) : new TextEncoder().encode(data)),
   );
   return { form: 'hex', text: hexTexts.join('\n\n'), lineEnd };
 }
@@ -72,14 +63,11 @@ export function editableFormOf(values: readonly Pick<DisplayValue, 'type' | 'dat
 export function parseBytes(format: ValueInputFormat, text: string, lineEnd = '\n'): Uint8Array {
   if (format === 'text') return new TextEncoder().encode(text.replace(/\r?\n/g, lineEnd));
   const compactText = text.replace(/\s+/g, '');
-  if (format === 'base64') {
-    try {
-      return fromBase64(compactText);
-    } catch {
-      throw new Error('Invalid base64.');
-    }
+  try {
+    return format === 'hex' ? Uint8Array.fromHex(compactText) : Uint8Array.fromBase64(compactText);
+  } catch {
+    throw new Error(
+      format === 'hex' ? 'Invalid hex. Each byte must be two digits from 0-9 and a-f.' : 'Invalid base64.',
+    );
   }
-  if (!/^([\da-f]{2})*$/i.test(compactText))
-    throw new Error('Invalid hex. Each byte must be two digits from 0-9 and a-f.');
-  return Uint8Array.from(compactText.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
 }

@@ -223,6 +223,7 @@ export const allowed = {
     'tools/import-export',
   ],
   'tools/health': ['base', 'base/text', 'client/core', 'protocol/health', 'protocol/ring', 'protocol/wire'],
+  'tools/index-types': ['base', 'client/core', 'protocol/indexes'],
   'tools/ring-view': ['base', 'base/text', 'protocol/config', 'protocol/ring', 'protocol/wire', 'tools/terminal'],
   'tools/local-cluster': [
     'base',
@@ -266,6 +267,7 @@ export const allowed = {
     'protocol/operations',
     'protocol/wire',
     'tools/health',
+    'tools/index-types',
   ],
   'tools/cli': [
     'base',
@@ -290,6 +292,7 @@ export const allowed = {
     'tools/faults',
     'tools/health',
     'tools/import-export',
+    'tools/index-types',
     'tools/load-generator',
     'tools/local-cluster',
     'tools/move-in',

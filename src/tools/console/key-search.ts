@@ -4,6 +4,7 @@ import { latestMap } from '../../client/admin/index.js';
 import type { ScanItem } from '../../client/core/index.js';
 import { indexedValues, parseCondition, parseIndexSource } from '../../protocol/indexes/index.js';
 import { findLiveBucket } from '../../protocol/wire/index.js';
+import { refuseMistypedQuery } from '../index-types/index.js';
 import type { ConsoleDeps } from './deps.js';
 import { keyDisplayName, keyRow, previewOf } from './key-display.js';
 import { decodeKeyId, keysPerPage, maxPageBytes } from './keys.js';
@@ -93,6 +94,12 @@ export async function findByIndex(
   const conditions = where === '' ? {} : parseCondition(index + condition).conditions;
   const map = await latestMap(client, undefined, timeoutMs);
   const definition = findLiveBucket(map.buckets, bucket)?.indexes?.find(({ name }) => name === index);
+  // The first page has checked the types. A list of the whole index misses nothing, and shows text in quotation marks.
+  if (after === undefined && where !== '')
+    await refuseMistypedQuery(
+      { index, conditions },
+      { client, bucket, options: { timeoutMs }, fetchPath: async () => definition?.on, formatCondition: String },
+    );
   const rows: KeyRow[] = [];
   let nextToken: string | null = null;
   const onMore = (token: string): void => {

@@ -204,6 +204,11 @@ carla,102,TRUE,02110,$9.00,9007199254740993125
   ] as const)
     t.equal((await run('find', query, '-k', '-o', 'raw')).stdout.toString().trim().replaceAll('\n', ' '), keys);
   t.equal((await run('find', 'age="31"')).stderr, '');
+  await cluster.output('-b', 'people', 'put', 'dora', '{"size":"12 kg"}');
+  await run('bucket', 'index', 'people', 'size', '$.size');
+  t.match(await run('find', 'size>5'), { code: 2, stderr: 'such as "12 kg"' });
+  await cluster.output('-b', 'people', 'mset', 'dora', '{"size":"10-12"}', 'emil', '{"size":7}');
+  t.equal((await run('find', 'size>5', '--count')).stdout.toString(), '1\n', 'a range beside numbers is text');
   await run('import', '--key', 'name', '--types', 'auto');
   for (const condition of ['age>=18', 'member=true']) {
     const { stdout, stderr } = await run('find', condition, '--keys-only', '-o', 'raw');

@@ -133,6 +133,24 @@ test('an index is queried with the conditions of kvctl find, a page at a time', 
   await t.throwsAsync(get('find', { bucket, index: 'age', where: '>=' }), { code: 'BAD_REQUEST' });
 });
 
+test('an index search with a number is refused if it would miss numbers that are stored as text', async (t) => {
+  for (const [ages, isRefused] of [
+    [['31', '9'], true],
+    [['31 years'], true],
+    [['2024-01-31'], true],
+    [[31, '$1,200.50'], true],
+    [[31, '18-25', '2024-01-31'], false],
+    [['unknown'], false],
+  ] as const) {
+    const { client, get } = await served(t, [{ ...aBucket(), indexes: [{ id: 1, name: 'age', on: '$.age' }] }]);
+    for (const age of ages) fill(client, [`k${age}`], Buffer.from(JSON.stringify({ age })));
+    const search = (where: string) => get<SearchResultPage>('find', { bucket, index: 'age', where });
+    if (isRefused) await t.throwsAsync(search('>=18'), { code: 'BAD_REQUEST', message: /as text.* such as "18"$/ });
+    else await t.notThrowsAsync(search('>=18'));
+    for (const where of ['', '"31"', '3*']) await t.notThrowsAsync(search(where));
+  }
+});
+
 test('the results of an index search have the indexed values, also from beyond the preview', async (t) => {
   const paths = { age: '$.age', tags: '$.tags', region: 'key:2', bio: '$.bio' };
   const indexes = Object.entries(paths).map(([name, on], id) => ({ id, name, on }));

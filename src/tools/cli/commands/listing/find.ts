@@ -3,8 +3,9 @@ import { hasCode, RingraftError } from '../../../../base/index.js';
 import { shellQuote } from '../../../../base/text/index.js';
 import type { FindOptions, FoundItem, KeyClient } from '../../../../client/core/index.js';
 import { type IndexSelection, parseCondition, type Where } from '../../../../protocol/indexes/index.js';
+import { refuseMistypedQuery } from '../../../index-types/index.js';
 import { CoalescingWriter, exitCodes } from '../../../terminal/index.js';
-import { lookUpBucket } from '../../connection/bucket-lookup.js';
+import { lookUpBucket, tryFetchBucket } from '../../connection/bucket-lookup.js';
 import { withReadAdvice } from '../../connection/without-majority.js';
 import { type Arguments, flag, operands, option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
@@ -12,7 +13,6 @@ import type { Context } from '../../frame/context.js';
 import { countFrom } from '../../options/parsers.js';
 import { prefixOption } from '../../options/prefix.js';
 import { availableOption, scanConsistencyOptions } from '../../options/scan-consistency.js';
-import { refuseMistypedQuery } from './index-type-warnings.js';
 import { itemPrinter } from './scan-output.js';
 
 type ParsedFindQuery = { readonly where: Where; readonly selection: IndexSelection };
@@ -118,9 +118,13 @@ async function runQuery(context: Context, args: FindArgs, { where, selection }: 
   // The first page has checked the types, and a count of the whole index does not depend on them.
   if (options.after === undefined && !(args.count && Object.keys(selection.conditions).length === 0)) {
     const { onLevel: _, ...readOptions } = scanConsistencyOptions(context, args.available);
-    await refuseMistypedQuery(context, selection, {
-      ...readOptions,
-      ...(options.prefix && { prefix: options.prefix }),
+    await refuseMistypedQuery(selection, {
+      client,
+      bucket: context.args.bucket,
+      options: { ...readOptions, ...(options.prefix && { prefix: options.prefix }) },
+      fetchPath: async (key) =>
+        (await tryFetchBucket(context, key))?.indexes?.find(({ name }) => name === selection.index)?.on,
+      formatCondition: (operand) => shellQuote(`${selection.index}=${operand}`),
     });
   }
   if (args.count) return printCount(context, await client.findCount(context.args.bucket, where, options));

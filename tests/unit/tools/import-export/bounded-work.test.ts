@@ -2,12 +2,15 @@
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import type { ScanItem, ScanOptions } from '../../../../src/client/core/index.js';
+import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { MapBucket } from '../../../../src/protocol/wire/index.js';
 import { warnOfUnsuitablePath } from '../../../../src/tools/cli/commands/listing/index-type-warnings.js';
 import type { Context } from '../../../../src/tools/cli/frame/context.js';
 import { DryRunClient, storeRecords } from '../../../../src/tools/import-export/index.js';
 import type { ImportClient } from '../../../../src/tools/import-export/record.js';
 import { FakeClient } from '../../../support/fakes/fake-client.js';
+
+await initHash();
 
 for (const [what, settings, ifAbsent] of [
   ['unique indexes', { indexes: [{ id: 1, name: 'e', on: '$.e', unique: 'kept' }] }, false],

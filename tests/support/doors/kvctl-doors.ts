@@ -291,12 +291,12 @@ const omittedFields = (op: ModelOp): readonly string[] => [
 ];
 
 /** With an application's login kvctl has the same commands on keys, and no admin commands. */
-export function applicationKvctlDoor(config: string, directory: string): Door {
-  const { kvctl: door } = kvctlDoors(config, directory);
+export function applicationKvctlDoor(config: string, directory: string, reference: Door): Door {
+  const { kvctl: door } = kvctlDoors(config, directory, reference);
   return { ...door, name: "application's kvctl", ops: door.ops.filter((op) => !adminOps.includes(op)) };
 }
 
-export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 'kvctlJson', Door> {
+export function kvctlDoors(config: string, directory: string, reference: Door): Record<'kvctl' | 'kvctlJson', Door> {
   const run = (
     call: ModelCall,
     flagArgs: readonly string[],
@@ -330,13 +330,10 @@ export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 
       unsupportedOptions,
       omittedFields,
       acceptedNames,
-      send,
+      send: withCheckedTypeRefusals(send, reference),
       ignoredOptions: (op) => ignoredOptionsByOp[op] ?? [],
       adapterNames: (op) => adapterFlags[commandOf(op).join(' ')] ?? [],
-      canExpress: (call) =>
-        withParts(call).every(hasCommandLineForm) &&
-        !withParts(call).some(mayMissTextNumbers) &&
-        !hasElseWithoutCondition(call),
+      canExpress: (call) => withParts(call).every(hasCommandLineForm) && !hasElseWithoutCondition(call),
       // A size may have a fraction, as in 1.5GiB, and so may a duration in seconds.
       canMistype: (_op, option, value) =>
         isBadAsText(option, value) && !((option.endsWith('Bytes') || option === 'markerTtlMs') && value === 1.5),
@@ -365,11 +362,26 @@ const ignoredOptionsByOp: typeof ignoredListOptions = {
   putIfAbsent: ['keepTtl', 'keepLifetime'],
 };
 
-/** One of the ages is the text "18", so kvctl refuses to compare that index with a number, or to list it. */
-function mayMissTextNumbers({ op, key, options }: ModelCall): boolean {
-  const operands = Object.values(options);
-  const isNumeric = operands.length === 0 || operands.some((operand) => typeof operand === 'number');
-  return op === 'find.where' && key === 'age' && isNumeric;
+/**
+ * One of the ages is the text "18", so kvctl may refuse to compare that index with a number, or to list it. Such a
+ * refusal is right only if the queried keys have that text. The call then goes to `reference`, for the model's sake.
+ */
+function withCheckedTypeRefusals(send: Door['send'], reference: Door): Door['send'] {
+  return async (call) => {
+    const outcome = await send(call);
+    if (!/^index age holds numbers as text/.test(String(outcome.error?.message))) return outcome;
+    const { bucket } = call;
+    const { prefix } = call.options;
+    const { count } = await send({
+      op: 'findCount',
+      bucket,
+      key: '',
+      value: '',
+      options: prefix === undefined ? {} : { prefix },
+      parts: [{ op: 'find.where', bucket, key: 'age', value: '', options: { equals: '18' } }],
+    });
+    return Number(count) > 0 && !withParts(call).some(({ mistake }) => mistake) ? reference.send(call) : outcome;
+  };
 }
 
 /** A text without comparisons has no else part. */

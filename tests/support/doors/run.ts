@@ -30,13 +30,14 @@ export async function openCluster(seed: number) {
   const application = await connect({ config: cluster.configOf('app-test'), timeout: hangTimeoutMs });
   const logins = { application: await cluster.connectAs('app-test'), administrator: await cluster.connectAs('admin') };
   const random = seededRandom(seed);
+  const directDoors = clientDoors(client, random);
   const doors = {
     ...natsDoors(logins, random),
-    ...clientDoors(client, random),
+    ...directDoors,
     admin: storeDoor('administrator', administrator, random),
     app: storeDoor('application', application, random),
-    ...kvctlDoors(cluster.configOf('admin'), cluster.root),
-    kvctlApp: applicationKvctlDoor(cluster.configOf('app-test'), cluster.root),
+    ...kvctlDoors(cluster.configOf('admin'), cluster.root, directDoors.direct),
+    kvctlApp: applicationKvctlDoor(cluster.configOf('app-test'), cluster.root, directDoors.direct),
   };
   async function close(): Promise<void> {
     await Promise.all([client.close(), administrator.close(), application.close()]);

@@ -16,8 +16,8 @@
  *    did not contain it.
  * 2. After a caught-up page, `since` is the node's token, which every client accepts. Marks that have not been matched
  *    stay in memory, because the node may lag.
- * 3. A gap is reported with the next change. The token passes it without one only on a caught-up page: a key that has lost a
- *    version has a later one, so the gap then held no watched key.
+ * 3. A gap is reported with the next change. The token passes it without one only on a caught-up page: the gap then held no
+ *    watched key that still exists or has a marker.
  */
 import { createHash } from 'node:crypto';
 import { RingraftError } from '../../../base/index.js';

@@ -31,8 +31,10 @@ export async function findGap(
 ): Promise<RevisionGap | undefined> {
   if (page.isComplete) return undefined;
   if (selection.prefix.length === 0 && selection.filter === undefined) return gapIn(page, range);
-  // A key that has lost a version has a later one, so the selected keys have lost none after their last.
-  const lastPossible = page.upTo < page.head.revision ? page.upTo : (page.versions.at(-1)?.revision ?? 0) - 1;
+  // A key that has lost a version has a later one, unless the bucket has dropped the whole key.
+  const { revision, droppedUpTo, vanishedAfter } = page.head;
+  const lastVersion = page.versions.at(-1)?.revision ?? 0;
+  const lastPossible = page.upTo < revision ? page.upTo : Math.max(lastVersion - 1, droppedUpTo, vanishedAfter);
   const upTo = Math.min(range.upTo, lastPossible);
   let { after } = range;
   for (let count = 0; after < upTo && count < maxSearchedPages; count++) {

@@ -46,3 +46,21 @@ for (const [login, grants] of Object.entries(logins)) {
     }),
   );
 }
+
+test.serial(
+  'a watcher of one key from revision 0 is told of versions that went with their marker',
+  storeScenario({ founders: 3, replication: 3 }, async (t, s, { store }) => {
+    await s.manage({ op: 'createBucket', name: 'brief', ordered: true, ttlMs: 1000, markerTtlMs: 1000 });
+    const bucket = store.bucket('brief');
+    await s.wait(bucket.put('k', 'first'));
+    await s.runFor(10_000);
+    s.cluster.leaderOf(s.map.shards[0]?.id as ShardId)?.crash(false);
+    await s.wait(bucket.get('k', { timeout: '30s' }));
+
+    const watch = bucket.watch({ key: 'k', afterRevision: 0 });
+    t.like((await s.wait(watch.next())).value, { type: 'caughtUp' });
+    await s.wait(bucket.put('k', 'second'));
+    t.like((await s.wait(watch.next())).value, { revision: 3, gap: { fromRevision: 1, toRevision: 2 } });
+    await watch.return();
+  }),
+);

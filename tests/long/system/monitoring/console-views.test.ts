@@ -89,6 +89,24 @@ async function testCharts(t: Test, { cluster, open }: Fixture): Promise<void> {
   await page.close();
 }
 
+async function testSizes(t: Test, { open }: Fixture): Promise<void> {
+  const page = await open('#slow');
+  const counted: (string | null)[] = [];
+  await page.route('**/size?*', (route) => {
+    const bucket = new URL(route.request().url()).searchParams.get('bucket');
+    const fails = bucket === 'small' && !counted.includes(bucket);
+    counted.push(bucket);
+    return fails
+      ? route.fulfill({ json: { keys: 0, bytes: 0, isComplete: false, problem: 'no leader' } })
+      : route.continue();
+  });
+  await page.getByRole('link', { name: 'Buckets' }).click();
+  await page.getByText('no leader').waitFor();
+  await page.getByText('no leader').waitFor({ state: 'detached' });
+  t.same(counted.sort(), ['carts', 'default', 'other', 'small', 'small']);
+  await page.close();
+}
+
 async function testDrain(t: Test, { cluster, open }: Fixture): Promise<void> {
   await cluster.output('cluster', 'set', 'maxMoves=1', 'rebalance=off');
   cluster.joinNode('n4', ['--zone', 'z3']);
@@ -252,6 +270,7 @@ async function test(t: Test): Promise<void> {
   const fixture = { cluster, open };
   const options = { timeout: hangGuardMs };
   await t.test('the charts count each kind of request and error once', options, (t) => testCharts(t, fixture));
+  await t.test('only the bucket whose count has failed is counted again', options, (t) => testSizes(t, fixture));
   await t.test('a drain counts down', options, (t) => testDrain(t, fixture));
   await t.test('settings and times are readable, and tables fit', options, (t) => testReadability(t, fixture));
   await t.test('every card is marked as stale during an outage', options, (t) => testOutages(t, fixture, stopUi));

@@ -10,12 +10,16 @@ type BucketSizes = QueryState<unknown> & { readonly sizes: ReadonlyMap<string, B
 /** Measures one bucket after the other, and only once, because each measurement is a scan. */
 export function useBucketSizes(names: readonly string[], all?: 'yes'): BucketSizes {
   const [sizes, setSizes] = useState<BucketSizes['sizes']>(new Map());
+  // The retries of a read share this set, so that one bucket's failure does not scan all the others again.
+  const uncounted = new Set(names);
   const reading = useRead(JSON.stringify([names, all]), async (signal) => {
     let problem: string | undefined;
-    for (const bucket of names) {
+    for (const bucket of uncounted) {
       const size = await sendQuery('size', { bucket, all }, signal);
-      if (size.problem === undefined) setSizes((previous) => new Map(previous).set(bucket, size));
       problem ??= size.problem;
+      if (size.problem !== undefined) continue;
+      uncounted.delete(bucket);
+      setSizes((previous) => new Map(previous).set(bucket, size));
     }
     if (problem !== undefined) throw new Error(problem);
     return names;

@@ -58,14 +58,14 @@ export async function leaseOptionsOf(
 
 /** Asks what the cluster supports while a key is read, so that a client's first write waits for no further round trip. */
 export function withLifetimeInquiry<Result>(
-  read: Promise<Result>,
+  read: () => Promise<Result>,
   client: object,
   { bucket, key }: Pick<ReadKey, 'bucket' | 'key'>,
   steps: StepSource,
 ): Promise<Result> {
   // After a failure the write asks again, and reports the error.
   const inquiry = CoreClient.lifetimeFallbackOf(client, bucket, key, steps)?.catch(() => undefined);
-  return inquiry === undefined ? read : Promise.all([read, inquiry]).then(([result]) => result);
+  return inquiry === undefined ? read() : Promise.all([read(), inquiry]).then(([result]) => result);
 }
 
 /** For a put in a transaction, which cannot name a lease. Hot path: it returns no promise once the cluster is known. */

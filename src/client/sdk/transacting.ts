@@ -121,7 +121,7 @@ export class ReadWriteSet {
     const limits = timeoutAndSignalOf(this.deadline.nextStep());
     const options = { ...limits, consistency: 'linearizable', available: false } as const;
     const read = withLifetimeInquiry(
-      this.client.get(bucket, key, options),
+      () => this.client.get(bucket, key, options),
       this.client,
       { bucket, key },
       this.deadline,

@@ -98,7 +98,7 @@ class UpdateCall<Read, Write, Key> {
     const { idempotentUpdate } = this;
     for (;;) {
       const lookup = await this.withUpdateErrors(
-        withLifetimeInquiry(this.lookUpLatest(), this.deps.client, this.deps.target, this.deadline),
+        withLifetimeInquiry(() => this.lookUpLatest(), this.deps.client, this.deps.target, this.deadline),
       );
       if (idempotentUpdate !== undefined && lookup.context !== undefined) throw leaderlessRequestIdError();
       // Concurrent updates in a leaderless bucket never conflict, so turns would save no attempt.

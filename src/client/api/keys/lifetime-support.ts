@@ -105,8 +105,9 @@ export class LifetimeSupport {
       return exchange.request(apiCall, timeout, signal).catch(ignoreDenial);
     };
     const headers = (await request(bucketTraitsCall(target, key))) ?? (await request(new TraitsOfGetCall(target, key)));
-    // A login that may not ask uses the option, and gets a refusal from a cluster that lacks it.
-    if (headers === undefined || keepsLifetimesHeader in headers) {
+    // The login may not read this key, which says nothing about the cluster. One that lacks the option refuses it.
+    if (headers === undefined) return undefined;
+    if (keepsLifetimesHeader in headers) {
       this.isSupported = true;
       return undefined;
     }

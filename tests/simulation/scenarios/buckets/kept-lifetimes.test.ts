@@ -239,3 +239,23 @@ test.serial(
     t.like(await s.wait(update(store, bucket, 'web.{a}')), { value: '11' });
   }),
 );
+
+test.serial(
+  'before the feature level has risen, the update of a forbidden key does not break later updates',
+  storeScenario({ grants: ['sharded.web.>'], highestLevel: levelFor('keptLifetimes') - 1 }, async (t, s, { store }) => {
+    const bucket = store.bucket('sharded', { codec: text });
+    await s.wait(bucket.put('web.a', '1'));
+    await t.throwsAsync(s.wait(update(store, bucket, 'other.a')), { code: 'DENIED' });
+    await s.runFor(1000);
+    t.like(await s.wait(update(store, bucket, 'web.a')), { value: '11' });
+  }),
+);
+
+test.serial(
+  'a read-modify-write in a bucket with an invalid name leaves no unhandled rejection',
+  storeScenario({ grants: ['sharded'] }, async (t, s, { store }) => {
+    const bucket = store.bucket('my bucket', { codec: text });
+    for (const modify of [update, getAndPut])
+      await t.throwsAsync(s.wait(modify(store, bucket, 'web.a')), { code: 'NOT_FOUND' });
+  }),
+);

@@ -27,7 +27,8 @@ const buckets = [
 
 /** Their JSON is compared word for word. */
 const keyCommands = [
-  '-b records put anna {"email":"a","age":31} bert {"email":"b","age":17}',
+  '-b records put anna {"email":"a","age":31}',
+  '-b records put bert {"email":"b","age":17}',
   'bucket index records age $.age',
   'bucket index records email $.email --unique',
   '-b records put carl {"email":"a"}',

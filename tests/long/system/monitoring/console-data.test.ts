@@ -68,7 +68,7 @@ async function test(): Promise<void> {
   await t.test('a long entry of the recent changes wraps on a phone', async (t) => {
     await page.setViewportSize({ width: 390, height: 800 });
     await open('#');
-    await page.getByText('mirror={').waitFor();
+    await page.getByText('mirror from').waitFor();
     t.equal(await page.evaluate('document.documentElement.scrollWidth'), 390);
     await page.setViewportSize({ width: 1280, height: 900 });
   });

@@ -12,6 +12,8 @@
 
 /** The rules of the first release. A map or a log entry that names no level has this one. */
 export const firstFeatureLevel = 1;
+/** The level of the previous release. A cluster with older data serves no client until it has risen to this one. */
+export const lowestServedLevel = 18;
 /** The highest level that this version supports. */
 export const newestFeatureLevel = 19;
 /**
@@ -208,6 +210,9 @@ export type Feature = keyof typeof featureLevels;
 
 /** Whether a cluster, a shard or a data directory at `level` may use the feature. */
 export const supports = (level: number, feature: Feature): boolean => level >= featureLevels[feature];
+
+/** Whether a cluster at `level` serves clients. */
+export const isServedLevel = (level: number): boolean => level >= lowestServedLevel;
 
 /** The level that introduces the feature, for a message or a new map. To make a decision, use `supports`. */
 export const levelFor = (feature: Feature): number => featureLevels[feature];

@@ -27,7 +27,6 @@ import {
   OrderRefusal,
 } from '../../../protocol/wire/index.js';
 import type { AppliedEntry, LeaseTable, ShardLease } from '../../../storage/state-machine/index.js';
-import { migrationCommands } from '../../legacy/multiraft/lease-migration.js';
 import type { HostContext } from '../context.js';
 import type { AppliedListener, RoleListener } from '../event-loop/subscribers.js';
 import type { RaftGroup } from '../groups/group.js';
@@ -43,6 +42,7 @@ import {
   okResult,
   orderRefusalResult,
 } from '../operations/results.js';
+import { migrationCommands } from './format-14-migration.js';
 import { leasePage } from './lease-list.js';
 import { LeaseTtlTracker } from './led-leases.js';
 

@@ -434,7 +434,7 @@ export class Checkpoint {
     const stored = settledKey?.leasedPlan
       ? layoutOf(name.key).settledValue(settledKey.leasedPlan, previous, this.deps.metadata, settledKey.ordinal)
       : previous;
-    return stored && this.lineOfKey(name, stored, { name: lease, isLegacy: name.isLegacy });
+    return stored && this.lineOfKey(name, stored, { name: lease, isUnmigrated: name.isUnmigrated });
   }
 
   private async readSettledKeys(branches: ReadonlyMap<string, number>): Promise<SettledKeys> {

@@ -25,9 +25,9 @@ const versionFields = ({ revision, writtenAtMs, kind, value, mark, ...traits }: 
 export type BackupLineKey = { readonly bucketId: BucketId; readonly key: Buffer };
 
 /**
- * The lease that a key is attached to. `isLegacy` means that the attachment's record is from before feature level 15.
+ * The lease that a key is attached to. `isUnmigrated` means that the attachment's record is from before feature level 15.
  */
-export type BackupLineLease = { readonly name: Buffer; readonly isLegacy: boolean };
+export type BackupLineLease = { readonly name: Buffer; readonly isUnmigrated: boolean };
 
 export function keyLine({ bucketId, key }: BackupLineKey, stored: StoredValue, lease?: BackupLineLease): string {
   if (lease === undefined && stored.expiresAtMs === 0 && encodedHistoryIn(stored).length === 0) {
@@ -43,7 +43,7 @@ export function keyLine({ bucketId, key }: BackupLineKey, stored: StoredValue, l
     ...versionFields(newestVersion),
     ...(isPut && stored.expiresAtMs > 0 ? { expiresAtMs: stored.expiresAtMs } : {}),
     ...(lease === undefined ? {} : bytesField('lease', userKeyOf(lease.name))),
-    ...(isPut && stored.expiresAtMs > 0 && lease?.isLegacy === false ? { isOwnExpiry: true } : {}),
+    ...(isPut && stored.expiresAtMs > 0 && lease?.isUnmigrated === false ? { isOwnExpiry: true } : {}),
     ...(olderVersions.length === 0 ? {} : { history: olderVersions.map(versionFields) }),
   });
 }

@@ -13,7 +13,7 @@
  * 7. A command that is refused for its stamp or its call order does nothing and is not remembered, so its request id
  *    stays unused. A remembered outcome takes precedence over such a refusal.
  */
-import { assert, supports } from '../../../base/index.js';
+import { assert } from '../../../base/index.js';
 import {
   type Barrier,
   CommandKind,
@@ -26,6 +26,7 @@ import {
   type TransactionStep,
 } from '../../../protocol/wire/index.js';
 import { decodeConfiguration, EntryType, type RaftEntry } from '../../../raft/index.js';
+import { followsRule } from '../formats/entry-rules.js';
 import { layoutOf } from '../records/bucket-layouts.js';
 import { SystemKind, systemKey } from '../records/keys.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
@@ -132,7 +133,7 @@ export class Applier {
       if (shard.needsRemovalRecords) this.writer.records.beginRemovalRecords(shard);
       const { sessionSlot } = shard;
       shard.advanceTime(prepared.timeStampMs);
-      if (shard.sessionSlot > sessionSlot && supports(shard.featureLevel, 'durableOutcomes'))
+      if (shard.sessionSlot > sessionSlot && followsRule(shard.featureLevel, 'durableOutcomes'))
         this.onSessionSlotEnded(shard);
       if (shard.sessionSlot > sessionSlot) shard.keyFences.expire(shard.sessionTimeMs, this.pendingWritesOf(shard));
     }

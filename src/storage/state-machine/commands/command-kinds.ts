@@ -8,7 +8,7 @@ import {
   type LogCommand,
   replayedValueOf,
 } from '../../../protocol/wire/index.js';
-import { migrateLeased } from '../../legacy/state-machine/migrate-leased.js';
+import { migrateLeased } from '../formats/format-14-leases.js';
 import { layoutOf } from '../records/bucket-layouts.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';

@@ -3,16 +3,10 @@
  * key's new state and the applied index. The rest works as for other shards: the cache, the ordered index, expiry
  * hints, and an applied position that is written in the same batch as the changes that it covers.
  */
-import {
-  type BucketId,
-  emptyBytes,
-  type IdRanges,
-  levelFor,
-  type ShardId,
-  systemShardId,
-} from '../../../base/index.js';
+import { type BucketId, emptyBytes, type IdRanges, type ShardId, systemShardId } from '../../../base/index.js';
 import { KeyChange } from '../../../protocol/wire/index.js';
 import type { Engine, EngineBatch } from '../../engine/index.js';
+import { formatFor } from '../formats/entry-rules.js';
 import { readAllOrThrow } from '../records/isolated-reads.js';
 import { leaderlessLayoutKey, SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { PairVerifier } from '../records/pair-verifier.js';
@@ -107,9 +101,9 @@ export class DirectShard {
     private readonly writer: KeyWriter,
     private readonly pipeline: WritePipeline,
   ) {
-    // A leaderless shard has no Raft entries to set its feature level, and the cluster may be held below the newest
-    // level. So records keep the format of release 0.2 until `put` is given `visibleUntilMs`.
-    shard.raiseFeatureLevel(levelFor('valueFiles'));
+    // A leaderless shard has no Raft entries to set its format. Its records have no heads until `put` is given
+    // `visibleUntilMs`.
+    shard.raiseFeatureLevel(formatFor('objectHeads') - 1);
   }
 
   get appliedIndex(): number {
@@ -118,8 +112,7 @@ export class DirectShard {
 
   /**
    * `previous` is the key's old state as read from the engine, or null if it had none. It is used when memory does not
-   * know the key. `visibleUntilMs` may be given once the cluster supports `objectHeads`, and raises the shard to that
-   * level.
+   * know the key. `visibleUntilMs` raises the shard to the format of `objectHeads`.
    */
   put(
     key: DirectKey,
@@ -129,7 +122,7 @@ export class DirectShard {
     visibleUntilMs?: number,
   ): void {
     const revisionField = visibleUntilMs === undefined ? undefined : revisionFieldOf(visibleUntilMs);
-    if (revisionField !== undefined) this.shard.raiseFeatureLevel(levelFor('objectHeads'));
+    if (revisionField !== undefined) this.shard.raiseFeatureLevel(formatFor('objectHeads'));
     this.writer.shardedWriter.put(this.shard, key, expiresAtMs, value, previous ?? undefined, revisionField);
   }
 

@@ -9,6 +9,7 @@
 import { createHash } from 'node:crypto';
 import { assert, bytesToMapKey, supports } from '../../../base/index.js';
 import { isApplicationSession, type LogCommand, StepKind, type TransactionStep } from '../../../protocol/wire/index.js';
+import { followsRule } from '../formats/entry-rules.js';
 import { requestRecordKey } from '../records/deduplication-keys.js';
 import { atAnchor, decodeAnchorRecord, encodeAnchorRecord } from '../sessions/anchor-records.js';
 import { type Outcome, reusedIdOutcome } from '../sessions/outcome.js';
@@ -68,7 +69,7 @@ export class EntryDeduplicator {
     private readonly prefetchedRecords: PrefetchedRecords,
     private readonly pendingWritesOf: (shard: ShardState) => PendingWrites,
   ) {
-    this.hasDurableOutcomes = supports(shard.featureLevel, 'durableOutcomes');
+    this.hasDurableOutcomes = followsRule(shard.featureLevel, 'durableOutcomes');
     this.sessionClients =
       this.hasDurableOutcomes && callers.some(isRequestIdCaller)
         ? callers.filter((caller) => !isRequestIdCaller(caller))
@@ -227,7 +228,7 @@ export class EntryDeduplicator {
 
   private rememberByRequestId(command: LogCommand, clientId: string, sequence: number, outcome: Outcome): void {
     const { sessionSlot, featureLevel } = this.shard;
-    const kind = supports(featureLevel, 'requestKinds') ? requestKindOf(command) : unknownRequestKind;
+    const kind = followsRule(featureLevel, 'requestKinds') ? requestKindOf(command) : unknownRequestKind;
     const owner = supports(featureLevel, 'outcomeOwners') ? ownerOf(command.key) : undefined;
     this.writeRecord(requestRecordKey(command, clientId, sessionSlot), encodeOutcome(sequence, outcome, kind, owner));
   }
@@ -271,7 +272,7 @@ export class EntryDeduplicator {
     if (this.sessionClients.length > 0) shard.outcomeRecord.finishEntry(index);
     if (!this.hasDurableOutcomes) return;
     // A restart replays only the entries that have sessions, and must evict the same sessions at the same entries.
-    if (this.sessionClients.length === 0 && supports(shard.featureLevel, 'outcomePages')) return;
+    if (this.sessionClients.length === 0 && followsRule(shard.featureLevel, 'outcomePages')) return;
     shard.sessions.evictSessions(shard.sessionTimeMs, (session) => this.parked.park(session));
   }
 }

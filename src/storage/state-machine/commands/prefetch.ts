@@ -5,7 +5,7 @@
  * Invariant: what is found in memory is held from then on, because it may be evicted or flushed before it is needed.
  * What is absent stays absent, because a shard's entries are applied one after another.
  */
-import { type BucketId, bytesToMapKey, concatLists, supports } from '../../../base/index.js';
+import { type BucketId, bytesToMapKey, concatLists } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   type CommandBatch,
@@ -24,6 +24,7 @@ import {
   type WriteFlags,
 } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
+import { followsRule } from '../formats/entry-rules.js';
 import { layoutOf } from '../records/bucket-layouts.js';
 import { outcomePageKey, parkedSessionKey, requestRecordKey } from '../records/deduplication-keys.js';
 import { minLargeValueBytes } from '../records/index-entries.js';
@@ -114,7 +115,7 @@ export function needsPrefetch(shard: ShardState, prepared: readonly PreparedEntr
   for (const entry of prepared) {
     if (needsOldValues(shard, entry.commands)) return true;
     featureLevel = Math.max(featureLevel, entry.featureLevel);
-    if (!supports(featureLevel, 'durableOutcomes')) continue;
+    if (!followsRule(featureLevel, 'durableOutcomes')) continue;
     let hasPages = false;
     for (const caller of entry.sessions) {
       const session = isRequestIdCaller(caller) ? undefined : shard.sessions.find(caller.clientId);
@@ -328,8 +329,8 @@ export class Prefetch implements Prefetched {
     for (const entry of prepared) {
       featureLevel = Math.max(featureLevel, entry.featureLevel);
       visitKeysOfEntry(shard, needs, entry, (name, needsBytes) => this.planValueRead(shard, name, needsBytes, reader));
-      if (supports(featureLevel, 'durableOutcomes')) this.planDedupRecordReads(shard, entry, reader);
-      if (supports(featureLevel, 'outcomePages')) this.planPageReads(shard, entry);
+      if (followsRule(featureLevel, 'durableOutcomes')) this.planDedupRecordReads(shard, entry, reader);
+      if (followsRule(featureLevel, 'outcomePages')) this.planPageReads(shard, entry);
     }
   }
 

@@ -4,6 +4,7 @@
  */
 import { emptyBytes, supports } from '../../../base/index.js';
 import type { KeyName, LogCommand, TransactionOperation } from '../../../protocol/wire/index.js';
+import { followsRule } from '../formats/entry-rules.js';
 import { indexableValueOf } from '../indexes/field-entries.js';
 import { isLive, type StoredValue } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -33,7 +34,7 @@ export function isUncheckedUnique(
 ): boolean {
   if (!uniqueFields.has(write.bucketId)) return false;
   const { isUnique = false, checkedIndexes = emptyBytes } = write;
-  if (!supports(featureLevel, 'checkedIndexes'))
+  if (!followsRule(featureLevel, 'checkedIndexes'))
     return !isUnique && uniqueFields.additionsOf(write, indexableValueOf(previous), value).hasNewValue;
   // The check of a new index does not see an expired key, so another key may have its values.
   const hasExpired =

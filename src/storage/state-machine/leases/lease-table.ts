@@ -34,7 +34,7 @@ const keyOverheadBytes = 600;
 /** `ringPosition` is the ring position of the lease's name, and so of its keys, which have the same {tag}. */
 type MutableLease = ShardLease & {
   isEnded: boolean;
-  isLegacy: boolean;
+  isUnmigrated: boolean;
   readonly keys: Set<AttachedKey>;
   readonly ringPosition: number;
 };
@@ -55,7 +55,7 @@ function copyOf(bytes: Buffer): Buffer {
 const tagOf = (bucketId: BucketId, key: Buffer): string => bucketKeyString(bucketId, placementBytes(key));
 
 function newMutableLease(
-  { bucketId, name, revision, ttlMs, isLegacy }: Omit<ShardLease, 'isEnded' | 'keys'>,
+  { bucketId, name, revision, ttlMs, isUnmigrated }: Omit<ShardLease, 'isEnded' | 'keys'>,
   isEnded: boolean,
 ): MutableLease {
   return {
@@ -64,7 +64,7 @@ function newMutableLease(
     revision,
     ttlMs,
     isEnded,
-    isLegacy,
+    isUnmigrated,
     keys: new Set(),
     ringPosition: ringHash(name),
   };
@@ -93,8 +93,8 @@ export class LeaseTable implements Iterable<ShardLease> {
   private readonly attachments = new Map<string, Attachment>();
   /** Orphaned leases, by bucket and {tag}. */
   private readonly orphans = new Map<string, Set<ShardLease>>();
-  private readonly legacyLeases = new Set<ShardLease>();
-  private readonly legacyKeys = new Set<Attachment>();
+  private readonly unmigratedLeases = new Set<ShardLease>();
+  private readonly unmigratedKeys = new Set<Attachment>();
 
   /** Leases of the table that were granted or ended since `takeChangedLeases`; undefined before its first call. */
   private changedLeases: Set<ShardLease> | undefined;
@@ -151,7 +151,7 @@ export class LeaseTable implements Iterable<ShardLease> {
     readonly leases: ReadonlySet<ShardLease>;
     readonly keys: ReadonlySet<AttachedKey & { readonly lease: ShardLease }>;
   } {
-    return { leases: this.legacyLeases, keys: this.legacyKeys };
+    return { leases: this.unmigratedLeases, keys: this.unmigratedKeys };
   }
 
   private recordKey({ revision }: ShardLease): Buffer {
@@ -177,7 +177,7 @@ export class LeaseTable implements Iterable<ShardLease> {
     this.leases.set(lease.revision, lease);
     this.changedLeases?.add(lease);
     this.bytes += bytesOfLease(lease);
-    if (lease.isLegacy) this.legacyLeases.add(lease);
+    if (lease.isUnmigrated) this.unmigratedLeases.add(lease);
     if (!lease.isEnded) this.byName.set(bucketKeyString(lease.bucketId, lease.name), lease);
   }
 
@@ -194,7 +194,7 @@ export class LeaseTable implements Iterable<ShardLease> {
   private remove(records: RecordSink, lease: ShardLease): void {
     if (this.leases.delete(lease.revision)) this.bytes -= bytesOfLease(lease);
     this.changedLeases?.delete(lease);
-    this.legacyLeases.delete(lease);
+    this.unmigratedLeases.delete(lease);
     records.delete(this.recordKey(lease));
     if (this.orphans.size === 0) return;
     const tag = tagOf(lease.bucketId, lease.name);
@@ -204,9 +204,9 @@ export class LeaseTable implements Iterable<ShardLease> {
 
   markMigrated(records: RecordSink, { revision }: ShardLease): void {
     const lease = this.leases.get(revision);
-    if (lease?.isLegacy !== true) return;
-    lease.isLegacy = false;
-    this.legacyLeases.delete(lease);
+    if (lease?.isUnmigrated !== true) return;
+    lease.isUnmigrated = false;
+    this.unmigratedLeases.delete(lease);
     records.put(this.recordKey(lease), encodeLeaseRecord(lease));
   }
 
@@ -214,13 +214,13 @@ export class LeaseTable implements Iterable<ShardLease> {
   attach(
     records: RecordSink,
     { revision: leaseRevision }: ShardLease,
-    { bucketId, key, revision, isLegacy }: AttachedKey,
+    { bucketId, key, revision, isUnmigrated }: AttachedKey,
   ): void {
     const lease = this.leases.get(leaseRevision);
     if (lease === undefined) return;
     assert(!lease.isEnded, 'no key may be attached to an ended lease');
     assert(!this.attachments.has(bucketKeyString(bucketId, key)), 'a key must be attached to at most one lease');
-    const attachment = { bucketId, key: copyOf(key), revision, isLegacy, lease };
+    const attachment = { bucketId, key: copyOf(key), revision, isUnmigrated, lease };
     this.addAttachment(attachment);
     records.put(this.attachmentRecordKey(attachment), encodeAttachedKey(lease, attachment));
   }
@@ -229,7 +229,7 @@ export class LeaseTable implements Iterable<ShardLease> {
     this.attachments.set(bucketKeyString(attachment.bucketId, attachment.key), attachment);
     this.bytes += bytesOfKey(attachment);
     attachment.lease.keys.add(attachment);
-    if (attachment.isLegacy) this.legacyKeys.add(attachment);
+    if (attachment.isUnmigrated) this.unmigratedKeys.add(attachment);
   }
 
   /** Detaches a key that was written with this revision. With `keepsLease` it stays with its lease, even an ended one. */
@@ -244,7 +244,7 @@ export class LeaseTable implements Iterable<ShardLease> {
     }
     const oldAttachment = this.takeAttachment(records, bucketId, key);
     if (oldAttachment === undefined) return;
-    const attachment = { ...oldAttachment, revision, isLegacy: false };
+    const attachment = { ...oldAttachment, revision, isUnmigrated: false };
     this.addAttachment(attachment);
     records.put(this.attachmentRecordKey(attachment), encodeAttachedKey(attachment.lease, attachment));
   }
@@ -262,7 +262,7 @@ export class LeaseTable implements Iterable<ShardLease> {
     this.attachments.delete(name);
     this.bytes -= bytesOfKey(attachment);
     attachment.lease.keys.delete(attachment);
-    this.legacyKeys.delete(attachment);
+    this.unmigratedKeys.delete(attachment);
     records.delete(this.attachmentRecordKey(attachment));
     return attachment;
   }
@@ -284,7 +284,7 @@ export class LeaseTable implements Iterable<ShardLease> {
   private addOrphan(lease: ShardLease): void {
     const tag = tagOf(lease.bucketId, lease.name);
     this.orphans.set(tag, (this.orphans.get(tag) ?? new Set<ShardLease>()).add(lease));
-    this.legacyLeases.delete(lease);
+    this.unmigratedLeases.delete(lease);
   }
 
   /** The records of the leases on an arc and of their keys, under this shard's id. */
@@ -307,11 +307,11 @@ export class LeaseTable implements Iterable<ShardLease> {
     for (const lease of childTable.leases.values()) {
       childTable.bytes += bytesOfLease(lease);
       this.changedLeases?.delete(lease);
-      if (lease.isLegacy && this.legacyLeases.delete(lease)) childTable.legacyLeases.add(lease);
+      if (lease.isUnmigrated && this.unmigratedLeases.delete(lease)) childTable.unmigratedLeases.add(lease);
     }
     for (const key of childTable.attachments.values()) {
       childTable.bytes += bytesOfKey(key);
-      if (key.isLegacy && this.legacyKeys.delete(key)) childTable.legacyKeys.add(key);
+      if (key.isUnmigrated && this.unmigratedKeys.delete(key)) childTable.unmigratedKeys.add(key);
     }
     this.bytes -= childTable.bytes;
     return childTable;

@@ -2,8 +2,9 @@
  * How the records of sharded and of ordered buckets differ. Code asks `layoutOf` for the property that it depends on,
  * and not whether a key is ordered. `KeyWriter.writerOf` makes the same choice for writes.
  */
-import { emptyBytes, isOrderedKey, orderedPrefixBytes, supports } from '../../../base/index.js';
+import { emptyBytes, isOrderedKey, orderedPrefixBytes } from '../../../base/index.js';
 import { KeyChange, type KeyPlan, Mark } from '../../../protocol/wire/index.js';
+import { followsRule } from '../formats/entry-rules.js';
 import { newestVersionIn, versionsAfterWrite } from './ordered-versions.js';
 import {
   contentBytesOf,
@@ -63,8 +64,7 @@ export const shardedLayout: BucketLayout = {
 
   growsQuotaUsage({ value: { length }, maxVersions }, previous, { timeMs, featureLevel }) {
     const keepsVersions = maxVersions > 1;
-    // Below this feature level, every write to a key with history counts as growth.
-    if (!supports(featureLevel, 'exactQuotas')) return keepsVersions || length > valueIn(previous).length;
+    if (!followsRule(featureLevel, 'exactQuotas')) return keepsVersions || length > valueIn(previous).length;
     const header = { writtenAtMs: timeMs, kind: KeyChange.Put };
     const versions = keepsVersions
       ? encodeHistoryAfter(header, length, previous, maxVersions, Number(hasExpired(previous, timeMs)))

@@ -8,7 +8,8 @@
  *
  * Invariant: an entry is rewritten in the same batch as every write that would make it wrong.
  */
-import { supports } from '../../../base/index.js';
+
+import { followsRule } from '../formats/entry-rules.js';
 import { placeholderValue } from './keys.js';
 import { u32At, u48At, writeU32, writeU48 } from './numbers.js';
 import { expiryOfValueAt, revisionOfValueAt } from './stored-values.js';
@@ -37,7 +38,7 @@ export function encodeOrderedIndexEntry(
   offset = 0,
   length = bytes.length,
 ): Buffer {
-  if (!supports(featureLevel, 'valueHeads')) return placeholderValue;
+  if (!followsRule(featureLevel, 'valueHeads')) return placeholderValue;
   if (length < minLargeValueBytes) return smallEntry;
   const entry = Buffer.allocUnsafe(headBytes);
   entry[0] = headKind;

@@ -1,5 +1,5 @@
 /**
- * Leaderless keys have no revisions. From the feature level of `objectHeads` on, the revision field of a stored object
+ * Leaderless keys have no revisions. From the format of `objectHeads` on, the revision field of a stored object
  * holds this bit plus the time until which its key is visible, so that the head in the ordered index is enough to list
  * the key. This format is on disk.
  */

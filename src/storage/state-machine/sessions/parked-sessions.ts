@@ -4,11 +4,12 @@
  * Invariants:
  * 1. A record is written only under the shard's current epoch, and the newest live epoch that has it counts. A split
  *    begins a new epoch, so the records that the child inherits never change (`inherited-sessions.ts`).
- * 2. From the level of `outcomePages` on, a session is in memory or parked, never both. Otherwise an old record would
+ * 2. From the format of `outcomePages` on, a session is in memory or parked, never both. Otherwise an old record would
  *    reappear when the session times out, and only on replicas that have prefetched it.
  * 3. For the same reason, a page from before the slot of its run does not count. A session that has timed out left it.
  */
-import { bytesToMapKey, emptyBytes, supports } from '../../../base/index.js';
+import { bytesToMapKey, emptyBytes } from '../../../base/index.js';
+import { followsRule } from '../formats/entry-rules.js';
 import { epochOf, outcomePageKey, parkedSessionKey } from '../records/deduplication-keys.js';
 import { placeholderValue } from '../records/keys.js';
 import type { PendingWrites } from '../shards/pending-writes.js';
@@ -46,7 +47,7 @@ export class ParkedSessions {
   ) {}
 
   private get hasPages(): boolean {
-    return supports(this.shard.featureLevel, 'outcomePages');
+    return followsRule(this.shard.featureLevel, 'outcomePages');
   }
 
   /** Returns the client's parked session, if any. The caller must put it into the session table. */

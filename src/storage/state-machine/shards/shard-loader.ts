@@ -1,10 +1,11 @@
 /** Loads a shard's state other than its data. */
 
-import { supports, systemShardId } from '../../../base/index.js';
+import { systemShardId } from '../../../base/index.js';
 import { FailoverLog } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { decodeRemovalsFrom, removalKey } from '../changes/removals.js';
+import { followsRule } from '../formats/entry-rules.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
 import { ShardIndexes } from '../indexes/shard-indexes.js';
 import { UniqueFields } from '../indexes/unique-fields.js';
@@ -84,10 +85,10 @@ export async function loadShard(
   for (const [key, record] of await readRange(engine, systemRange(shardId, SystemKind.Outcomes))) {
     const index = key.readUIntBE(4, 6);
     if (index > shard.sessionTableIndex)
-      replayOutcomes(shard.sessions, record, supports(shard.featureLevel, 'durableOutcomes'));
+      replayOutcomes(shard.sessions, record, followsRule(shard.featureLevel, 'durableOutcomes'));
     shard.trackOutcomeRecord(index, record.length);
   }
-  if (supports(shard.featureLevel, 'callOrder'))
+  if (followsRule(shard.featureLevel, 'callOrder'))
     shard.keyFences.load(
       fences ?? (await readRange(engine, systemRange(shardId, SystemKind.KeyFences))).map(decodeFence),
     );

@@ -9,9 +9,9 @@ import {
   IdRanges,
   RingraftError,
   type ShardId,
-  supports,
 } from '../../../base/index.js';
 import { type Configuration, decodeConfiguration, encodeConfiguration } from '../../../raft/index.js';
+import { followsRule } from '../formats/entry-rules.js';
 import type { Arc } from '../records/keys.js';
 import { writeU48 } from '../records/numbers.js';
 
@@ -22,7 +22,7 @@ const positionVersion = 3;
 /** The version from before session time existed. */
 const positionWithoutSessionTime = 1;
 const fixedFieldsBytes = 30;
-const legacyFixedFieldsBytes = 24;
+const version1FixedFieldsBytes = 24;
 
 export type PositionRecord = {
   readonly featureLevel: number;
@@ -37,7 +37,7 @@ export type PositionRecord = {
 /** version:u8 [feature level:u8], then u48s: index, term, revision, log time, session time; then the configuration. */
 export function encodePosition(record: PositionRecord): Buffer {
   const configuration = encodeConfiguration(record.configuration);
-  const start = supports(record.featureLevel, 'levelInRecords') ? 2 : 1;
+  const start = followsRule(record.featureLevel, 'levelInRecords') ? 2 : 1;
   const bytes = Buffer.allocUnsafe(start + fixedFieldsBytes + configuration.length);
   bytes[0] = start === 1 ? positionVersion : positionWithLevelByte;
   if (start === 2) bytes[1] = record.featureLevel;
@@ -52,7 +52,7 @@ export function encodePosition(record: PositionRecord): Buffer {
 
 export function decodePosition(shardId: ShardId, bytes: Buffer): PositionRecord {
   const version = bytes[0] as number;
-  const isLegacy = version === positionWithoutSessionTime;
+  const lacksSessionTime = version === positionWithoutSessionTime;
   if (version < positionWithoutSessionTime || version > positionWithLevelByte) {
     throw new RingraftError(
       'CORRUPT',
@@ -67,14 +67,18 @@ export function decodePosition(shardId: ShardId, bytes: Buffer): PositionRecord 
     revision: bytes.readUIntBE(start + 12, 6),
     timeMs: bytes.readUIntBE(start + 18, 6),
     // In the old version, sessions were timed by log time.
-    sessionTimeMs: bytes.readUIntBE(start + (isLegacy ? 18 : 24), 6),
-    configuration: decodeConfiguration(bytes.subarray(start + (isLegacy ? legacyFixedFieldsBytes : fixedFieldsBytes))),
+    sessionTimeMs: bytes.readUIntBE(start + (lacksSessionTime ? 18 : 24), 6),
+    configuration: decodeConfiguration(
+      bytes.subarray(start + (lacksSessionTime ? version1FixedFieldsBytes : fixedFieldsBytes)),
+    ),
   };
 }
 
 /** Sorted u16s: either the bucket ids, or a 0 (which is no id) followed by the first and last id of each range. */
 export function encodeDroppedBuckets(droppedBuckets: IdRanges<BucketId>, featureLevel: number): Buffer {
-  const numbers = supports(featureLevel, 'bucketIdRanges') ? [0, ...droppedBuckets.ranges.flat()] : [...droppedBuckets];
+  const numbers = followsRule(featureLevel, 'bucketIdRanges')
+    ? [0, ...droppedBuckets.ranges.flat()]
+    : [...droppedBuckets];
   const bytes = Buffer.alloc(2 * numbers.length);
   for (const [i, number] of numbers.entries()) bytes.writeUInt16BE(number, 2 * i);
   return bytes;

@@ -8,7 +8,6 @@ import {
   IdRanges,
   newestFeatureLevel,
   type ShardId,
-  supports,
   systemBucketId,
   systemShardId,
 } from '../../../base/index.js';
@@ -18,6 +17,7 @@ import type { Configuration } from '../../../raft/index.js';
 import type { EngineBatch } from '../../engine/index.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { defaultRemovalLimits, RemovalTally } from '../changes/removal-tally.js';
+import { followsRule } from '../formats/entry-rules.js';
 import type { IndexChanges } from '../indexes/index-changes.js';
 import { encodeShardIndexes, type ShardIndexes } from '../indexes/shard-indexes.js';
 import { UniqueFields } from '../indexes/unique-fields.js';
@@ -234,12 +234,12 @@ export class ShardState {
 
   /** Whether values get a checksum. Release 0.1 would take it for part of the value. */
   get hasChecksums(): boolean {
-    return supports(this.featureLevel, 'valueChecksums');
+    return followsRule(this.featureLevel, 'valueChecksums');
   }
 
   /** Whether the feature level calls for removal records, but the shard has not started keeping them. */
   get needsRemovalRecords(): boolean {
-    return this.removalsFrom === Number.POSITIVE_INFINITY && supports(this.featureLevel, 'removalRecords');
+    return this.removalsFrom === Number.POSITIVE_INFINITY && followsRule(this.featureLevel, 'removalRecords');
   }
 
   /** Called before an entry of this feature level is applied. */

@@ -8,9 +8,9 @@
  *    and every step can be repeated.
  * 3. That batch is durable before the child is opened.
  * 4. No command depends on removal records, so they are copied afterwards, while parent and child serve (`RemovalTrimmer`).
- * 5. Parked sessions are copied afterwards too (`InheritedSessions`), or beforehand below the level of `sessionEpochs`.
+ * 5. Parked sessions are copied afterwards too (`InheritedSessions`), or beforehand below the format of `sessionEpochs`.
  */
-import { assert, BackgroundPacer, type Clock, messageOf, type ShardId, supports } from '../../../base/index.js';
+import { assert, BackgroundPacer, type Clock, messageOf, type ShardId } from '../../../base/index.js';
 import { FailoverLog, type SplitRecord } from '../../../protocol/wire/index.js';
 import type { Configuration } from '../../../raft/index.js';
 import type { Engine } from '../../engine/index.js';
@@ -19,6 +19,7 @@ import { encodeRemovalsFrom, removalKey } from '../changes/removals.js';
 import type { AppliedEntry, Applier } from '../commands/apply.js';
 import { emptyPrefetch } from '../commands/prefetch.js';
 import type { PreparedEntry } from '../commands/prepared-entry.js';
+import { followsRule } from '../formats/entry-rules.js';
 import { encodeShardIndexes } from '../indexes/shard-indexes.js';
 import { epochOf } from '../records/deduplication-keys.js';
 import { isUnreadable } from '../records/isolated-reads.js';
@@ -141,7 +142,7 @@ export class Splitter {
     if (this.isStopped) return undefined;
     await this.clearChildRecords(splitRecord.into);
     const copier = new SplitRecordCopier(engine, splitRecord.into);
-    if (!supports(Math.max(shard.featureLevel, entry.featureLevel), 'sessionEpochs')) {
+    if (!followsRule(Math.max(shard.featureLevel, entry.featureLevel), 'sessionEpochs')) {
       const source = { shardId, from: oldestLiveEpochOf(shard), below: Number.POSITIVE_INFINITY };
       await copyParkedSessions(engine, source, copier, recordsPerPage);
     }
@@ -199,7 +200,7 @@ export class Splitter {
     const { pipeline } = this.deps;
     const pending = pipeline.pendingWritesOf(shard);
     const put = (kind: SystemKind, record: Buffer): void => pending.put(systemKey(childShardId, kind), record);
-    const hasEpochs = supports(shard.featureLevel, 'sessionEpochs');
+    const hasEpochs = followsRule(shard.featureLevel, 'sessionEpochs');
     const { keepsOutcomesUntilMs = 0, splitSlots: earlierSlots = [] } = shard.storedArc ?? {};
     const { sessionSlot } = shard;
     const splitSlots = hasEpochs ? [...earlierSlots.filter((slot) => slot >= sessionSlot - 1), sessionSlot] : [];

@@ -35,6 +35,7 @@ import { spansShardsOutcome, spansSplitShards } from '../commands/after-split.js
 import { droppedBucketOutcome, refusedOutcome } from '../commands/effect.js';
 import { planDependsOnOldValue } from '../commands/prefetch.js';
 import type { KeyWriter } from '../commands/writers/key-writer.js';
+import { followsRule } from '../formats/entry-rules.js';
 import { abortedAttemptKey, planOf } from '../records/transaction-records.js';
 import { lockedOutcome, type Outcome, wrongShardOutcome } from '../sessions/outcome.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -222,7 +223,7 @@ export class TransactionParticipant {
   ): Outcome {
     const { attempt } = step;
     const providedDigest = branch === Branch.Then ? step.thenDigest : step.elseDigest;
-    const digest = supports(shard.featureLevel, 'branchDigests') ? providedDigest : undefined;
+    const digest = followsRule(shard.featureLevel, 'branchDigests') ? providedDigest : undefined;
     const keyScope = supports(shard.featureLevel, 'outcomeOwners') ? step.keyScope : undefined;
     const respond = (status: TransactionStatus, shownOutcomes: readonly OperationOutcome[]): Outcome =>
       responseOutcome(status, attempt, branch, shownOutcomes, digest, keyScope);
@@ -237,7 +238,7 @@ export class TransactionParticipant {
       const worstCaseOutcomes = allOutcomes.map((outcome) => ({ ...outcome, revision: maxRevision }));
       if (!fitsResponseLimit(respond(TransactionStatus.Done, worstCaseOutcomes), command))
         return refusedOutcome(tooLargeCode, undefined);
-      const hasJsonLimit = step.maxJsonBytes > 0 && supports(shard.featureLevel, 'jsonLimits');
+      const hasJsonLimit = step.maxJsonBytes > 0 && followsRule(shard.featureLevel, 'jsonLimits');
       if (hasJsonLimit && !fitsAsJson(allOutcomes, step.maxJsonBytes)) return refusedOutcome(tooLargeCode, undefined);
     }
     for (const change of changes) {
@@ -323,7 +324,7 @@ const touchesDroppedBucket = ({ shard, step }: StepContext): boolean =>
 
 /** Once a shard has answered so, no attempt with this primary key can commit, even if the step has no key of that bucket. */
 const hasDroppedPrimaryKey = ({ shard, command: { bucketId } }: StepContext): boolean =>
-  shard.hasDropped(bucketId) && bucketId !== gatesBucketId && supports(shard.featureLevel, 'requestAnchors');
+  shard.hasDropped(bucketId) && bucketId !== gatesBucketId && followsRule(shard.featureLevel, 'requestAnchors');
 
 const holdsInContext = ({ shard, previousValueOf }: StepContext, comparison: StepComparison): boolean =>
   comparisonHolds(comparison, previousValueOf(comparison), shard.timeMs);

@@ -44,7 +44,7 @@ type ViewedShard = {
   readonly orderedRevision: number;
   readonly timeMs: number;
   readonly hasLeases: boolean;
-  readonly hasLegacyLeases: boolean;
+  readonly hasUnmigratedLeases: boolean;
   /** The locked keys of the bucket. */
   readonly locks: readonly LockedKey[];
 };
@@ -95,7 +95,7 @@ export class BucketView {
       revision,
       orderedRevision: bucketHeads.headOf(bucketId)?.revision ?? 0,
       hasLeases: leases.size > 0,
-      hasLegacyLeases: leases.unmigrated.keys.size > 0,
+      hasUnmigratedLeases: leases.unmigrated.keys.size > 0,
       locks: [...transactions.locks].filter((lockedKey) => lockedKey.bucketId === bucketId),
     }));
     const { gte, lt } = orderedIndexRange(bucketId, emptyBytes, undefined);
@@ -232,7 +232,7 @@ export class BucketView {
     this.leases.clear();
     await this.loadLeaseAttachments(leaseCandidates, false);
     for (const candidate of leaseCandidates)
-      if (candidate.shard.hasLegacyLeases) await this.loadLeaseAttachments([candidate], true);
+      if (candidate.shard.hasUnmigratedLeases) await this.loadLeaseAttachments([candidate], true);
     for (const [name, revision] of this.leasedRevisions) {
       const attachment = this.leases.get(name);
       if (attachment !== undefined) this.leases.set(name, { ...attachment, revision });
@@ -240,15 +240,15 @@ export class BucketView {
     return values;
   }
 
-  private async loadLeaseAttachments(keys: readonly MaybeLeasedKey[], isLegacy: boolean): Promise<void> {
+  private async loadLeaseAttachments(keys: readonly MaybeLeasedKey[], isUnmigrated: boolean): Promise<void> {
     const { bucketId } = this;
     const recordKeys = keys.map((candidate) =>
-      attachedRecordKey(candidate.shard.shardId, { ...candidate, bucketId, isLegacy }),
+      attachedRecordKey(candidate.shard.shardId, { ...candidate, bucketId, isUnmigrated }),
     );
     for (const [i, record] of (await this.records.getMany(recordKeys)).entries()) {
       const { key, revision, shard } = keys[i] as MaybeLeasedKey;
       const attachedKey = record && decodeAttachedKey(recordKeys[i] as Buffer, record);
-      // A legacy record is stored under the revision alone, which another key may have too.
+      // An unmigrated record is stored under the revision alone, which another key may have too.
       if (attachedKey?.bucketId !== bucketId || !attachedKey.key.equals(key)) continue;
       const leaseKey = systemKey(shard.shardId, SystemKind.Leases, attachedKey.leaseRevision);
       const [lease] = await this.records.getMany([leaseKey]);

@@ -87,14 +87,17 @@ test('a live lease keeps its name, a key has one lease, and an ended lease takes
   await initHash();
   const table = new LeaseTable(testShard);
   const records = { put: () => {}, delete: () => {} };
-  const grant = { bucketId: bucket, name: name.key, revision: 1, ttlMs: 1000, isLegacy: false };
+  const grant = { bucketId: bucket, name: name.key, revision: 1, ttlMs: 1000, isUnmigrated: false };
   table.grant(records, grant);
   t.throws(() => table.grant(records, { ...grant, revision: 2 }), failing(/granted again/));
   const lease = { ...grant, isEnded: false, keys: new Set<never>() };
-  table.attach(records, lease, { ...name, revision: 2, isLegacy: false });
-  t.throws(() => table.attach(records, lease, { ...name, revision: 3, isLegacy: false }), failing(/at most one lease/));
+  table.attach(records, lease, { ...name, revision: 2, isUnmigrated: false });
+  t.throws(
+    () => table.attach(records, lease, { ...name, revision: 3, isUnmigrated: false }),
+    failing(/at most one lease/),
+  );
   table.end(records, lease);
-  const otherKey = { bucketId: bucket, key: Buffer.from('b'), revision: 3, isLegacy: false };
+  const otherKey = { bucketId: bucket, key: Buffer.from('b'), revision: 3, isUnmigrated: false };
   t.throws(() => table.attach(records, lease, otherKey), failing(/ended lease/));
 });
 

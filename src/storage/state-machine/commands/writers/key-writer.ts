@@ -3,8 +3,9 @@
  * leases, backup cuts, unique indexes and dropped buckets.
  */
 
-import { type BucketId, emptyBytes, isOrderedKey, supports, systemBucketId } from '../../../../base/index.js';
+import { type BucketId, emptyBytes, isOrderedKey, systemBucketId } from '../../../../base/index.js';
 import { type Barrier, KeyChange } from '../../../../protocol/wire/index.js';
+import { followsRule } from '../../formats/entry-rules.js';
 import type { ShardLease } from '../../leases/lease-records.js';
 import { SystemKind, systemKey } from '../../records/keys.js';
 import type { StoredValue } from '../../records/stored-values.js';
@@ -59,8 +60,8 @@ export class KeyWriter {
       { bucketId: systemBucketId, key: emptyBytes },
       KeyChange.Delete,
     );
-    const isLegacy = !supports(shard.featureLevel, 'leaseRecords');
-    shard.leases.grant(this.deps.pipeline.pendingWritesOf(shard), { bucketId, name, revision, ttlMs, isLegacy });
+    const isUnmigrated = !followsRule(shard.featureLevel, 'leaseRecords');
+    shard.leases.grant(this.deps.pipeline.pendingWritesOf(shard), { bucketId, name, revision, ttlMs, isUnmigrated });
     return revision;
   }
 
@@ -70,8 +71,8 @@ export class KeyWriter {
 
   /** Attaches a key, which was just written with this revision, to the lease. */
   private attachToLease(shard: ShardState, lease: ShardLease, { bucketId, key }: KeyTarget, revision: number): void {
-    const isLegacy = !supports(shard.featureLevel, 'leaseRecords');
-    shard.leases.attach(this.deps.pipeline.pendingWritesOf(shard), lease, { bucketId, key, revision, isLegacy });
+    const isUnmigrated = !followsRule(shard.featureLevel, 'leaseRecords');
+    shard.leases.attach(this.deps.pipeline.pendingWritesOf(shard), lease, { bucketId, key, revision, isUnmigrated });
   }
 
   /** Replaces the key's lease attachment, if any, with a record in the format of the shard's feature level. */

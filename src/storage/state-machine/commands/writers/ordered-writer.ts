@@ -8,7 +8,7 @@
  * 3. A value that disappears leaves a marker, or else `vanishedAt` in the head, which resets the bucket's watchers.
  * 4. Every change of a record is in the shard's change ring or leaves a removal record, as incremental backups require.
  */
-import { assert, emptyBytes, orderedPrefixBytes, supports, userKeyOf } from '../../../../base/index.js';
+import { assert, emptyBytes, orderedPrefixBytes, userKeyOf } from '../../../../base/index.js';
 import {
   ConditionKind,
   type CopiedRange,
@@ -21,6 +21,7 @@ import {
   withoutTraits,
 } from '../../../../protocol/wire/index.js';
 import type { ChangeRing } from '../../changes/change-ring.js';
+import { followsRule } from '../../formats/entry-rules.js';
 import type { RecentVersions } from '../../ordered/recent-versions.js';
 import {
   isHidden,
@@ -43,9 +44,9 @@ const expectsNoKey = ({ condition, expectedRevision }: OrderedKeyTarget): boolea
   condition === ConditionKind.Absent ||
   (expectedRevision === 0 && (condition === ConditionKind.Revision || condition === ConditionKind.LastRevision));
 
-/** The version as the shard's feature level stores it. Nodes that know no traits ignore them too. */
+/** The version as the shard's format stores it. */
 const toStorableVersion = (shard: ShardState, version: Version): Version =>
-  supports(shard.featureLevel, 'versionTraits') ? version : withoutTraits(version);
+  followsRule(shard.featureLevel, 'versionTraits') ? version : withoutTraits(version);
 
 /** How far a replayed revision that overtakes the shard's pushes it ahead. Each push costs other watchers a backfill. */
 const replayRevisionHeadroom = 2 ** 20;

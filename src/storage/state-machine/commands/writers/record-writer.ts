@@ -8,6 +8,7 @@ import { ringHash } from '../../../../protocol/ring/index.js';
 import { KeyChange, type Version } from '../../../../protocol/wire/index.js';
 import type { ChangeRing } from '../../changes/change-ring.js';
 import { droppedHistoryKey, encodeRemoval, encodeRemovalsFrom, removalKey } from '../../changes/removals.js';
+import { followsRule } from '../../formats/entry-rules.js';
 import { type IndexableValue, indexableValueOf } from '../../indexes/field-entries.js';
 import { layoutOf } from '../../records/bucket-layouts.js';
 import { dataKey, expiryHintKey, placeholderValue } from '../../records/keys.js';
@@ -126,7 +127,7 @@ export class RecordWriter {
    */
   dropHistory(shard: ShardState, target: KeyTarget): void {
     this.deleteRecord(shard, target);
-    if (!supports(shard.featureLevel, 'incrementalBackups')) return;
+    if (!followsRule(shard.featureLevel, 'incrementalBackups')) return;
     const record = encodeRemoval(KeyChange.Expire, shard.timeMs, target.bucketId, target.key);
     this.putRemovalRecord(shard, droppedHistoryKey(shard.shardId, shard.revision, target.bucketId, target.key), record);
   }
@@ -140,7 +141,7 @@ export class RecordWriter {
   recordRemoval(shard: ShardState, target: KeyTarget, kind: KeyChange): number {
     const { bucketId, key } = target;
     const revision = this.publishRemoval(shard, target, kind);
-    if (!supports(shard.featureLevel, 'removalRecords')) return revision;
+    if (!followsRule(shard.featureLevel, 'removalRecords')) return revision;
     this.putRemovalRecord(shard, removalKey(shard.shardId, revision), encodeRemoval(kind, shard.timeMs, bucketId, key));
     return revision;
   }

@@ -3,8 +3,9 @@
  * its bytes.
  */
 
-import { assert, emptyBytes, supports } from '../../../../base/index.js';
+import { assert, emptyBytes } from '../../../../base/index.js';
 import { KeyChange, withoutTraits } from '../../../../protocol/wire/index.js';
+import { followsRule } from '../../formats/entry-rules.js';
 import type { VersionList } from '../../records/ordered-versions.js';
 import { type StoredValue, storedBytesOf } from '../../records/stored-values.js';
 import { isRemoved, removedKeyExpiryMs } from '../../records/versions.js';
@@ -89,13 +90,12 @@ export class ShardedWriter implements BucketWriter {
     return revision;
   }
 
-  /** At old feature levels, an expiry takes no revision. */
   expire(shard: ShardState, target: KeyTarget, previous: StoredValue): number {
     if (isRemoved(previous)) {
       this.expireVersions(shard, target, previous);
       return 0;
     }
-    const revision = supports(shard.featureLevel, 'removalRecords')
+    const revision = followsRule(shard.featureLevel, 'removalRecords')
       ? this.records.recordRemoval(shard, target, KeyChange.Expire)
       : 0;
     this.removeValue(shard, target, revision, KeyChange.Expire, previous, previous);

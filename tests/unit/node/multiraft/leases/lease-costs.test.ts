@@ -39,7 +39,7 @@ class CountingTable extends LeaseTable {
   granted(ttlMs: number, nameBytes = 0): ShardLease {
     const revision = ++this.revision;
     const name = Buffer.from(`{a}/${revision}`.padEnd(nameBytes, '.'));
-    this.grant(records, { bucketId, name, revision, ttlMs, isLegacy: false });
+    this.grant(records, { bucketId, name, revision, ttlMs, isUnmigrated: false });
     return super.get(revision) as ShardLease;
   }
 }
@@ -130,7 +130,7 @@ test('new leases and leased keys are refused at the memory limit, and admitted a
   const table = tableOf(10);
   const [first] = [...table] as [ShardLease];
   const key = Buffer.from('{a}/key');
-  table.attach(records, first, { bucketId, key, revision: 11, isLegacy: false });
+  table.attach(records, first, { bucketId, key, revision: 11, isUnmigrated: false });
   let nowMs = 0;
   const counters = { leasesRefused: 0 };
   const memory = new LeaseMemory(
@@ -162,6 +162,6 @@ test('new leases and leased keys are refused at the memory limit, and admitted a
 test("a lease's name and keys keep no larger buffer alive", (t) => {
   const table = tableOf(0);
   const lease = table.granted(1000);
-  table.attach(records, lease, { bucketId, key: Buffer.from('{a}/key'), revision: 2, isLegacy: false });
+  table.attach(records, lease, { bucketId, key: Buffer.from('{a}/key'), revision: 2, isUnmigrated: false });
   t.deepEqual([lease.name.buffer.byteLength, [...lease.keys][0]?.key.buffer.byteLength], [5, 7]);
 });

@@ -4,7 +4,7 @@
  * Method: a lease keeper over a real state machine. The test decides when its proposed entries commit.
  */
 import test from '#ava';
-import { levelFor, newestFeatureLevel, nodeId, replicaId, seededRandom } from '../../../../../src/base/index.js';
+import { newestFeatureLevel, nodeId, replicaId, seededRandom } from '../../../../../src/base/index.js';
 import { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
 import { FailoverStamper } from '../../../../../src/node/multiraft/groups/span-opener.js';
 import { LeaseKeeper } from '../../../../../src/node/multiraft/leases/lease-keeper.js';
@@ -20,6 +20,7 @@ import {
   type OperationResult,
 } from '../../../../../src/protocol/wire/index.js';
 import { EntryType } from '../../../../../src/raft/index.js';
+import { formatFor } from '../../../../../src/storage/state-machine/formats/entry-rules.js';
 import { putOperation } from '../../../../support/builders/put-operation.js';
 import { fakeHostContext } from '../../../../support/fakes/contexts.js';
 import { type CommandSpec, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
@@ -234,7 +235,7 @@ test('the lease of a replaced bucket is not renewed, and ends by expiry or revoc
   t.is(leases.size, 0);
 });
 
-const legacyLevel = levelFor('leaseRecords') - 1;
+const legacyLevel = formatFor('leaseRecords') - 1;
 
 /** Each leased key as `bucket key lease revision`. */
 const attached = ({ store }: StoreFixture): readonly string[] =>

@@ -3,7 +3,7 @@
  * reproduces that state. Method: stores over the in-memory engine.
  */
 import test, { type ExecutionContext } from '#ava';
-import { levelFor, replicaId } from '../../../../../src/base/index.js';
+import { replicaId } from '../../../../../src/base/index.js';
 import {
   type CheckpointPart,
   CommandKind,
@@ -18,6 +18,7 @@ import {
   encodeRemovalsFrom,
   hasAllRemovalsSince,
 } from '../../../../../src/storage/state-machine/changes/removals.js';
+import { formatFor } from '../../../../../src/storage/state-machine/formats/entry-rules.js';
 import { listOf } from '../../../../support/list-of.js';
 import { type EntrySpec, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
 
@@ -211,7 +212,7 @@ test('a shard that was idle since it began to keep removal records supports an i
   const takeAt = async (name: string, base?: string) => {
     const value = encodeBarrier({ cut: name, replicaId: 2 }).toString('latin1');
     await fixture.apply({
-      featureLevel: levelFor('incrementalBackups'),
+      featureLevel: formatFor('incrementalBackups'),
       commands: [{ key: '', kind: CommandKind.Barrier, value }],
     });
     await fixture.sync();
@@ -293,7 +294,7 @@ test('a slowly read chunk ends before the requester times out, and the next one 
 });
 
 test('key fences and logged reads leave no trace in changes, histories or copies', async (t) => {
-  const featureLevel = levelFor('callOrder');
+  const featureLevel = formatFor('callOrder');
   const write = (value: string) => ({ featureLevel, commands: [{ key: 'k', value, maxVersions: 5 }] });
   const commands = [CommandKind.FenceKey, CommandKind.Get, CommandKind.Exists]
     .flatMap((kind) => ['k', 'missing'].map((key) => ({ kind, key })))

@@ -3,7 +3,6 @@
  * uniqueness check, also after a restart.
  */
 import test from '#ava';
-import { levelFor } from '../../../../../src/base/index.js';
 import {
   CommandKind,
   codeNumber,
@@ -13,6 +12,7 @@ import {
   OperationKind,
   StepKind,
 } from '../../../../../src/protocol/wire/index.js';
+import { formatFor } from '../../../../../src/storage/state-machine/formats/entry-rules.js';
 import { bucket, StoreFixture } from '../../../../support/storage/store-fixture.js';
 
 const notUnique = codeNumber('NOT_UNIQUE');
@@ -26,7 +26,7 @@ const rule = (epoch: number, ...paths: readonly string[]) => ({
 async function start() {
   const fixture = await StoreFixture.start();
   const codes = async (...commands: Parameters<StoreFixture['apply']>[0]['commands']): Promise<readonly number[]> =>
-    (await fixture.apply({ featureLevel: levelFor('uniqueIndexes'), commands })).map(({ code }) => code);
+    (await fixture.apply({ featureLevel: formatFor('checkedIndexes') - 1, commands })).map(({ code }) => code);
   return { fixture, codes };
 }
 
@@ -88,7 +88,7 @@ test('a transaction states for each write whether uniqueness was checked', async
     const value = encodeTransactionStep({ kind: StepKind.Transact, thenDo: [put(isUnique)] }).toString('latin1');
     const command = { kind: CommandKind.Transaction, key: 'anna', value, sequence: 1, maxOldValueBytes: 1000 };
     await fixture.apply({
-      featureLevel: levelFor('uniqueIndexes'),
+      featureLevel: formatFor('checkedIndexes') - 1,
       client: `asker--${Number(isUnique)}`,
       ackedBelow: 0,
       commands: [command],
@@ -102,7 +102,7 @@ test('from level 15 on a key gets no new element in a list that is longer than t
   const list = (count: number, more = '') => `{"email":[${Array.from({ length: count }, (_, at) => at)}]${more}}`;
   await codes({ key: 'anna', value: list(300) }, rule(5, '$.email'));
   t.deepEqual(await codes({ key: 'anna', value: list(301) }), [0], 'entries of older levels are applied as they were');
-  const featureLevel = levelFor('checkedIndexes');
+  const featureLevel = formatFor('checkedIndexes');
   const values = [list(302), list(301, ',"age":31'), list(256), list(257)];
   const outcomes = await fixture.apply({ featureLevel, commands: values.map((value) => ({ key: 'anna', value })) });
   t.deepEqual(

@@ -3,7 +3,7 @@
  */
 import { setImmediate } from 'node:timers/promises';
 import test from '#ava';
-import { levelFor, type ShardId, shardId } from '../../../../../src/base/index.js';
+import { type ShardId, shardId } from '../../../../../src/base/index.js';
 import { ringHash, ringSize } from '../../../../../src/protocol/ring/index.js';
 import {
   CommandKind,
@@ -12,6 +12,7 @@ import {
   encodeFullBuckets,
   encodeSplitRecord,
 } from '../../../../../src/protocol/wire/index.js';
+import { formatFor } from '../../../../../src/storage/state-machine/formats/entry-rules.js';
 import type { BucketTally } from '../../../../../src/storage/state-machine/index.js';
 import {
   bucket,
@@ -23,7 +24,7 @@ import {
 } from '../../../../support/storage/store-fixture.js';
 
 const apply = (fixture: StoreFixture, ...commands: CommandSpec[]) =>
-  fixture.apply({ featureLevel: levelFor('caches'), commands });
+  fixture.apply({ featureLevel: formatFor('exactQuotas') - 1, commands });
 
 async function counted({ store }: StoreFixture): Promise<BucketTally> {
   const tally = store.quotaTallies.tallyOf(testShard, bucket) as BucketTally;
@@ -123,7 +124,7 @@ test('a full bucket refuses every write with versions below the level of exact q
   const put = { key: 'a', value: 'x', maxVersions: 2 };
   const commands = [{ ...command(put), fullBuckets: encodeFullBuckets([bucket]) }];
   const codes: (number | undefined)[] = [];
-  for (const featureLevel of [levelFor('exactQuotas') - 1, levelFor('exactQuotas')]) {
+  for (const featureLevel of [formatFor('exactQuotas') - 1, formatFor('exactQuotas')]) {
     const fixture = await StoreFixture.start();
     await fixture.apply({ featureLevel, commands: [put, put, put] });
     const data = encodeCommandBatch({ timeStampMs: 1000, featureLevel, sessions: [], commands });

@@ -1,7 +1,8 @@
 /** Goal: a pinned listing has the same versions each time that it is read, so that its count covers all of them. */
 import test from '#ava';
-import { bucketId, levelFor, orderedPrefix } from '../../../../../src/base/index.js';
+import { bucketId, orderedPrefix } from '../../../../../src/base/index.js';
 import { CommandKind, Mark } from '../../../../../src/protocol/wire/index.js';
+import { formatFor } from '../../../../../src/storage/state-machine/formats/entry-rules.js';
 import type { TestBody } from '../../../../support/expected-failure.js';
 import { type CommandSpec, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
 
@@ -24,7 +25,7 @@ const keepsDroppedVersions =
   async (t) => {
     const fixture = await StoreFixture.start();
     const apply = (timeMs: number, commands: readonly CommandSpec[]) =>
-      fixture.apply({ featureLevel: levelFor('versionTraits'), timeMs, commands });
+      fixture.apply({ featureLevel: formatFor('versionTraits'), timeMs, commands });
     const revisionsIn = async (pin: string) =>
       (await fixture.store.versionReader.readVersions(testShard, { ...query, pin })).versions.map(
         ({ revision }) => revision,

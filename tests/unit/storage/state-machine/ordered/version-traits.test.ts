@@ -3,11 +3,12 @@
  * that has them. Recent versions are read without the engine.
  */
 import test from '#ava';
-import { bucketId, levelFor, orderedPrefix } from '../../../../../src/base/index.js';
+import { bucketId, orderedPrefix } from '../../../../../src/base/index.js';
 import { CommandKind, Mark, traitsOf } from '../../../../../src/protocol/wire/index.js';
+import { formatFor } from '../../../../../src/storage/state-machine/formats/entry-rules.js';
 import { type CommandSpec, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
 
-const newest = levelFor('versionTraits');
+const newest = formatFor('versionTraits');
 const prefix = orderedPrefix(1);
 const on = (key: string) => ({ bucketId: 2, key: `${prefix.toString('latin1')}${key}`, maxVersions: 3 });
 const purge = (key: string, expiresAtMs: number): CommandSpec => ({

@@ -3,7 +3,7 @@
  * wherever that is kept. Method: the in-memory engine, small limits, and counts of the bytes that the engine is given.
  */
 import test from '#ava';
-import { levelFor, newestFeatureLevel, randomBetween, seededRandom, shardId } from '../../../../../src/base/index.js';
+import { newestFeatureLevel, randomBetween, seededRandom, shardId } from '../../../../../src/base/index.js';
 import { ringHash } from '../../../../../src/protocol/ring/index.js';
 import {
   applicationSequenceBase,
@@ -12,6 +12,7 @@ import {
   encodeSplitRecord,
 } from '../../../../../src/protocol/wire/index.js';
 import type { RaftEntry } from '../../../../../src/raft/index.js';
+import { formatFor } from '../../../../../src/storage/state-machine/formats/entry-rules.js';
 import type { Outcome } from '../../../../../src/storage/state-machine/index.js';
 import { SystemKind } from '../../../../../src/storage/state-machine/records/keys.js';
 import { testSeed } from '../../../../support/seed.js';
@@ -112,7 +113,7 @@ test('the refusal of a write whose outcome is in a page does not say that it has
 
 test('no page is written below its level, and a session that was parked whole gets pages afterwards', async (t) => {
   const fixture = await StoreFixture.start(oneSession);
-  const older = { featureLevel: levelFor('outcomePages') - 1 };
+  const older = { featureLevel: formatFor('outcomePages') - 1 };
   const outcomes = await fixture.apply({ ...increments(1, 1, range(1, 100)), ...older });
   await fixture.apply({ ...increments(2, 1, [1]), ...older });
   await fixture.sync();

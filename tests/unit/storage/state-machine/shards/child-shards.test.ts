@@ -1,8 +1,9 @@
 /** Goal: the halves of a split do not interfere with each other in one store. Method: the in-memory engine. */
 import test from '#ava';
-import { bucketId, levelFor, newestFeatureLevel, type ShardId, shardId } from '../../../../../src/base/index.js';
+import { bucketId, newestFeatureLevel, type ShardId, shardId } from '../../../../../src/base/index.js';
 import { ringHash } from '../../../../../src/protocol/ring/index.js';
 import { CommandKind, encodeSplitRecord } from '../../../../../src/protocol/wire/index.js';
+import { formatFor } from '../../../../../src/storage/state-machine/formats/entry-rules.js';
 import { type AppliedEntry, reusedIdOutcome } from '../../../../../src/storage/state-machine/index.js';
 import { SystemKind, systemKey } from '../../../../../src/storage/state-machine/records/keys.js';
 import { decodePosition } from '../../../../../src/storage/state-machine/shards/shard-records.js';
@@ -106,13 +107,13 @@ test('a split hands over leased keys, legacy records and orphans unchanged', asy
   const tag = `{${keys.find(isInHalf)}}`;
   const grant = { kind: CommandKind.GrantLease, key: `${tag}/lease`, expiresAtMs: 6000 };
   const put = (key: string): CommandSpec => ({ key: `${tag}/${key}`, value: 'x', lease: [grant.key, 0] });
-  await fixture.apply({ featureLevel: levelFor('leaseRecords') - 1, commands: [grant, put('old')] });
+  await fixture.apply({ featureLevel: formatFor('leaseRecords') - 1, commands: [grant, put('old')] });
   const replaced = { drop: true, key: '', value: 'keeps leases', bucketId: 2 } as const;
   await fixture.apply({ featureLevel, commands: [put('new'), { ...grant, bucketId: 2 }, replaced] });
   await split(fixture);
   for (const source of ['memory', 'the engine']) {
     const leases = fixture.store.leasesOf(half);
-    const held = [...leases].map((lease) => [...lease.keys].map(({ key, isLegacy }) => `${key} ${isLegacy}`));
+    const held = [...leases].map((lease) => [...lease.keys].map(({ key, isUnmigrated }) => `${key} ${isUnmigrated}`));
     t.deepEqual(held, [[`${tag}/old true`, `${tag}/new false`], []], source);
     t.deepEqual([leases.unmigrated.leases.size, leases.unmigrated.keys.size], [1, 1], source);
     t.is([...leases.orphansWithSameTag(bucketId(2), Buffer.from(tag))].length, 1, source);
@@ -203,7 +204,7 @@ test('a split does not decode the sessions in memory, and each half then has its
 });
 
 test('a split at an older level gathers parked sessions into few batches, however short the pages of the engine are', async (t) => {
-  const featureLevel = levelFor('sessionEpochs') - 1;
+  const featureLevel = formatFor('sessionEpochs') - 1;
   const fixture = await StoreFixture.start({ sessions: { maxSessions: 1, maxOutcomes: 10, idleMs: 3_600_000 } });
   const { engine, store } = fixture;
   const write = (at: number): EntrySpec => ({

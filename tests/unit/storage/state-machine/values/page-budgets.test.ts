@@ -3,12 +3,13 @@
  * Method: a store over an engine that counts the entries and bytes that it returns.
  */
 import test from '#ava';
-import { emptyBytes, keyAfter, levelFor, newestFeatureLevel } from '../../../../../src/base/index.js';
+import { emptyBytes, keyAfter, newestFeatureLevel } from '../../../../../src/base/index.js';
 import {
   type IndexKeyRange,
   rangeForConditions,
   userKeyOfIndexKey,
 } from '../../../../../src/protocol/indexes/index.js';
+import { formatFor } from '../../../../../src/storage/state-machine/formats/entry-rules.js';
 import {
   PageBudget,
   type PointReadResult,
@@ -163,7 +164,7 @@ test('a page of large values reads little more than it returns, and caches none'
 });
 
 test('large values of release 0.2 are read a few at a time, within the budget, and are not cached', async (t) => {
-  const { fixture, read, exist } = await coldStore(commandsOf(40, largeBytes), levelFor('valueFiles'));
+  const { fixture, read, exist } = await coldStore(commandsOf(40, largeBytes), formatFor('valueHeads') - 1);
   const { cachedBytes } = fixture.store.statistics;
   const budget = new PageBudget({ maxEntries: 1000, maxReadBytes: 10 * largeBytes });
   const page = await fixture.scan({ keysOnly: true, budget });

@@ -1,9 +1,9 @@
 /**
- * Builds the commands that migrate the lease records of release 0.2 to the format of feature level 15. No separate flag
+ * Builds the commands that migrate the lease records of format 14 and lower to the current format. No separate flag
  * tracks progress: the migration runs whenever a leader finds such a record, as after an upgrade, a split or a
  * snapshot.
  *
- * Legacy records of keys with the same revision overwrote each other. Two kinds of keys that lost their record this way
+ * In those formats, the records of keys with the same revision overwrote each other. Two kinds of keys that lost their record this way
  * are attached again: the same key in another bucket that has a lease of the same name, and the key of a lock whose
  * lease is still live.
  */
@@ -16,7 +16,7 @@ import {
   type MapBucket,
 } from '../../../protocol/wire/index.js';
 import type { LeaseTable, ShardLease } from '../../../storage/state-machine/index.js';
-import { lockQueuePrefixOf } from '../../multiraft/operations/lock-keys.js';
+import { lockQueuePrefixOf } from '../operations/lock-keys.js';
 
 const removeExpiryFlag = Buffer.of(1);
 

@@ -77,12 +77,14 @@ test('a feature is supported from its level on', (t) => {
   }
 });
 
-test('docs/internals/data-format.md lists every level with its features', (t) => {
-  const rows = tableOf('Feature levels');
+test('docs/internals/data-format.md lists every level, and the features of the newest', (t) => {
   t.deepEqual(
-    rows.map(([level, names]) => [Number(level), names]),
-    levels.map((level) => [level, broughtBy(level).join(', ')]),
+    tableOf('Feature levels').map(([level]) => Number(level)),
+    levels,
   );
+  const names = broughtBy(newestFeatureLevel).map((feature) => `\`${feature}\``);
+  const sentence = `The features of level ${newestFeatureLevel} are ${names.join(', ')}.`;
+  t.true(readFileSync('docs/internals/data-format.md', 'utf8').includes(sentence), sentence);
 });
 
 test('docs/internals/data-format.md lists the releases that the upgrade tests run, and then this version', (t) => {

@@ -1,7 +1,6 @@
 /**
  * The public API of the `ringraft` and `ringraft-client` packages. Every export here is a compatibility promise, so
- * each is listed by name. The folders' own index files export more, for internal use only. The build adds the
- * types of deprecated-types.ts.
+ * each is listed by name. The folders' own index files export more, for internal use only.
  */
 export {
   ConflictError,
@@ -44,7 +43,6 @@ export type {
   OldValueResult,
   PutResult,
   ReadOptions,
-  ResultOf,
   Results,
   RingraftClient,
   ScanItem,
@@ -65,8 +63,6 @@ export type {
   Where,
   WriteOptions,
 } from './client/core/index.js';
-export { consistencies } from './client/core/index.js';
-export { type Client, connectClient, type Submit } from './client/direct/index.js';
 export type { Elected, Held, KeptLease } from './client/locks/index.js';
 export type {
   Bucket,
@@ -147,7 +143,6 @@ export type {
   SubscribeOptions,
   TlsServer,
 } from './protocol/transport/index.js';
-export { connectNats } from './protocol/transport/index.js';
 export type {
   ClusterMap,
   ClusterMapAnswer,

@@ -10,7 +10,6 @@ import { dirname, join } from 'node:path';
 import { build, transform, transformSync } from 'esbuild';
 import { licencesOf, packagesIn, sbomOf } from './bundled-packages.mjs';
 import { copyNativeBuilds, nativeLibraries } from './native-builds.mjs';
-import { writeOldImportPaths } from './old-import-paths.mjs';
 import { restoreConstants } from './restore-constants.mjs';
 
 const root = join(import.meta.dirname, '..', '..');
@@ -382,4 +381,3 @@ await bundle('s3', {
 await copyNativeBuilds(root);
 await bundlePages();
 writeSboms();
-writeOldImportPaths(root);

@@ -14,11 +14,8 @@ const emitted = join(root, '.build', 'types');
 const target = join(root, 'dist', 'lib');
 /** API Extractor's output. */
 const extracted = join(root, '.build', 'extracted');
-/** By the name of the file that is written: the modules of src that list its public and its deprecated exports. */
-const exportLists = {
-  index: { current: 'index', deprecated: 'client/legacy/deprecated-types' },
-  kv: { current: 'client/nats-kv/index', deprecated: 'client/legacy/deprecated-kv-types' },
-};
+/** The entry points whose types are gathered into one file, with the module of src that lists their exports. */
+const selfContained = { index: 'index', kv: 'client/nats-kv/index' };
 /** The entry points that build on the SDK, with the one module of src that declares their exports. */
 const sdkUsers = {
   'express-session': 'client/express-session/ringraft-store',
@@ -26,11 +23,9 @@ const sdkUsers = {
   testing: 'tools/testing/test-cluster',
 };
 /** API Extractor takes one module for each file that it writes. */
-const entries = {
-  index: join(emitted, 'index.d.ts'),
-  kv: join(emitted, 'kv.d.ts'),
-  ...Object.fromEntries(Object.entries(sdkUsers).map(([name, path]) => [name, join(emitted, 'src', `${path}.d.ts`)])),
-};
+const entries = Object.fromEntries(
+  Object.entries({ ...selfContained, ...sdkUsers }).map(([name, path]) => [name, join(emitted, 'src', `${path}.d.ts`)]),
+);
 
 function hashOf(directory) {
   const hash = createHash('sha256').update(readFileSync(import.meta.filename));
@@ -44,7 +39,7 @@ function configOf(name) {
   // With the browser's globals in scope, a type that shares a name with one of them, such as `History`, would be renamed.
   const scope = { lib: ['es2023'], types: ['node'] };
   const compilerOptions = { module: 'nodenext', target: 'es2022', ...scope, strict: true, skipLibCheck: true };
-  const isSelfContained = name in exportLists;
+  const isSelfContained = name in selfContained;
   return {
     projectFolder: root,
     mainEntryPointFilePath: entries[name],
@@ -101,36 +96,18 @@ function withNamedConstants(text) {
   return named;
 }
 
-/** The names that a module of src exports. */
-function exportsOf(module) {
-  const text = readFileSync(join(emitted, 'src', `${module}.d.ts`), 'utf8').replaceAll(/\/\*[\s\S]*?\*\//g, '');
-  const listed = Array.from(
-    text.matchAll(/^export (?:type )?\{([^}]*)\}/gm),
-    ([, list]) => list.match(/\w+(?=\s*(?:,|$))/g) ?? [],
-  );
-  const declared = Array.from(text.matchAll(/^export (?:declare )?(?:abstract )?\w+ (\w+)/gm), ([, name]) => name);
-  return [...listed.flat(), ...declared];
-}
-
 /**
- * API Extractor puts `export` on each declaration. That turns a class that is exported as a type into a value, and a
- * tag there would also mark the public signatures that mention the type. So both kinds move to a list of their own.
+ * API Extractor puts `export` on each declaration. That turns a class that is exported as a type into a value, so such
+ * classes move to a list of their own.
  */
-function withTypeOnlyExports(text, values, deprecated) {
-  const names = new Set();
-  const declarations = text.replaceAll(
-    /^export (declare (?:abstract )?(\w+) (\w+))/gm,
-    (exported, local, kind, name) => {
-      const staysExported =
-        kind === 'type' || kind === 'interface' ? !deprecated.includes(name) : values.includes(name);
-      if (staysExported) return exported;
-      names.add(name);
-      return local;
-    },
-  );
-  const tag = '/** @deprecated This type is internal. Derive it from the public type or method that uses it. */';
-  const list = [...names].map((name) => `    ${deprecated.includes(name) ? `${tag}\n    ` : ''}${name},\n`);
-  return `${declarations.trimEnd()}\n\nexport type {\n${list.join('')}};\n`;
+function withTypeOnlyExports(text, values) {
+  const names = [];
+  const declarations = text.replaceAll(/^export (declare (?:abstract )?class (\w+))/gm, (exported, local, name) => {
+    if (values.includes(name)) return exported;
+    names.push(name);
+    return local;
+  });
+  return `${declarations.trimEnd()}\n\nexport type { ${names.join(', ')} };\n`;
 }
 
 /** Tabs make the declarations a tenth smaller, which counts in the client package. */
@@ -144,9 +121,6 @@ function writeDeclarations(name, text) {
 // The compiler does not emit this file, since protobufjs wrote it as a declaration.
 const messageTypes = join('src', 'protocol', 'proto', 'generated', 'messages.d.ts');
 cpSync(join(root, messageTypes), join(emitted, messageTypes));
-for (const [name, { current, deprecated }] of Object.entries(exportLists)) {
-  writeFileSync(entries[name], `export * from './src/${current}.js';\nexport * from './src/${deprecated}.js';\n`);
-}
 const [stamp, hash] = [join(extracted, 'stamp'), hashOf(emitted)];
 if (!existsSync(stamp) || readFileSync(stamp, 'utf8') !== hash) {
   await extract();
@@ -154,10 +128,10 @@ if (!existsSync(stamp) || readFileSync(stamp, 'utf8') !== hash) {
 }
 cpSync(join(extracted, 'api'), join(root, 'dist', 'api'), { recursive: true });
 mkdirSync(target, { recursive: true });
-for (const [name, { deprecated }] of Object.entries(exportLists)) {
+for (const name of Object.keys(selfContained)) {
   const text = readFileSync(join(extracted, `${name}.d.ts`), 'utf8');
   const values = Object.keys(await import(pathToFileURL(join(target, `${name}.js`))));
-  writeDeclarations(name, withTypeOnlyExports(withNamedConstants(text), values, exportsOf(deprecated)));
+  writeDeclarations(name, withTypeOnlyExports(withNamedConstants(text), values));
 }
 
 // These must use the library's own `Store`: a copy of a class with private members would be another type.

@@ -29,13 +29,6 @@ function layOut(description, readme, parts) {
 
 function layOutWhole() {
   const { scripts, devDependencies, allowScripts, imports, ...description } = whole;
-  // The package has no dist/src, so the two import paths of release 0.1 lead to the library.
-  const library = whole.exports['.'];
-  description.exports = {
-    ...whole.exports,
-    './dist/src/client/index.js': library,
-    './dist/src/transport/index.js': library,
-  };
   // `npm pack` applies the exclusions.
   const paths = description.files.filter((path) => !path.startsWith('!'));
   const directory = layOut(description, 'README.md', Object.fromEntries(paths.map((path) => [path, path])));

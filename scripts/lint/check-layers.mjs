@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { allowed, areas, deprecatedTypeLists, packageUsers, roots } from './layer-rules.mjs';
+import { allowed, areas, packageUsers, roots } from './layer-rules.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 
@@ -177,7 +177,7 @@ export function check(files) {
     checkChance(path, text, say);
     checkCheckerImports(path, text, say);
     checkFeatureGate(path, text, say);
-    if (!path.startsWith('src/') || deprecatedTypeLists.includes(path)) continue;
+    if (!path.startsWith('src/')) continue;
     checkImports(path, text, say, edges);
     if (spreadsIntoCall(text)) say('makes a list the arguments of a call: use highest, lowest or append of src/base');
   }

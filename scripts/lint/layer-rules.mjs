@@ -315,12 +315,6 @@ export const roots = {
   'src/node': nodeModules,
 };
 
-/** These files only list released types, wherever they are declared. No import rule applies to them. */
-export const deprecatedTypeLists = [
-  'src/client/legacy/deprecated-types.ts',
-  'src/client/legacy/deprecated-kv-types.ts',
-];
-
 /** Package -> the only modules that may import it. */
 export const packageUsers = {
   nats: ['protocol/transport'],

@@ -46,17 +46,6 @@ function guessIntendedName(word: string, knownNames: readonly string[]): string 
   );
 }
 
-/** Whether `word` is probably a mistake for a known name: a misspelling, an abbreviation, or the name with a suffix. */
-export function resemblesKnownName(word: string, knownNames: readonly string[]): boolean {
-  const lowerCaseWord = word.toLowerCase();
-  const names = knownNames.map((name) => name.toLowerCase());
-  const sharesPrefix = (name: string): boolean => name.startsWith(lowerCaseWord) || lowerCaseWord.startsWith(name);
-  return (
-    closestName(lowerCaseWord, names) !== undefined ||
-    (lowerCaseWord.length >= minSubstringLength && names.some(sharesPrefix))
-  );
-}
-
 /** Truncates and quotes an untrusted name for use in a message. */
 const quoteName = (name: string): string =>
   /^[\w.-]+$/.test(name) && name.length <= maxQuotedNameLength

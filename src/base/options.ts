@@ -3,7 +3,7 @@
  * an option that the other lacks. A misspelt or mistyped option is refused: ignoring it could turn a conditional write into an unconditional one.
  */
 import { RingraftError } from './errors.js';
-import { resemblesKnownName, unknownNameMessage } from './name-suggestions.js';
+import { unknownNameMessage } from './name-suggestions.js';
 import { warnOnce } from './warnings.js';
 
 /** A write has at most one condition. The context is the causal context of a leaderless write. */
@@ -67,22 +67,11 @@ export type KnownOptions = {
   /** The noun for messages, as in "unknown option" or "unknown field". */
   readonly noun: string;
   readonly kinds: ReadonlyMap<string, OptionKind>;
-  /** If set, an unknown name that resembles no option causes a warning about this call, instead of an error. */
-  readonly lenientCall?: string;
 };
 
 export const knownOptions = (description: OptionDescription, noun = 'option'): KnownOptions => ({
   noun,
   kinds: new Map(Object.entries(description)),
-});
-
-/**
- * For a call that writes no key, and that release 0.2 let programs give any wider object, such as their own configuration.
- * TypeScript accepts such an object too.
- */
-export const lenientOptions = (methodName: string, description: OptionDescription): KnownOptions => ({
-  ...knownOptions(description),
-  lenientCall: methodName,
 });
 
 export const optionKind = <Value>(expectedType: string, accepts: (value: unknown) => boolean): OptionKind<Value> => ({
@@ -216,10 +205,6 @@ export function validateOptions(options: unknown, spec: KnownOptions): RingraftE
     }
     // Some libraries add enumerable properties to `Object.prototype`.
     if (kind === undefined && name in Object.prototype) continue;
-    if (kind === undefined && spec.lenientCall !== undefined && !resemblesKnownName(name, supportedNames(spec))) {
-      warnOnce(`${spec.lenientCall} ignores the ${invalidOptionMessage(name, value, spec)}`);
-      continue;
-    }
     return new RingraftError('BAD_REQUEST', invalidOptionMessage(name, value, spec), { fields: { [spec.noun]: name } });
   }
   return undefined;

@@ -17,7 +17,6 @@ import {
   install,
   npm,
   readJson,
-  runCommand,
 } from '../support/deployment/installed.js';
 import { checkPublishing, checkStores } from '../support/deployment/installed-stores.js';
 import { inDirectory } from '../support/temporary-directory.js';
@@ -49,10 +48,6 @@ t.test('the packed store bootstraps a cluster, and the packed client uses it', (
       await install(whole, join(packages, `ringraft-${version}.tgz`));
       checkContents(t, whole);
       const installed = join(whole, 'node_modules', 'ringraft');
-      const oldImports = `import { connectClient } from 'ringraft/dist/src/client/index.js';
-        import { connectNats } from 'ringraft/dist/src/transport/index.js';`;
-      const imported = await runCommand(whole, process.execPath, '--input-type=module', '-e', oldImports);
-      t.equal(imported.code, 0, `the import paths of release 0.1 work: ${imported.stderr}`);
       t.ok(bytesIn(installed) < maxPackageBytes, 'the package is small');
       t.same(withInstallScripts(join(whole, 'node_modules')), [], 'nothing runs when it is installed');
       await checkTour(t, whole);

@@ -99,22 +99,6 @@ for (const entry of Object.values(exports)) {
   });
 }
 
-test('only the exports of internal types are deprecated, and not their declarations', (t) => {
-  for (const [file, internal, wanted] of [
-    ['index', 'Inbox', 'Store'],
-    ['kv', 'OptionsOf', 'RingraftError'],
-  ] as const) {
-    const text = read(`dist/lib/${file}.d.cts`);
-    const deprecated = namesIn(text, /@deprecated This type is internal.*\*\/\s*(\w+),/g);
-    t.deepEqual(
-      [internal, wanted].map((name) => deprecated.includes(name)),
-      [true, false],
-    );
-    // An editor would strike out each use of a deprecated declaration in the public signatures.
-    t.deepEqual(namesIn(text, /@deprecated[^/]*\/\s*declare (?:abstract )?\w+ (\w+)/g), []);
-  }
-});
-
 test('nats is pinned to the version that the tests run against', (t) => {
   t.is(dependencies.nats, JSON.parse(read('node_modules/nats/package.json')).version);
 });

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, headers, type MsgHdrs, type NatsConnection } from 'nats';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import type { TestCluster } from '../support/cluster.js';
-import { libraryOf, runKvctl } from './programs.js';
+import { runKvctl } from './programs.js';
 import { type Build, importModule } from './releases.js';
 
 /** Operations may be slow while nodes are replaced, on a machine that does other things as well; they may not fail. */
@@ -36,11 +36,8 @@ export const loadBucket = 'load';
  * The client stays connected throughout, so its sessions are in the shards' state before the first node is replaced.
  */
 export async function connectTo(url: string, build: Build): Promise<RingraftClient> {
-  // Release 0.1 has no library, so programs import its modules.
-  const { connectNats, connectClient }: Awaited<ReturnType<typeof libraryOf>> =
-    build.name === '0.1'
-      ? { ...(await importModule(build, 'transport')), ...(await importModule(build, 'client')) }
-      : await libraryOf(build);
+  const { connectNats } = await importModule(build, 'transport');
+  const { connectClient } = await importModule(build, 'client');
   const bus = await connectNats({ servers: [url], name: `${build.name} client` }, ['client']);
   return connectClient(bus, { cluster: 'test', timeoutMs: operationTimeoutMs, ownsBus: true });
 }

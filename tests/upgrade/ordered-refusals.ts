@@ -17,7 +17,7 @@ export async function orderedBucketChecks(t: Test, cluster: TestCluster, release
   const released = await connectPrograms(t, cluster, releasedBuild);
   const present = await connectPrograms(t, cluster, presentBuild);
   const bucketNames = async () => (await present.client.map()).map.buckets.map((bucket) => bucket.name);
-  const create = () => present.store.admin.createBucket(name, { ordered: true, history: 5 });
+  const create = () => present.store.admin.createBucket(name, { kind: 'ordered', history: 5 });
   const checkCreateRefused = async (when: string, message: RegExp): Promise<void> => {
     const namesBefore = await bucketNames();
     await t.rejects(create(), { code: 'BAD_REQUEST', message }, `no ordered bucket is created ${when}`);

@@ -1,5 +1,10 @@
 /** Sends queries and admin commands to the manager, and waits for their effects. */
-export type { BucketKind, DuplicateIndexValues, RequestedBucketSettings } from '../../protocol/wire/index.js';
+export type {
+  BucketKind,
+  DuplicateIndexValues,
+  MapBucket,
+  RequestedBucketSettings,
+} from '../../protocol/wire/index.js';
 export { bucketKindOf, bucketKinds } from '../../protocol/wire/index.js';
 export { BackupReporter } from './backup-reporter.js';
 export { type BucketSize, measureBucket, measureCurrentValues } from './bucket-size.js';

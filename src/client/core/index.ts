@@ -1,7 +1,6 @@
 /** What every client shares: types, methods, option checks, queues, the retry policy and results. */
 export { maxEditItems } from '../../protocol/wire/index.js';
 export { addExpiries } from '../legacy/core/page-expiries.js';
-export type { ResultOf } from '../legacy/core/released-types.js';
 export { addAbortListener, removeAbortListener } from './abort-listeners.js';
 
 export { BulkOutcomes } from './bulk-outcomes.js';

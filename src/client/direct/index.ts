@@ -1,5 +1,4 @@
 /** The client of programs that may reach the nodes' internal subjects. */
 
-export type { Submit } from '../legacy/direct/released-types.js';
 export type { Client } from './client.js';
 export { connectClient, connectCopyingClient } from './client.js';

@@ -33,10 +33,10 @@ const unsupportedOptionsIn = (options: BucketOptions): readonly string[] =>
 
 /** The settings that the options name, in the form of a status. */
 function requestedSettings(options: BucketOptions): Partial<KvBucketSettings> {
-  const { ordered, description, metadata, ttl, compression, max_bytes, maxBucketSize } = options;
+  const { kind, description, metadata, ttl, compression, max_bytes, maxBucketSize } = options;
   const storage = options.storage ?? options.backingStore;
   const settings = {
-    ordered,
+    ordered: kind && kind === 'ordered',
     description,
     metadata,
     ttl,

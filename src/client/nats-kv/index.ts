@@ -1,6 +1,6 @@
 /**
  * The entry point of `ringraft/kv`: the interface of `@nats-io/kv` on Ringraft buckets. Every export here is a compatibility
- * promise. The build adds the types of src/client/legacy/deprecated-kv-types.ts.
+ * promise.
  */
 export type { ErrorCode, ErrorDetails, Happened, RingraftError } from '../../base/index.js';
 export type { KvCodec, KvCodecs, KvKeyCodec, KvPayloadCodec, Payload } from './codecs.js';

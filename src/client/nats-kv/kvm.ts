@@ -10,21 +10,11 @@ import { knownKvOptions, type OptionsOfCall, validateOptions } from './options.j
 import { Requester } from './requester.js';
 import type { BucketMethods, JetStreamClient, KV, KvStatus, Lister, NatsConnection } from './types.js';
 
-function withKindAsOrdered({ kind, ...options }: BucketOptions): BucketOptions {
-  if (kind === undefined) return options;
-  const ordered = kind === 'ordered';
-  if ((options.ordered ?? ordered) === ordered) return { ...options, ordered };
-  throw badRequestError(
-    `the option kind: '${kind}' cannot be combined with ordered: ${options.ordered}. Leave one of them out`,
-    'kind',
-  );
-}
-
 /** Throws for a wrong name or option. */
 function checkedBucket(rawName: string, rawOptions: BucketOptions): { name: string; options: BucketOptions } {
   const name = nameToString('a bucket name', rawName);
   validateBucket(name);
-  const options = withKindAsOrdered(validateOptions(rawOptions, knownKvOptions.bucket));
+  const options = validateOptions(rawOptions, knownKvOptions.bucket);
   return { name, options: options.metadata ? { ...options, metadata: { ...options.metadata } } : options };
 }
 
@@ -73,7 +63,7 @@ export class Kvm {
       } catch (error) {
         // Another client created it first.
         if (!isStoreError(error, 'CONFLICT')) throw error;
-        if (options.ordered) await this.bucketExists(name, options);
+        if (options.kind === 'ordered') await this.bucketExists(name, options);
       }
     }
     await warnIfSettingsDiffer(cluster, name, options);
@@ -100,10 +90,10 @@ export class Kvm {
       // A key is read by the nodes' own maps, which may still have a bucket that was just removed.
       const { bucket, isMissing } = await this.cluster.withTimeout(timeoutMsOf(options)).describeAsWatcher(name);
       if (isMissing) return false;
-      if (options.ordered && !(bucket === undefined ? isOrdered : bucket.ordered))
+      if (options.kind === 'ordered' && !(bucket === undefined ? isOrdered : bucket.ordered))
         throw badRequestError(
           `bucket ${name} already exists and is not ordered; open it without asking for that kind, or use another name`,
-          'ordered',
+          'kind',
         );
       return true;
     } catch (error) {

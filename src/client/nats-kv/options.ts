@@ -7,7 +7,6 @@ import {
   isRingraftError,
   type KnownOptions,
   knownOptions,
-  lenientOptions,
   type OptionKind,
   type OptionsOf,
   objectOption,
@@ -118,12 +117,10 @@ const ringraftBucketOptions = {
    * default is `ordered`.
    */
   kind: oneOf(['sharded', 'ordered']),
-  /** Another spelling of `kind`: true is `ordered`, and false is `sharded`. */
-  ordered: flag,
 };
 
 /** The aliases that `nats` 2 has for `max_bytes`, `placement` and `storage`. */
-const legacyBucketOptions = { maxBucketSize: byteLimit, placementCluster: text, backingStore: storage };
+const aliasBucketOptions = { maxBucketSize: byteLimit, placementCluster: text, backingStore: storage };
 
 const putOptions = {
   /** The key must have this revision. 0: it must not exist. */
@@ -179,8 +176,8 @@ const refusedFilterOptions = describeAllAs(
 
 /** The options of each call, by its name. For `update`, `purgeDeletes` and `keys` they are positional arguments. */
 export const knownKvOptions = {
-  Kvm: lenientOptions('Kvm', kvmOptions),
-  bucket: lenientOptions('a bucket of Kvm', { ...bucketOptions, ...legacyBucketOptions, ...ringraftBucketOptions }),
+  Kvm: knownOptions(kvmOptions),
+  bucket: knownOptions({ ...bucketOptions, ...aliasBucketOptions, ...ringraftBucketOptions }),
   put: knownOptions({
     ...optionsIgnoredBy(
       'put',
@@ -189,7 +186,7 @@ export const knownKvOptions = {
     ...putOptions,
   }),
   update: knownOptions({ revision, timeout }, 'argument'),
-  get: lenientOptions('get', getOptions),
+  get: knownOptions(getOptions),
   delete: knownOptions({ ...optionsIgnoredBy('delete', otherCallOptionNames), ...deleteOptions }),
   purge: knownOptions({ ...optionsIgnoredBy('purge', otherCallOptionNames), ...purgeOptions }),
   purgeBucket: knownOptions({
@@ -201,8 +198,12 @@ export const knownKvOptions = {
     'argument',
   ),
   keys: knownOptions({ filter }, 'argument'),
-  history: lenientOptions('history', { ...refusedFilterOptions, ...historyOptions }),
-  watch: lenientOptions('watch', { ...refusedFilterOptions, ...watchOptions }),
+  history: knownOptions({
+    ...refusedFilterOptions,
+    ...optionsIgnoredBy('history', Object.keys(watchOptions)),
+    ...historyOptions,
+  }),
+  watch: knownOptions({ ...refusedFilterOptions, ...watchOptions }),
 } satisfies Record<string, KnownOptions>;
 
 /** Returns a copy. Throws a `JetStreamApiError` that names the first unknown or mistyped option. */
@@ -239,7 +240,7 @@ export const defaultBucketOpts = (): Partial<KvOptions> => ({
 /** What each call takes: every option may be absent. `previousSeq`, `key` and `filter` must not be `undefined`. */
 export type OptionsOfCall = {
   readonly Kvm: OptionsOf<typeof kvmOptions>;
-  readonly bucket: OptionsOf<typeof bucketOptions & typeof legacyBucketOptions & typeof ringraftBucketOptions>;
+  readonly bucket: OptionsOf<typeof bucketOptions & typeof aliasBucketOptions & typeof ringraftBucketOptions>;
   readonly put: OptionsOf<typeof putOptions>;
   readonly get: OptionsOf<typeof getOptions>;
   readonly delete: OptionsOf<typeof deleteOptions>;

@@ -21,6 +21,7 @@ import {
   createUniqueIndex,
   fetchBuckets,
   type IndexClient,
+  type MapBucket,
   type RequestedBucketSettings,
   runBucketCommand,
   type ShownBucket,
@@ -42,11 +43,8 @@ const bucketSettings = {
    * and merges concurrent writes.
    */
   kind: oneOf(bucketKinds),
-  /**
-   * Whether reads prefer consistency or availability when a shard has no leader. `leaderless` is another spelling of
-   * `kind: 'leaderless'`.
-   */
-  mode: oneOf(['consistent', 'available', 'leaderless']),
+  /** Whether reads prefer consistency or availability when a shard has no leader. Not for leaderless buckets. */
+  mode: oneOf(['consistent', 'available']),
   /** The consistency level of reads that specify none. Not for leaderless buckets. */
   defaultLevel: oneOf(['linearizable', 'lease', 'quorum', 'one']),
   /** The TTL of keys that are written without one. With 0 they do not expire. */
@@ -62,8 +60,6 @@ const bucketSettings = {
   evict: policy,
   /** The number of versions kept per key, including the newest: 1 to 64. Not for leaderless buckets. */
   history: number,
-  /** `true` is another spelling of `kind: 'ordered'`. */
-  ordered: flag,
   /** Ordered buckets: how long the marker of an expired key is kept, in milliseconds. 0 means the default. */
   markerTtlMs: number,
   /** Whether each change is published on a NATS subject. Not for leaderless buckets. */
@@ -84,18 +80,13 @@ const bucketSettings = {
   /** Leaderless buckets: use a strict quorum, so an operation fails if too few of the key's own replicas take part. */
   strict: flag,
 } satisfies Record<
-  | Exclude<keyof ShownBucket, 'id' | 'name' | 'indexes' | 'mirror' | 'ttlMs' | 'ringTag' | 'createdAtMs'>
+  | Exclude<keyof ShownBucket, 'id' | 'name' | 'indexes' | 'mirror' | 'ordered' | 'ttlMs' | 'ringTag' | 'createdAtMs'>
   | 'ttl'
   | 'kind',
   unknown
 >;
 
 export type BucketSettings = ExactOptionsOf<typeof bucketSettings>;
-
-export type OfCaches = 'cacheEvict' | 'maxBytes' | 'evict';
-export type Labels = 'description' | 'metadata';
-export type OfOrdered = 'ordered' | 'markerTtlMs';
-export type OfLeaderless = 'merge' | 'writeQuorum' | 'readQuorum' | 'strict';
 
 /** A secondary index of a bucket. */
 export type IndexInfo = {
@@ -150,14 +141,11 @@ export const acceptedAdminOptions = {
   index: knownOptions({ ...optionsIgnoredBy('createIndex', ['bucket', 'name', 'on', 'timeout']), ...indexOptions }),
 };
 
-export type BucketInfo = Required<
-  Omit<BucketSettings, 'ttl' | 'kind' | 'history' | OfCaches | Labels | OfOrdered | OfLeaderless>
-> &
-  Pick<BucketSettings, 'history' | OfCaches | Labels | OfOrdered | OfLeaderless> & {
+/** A bucket with its settings. Those that do not apply to its kind are absent. */
+export type BucketInfo = Omit<BucketSettings, 'ttl'> &
+  Required<Pick<BucketSettings, 'kind' | 'defaultLevel' | 'maxValueBytes' | 'cacheShare' | 'announce'>> & {
     readonly name: string;
     readonly ttlMs: number;
-    /** The store always sets it. It is not enumerable, so it is not passed on with the other settings. */
-    readonly kind?: NonNullable<BucketSettings['kind']>;
     /** Absent if the bucket has no indexes. */
     readonly indexes?: readonly IndexInfo[];
   };
@@ -190,7 +178,7 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
   async buckets(...extraArgs: []): Promise<BucketInfo[]> {
     refuseExtraOptions('buckets', extraArgs);
     const { buckets } = await fetchBuckets(this.client, this.timeoutMs);
-    return buckets.map(toBucketDescription).map(toBucketInfo);
+    return buckets.map(toBucketInfo);
   }
 
   /** Creates a bucket. Rejects with CONFLICT if one of that name exists, unless `ifMissing` is set. */
@@ -202,7 +190,7 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
     const { bucket } = await (ifMissing === true
       ? createBucketIfMissing(client, name, settings, new CallDeadline(clock, timeoutMs), kind)
       : runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs));
-    return toBucketInfo(toBucketDescription(bucket));
+    return toBucketInfo(bucket);
   }
 
   /** Changes the given settings and keeps the rest. */
@@ -214,7 +202,7 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
     if (kind === 'sharded') await this.refuseOtherKind(name, kind).catch(deadline.rethrowWithCallTimeout);
     const command = { op: 'configureBucket', name, ...requested } as const;
     const { bucket } = await runBucketCommand(this.client, command, deadline.remainingMs());
-    return toBucketInfo(toBucketDescription(bucket));
+    return toBucketInfo(bucket);
   }
 
   private async refuseOtherKind(name: string, kind: BucketKind): Promise<void> {
@@ -275,28 +263,22 @@ type GivenSettings = BucketSettings & Partial<Pick<BucketInfo, 'name' | 'ttlMs'>
 /** The settings of an admin command, and the kind if the program has named one. */
 export type BucketRequest = { readonly settings: RequestedBucketSettings; readonly kind: BucketKind | undefined };
 
-/** Throws BAD_REQUEST if `mode` or `ordered` contradicts the kind. */
-function checkedKind(settings: GivenSettings): BucketKind | undefined {
-  const { kind, mode, ordered } = settings;
-  if (kind === undefined) return undefined;
-  const hasOtherOrder = ordered !== undefined && ordered !== (kind === 'ordered');
-  const hasOtherMode = mode !== undefined && (mode === 'leaderless') !== (kind === 'leaderless');
-  if (!hasOtherOrder && !hasOtherMode) return kind;
-  const other = hasOtherOrder ? `ordered: ${ordered}` : `mode: '${mode}'`;
-  const message = `the setting kind: '${kind}' cannot be combined with ${other}. Leave one of them out`;
-  throw new RingraftError('BAD_REQUEST', message, { fields: { setting: 'kind' } });
-}
-
 /** Converts the SDK's settings. Throws BAD_REQUEST. */
 export function toBucketRequest(name: string, sdkSettings: GivenSettings): BucketRequest {
-  // The copy lacks the `kind` of a `BucketInfo`.
-  const givenSettings = { ...checkedOptions(sdkSettings, acceptedAdminOptions.settings) };
-  const { ttl, kind: _kind, name: settingsName = name, ...settings } = givenSettings;
+  const {
+    ttl,
+    kind,
+    name: settingsName = name,
+    ...settings
+  } = checkedOptions(sdkSettings, acceptedAdminOptions.settings);
   if (settingsName !== name) {
     const message = `the setting name is ${JSON.stringify(settingsName)}, but the bucket is named ${JSON.stringify(name)}; omit the setting`;
     throw new RingraftError('BAD_REQUEST', message, { fields: { setting: 'name' } });
   }
-  const kind = checkedKind(givenSettings);
+  if (kind === 'leaderless' && settings.mode !== undefined) {
+    const message = `the setting kind: 'leaderless' cannot be combined with mode: '${settings.mode}'. Leave one of them out`;
+    throw new RingraftError('BAD_REQUEST', message, { fields: { setting: 'kind' } });
+  }
   return {
     kind,
     settings: {
@@ -309,8 +291,10 @@ export function toBucketRequest(name: string, sdkSettings: GivenSettings): Bucke
   };
 }
 
-export const toBucketInfo = ({ id: _id, ringTag: _tag, createdAtMs: _at, ...info }: ShownBucket): BucketInfo =>
-  Object.defineProperty(info, 'kind', { value: bucketKindOf(info), writable: true, configurable: true });
+export function toBucketInfo(bucket: MapBucket): BucketInfo {
+  const { id: _id, ringTag: _tag, createdAtMs: _at, ordered: _ordered, mode, ...info } = toBucketDescription(bucket);
+  return { ...info, kind: bucketKindOf(bucket), ...(mode !== 'leaderless' && { mode }) };
+}
 
 export const adminRequiredError = (): RingraftError =>
   new RingraftError(

@@ -17,7 +17,7 @@ import {
   withAdviceIfDenied,
   withUnknownOutcome,
 } from '../../base/index.js';
-import { checkSameSettings, createBucketIfMissing, runBucketCommand, toBucketDescription } from '../admin/index.js';
+import { checkSameSettings, createBucketIfMissing, runBucketCommand } from '../admin/index.js';
 import type { WatchClient } from '../api/index.js';
 import { CallDeadline, type RingraftClient } from '../core/index.js';
 import {
@@ -85,7 +85,7 @@ async function createMissing(
   let deadline = new CallDeadline(clock, timeoutMs);
   const ensure = () => createBucketIfMissing(client, name, settings, deadline, kind);
   const { bucket, isCreated } = await ensure();
-  const info = toBucketInfo(toBucketDescription(bucket));
+  const info = toBucketInfo(bucket);
   const missing = missingIndexes(info, indexes);
   if (missing.length === 0) return info;
   const admin = new StoreAdministration(client, timeoutMs, clock);
@@ -100,7 +100,7 @@ async function createMissing(
       } else await runBucketCommand(client, { op: 'createIndex', name, index, on }, stepMs);
       createdItems.push(`index ${index}`);
     }
-    return toBucketInfo(toBucketDescription((await ensure()).bucket));
+    return toBucketInfo((await ensure()).bucket);
   } catch (error) {
     throw createdItems.length === 0 ? error : withUnknownOutcome(error, `created ${createdItems.join(', ')}`);
   }
@@ -146,7 +146,7 @@ function checkAgainstDeclaration(
 ): BucketInfo {
   if (bucket === undefined) throw needsAdministratorError(`bucket ${name} does not exist`, name);
   checkSameSettings(bucket, settings, kind);
-  const info = toBucketInfo(toBucketDescription(bucket));
+  const info = toBucketInfo(bucket);
   const [missing] = missingIndexes(info, indexes);
   if (missing === undefined) return info;
   throw needsAdministratorError(`bucket ${name} has no ${missing.unique ? 'unique ' : ''}index ${missing.name}`, name);

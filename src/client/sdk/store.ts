@@ -4,7 +4,7 @@ import {
   type Clock,
   checkArgument,
   checkedOptions,
-  lenientOptions,
+  knownOptions,
   optionKind,
   optionKinds,
   refusedOption,
@@ -68,7 +68,7 @@ const bindCodec = (userCodec: Codec<unknown>): Codec<unknown> =>
       };
 
 /** @visibleForTesting */
-export const bucketOptions = lenientOptions('store.bucket', {
+export const bucketOptions = knownOptions({
   codec,
   keys: codec,
   encode: refusedOption('is part of a codec: pass { codec }'),

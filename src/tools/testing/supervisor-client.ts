@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Socket } from 'node:net';
+import { dirname, join } from 'node:path';
 import { RingraftError } from '../../base/index.js';
 import type { SupervisorCalls, SupervisorRequest, SupervisorResponse } from '../test-supervisor/index.js';
 
@@ -20,7 +21,8 @@ export class SupervisorClient {
   private closedReason: string | undefined;
 
   constructor(private readonly directory: string) {
-    const program = createRequire(import.meta.url).resolve('ringraft/dist/bin/test-supervisor.js');
+    const manifest = createRequire(import.meta.url).resolve('ringraft/package.json');
+    const program = join(dirname(manifest), 'dist', 'bin', 'test-supervisor.js');
     this.child = spawn(process.execPath, [program], {
       detached: true,
       windowsHide: true,

@@ -1,7 +1,9 @@
 /** Starts a secured cluster, connects through every API, and runs all cases in a random order. */
 import { seededRandom } from '../../../src/base/index.js';
-import { connect, connectClient, connectNats } from '../../../src/index.js';
+import { connectClient } from '../../../src/client/direct/index.js';
+import { connect } from '../../../src/index.js';
 import { loadConfig } from '../../../src/protocol/config/index.js';
+import { connectNats } from '../../../src/protocol/transport/index.js';
 import { readState } from '../../../src/tools/local-cluster/state.js';
 import { SecureCluster } from '../real-cluster/secure-cluster.js';
 import { until } from '../until.js';

@@ -3,7 +3,7 @@
  * public subjects.
  */
 import { type Random, randomBetween } from '../../../src/base/index.js';
-import { type Codec, PartlyFailedError, type Store } from '../../../src/index.js';
+import { type BucketInfo, type Codec, PartlyFailedError, type Store } from '../../../src/index.js';
 import { collect } from '../collect.js';
 import { clientKeyOps, isPastDeadline, methodOf, settledOutcome, type UntypedApi } from './client-doors.js';
 import {
@@ -48,8 +48,9 @@ const commonNames: OptionNames = {
   ...sameNames(...conditions, 'requestId', 'purge', 'lease', 'revision', 'consistency', 'readQuorum', 'available'),
   ...sameNames('signal', 'initial', 'field', 'strict', 'context', 'writeQuorum', 'prefix', 'gte', 'lt', 'reverse'),
   ...sameNames('limit', 'withExpiry', 'onMore', 'mode', 'defaultLevel', 'maxValueBytes', 'cacheShare', 'cacheEvict'),
-  ...sameNames('maxBytes', 'evict', 'history', 'ordered', 'markerTtlMs', 'announce', 'merge', 'unique'),
+  ...sameNames('maxBytes', 'evict', 'history', 'markerTtlMs', 'announce', 'merge', 'unique'),
   ...sameNames('filter', 'keepTtl', 'keepLifetime', 'ifMissing'),
+  ordered: 'kind',
   afterKey: 'after',
   snapshot: 'snapshot',
   ttlMs: 'ttl',
@@ -66,6 +67,17 @@ function names(op: ModelOp): OptionNames {
   if (op.startsWith('transact.')) return { ...commonNames, inBucket: '(bucket)' };
   return op === 'touch' || op === 'txn.touch' ? { ...commonNames, ttlMs: '(ttl)' } : commonNames;
 }
+
+/** The model has the settings of the cluster map, where `ordered` and `mode` give the kind. */
+const bucketOutcomeOf = ({ kind, ...settings }: BucketInfo): CallOutcome => ({
+  ...settings,
+  ...(kind === 'ordered' && { ordered: true }),
+  ...(kind === 'leaderless' && { mode: kind }),
+});
+
+/** No `kind` means only "not ordered", or both ordered and leaderless. */
+const hasOneKind = ({ options: { ordered, mode } }: ModelCall): boolean =>
+  ordered === undefined || (ordered === true && mode !== 'leaderless');
 
 class StoreAdapter {
   constructor(
@@ -93,6 +105,7 @@ class StoreAdapter {
     const { op, value } = call;
     const fields = spellOptions(call, names(op), (provided, type, option) => {
       if (type === 'duration') return this.flipCoin() ? provided : `${provided}ms`;
+      if (option === 'ordered') return 'ordered';
       if (type === 'callback') return () => {};
       if (provided === 'abortedLater') setTimeout(() => abortController.abort(), 50);
       if (type === 'signal') return provided === 'aborted' ? AbortSignal.abort() : abortController.signal;
@@ -156,14 +169,16 @@ class StoreAdapter {
   private async administer(call: ModelCall): Promise<CallOutcome> {
     const { op, bucket, key, value } = call;
     const admin = this.store.admin as unknown as UntypedApi;
-    const [, options] = this.argumentsOf(call);
+    const [, fields] = this.argumentsOf(call);
+    const options = fields.mode === 'leaderless' ? { ...fields, mode: undefined, kind: fields.mode } : fields;
     const operands = { buckets: [], dropIndex: [bucket, key], createIndex: [bucket, key, value] }[op as string] ?? [
       bucket,
     ];
     const trailingArgs = optionsOf(op).length === 0 && call.mistake === undefined ? [] : [options];
     try {
       const result: unknown = await admin[op]?.(...operands, ...trailingArgs);
-      return op === 'buckets' ? { buckets: sortByName(result) } : ((result as CallOutcome | undefined) ?? {});
+      if (op === 'buckets') return { buckets: sortByName((result as BucketInfo[]).map(bucketOutcomeOf)) };
+      return result === undefined ? {} : bucketOutcomeOf(result as BucketInfo);
     } catch (error) {
       // Since its release `createIndex` rejects with the reason of its signal.
       if ((error as Error).name === 'AbortError') return { error: { code: 'CLOSED', happened: 'no' } };
@@ -253,12 +268,13 @@ export function storeDoor(role: 'administrator' | 'application', store: Store, r
     names,
     unsupportedOptions: { count: ['limit'] },
     // The model has no labels. tests/system/jetstream/default-domain.test.ts checks them.
-    adapterNames: (op) => (op.endsWith('Bucket') ? ['description', 'metadata', 'kind'] : []),
+    adapterNames: (op) => (op.endsWith('Bucket') ? ['description', 'metadata'] : []),
     ignoredOptions: (op) =>
       op === 'findCount' ? ['reverse'] : /^(transact|(txn|transact)\.(get|del))$/.test(op) ? ['ttlMs'] : [],
     omittedFields: (op) => (queryOps.includes(op) ? ['more', 'consistency'] : []),
     // A lease is an object with a name and a revision.
     canExpress: (call) =>
+      hasOneKind(call) &&
       withParts(call).every(({ options }) => (options.lease === undefined) === (options.leaseRevision === undefined)),
     canMistype,
     send: (call) => adapter.send(call).catch(failureOf),

@@ -209,8 +209,7 @@ async function compareCommandLine({ doors }: DoorCluster): Promise<SurfaceCompar
 }
 
 export async function surfaceOf(doorCluster: DoorCluster): Promise<readonly SurfaceComparison[]> {
-  const exportedNames =
-    'ConflictError PartlyFailedError RingraftError isRingraftError bytes json text connect connectClient connectNats consistencies';
+  const exportedNames = 'ConflictError PartlyFailedError RingraftError isRingraftError bytes json text connect';
   return [
     { what: 'exports of ringraft', known: splitWords(exportedNames), actual: Object.keys(library) },
     {

@@ -1,8 +1,9 @@
 /** Calls whose behaviour the model does not cover. Their options are known here by name, and wrong ones must be refused like any other. */
 import { headers } from 'nats';
+import { connectClient } from '../../../src/client/direct/index.js';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
-import { connect, connectClient, connectNats, isRingraftError } from '../../../src/index.js';
-import { warningWith } from '../warnings.js';
+import { connect, isRingraftError } from '../../../src/index.js';
+import { connectNats } from '../../../src/protocol/transport/index.js';
 import { hangTimeoutMs, misspell, namesListedIn, unknownOption } from './door.js';
 import type { DoorCluster } from './run.js';
 
@@ -25,7 +26,7 @@ const loginOptions = 'user password token credentialsFile nkeySeedFile credentia
 const lockOptions = 'ttl wait signal holder';
 const kvBucketOptions =
   'timeout codec bindOnly streamName history ttl maxValueSize replicas description metadata storage compression allow_direct markerTTL ' +
-  'max_bytes placement republish mirror sources maxBucketSize placementCluster backingStore kind ordered';
+  'max_bytes placement republish mirror sources maxBucketSize placementCluster backingStore kind';
 
 /** The options of each call. An empty string means that it has none, and refuses an object in their place. */
 export const optionsOutsideModel = {
@@ -34,7 +35,7 @@ export const optionsOutsideModel = {
   connectClient: 'cluster timeoutMs maxInFlight traceparent clock random ownsBus door node',
   'store.bucket': 'codec keys',
   'store.ensureBucket':
-    'kind mode defaultLevel ttl maxValueBytes cacheShare cacheEvict maxBytes evict history ordered markerTtlMs announce ' +
+    'kind mode defaultLevel ttl maxValueBytes cacheShare cacheEvict maxBytes evict history markerTtlMs announce ' +
     'description metadata merge writeQuorum readQuorum strict indexes',
   'an index of store.ensureBucket': 'name on unique',
   'bucket.findOne': 'timeout signal prefix available consistency reverse',
@@ -175,9 +176,6 @@ async function badRequestMessageOf(call: () => unknown): Promise<string | undefi
   }
 }
 
-/** The calls that warn about an unknown option instead of refusing it. */
-const lenientCalls = ['store.bucket', 'new Kvm', 'kvm.open', 'kvm.create', 'kv.get', 'kv.history', 'kv.watch'];
-
 /** Beside a body, a read ignores an unknown header, as in every release. */
 const callsIgnoringUnknownOptions = ['kv.watch with headers beside JSON'];
 
@@ -196,10 +194,7 @@ export async function problemsOutsideModel(doorCluster: DoorCluster): Promise<Re
     for (const name of knownOptions.filter((option) => !freeTextHeaders.includes(option)))
       if ((await refusal({ [name]: Number.NaN })) === undefined) problems.push(`${name}: NaN is not refused`);
     if (callsIgnoringUnknownOptions.includes(title)) continue;
-    const isLenient = lenientCalls.includes(title);
-    const unknownName = isLenient ? `${unknownOption}${problemsByCall.size}` : unknownOption;
-    const refusalMessage = await refusal({ [unknownName]: 1 });
-    const message = isLenient ? await warningWith(`${unknownName};`) : refusalMessage;
+    const message = await refusal({ [unknownOption]: 1 });
     if (message === undefined) problems.push('an unknown option is not reported');
     const listedOptions = (namesListedIn({ error: { message } }) ?? []).filter((name) => !name.endsWith('B64'));
     for (const name of listedOptions)

@@ -63,7 +63,7 @@ t.test('a new bucket has one sequence of revisions and markers, as in JetStream'
   await kv.delete('a');
   t.match(await kv.get('a'), { operation: 'DEL', revision: 4 });
   await kv.destroy();
-  await t.rejects(kvm.create('other', { kind: 'sharded', ordered: true }), { cause: { fields: { option: 'kind' } } });
+  await t.rejects(kvm.create('other', { ordered: true } as never), { cause: { fields: { option: 'ordered' } } });
 });
 
 t.test("a timeout is the NATS client's own error, and its cause says whether the call happened", async (t) => {

@@ -1,5 +1,5 @@
 /**
- * Goal: with `ordered`, a bucket of `ringraft/kv` has JetStream's revisions, markers, history and watches.
+ * Goal: an ordered bucket of `ringraft/kv` has JetStream's revisions, markers, history and watches.
  * Method: one program runs with `@nats-io/kv` over real JetStream and with `ringraft/kv` over a real node, and all that it
  * sees is compared. The rest checks what JetStream has no counterpart for.
  */
@@ -81,7 +81,7 @@ async function program(kv: KV): Promise<Readonly<Record<string, unknown>>> {
 }
 
 t.test('a program sees the same as with JetStream', async (t) => {
-  const kv = await kvm.create('same', { history: 3, ordered: true, timeout });
+  const kv = await kvm.create('same', { history: 3, kind: 'ordered', timeout });
   const startedMs = Date.now();
   const seen = await program(kv);
   const { counts, ...expected } = await program(
@@ -104,7 +104,7 @@ t.test('a program sees the same as with JetStream', async (t) => {
 });
 
 t.test('a watch that resumes beyond the newest revision begins with the next, as with nats-server 2.9', async (t) => {
-  const kv = await kvm.create('beyond', { history: 3, ordered: true, timeout });
+  const kv = await kvm.create('beyond', { history: 3, kind: 'ordered', timeout });
   await kv.put('a', '1');
   const upTo = await watch(kv, { resumeFromRevision: 99 });
   await kv.put('a', '22');
@@ -115,9 +115,9 @@ t.test('settings and labels are kept, and a bucket is sharded on request', async
   const labels = { description: 'for the shop', metadata: { team: 'a' } };
   const sharded = await kvm.create('sharded', { ...labels, kind: 'sharded', timeout });
   t.match(await sharded.status(), { ...labels, ordered: false, values: 0, max_bytes: -1 });
-  await t.rejects(kvm.create('sharded', { ordered: true }), { code: 10003, message: /exists and is not ordered/ });
+  await t.rejects(kvm.create('sharded', { kind: 'ordered' }), { code: 10003, message: /exists and is not ordered/ });
   await t.rejects(sharded.watch({ resumeFromRevision: 1 }), { code: 10003, message: /is not ordered/ });
-  const kv = await kvm.create('kept', { ...labels, ordered: true, markerTTL: 90_000, max_bytes: 100_000, timeout });
+  const kv = await kvm.create('kept', { ...labels, kind: 'ordered', markerTTL: 90_000, max_bytes: 100_000, timeout });
   await kv.put('key', 'value');
   const { streamInfo: _, ...status } = await kv.status();
   t.same(status, {
@@ -150,8 +150,8 @@ t.test('settings and labels are kept, and a bucket is sharded on request', async
 });
 
 t.test('an expiry is a purge, except in a bucket with a TTL and no markerTTL', async (t) => {
-  const marked = await kvm.create('marked', { ordered: true, ttl: 3_600_000, markerTTL: 3_600_000, timeout });
-  const silent = await kvm.create('silent', { ordered: true, ttl: 3_600_000, timeout });
+  const marked = await kvm.create('marked', { kind: 'ordered', ttl: 3_600_000, markerTTL: 3_600_000, timeout });
+  const silent = await kvm.create('silent', { kind: 'ordered', ttl: 3_600_000, timeout });
   const upTo = await watch(silent, {});
   const store = await cluster.client();
   for (const kv of [marked, silent]) await kv.create('brief', '1', '1ms');
@@ -169,14 +169,14 @@ t.test('an expiry is a purge, except in a bucket with a TTL and no markerTTL', a
     ['3 PUT next 1'],
   );
 
-  const short = await kvm.create('short', { ordered: true, markerTTL: 3_600_000, timeout });
+  const short = await kvm.create('short', { kind: 'ordered', markerTTL: 3_600_000, timeout });
   await short.purge('stays');
   await short.purge('goes', { ttl: '1ms' });
   await until('a marker with a TTL goes', async () => (await historyOf(short)).join() === '1 PURGE stays 0');
 });
 
 t.test('a history and a watch span pages, with values that exceed one', async (t) => {
-  const kv = await kvm.create('large', { ordered: true, history: 2, timeout });
+  const kv = await kvm.create('large', { kind: 'ordered', history: 2, timeout });
   // In JSON each of these bytes takes six, so the third value fits into no response of a watch.
   const bytes = [100_000, 100_001, 400_000, 1];
   for (const [at, length] of bytes.entries()) await kv.put(`k${Math.max(at, 1)}`, Buffer.alloc(length, 1));
@@ -218,7 +218,7 @@ t.test('the headers for markers are honoured or refused by name', async (t) => {
 });
 
 t.test('dropping versions never removes a value, which would reset the watchers of all other keys', async (t) => {
-  const kv = await kvm.create('shared', { ordered: true, history: 3, timeout });
+  const kv = await kvm.create('shared', { kind: 'ordered', history: 3, timeout });
   for (const key of ['theirs.a', 'mine.a', 'mine.a']) await kv.put(key, '1');
   const watchTheirs = async (since?: string) =>
     (
@@ -248,7 +248,7 @@ for (const ordered of [false, true]) {
   const name = ordered ? 'hot-ordered' : 'hot-sharded';
 
   t.test(`${name}: un-awaited calls on one key take effect in order, each with its own outcome`, async (t) => {
-    const kv = await kvm.create(name, { ordered, timeout, maxValueSize: 10 });
+    const kv = await kvm.create(name, { kind: ordered ? 'ordered' : 'sharded', timeout, maxValueSize: 10 });
     const sentBefore = nats.stats().outMsgs;
     const revisions = await Promise.all(Array.from({ length: 3000 }, (_, at) => kv.put('k', `${at}`)));
     t.ok(revisions.every((revision, at) => revision > (revisions[at - 1] ?? 0)));
@@ -306,7 +306,7 @@ async function commits(): Promise<number> {
 const dated = (entry: KvEntry | null): string => `${brief(entry)} ${entry?.string()} ${entry?.created.getTime()}`;
 
 t.test('un-awaited writes and gets of an ordered key take few commits, and each get sees its version', async (t) => {
-  const kv = await kvm.create('pairs', { ordered: true, history: 64, timeout });
+  const kv = await kvm.create('pairs', { kind: 'ordered', history: 64, timeout });
   const write = (at: number) => (at % 7 === 6 ? kv.delete('k') : kv.put('k', `${at}`));
   const before = await commits();
   const pairs = await Promise.all(Array.from({ length: 1000 }, (_, at) => Promise.all([write(at), kv.get('k')])));
@@ -325,7 +325,7 @@ t.test('un-awaited writes and gets of an ordered key take few commits, and each 
 });
 
 t.test('gets between writes keep their times after an ordered bucket has got a unique index', async (t) => {
-  const kv = await kvm.create('unique', { ordered: true, history: 5, timeout });
+  const kv = await kvm.create('unique', { kind: 'ordered', history: 5, timeout });
   const burst = (values: number[]) => Promise.all(values.map((id) => Promise.all([kv.put('k', `${id}`), kv.get('k')])));
   await burst([1, 2, 3]);
   const store = await connectStore({ config: cluster.configPath, servers: [cluster.nats.url], timeout });

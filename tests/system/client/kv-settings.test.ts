@@ -63,7 +63,7 @@ t.test('a quota holds for the whole bucket, and a sharded one is available on re
   const kv = await kvm.open('own-quota', { timeout });
   await kv.put('a', 'x'.repeat(900));
   await t.rejects(Promise.all([...'bcd'].map((key) => kv.put(key, 'x'.repeat(900)))));
-  const sharded = await kvm.create('divided', { ordered: false, max_bytes: 100_000, markerTTL: 5000, timeout });
+  const sharded = await kvm.create('divided', { kind: 'sharded', max_bytes: 100_000, markerTTL: 5000, timeout });
   t.has(await sharded.status(), { ordered: false, max_bytes: 100_000, markerTTL: 0 });
   t.ok(await warningWith('bucket divided is not ordered, so it has no markers'));
 });
@@ -109,7 +109,11 @@ t.test('the exports and the members of a bucket are those of @nats-io/kv', async
   );
   t.same(missing, []);
   for (const ordered of [false, true]) {
-    const kv = (await Bucket.create(jetstream(nats), `purged-${ordered}`, { ordered, history: 3, timeout })) as Bucket;
+    const kv = (await Bucket.create(jetstream(nats), `purged-${ordered}`, {
+      kind: ordered ? 'ordered' : 'sharded',
+      history: 3,
+      timeout,
+    })) as Bucket;
     t.ok(kv instanceof Bucket);
     for (const key of ['x.a', 'x.a', 'x.b', 'y.a', 'y.b']) await kv.put(key, 'v');
     await t.rejects(kv.purgeBucket({ keep: 1 } as object), { message: /keep is not supported/ });
@@ -140,7 +144,7 @@ for (const ordered of [false, true]) {
   t.test(`${name}: watchers learn of a restore and of a removal`, async (t) => {
     const directory = join(cluster.directory, name);
     const backup = async (...args: string[]) => t.has(await cluster.kvctl(['backup', ...args]), { code: 0 });
-    const kv = await kvm.create(name, { ordered, timeout });
+    const kv = await kvm.create(name, { kind: ordered ? 'ordered' : 'sharded', timeout });
     await kv.put('a', 'saved');
     await backup('create', directory);
     const watchers = [await watch(kv), await watch(kv, { include: 'updates' })];

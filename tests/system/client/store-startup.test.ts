@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { inspect } from 'node:util';
 import t from '#tap';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
-import { type Bucket, type BucketInfo, connect, json, type Store, text, type Watch } from '../../../src/index.js';
+import { type Bucket, connect, json, type Store, text, type Watch } from '../../../src/index.js';
 import { loadConfig } from '../../../src/protocol/config/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
@@ -97,17 +97,17 @@ t.test('instances that start at once all get their buckets, and a difference is 
   const settings = { ttl: '1h', maxBytes: 2 ** 30, evict: 'auto', history: 1, metadata: {} } as const;
   const created = await times(() => administrator.admin.createBucket('sessions', { ...settings, ifMissing: true }));
   for (const info of created) t.same(info, created[0]);
-  await administrator.ensureBucket('queue', { ordered: true, history: 2 });
-  await administrator.ensureBucket('likes', { mode: 'leaderless', merge: 'newest' });
+  await administrator.ensureBucket('queue', { kind: 'ordered', history: 2 });
+  await administrator.ensureBucket('likes', { kind: 'leaderless', merge: 'newest' });
 
   for (const store of Object.values(stores)) {
     t.same(await store.ensureBucket('sessions', settings), created[0]);
     t.same(await store.ensureBucket('sessions'), created[0], 'settings that are left out are not compared');
     t.same((await store.ensureBucket('users', { indexes })).indexes, indexes);
-    await t.rejects(store.ensureBucket('sessions', { ttl: '2h', ordered: true }), {
+    await t.rejects(store.ensureBucket('sessions', { ttl: '2h', history: 2 }), {
       code: 'CONFLICT',
-      message: /ttlMs is 3600000 instead of 7200000, ordered is not set instead of true/,
-      fields: { settings: ['ttlMs', 'ordered'] },
+      message: /ttlMs is 3600000 instead of 7200000, history is 1 instead of 2/,
+      fields: { settings: ['ttlMs', 'history'] },
     });
     await t.rejects(store.ensureBucket('sessions', { ttl: '2h' }), { message: /`kvctl bucket config sessions`$/ });
     await t.rejects(store.ensureBucket('likes', { mode: 'available' }), { message: /nothing was changed$/ });
@@ -131,7 +131,7 @@ t.test('instances that start at once all get their buckets, and a difference is 
   t.match(await cluster.kvctl('bucket', 'create', 'sessions', '--ttl', '2h', '--if-missing'), { code: 4 });
 });
 
-t.test('kind names the kind of a bucket, like the older spellings', async (t) => {
+t.test('kind names the kind of a bucket', async (t) => {
   const { admin } = administrator;
   const kinds = { sessions: 'sharded', queue: 'ordered', likes: 'leaderless' } as const;
   for (const [name, kind] of Object.entries(kinds)) {
@@ -149,31 +149,20 @@ t.test('kind names the kind of a bucket, like the older spellings', async (t) =>
     code: 'CONFLICT',
     message: /its kind is ordered instead of sharded/,
   });
-  const contradictions = [
-    { kind: 'sharded', ordered: true },
-    { kind: 'ordered', ordered: false },
-    { kind: 'ordered', mode: 'leaderless' },
-    { kind: 'leaderless', mode: 'available' },
-  ] as const;
-  for (const settings of contradictions)
-    await t.rejects(admin.createBucket('other', settings), { code: 'BAD_REQUEST', fields: { setting: 'kind' } });
-  const copied = { ...(await administrator.ensureBucket('new-sessions')), name: 'copied', ordered: true };
-  t.equal((await admin.createBucket('copied', copied)).kind, 'ordered');
+  await t.rejects(admin.createBucket('other', { kind: 'leaderless', mode: 'available' }), {
+    code: 'BAD_REQUEST',
+    fields: { setting: 'kind' },
+  });
+  for (const [setting, value] of Object.entries({ ordered: true, mode: 'leaderless' }))
+    await t.rejects(admin.createBucket('other', { [setting]: value }), { code: 'BAD_REQUEST', fields: { setting } });
 });
 
-t.test("a description's kind is not passed on with its settings", async (t) => {
+t.test("a description's kind is passed on with its settings", async (t) => {
   const { admin } = administrator;
-  const info = await admin.createBucket('original');
-  const { name: _name, ttlMs: _ttlMs, ...settings } = info;
-  t.notOk('kind' in settings);
-  t.equal((await admin.createBucket('copy', { ...settings, ordered: true })).kind, 'ordered');
-  t.equal((await admin.changeBucket('copy', settings)).kind, 'ordered');
-  t.equal((await administrator.ensureBucket('copy', settings)).kind, 'ordered');
-  Object.assign(info, { name: 'copy', ordered: true });
-  t.equal((await admin.changeBucket('copy', info)).kind, 'ordered');
-  t.equal((await admin.createBucket('copy', Object.assign(info, { ifMissing: true }))).kind, 'ordered');
-  const mock: BucketInfo = { name: 'mock', ttlMs: 0, ...(settings as Omit<typeof settings, 'kind'>) };
-  t.equal(mock.kind, undefined);
+  const copy = { ...(await admin.createBucket('original', { kind: 'ordered' })), name: 'copy' };
+  t.same(await admin.createBucket('copy', copy), copy);
+  t.same(await admin.changeBucket('copy', copy), copy);
+  t.same(await administrator.ensureBucket('copy', copy), copy);
 });
 
 const expiryOf = async <Value>(bucket: Bucket<Value>, key: string) => (await bucket.exists(key))?.expiresAtMs;

@@ -24,8 +24,8 @@ const cluster = await startTestCluster({
   shards: 2,
   buckets: {
     users: { indexes: { email: { on: '$.email', unique: true }, age: '$.age' } },
-    log: { ordered: true, ttl: '1h', indexes: [{ name: 'level', on: '$.level' }] },
-    carts: { mode: 'leaderless' },
+    log: { kind: 'ordered', ttl: '1h', indexes: [{ name: 'level', on: '$.level' }] },
+    carts: { kind: 'leaderless' },
   },
   secure: { applications: { shop: ['users', 'log', 'carts'] } },
 });
@@ -48,8 +48,8 @@ t.test('after a reset, connected clients find the buckets of the options, empty'
   t.match(planned, [
     { name: 'default' },
     { name: 'users', indexes: [{ name: 'age' }, { name: 'email', unique: true }] },
-    { name: 'log', ordered: true, ttlMs: 3_600_000, indexes: [{ name: 'level', on: '$.level' }] },
-    { name: 'carts', mode: 'leaderless' },
+    { name: 'log', kind: 'ordered', ttlMs: 3_600_000, indexes: [{ name: 'level', on: '$.level' }] },
+    { name: 'carts', kind: 'leaderless' },
   ]);
   await admin.admin.createBucket('extra');
   await admin.admin.dropIndex('users', 'age');

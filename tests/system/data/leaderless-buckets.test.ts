@@ -33,8 +33,8 @@ const contents = {
 } as const;
 
 t.test('the admin API of a store creates and changes leaderless buckets', async (t) => {
-  const made = await store.admin.createBucket('carts', { mode: 'leaderless', merge: 'set', writeQuorum: 1 });
-  const asMade = { mode: 'leaderless', merge: 'set', writeQuorum: 1, readQuorum: 2, strict: false };
+  const made = await store.admin.createBucket('carts', { kind: 'leaderless', merge: 'set', writeQuorum: 1 });
+  const asMade = { kind: 'leaderless', merge: 'set', writeQuorum: 1, readQuorum: 2, strict: false };
   t.match(made, asMade);
   t.match(await store.admin.changeBucket('carts', { strict: true, ttl: '1h' }), {
     ...asMade,
@@ -53,7 +53,7 @@ t.test('a bucket that was never written is empty, strict or not', async (t) => {
   const client = await cluster.client();
   for (const strict of [false, true]) {
     const name = strict ? 'strict' : 'lax';
-    await store.admin.createBucket(name, { mode: 'leaderless', strict });
+    await store.admin.createBucket(name, { kind: 'leaderless', strict });
     const found = await client.getMany(name, ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h']);
     t.ok(
       found.every((one) => one.ok && one.result === undefined),
@@ -101,7 +101,7 @@ t.test('members and fields keep their TTLs through an export and through a backu
   const [hour, day] = [3_600_000, 86_400_000];
   const all = { writeQuorum: 3 };
   for (const merge of ['set', 'map'] as const)
-    await store.admin.createBucket(`${merge}s`, { mode: 'leaderless', merge });
+    await store.admin.createBucket(`${merge}s`, { kind: 'leaderless', merge });
   const startMs = Date.now();
   await client.add('sets', 'mixed', 'a', { ...all, ttlMs: hour });
   await client.add('sets', 'mixed', 'b', all);
@@ -147,7 +147,7 @@ t.test('members and fields keep their TTLs through an export and through a backu
   for (const [bucket, merge, format] of [['sets', 'set', 'ndjson'] as const, ['maps', 'map', 'csv'] as const]) {
     const path = join(cluster.directory, `${bucket}.${format}`);
     await kvctl('export', '-b', bucket, path);
-    await store.admin.createBucket(`imported-${bucket}`, { mode: 'leaderless', merge });
+    await store.admin.createBucket(`imported-${bucket}`, { kind: 'leaderless', merge });
     await kvctl('import', '-b', `imported-${bucket}`, path);
     await check(`imported-${bucket}`, wanted[bucket]);
     await kvctl('backup', 'restore', backups, bucket, '--as', `restored-${bucket}`);

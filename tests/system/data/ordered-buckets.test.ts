@@ -22,7 +22,7 @@ t.teardown(() => store.close());
 const kvctl = (...args: string[]) => cluster.output(...args);
 
 async function ordered(name: string, settings: BucketSettings = {}) {
-  await store.admin.createBucket(name, { ordered: true, ...settings });
+  await store.admin.createBucket(name, { kind: 'ordered', ...settings });
   return store.bucket(name, { codec: text });
 }
 

@@ -237,7 +237,7 @@ t.test('kvctl watch resumes where it was stopped, and misses nothing', async (t)
 });
 
 t.test('a leaderless bucket is watched and copied with all siblings', async (t) => {
-  await store.admin.createBucket('carts', { mode: 'leaderless', merge: 'siblings' });
+  await store.admin.createBucket('carts', { kind: 'leaderless', merge: 'siblings' });
   const carts = store.bucket('carts', { codec: text });
   await carts.put('ann', 'milk');
   const { context } = (await carts.get('ann')) ?? {};

@@ -1,6 +1,6 @@
 /** What the tests of a single feature's data have in common. */
 import type { Test } from 'tap';
-import type { BucketSettings, Store, WatchEvent } from '../../../src/index.js';
+import type { Store, WatchEvent } from '../../../src/index.js';
 import type { TestCluster } from '../../support/cluster.js';
 import { connectTo, operationTimeoutMs } from '../doors.js';
 import { libraryOf, runKvctl } from '../programs.js';
@@ -44,7 +44,7 @@ export const ignoreRetryConflict =
 export async function createBucket(
   { build, store }: BuildPrograms,
   name: string,
-  settings: BucketSettings = {},
+  settings: object = {},
 ): Promise<void> {
   await store.admin.createBucket(name, settings).catch(ignoreRetryConflict(build));
 }

@@ -41,9 +41,6 @@ export type BucketNamesParts = {
 };
 
 export class BucketNames {
-  /** @deprecated Only declared, because release 0.3 exported the type of this internal class. */
-  declare refuse: <T>(bucket: MapBucket, refusal: unknown, attempt: (successor: MapBucket) => Promise<T>) => Promise<T>;
-
   constructor(private readonly deps: BucketNamesParts) {}
 
   private defaultStepMs(): () => number {

@@ -62,11 +62,6 @@ export function featureLevelError(purpose: string, feature: Feature, level: numb
 }
 
 export class LevelWait {
-  /** @deprecated Only declared, because release 0.3 exported the type of this internal class. */
-  declare untilAllKnow: (
-    calls: Iterable<{ readonly method: Pick<Method<unknown>, 'kind'>; readonly options?: GivenOptions | undefined }>,
-    timeoutMs: number,
-  ) => Promise<void>;
   private hasTimedOut = false;
 
   constructor(private readonly deps: LevelParts) {}

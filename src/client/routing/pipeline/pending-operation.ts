@@ -50,8 +50,6 @@ export type Refusal = 'none' | 'noLeader' | 'unreachable' | 'busy' | 'noQuorum' 
 const noShard = 0 as ShardId;
 
 export class PendingOperation {
-  /** @deprecated Only declared, because release 0.3 exported the type of this internal class. */
-  declare readonly index: number;
   state: OperationState = OperationState.Waiting;
   /** The shard whose session the write's sequence belongs to: the key's shard at the time of admission. */
   shard: ShardId = noShard;

@@ -31,7 +31,7 @@ type Page = {
   readonly caughtUp: boolean;
 };
 
-const kinds = { sharded: {}, ordered: { ordered: true }, leaderless: { mode: 'leaderless' } } as const;
+const kinds = { sharded: {}, ordered: { kind: 'ordered' }, leaderless: { kind: 'leaderless' } } as const;
 
 for (const [name, settings] of Object.entries(kinds)) {
   t.test(name, async (t) => {

@@ -17,5 +17,5 @@ test('the command creates an ordered bucket with the settings, unless the progra
     await adviceFor({ history: 5, ttl: 60_000, maxValueSize: 100, max_bytes: 5000, markerTTL: 1500 }),
     'kvctl bucket create b --kind ordered --history 5 --ttl 1m --max-value 100 --max-bytes 5000 --marker-ttl 1500ms',
   );
-  t.is(await adviceFor({ ordered: false, history: 2 }), 'kvctl bucket create b --history 2');
+  t.is(await adviceFor({ kind: 'sharded', history: 2 }), 'kvctl bucket create b --history 2');
 });

@@ -154,8 +154,8 @@ test('undefined is absent, and loosely typed arguments with one meaning are hono
 
 test('one object of options serves several calls, which warn about what they ignore', async (t) => {
   const { connection, sent } = scripted({ history: [{ op: 'put', value: 'v', revision: 4 }] });
-  const config = { cluster: 'c', name: 'b', storage: 'File', markerTTL: -1, streamName: 'KV_other' };
-  const kv = await new Kvm(connection, config).open(config.name, config);
+  const config = { storage: 'File', markerTTL: -1, streamName: 'KV_other' };
+  const kv = await new Kvm(connection, { cluster: 'c' }).open('b', config);
   const write = { previousSeq: 4, timeout: 100, ttl: 'soon' };
   await kv.delete('k', write);
   t.deepEqual(sent.at(-1)?.headers, { 'Kv-Expected-Revision': '4' });
@@ -163,15 +163,10 @@ test('one object of options serves several calls, which warn about what they ign
   await kv.purge('k', { ...write, ttl: undefined });
   t.deepEqual(sent.at(-1)?.headers, { 'Kv-Expected-Revision': '4', 'Kv-Purge': 'true' });
   const watch = { key: 'k', include: 'history' };
-  for await (const entry of await kv.history(watch)) await kv.get(entry.key, entry);
+  for await (const entry of await kv.history(watch)) await kv.get(entry.key, { revision: entry.revision });
   t.deepEqual([sent.at(-1)?.subject, Object.values(sent.at(-1)?.headers ?? {})], ['kv.get.b.k', ['4']]);
   t.is((await Promise.all(['a', 'b'].map(kv.keys, kv))).length, 2);
-  for (const text of [
-    'Kvm ignores the unknown option name',
-    'streamName is ignored',
-    'timeout is ignored by delete',
-    'history ignores the unknown option include',
-  ]) {
+  for (const text of ['streamName is ignored', 'timeout is ignored by delete', 'include is ignored by history']) {
     t.truthy(await warningWith(text), text);
   }
 });

@@ -156,21 +156,14 @@ test('undefined counts as absent, and the description of a bucket is accepted as
   await t.notThrowsAsync(Promise.all(['a'].map(wrong(store.admin.removeBucket.bind(store.admin)))));
 });
 
-test('wider objects are accepted as options, with a warning', async (t) => {
-  const { clock, store, bucket, orders } = await startStore();
-  const declared = { name: 'default', codec: json() };
-  await clock.until(store.bucket(declared.name, declared).put('k', [1]));
-  t.is((await clock.until(bucket.get('k')))?.value, '[1]');
+test('the options of related calls are accepted, with a warning', async (t) => {
+  const { clock, store, orders } = await startStore();
   const index = { name: 'i', on: '$', unique: wrong(null) };
   await clock.until(store.admin.createIndex('default', index.name, index.on, index));
   await clock.until(store.admin.dropIndex('default', 'i', ...surplus([{ timeout: '5s' }])));
   t.truthy((await clock.until(store.admin.map(wrong('5000')))).map);
   t.like(orders, [{ op: 'createIndex', name: 'default', index: 'i' }, { op: 'dropIndex' }]);
-  for (const text of [
-    'store.bucket ignores the unknown option name',
-    'on is ignored by createIndex',
-    'timeout is ignored by dropIndex',
-  ]) {
+  for (const text of ['on is ignored by createIndex', 'timeout is ignored by dropIndex']) {
     t.truthy(await warningWith(text), text);
   }
 });

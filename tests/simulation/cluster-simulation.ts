@@ -3,6 +3,7 @@
  * shards, and all faults of `host-simulation.ts` occur. Then the faults are healed: the cluster must settle and converge,
  * and the history must be linearizable.
  */
+import { lowestServedLevel } from '../../src/base/index.js';
 import { leaderlessShards, type ManagerRequest, type MapBucket } from '../../src/protocol/wire/index.js';
 import { checkLeases, engineDelayMs, runUntilMet } from './checkers/convergence.js';
 import { countClusterWork, type SimContext, type Simulation } from './driver.js';
@@ -37,6 +38,9 @@ export const defaultClusterKinds: readonly FaultKind[] = [
   ...faultKinds.filter((kind) => kind !== 'membership'),
   ...clusterFaultKinds,
 ];
+
+/** Whether the cluster is held at the level of the previous release, until the fault `update` or the end of the faults. */
+export const holdsLevel = (seed: number): boolean => seed % 5 < 2;
 
 const maxRecoveryMs = 120_000;
 const commandTimeoutMs = 3000;
@@ -106,10 +110,6 @@ export class ClusterSimulation implements Simulation {
     const drawnFaults = this.drawFaults();
     this.faults = options.faults ?? drawnFaults;
     world.applyVariant(options.variant);
-    if (this.faults.some(({ kind }) => kind === 'update')) {
-      // All nodes start with the old version, or all except the first few.
-      cluster.nodes.forEach((node, index) => void node.installVersion(index >= world.seed % 4));
-    }
   }
 
   private createCluster(founders: number, settings: SimNodeSettings): SimCluster {
@@ -126,6 +126,7 @@ export class ClusterSimulation implements Simulation {
           downAfterMs: world.pick([1500, 3000, 6000]),
           maxMoves: world.pick([1, 2, 4]),
           ...leadersSettingOf(world.seed),
+          ...(holdsLevel(world.seed) && { level: lowestServedLevel }),
         },
         gossip: { periodMs: world.pick([250, 500]), pingTimeoutMs: 100 },
         buckets: [...bucketRequestsOf(this.leaderlessBuckets), ...splitBucketsOf(this.splitWorkload)],
@@ -208,11 +209,7 @@ export class ClusterSimulation implements Simulation {
     const kinds = options.kinds ?? defaultClusterKinds;
     const plan = { untilMs: this.faultsEndMs, nodes: cluster.nodes.length, isDense: options.isDense === true };
     const isLeaderless = this.leaderlessBuckets.length > 0;
-    // Nodes of the first release have neither leaderless buckets nor splits.
-    const otherFaults = drawClusterFaults(world, {
-      ...plan,
-      kinds: isLeaderless || options.hasSplits ? kinds.filter((kind) => kind !== 'update') : kinds,
-    });
+    const otherFaults = drawClusterFaults(world, { ...plan, kinds });
     const faults = options.hasSplits ? withSplits(world, otherFaults, plan) : otherFaults;
     const lastSpare = cluster.spares.at(-1);
     if (world.seed % 4 === 3 && !isLeaderless && kinds.includes('full-disk') && lastSpare !== undefined) {
@@ -267,10 +264,6 @@ export class ClusterSimulation implements Simulation {
     const { cluster, workloads, hotKeys, fullNode } = this;
     this.isRecovering = true;
     trace('fault', 'all faults end');
-    for (const node of cluster.nodes.filter(({ isOld }) => isOld)) {
-      node.installVersion(false);
-      if (node.isUp) node.crash(false);
-    }
     this.injector.heal();
     const endMs = world.nowMs + maxRecoveryMs;
     const until = (condition: () => boolean, description: string): Promise<void> => {

@@ -2,7 +2,7 @@
  * The simulation of bare hosts, which is the default: real nodes without a manager, on a fixed cluster map. Faults are
  * injected under load and then healed, and the cluster must recover and converge.
  */
-import { isRingraftError, type NodeId, newestFeatureLevel, nodeId } from '../../src/base/index.js';
+import { isRingraftError, lowestServedLevel, type NodeId, newestFeatureLevel, nodeId } from '../../src/base/index.js';
 import { foundingMap } from '../../src/node/cluster/index.js';
 import type { ClusterMap, MapBucket } from '../../src/protocol/wire/index.js';
 import { defaultClusterSettings, defaultRaftTimings, withIdentities, withoutSystem } from '../support/builders/maps.js';
@@ -41,14 +41,8 @@ const bucket = { name: 'default', id: 1 };
 const maxRecoveryMs = 30_000;
 
 type HostLayout = {
-  /** The map at the first feature level, without the buckets of watchers and transactions. */
   readonly map: ClusterMap;
-  /** The map with which the nodes start. */
-  readonly startMap: ClusterMap;
   readonly leaderlessBuckets: readonly MapBucket[];
-  /** The feature level stays that of the first release, rises at the start, or rises under load. */
-  readonly levelRisesAtMs: number;
-  readonly skipsLevelRise: boolean;
 };
 
 function drawLayout({ world, options }: SimContext, ids: readonly NodeId[], replication: number): HostLayout {
@@ -68,15 +62,9 @@ function drawLayout({ world, options }: SimContext, ids: readonly NodeId[], repl
   );
   const initialBuckets = sharedSince === undefined ? leaderlessBuckets : markShared(leaderlessBuckets, sharedSince);
   const map = isLeaderless ? withBuckets(initialMap, initialBuckets) : initialMap;
-  const drawnRiseAtMs = world.pick([Number.POSITIVE_INFINITY, 0, 0, 1500]);
-  const levelRisesAtMs = isLeaderless ? Number.POSITIVE_INFINITY : drawnRiseAtMs;
-  // In-process clients are there to exercise follower reads.
-  const needsNewestLevel = isWatched || hasTransactions || options.hasResidents;
-  const skipsLevelRise = levelRisesAtMs === 0 || needsNewestLevel || options.isIndexed === true;
   const extraBuckets = [...(isWatched ? [watchedBucket] : []), ...(hasTransactions ? [bankBucket] : [])];
-  const newestMap = withIdentities({ ...map, level: newestFeatureLevel, buckets: [...map.buckets, ...extraBuckets] });
-  const startMap = needsNewestLevel ? newestMap : skipsLevelRise ? { ...map, level: 2 } : map;
-  return { map, startMap, leaderlessBuckets, levelRisesAtMs, skipsLevelRise };
+  const level = world.pick([lowestServedLevel, newestFeatureLevel]);
+  return { map: withIdentities({ ...withBuckets(map, extraBuckets), level }), leaderlessBuckets };
 }
 
 export class HostSimulation implements Simulation {
@@ -142,26 +130,27 @@ export class HostSimulation implements Simulation {
     world.afterEvent = (processName) => this.afterEvent(processName);
   }
 
-  private createNodes(ids: readonly NodeId[], { startMap, levelRisesAtMs, skipsLevelRise }: HostLayout): SimNode[] {
+  private createNodes(ids: readonly NodeId[], { map }: HostLayout): SimNode[] {
     const { world, options, trace } = this.context;
     const settings = {
       ...drawHostSettings(world),
       ...(options.isWatched ? { changeBytes: world.pick([2000, 20_000, 1_000_000]) } : {}),
-      // Under the first release's rules a full session table forgets clients, so it is tiny only if the level rises at
-      // once.
-      ...(levelRisesAtMs === 0 ? { sessions: tinySessionLimits } : {}),
+      ...(world.chance(0.5) ? { sessions: tinySessionLimits } : {}),
     };
-    const indexDeps = options.isIndexed ? indexedNodeDeps(world, startMap, bucket.name) : undefined;
+    const indexDeps = options.isIndexed ? indexedNodeDeps(world, map, bucket.name) : undefined;
     this.indexChecker = indexDeps?.indexChecker;
+    const risesUnderLoad = map.level === lowestServedLevel && world.chance(0.5);
     const deps = {
       world,
       network: this.network,
       checks: this.checks,
-      map: startMap,
+      map,
       settings,
       trace,
       onServing: (node: SimNode) => this.workloads.startOn(node),
-      ...(skipsLevelRise ? {} : { levelRisesAtMs }),
+      laterMaps: risesUnderLoad
+        ? [{ map: { ...map, epoch: map.epoch + 1, level: newestFeatureLevel }, fromMs: 1500 }]
+        : [],
       ...indexDeps,
     };
     return ids.map((id) => new SimNode(id, deps));
@@ -200,7 +189,7 @@ export class HostSimulation implements Simulation {
     return new LeaderlessLoad({ world, nodes: () => this.nodes, map: () => map, buckets, trace }, loadOptions);
   }
 
-  private createWorkloads({ startMap, leaderlessBuckets: buckets }: HostLayout): WorkloadSet {
+  private createWorkloads({ map, leaderlessBuckets: buckets }: HostLayout): WorkloadSet {
     const { world, options, trace } = this.context;
     const { network, hotKeys, leaderless } = this;
     const watchServices = options.isWatched ? new WatchServices(world) : undefined;
@@ -208,7 +197,7 @@ export class HostSimulation implements Simulation {
       watchServices && leaderless && new LeaderlessWatchers({ world, watchServices, buckets, trace });
     const watches =
       watchServices && !leaderless
-        ? new WatchLoad({ world, network, watchServices, map: () => startMap, trace })
+        ? new WatchLoad({ world, network, watchServices, map: () => map, trace })
         : undefined;
     const transactions = options.hasTransactions
       ? new TransactionLoad({ world, network, nodes: () => this.nodes })

@@ -9,7 +9,6 @@
  * Use `test.serial`: simulations replace methods of the product while they run.
  */
 import type { ExecutionContext } from 'ava';
-import { newestFeatureLevel } from '../../src/base/index.js';
 import { loadCompression } from '../../src/storage/value-files/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { sampled } from '../support/sampled.js';
@@ -128,7 +127,7 @@ export function lockSample(seeds: number): TestBody {
   };
   return sampleTest({ seeds, coverage }, async (t, seed) => {
     let acquisitions = 0;
-    const testBody = scenario({ level: newestFeatureLevel, seeds: [seed], timeoutMs: 1000 }, async (_, s) => {
+    const testBody = scenario({ seeds: [seed], timeoutMs: 1000 }, async (_, s) => {
       const load = new LockLoad(s);
       await runLockFaults(s, load, lockRounds);
       acquisitions = load.counts.held;

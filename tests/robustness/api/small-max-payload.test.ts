@@ -7,13 +7,13 @@ import { join } from 'node:path';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { connect } from 'nats';
 import t from '#tap';
-import { levelFor, maxLevelVariable, orderedPrefixBytes } from '../../../src/base/index.js';
+import { orderedPrefixBytes } from '../../../src/base/index.js';
 import { connectRequests } from '../../../src/client/api/index.js';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { mapSubject } from '../../../src/protocol/wire/index.js';
 import { paddingBuckets } from '../../simulation/world/faults/large-map.js';
-import { allShardsLed, readyCluster, TestCluster } from '../../support/cluster.js';
+import { readyCluster } from '../../support/cluster.js';
 import { collect } from '../../support/collect.js';
 import { digestOf, largeBuckets, largeValue } from '../../support/real-cluster/large-values.js';
 import { until } from '../../support/until.js';
@@ -188,35 +188,3 @@ t.test(
     await until('n2 has the map', async () => (await newcomer.mapEpoch('n2').catch(() => 0)) > map.epoch);
   },
 );
-
-t.test('below level 15, a command that would make the cluster map larger than a message is refused', async (t) => {
-  const level = levelFor('largeMaps') - 1;
-  const cluster = await TestCluster.start(
-    {
-      nodes: 1,
-      shards: 2,
-      inProcess: true,
-      natsConfig: 'max_payload: 32768',
-      environment: { [maxLevelVariable]: String(level) },
-    },
-    (response) => allShardsLed(response) && response.map.level === level,
-  );
-  t.teardown(() => cluster.stop());
-  const client = await cluster.client(120_000);
-  const refusal = { code: 'TOO_LARGE', happened: 'no', message: /the cluster map would take \d+ bytes/ };
-  await t.rejects(client.manage({ op: 'settings', set: { minShards: 400 } }), refusal);
-
-  const nameOf = (at: number): string => `b${at}`.padEnd(63, '-');
-  const createAll = async (): Promise<void> => {
-    for (let at = 0; at < 200; at++) await client.manage({ op: 'createBucket', name: nameOf(at) });
-  };
-  await t.rejects(createAll(), refusal);
-  const index = { op: 'createIndex', name: 'default', index: 'i'.repeat(63), on: '$.'.padEnd(200, 'f') } as const;
-  await t.rejects(client.manage(index), refusal);
-
-  const newcomer = await cluster.client(120_000);
-  t.ok(JSON.stringify(await newcomer.map()).length > 29_000, 'a new client reads the map, which is nearly full');
-  await newcomer.manage({ op: 'removeBucket', name: nameOf(0) });
-  await newcomer.manage({ op: 'createBucket', name: 'small' });
-  await newcomer.put('small', 'k', 'v');
-});

@@ -8,7 +8,6 @@ import { type CallsContext, type SimCallLimits, storeTimeoutMs } from './context
 import { putIntent, type ScriptedCall } from './intents.js';
 import type { CallTarget } from './ledger.js';
 import { findReaderLeak } from './leftovers.js';
-import { hasSessions } from './plan.js';
 import { recordCall } from './recording.js';
 import { borrowedSession, survivedFaults } from './session-episodes.js';
 import { slowSteps } from './slow-steps.js';
@@ -407,17 +406,14 @@ export async function runEpisodes(stage: CallsStage): Promise<void> {
     await unseenSnapshot(stage, sdk);
     await longBacklog(stage);
   }
-  if (hasSessions(context.world.seed)) {
-    if (context.clientKind !== 'direct') await borrowedSession(stage);
-    await survivedFaults(stage);
-  }
+  if (context.clientKind !== 'direct') await borrowedSession(stage);
+  await survivedFaults(stage);
   context.isHealthy = false;
   // This precedes all losses, after which `ringraft/kv` resends its writes.
   if (sdk === undefined) await lostKvWrite(stage);
   await growingValue(stage);
   if (sdk !== undefined) await lostWrite(stage, sdk);
-  // Without a session, the NATS API relies on delivery at most once.
-  if (context.clientKind === 'direct' || (sdk && hasSessions(context.world.seed))) await refusedDuplicate(stage);
+  if (context.clientKind === 'direct' || sdk !== undefined) await refusedDuplicate(stage);
   await lateWrites(stage);
   await refusedThenDelivered(stage);
   await overtakenRead(stage, (target) => stage.run({ target, limits: normalLimits }));

@@ -19,9 +19,6 @@ export const clientKindOf = (seed: number): ClientKind => clientKinds[seed % cli
 export const scenarioKindOf = (seed: number): ScenarioKind =>
   scenarioKinds[seed % scenarioKinds.length] as ScenarioKind;
 
-/** Every fifth run has a cluster of release 0.4, in which only the direct client has a session. */
-export const hasSessions = (seed: number): boolean => seed % 5 !== 0;
-
 /** Whether the store has the option `failFast`. Only the scenario `faults` cuts its connection at random moments. */
 export const failsFast = (seed: number): boolean => scenarioKindOf(seed) === 'faults' && (seed % 11) % 2 === 1;
 

@@ -2,7 +2,7 @@
  * The simulation of a program whose calls overlap, time out and are aborted, against whole nodes with their services
  * (docs/internals/testing.md, "Overlapping calls").
  */
-import { isRingraftError, levelFor, newestFeatureLevel } from '../../../src/base/index.js';
+import { isRingraftError, lowestServedLevel, newestFeatureLevel } from '../../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../../src/client/admin/index.js';
 import { Violation } from '../checkers/raft-checks.js';
 import { countClusterWork, type SimContext, type Simulation } from '../driver.js';
@@ -20,7 +20,7 @@ import { ClientBus, ClientTimers } from './client-process.js';
 import { CallsContext } from './context.js';
 import { KvProgram } from './kv-program.js';
 import { findClientLeak, findLockLeak, findReaderLeak, findTransactionLeak } from './leftovers.js';
-import { bucketSettings, grantsOf, hasSessions, hasSmallWindows, scenarioKindOf, smallWindowRequests } from './plan.js';
+import { bucketSettings, grantsOf, hasSmallWindows, scenarioKindOf, smallWindowRequests } from './plan.js';
 import { faultPhaseMs, scenarios, sendBurst, slowBytesPerMs } from './scenarios.js';
 import { type CallsStage, maxRecoveryMs, maxReleaseMs } from './stage.js';
 import { StoreProgram } from './store-program.js';
@@ -66,7 +66,7 @@ export class CallsSimulation implements Simulation {
       effects: new FeatureEffects(),
       name: 'site',
       settings: { raft, limits: defaultHostLimits, segmentBytes: 256 * 1024, cacheBytes: 100_000 },
-      firstLevel: hasSessions(world.seed) ? newestFeatureLevel : levelFor('callOrder'),
+      firstLevel: world.seed % 5 === 0 ? lowestServedLevel : newestFeatureLevel,
       maxLosses: 0,
       hasSmallMessages: false,
       shardCounts: [2, 3],

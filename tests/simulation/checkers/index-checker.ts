@@ -2,7 +2,7 @@
  * Checks on every node that secondary indexes match the data. After each applied entry it checks memory and engine
  * together. After each engine batch it checks the engine alone, since that is what survives a crash.
  */
-import { type BucketId, newestFeatureLevel, type ShardId } from '../../../src/base/index.js';
+import type { BucketId, ShardId } from '../../../src/base/index.js';
 import { LocalMap } from '../../../src/node/multiraft/index.js';
 import { parseIndexSource, userKeyOfIndexKey } from '../../../src/protocol/indexes/index.js';
 import { ringHash } from '../../../src/protocol/ring/index.js';
@@ -200,7 +200,6 @@ export function indexedNodeDeps(
   const mapWith = (epoch: number, indexes: readonly BucketIndex[]): ClusterMap => ({
     ...initialMap,
     epoch,
-    level: newestFeatureLevel,
     buckets: initialMap.buckets.map((bucket) => (bucket.name === bucketName ? { ...bucket, indexes } : bucket)),
   });
   const [firstMap, secondMap, thirdMap] = [

@@ -3,7 +3,6 @@
  * simulated scenarios.
  */
 import test from '#ava';
-import { newestFeatureLevel } from '../../../src/base/index.js';
 import { ConsistencyLevel, encodeEdit, OperationKind } from '../../../src/protocol/wire/index.js';
 import { sendTo } from '../scenarios/leaderless/leaderless-scenario.js';
 import { type Scenario, scenario } from '../scenarios/scenario.js';
@@ -100,7 +99,7 @@ test.serial(
 
 test.serial(
   'an edit deletes a register that its client had not seen, even if it evicts its own tombstone',
-  scenario({ isLeaderless: true, level: newestFeatureLevel }, async (t, s) => {
+  scenario({ isLeaderless: true }, async (t, s) => {
     const [node] = s.nodes as [SimNode];
     const judge = judgeOf(s);
     const key = { bucket: 'map', key: 'k' };

@@ -40,7 +40,7 @@ function mapNotKeptFirst(): void {
   MapSaver.prototype.save = () => Promise.resolve();
 }
 
-/** The feature level rises while nodes are down: they return with an old version or an unmarked directory. */
+/** The feature level rises while nodes are down: they return with an unmarked directory. */
 function levelRaisedUnprepared(): void {
   const end = FeatureLevelUpgrader.prototype['finishRound'];
   FeatureLevelUpgrader.prototype['finishRound'] = function () {

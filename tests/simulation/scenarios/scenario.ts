@@ -7,7 +7,7 @@
  * last trace lines.
  */
 import type { ExecutionContext } from 'ava';
-import { nodeId, type ShardId } from '../../../src/base/index.js';
+import { newestFeatureLevel, nodeId, type ShardId } from '../../../src/base/index.js';
 import { foundingMap } from '../../../src/node/cluster/index.js';
 import type { RaftGroup } from '../../../src/node/multiraft/groups/group.js';
 import type { HostLimits } from '../../../src/node/multiraft/groups/options.js';
@@ -50,10 +50,8 @@ export type ScenarioOptions = {
   /** Adds leaderless buckets, named after their merge kinds. */
   readonly isLeaderless?: boolean;
   readonly cpu?: SimNodeSettings['cpu'];
-  /** The feature level. Default: the first. */
+  /** The feature level. Default: the newest. */
   readonly level?: number;
-  /** Only a manager assigns identities. Without them, bare hosts issue the watch tokens of release 0.2. */
-  readonly hasIdentities?: boolean;
   /** The timeout of each operation, including its retries. */
   readonly timeoutMs?: number;
   readonly seeds?: readonly number[];
@@ -124,8 +122,7 @@ export class Scenario extends BaseScenario {
       }),
     );
     const map = options.isLeaderless === true ? withBuckets(initialMap, bucketsWith(2, 2)) : initialMap;
-    const mapWithLevel = options.level === undefined ? map : { ...map, level: options.level };
-    this.map = options.hasIdentities === true ? withIdentities(mapWithLevel) : mapWithLevel;
+    this.map = withIdentities({ ...map, level: options.level ?? newestFeatureLevel });
     const settings: SimNodeSettings = {
       raft: { ...defaultRaftSettings, ...options.raft },
       limits: { ...defaultHostLimits, ...options.limits },

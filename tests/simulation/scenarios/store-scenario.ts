@@ -58,19 +58,16 @@ export const storeScenario = (
   {
     grants,
     failFast,
-    highestLevel,
     keepsPermission,
     ...options
   }: ClusterScenarioOptions & {
     readonly grants?: readonly string[] | undefined;
     readonly failFast?: boolean;
-    readonly highestLevel?: number;
     readonly keepsPermission?: (pattern: string) => boolean;
   },
   script: (t: ExecutionContext, s: ClusterScenario, program: ScenarioProgram) => Promise<void>,
 ) =>
   clusterScenario({ founders: 1, replication: 1, shards: 1, seeds: [1], ...options }, async (t, s) => {
-    if (highestLevel !== undefined) for (const node of s.cluster.founders) node.highestLevel = highestLevel;
     await s.start();
     for (const [name, settings] of Object.entries(buckets)) await s.manage({ op: 'createBucket', name, ...settings });
     for (const node of s.cluster.founders) await startNodeServices(s, node);

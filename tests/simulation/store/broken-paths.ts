@@ -59,7 +59,6 @@ export class BrokenPaths {
     if (fault === undefined) return;
     site.unblockSettling();
     await finalChecks.until(() => cluster.unsettledReason());
-    if (site.isFeatureBlocked('receivers')) return;
     const availability = new AvailabilityCheck(this.network, cluster);
     // Old machines that cannot withdraw are hidden from the site's clients.
     for (const { bus } of availability.probes) site.clients.push(bus.name);

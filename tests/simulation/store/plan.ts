@@ -1,5 +1,3 @@
-/** Draws the faults and the operator's actions of a run. They are data, so that a failing run can be repeated with fewer of them. */
-import { supports } from '../../../src/base/index.js';
 import { drawClusterFaults } from '../world/faults/cluster-faults.js';
 import {
   type ActionKind,
@@ -58,13 +56,9 @@ function drawActions(run: StoreRun, untilMs: number): readonly SimFault[] {
     atLeader: false,
     strength: world.fraction(),
   });
-  // Disasters wait for an upgrade from release 0.2.
-  const fromMs = supports(run.firstLevel, 'lineage') ? 0 : Math.floor(untilMs / 3);
   const actions = [...run.features].flatMap((feature) => {
     const actionKinds = isMistake(feature) ? [feature] : (actionsByFeature[feature] ?? []);
-    const times = actionKinds
-      .map(() => world.between(['rollback', 'new-cluster', 'recovery'].includes(feature) ? fromMs : 0, untilMs))
-      .sort((a, b) => a - b);
+    const times = actionKinds.map(() => world.between(0, untilMs)).sort((a, b) => a - b);
     return actionKinds.map((kind, index) => action(kind, times[index] as number));
   });
   if (run.has('mirror')) actions.push(action('mirror', world.pick([0, 0, world.between(0, untilMs / 2)])));
@@ -78,23 +72,12 @@ function drawSiteFaults(run: StoreRun, untilMs: number, allowedKinds: readonly F
   const drawIfEnabled = (feature: StoreFeature, kinds: readonly FaultKind[], maxFaults: number): readonly SimFault[] =>
     run.has(feature) ? drawFaults(world, { ...plan, maxFaults, kinds }) : [];
   const kinds = allowedKinds.filter((kind) => kind !== 'update' && (run.has('move') || !moveKinds.includes(kind)));
-  // Some clusters are lost before their upgrade.
-  const staysOld = run.has('old-machines') && supports(run.firstLevel, 'lineage') && world.chance(0.5);
-  const upgrades = Array.from({ length: staysOld ? 0 : machinesPerSite + 1 }, () =>
-    drawIfEnabled('upgrade', ['update'], 1),
-  ).flat();
   return [
     ...drawClusterFaults(world, { ...plan, kinds }),
     ...drawIfEnabled('move', ['join'], 1).map((join) => ({ ...join, atMs: Math.floor(join.atMs / 2) })),
     ...drawIfEnabled('split', splitFaultKinds, 2),
     ...drawIfEnabled('replication', ['set-replication'], 2),
-    // With a strength above 0.2, an upgrade does not hold the feature level.
-    ...upgrades.map((upgrade) => ({
-      ...upgrade,
-      atMs: Math.floor(upgrade.atMs / 3),
-      forMs: 100,
-      strength: 0.2 + 0.8 * upgrade.strength,
-    })),
+    ...drawIfEnabled('upgrade', ['update'], 2),
   ];
 }
 

@@ -1,5 +1,11 @@
 /** The state that the parts of one whole-store run share. */
-import { newestFeatureLevel, parseExactJson, stringifyExactJson, supports } from '../../../src/base/index.js';
+import {
+  lowestServedLevel,
+  newestFeatureLevel,
+  parseExactJson,
+  stringifyExactJson,
+  supports,
+} from '../../../src/base/index.js';
 import type { SimWorld } from '../world/world.js';
 import type { FeatureEffects, StoreFeature } from './features.js';
 import type { BucketEra } from './oracle/eras.js';
@@ -11,9 +17,6 @@ export const mainBuckets = ['a', 'b'] as const;
 export const setBucket = 'tags';
 
 export const isUsedByWorkloads = ({ bucket }: BucketEra): boolean => /^[ab](-copy)?$/.test(bucket.name);
-
-/** The feature levels of releases 0.2 to 0.6. */
-const releasedLevels = [14, 15, 16, 17, 18];
 
 export class StoreRun {
   /** The feature level at which the clusters are founded. */
@@ -42,12 +45,11 @@ export class StoreRun {
     /** How long nodes remember request ids and removals. */
     readonly retentionMs: number,
   ) {
-    this.firstLevel = this.has('upgrade') ? world.pick(releasedLevels) : newestFeatureLevel;
-    this.hasLargeMap = world.seed % 8 === 7 && supports(this.firstLevel, 'largeMaps');
+    this.firstLevel = this.has('upgrade') ? lowestServedLevel : newestFeatureLevel;
+    this.hasLargeMap = world.seed % 8 === 7;
     this.hasTrims = this.has('ordered') && world.chance(0.5);
     this.hasReplays = this.has('ordered') && world.chance(0.3);
-    this.isMirrorOrdered =
-      this.has('ordered') && this.has('mirror') && supports(this.firstLevel, 'orderedBuckets') && world.chance(0.8);
+    this.isMirrorOrdered = this.has('ordered') && this.has('mirror') && world.chance(0.8);
   }
 
   countMistake(mistake: string): void {
@@ -71,7 +73,7 @@ export class StoreRun {
     const pad = 'x'.repeat(world.chance(0.05) ? 1200 : world.between(0, 60));
     const group = world.between(1, 2);
     const groups = [group, largeGroupOf(group)];
-    // An older level indexes only the first elements of a list.
+    // Level 18 indexes only the first elements of a list.
     const list = supports(this.firstLevel, 'wholeLists') ? [...otherGroups, ...groups] : [...groups, ...otherGroups];
     const value = stringifyExactJson({
       id,

@@ -3,7 +3,7 @@
  * name.
  */
 
-import { newestFeatureLevel, supports } from '../../../src/base/index.js';
+import { newestFeatureLevel } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
 import type { OrderedReads } from '../../../src/node/watch/index.js';
@@ -42,7 +42,7 @@ export type SimSiteDeps = {
   readonly settings: SimNodeSettings;
   /** The site whose buckets this one mirrors. */
   readonly source?: SimSite;
-  /** The nodes begin with this feature level. If it is not the newest, they are upgraded during the run. */
+  /** The cluster is founded at this feature level. If it is not the newest, a setting holds it until the upgrade. */
   readonly firstLevel: number;
   /** How many machines may lose their data in the whole run. */
   readonly maxLosses: number;
@@ -102,8 +102,6 @@ export class SimSite {
   loadShare = 1;
   /** The number of operations checked against the oracle. */
   checkedCount = 0;
-  /** World time since which the feature level is at least that of release 0.3, which identifies histories. */
-  lineageSinceMs = Number.POSITIVE_INFINITY;
   onChange: (bucket: BucketOracle, key: string, version: OracleVersion) => void = () => {};
   onMapChange: () => void = () => {};
   /** Whether a page of an ordered bucket's listing has only a few versions. */
@@ -175,19 +173,6 @@ export class SimSite {
     return this.injectors.some(({ injectedCounts }) => injectedCounts.has('clock-drift'));
   }
 
-  get beganWithoutLineage(): boolean {
-    return !supports(this.deps.firstLevel, 'lineage');
-  }
-
-  /** A dead node holds the feature level until it is removed from the map, and the cluster refuses newer features meanwhile. */
-  isFeatureBlocked(feature: Parameters<typeof supports>[1]): boolean {
-    const { map, deadNodes } = this.cluster;
-    return (
-      !supports(featureLevelOf(map), feature) &&
-      map.nodes.some(({ id }) => [...deadNodes].some((node) => node.id === id))
-    );
-  }
-
   get mayClocksJump(): boolean {
     return this.hasClockJumped || this.faults.some(({ kind }) => kind === 'clock-jump');
   }
@@ -209,6 +194,7 @@ export class SimSite {
           downAfterMs: world.pick([3000, 6000]),
           maxMoves: world.pick([1, 4]),
           ...leadersSettingOf(world.seed),
+          ...(level < newestFeatureLevel && { level }),
         },
         gossip: { periodMs: 500, pingTimeoutMs: 100 },
         onStore: (store, node) => {
@@ -248,7 +234,6 @@ export class SimSite {
     };
     for (const node of cluster.nodes) {
       limitRecordsPerTurn(world, node.id, node.machine.engine);
-      node.highestLevel = level;
       node.isRetired = cluster.spares.includes(node);
       node.replacedClusters = replaces;
       world.schedule(afterMs, () => node.start());
@@ -256,11 +241,10 @@ export class SimSite {
   }
 
   private onMap({ kind }: MapChange): void {
-    const { cluster, effects, world } = this;
+    const { cluster, effects } = this;
     const { map } = cluster;
     this.eras.onMap(map, this.timeline);
     this.onMapChange();
-    if (supports(featureLevelOf(map), 'lineage')) this.lineageSinceMs = Math.min(this.lineageSinceMs, world.nowMs);
     // The workloads of the second cluster run only in the mirror.
     if (this.source !== undefined) return;
     if (kind === 'moveBegan') effects.recordClusterWide('move');
@@ -296,13 +280,7 @@ export class SimSite {
     this.injector.schedule(faults);
   }
 
-  /** Ends the faults and upgrades every node. */
   endFaults(): void {
-    for (const node of this.cluster.nodes.filter(({ isOld }) => isOld)) {
-      node.installVersion(false);
-      node.crash(false);
-      this.disturbances.add(this.world.nowMs, 0);
-    }
     this.faults = [];
     this.injector.heal();
   }
@@ -338,10 +316,10 @@ export class SimSite {
    */
   beginDisaster(): boolean {
     const { cluster } = this;
-    const knowsLevel = cluster.members.every(({ lastMap }) => lastMap?.lineage !== undefined);
+    const hasMaps = cluster.members.every(({ lastMap }) => lastMap?.lineage !== undefined);
     const isIntact =
       this.clusterFaults.canLoseAnotherNode && cluster.nodes.every(({ machine }) => !machine.engine.isDamaged);
-    if (!knowsLevel || !isIntact || cluster.members.length < 3) return false;
+    if (!hasMaps || !isIntact || cluster.members.length < 3) return false;
     this.lossCount = Number.POSITIVE_INFINITY;
     return true;
   }

@@ -1,5 +1,5 @@
 /** The leaderless buckets of simulation runs, and accessors for the nodes' replicas of them. */
-import { type BucketId, newestFeatureLevel, type ShardId } from '../../../src/base/index.js';
+import type { BucketId, ShardId } from '../../../src/base/index.js';
 import type { ClusterTime, LeaderlessService } from '../../../src/node/leaderless/index.js';
 import type { StoredReplica } from '../../../src/node/leaderless/replicas/stored-replica.js';
 import type { Host } from '../../../src/node/multiraft/index.js';
@@ -73,7 +73,6 @@ export const bucketRequestsOf = (
 
 export const withBuckets = (map: ClusterMap, buckets: readonly MapBucket[]): ClusterMap => ({
   ...map,
-  level: newestFeatureLevel,
   buckets: [...map.buckets, ...buckets],
 });
 

@@ -3,7 +3,7 @@
  * lost, every node gives the same response, fallback replicas hold nothing, and nothing remains of deleted keys.
  */
 
-import { type ShardId, supports } from '../../../src/base/index.js';
+import type { ShardId } from '../../../src/base/index.js';
 import type { CrdtObject } from '../../../src/node/leaderless/crdt/crdt-object.js';
 import { bucketOfName, keyOfName } from '../../../src/node/leaderless/replicas/object-key.js';
 import type { StoredReplica } from '../../../src/node/leaderless/replicas/stored-replica.js';
@@ -110,10 +110,9 @@ export class LeaderlessLoad implements Workload {
 
   private checkWrite(write: RecordedWrite): void {
     this.clocks.checkWrite(write);
-    const { buckets, nodes } = this.deps;
-    const level = nodes().find(({ id }) => id === write.node)?.host?.localMap.current.level ?? 0;
+    const { buckets } = this.deps;
     const ttlMs = buckets.find(({ id }) => id === bucketOfName(write.name))?.ttlMs ?? 0;
-    if (write.change.kind !== OperationKind.Increment || ttlMs === 0 || !supports(level, 'counterExpiry')) return;
+    if (write.change.kind !== OperationKind.Increment || ttlMs === 0) return;
     if (write.entry?.expiresAtMs === 0)
       throw new Violation('time', `${describeWrite(write)} has not the TTL of its bucket`);
   }

@@ -94,11 +94,6 @@ export class Network {
   mayDuplicate: (subject: string) => boolean = () => true;
   /** The processes whose messages get no jitter and keep their order, as the order of JetStream writes requires. */
   readonly orderedSenders = new Set<string>();
-  /**
-   * When each machine was last rolled back, with its whole cluster, to a disk from before the feature `startIds`. The
-   * operator must then restart the nats-servers (docs/backup.md), so a stalled server or route drops the earlier messages.
-   */
-  readonly oldLevelRollbackAtMs = new Map<string, number>();
   /** Whether duplication also repeats whole snapshot transfers, so late that the receiver has newer entries. */
   replaysSnapshots = false;
   /** What clients learn about the number of servers. Undefined means unknown. */

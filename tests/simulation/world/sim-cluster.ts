@@ -1,13 +1,6 @@
 /** A simulated self-managed cluster: its founding and joining nodes, and the definition of a settled cluster. */
 import { isDeepStrictEqual } from 'node:util';
-import {
-  type NodeId,
-  newestFeatureLevel,
-  nodeId,
-  type ShardId,
-  supports,
-  systemShardId,
-} from '../../../src/base/index.js';
+import { type NodeId, newestFeatureLevel, nodeId, type ShardId, systemShardId } from '../../../src/base/index.js';
 import { type FailureDetectorOptions, foundingMap } from '../../../src/node/cluster/index.js';
 import {
   hasReplicaOnNonUpNode,
@@ -130,10 +123,7 @@ export class SimCluster {
       () => world.nowMs,
       this.checks,
       onChange,
-      (id) => {
-        const { highestLevel, machine } = this.node(id);
-        return Math.min(highestLevel, machine.markedLevel);
-      },
+      (id) => this.node(id).machine.markedLevel,
     );
     const ids = Array.from({ length: options.founders + options.spares }, (_, index) =>
       nodeId(`${options.nodePrefix ?? 'n'}${index + 1}`),
@@ -214,7 +204,6 @@ export class SimCluster {
     const deadAtImage = [...deadNodes];
     const retiredNodes = nodes.filter(({ isRetired }) => isRetired);
     const lastMaps = nodes.map(({ lastMap }) => lastMap);
-    const isBelowStartIds = lastMaps.some((map) => map !== undefined && !supports(featureLevelOf(map), 'startIds'));
     const images = [
       this.checks.takeImage(),
       this.clusterChecks.takeImage(),
@@ -226,7 +215,6 @@ export class SimCluster {
       deadNodes.clear();
       for (const node of deadAtImage) deadNodes.add(node);
       for (const [index, node] of nodes.entries()) {
-        if (isBelowStartIds) this.network.oldLevelRollbackAtMs.set(node.name, this.nodeDeps.world.nowMs);
         node.lastMap = lastMaps[index];
         node.isRetired = retiredNodes.includes(node);
         node.start();
@@ -312,15 +300,11 @@ export class SimCluster {
       return `shard ${jointShard.id} awaits the leaderless data of ${jointShard.formerReplicas}`;
     const splittingShard = map.shards.find(({ isSplitting }) => isSplitting);
     if (splittingShard !== undefined) return `shard ${splittingShard.id} is being split off`;
-    const maySplit = supports(featureLevelOf(map), 'splits') && mirrorBlockingSplits(map) === undefined;
+    const maySplit = mirrorBlockingSplits(map) === undefined;
     if (maySplit && map.shards.length < (map.settings.minShards ?? 0)) return 'there are too few shards';
     const drainingNode = map.nodes.find(({ condition }) => condition === 'draining');
     if (drainingNode !== undefined) return `${drainingNode.id} is being drained`;
-    if (
-      featureLevelOf(map) < newestFeatureLevel &&
-      !map.settings.level &&
-      map.nodes.every(({ id }) => !this.node(id).isOld)
-    ) {
+    if (featureLevelOf(map) < newestFeatureLevel && !map.settings.level) {
       const areAllAlive = map.nodes.every(({ id }) => !this.deadNodes.has(this.node(id)));
       if (areAllAlive)
         return `the feature level is ${featureLevelOf(map)}, and every node speaks ${newestFeatureLevel}`;

@@ -1,12 +1,10 @@
 /** A simulated node: the real host, log, store and transport code on a simulated machine. It can crash and restart. */
 import {
   AssertionError,
-  firstFeatureLevel,
   isRingraftError,
   type Logger,
   messageOf,
   type NodeId,
-  newestFeatureLevel,
   supports,
 } from '../../../src/base/index.js';
 import {
@@ -29,7 +27,7 @@ import {
   type HostOptions,
   LocalMap,
 } from '../../../src/node/multiraft/index.js';
-import { type ClusterMap, generationOf } from '../../../src/protocol/wire/index.js';
+import { type ClusterMap, featureLevelOf, generationOf } from '../../../src/protocol/wire/index.js';
 import { DiskSpaceWaitingEngine, type Engine } from '../../../src/storage/engine/index.js';
 import {
   LeaderlessStore,
@@ -74,8 +72,6 @@ export type SimNodeDeps = {
   readonly map: ClusterMap;
   readonly settings: SimNodeSettings;
   readonly trace: SimTrace;
-  /** When the feature level rises to 2. Each node learns of it a little later, and again after each restart. */
-  readonly levelRisesAtMs?: number;
   /** Later maps, each with the time from which nodes learn of it. Every incarnation starts with the first map. */
   readonly laterMaps?: readonly { readonly map: ClusterMap; readonly fromMs: number }[];
   readonly indexChecker?: IndexChecker;
@@ -83,7 +79,7 @@ export type SimNodeDeps = {
   readonly onServing?: (node: SimNode) => void;
   /** Called when an incarnation has opened its state machine, before it applies anything. */
   readonly onStore?: (store: StateMachine, node: SimNode) => void;
-  /** The parts of a self-managed node. If absent, the node is a bare host on `map`, in which only the level changes. */
+  /** The parts of a self-managed node. If absent, the node is a bare host on `map` and `laterMaps`. */
   readonly managed?: ManagedNodeDeps;
 };
 
@@ -141,8 +137,6 @@ export class SimNode {
   wasDeclaredDead = false;
   /** Whether a single disk of the cluster was rolled back. If not, evidence of a rollback is a bug. */
   expectsOlderDisks = false;
-  /** The highest feature level of the installed version, which the next incarnation runs. */
-  highestLevel = newestFeatureLevel;
   /** `kvd --replace-cluster`, for the next incarnation. */
   replacedClusters: readonly string[] = [];
   /** The machine that the next incarnation reports. By default it reports none. */
@@ -160,15 +154,6 @@ export class SimNode {
 
   get isUp(): boolean {
     return this.process !== undefined && !this.process.isDead;
-  }
-
-  get isOld(): boolean {
-    return this.highestLevel < newestFeatureLevel;
-  }
-
-  /** Installs another version, which the node runs from its next start. */
-  installVersion(isOld: boolean): void {
-    this.highestLevel = isOld ? firstFeatureLevel : newestFeatureLevel;
   }
 
   get isServing(): boolean {
@@ -201,7 +186,7 @@ export class SimNode {
   private onStartFailed(process: SimProcess, error: unknown): void {
     if (process.isDead) return;
     this.trace('refused to start', { error: messageOf(error) });
-    if (this.upgradeIfTooOld(error) || this.retireIfExpected(error)) return;
+    if (this.retireIfExpected(error)) return;
     if (isInjectedFailure(error)) {
       // The operator tries again.
       this.exitReason = messageOf(error);
@@ -210,15 +195,6 @@ export class SimNode {
       return;
     }
     this.deps.world.fail(error);
-  }
-
-  /** The operator reads why the node stopped, and installs a newer version. */
-  private upgradeIfTooOld(error: unknown): boolean {
-    if (!this.isOld || !isRingraftError(error, 'CONFIG') || !error.message.includes('feature level')) return false;
-    this.installVersion(false);
-    this.crash(false);
-    this.deps.world.schedule(300, () => this.start());
-    return true;
   }
 
   /** Keeps the node down if a forced recovery has excluded it, or if the test expects this error. */
@@ -241,6 +217,7 @@ export class SimNode {
     const identity = { cluster: map.cluster, nodeId: this.id };
     const directoryLevel = await claimDataDirectory('/', identity, this.machine.identityFile);
     this.directory = directoryLevel;
+    if (this.deps.managed === undefined) await directoryLevel.raise(featureLevelOf(map));
     const diskSpace = await this.startDiskSpaceMonitor(process);
     const { indexChecker } = this.deps;
     const tree = indexChecker?.observeEngine(this, this.machine.processEngine) ?? this.machine.processEngine;
@@ -313,8 +290,7 @@ export class SimNode {
       cpu: this.deps.settings.cpu,
       onFatal,
     };
-    const { highestLevel } = this;
-    const options = { nodeId: this.id, cluster: map.cluster, version: 'simulated', highestLevel, ...settings };
+    const options = { nodeId: this.id, cluster: map.cluster, version: 'simulated', ...settings };
     const lanes = bus instanceof SharedEndpoint ? bus.openMovableLanes() : undefined;
     const lanePlacer = lanes && new LanePlacer({ ...deps, lanes, nodeId: this.id });
     const cluster = await this.startCluster(process, deps, options);
@@ -335,7 +311,6 @@ export class SimNode {
     this.trace('serving');
     this.deps.onServing?.(this);
     if (cluster !== undefined) return;
-    this.scheduleLevelRise(process, host);
     for (const { map: laterMap, fromMs } of this.deps.laterMaps ?? []) {
       const afterMs = Math.max(0, fromMs - world.nowMs) + world.between(0, 300);
       process.clock.after(afterMs, () => host.adoptMap(laterMap));
@@ -383,14 +358,6 @@ export class SimNode {
     this.diskSpace = diskSpace;
     await diskSpace.start();
     return diskSpace;
-  }
-
-  /** An incarnation starts with the saved map, which may predate the rise of the level. */
-  private scheduleLevelRise(process: SimProcess, host: Host): void {
-    const { world, map, levelRisesAtMs = Number.POSITIVE_INFINITY } = this.deps;
-    if (levelRisesAtMs === Number.POSITIVE_INFINITY) return;
-    const afterMs = Math.max(0, levelRisesAtMs - world.nowMs) + world.between(0, 300);
-    process.clock.after(afterMs, () => host.adoptMap({ ...map, epoch: map.epoch + 1, level: 2 }));
   }
 
   /** Starts the host with its cluster duties. Returns undefined for a bare host. */
@@ -457,7 +424,7 @@ export class SimNode {
   private onFatal(process: SimProcess, error: unknown): void {
     if (process.isDead) return;
     this.trace('fatal', { error: messageOf(error) });
-    if (this.upgradeIfTooOld(error) || this.retireIfExpected(error)) return;
+    if (this.retireIfExpected(error)) return;
     // A stopping node does not wait for free space.
     const isExpected = isInjectedFailure(error) || (this.isStopping && isRingraftError(error, 'DISK_FULL'));
     if (error instanceof AssertionError || !isExpected) this.deps.world.fail(error);

@@ -2,9 +2,9 @@
  * Goal: each value of a unique index belongs to one key, through every API and while nodes die, and existing duplicates
  * are reported. Method: a cluster of real nodes; the final state is compared with the responses.
  */
+import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
-import { levelFor, maxLevelVariable } from '../../../src/base/index.js';
 import { connectRequests } from '../../../src/client/api/index.js';
 import { json, text } from '../../../src/client/sdk/codecs.js';
 import { connect } from '../../../src/client/sdk/index.js';
@@ -169,21 +169,17 @@ t.test('many writers compete for a few values while nodes die', async (t) => {
 });
 
 t.test('a restore keeps a list that is too long for its unique index, and says so', async (t) => {
-  // From this level on, the manager would not confirm such an index.
-  const environment = { [maxLevelVariable]: String(levelFor('uniqueChecks') - 1) };
-  const cluster = await TestCluster.start({ inProcess: true, nodes: 1, shards: 1, environment });
-  t.teardown(() => cluster.stop());
-  const kvctl = (...args: string[]): Promise<string> => cluster.output(...args);
   const long = JSON.stringify(Array.from({ length: 257 }, (_, at) => at));
   await kvctl('bucket', 'create', 'lists');
   await kvctl('put', '-b', 'lists', 'old', long);
-  // As release 0.2 left it: the index was made unique without regard to the list.
-  const client = await cluster.client();
-  const names = { name: 'lists', index: 'all' };
-  await client.manage({ op: 'createIndex', ...names, on: '$', unique: true });
-  for (const unique of ['checking', 'kept'] as const) await client.manage({ op: 'setUnique', ...names, unique });
+  await kvctl('bucket', 'index', 'lists', 'all', '$');
   const backups = join(cluster.directory, 'backups');
   await kvctl('backup', 'create', backups);
+  // A stored backup can have an index that was made unique without regard to the list.
+  const [manifestPath = ''] = globSync(join(backups, '*', 'manifest.json'));
+  const makeUnique = (_: string, value: { name?: string }) =>
+    value?.name === 'all' ? { ...value, unique: 'kept' } : value;
+  writeFileSync(manifestPath, JSON.stringify(JSON.parse(readFileSync(manifestPath, 'utf8'), makeUnique)));
   const { stdout, stderr } = await cluster.kvctl(['backup', 'restore', backups, 'lists', '--as', 'copy']);
   t.match(
     `${stdout}${stderr}`,

@@ -3,7 +3,7 @@
  * Method: simulated scenarios (`cluster-scenario.ts`) that inspect the nodes' engines directly.
  */
 import test from '#ava';
-import { isRingraftError, supports } from '../../../../src/base/index.js';
+import { isRingraftError } from '../../../../src/base/index.js';
 import type { ManagerAnswer, MapBucket, MapBucketSettings } from '../../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
 import type { SimNode } from '../../../simulation/world/sim-node.js';
@@ -226,12 +226,11 @@ test(
 );
 
 test(
-  'buckets removed before and after an upgrade free their capacity and never return, whichever nodes crash or join',
+  'removed buckets free their capacity and never return, whichever nodes crash or join',
   clusterScenario(
     { shards: 4, spares: 1, limits: { retainedLogBytes: 1000, trimEveryBytes: 20_000 } },
     async (t, s) => {
       const late = s.node('n3');
-      late.highestLevel = 2;
       await s.start();
       const removed: number[] = [];
       const createAndRemove = async (round: string): Promise<void> => {
@@ -243,21 +242,15 @@ test(
         }
       };
       await createAndRemove('old');
-      t.deepEqual(
-        s.map.buckets.filter(({ isRemoved }) => isRemoved).map(({ id }) => Number(id)),
-        removed,
-        'nodes of earlier versions find the marks they look for',
-      );
       const kept = await create(s, 'kept');
       await putMany(s, 'kept', 100);
       late.crash(false);
       await createAndRemove('away');
-      late.installVersion(false);
       late.start();
       s.cluster.manager?.crash(true);
       await s.runFor(2000);
       for (const node of s.cluster.founders) if (!node.isUp) node.start();
-      await s.untilSettled('every node speaks level 3', 60_000, () => supports(s.map.level ?? 0, 'bucketIdRanges'));
+      await s.untilSettled('every node is back', 60_000);
       await createAndRemove('new');
       t.deepEqual(
         s.map.buckets.filter(({ isRemoved }) => isRemoved),

@@ -3,7 +3,6 @@
  * until it shows.
  */
 import test, { type ExecutionContext } from '#ava';
-import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { Violation } from '../../../simulation/checkers/raft-checks.js';
 import { leaseMutants } from '../../../simulation/mutants/lease-mutants.js';
@@ -45,7 +44,7 @@ for (const [mutant, apply] of Object.entries(leaseMutants)) {
   test.serial(`the bug "${mutant}" is found`, async (t) => {
     t.teardown(apply());
     await search(t, mutant, allSeeds, async (seed) => {
-      const s = new Scenario(seed, { level: newestFeatureLevel, timeoutMs: 1000 });
+      const s = new Scenario(seed, { timeoutMs: 1000 });
       await s.start();
       return runLockFaults(s, new LockLoad(s), lockRounds).catch((error: unknown) => error);
     });

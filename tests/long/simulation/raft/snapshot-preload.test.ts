@@ -13,7 +13,6 @@ import type { SimNode } from '../../../simulation/world/sim-node.js';
 import { logLines } from '../../../support/wordings.js';
 
 const options = {
-  level: newestFeatureLevel,
   limits: { retainedLogBytes: 0, trimEveryBytes: 2000 },
   segmentBytes: 64 * 1024,
   seeds: [1, 2],

@@ -3,14 +3,8 @@
  * ordinary seeds draw, so a mutant that is found here is within the reach of `npm run sim`.
  */
 
-import {
-  type ClientKind,
-  clientKindOf,
-  hasSessions,
-  hasSmallWindows,
-  type ScenarioKind,
-  scenarioKindOf,
-} from '../../calls/plan.js';
+import { type ClientKind, clientKindOf, hasSmallWindows, type ScenarioKind, scenarioKindOf } from '../../calls/plan.js';
+import { holdsLevel } from '../../cluster-simulation.js';
 import { hasPinnedNodes } from '../../store/broken-paths.js';
 import { type SplitWorkloadKind, splitWorkloadOf } from '../../workloads/split-load.js';
 import { snapshotDelayMsOf } from '../../world/retention.js';
@@ -53,11 +47,6 @@ const callsTrigger = (
   triesSeed: (seed) => clientKindOf(seed) === client && scenarioKindOf(seed) === scenario,
 });
 
-const withoutSessions = (trigger: MutantTrigger): MutantTrigger => ({
-  ...trigger,
-  triesSeed: (seed) => !hasSessions(seed) && trigger.triesSeed?.(seed) === true,
-});
-
 const smallWindowsTrigger: MutantTrigger = {
   ...callsTrigger('limited', 'shard-down', ['starvation']),
   triesSeed: (seed) => clientKindOf(seed) === 'limited' && hasSmallWindows(seed),
@@ -94,7 +83,7 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'map-not-read-again': denseTrigger('join,move,set-moves,transfer', '--cluster'),
   'founded-without-asking': denseTrigger('lose-disk,partition', '--cluster'),
   'map-not-kept-first': denseTrigger('join,move,power-loss', '--cluster'),
-  'level-raised-unprepared': denseTrigger('update,kill,die', '--cluster'),
+  'level-raised-unprepared': { ...denseTrigger('update,kill,die', '--cluster'), triesSeed: holdsLevel },
 
   'sessions-not-copied': splitsTrigger('clock-drift', 'nobody'),
   'revision-from-zero': splitsTrigger('delay', 'watchers'),
@@ -227,7 +216,7 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'followers-not-withdrawn': callsTrigger('direct', 'episodes', ['order']),
   'direct-batch-not-fenced': callsTrigger('direct', 'episodes', ['order']),
   'api-batch-not-fenced': callsTrigger('application', 'episodes', ['order']),
-  'kv-batch-not-fenced': withoutSessions(callsTrigger('kv', 'episodes', ['order'])),
+  'kv-batch-not-fenced': callsTrigger('kv', 'episodes', ['order']),
   'resend-without-session': callsTrigger('application', 'episodes', ['once', 'order', 'result']),
   'session-of-another-bucket': callsTrigger('limited', 'episodes', ['result']),
   'write-follows-unremembered-read': callsTrigger('application', 'episodes', ['order', 'result']),
@@ -237,8 +226,8 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'unseen-snapshot-kept': callsTrigger('application', 'episodes', ['leftover']),
   'aborted-scan-awaits-page': callsTrigger('direct', 'episodes', ['leftover']),
   'strict-removal-overtaken': callsTrigger('direct', 'healthy', ['order']),
-  'lost-kv-write-blocks-key': withoutSessions(callsTrigger('kv', 'episodes', ['starvation'])),
-  'lost-write-blocks-key': withoutSessions(callsTrigger('application', 'episodes', ['starvation'])),
+  'lost-kv-write-blocks-key': callsTrigger('kv', 'episodes', ['starvation']),
+  'lost-write-blocks-key': callsTrigger('application', 'episodes', ['starvation']),
   'batch-shares-timeout': callsTrigger('kv', 'episodes', ['result']),
   'renewals-not-urgent': callsTrigger('application', 'episodes', ['starvation']),
   'operation-resent-into-backlog': callsTrigger('direct', 'episodes', ['resending']),

@@ -3,7 +3,6 @@
  * Method: only one node serves the APIs and answers requests for the map, and no change of the map reaches it.
  */
 import test from '#ava';
-import type { ShardId } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
 import { Kvm } from '../../../../src/client/nats-kv/index.js';
@@ -264,20 +263,5 @@ test(
       responses.map(({ error }) => error?.code),
       commands.map(() => 'NOT_LEADER'),
     );
-  }),
-);
-
-test(
-  "a listing of a new bucket is pinned although the node's own map is from before the feature level",
-  clusterScenario(small, async (t, s) => {
-    const { node, json, jetstream } = await start(s);
-    Object.defineProperty(node.host?.localMap, 'featureLevel', { value: 0 });
-    await s.manage(create('a'));
-    // These values need several pages.
-    for (let key = 0; key < 30; key++) await json('kv.put.a', { key: `k${key}`, value: 'v'.repeat(10_000) });
-    const config = { name: 'c', ack_policy: 'none', deliver_policy: 'last_per_subject' };
-    t.like(await jetstream('CONSUMER.CREATE.KV_a.c', { stream_name: 'KV_a', config }), { num_pending: 30 });
-    const leader = s.cluster.leaderOf(s.map.shards[0]?.id as ShardId);
-    t.is(leader?.store?.versionReader['pins']['pins'].size, 1);
   }),
 );

@@ -92,20 +92,23 @@ for (const [login, grants] of Object.entries(logins)) {
 
   test.serial(
     `before the feature level has risen, the later expiry counts: ${login}`,
-    storeScenario({ grants, shards: 4, highestLevel: levelFor('keptLifetimes') - 1 }, async (t, s, { store }) => {
-      await setBucketTtls(s);
-      for (const kind of ['sharded', 'ordered']) {
-        const bucket = store.bucket(kind, { codec: text });
-        for (const [name, modify] of Object.entries(puts))
-          t.deepEqual(await s.wait(expiryShifts(s, store, bucket, name, modify)), laterExpiry, `${kind}: ${name}`);
-        t.true(await s.wait(endsWithLease(store, bucket, 'update', update)), kind);
-      }
-      const leaderless = store.bucket('leaderless', { codec: text });
-      t.like(await s.wait(expiryShifts(s, store, leaderless, 'update', update)), {
-        long: 'kept',
-        default: 'restarted',
-      });
-    }),
+    storeScenario(
+      { grants, shards: 4, management: { level: levelFor('keptLifetimes') - 1 } },
+      async (t, s, { store }) => {
+        await setBucketTtls(s);
+        for (const kind of ['sharded', 'ordered']) {
+          const bucket = store.bucket(kind, { codec: text });
+          for (const [name, modify] of Object.entries(puts))
+            t.deepEqual(await s.wait(expiryShifts(s, store, bucket, name, modify)), laterExpiry, `${kind}: ${name}`);
+          t.true(await s.wait(endsWithLease(store, bucket, 'update', update)), kind);
+        }
+        const leaderless = store.bucket('leaderless', { codec: text });
+        t.like(await s.wait(expiryShifts(s, store, leaderless, 'update', update)), {
+          long: 'kept',
+          default: 'restarted',
+        });
+      },
+    ),
   );
 }
 
@@ -221,7 +224,7 @@ for (const [login, grants] of Object.entries(logins).slice(1)) {
   ] as const) {
     test.serial(
       `a login without exists, watch and scan can update at feature level ${level}: ${login}`,
-      storeScenario({ grants, keepsPermission, highestLevel: level }, async (t, s, { store }) => {
+      storeScenario({ grants, keepsPermission, management: { level } }, async (t, s, { store }) => {
         await setBucketTtls(s);
         const bucket = store.bucket('sharded', { codec: text });
         t.like(await s.wait(expiryShifts(s, store, bucket, 'update', update)), expected);
@@ -232,23 +235,29 @@ for (const [login, grants] of Object.entries(logins).slice(1)) {
 
 test.serial(
   'before the feature level has risen, a key is updated even if the login may not name its lease',
-  storeScenario({ grants: ['sharded.web.>'], highestLevel: levelFor('keptLifetimes') - 1 }, async (t, s, { store }) => {
-    await s.wait(s.client.raw.grant('sharded', '{a}', minuteMs));
-    await s.wait(s.client.raw.put('sharded', 'web.{a}', '1', { lease: '{a}' }));
-    const bucket = store.bucket('sharded', { codec: text });
-    t.like(await s.wait(update(store, bucket, 'web.{a}')), { value: '11' });
-  }),
+  storeScenario(
+    { grants: ['sharded.web.>'], management: { level: levelFor('keptLifetimes') - 1 } },
+    async (t, s, { store }) => {
+      await s.wait(s.client.raw.grant('sharded', '{a}', minuteMs));
+      await s.wait(s.client.raw.put('sharded', 'web.{a}', '1', { lease: '{a}' }));
+      const bucket = store.bucket('sharded', { codec: text });
+      t.like(await s.wait(update(store, bucket, 'web.{a}')), { value: '11' });
+    },
+  ),
 );
 
 test.serial(
   'before the feature level has risen, the update of a forbidden key does not break later updates',
-  storeScenario({ grants: ['sharded.web.>'], highestLevel: levelFor('keptLifetimes') - 1 }, async (t, s, { store }) => {
-    const bucket = store.bucket('sharded', { codec: text });
-    await s.wait(bucket.put('web.a', '1'));
-    await t.throwsAsync(s.wait(update(store, bucket, 'other.a')), { code: 'DENIED' });
-    await s.runFor(1000);
-    t.like(await s.wait(update(store, bucket, 'web.a')), { value: '11' });
-  }),
+  storeScenario(
+    { grants: ['sharded.web.>'], management: { level: levelFor('keptLifetimes') - 1 } },
+    async (t, s, { store }) => {
+      const bucket = store.bucket('sharded', { codec: text });
+      await s.wait(bucket.put('web.a', '1'));
+      await t.throwsAsync(s.wait(update(store, bucket, 'other.a')), { code: 'DENIED' });
+      await s.runFor(1000);
+      t.like(await s.wait(update(store, bucket, 'web.a')), { value: '11' });
+    },
+  ),
 );
 
 test.serial(

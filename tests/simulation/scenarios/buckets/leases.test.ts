@@ -3,11 +3,10 @@
  * Method: simulated scenarios.
  */
 import test from '#ava';
-import { isRingraftError, newestFeatureLevel } from '../../../../src/base/index.js';
+import { isRingraftError } from '../../../../src/base/index.js';
 import { type Scenario, scenario } from '../scenario.js';
 import { scenarioBucket as bucket } from '../scenario-client.js';
 
-const level = newestFeatureLevel;
 const name = '{jobs}/holder';
 const key = '{jobs}/place';
 const ttlMs = 3000;
@@ -30,7 +29,7 @@ async function renewFor(s: Scenario, ms: number): Promise<void> {
 
 test(
   'a lease survives successive leader crashes while it is renewed, and expires afterwards',
-  scenario({ level, seeds: [1, 2, 3], timeoutMs: 10_000 }, async (t, s) => {
+  scenario({ seeds: [1, 2, 3], timeoutMs: 10_000 }, async (t, s) => {
     await hold(s);
     for (let round = 0; round < 3; round++) {
       const leader = s.leader();
@@ -48,7 +47,7 @@ test(
 
 test(
   'a lease whose holder dies with its leader ends one TTL after the election at the latest',
-  scenario({ level, seeds: [1, 2, 3], timeoutMs: 10_000 }, async (t, s) => {
+  scenario({ seeds: [1, 2, 3], timeoutMs: 10_000 }, async (t, s) => {
     await hold(s);
     s.leader().crash(true);
     // The read is answered by the new leader.
@@ -60,7 +59,7 @@ test(
 
 test(
   'a partitioned leader neither renews nor expires a lease',
-  scenario({ level, seeds: [1, 2], timeoutMs: 10_000 }, async (t, s) => {
+  scenario({ seeds: [1, 2], timeoutMs: 10_000 }, async (t, s) => {
     await hold(s);
     const old = s.leader();
     s.isolate([old.id]);
@@ -73,7 +72,7 @@ test(
 
 test(
   'the clock of the leader jumps by hours, and the leader sleeps for longer than the lease lasts',
-  scenario({ level, seeds: [1, 2], timeoutMs: 10_000 }, async (t, s) => {
+  scenario({ seeds: [1, 2], timeoutMs: 10_000 }, async (t, s) => {
     await hold(s);
     for (const hours of [5, -10, 5]) {
       s.leader().clockFault.wallOffsetMs += hours * 3_600_000;
@@ -87,7 +86,7 @@ test(
 
 test(
   'after a restart of all nodes a lease gets its full TTL again, and then expires',
-  scenario({ level, seeds: [1, 2], timeoutMs: 10_000 }, async (t, s) => {
+  scenario({ seeds: [1, 2], timeoutMs: 10_000 }, async (t, s) => {
     await hold(s);
     for (const node of s.nodes) node.crash(true);
     await s.runFor(5000);

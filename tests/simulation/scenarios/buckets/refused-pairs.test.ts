@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { levelFor, packageRoot } from '../../../../src/base/index.js';
+import { packageRoot } from '../../../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../../../src/client/admin/index.js';
 import { createMirror, type MirroredBucket, refuseLeaderlessResync } from '../../../../src/client/mirror/index.js';
 import type { BucketAdminCommand, RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
@@ -83,25 +83,5 @@ test(
       codes[pair] = await s.wait(refusal);
     }
     t.deepEqual(codes, rowsOfTable());
-  }),
-);
-
-test(
-  'keepTtl and filters are refused until every node knows them',
-  clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
-    for (const node of s.cluster.founders) node.highestLevel = levelFor('keptTtls') - 1;
-    await s.start();
-    const { raw: client } = s.client;
-    const attempts: readonly (() => Promise<unknown>)[] = [
-      () => client.put('default', 'k', 'v', { keepTtl: true }),
-      () => client.transact('default', { do: [{ op: 'put', key: 'k', value: 'v', keepTtl: true }] }),
-      () => client.incr('default', 'k', 1, { keepTtl: true }),
-      () => client.count('default', { filter: 'a.*' }),
-    ];
-    for (const attempt of attempts) {
-      const error = await s.wait(attempt().catch((thrown: unknown) => thrown));
-      t.like(error, { code: 'CONFIG', happened: 'no' });
-    }
-    t.is(await s.wait(client.get('default', 'k')), undefined);
   }),
 );

@@ -4,7 +4,7 @@
  */
 
 import test from '#ava';
-import { isRingraftError, levelFor } from '../../../../src/base/index.js';
+import { isRingraftError } from '../../../../src/base/index.js';
 import { inSnapshot, type ScanItem, type ScanOptions } from '../../../../src/client/core/index.js';
 import { snapshotsOf } from '../../../../src/client/routing/index.js';
 import { maxPausedFraction, maxPauseMs } from '../../../../src/node/multiraft/backups/scan-pauses.js';
@@ -218,15 +218,6 @@ test(
     t.is((await read(s, old)).length, 4);
     await s.runFor(2000);
     await t.throwsAsync(read(s, old), lost);
-  }),
-);
-
-test(
-  'a snapshot is refused until every node knows it',
-  clusterScenario(single, async (t, s) => {
-    s.node('n1').highestLevel = levelFor('snapshotScans') - 1;
-    await s.start();
-    await t.throwsAsync(take(s), { code: 'CONFIG', message: /is needed for a snapshot/ });
   }),
 );
 

@@ -4,7 +4,7 @@
  * break are also run with that mutant.
  */
 import test from '#ava';
-import { levelFor, shardId } from '../../../../src/base/index.js';
+import { shardId } from '../../../../src/base/index.js';
 import {
   createUniqueIndex,
   enforceUniqueIndex,
@@ -12,7 +12,7 @@ import {
   UniqueCheck,
 } from '../../../../src/client/admin/index.js';
 import type { Host } from '../../../../src/node/multiraft/index.js';
-import { type ClusterMap, defaultSplitPosition, featureLevelOf } from '../../../../src/protocol/wire/index.js';
+import { type ClusterMap, defaultSplitPosition } from '../../../../src/protocol/wire/index.js';
 import { removePatch } from '../../../support/patching.js';
 import { findsMutant } from '../../mutants/finds-mutant.js';
 import type { SimNode } from '../../world/sim-node.js';
@@ -50,44 +50,41 @@ const { advance } = UniqueCheck.prototype;
 const untilChecking = (s: ClusterScenario) =>
   s.until(() => indexOf(s.map)?.unique === 'checking', 10_000, 'the check has begun');
 
-for (const level of [levelFor('uniqueChecks'), levelFor('uniqueChecks') - 1]) {
-  test.serial(
-    `instances that declare a unique index together all get the verdict, at level ${level}`,
-    clusterScenario({ shards: 2, management: { level } }, async (t, s) => {
-      await startWithUsers(s, twins);
-      t.is(featureLevelOf(s.map), level);
-      const declareTogether = (gapMs: number) =>
-        s.wait(Promise.allSettled([0, 1, 2, 3].map((n) => s.world.sleep(n * gapMs).then(() => declare(s)))));
-      for (const gapMs of [0, 20, 60, 150]) {
-        for (const outcome of await declareTogether(gapMs))
-          t.like(outcome, { reason: { code: 'NOT_UNIQUE', fields: { index: 'email', keys: [twins] } } });
-        t.deepEqual(Object.keys(indexOf(s.map) ?? {}), ['name', 'on', 'id']);
-      }
-      const verdict = await s.wait(enforceUniqueIndex(s.client.raw, command, waitOptions(s)));
-      t.deepEqual([verdict?.duplicates?.named, indexOf(s.map)?.unique], [[twins], 'checking']);
-      t.is(await putUser(s, 'carl'), 'NOT_UNIQUE');
-      await deleteUser(s, 'ben');
-      for (const outcome of await declareTogether(20)) t.is(outcome.status, 'fulfilled');
-      t.is(await putUser(s, 'ben'), 'NOT_UNIQUE');
-    }),
-  );
+test.serial(
+  'instances that declare a unique index together all get the verdict',
+  clusterScenario({ shards: 2 }, async (t, s) => {
+    await startWithUsers(s, twins);
+    const declareTogether = (gapMs: number) =>
+      s.wait(Promise.allSettled([0, 1, 2, 3].map((n) => s.world.sleep(n * gapMs).then(() => declare(s)))));
+    for (const gapMs of [0, 20, 60, 150]) {
+      for (const outcome of await declareTogether(gapMs))
+        t.like(outcome, { reason: { code: 'NOT_UNIQUE', fields: { index: 'email', keys: [twins] } } });
+      t.deepEqual(Object.keys(indexOf(s.map) ?? {}), ['name', 'on', 'id']);
+    }
+    const verdict = await s.wait(enforceUniqueIndex(s.client.raw, command, waitOptions(s)));
+    t.deepEqual([verdict?.duplicates?.named, indexOf(s.map)?.unique], [[twins], 'checking']);
+    t.is(await putUser(s, 'carl'), 'NOT_UNIQUE');
+    await deleteUser(s, 'ben');
+    for (const outcome of await declareTogether(20)) t.is(outcome.status, 'fulfilled');
+    t.is(await putUser(s, 'ben'), 'NOT_UNIQUE');
+  }),
+);
 
-  test.serial(
-    `a dead follower does not block a unique index, and a shard without a majority ends the wait, at level ${level}`,
-    clusterScenario({ ...threeNodes, management: { level, downAfterMs: 600_000 } }, async (t, s) => {
-      await startWithUsers(s, ['anna']);
-      const [first, second] = s.cluster.founders.filter((node) => node !== s.cluster.manager) as [SimNode, SimNode];
-      first.process?.pause();
-      t.is(await s.wait(outcomeOf(declare(s))), 'ok');
-      t.is(await putUser(s, 'ben'), 'NOT_UNIQUE');
-      await s.manage({ op: 'dropIndex', ...indexNames });
-      const declaration = declare(s);
-      await untilChecking(s);
-      second.crash(false);
-      await t.throwsAsync(s.wait(declaration, 3 * timeoutMs), { code: 'TIMEOUT', message: /not unique yet/ });
-    }),
-  );
-}
+test.serial(
+  'a dead follower does not block a unique index, and a shard without a majority ends the wait',
+  clusterScenario({ ...threeNodes, management: { downAfterMs: 600_000 } }, async (t, s) => {
+    await startWithUsers(s, ['anna']);
+    const [first, second] = s.cluster.founders.filter((node) => node !== s.cluster.manager) as [SimNode, SimNode];
+    first.process?.pause();
+    t.is(await s.wait(outcomeOf(declare(s))), 'ok');
+    t.is(await putUser(s, 'ben'), 'NOT_UNIQUE');
+    await s.manage({ op: 'dropIndex', ...indexNames });
+    const declaration = declare(s);
+    await untilChecking(s);
+    second.crash(false);
+    await t.throwsAsync(s.wait(declaration, 3 * timeoutMs), { code: 'TIMEOUT', message: /not unique yet/ });
+  }),
+);
 
 test.serial(
   'a released instance gets NOT_UNIQUE wherever it is when the check for another instance finds duplicates',

@@ -5,7 +5,7 @@
  * client's steps.
  */
 import test from '#ava';
-import { isRingraftError, levelFor } from '../../../../src/base/index.js';
+import { isRingraftError } from '../../../../src/base/index.js';
 import { createUniqueIndex } from '../../../../src/client/admin/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { UniqueChecks } from '../../../../src/client/routing/unique/checks.js';
@@ -115,33 +115,29 @@ test(
   }),
 );
 
-for (const level of [levelFor('valueFiles'), levelFor('entryQueries')]) {
-  test(
-    `of concurrent writes with one value one succeeds, beside old duplicates, at feature level ${level}`,
-    clusterScenario(options, async (t, s) => {
-      for (const node of s.cluster.founders) node.highestLevel = level;
-      await s.start();
-      await s.wait(Promise.all(numbers(50).map((at) => s.client.raw.put(name, `old${at}`, user(0)))));
-      await addUniqueIndex(s, 'email');
-      t.is(s.map.level, level);
-      const clients = [s.client.raw, await connect(s)];
-      for (const [at, client] of clients.entries()) await putNewValues(s, `first${at}/`, client);
-      const compete = (value: number) =>
-        Promise.all(
-          numbers(4).map((at) =>
-            outcomeOf((clients[at % 2] as RingraftClient).put(name, `k${value}/${at}`, user(value))),
-          ),
-        );
-      const outcomes = await s.wait(Promise.all(numbers(10).map(compete)));
-      const countOf = (start: string) => outcomes.map((some) => some.filter((one) => one.startsWith(start)).length);
-      t.deepEqual(countOf('ok'), [0, 1, 1, 1, 1, 1, 1, 1, 1, 1]);
-      t.deepEqual(countOf('NOT_UNIQUE'), [4, 3, 3, 3, 3, 3, 3, 3, 3, 3]);
-      const fresh = await connect(s, 'c3');
-      await putNewValues(s, 'last', fresh);
-      t.is(await put(s, 'old0', user(0, 'kept'), fresh), 'ok');
-    }),
-  );
-}
+test(
+  'of concurrent writes with one value one succeeds, beside old duplicates',
+  clusterScenario(options, async (t, s) => {
+    await s.start();
+    await s.wait(Promise.all(numbers(50).map((at) => s.client.raw.put(name, `old${at}`, user(0)))));
+    await addUniqueIndex(s, 'email');
+    const clients = [s.client.raw, await connect(s)];
+    for (const [at, client] of clients.entries()) await putNewValues(s, `first${at}/`, client);
+    const compete = (value: number) =>
+      Promise.all(
+        numbers(4).map((at) =>
+          outcomeOf((clients[at % 2] as RingraftClient).put(name, `k${value}/${at}`, user(value))),
+        ),
+      );
+    const outcomes = await s.wait(Promise.all(numbers(10).map(compete)));
+    const countOf = (start: string) => outcomes.map((some) => some.filter((one) => one.startsWith(start)).length);
+    t.deepEqual(countOf('ok'), [0, 1, 1, 1, 1, 1, 1, 1, 1, 1]);
+    t.deepEqual(countOf('NOT_UNIQUE'), [4, 3, 3, 3, 3, 3, 3, 3, 3, 3]);
+    const fresh = await connect(s, 'c3');
+    await putNewValues(s, 'last', fresh);
+    t.is(await put(s, 'old0', user(0, 'kept'), fresh), 'ok');
+  }),
+);
 
 test.serial(
   'a client whose map lacks the newest unique index gets no duplicate into it',

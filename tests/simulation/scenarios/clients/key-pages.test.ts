@@ -1,7 +1,6 @@
 /** Goal: imports and restores in key pages store what single writes would, also where a page is refused or repeated. */
 
 import test from '#ava';
-import { levelFor } from '../../../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../../../src/client/admin/index.js';
 import { inBulk, type ScanItem } from '../../../../src/client/core/index.js';
 import type { RoutingClient } from '../../../../src/client/routing/client.js';
@@ -59,41 +58,35 @@ async function writesAnswered(s: ClusterScenario): Promise<number> {
   return ofWrites.flatMap(({ counts }) => counts).reduce((sum, some) => sum + some, 0);
 }
 
-for (const [cluster, level, operations] of [
-  ['a current cluster', levelFor('keyPages'), small.shards],
-  ['an older cluster', levelFor('keyPages') - 1, count],
-] as const) {
-  test(
-    `${cluster} takes an import and a restore in ${operations} operations each`,
-    clusterScenario(small, async (t, s) => {
-      for (const node of s.cluster.founders) node.highestLevel = level;
-      await s.start();
-      await create(s, 'timed', { ttlMs: 3_600_000 });
-      await create(s, 'copy');
-      const before = await writesAnswered(s);
-      t.deepEqual(await s.wait(imported(s, 'timed')), allStored);
-      t.is((await writesAnswered(s)) - before, operations);
-      const items = await itemsIn(s, 'timed');
-      t.deepEqual(textsOf(items), textsOf(recordsOf()));
-      t.true(items.every(({ expiresAtMs = 0 }) => expiresAtMs > s.client.process.clock.wallMs() + 3_000_000));
+test(
+  'an import and a restore take one operation for each shard',
+  clusterScenario(small, async (t, s) => {
+    await s.start();
+    await create(s, 'timed', { ttlMs: 3_600_000 });
+    await create(s, 'copy');
+    const before = await writesAnswered(s);
+    t.deepEqual(await s.wait(imported(s, 'timed')), allStored);
+    t.is((await writesAnswered(s)) - before, small.shards);
+    const items = await itemsIn(s, 'timed');
+    t.deepEqual(textsOf(items), textsOf(recordsOf()));
+    t.true(items.every(({ expiresAtMs = 0 }) => expiresAtMs > s.client.process.clock.wallMs() + 3_000_000));
 
-      const keys = items.map(({ key, value, revision, expiresAtMs = 0 }) => ({
-        key,
-        expiresAtMs,
-        floor: 5000,
-        versions: [{ revision, value, writtenAtMs: 0, kind: KeyChange.Put }],
-      }));
-      const outcomes = await s.wait(s.client.raw.restoreMany('copy', keys));
-      t.is((await writesAnswered(s)) - before, 2 * operations);
-      t.deepEqual(
-        outcomes.map((outcome) => outcome.ok && outcome.result.revision),
-        items.map(({ revision }) => revision),
-      );
-      t.deepEqual(await itemsIn(s, 'copy'), items);
-      t.true((await s.wait(s.client.raw.put('copy', 'later', 'v'))).revision > 5000);
-    }),
-  );
-}
+    const keys = items.map(({ key, value, revision, expiresAtMs = 0 }) => ({
+      key,
+      expiresAtMs,
+      floor: 5000,
+      versions: [{ revision, value, writtenAtMs: 0, kind: KeyChange.Put }],
+    }));
+    const outcomes = await s.wait(s.client.raw.restoreMany('copy', keys));
+    t.is((await writesAnswered(s)) - before, 2 * small.shards);
+    t.deepEqual(
+      outcomes.map((outcome) => outcome.ok && outcome.result.revision),
+      items.map(({ revision }) => revision),
+    );
+    t.deepEqual(await itemsIn(s, 'copy'), items);
+    t.true((await s.wait(s.client.raw.put('copy', 'later', 'v'))).revision > 5000);
+  }),
+);
 
 test(
   'a bulk scan reads from two nodes, and yields what a plain one does',

@@ -4,7 +4,7 @@
  * Method: simulated scenarios (`scenario.ts`), and seeded runs in which each node has such a client.
  */
 import test from '#ava';
-import { isRingraftError, newestFeatureLevel } from '../../../../src/base/index.js';
+import { isRingraftError } from '../../../../src/base/index.js';
 import { type BatchOperation, consistencies, type RingraftClient } from '../../../../src/client/core/index.js';
 import { type CatalogueEntry, operations } from '../../../../src/protocol/operations/index.js';
 import { scenario } from '../scenario.js';
@@ -60,7 +60,7 @@ async function askAll(client: RingraftClient, name: string): Promise<readonly st
 
 test(
   'each operation has the same outcome in process and through NATS',
-  scenario({ seeds: [1], level: newestFeatureLevel, limits: { maxValueBytes: 100_000 } }, async (t, s) => {
+  scenario({ seeds: [1], limits: { maxValueBytes: 100_000 } }, async (t, s) => {
     const near = await s.clientIn(s.leader());
     const { batches, results, resultMessages } = s.leader().host?.status.counters ?? {};
     const told = await s.wait(askAll(near.raw, 'near'));

@@ -24,7 +24,7 @@ test(
 
 test(
   'local increments count once each when the leadership moves among them',
-  scenario({ level: 15, cpu: { isContended: true } }, async (t, s) => {
+  scenario({ cpu: { isContended: true } }, async (t, s) => {
     const leader = s.leader();
     const { raw } = await s.clientIn(leader);
     s.network.distanceMs = () => 1;

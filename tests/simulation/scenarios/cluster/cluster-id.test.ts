@@ -1,36 +1,20 @@
 /**
  * Goal: another cluster with the same name and node names changes nothing, and no member is locked out by the id.
- * Method: simulated scenarios. A cluster that is held at level 15 uses the subjects of release 0.3.
+ * Method: simulated scenarios.
  */
 import test from '#ava';
-import { newestFeatureLevel } from '../../../../src/base/index.js';
-import { adminSubject, clusterIdOf, featureLevelOf, managerSubject } from '../../../../src/protocol/wire/index.js';
+import { adminSubject, clusterIdOf, managerSubject } from '../../../../src/protocol/wire/index.js';
 import type { SimCluster } from '../../world/sim-cluster.js';
 import { SimProcess } from '../../world/sim-process.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 
 const small = { shards: 1, seeds: [1] };
-const heldAt = (level: number) => ({ ...small, management: { level, downAfterMs: 600_000 } });
-const nodeLevels = (s: ClusterScenario) =>
-  s.cluster.nodes.map(({ host }) => host && featureLevelOf(host.localMap.current));
-const untilRisen = (s: ClusterScenario) =>
-  s.until(
-    () => nodeLevels(s).every((level) => level === newestFeatureLevel),
-    20_000,
-    'every node has the newest level',
-  );
-const terms = (s: ClusterScenario) =>
-  s.cluster.nodes.flatMap(({ host }) => [...(host?.replicas() ?? [])].map(({ raft }) => raft.currentTerm));
 
 /** Starts a cluster, gives its map a high epoch, and partitions it away. */
-async function lostCluster(s: ClusterScenario, level: number): Promise<SimCluster> {
-  const old = s.addCluster('old-', { management: { level } });
+async function lostCluster(s: ClusterScenario): Promise<SimCluster> {
+  const old = s.addCluster('old-');
   for (const node of old.nodes) node.start();
-  await s.until(
-    () => featureLevelOf(old.map) === level && old.unsettledReason() === undefined,
-    20_000,
-    'the old cluster runs',
-  );
+  await s.until(() => old.unsettledReason() === undefined, 20_000, 'the old cluster runs');
   const client = s.newClient(2);
   await s.wait(client.connect());
   for (let maxMoves = 11; maxMoves < 20; maxMoves++)
@@ -42,34 +26,32 @@ async function lostCluster(s: ClusterScenario, level: number): Promise<SimCluste
   return old;
 }
 
-for (const level of [14, 15, 16]) {
-  test(
-    `a cluster of level ${level} that returns during the bootstrap exchanges no Raft message, gossip or map with the new one`,
-    clusterScenario(small, async (t, s) => {
-      const old = await lostCluster(s, level);
-      const oldId = clusterIdOf(old.map);
-      const crossed = new Set<string>();
-      s.cluster.network.intercept = ({ from, to, lane, message }) => {
-        // The detection of strays listens to their gossip. A response would show that it was processed.
-        const isOverheard = from.startsWith('old-') && message.subject.startsWith('_kv.sim.gossip');
-        if (lane !== 'client' && !isOverheard && from.startsWith('old-') !== to.startsWith('old-'))
-          crossed.add(message.subject);
-        return true;
-      };
-      for (const node of s.cluster.nodes) node.start();
-      await s.until(() => s.cluster.nodes.every(({ lastMap }) => lastMap !== undefined), 5000, 'the founders agree');
-      t.is(s.map.epoch, 0);
-      s.healPartitions();
-      await s.untilSettled('the new cluster is founded');
-      await s.runFor(2000);
-      t.deepEqual([...crossed], []);
-      t.not(s.map.lineage?.cluster, oldId);
-      for (const { directory } of s.cluster.nodes) t.is(directory?.clusterId, s.map.lineage?.cluster);
-      for (const { directory } of old.nodes) t.is(directory?.clusterId, oldId);
-      old.destroy();
-    }),
-  );
-}
+test(
+  'a cluster that returns during the bootstrap exchanges no Raft message, gossip or map with the new one',
+  clusterScenario(small, async (t, s) => {
+    const old = await lostCluster(s);
+    const oldId = clusterIdOf(old.map);
+    const crossed = new Set<string>();
+    s.cluster.network.intercept = ({ from, to, lane, message }) => {
+      // The detection of strays listens to their gossip. A response would show that it was processed.
+      const isOverheard = from.startsWith('old-') && message.subject.startsWith('_kv.sim.gossip');
+      if (lane !== 'client' && !isOverheard && from.startsWith('old-') !== to.startsWith('old-'))
+        crossed.add(message.subject);
+      return true;
+    };
+    for (const node of s.cluster.nodes) node.start();
+    await s.until(() => s.cluster.nodes.every(({ lastMap }) => lastMap !== undefined), 5000, 'the founders agree');
+    t.is(s.map.epoch, 0);
+    s.healPartitions();
+    await s.untilSettled('the new cluster is founded');
+    await s.runFor(2000);
+    t.deepEqual([...crossed], []);
+    t.not(s.map.lineage?.cluster, oldId);
+    for (const { directory } of s.cluster.nodes) t.is(directory?.clusterId, s.map.lineage?.cluster);
+    for (const { directory } of old.nodes) t.is(directory?.clusterId, oldId);
+    old.destroy();
+  }),
+);
 
 test(
   'the subjects without the id deny requests between nodes, and still serve programs',
@@ -86,10 +68,10 @@ test(
       );
     const [admin, manager] = [adminSubject('sim', s.node('n1').id), managerSubject('sim')];
     for (const [subject, request] of [
-      [admin, { op: 'replaceReplica', shardId: 1, nodeId: 'n2', newReplicaId: 70_000, level: 16 }],
+      [admin, { op: 'replaceReplica', shardId: 1, nodeId: 'n2', newReplicaId: 70_000, level: 18 }],
       [admin, { op: 'hostReplica', shardId: 1, term: 70, configurationIndex: 900, members: [7, 8] }],
       [admin, { op: 'outvoted', shardId: 1, replicaId: 1, index: 9, mayGo: true }],
-      [admin, { op: 'featureLevel', prepare: 16 }],
+      [admin, { op: 'featureLevel', prepare: 18 }],
       [manager, { op: 'report', node: 'n1', shards: [] }],
       [manager, { op: 'load', node: 'n1', periodMs: 4000, operations: 1, processorMs: 1, shards: [], sizes: [] }],
     ] as const)
@@ -100,59 +82,5 @@ test(
     await s.manage({ op: 'settings', set: { maxMoves: 7 } });
     await s.runFor(10);
     t.deepEqual(announced, ['settingsChanged']);
-  }),
-);
-
-for (const level of [14, 15]) {
-  test(
-    `the rise from level ${level} causes no election and no "no responders" under load`,
-    clusterScenario(heldAt(level), async (t, s) => {
-      await s.start();
-      s.startWorkload({ concurrency: 1, largeShare: 0 });
-      await s.runFor(500);
-      const { counts } = s.cluster.network;
-      const before = [terms(s), counts.refused];
-      await s.manage({ op: 'settings', set: { level: 0 } });
-      await untilRisen(s);
-      await s.runFor(2500);
-      t.deepEqual([terms(s), counts.refused], before);
-      t.false(s.cluster.network.hasSubscriber('n1', '_kv.sim.raft.n2'));
-    }),
-  );
-
-  test(
-    `a node whose saved map has level ${level} finds the only other running node, which has the newest level`,
-    clusterScenario(heldAt(level), async (_, s) => {
-      await s.start();
-      await s.runFor(500);
-      const late = s.node('n2');
-      const restore = late.machine.takeImage();
-      await s.manage({ op: 'settings', set: { level: 0 } });
-      await untilRisen(s);
-      await s.runFor(500);
-      for (const node of s.cluster.nodes) node.crash(true);
-      const restoreLog = late.machine.takeLogImage();
-      restore();
-      restoreLog();
-      // Without Raft messages there is no manager to ask.
-      s.cluster.network.intercept = ({ message }) => !message.subject.includes('.raft.');
-      for (const node of [late, s.node('n1')]) node.start();
-      await s.until(() => nodeLevels(s)[1] === newestFeatureLevel, 10_000, 'n2 has the level');
-    }),
-  );
-}
-
-test(
-  'a node that is partitioned during the rise returns after the others have left the plain subjects',
-  clusterScenario(heldAt(15), async (t, s) => {
-    await s.start();
-    await s.runFor(1000);
-    const late = s.node(s.cluster.manager.id === 'n1' ? 'n2' : 'n1');
-    s.whenChanged('levelRaised', () => s.isolate([late.name], 0));
-    await s.manage({ op: 'settings', set: { level: 0 } });
-    await s.runFor(4000);
-    t.deepEqual(nodeLevels(s).sort(), [15, newestFeatureLevel, newestFeatureLevel]);
-    s.healPartitions();
-    await untilRisen(s);
   }),
 );

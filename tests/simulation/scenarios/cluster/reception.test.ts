@@ -434,19 +434,6 @@ for (const leaders of ['packed', 'spread'] as const) {
 }
 
 test(
-  'a cut-off node keeps its leaderships while nodes of release 0.4 could hand them back',
-  clusterScenario({ ...packed, management: { leaders: 'spread', level: 16 } }, async (t, s) => {
-    await new Story(s).begin();
-    await s.runFor(3000);
-    const elections = s.logCount(logLines.becameLeader);
-    s.cluster.network.cutLink('n1', 'n2', 0);
-    await s.runFor(6000);
-    t.like(s.node('n1').host?.status.reception, { role: 'withdrawn' });
-    t.is(s.logCount(logLines.becameLeader), elections);
-  }),
-);
-
-test(
   'a node that reconnects makes no other node of a larger cluster withdraw or outvote',
   clusterScenario(optionsFor('spread', 7), async (t, s) => {
     const story = await new Story(s, false).begin();

@@ -159,14 +159,3 @@ test(
     await s.until(() => s.nodes.every(hasAllVoters), 20_000, 'all is well');
   }),
 );
-
-test(
-  'a cluster at an older feature level logs no comparison entries, and reports why it compares nothing',
-  scenario({ level: 4 }, async (t, s) => {
-    await s.put('a', 'good');
-    const asked = s.client.raw.comparisons(s.leader().id, 5000, [s.shard]);
-    await t.throwsAsync(() => s.wait(asked), { message: /level 5, .* has 4/ });
-    await s.runFor(2000);
-    t.is(s.leader().host?.status.counters.shardsCompared, 0);
-  }),
-);

@@ -15,7 +15,7 @@ const maxMs = 2 * hopMs;
 
 test(
   'writes and reads take one round trip, however slow it is',
-  scenario({ isLeaderless: true, nodes: 5, replicas: 3, level: 5, timeoutMs: 20_000 }, async (t, s) => {
+  scenario({ isLeaderless: true, nodes: 5, replicas: 3, timeoutMs: 20_000 }, async (t, s) => {
     for (const node of s.nodes) await sendTo(s, node, { bucket: 'siblings', key: 'k', kind: K.Put, value: 'first' });
     await untilReplicasConverge(s);
     const took: number[] = [];

@@ -1,9 +1,9 @@
 /**
  * Goal: listings of a leaderless bucket read no large object, `exists` sends none between nodes, and both stay correct.
- * Method: simulated scenarios, at the newest feature level and at that of release 0.2.
+ * Method: simulated scenarios.
  */
 import test from '#ava';
-import { type BucketId, emptyBytes, levelFor, newestFeatureLevel } from '../../../../src/base/index.js';
+import { type BucketId, emptyBytes } from '../../../../src/base/index.js';
 import type { LeaderlessBucket, LeaderlessService } from '../../../../src/node/leaderless/index.js';
 import { OperationKind, type ScanRequest, type ShardScanPage } from '../../../../src/protocol/wire/index.js';
 import type { EnginePair } from '../../../../src/storage/engine/index.js';
@@ -14,8 +14,7 @@ import { type Scenario, scenario } from '../scenario.js';
 import { type LeaderlessRequestSpec, sendTo, untilReplicasConverge } from './leaderless-scenario.js';
 
 const K = OperationKind;
-const options = { isLeaderless: true, level: newestFeatureLevel, segmentBytes: 4 * 1024 * 1024 };
-const oldOptions = { ...options, level: levelFor('valueFiles') };
+const options = { isLeaderless: true, segmentBytes: 4 * 1024 * 1024 };
 const largeBytes = 4000;
 const large = 'x'.repeat(largeBytes);
 
@@ -85,61 +84,50 @@ async function fill(s: Scenario): Promise<Record<string, string[]>> {
   return { siblings: ['outlived', 'two'], newest: ['plain', 'shrunk'], map: ['fields'], set: ['members'] };
 }
 
-for (const [name, each, isRead] of [
-  ['a listing of keys reads no large object', options, false],
-  ['below the level of heads a listing reads the objects', oldOptions, true],
-] as const) {
-  test(
-    `${name}, and shows what a scan of values shows`,
-    scenario(each, async (t, s) => {
-      const [node] = s.nodes as [SimNode];
-      const visible = Object.entries(await fill(s));
-      const read = await cool(s, node);
-      const listings = [];
-      for (const [bucket] of visible) listings.push(await listed(s, node, bucket, true));
-      t.is(read.largeValues > 0, isRead);
-      for (const [at, [bucket, keys]] of visible.entries()) {
-        t.deepEqual(
-          listings[at]?.map(([key]) => key),
-          keys,
-        );
-        t.deepEqual(await listed(s, node, bucket, false), listings[at]);
-        t.deepEqual(await listed(s, node, bucket, true), listings[at]);
-      }
-    }),
-  );
-}
+test(
+  'a listing of keys reads no large object, and shows what a scan of values shows',
+  scenario(options, async (t, s) => {
+    const [node] = s.nodes as [SimNode];
+    const visible = Object.entries(await fill(s));
+    const read = await cool(s, node);
+    const listings = [];
+    for (const [bucket] of visible) listings.push(await listed(s, node, bucket, true));
+    t.is(read.largeValues, 0);
+    for (const [at, [bucket, keys]] of visible.entries()) {
+      t.deepEqual(
+        listings[at]?.map(([key]) => key),
+        keys,
+      );
+      t.deepEqual(await listed(s, node, bucket, false), listings[at]);
+      t.deepEqual(await listed(s, node, bucket, true), listings[at]);
+    }
+  }),
+);
 
 const bytesSent = (s: Scenario): number =>
   s.nodes.reduce((sum, node) => sum + (leaderlessOf(node).counters.copyBytesSent ?? 0), 0);
 
-for (const [name, each, isSent] of [
-  ['exists sends no large object between nodes', options, false],
-  ['below the level of heads exists gets whole objects', oldOptions, true],
-] as const) {
-  test(
-    `${name}, and gives the context of a get`,
-    scenario(each, async (t, s) => {
-      const [node] = s.nodes as [SimNode];
-      const visible = await fill(s);
-      await cool(s, node);
-      const all = { ...visible, siblings: ['two', 'expired'], map: ['fields', 'tombstones'] };
-      for (const [bucket, keys] of Object.entries(all)) {
-        for (const key of keys) {
-          const before = bytesSent(s);
-          const exists = await sendTo(s, node, { kind: K.Exists, bucket, key, isStrict: true });
-          if (['two', 'plain', 'fields', 'members'].includes(key))
-            t.is(bytesSent(s) - before >= largeBytes, isSent, key);
-          const get = await sendTo(s, node, { kind: K.Get, bucket, key, isStrict: true });
-          t.deepEqual(
-            [exists.result.found, exists.result.expiresAtMs, exists.metadata?.context],
-            [visible[bucket]?.includes(key), get.result.expiresAtMs, get.metadata?.context],
-          );
-        }
+test(
+  'exists sends no large object between nodes, and gives the context of a get',
+  scenario(options, async (t, s) => {
+    const [node] = s.nodes as [SimNode];
+    const visible = await fill(s);
+    await cool(s, node);
+    const all = { ...visible, siblings: ['two', 'expired'], map: ['fields', 'tombstones'] };
+    for (const [bucket, keys] of Object.entries(all)) {
+      for (const key of keys) {
+        const before = bytesSent(s);
+        const exists = await sendTo(s, node, { kind: K.Exists, bucket, key, isStrict: true });
+        if (['two', 'plain', 'fields', 'members'].includes(key)) t.true(bytesSent(s) - before < largeBytes, key);
+        const get = await sendTo(s, node, { kind: K.Get, bucket, key, isStrict: true });
+        t.deepEqual(
+          [exists.result.found, exists.result.expiresAtMs, exists.metadata?.context],
+          [visible[bucket]?.includes(key), get.result.expiresAtMs, get.metadata?.context],
+        );
       }
-    }),
-  );
-}
+    }
+  }),
+);
 
 test(
   'exists at a lagging replica sees what the other replicas have, and read repair stores no outline',

@@ -3,7 +3,6 @@
  * scenarios.
  */
 import test from '#ava';
-import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { LargeObjectAdmission, largeObjectLimits } from '../../../../src/node/leaderless/coordinator/large-objects.js';
 import {
   decodeMergeMetadata,
@@ -20,7 +19,7 @@ import { type Scenario, scenario } from '../scenario.js';
 import { untilReplicasConverge } from './leaderless-scenario.js';
 
 const K = OperationKind;
-const options = { isLeaderless: true, level: newestFeatureLevel, segmentBytes: 4 * 1024 * 1024 };
+const options = { isLeaderless: true, segmentBytes: 4 * 1024 * 1024 };
 
 type Request = readonly [kind: OperationKind, bucket: string, key: string, value?: string | Buffer];
 

@@ -4,7 +4,6 @@
  * Method: five nodes with the NATS API on the virtual clock. The queue groups keep choosing among all five.
  */
 import test from '#ava';
-import { levelFor, newestFeatureLevel } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
@@ -14,7 +13,7 @@ import { type Scenario, scenario } from '../scenario.js';
 import { startNodeServices } from '../scenario-service.js';
 import { untilReplicasConverge } from './leaderless-scenario.js';
 
-const options = { level: newestFeatureLevel, isLeaderless: true, nodes: 5, shards: 3, timeoutMs: 5000 };
+const options = { isLeaderless: true, nodes: 5, shards: 3, timeoutMs: 5000 };
 const farSide = ['n3', 'n4', 'n5'];
 
 const behindRoutes = (endpoint: SimEndpoint): SimEndpoint => Object.assign(endpoint, { hasSingleServer: false });
@@ -113,38 +112,19 @@ test(
 );
 
 test(
-  'while older nodes may be in the cluster, an increment is sent once and its loss is reported as unknown',
-  scenario({ ...options, level: levelFor('namedRequests') - 1 }, async (t, s) => {
+  'an increment counts once if its first attempt is lost and the session of its second is refused',
+  scenario(options, async (t, s) => {
     await serveAll(s);
     const client = await kinds.application(s);
     s.partition(['n1', 'n2', 'user'], farSide);
-    let sent = 0;
-    s.network.intercept = ({ message }) => message.subject !== 'kv.incr.counter' || ++sent > 0;
-    const outcomes = await s.wait(
-      Promise.allSettled(Array.from({ length: 30 }, (_, at) => client.incr('counter', `k${at}`, 1))),
-    );
-    const lost = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? [outcome.reason.happened] : []));
-    t.is(sent, 30);
-    t.deepEqual([...new Set(lost)], ['unknown']);
+    const attempts = new Set<string | undefined>();
+    let laterCopies = 0;
+    s.network.intercept = ({ message }) =>
+      message.subject !== 'kv.incr.counter' || (attempts.add(message.replyTo).size > 1 && ++laterCopies > 3);
+    await s.wait(client.incr('counter', 'a', 1));
+    t.is((await s.wait(client.get('counter', 'a')))?.value.toString(), '1');
   }),
 );
-
-for (const level of [levelFor('applicationSessions') - 1, newestFeatureLevel]) {
-  test(
-    `at level ${level}, an increment counts once if its first attempt is lost and the session of its second is refused`,
-    scenario({ ...options, level }, async (t, s) => {
-      await serveAll(s);
-      const client = await kinds.application(s);
-      s.partition(['n1', 'n2', 'user'], farSide);
-      const attempts = new Set<string | undefined>();
-      let laterCopies = 0;
-      s.network.intercept = ({ message }) =>
-        message.subject !== 'kv.incr.counter' || (attempts.add(message.replyTo).size > 1 && ++laterCopies > 3);
-      await s.wait(client.incr('counter', 'a', 1));
-      t.is((await s.wait(client.get('counter', 'a')))?.value.toString(), '1');
-    }),
-  );
-}
 
 test(
   'an increment that has waited for its turn is not sent before a running roll call has named a node',

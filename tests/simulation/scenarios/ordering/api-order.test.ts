@@ -3,7 +3,7 @@
  * Method: a simulated cluster, and a client whose messages the test denies, holds back or leaves unanswered.
  */
 import test from '#ava';
-import { levelFor, RingraftError } from '../../../../src/base/index.js';
+import { RingraftError } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import { abortSignal, type WriteOptions } from '../../../../src/client/core/index.js';
 import { type Bus, Inbox } from '../../../../src/protocol/transport/index.js';
@@ -21,8 +21,7 @@ const outcome = (call: Promise<unknown>) =>
     ({ code, happened }: RingraftError) => `${code} ${happened}`,
   );
 
-async function begin(s: ClusterScenario, hasSessions = true) {
-  if (!hasSessions) for (const node of s.cluster.nodes) node.highestLevel = levelFor('callOrder');
+async function begin(s: ClusterScenario) {
   await s.start();
   await s.manage({ op: 'createBucket', name: bucket });
   for (const node of s.cluster.founders) await s.wait(Promise.resolve(node.services?.start()));
@@ -113,81 +112,6 @@ test(
     const first = put('x'.repeat(size));
     const lengths = Array.from({ length: 7 }, () => Promise.all([get(), append('y')]).then(([value]) => value?.length));
     t.deepEqual(await all([first, ...lengths]), ['ok', ...lengths.map((_, at) => size + at)]);
-  }),
-);
-
-test(
-  'without sessions, a write that timed out, was aborted or was lost with its connection does not land after a later one',
-  clusterScenario(small, async (t, s) => {
-    await begin(s, false);
-    const { link, get, put, all, deliverHeld } = connect(s);
-    const control = new AbortController();
-    const endings = [
-      [{ timeoutMs: 1000 }, () => {}, 'TIMEOUT unknown'],
-      [{ [abortSignal]: control.signal }, () => control.abort(), 'CLOSED unknown'],
-      [{}, () => link.reconnect(), 'TIMEOUT unknown'],
-    ] as const;
-    for (const [options, end, expected] of endings) {
-      // This one is the trial of a session.
-      await all([put('new')]);
-      link.fate = () => 'held';
-      const calls = [put('pending', options as WriteOptions), put('paid', { timeoutMs: 3000 })];
-      await s.runFor(100);
-      link.fate = () => 'delivered';
-      end();
-      t.deepEqual(await all(calls), [expected, 'ok']);
-      await deliverHeld();
-      t.is(await s.wait(get()), 'paid');
-    }
-  }),
-);
-
-test(
-  'without sessions, only the calls of a lost batch that cannot change places are sent again',
-  clusterScenario(small, async (t, s) => {
-    await begin(s, false);
-    for (const [fate, last] of [
-      ['held', 'abd'],
-      ['unanswered', 'abcd'],
-    ] as const) {
-      const { link, get, put, append, all, deliverHeld } = connect(s, (_, isKeyBatch) =>
-        isKeyBatch ? fate : 'delivered',
-      );
-      const once = (value: string) => append(value, { requestId: fate + value });
-      // With fewer changes from reading to writing, the reads would travel apart from the later writes.
-      const mixed = () => [...'1234'].flatMap((id) => [outcome(get()), append('', { requestId: fate + id })]);
-      const calls = [put('a'), ...mixed(), outcome(get()), once('b'), append('c'), once('d'), get()];
-      await s.runFor(200);
-      link.fate = () => 'delivered';
-      link.reconnect();
-      t.deepEqual(await all(calls), [
-        'ok',
-        ...Array(5).fill(['TIMEOUT no', 'ok']).flat(),
-        'TIMEOUT unknown',
-        'ok',
-        last,
-      ]);
-      await deliverHeld();
-      t.is(await s.wait(get()), last);
-    }
-  }),
-);
-
-test(
-  'without sessions, a few reads among writes with request ids survive a lost message',
-  clusterScenario(small, async (t, s) => {
-    await begin(s, false);
-    for (const outcome of ['held', 'unanswered'] as const) {
-      let batches = 0;
-      const { get, put, append, all, deliverHeld } = connect(s, (_, isKeyBatch) =>
-        isKeyBatch && batches++ === 0 ? outcome : 'delivered',
-      );
-      const once = (value: string) => append(value, { requestId: outcome + value });
-      const calls = [put('a'), get(), once('b'), get(), once('c'), get()];
-      t.deepEqual(await all(calls), ['ok', 'a', 'ok', 'ab', 'ok', 'abc']);
-      await deliverHeld();
-      t.is(await s.wait(get()), 'abc');
-    }
   }),
 );
 

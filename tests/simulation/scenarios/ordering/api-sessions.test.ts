@@ -3,7 +3,7 @@
  * Method: plain requests and the API client against a simulated cluster.
  */
 import test from '#ava';
-import { levelFor, QueueDelayEstimator } from '../../../../src/base/index.js';
+import { QueueDelayEstimator } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import { maxSequenceWindowSize } from '../../../../src/client/core/index.js';
 import { withoutOperationLabel } from '../../../../src/client/core/transactions/results.js';
@@ -161,28 +161,6 @@ test(
     t.true(queueDelay.shouldPostponeResend(1, 400, 400), 'another node may still have a queue');
     queueDelay.recordResponse(1, 5, 500);
     t.false(queueDelay.shouldPostponeResend(1, 400, 500));
-  }),
-);
-
-test(
-  'before the upgrade is complete every form refuses a session, and a hot key keeps trying',
-  clusterScenario(small, async (t, s) => {
-    for (const node of s.cluster.nodes) node.highestLevel = levelFor('callOrder');
-    const { send } = await begin(s);
-    t.is(await send('incr.a.n', `${id} 1 1`), 'CONFIG no');
-    t.is(await send('txn.a', `${id} 1 1`, '{"then":[{"op":"incr","key":"n"}]}'), 'CONFIG no');
-    const { client, subjects } = connect(s);
-    await s.wait(client.incr('a', 'n'));
-    await s.runFor(1000);
-    subjects.length = 0;
-    const results = await s.wait(Promise.all([client.get('a', 'n'), client.incr('a', 'n'), client.incr('a', 'n')]));
-    t.is(results[2].value, 3);
-    t.is(subjects.length, 3, 'the read, and the writes with and without a session');
-    await s.runFor(5000);
-    subjects.length = 0;
-    const pairs = [1, 2, 3].flatMap(() => [client.history('a', 'n'), client.incr('a', 'n')]);
-    await s.wait(Promise.all(pairs));
-    t.is(subjects.length, 7, 'of the six messages of a burst, only one is refused');
   }),
 );
 

@@ -3,7 +3,7 @@
  * Method: a bare connection sends one message twice, and the leader has a reason to refuse only the second copy.
  */
 import test from '#ava';
-import { type NodeId, newestFeatureLevel } from '../../../../src/base/index.js';
+import type { NodeId } from '../../../../src/base/index.js';
 import {
   codeNumber,
   decodeResultBatch,
@@ -101,7 +101,7 @@ for (const [what, identity] of [
 ] as const) {
   test(
     `no replica refuses a ${what} as not done while another attempt is in its log, or was applied`,
-    scenario({ level: newestFeatureLevel, limits: { maxInflightOperations: 1 } }, async (t, s) => {
+    scenario({ limits: { maxInflightOperations: 1 } }, async (t, s) => {
       const leader = s.leader();
       const { send, results } = bareConnection(s, leader.id);
       const follower = s.nodes.find((node) => node !== leader)?.id;

@@ -4,7 +4,7 @@
  */
 
 import test from '#ava';
-import { levelFor, type RingraftError, seededRandom, supports } from '../../../../src/base/index.js';
+import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
 import { encodePublicResponse } from '../../../../src/protocol/wire/index.js';
@@ -307,16 +307,14 @@ async function sends(s: ClusterScenario, prefix: string, text: string, makeCalls
   return isSent;
 }
 
-for (const level of [levelFor('callOrder') - 1, levelFor('callOrder')])
-  test(
-    `an application forms mixed batches only if the cluster keeps their order: level ${level}`,
-    clusterScenario(oneNode, async (t, s) => {
-      s.node('n1').highestLevel = level;
-      await startWithPair(s);
-      const client = connect(s, logins.application);
-      t.is(await sends(s, 'kv.txn', 'incr', () => pairBurst(client)), supports(level, 'callOrder'));
-    }),
-  );
+test(
+  'an application forms mixed batches from its first burst on',
+  clusterScenario(oneNode, async (t, s) => {
+    await startWithPair(s);
+    const client = connect(s, logins.application);
+    t.true(await sends(s, 'kv.txn', 'incr', () => pairBurst(client)));
+  }),
+);
 
 test(
   'a login without transactions is probed once, and keeps its plain batches',

@@ -3,7 +3,6 @@
  * Method: simulated scenarios set the leader's clock hours ahead and back at the most harmful moments.
  */
 import test from '#ava';
-import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { findsMutant } from '../../mutants/finds-mutant.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { type Scenario, scenario } from '../scenario.js';
@@ -96,7 +95,7 @@ for (const byMs of [hourMs, -hourMs]) {
 
 test(
   'a leader whose clock alone is ahead does not tell a returning watcher that a live key has expired',
-  scenario({ level: newestFeatureLevel, hasIdentities: true }, async (t, s) => {
+  scenario({}, async (t, s) => {
     const catchUp = async (since: string | undefined) => {
       const { id } = s.leader();
       await startNodeServices(s, s.leader());
@@ -159,7 +158,7 @@ test(
 
 test(
   'a leader that starts with its clock behind and reaches one peer ends no TTL early',
-  scenario({ level: newestFeatureLevel }, async (t, s) => {
+  scenario({}, async (t, s) => {
     const down = await leadAfterRestart(s, -hourMs);
     const leader = s.leader();
     const { raw } = s.client;

@@ -4,7 +4,6 @@
  * Method: simulated scenarios with in-process clients. Those that a mutant must break are also run with that mutant.
  */
 import test from '#ava';
-import { levelFor, newestFeatureLevel } from '../../../../src/base/index.js';
 import { decodeEnvelope } from '../../../../src/protocol/wire/index.js';
 import type { MessageType } from '../../../../src/raft/index.js';
 import { followerMutants } from '../../mutants/follower-mutants.js';
@@ -13,8 +12,6 @@ import type { SimNode } from '../../world/sim-node.js';
 import { type Scenario, scenario } from '../scenario.js';
 import { scenarioBucket as bucket } from '../scenario-client.js';
 import { startNodeServices } from '../scenario-service.js';
-
-const newest = { level: newestFeatureLevel };
 
 const countOf = (node: SimNode, name: string): number => node.host?.status.counters[name] ?? 0;
 const outcomesOn = (node: SimNode) => ({
@@ -50,7 +47,7 @@ async function readsUnannouncedCommit(s: Scenario): Promise<string | null> {
 
 test.serial(
   'a follower serves a write whose commit it has not heard of, with one request to the leader',
-  scenario(newest, async (t, s) => {
+  scenario({}, async (t, s) => {
     t.is(await readsUnannouncedCommit(s), 'new');
     t.deepEqual(outcomesOn(s.follower()), { served: 1, redirected: 0 });
     t.is(s.traffic.bySubject.get('terms'), 1);
@@ -60,12 +57,12 @@ test.serial(
 
 test.serial('with the mutant follower-read-before-commit, that read is stale', async (t) => {
   t.teardown(followerMutants['follower-read-before-commit']());
-  await scenario(newest, async (_, s) => void t.is(await readsUnannouncedCommit(s), 'old'))(t);
+  await scenario({}, async (_, s) => void t.is(await readsUnannouncedCommit(s), 'old'))(t);
 });
 
 test.serial(
   'the gets of one turn share one term check for each other node, and start no heartbeat round',
-  scenario({ ...newest, shards: 6, seeds: [1], raft: { heartbeatIntervalMs: 150 } }, async (t, s) => {
+  scenario({ shards: 6, seeds: [1], raft: { heartbeatIntervalMs: 150 } }, async (t, s) => {
     const [node] = s.nodes as [SimNode];
     const near = await s.clientIn(node);
     const keys = s.shardIds.flatMap((shard) => [s.keyOf(shard), s.keyOf(shard, 1)]);
@@ -83,7 +80,7 @@ test.serial(
 
 test.serial(
   'a follower that lacks the entry redirects the get, and then does not ask for a while',
-  scenario(newest, async (t, s) => {
+  scenario({}, async (t, s) => {
     const follower = s.follower();
     const near = await s.clientIn(follower);
     await s.put('a', 'old');
@@ -100,7 +97,7 @@ test.serial(
 
 test.serial(
   'a get does not wait for the hung disk of the follower',
-  scenario(newest, async (t, s) => {
+  scenario({}, async (t, s) => {
     const follower = s.follower();
     const near = await s.clientIn(follower);
     s.hangDisk(follower, 1500);
@@ -131,14 +128,14 @@ async function readsOverOwnEntry(s: Scenario) {
 
 test.serial(
   'a follower whose entry at the read index is of another term commits nothing',
-  scenario(newest, async (t, s) => {
+  scenario({}, async (t, s) => {
     t.deepEqual(await readsOverOwnEntry(s), { value: 'kept', served: 0, redirected: 1 });
   }),
 );
 
 test.serial('with the mutant follower-commits-other-entry, the checks of the simulation fail', async (t) => {
   t.teardown(followerMutants['follower-commits-other-entry']());
-  const run = scenario({ ...newest, seeds: [1] }, async (_, s) => void (await readsOverOwnEntry(s)));
+  const run = scenario({ seeds: [1] }, async (_, s) => void (await readsOverOwnEntry(s)));
   await t.throwsAsync(run({ ...t, log: () => {} } as never), { message: /commit/ });
 });
 
@@ -163,17 +160,17 @@ async function readsAtDeposedLeader(s: Scenario): Promise<string | undefined> {
 
 test.serial(
   'a deposed leader that has not noticed gets no confirmation',
-  scenario(newest, async (t, s) => void t.is(await readsAtDeposedLeader(s), 'new')),
+  scenario({}, async (t, s) => void t.is(await readsAtDeposedLeader(s), 'new')),
 );
 
 test.serial('with the mutant any-term-confirms, it serves a stale value', async (t) => {
   t.teardown(followerMutants['any-term-confirms']());
-  await scenario(newest, async (_, s) => void t.is(await readsAtDeposedLeader(s), 'old'))(t);
+  await scenario({}, async (_, s) => void t.is(await readsAtDeposedLeader(s), 'old'))(t);
 });
 
 test.serial(
   "near its expiry a key is read by the leader's clock, whichever way the follower's is wrong",
-  scenario({ ...newest, seeds: [1] }, async (t, s) => {
+  scenario({ seeds: [1] }, async (t, s) => {
     const follower = s.follower();
     const near = await s.clientIn(follower);
     const exists = async (): Promise<boolean> => (await s.wait(near.raw.get(bucket, 'a'))) !== undefined;
@@ -216,21 +213,21 @@ async function readsAfterUnfinishedTransaction(s: Scenario): Promise<readonly (s
 
 test.serial(
   'a key that a decided transaction still locks is read at the leader',
-  scenario({ ...newest, shards: 2 }, async (t, s) => {
+  scenario({ shards: 2 }, async (t, s) => {
     t.deepEqual(await readsAfterUnfinishedTransaction(s), ['new', 'new']);
   }),
 );
 
 test.serial('with the mutant follower-ignores-locks, half of that transaction is missing', async (t) => {
   t.teardown(followerMutants['follower-ignores-locks']());
-  await scenario({ ...newest, shards: 2 }, async (_, s) => {
+  await scenario({ shards: 2 }, async (_, s) => {
     t.deepEqual(await readsAfterUnfinishedTransaction(s), ['new', 'old']);
   })(t);
 });
 
 test.serial(
   'when term checks are lost, one get is late and the following ones take the ordinary path',
-  scenario(newest, async (t, s) => {
+  scenario({}, async (t, s) => {
     await s.put('a', 'v');
     await s.runFor(300);
     s.traffic.dropMatching(({ message }) => message.subject.startsWith('_kv.sim.terms.'));
@@ -246,7 +243,7 @@ test.serial(
 
 test.serial(
   'a scan does not wait for a periodic heartbeat to tell a follower of the last commit',
-  scenario({ ...newest, raft: { heartbeatIntervalMs: 150 } }, async (t, s) => {
+  scenario({ raft: { heartbeatIntervalMs: 150 } }, async (t, s) => {
     // Consecutive scans go to different nodes.
     for (let round = 0; round < 6; round++) {
       await s.put(`k${round}`, 'v');
@@ -270,7 +267,7 @@ function scanEverywhere(s: Scenario): Promise<string[]> {
 
 test.serial(
   'a scan confirms all shards with one term check for each other node, and starts no heartbeat round',
-  scenario({ ...newest, shards: 6, seeds: [1], raft: { heartbeatIntervalMs: 150 } }, async (t, s) => {
+  scenario({ shards: 6, seeds: [1], raft: { heartbeatIntervalMs: 150 } }, async (t, s) => {
     for (const shard of s.shardIds) await s.put(s.keyOf(shard), 'v');
     await s.runFor(500);
     const heartbeats = (): number => s.traffic.byType.get('HeartbeatRequest') ?? 0;
@@ -284,7 +281,7 @@ test.serial(
 
 test.serial(
   'a scan on any node shows all of a decided transaction that still has locks',
-  scenario({ ...newest, shards: 2 }, async (t, s) => {
+  scenario({ shards: 2 }, async (t, s) => {
     await leaveTransactionUnfinished(s);
     t.deepEqual(await scanEverywhere(s), ['new,new', 'new,new', 'new,new']);
   }),
@@ -292,7 +289,7 @@ test.serial(
 
 test.serial(
   'a scan is not served by a follower that lacks a committed entry',
-  scenario(newest, async (t, s) => {
+  scenario({}, async (t, s) => {
     const follower = s.follower();
     await s.put('a', 'old');
     s.traffic.dropMatching((delivery) => delivery.to === follower.id && isAppend(delivery));
@@ -301,17 +298,12 @@ test.serial(
   }),
 );
 
-for (const [what, options] of [
-  ['five replicas, of which two are no quorum', { ...newest, nodes: 5 }],
-  ['a cluster that may still have nodes of an older release', { level: levelFor('termChecks') - 1 }],
-] as const) {
-  test.serial(
-    `no term check is sent with ${what}`,
-    scenario({ ...options, seeds: [1] }, async (t, s) => {
-      await s.put('a', 'v');
-      await s.runFor(300);
-      for (const node of s.nodes) t.is(await s.wait((await s.clientIn(node)).get('a')), 'v');
-      t.is(s.traffic.bySubject.get('terms'), undefined);
-    }),
-  );
-}
+test.serial(
+  'no term check is sent with five replicas, of which two are no quorum',
+  scenario({ nodes: 5, seeds: [1] }, async (t, s) => {
+    await s.put('a', 'v');
+    await s.runFor(300);
+    for (const node of s.nodes) t.is(await s.wait((await s.clientIn(node)).get('a')), 'v');
+    t.is(s.traffic.bySubject.get('terms'), undefined);
+  }),
+);

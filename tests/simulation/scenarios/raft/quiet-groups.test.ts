@@ -3,7 +3,7 @@
  * Method: simulated scenarios (`scenario.ts`), with three replicas by default.
  */
 import test from '#ava';
-import { newestFeatureLevel, type ShardId } from '../../../../src/base/index.js';
+import type { ShardId } from '../../../../src/base/index.js';
 import { Quiescence } from '../../../../src/raft/quiescence.js';
 import { undoable } from '../../../support/patching.js';
 import { type Scenario, scenario } from '../scenario.js';
@@ -67,7 +67,7 @@ test(
 
 test(
   'a group that is only read goes quiet, and its reads take no Raft message',
-  scenario({ ...options, level: newestFeatureLevel }, async (t, s) => {
+  scenario(options, async (t, s) => {
     await s.put('a', '1');
     const readFor = async (ms: number): Promise<void> => {
       for (const endMs = s.world.nowMs + ms; s.world.nowMs < endMs; await s.runFor(20)) t.is(await s.get('a'), '1');
@@ -82,7 +82,7 @@ test(
 
 test(
   'a read with a maximum staleness wakes a quiet group, so that its followers can serve the next',
-  scenario({ ...options, level: newestFeatureLevel }, async (t, s) => {
+  scenario(options, async (t, s) => {
     await s.put('a', '1');
     await untilQuiet(s);
     await s.wait(s.client.lookUp('a', { consistency: 'one', maxStalenessMs: 500 }));
@@ -117,7 +117,7 @@ test(
 
 test(
   'the leader of a group that is only read turns from a follower that has become slow to the other',
-  scenario({ ...options, level: newestFeatureLevel, seeds: [1] }, async (t, s) => {
+  scenario({ ...options, seeds: [1] }, async (t, s) => {
     await s.put('a', '1');
     await untilQuiet(s);
     // The responses to the last round choose the partner.
@@ -161,7 +161,7 @@ test(
 for (const consistency of ['lease', 'linearizable'] as const) {
   test(
     `a quiet group's leader partitioned from both followers serves no stale ${consistency} read`,
-    scenario({ ...options, level: newestFeatureLevel }, async (t, s) => {
+    scenario(options, async (t, s) => {
       await s.put('a', 'old');
       await untilQuiet(s);
       const old = s.leader();
@@ -284,7 +284,6 @@ const sparse = {
   nodes: 7,
   replicas: 3,
   shards: 21,
-  level: newestFeatureLevel,
   raft: { ...options.raft, voteHoldMs: 150, leaseMs: 110 },
   seeds: [1],
 };

@@ -16,7 +16,6 @@ import type { SimDelivery } from '../../world/network.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { startNodeServices } from '../scenario-service.js';
 import {
-  connectApplication,
   createUniqueIndex,
   outcomeOf,
   type TransactionFixture,
@@ -315,28 +314,3 @@ testBothTransports('a burst whose requests and responses need several messages k
     upTo(20),
   );
 });
-
-test(
-  'a burst commits in order below feature level 16, also through a node that refuses batches',
-  clusterScenario({ ...oneNode, management: { level: 15 } }, async (t, s) => {
-    await s.start();
-    const application = await connectApplication(s);
-    const burst = async (keys: KeyClient, key: string) => {
-      const done = await s.wait(Promise.all(upTo(40).map(() => increment(transactionFixtureOf(s, keys), key).run())));
-      return done.map(({ results }) => results[0]?.number);
-    };
-    t.deepEqual(await burst(s.client.raw, 'a'), upTo(40));
-    t.deepEqual(await burst(application, 'b'), upTo(40));
-    // Renumbering the field `batch` makes it unknown to this node, as it is to a released one.
-    const [batchTag, unknownTag] = [(7 << 3) | 2, (15 << 3) | 2];
-    let refused = 0;
-    s.cluster.network.intercept = (delivery) => {
-      if (!isRequest(delivery) || delivery.message.payload[0] !== batchTag) return true;
-      delivery.message.payload[0] = unknownTag;
-      refused++;
-      return true;
-    };
-    t.deepEqual(await burst(application, 'c'), upTo(40));
-    t.is(refused, 1);
-  }),
-);

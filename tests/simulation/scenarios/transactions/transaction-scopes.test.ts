@@ -111,26 +111,6 @@ test(
 );
 
 test(
-  'below feature level 15 a subject with several buckets is refused, and `kv.txn` works',
-  clusterScenario({ ...oneNode, management: { level: 14 } }, async (t, s) => {
-    await begin(s, { other: {} });
-    const both = { do: [{ op: 'incr', key: 'a' } as const, { op: 'incr', bucket: 'other', key: 'a' } as const] };
-    const refused = s.wait(
-      applicationOf(s, 'default', 'other')
-        .keys.transact('default', both)
-        .catch((error) => error),
-    );
-    const { code, happened, message } = await refused;
-    t.deepEqual([code, happened], ['CONFIG', 'no']);
-    t.regex(message, /level 15 is needed for an application's transaction over several buckets/);
-    const { process } = s.client;
-    const open = { prefix: 'kv', clock: process.clock, random: s.world.fork() };
-    const done = connectRequests(s.cluster.network.connect('open', process), open).transact('default', both);
-    t.like(await s.wait(done), { results: [{ number: 1 }, { number: 1 }] });
-  }),
-);
-
-test(
   'the client remembers which subjects are denied, and names the limit on buckets',
   clusterScenario(oneNode, async (t, s) => {
     await begin(s, { other: {} });

@@ -3,7 +3,7 @@
  * Method: an application's client, or protobuf requests, on a simulated cluster whose messages are observed and dropped.
  */
 import test from '#ava';
-import { bucketId, levelFor } from '../../../../src/base/index.js';
+import { bucketId } from '../../../../src/base/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
 import { stampedCallsOf } from '../../../../src/client/routing/index.js';
 import { addIdentity, stepOperation } from '../../../../src/client/routing/transactions/steps.js';
@@ -140,19 +140,6 @@ test.serial(
     for (const name of ['a', 'b', 'c']) await s.wait(burst(40, (index) => incrementPair(application, name, index)));
     t.is(messages.length, 120);
     t.truthy(messages.at(-1)?.[0]?.memorySession);
-  }),
-);
-
-test.serial(
-  'below its feature level a session is refused, and the client sends request ids',
-  clusterScenario(oneNode, async (t, s) => {
-    s.node('n1').highestLevel = levelFor('transactionSessions') - 1;
-    const application = await warmApplication(s);
-    const messages = observeRequests(s);
-    await s.wait(burst(40, (index) => incrementPair(application, 'k', index)));
-    t.is(messages.filter(([request]) => request?.requestId && !request.memorySession).length, 40);
-    const { error } = await (await requester(s))({ memorySession: sessionOf('a', 1, 1) });
-    t.like(error, { code: 'CONFIG', option: 'session', happened: 'no' });
   }),
 );
 

@@ -4,7 +4,6 @@
  * Method: a simulated watcher on every other node. Every shard is written as soon as it accepts writes.
  */
 import test from '#ava';
-import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { normalizeBucket } from '../../../../src/protocol/wire/index.js';
 import { pageFormatOf } from '../../workloads/watch-load.js';
 import { type NodeWatchService, WatchServices } from '../../world/watch-services.js';
@@ -43,40 +42,37 @@ function listen(s: Scenario, { watches }: NodeWatchService): ReadonlyMap<string,
 
 test(
   'a watcher soon gets changes from the new leaders although the old leader is silent',
-  scenario(
-    { nodes: 5, replicas: 3, shards, level: newestFeatureLevel, timeoutMs: 30_000, seeds: [1, 2, 3, 4, 5, 6] },
-    async (t, s) => {
-      const serving = new WatchServices(s.world);
-      for (const node of s.nodes) serving.startOn(node);
-      await s.runFor(500);
-      const lost = s.leader(s.shardIds[0]);
-      const listeners = serving.live.filter(({ id }) => id !== lost.id).map((one) => listen(s, one));
-      t.is(listeners.length, 4);
-      await s.runFor(2000);
-      s.isolate([lost.id]);
-      const acknowledgedMs = new Map<string, number>();
-      const write = async (shard: (typeof s.shardIds)[number], round: number): Promise<void> => {
-        const value = `${shard} ${round}`;
-        await s.client.put(s.keyOf(shard), value);
-        acknowledgedMs.set(value, s.world.nowMs);
-      };
-      for (let round = 0; round < 3; round++) {
-        await s.wait(Promise.all(s.shardIds.map((shard) => write(shard, round))));
-        await s.runFor(1500);
+  scenario({ nodes: 5, replicas: 3, shards, timeoutMs: 30_000, seeds: [1, 2, 3, 4, 5, 6] }, async (t, s) => {
+    const serving = new WatchServices(s.world);
+    for (const node of s.nodes) serving.startOn(node);
+    await s.runFor(500);
+    const lost = s.leader(s.shardIds[0]);
+    const listeners = serving.live.filter(({ id }) => id !== lost.id).map((one) => listen(s, one));
+    t.is(listeners.length, 4);
+    await s.runFor(2000);
+    s.isolate([lost.id]);
+    const acknowledgedMs = new Map<string, number>();
+    const write = async (shard: (typeof s.shardIds)[number], round: number): Promise<void> => {
+      const value = `${shard} ${round}`;
+      await s.client.put(s.keyOf(shard), value);
+      acknowledgedMs.set(value, s.world.nowMs);
+    };
+    for (let round = 0; round < 3; round++) {
+      await s.wait(Promise.all(s.shardIds.map((shard) => write(shard, round))));
+      await s.runFor(1500);
+    }
+    await s.runFor(maxBehindMs);
+    for (const [value, sinceMs] of acknowledgedMs) {
+      // A newer value of the key may have come in its place.
+      const [shard, round] = value.split(' ').map(Number) as [number, number];
+      for (const heardMs of listeners) {
+        const atMs = Math.min(
+          ...[0, 1, 2].map((later) => heardMs.get(`${shard} ${round + later}`) ?? Number.POSITIVE_INFINITY),
+        );
+        t.true(atMs - sinceMs <= maxBehindMs, `seed ${s.seed}: ${value} after ${Math.round(atMs - sinceMs)} ms`);
       }
-      await s.runFor(maxBehindMs);
-      for (const [value, sinceMs] of acknowledgedMs) {
-        // A newer value of the key may have come in its place.
-        const [shard, round] = value.split(' ').map(Number) as [number, number];
-        for (const heardMs of listeners) {
-          const atMs = Math.min(
-            ...[0, 1, 2].map((later) => heardMs.get(`${shard} ${round + later}`) ?? Number.POSITIVE_INFINITY),
-          );
-          t.true(atMs - sinceMs <= maxBehindMs, `seed ${s.seed}: ${value} after ${Math.round(atMs - sinceMs)} ms`);
-        }
-      }
-    },
-  ),
+    }
+  }),
 );
 
 test(

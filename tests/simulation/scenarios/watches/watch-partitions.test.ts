@@ -4,7 +4,6 @@
  * Method: real watchers on each node's NATS server, on the virtual clock. NATS never notices the partitions.
  */
 import test from '#ava';
-import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { censusQueryPrefix } from '../../../../src/protocol/wire/index.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { type Scenario, scenario } from '../scenario.js';
@@ -15,7 +14,7 @@ import { programAt, wholeBucketWatch } from './watch-clients.js';
 
 const boundMs = 3000;
 const never = Number.POSITIVE_INFINITY;
-const usual = { level: newestFeatureLevel, hasIdentities: true, timeoutMs: 30_000, raft: { quiesceAfterMs: 1000 } };
+const usual = { timeoutMs: 30_000, raft: { quiesceAfterMs: 1000 } };
 
 /** Roles with respect to the first shard. */
 type Roles = { readonly leader: SimNode; readonly one: SimNode; readonly other: SimNode };

@@ -10,8 +10,8 @@ import { isLockKey } from '../workloads/keys.js';
 export const mayHaveExpired = (site: SimSite, { expiresAtMs }: OracleVersion): boolean =>
   expiresAtMs > 0 && expiresAtMs <= site.expiredUpToMs;
 
-/** A lock's keys are hidden while they are on their leases, which those from release 0.2 or in a mirror may not be. */
-export const hidesLockKeys = (site: SimSite): boolean => site.source === undefined && !site.beganWithoutLineage;
+/** A lock's keys are hidden while they are on their leases, which those in a mirror may not be. */
+export const hidesLockKeys = (site: SimSite): boolean => site.source === undefined;
 
 export type VersionSelector = (key: string, value: string) => boolean;
 

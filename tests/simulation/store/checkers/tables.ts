@@ -1,7 +1,7 @@
 /** A shard's tables in memory must be what a restart would load from the engine. */
 
 import { isDeepStrictEqual } from 'node:util';
-import { type ShardId, supports } from '../../../../src/base/index.js';
+import type { ShardId } from '../../../../src/base/index.js';
 import { dataRange, userKeyOfDataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { decodeValue, encodedHistoryIn, valueIn } from '../../../../src/storage/state-machine/records/stored-values.js';
 import { loadShard } from '../../../../src/storage/state-machine/shards/shard-loader.js';
@@ -35,7 +35,7 @@ function tablesOf(shard: ShardState): Readonly<Record<string, unknown>> {
     cuts: shard.backupCuts.encode().toString('hex'),
     droppedBuckets: shard.droppedBuckets.ranges,
     heads: liveHeadsOf(shard),
-    sessions: supports(shard.featureLevel, 'outcomePages') ? shard.sessions.encode().toString('hex') : undefined,
+    sessions: shard.sessions.encode().toString('hex'),
   };
 }
 

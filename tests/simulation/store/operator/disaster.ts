@@ -73,7 +73,6 @@ export class Disaster {
     if (world.chance(0.5)) await this.returnWithDisks(lost.filter(({ startCount }) => startCount > 0));
     for (const node of lost) {
       node.wipe();
-      node.installVersion(false);
       this.revive(node);
     }
     await world.sleep(leaseTtlMs);

@@ -53,8 +53,6 @@ export class Mirroring {
   private reportedMs = 0;
   /** World time of its last change as a mirror. */
   private lastMirroredMs = 0;
-  /** Whether the source may have diverged while the mirror was unprotected. */
-  private mayHaveDiverged = false;
   /** The mirror's era at its last change. An ordered mirror is replaced when it must copy its source again. */
   private lastChangedEra: BucketEra | undefined;
 
@@ -96,14 +94,12 @@ export class Mirroring {
     this.hasPromotionBegun = true;
     const call = new CheckedCall(source, bucketName, 'a promotion');
     const settingsBefore = call.era?.oracle.settingsHistory.length ?? 0;
-    // A mirror of the last release cannot recognize leased keys, except those of locks.
-    site.keepsLeasedKeys ||= !this.hasLineageProtection;
     const { isWhole, rules, warnings } = await this.runMirrorCommand((deps, bucket) =>
       promoteMirror(deps, bucket, { isForced }),
     );
     if (run.isLoadRunning) run.effects.record('promotion', bucketName);
     site.keepsLeasedKeys ||= warnings.some((warning) => warning.includes('without its TTL or lease'));
-    if (!isWhole || !this.hasLineageProtection || this.mayHaveDiverged) return true;
+    if (!isWhole) return true;
     const mirrorEra = site.eras.currentOf(bucketName) as BucketEra;
     const { revision } = mirrorEra.oracle.sequence;
     if (revision < call.startRevision)
@@ -151,17 +147,6 @@ export class Mirroring {
     await finalChecks.untilServed('the mirror is promoted', () => this.promote(true));
   }
 
-  /**
-   * Whether the mirror has been complete since both clusters were upgraded. Tokens of release 0.2 identify no
-   * history.
-   */
-  private get hasLineageProtection(): boolean {
-    return (
-      !this.source.beganWithoutLineage ||
-      this.completeUpToMs > Math.max(this.source.lineageSinceMs, this.site.lineageSinceMs) + settleMs
-    );
-  }
-
   private get maySourceBeReplaced(): boolean {
     const { run, source } = this;
     return source.timelines.length > 1 || run.has('recreate') || run.has('restore-replace');
@@ -201,9 +186,7 @@ export class Mirroring {
     const sourceVersions = source.eras.currentOf(bucketName)?.oracle.versionsOf(key) ?? [];
     if (
       (source.timelines.at(-1)?.values.has(oldValue) && sourceVersions.some(({ value }) => value === oldValue)) ||
-      this.completeUpToMs <= this.resyncAllowedAtMs ||
-      !this.hasLineageProtection ||
-      this.mayHaveDiverged
+      this.completeUpToMs <= this.resyncAllowedAtMs
     )
       return;
     if (wasFollowedBy(source.timelines, key, oldValue, value)) return;
@@ -216,10 +199,9 @@ export class Mirroring {
     if (isCopying || completeUpToMs === 0 || completeUpToMs === this.reportedMs) return;
     this.reportedMs = completeUpToMs;
     const fromMs = site.hasClockJumped ? site.world.nowMs - settleMs : completeUpToMs - wallStartMs;
-    if (!this.hasLineageProtection && source.timelines.length > 1) this.mayHaveDiverged = true;
     this.completeUpToMs = Math.max(this.completeUpToMs, fromMs);
     const era = source.eras.currentOf(bucketName);
-    if (era === undefined || era.settledMs > fromMs || site.hasClockJumped || this.mayHaveDiverged) return;
+    if (era === undefined || era.settledMs > fromMs || site.hasClockJumped) return;
     const problem = this.validateCopy(mirror, { site: source, oracle: era.oracle, fromMs });
     site.checkedCount++;
     if (problem !== undefined) throw new Violation('mirror', `it says that it has everything: ${problem}`);

@@ -6,11 +6,11 @@
  * 2. A stray that has withdrawn sends nothing to a client, and its disk does not change.
  * 3. When the new cluster is gone, the old one continues with every entry that it had committed.
  *
- * Until it withdraws, a stray does respond to clients, and one of release 0.3 never withdraws (docs/internals/recovery.md).
+ * Until it withdraws, a stray does respond to clients (docs/internals/recovery.md).
  * Applications therefore have no route to such machines. The new nodes always have one, and so has kvctl unless the
  * strays may have a majority.
  */
-import { newestFeatureLevel, supports, systemShardId } from '../../../../src/base/index.js';
+import { systemShardId } from '../../../../src/base/index.js';
 import { allShards, generationOf } from '../../../../src/protocol/wire/index.js';
 import { replicaBacklogOf } from '../../../../src/tools/health/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
@@ -24,9 +24,6 @@ import type { SimSite } from '../site.js';
 /** A stray that starts has found the other cluster within this time. */
 const discoveryMs = 1500;
 const maxWithdrawalMs = 20_000;
-
-/** Whether the node runs release 0.3 or an older one. */
-const predatesCensus = ({ highestLevel }: SimNode): boolean => !supports(highestLevel, 'scopedSubjects');
 
 export class OldMachines {
   private readonly oldCluster: SimCluster;
@@ -62,7 +59,7 @@ export class OldMachines {
     network.intercept = (delivery) => this.onMessage(delivery);
     const nodePrefix = world.pick(['n', 'n', 'p']);
     const headStartMs = returnTiming === 'before' ? world.between(200, 2000) : 0;
-    const needsFlag = returnTiming !== 'after' || this.strays.some(predatesCensus) || world.chance(0.5);
+    const needsFlag = returnTiming !== 'after' || world.chance(0.5);
     const replaces = needsFlag ? this.strays.slice(0, 1).flatMap(({ lastMap }) => lastMap?.lineage?.cluster ?? []) : [];
     site.replaceCluster({ nodePrefix, replaces, afterMs: headStartMs });
     for (const node of oldCluster.nodes) node.name = `old-${node.id}`;
@@ -96,11 +93,7 @@ export class OldMachines {
     const { site } = this;
     if (this.withdrawnNames.has(from) && site.clients.includes(to))
       site.world.fail(new Violation('stray', `${from} responds to ${to} on ${subject}`));
-    // Release 0.3 knows no census.
-    return (
-      !subject.includes('.census') ||
-      !this.strays.some((node) => predatesCensus(node) && [from, to].includes(node.name))
-    );
+    return true;
   }
 
   private startStrays(): void {
@@ -121,7 +114,6 @@ export class OldMachines {
     run.countMistake(2 * returnedReplicas.length > replicas.length ? 'stray-majority' : 'stray-minority');
     if (maps.some(({ epoch }) => epoch > cluster.map.epoch)) run.countMistake('stray-higher-epoch');
     if (maps.some((map) => generationOf(map) > generationOf(cluster.map))) run.countMistake('stray-later-generation');
-    if (strays.some(predatesCensus)) run.countMistake('stray-level-15');
   }
 
   /** Starts the machines that return after the founding. Returns true once they have run for a while. */
@@ -129,7 +121,7 @@ export class OldMachines {
     const { site, strays } = this;
     const { cluster, world } = site;
     if (this.returnedAtMs !== undefined) return world.nowMs > this.returnedAtMs + 3000;
-    if (this.returnTiming !== 'after' || cluster.map.level !== newestFeatureLevel) return false;
+    if (this.returnTiming !== 'after' || cluster.clusterChecks.map === undefined) return false;
     const isWorking =
       site.isUndisturbed(world.nowMs, world.nowMs + discoveryMs) &&
       cluster.leaderOf(systemShardId) !== undefined &&
@@ -137,7 +129,7 @@ export class OldMachines {
     // Without `--replace-cluster`, a node that starts empty could join a stray that serves.
     if (!isWorking && cluster.nodes.some(({ replacedClusters }) => replacedClusters.length === 0)) return false;
     this.startStrays();
-    if (!isWorking || strays.some(predatesCensus)) return false;
+    if (!isWorking) return false;
     for (const { name } of strays) this.withdrawnNames.add(name);
     await world.sleep(discoveryMs);
     return false;
@@ -149,12 +141,12 @@ export class OldMachines {
     const findServing = (): string | undefined => {
       const leader = oldCluster.leaderOf(systemShardId);
       if (leader !== undefined) oldCluster.kill(leader, false);
-      const servingStray = strays.find((node) => node.isServing && !predatesCensus(node));
+      const servingStray = strays.find((node) => node.isServing);
       return servingStray && `${servingStray.name} has not withdrawn`;
     };
     await finalChecks.until(findServing, maxWithdrawalMs, 'stray');
     await run.world.runUntil(run.world.nowMs + discoveryMs);
-    for (const node of strays.filter((stray) => stray.isUp && !predatesCensus(stray))) {
+    for (const node of strays.filter((stray) => stray.isUp)) {
       this.withdrawnNames.add(node.name);
       this.checksums.set(node, node.machine.checksum);
       run.countMistake('stray-withdrawn');

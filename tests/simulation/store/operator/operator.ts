@@ -151,7 +151,7 @@ export class Operator {
       case 'new-cluster':
         return this.newCluster();
       case 'take-images':
-        this.rollBack = site.lineageSinceMs < site.world.nowMs ? site.takeImages() : undefined;
+        this.rollBack = site.takeImages();
         return this.rollBack !== undefined;
       case 'roll-back':
         if (this.rollBack?.() !== true) return false;
@@ -169,11 +169,9 @@ export class Operator {
   }
 
   private drawNewSettings(name: string): RequestedBucketSettings {
-    const { run, site } = this;
+    const { run } = this;
     const isOrdered =
-      run.has('mirror') && name === 'a'
-        ? run.isMirrorOrdered
-        : run.has('ordered') && site.lineageSinceMs <= run.world.nowMs && run.world.chance(0.8);
+      run.has('mirror') && name === 'a' ? run.isMirrorOrdered : run.has('ordered') && run.world.chance(0.8);
     return { ...this.drawSettings(isOrdered), ...(isOrdered && { ordered: true }) };
   }
 
@@ -363,7 +361,6 @@ export class Operator {
 
   private async newCluster(): Promise<boolean> {
     const { site, run } = this;
-    if (site.lineageSinceMs > run.world.nowMs) return false;
     if (run.has('old-machines')) {
       const oldMachines = new OldMachines(run, site);
       this.oldMachines = oldMachines;

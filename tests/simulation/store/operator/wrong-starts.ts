@@ -32,12 +32,9 @@ export async function startDuplicate(
   const { host } = node;
   // A node that is silent may be replaced.
   if (host === undefined || !site.isUndisturbed(world.nowMs, world.nowMs + duplicateDetectionMs)) return false;
-  const startedMs = world.nowMs;
   const duplicate = cluster.addDuplicate(node, mistake === 'clone' ? 'cloned' : 'empty');
   await world.sleep(world.pick([0, 200]));
   await expectRefusal(site, duplicate, 'duplicate');
-  // When the faults end, the run itself restarts the nodes that it has not upgraded yet.
-  if (node.host !== host && !site.isUndisturbed(startedMs)) return false;
   const { incarnation } = host.status;
   const misledPeer = cluster.members.find(
     (peer) => (peer.cluster?.failureDetector.member(node.id)?.incarnation ?? 0) > incarnation,

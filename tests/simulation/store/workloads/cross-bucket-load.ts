@@ -9,7 +9,7 @@
  * 4. Nothing that a login allows is denied.
  * 5. A program that repeats its own transaction with another key first is refused.
  */
-import { isRingraftError, messageOf, supports } from '../../../../src/base/index.js';
+import { isRingraftError, messageOf } from '../../../../src/base/index.js';
 import type { TransactionRequest } from '../../../../src/client/core/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { CheckedCall, validateValue } from '../checkers/reads.js';
@@ -103,8 +103,7 @@ export class CrossBucketLoad {
         });
       };
       const repeat = async (otherProgram: ClientProgram): Promise<string> => {
-        const mayReverse = otherProgram === program && supports(this.run.firstLevel, 'requestAnchors');
-        const response = mayReverse ? sendReversed() : send(otherProgram);
+        const response = otherProgram === program ? sendReversed() : send(otherProgram);
         return JSON.stringify(await response.finally(() => this.writes.recordAttempt(writes)));
       };
       if (requestId !== undefined)

@@ -7,7 +7,7 @@
  * 3. An acknowledged delete or purge has removed the key, and a purge of the stream the versions that it covers.
  * 4. After the faults, its watch catches up.
  */
-import { isRingraftError, supports } from '../../../../src/base/index.js';
+import { isRingraftError } from '../../../../src/base/index.js';
 import { Mark } from '../../../../src/protocol/wire/index.js';
 import type { FinalChecks } from '../checkers/final-checks.js';
 import { JetStreamView, validateEntry } from '../checkers/jetstream-view.js';
@@ -153,8 +153,7 @@ export class JetStreamLoad {
   /** A listing ends when nothing is pending. Some clients stop after the announced count, and must have every key by then. */
   private async list(view: JetStreamView): Promise<void> {
     const { site, fromMs, era } = view.call;
-    const mayLackPin = (): boolean =>
-      era?.bucket.ordered === true && (!supports(this.run.firstLevel, 'pinnedListings') || site.pinLostAtMs >= fromMs);
+    const mayLackPin = (): boolean => era?.bucket.ordered === true && site.pinLostAtMs >= fromMs;
     await this.consume(view, ({ pendingCount, deliveredCount, announcedCount }) => {
       if (deliveredCount === announcedCount && !mayLackPin()) view.checkKeys();
       return pendingCount > 0;
@@ -162,10 +161,10 @@ export class JetStreamLoad {
     view.checkListing();
   }
 
-  /** Watches with one consumer, until that is lost or the program drops it. The next call resumes, if the cluster allows it. */
+  /** Watches with one consumer, until that is lost or the program drops it. The next call resumes. */
   private async watch(): Promise<void> {
     const { program, run } = this;
-    if (this.watchView?.call.era === undefined || program.site.isFeatureBlocked('retainedRemovals'))
+    if (this.watchView?.call.era === undefined)
       this.watchView = new JetStreamView(
         this.newCall('a'),
         'watch',

@@ -1,8 +1,3 @@
-/**
- * A client that makes several puts of one key without waiting, and gives some up almost at once. `write-load.ts` checks
- * each put alone. This file checks that none takes effect after a later one.
- */
-import { supports } from '../../../../src/base/index.js';
 import { CheckedCall } from '../checkers/reads.js';
 import { describeVersion } from '../oracle/oracle.js';
 import { type ClientProgram, ignoreClientError } from '../program.js';
@@ -37,7 +32,6 @@ export class OverlapLoad {
   }
 
   checkFinalState(): void {
-    if (!supports(this.run.firstLevel, 'callOrder')) return;
     const positions = new Map<string | undefined, number>(this.puts.map(({ value }, index) => [value, index]));
     for (const [position, { call, key, value }] of this.puts.entries()) {
       call.check('call-order', ({ oracle }) => {

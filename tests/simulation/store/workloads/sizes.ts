@@ -15,12 +15,12 @@ import type { StoreRun } from '../run.js';
 const slackBytes = 8;
 
 function validateItem(callWindow: CallWindow, { key: name, revision, valueBytes }: ScanItem): string | undefined {
-  const { site, oracle, fromMs } = callWindow;
+  const { oracle, fromMs } = callWindow;
   const key = name.toString();
   const versions = oracle.versionsSince(key, fromMs);
   const value = versions.find((version) => version.revision === revision)?.value;
   if (value === undefined) return `${key} is counted at revision ${revision}, but had ${versions.map(describeVersion)}`;
-  if (valueBytes === undefined) return site.beganWithoutLineage ? undefined : `${key} has no size`;
+  if (valueBytes === undefined) return `${key} has no size`;
   const extraBytes = valueBytes - Buffer.byteLength(value);
   const hasVersions = oracle.settingsHistory.some(({ ordered, history = 1 }) => ordered === true || history > 1);
   // A restored record has the versions that it had in the backup.

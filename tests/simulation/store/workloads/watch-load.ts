@@ -21,8 +21,6 @@ export class StoreWatchLoad {
   private readonly localCopy = new Map<string, string>();
   private readonly revisions = new Map<string, number>();
   private since: string | undefined;
-  /** The timeline and the arrival time of the last page, which a node may have sent a little earlier. */
-  private lastPage = { timelines: 1, atMs: 0 };
   private isStopped = false;
   /** The time of its last request that found it caught up, in a settled bucket. */
   caughtUpAtMs = 0;
@@ -55,34 +53,22 @@ export class StoreWatchLoad {
     this.isStopped = true;
   }
 
-  get isRefused(): boolean {
-    return this.filter !== undefined && this.program.site.isFeatureBlocked('wildcardFilters');
-  }
-
   /** The number of times that the site has lost its history other than by a forced recovery. */
   private get rollbacks(): number {
     const { timelines, lostTimelines } = this.program.site;
     return timelines.length - lostTimelines.length;
   }
 
-  /**
-   * Whether its history was lost while it may have had a token of release 0.2, which identifies no history. A plain
-   * revision identifies none either, but a bucket that has leapt past it must reset the watcher.
-   */
+  /** A plain revision identifies no history, but a bucket that has leapt past it must reset the watcher. */
   private get lacksLineageProtection(): boolean {
-    const { beganWithoutLineage, lineageSinceMs, timelines, eras } = this.program.site;
-    if (this.plainResume !== undefined && this.plainResume.call.era === undefined) {
-      const floor = eras.currentOf(this.bucket)?.oracle.sequence.floor ?? 0;
-      if (floor <= Number(this.since) || this.plainResume.rollbacks !== this.rollbacks) return true;
-    }
-    return (
-      beganWithoutLineage && this.lastPage.atMs < lineageSinceMs + 4000 && this.lastPage.timelines < timelines.length
-    );
+    if (this.plainResume === undefined || this.plainResume.call.era !== undefined) return false;
+    const floor = this.program.site.eras.currentOf(this.bucket)?.oracle.sequence.floor ?? 0;
+    return floor <= Number(this.since) || this.plainResume.rollbacks !== this.rollbacks;
   }
 
   private async watchOnce(): Promise<void> {
     const { program, bucket, prefix, run } = this;
-    const { site, clock } = program;
+    const { clock } = program;
     const revision =
       this.plainResume === undefined && program.between(0, 1) === 0 ? this.orderCheck.dropToken() : undefined;
     if (revision !== undefined) {
@@ -92,7 +78,6 @@ export class StoreWatchLoad {
     if (run.isLoadRunning && program.between(0, 2) === 0) await pause(clock, program.pick([300, 3000, 9000]));
     if (this.lacksLineageProtection) {
       this.resetCopy();
-      this.lastPage = { timelines: site.timelines.length, atMs: site.world.nowMs };
     }
     const startCall = this.newCall();
     if (this.since === undefined) this.orderCheck.begin(startCall);
@@ -163,7 +148,6 @@ export class StoreWatchLoad {
     // A node without a leader returns the position that it was given.
     if (page.since !== this.since) this.plainResume = undefined;
     this.since = page.since;
-    this.lastPage = { timelines: site.timelines.length, atMs: site.world.nowMs };
     const call = isCaughtUp ? calls.get(confirms) : undefined;
     if (call?.era === undefined) return;
     call.check('watch', (callWindow) => validateListing(callWindow, this.localCopy, this.selects));

@@ -223,8 +223,7 @@ export class StoreWorkloads implements Workload {
     const { nowMs } = run.world;
     await finalChecks.until(() => {
       const laggingWatcher = this.watches.find(
-        ({ caughtUpAtMs, isRefused, program, bucket }) =>
-          caughtUpAtMs < nowMs && !isRefused && program.site.eras.currentOf(bucket),
+        ({ caughtUpAtMs, program, bucket }) => caughtUpAtMs < nowMs && program.site.eras.currentOf(bucket),
       );
       return (
         laggingWatcher && `the watcher of ${laggingWatcher.program.name} in ${laggingWatcher.bucket} has not caught up`

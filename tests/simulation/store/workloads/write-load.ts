@@ -388,9 +388,6 @@ export class WriteLoad {
         successor,
         timelineCount = Number.POSITIVE_INFINITY,
       } = write;
-      // A cluster of release 0.5 or older keeps the request id only in the first bucket.
-      if (primaryWrite && primaryWrite.call.era === undefined && !supports(this.run.firstLevel, 'requestAnchors'))
-        continue;
       const appliedIn = (oracle: BucketOracle): readonly number[] =>
         [...values].map(([key, value]) => timesApplied(oracle, key, value));
       const describeOutcome = (appliedCounts: readonly number[]): string => {

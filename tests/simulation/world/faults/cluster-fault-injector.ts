@@ -160,23 +160,20 @@ export class ClusterFaultInjector {
     }
   }
 
-  /**
-   * Upgrades a node: it stops or crashes, and returns with the newest version. Some upgrades hold the feature level
-   * meanwhile.
-   */
-  private upgrade(drawnNode: SimNode, { strength }: SimFault): (() => void) | undefined {
-    const node = drawnNode.isOld ? drawnNode : this.deps.cluster.nodes.find(({ isOld, isUp }) => isOld && isUp);
-    if (node?.process?.isPaused !== false) return undefined;
-    const holdsLevel = strength < 0.2;
-    if (holdsLevel) this.deps.sendCommand({ op: 'settings', set: { level: 1 } });
+  /** Ends an upgrade: the operator lets the feature level rise, at times while a node stops or crashes. */
+  private upgrade(node: SimNode, { strength }: SimFault): (() => void) | undefined {
+    const { cluster, sendCommand } = this.deps;
+    if (!cluster.map.settings.level) return undefined;
+    const liftHold = (): void => sendCommand({ op: 'settings', set: { level: 0 } });
+    liftHold();
+    if (strength < 0.3 || node.process?.isPaused !== false) return liftHold;
     if (strength < 0.6 && node.host !== undefined)
-      void node.stop().catch((error: unknown) => this.deps.cluster.world.fail(error));
+      void node.stop().catch((error: unknown) => cluster.world.fail(error));
     else node.crash(strength > 0.8);
     return () => {
       if (node.isUp) node.crash(false);
-      node.installVersion(false);
       node.start();
-      if (holdsLevel) this.deps.sendCommand({ op: 'settings', set: { level: 0 } });
+      liftHold();
     };
   }
 

@@ -195,7 +195,7 @@ export class SimServer {
   /** A message from a route names the queue groups that it is for. Returns whether the message had a recipient. */
   private distribute(envelope: Envelope, routedQueues?: readonly string[]): boolean {
     const { network, interests } = this;
-    const { from, sentAtMs, lane, subject, message } = envelope;
+    const { from, lane, subject, message } = envelope;
     const known = this.interestsIn(subject).filter(({ listener }) => network.hasRoute(from, listener.owner.name));
     network.onServerRead(envelope);
     const isRouted = routedQueues !== undefined;
@@ -214,7 +214,6 @@ export class SimServer {
     }
     for (const { listener, client } of recipients.filter((interest) => interests.get(interest) === this)) {
       const to = listener.owner.name;
-      if (sentAtMs <= (network.oldLevelRollbackAtMs.get(to) ?? -1) && network.oldLevelRollbackAtMs.has(from)) continue;
       if (network.intercept({ from, to, lane, message }) && !network.isLinkCut(from, to))
         client.sendMessage(listener, message);
     }

@@ -31,18 +31,18 @@ for (const release of releases) {
       const [released, present] = [await releasedBuild(release), await presentBuild()];
       const nodeArgs = Object.fromEntries(engines.map((type, at) => [`n${at + 1}`, ['--set', `engine.type=${type}`]]));
       const cluster = await startReleasedCluster(t, released, { nodeArgs });
-      const checkFeatures = await storeFeatures(t, cluster, released);
+      const checkFeatures = await storeFeatures(t, cluster, released, { isRolling: false });
       const writer = await connectTo(cluster.nats.url, released);
       t.teardown(() => writer.close());
       const stored = await storeData(writer);
       await untilTrimmed(cluster, writer);
+      await writer.close();
       await Promise.all(cluster.nodeIds.map((id) => cluster.signal(id, signal)));
 
       cluster.kvd = undefined;
       for (const id of cluster.nodeIds) cluster.startNode(id);
       await cluster.untilLed();
-      const reader = await connectTo(cluster.nats.url, released);
-      t.teardown(() => reader.close());
+      const reader = await cluster.client();
       await untilLevel(cluster, reader, present.level);
       t.strictSame(
         await storedDataDifferences(reader, stored),

@@ -19,11 +19,7 @@ function fromPage(pattern: RegExp): string {
 
 export const contract = {
   resendCodes: fromPage(/one of these errors:([^.]+)\./).match(/[A-Z_]+/g) as string[],
-  refusalCodes: fromPage(/refused with one of two codes:\n\n(.+?)\n\n/s).match(/(?<=^\| `)[A-Z_]+/gm) as string[],
   maxResendSpanMs: 60_000 * Number(fromPage(/Never resend a write more than (\d+) minutes/)),
-  sessionField: fromPage(/Beside a body, send the fields `(\w+)`/),
-  requestIdField: fromPage(/Beside a body, send the fields `\w+` and `(\w+)`/),
-  supportHeader: fromPage(/Use a session only once `exists` has returned `([\w-]+)`/),
 };
 
 /** It only ends an attempt that is lost. A shorter one would cause more resends, and no wrong result. */
@@ -42,7 +38,7 @@ export async function attempt(nats: NatsConnection, { subject, body = '', header
   if (message === undefined) return undefined;
   const text = message.string();
   const response = text.startsWith('{') ? JSON.parse(text) : {};
-  return { text, error: response.error ?? response.results?.[0]?.error, headers: message.headers };
+  return { text, error: response.error ?? response.results?.[0]?.error };
 }
 
 export type Protection = { readonly session: string } | { readonly requestId: string };
@@ -50,71 +46,55 @@ export type Protection = { readonly session: string } | { readonly requestId: st
 /** A write in one form of request. */
 export type WriteForm = (key: string, protection: Protection) => PlainRequest;
 
-const fieldsOf = (protection: Protection) =>
-  'session' in protection
-    ? { [contract.sessionField]: protection.session }
-    : { [contract.requestIdField]: protection.requestId };
-
 /** Each adds 1 to the key. */
 export const writeForms = {
   raw: (key, protection) => ({
     subject: `kv.incr.default.${key}`,
     headers: 'session' in protection ? { 'Kv-Session': protection.session } : { 'Kv-Request-Id': protection.requestId },
   }),
-  json: (key, protection) => ({ subject: 'kv.incr.default', body: { key, ...fieldsOf(protection) } }),
+  json: (key, protection) => ({ subject: 'kv.incr.default', body: { key, ...protection } }),
   txn: (key, protection) => ({
     subject: 'kv.txn.default',
     // biome-ignore lint/suspicious/noThenProperty: it is the name of the field
-    body: { then: [{ op: 'incr', key }], ...fieldsOf(protection) },
+    body: { then: [{ op: 'incr', key }], ...protection },
   }),
   batch: (key, protection) => ({
     subject: 'kv.batch.default',
     body:
       'session' in protection
-        ? { ops: [{ op: 'incr', key }], ...fieldsOf(protection) }
-        : { ops: [{ op: 'incr', key, ...fieldsOf(protection) }] },
+        ? { ops: [{ op: 'incr', key }], ...protection }
+        : { ops: [{ op: 'incr', key, ...protection }] },
   }),
 } satisfies Record<string, WriteForm>;
-
-export const isSessionRefusal = (error?: { code: string; message: string; option?: string }): boolean =>
-  contract.refusalCodes.includes(error?.code ?? '') &&
-  (error?.option === 'session' || /^unknown (field|header)/.test(error?.message ?? ''));
 
 export class ContractClient {
   private readonly id = randomBytes(16).toString('base64url');
   private lastSequence = 0;
   private readonly openSequences = new Set<number>();
-  private hasSessions = false;
 
-  constructor(private readonly nats: NatsConnection) {}
+  /** Without a session, each write has a request id. */
+  constructor(
+    private readonly nats: NatsConnection,
+    private readonly usesSession: boolean,
+  ) {}
 
   /**
    * Resolves with the responses that report success. `isLost` is asked after each of them, and may take its time. If it
    * returns true, the client goes on as if that response had never arrived.
    */
   async write(form: WriteForm, key: string, isLost: (responseCount: number) => boolean | Promise<boolean>) {
-    if (!this.hasSessions) {
-      const response = await attempt(this.nats, { subject: `kv.exists.default.${key}` });
-      this.hasSessions ||= response?.headers?.has(contract.supportHeader) === true;
-    }
     const sequence = ++this.lastSequence;
     this.openSequences.add(sequence);
     const requestId = randomUUID();
     const responses: string[] = [];
-    let usesSession = this.hasSessions;
-    let wasAlwaysRefused = true;
     for (const deadlineMs = Date.now() + contract.maxResendSpanMs; Date.now() < deadlineMs;) {
       const session = `${this.id} ${Math.min(...this.openSequences)} ${sequence}`;
-      const response = await attempt(this.nats, form(key, usesSession ? { session } : { requestId }));
-      const isRefused = usesSession && isSessionRefusal(response?.error);
-      wasAlwaysRefused &&= isRefused;
-      if (wasAlwaysRefused) usesSession = false;
-      if (response === undefined || isRefused || contract.resendCodes.includes(response.error?.code))
-        await sleep(pauseMs);
+      const response = await attempt(this.nats, form(key, this.usesSession ? { session } : { requestId }));
+      if (response === undefined || contract.resendCodes.includes(response.error?.code)) await sleep(pauseMs);
       else if (response.error !== undefined) throw new Error(`${key}: ${response.text}`);
       else if (!(await isLost(responses.push(response.text)))) {
         this.openSequences.delete(sequence);
-        return { key, responses, usesSession };
+        return { key, responses };
       }
     }
     throw new Error(`${key}: the outcome is unknown`);

@@ -1,5 +1,5 @@
 /**
- * Goal: where this build differs from release 0.3 on purpose, the steps in CHANGELOG.md give the earlier behaviour.
+ * Goal: where this build differs from a release on purpose, the steps in CHANGELOG.md give the earlier behaviour.
  * `system/client/kv-settings` has the same for `markerTTL`.
  */
 import { readFileSync, writeFileSync } from 'node:fs';

@@ -9,7 +9,6 @@ import { newestFeatureLevel } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { featureLevelOf } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
-import { runKvctl } from './programs.js';
 import type { Build } from './releases.js';
 import { until, untilHealthy } from './replacement.js';
 
@@ -20,11 +19,6 @@ export const untilLevel = (cluster: TestCluster, client: RingraftClient, expecte
     const level = await currentLevel(client);
     return level === expectedLevel ? undefined : `it is ${level}`;
   });
-
-async function kvctl(cluster: TestCluster, build: Build, ...args: string[]) {
-  const { code, stdout, stderr } = await runKvctl(build, cluster, ['--timeout', '60s', ...args]);
-  return { code, text: `${stdout}${stderr}` };
-}
 
 type Builds = { readonly released: Build; readonly present: Build };
 
@@ -40,8 +34,8 @@ export async function checkReleaseIsRefused(
   await cluster.signal('n3', 'SIGTERM');
   cluster.kvd = released.kvd;
   const refusedNode = cluster.startNode('n3');
-  t.not(await refusedNode.exited, 0, 'a released kvd does not start on the directory');
-  t.match(refusedNode.log.join(''), 'has data format');
+  t.equal(await refusedNode.exited, 1, 'a released kvd does not start on the directory');
+  t.match(refusedNode.log.join(''), `has data format ${present.level}`);
 
   const joiningNode = cluster.joinNode('n4');
   // It exits when it is refused, which is no crash.
@@ -59,18 +53,8 @@ export async function checkReleaseIsRefused(
 
   renameSync(directory, `${directory} of before`);
   const emptiedNode = cluster.startNode('n3');
-  if (released.name === '0.1') {
-    // Release 0.1 knows no levels, and runs without replicas.
-    await until('kvctl cluster status names the released node', cluster, async () => {
-      const { code, text } = await kvctl(cluster, present, 'cluster', 'status');
-      return code === 1 && /^problem: .*\bn3\b.*\blevel\b/m.test(text) ? undefined : text;
-    });
-    await cluster.signal('n3', 'SIGTERM');
-  } else {
-    t.equal(await emptiedNode.exited, 2, 'nor does it start on an empty directory');
-    const reason = `has feature level ${present.level}, (this kvd speaks|but this kvd supports only) ${released.level}`;
-    t.match(emptiedNode.log.join(''), new RegExp(reason));
-  }
+  t.equal(await emptiedNode.exited, 2, 'nor does it start on an empty directory');
+  t.match(emptiedNode.log.join(''), `has feature level ${present.level}, but this kvd supports only ${released.level}`);
   rmSync(directory, { recursive: true });
   renameSync(`${directory} of before`, directory);
   cluster.kvd = undefined;

@@ -4,9 +4,8 @@
  */
 import { connect, headers } from 'nats';
 import t from '#tap';
-import { supports } from '../../src/base/index.js';
 import { nodeHeader } from '../../src/protocol/wire/index.js';
-import { presentBuild, releasedBuild, releases } from './releases.js';
+import { lastRelease, presentBuild, releasedBuild } from './releases.js';
 import { UpgradeSite } from './site.js';
 
 type WatchPage = {
@@ -17,45 +16,43 @@ type WatchPage = {
 
 const keys = Array.from({ length: 24 }, (_, index) => `watched-${index}`);
 
-for (const release of releases.filter(({ level }) => supports(level, 'watches'))) {
-  t.test(`watches work between nodes of release ${release.version} and this build`, async (t) => {
-    const site = await UpgradeSite.start(t, await releasedBuild(release));
-    const { cluster, client } = site;
-    // New ordered buckets are spread over the shards.
-    const orderedBuckets = supports(release.level, 'orderedBuckets') ? ['first', 'second', 'third'] : [];
-    for (const bucket of orderedBuckets) await site.output('bucket', 'create', bucket, '--ordered');
-    await site.replaceNodes(['n1'], await presentBuild());
-    await cluster.untilLed(({ leaders }) => cluster.nodeIds.every((id) => leaders.some((leader) => leader === id)));
-    const nats = await connect({ servers: cluster.nats.url });
-    t.teardown(() => nats.close());
+t.test(`watches work between nodes of release ${lastRelease.version} and this build`, async (t) => {
+  const site = await UpgradeSite.start(t, await releasedBuild(lastRelease));
+  const { cluster, client } = site;
+  // New ordered buckets are spread over the shards.
+  const orderedBuckets = ['first', 'second', 'third'];
+  for (const bucket of orderedBuckets) await site.output('bucket', 'create', bucket, '--kind=ordered');
+  await site.replaceNodes(['n1'], await presentBuild());
+  await cluster.untilLed(({ leaders }) => cluster.nodeIds.every((id) => leaders.some((leader) => leader === id)));
+  const nats = await connect({ servers: cluster.nats.url });
+  t.teardown(() => nats.close());
 
-    async function nextPage(bucket: string, node: string, since?: string): Promise<WatchPage> {
-      const nodeHeaders = headers();
-      nodeHeaders.set(nodeHeader, node);
-      const body = JSON.stringify({ prefix: 'watched-', since });
-      return (await nats.request(`kv.watch-at.${bucket}`, body, { headers: nodeHeaders, timeout: 60_000 })).json();
-    }
+  async function nextPage(bucket: string, node: string, since?: string): Promise<WatchPage> {
+    const nodeHeaders = headers();
+    nodeHeaders.set(nodeHeader, node);
+    const body = JSON.stringify({ prefix: 'watched-', since });
+    return (await nats.request(`kv.watch-at.${bucket}`, body, { headers: nodeHeaders, timeout: 60_000 })).json();
+  }
 
-    async function valuesAfter(bucket: string, node: string, firstToken: string): Promise<Record<string, string>> {
-      const values: Record<string, string> = {};
-      for (let since = firstToken; Object.keys(values).length < keys.length;) {
-        const page = await nextPage(bucket, node, since);
-        for (const { key, value } of page.events) values[key] = value;
-        since = page.since;
-      }
-      return values;
+  async function valuesAfter(bucket: string, node: string, firstToken: string): Promise<Record<string, string>> {
+    const values: Record<string, string> = {};
+    for (let since = firstToken; Object.keys(values).length < keys.length;) {
+      const page = await nextPage(bucket, node, since);
+      for (const { key, value } of page.events) values[key] = value;
+      since = page.since;
     }
+    return values;
+  }
 
-    for (const bucket of ['default', ...orderedBuckets]) {
-      const { since } = await nextPage(bucket, 'n2');
-      const watchers = cluster.nodeIds.map((node) => valuesAfter(bucket, node, since));
-      for (const key of keys) await client.put(bucket, key, key);
-      const written = Object.fromEntries(keys.map((key) => [key, key]));
-      t.strictSame(
-        await Promise.all(watchers),
-        [written, written, written],
-        `every node reports the writes to ${bucket}`,
-      );
-    }
-  });
-}
+  for (const bucket of ['default', ...orderedBuckets]) {
+    const { since } = await nextPage(bucket, 'n2');
+    const watchers = cluster.nodeIds.map((node) => valuesAfter(bucket, node, since));
+    for (const key of keys) await client.put(bucket, key, key);
+    const written = Object.fromEntries(keys.map((key) => [key, key]));
+    t.strictSame(
+      await Promise.all(watchers),
+      [written, written, written],
+      `every node reports the writes to ${bucket}`,
+    );
+  }
+});

@@ -1,21 +1,17 @@
-/** Goal: `kvctl move-in` never takes a cluster for JetStream, whichever of the two is of a release. */
+/** Goal: `kvctl move-in` never takes a cluster for JetStream, whichever of the two is of the last release. */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import t from '#tap';
-import { supports } from '../../src/base/index.js';
 import { readyCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';
 import { untilLevel } from './feature-level.js';
-import { presentBuild, releasedBuild, releases } from './releases.js';
+import { lastRelease, presentBuild, releasedBuild } from './releases.js';
 
-const present = await presentBuild();
-const releasedBuilds = await Promise.all(
-  releases.filter(({ level }) => supports(level, 'orderedBuckets')).map(releasedBuild),
-);
-const pairs = releasedBuilds.flatMap((released) => [
+const [released, present] = [await releasedBuild(lastRelease), await presentBuild()];
+const pairs = [
   { tool: released, nodes: present },
   { tool: present, nodes: released },
-]);
+];
 
 for (const { tool, nodes } of pairs) {
   t.test(`kvctl of ${tool.name} is refused without --from, with nodes of ${nodes.name}`, async (t) => {
@@ -24,7 +20,7 @@ for (const { tool, nodes } of pairs) {
     const client = await cluster.client();
     await untilLevel(cluster, client, nodes.level);
     await until('the node serves', () => cluster.logOf('n1').includes('served without a domain'));
-    for (const name of ['prepared', 'used']) await cluster.output('bucket', 'create', name, '--ordered');
+    for (const name of ['prepared', 'used']) await cluster.output('bucket', 'create', name, '--kind=ordered');
     for (const name of ['used', 'other']) await client.put(name, 'a', 'x');
     const before = (await client.map()).map.buckets;
     // Unless they are refused, all of these report `equal`: the first two without having copied anything.

@@ -12,13 +12,11 @@ const importFrom = ({ root }: Build, path: string) => import(pathToFileURL(join(
 /** What a program gets from `import 'ringraft'`. Release 0.1 has no library. */
 export const libraryOf = (build: Build): Promise<typeof library> => importFrom(build, 'lib/index.js');
 
-/** Wires kvctl as the build's `cli/main.ts` does, for a cluster that the arguments name. */
+/** Wires kvctl as the build's `cli/main.ts` does, for a cluster that the arguments name. Release 0.1 is wired otherwise. */
 async function programOf(build: Build): Promise<KvctlProgram> {
   const { version } = JSON.parse(readFileSync(join(build.root, 'package.json'), 'utf8'));
   const { run } = await importModule(build, 'cli', 'run.js');
-  const adapters = await (build.name === '0.1'
-    ? importModule(build, 'cli', 'connect.js')
-    : importModule(build, 'connection'));
+  const adapters = await importModule(build, 'connection');
   return (args, io) => run(args, io, { ...adapters, connectApplication: adapters.connectForChanges, version });
 }
 

@@ -1,6 +1,5 @@
-/** Plain requests and kvctl commands that releases after 0.1 added. */
+/** Plain requests and kvctl commands for history, indexes, leases, transactions, and leaderless and ordered buckets. */
 import type { NatsConnection } from 'nats';
-import { supports } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { headingOf, jsonIn, maskKeyResponse, maskState } from './comparison.js';
@@ -15,8 +14,6 @@ type FeatureRecordingDeps = {
   readonly client: RingraftClient;
   readonly connection: NatsConnection;
   readonly build: Build;
-  /** The feature level of the release whose features are used. */
-  readonly level: number;
 };
 
 const buckets = [
@@ -61,8 +58,8 @@ const keyCommands = [
 /** Their fields, headings and exit codes are compared. */
 const stateCommands = ['node ready --wait', 'shard split 99', 'cluster grow-shards 2', 'mirror status'];
 
-/** The commands on keys that release 0.3 added. */
-const laterKeyCommands = [
+/** The commands on ordered buckets, filters and edits. */
+const orderedCommands = [
   '-b Ordered put order.1.open a --ttl 1h',
   '-b Ordered put order.1.open b --keep-ttl',
   '-b Ordered ttl order.1.open',
@@ -72,7 +69,7 @@ const laterKeyCommands = [
   '-b Ordered get --prefix order.2',
   '-b Ordered del order.2.paid --purge',
   '-b Ordered history order.2.paid',
-  'bucket create Ordered --ordered --history 3 --if-missing',
+  'bucket create Ordered --kind ordered --history 3 --if-missing',
   'bucket config Ordered --description steps',
   'bucket info Ordered',
   '-b members edit shapes [{"op":"add","members":["round","square"]}]',
@@ -132,10 +129,9 @@ async function recordRequests(requests: RequestRecorder): Promise<void> {
   await requests.json('enable', { key: 'sizes' }, 'members');
 }
 
-/** Release 0.3 added these. */
-async function recordLaterFeatures(deps: FeatureRecordingDeps, recording: Recording): Promise<void> {
+async function recordOrdered(deps: FeatureRecordingDeps, recording: Recording): Promise<void> {
   await sendAdminCommand(deps.client, { op: 'createBucket', name: 'Ordered', ordered: true, history: 3 });
-  await recordCommands(deps, recording, laterKeyCommands);
+  await recordCommands(deps, recording, orderedCommands);
   const requests = new RequestRecorder(deps.connection, recording, deps.build, 'Ordered');
   await requests.json('put', { key: 'order.1.open', value: 'd', keepTtl: true });
   await requests.json('scan', { filter: 'order.>', snapshot: true });
@@ -151,6 +147,6 @@ export async function recordFeatures(deps: FeatureRecordingDeps, recording: Reco
   for (const bucket of buckets) await sendAdminCommand(deps.client, { op: 'createBucket', ...bucket });
   await recordCommands(deps, recording, [...keyCommands, ...stateCommands]);
   await recordRequests(new RequestRecorder(deps.connection, recording, deps.build, 'records'));
-  if (supports(deps.level, 'orderedBuckets')) await recordLaterFeatures(deps, recording);
+  await recordOrdered(deps, recording);
   for (const { name } of buckets) await sendAdminCommand(deps.client, { op: 'removeBucket', name });
 }

@@ -13,8 +13,7 @@ import { Recording } from './recording.js';
 import type { Build } from './releases.js';
 import { sendAdminCommand } from './stored-data.js';
 
-/** `build` has the programs, which use only the features of `level`. */
-export async function recordResponses(cluster: TestCluster, build: Build, level = build.level): Promise<Recording> {
+export async function recordResponses(cluster: TestCluster, build: Build): Promise<Recording> {
   const recording = new Recording();
   const { url } = cluster.nats;
   const client = await connectTo(url, build);
@@ -30,7 +29,7 @@ export async function recordResponses(cluster: TestCluster, build: Build, level 
       await record(bucket);
       await sendAdminCommand(client, { op: 'removeBucket', name: bucket });
     }
-    if (build.name !== '0.1') await recordFeatures({ cluster, client, connection, build, level }, recording);
+    await recordFeatures({ cluster, client, connection, build }, recording);
   } finally {
     await connection.close();
     await client.close();

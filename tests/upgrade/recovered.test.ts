@@ -5,20 +5,17 @@
  */
 import { join } from 'node:path';
 import t from '#tap';
-import { supports } from '../../src/base/index.js';
-import { TestCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';
 import { untilLevel } from './feature-level.js';
 import { connectPrograms } from './features/feature.js';
-import { presentBuild, releasedBuild, releases } from './releases.js';
+import { startRelease } from './released-cluster.js';
+import { isAtLeast, presentBuild, releasedBuild, releases } from './releases.js';
 
-for (const release of releases.filter(({ level }) => supports(level, 'forcedRecovery'))) {
+for (const release of releases.filter((each) => isAtLeast(each, '0.3'))) {
   t.test(`a cluster that release ${release.version} recovered by force is upgraded`, async (t) => {
     const [released, present] = [await releasedBuild(release), await presentBuild()];
-    const cluster = await TestCluster.start({ kvd: released.kvd, shards: 1, inProcess: ['n1'] });
-    t.teardown(() => cluster.stop());
-    await cluster.untilSettled();
-    const { client, kvctl } = await connectPrograms(t, cluster, released);
+    const cluster = await startRelease(t, released, { shards: 1, inProcess: ['n1'] });
+    const { client, kvctl, close } = await connectPrograms(t, cluster, released);
     await client.put('default', 'greeting', 'hello');
     await until('the survivor has applied every entry', async () => {
       const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
@@ -33,15 +30,17 @@ for (const release of releases.filter(({ level }) => supports(level, 'forcedReco
     const { recovery } = (await client.map()).map;
     t.has(recovery, { generation: 1 });
 
+    await close();
     await cluster.signal('n1', 'SIGKILL');
     cluster.kvd = undefined;
     cluster.startNode('n1');
     await cluster.untilLed();
-    await untilLevel(cluster, client, present.level);
-    t.strictSame((await client.map()).map.recovery, recovery, 'the map still records the recovery');
+    const reader = await cluster.client();
+    await untilLevel(cluster, reader, present.level);
+    t.strictSame((await reader.map()).map.recovery, recovery, 'the map still records the recovery');
     t.equal(await cluster.startNode('n2').exited, 2, 'a lost node does not start with its old data');
     t.match(cluster.logOf('n2'), 'was recovered without n2');
-    const entry = await client.get('default', 'greeting');
+    const entry = await reader.get('default', 'greeting');
     t.strictSame([String(entry?.value), entry?.revision], ['recovered', revision], 'the last write is there');
     await cluster.output('backup', 'restore', salvage, 'default', '--as', 'salvaged');
     t.equal(await cluster.output('-b', 'salvaged', 'get', 'greeting'), 'hello', 'the backup at level one is restored');

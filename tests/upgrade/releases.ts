@@ -1,10 +1,10 @@
 /**
- * The releases of Ringraft, and builds of them from this repository's history. Existing programs and data were made with these
- * builds, so the upgrade tests compare today's build with them.
+ * The releases of Ringraft, and builds of them from this repository's history. Today's build must open the data of
+ * all of them, and work with the programs and nodes of the last one.
  */
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { newestFeatureLevel, packageRoot, supports } from '../../src/base/index.js';
+import { newestFeatureLevel, packageRoot } from '../../src/base/index.js';
 import { buildRelease } from './release-builder.js';
 
 export type Release = {
@@ -24,13 +24,19 @@ export const releases = [
   { version: '0.6', commit: '1aea0462695a6f0ea136d4a205675e0a49ba3de5', level: 18 },
 ] as const satisfies readonly Release[];
 
-/** CI upgrades this release node by node. For the earlier ones, the long tier does that. */
+/** The only release whose clients, kvctl and nodes work with this build. The others are built only to write data. */
 export const lastRelease = releases.at(-1) as Release;
-export const earlierReleases = releases.slice(0, -1);
+
+export const releaseOf = (version: Release['version']): Release =>
+  releases.find((release) => release.version === version) as Release;
+
+/** Whether the release or build is that version or a later one. */
+export const isAtLeast = ({ level }: Pick<Release, 'level'>, version: Release['version']): boolean =>
+  level >= releaseOf(version).level;
 
 /** The settings under which every node leads some shards, whatever the load. Before release 0.4 they always did. */
-export const spreadLeaders = ({ level }: Pick<Release, 'level'>): object =>
-  supports(level, 'packedLeaders') ? { management: { leaders: 'spread' } } : {};
+export const spreadLeaders = (release: Pick<Release, 'level'>): object =>
+  isAtLeast(release, '0.4') ? { management: { leaders: 'spread' } } : {};
 
 /** A whole build of Ringraft. */
 export type Build = {

@@ -12,14 +12,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect, type NatsConnection, nkeyAuthenticator } from 'nats';
 import t, { type Test } from '#tap';
-import { supports } from '../../src/base/index.js';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { runProgram } from '../support/cluster.js';
 import { kvctl } from '../support/kvctl.js';
 import { findNatsBinary } from '../support/nats/nats-server.js';
 import { freePortWithLeaf } from '../support/real-cluster/secure-cluster.js';
 import { until } from '../support/until.js';
-import { presentBuild, type Release, releasedBuild, releases } from './releases.js';
+import { isAtLeast, presentBuild, type Release, releasedBuild, releases } from './releases.js';
 
 /** Returns `permitted`, or the server's error for a message to the subject. */
 async function verdict(user: NatsConnection, subject: string): Promise<string> {
@@ -91,7 +90,7 @@ async function refreshRights(t: Test, release: Release): Promise<void> {
   const shop = await client('app-shop');
   const ofBoth = 'kv.txn.+.orders.stock';
   const withForeign = ['kv.txn.+.orders.payroll', 'kv.txn.+.carts.orders.+.web.*.>', `${ofBoth}.users`];
-  const hasWildcards = !supports(release.level, 'scopedTransactions');
+  const hasWildcards = !isAtLeast(release, '0.3');
   t.equal(await verdict(shop, ofBoth), hasWildcards ? 'PERMISSIONS_VIOLATION' : 'permitted', ofBoth);
   t.equal(await verdict(web, ofBoth), 'PERMISSIONS_VIOLATION', ofBoth);
   for (const subject of withForeign) {

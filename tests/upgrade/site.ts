@@ -1,8 +1,7 @@
-/** A cluster that an operator takes from a release to this build and back, by the advice of docs/operations.md. */
+/** A cluster that an operator takes from the last release to this build and back, by the advice of docs/operations.md. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { packageRoot, supports } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import type { LevelView } from '../../src/protocol/wire/index.js';
 import { allShardsLed, TestCluster } from '../support/cluster.js';
@@ -10,21 +9,8 @@ import { until } from '../support/until.js';
 import { connectTo } from './doors.js';
 import { untilLevel } from './feature-level.js';
 import { runKvctl } from './programs.js';
-import { type Build, type Release, spreadLeaders } from './releases.js';
+import { type Build, spreadLeaders } from './releases.js';
 import { bootstrapBuckets } from './stored-data.js';
-
-/** How a level is held: by a variable of the nodes, or by a command whose last word ends with the level. */
-export type LevelHold = { readonly level: number } & ({ readonly variable: string } | { readonly command: string });
-
-export function adviceFor({ version }: Release): { readonly hold: LevelHold; readonly finish: string } {
-  const page = readFileSync(join(packageRoot(), 'CHANGELOG.md'), 'utf8');
-  const row = page.split('\n').find((line) => line.startsWith(`| ${version} |`)) ?? '';
-  const [, , holdAdvice = '', finish = ''] = row.split('|').map((cell) => cell.trim());
-  const [, variable, command, level] = /^(?:set `(\w+)=|run `kvctl (.+=))(\d+)`/.exec(holdAdvice) ?? [];
-  if (variable !== undefined) return { hold: { variable, level: Number(level) }, finish };
-  if (command !== undefined) return { hold: { command, level: Number(level) }, finish };
-  throw new Error(`CHANGELOG.md does not say how to keep the way back to ${version} open`);
-}
 
 /** A delete removes only the values that its node has seen, and a put that was sent twice has left one on two nodes. */
 const deleteLeaderless = (client: RingraftClient, bucket: string, key: string): Promise<true> =>
@@ -41,20 +27,17 @@ export class UpgradeSite {
   private constructor(
     readonly cluster: TestCluster,
     readonly client: RingraftClient,
-    /** The environment of the nodes that are started from now on. */
-    readonly environment: Record<string, string>,
   ) {}
 
   static async start(t: Test, released: Build): Promise<UpgradeSite> {
-    const environment = {};
     // Otherwise the recorded responses would depend on the load of the machine.
     const settings = { ...spreadLeaders(released), buckets: [...bootstrapBuckets, { name: 'other', id: 4 }] };
-    const cluster = await TestCluster.start({ kvd: released.kvd, shards: 3, settings, environment, inProcess: true });
+    const cluster = await TestCluster.start({ kvd: released.kvd, shards: 3, settings, inProcess: true });
     t.teardown(() => cluster.stop());
-    const site = new UpgradeSite(cluster, await cluster.client(), environment);
+    const site = new UpgradeSite(cluster, await cluster.client());
     await site.untilLevel(released.level);
-    if (supports(released.level, 'leaderlessBuckets')) await site.addBucket('carts', '--mode=leaderless');
-    if (supports(released.level, 'history')) await site.addBucket('versions', '--history=3');
+    await site.addBucket('carts', '--kind=leaderless');
+    await site.addBucket('versions', '--history=3');
     return site;
   }
 
@@ -83,11 +66,6 @@ export class UpgradeSite {
     await this.cluster.untilLed(
       (response) => allShardsLed(response) && ids.every((id) => this.cluster.logOf(id).includes('"serving"')),
     );
-  }
-
-  async holdLevel(hold: LevelHold, build: Build): Promise<void> {
-    if ('variable' in hold) this.environment[hold.variable] = String(hold.level);
-    else await this.kvctl(build, ...`${hold.command}${hold.level}`.split(' '));
   }
 
   untilLevel(expectedLevel: number): Promise<void> {

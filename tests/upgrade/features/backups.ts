@@ -8,10 +8,10 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Test } from 'tap';
-import { supports } from '../../../src/base/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 import { operationTimeoutMs } from '../doors.js';
+import { type Build, isAtLeast } from '../releases.js';
 import {
   type BuildPrograms,
   connectPrograms,
@@ -29,14 +29,13 @@ import { largeBucket } from './value-files.js';
 
 /** Changes between the backups and between the points of the archive. */
 const stagedBucket = 'staged';
-const comparedBuckets = (level: number) => [
+const comparedBuckets = (build: Build) => [
   stagedBucket,
   historyBucket,
   indexedBucket,
   largeBucket,
   ...leaderlessBuckets,
-  ...(supports(level, 'orderedBuckets') ? [orderedBucket] : []),
-  ...(supports(level, 'largeValues') ? mebibyteBuckets : []),
+  ...(isAtLeast(build, '0.3') ? [orderedBucket, ...mebibyteBuckets] : []),
 ];
 
 /** Revisions and digests of the values, by key. A restore writes leaderless values anew, so siblings have no order. */
@@ -88,9 +87,9 @@ async function runArchive(t: Test, { cluster, released }: FeatureSite, directory
 
 export const backups: FeatureScenario = async (t, site) => {
   const { cluster, released } = site;
-  const { level } = released.build;
+  const { build } = released;
   const allContentsOf = (programs: BuildPrograms) =>
-    Promise.all(comparedBuckets(level).map((name) => contentsOf(programs, name)));
+    Promise.all(comparedBuckets(build).map((name) => contentsOf(programs, name)));
   const directory = join(cluster.directory, 'backups');
   const archiveDirectory = join(cluster.directory, 'archive');
   const exportPath = join(cluster.directory, 'export.ndjson.gz');
@@ -118,8 +117,8 @@ export const backups: FeatureScenario = async (t, site) => {
   await released.kvctl('export', '-b', largeBucket, exportPath);
   const exportedLines = await released.kvctl('export', '-b', largeBucket);
 
-  return async (t, present) => {
-    if (supports(level, 'lastBackup')) {
+  return async (t, present, peer) => {
+    if (isAtLeast(build, '0.3')) {
       t.match(await lastBackupOf(present), { location: archiveDirectory }, 'the last good backup is still recorded');
     }
     const spareCluster = await TestCluster.start({
@@ -138,9 +137,9 @@ export const backups: FeatureScenario = async (t, site) => {
     t.strictSame((await target.client.history(historyBucket, 'theme'))?.versions, versions, 'and the older versions');
     const duplicatePut = target.client.put(indexedBucket, 'second', '{"email":"p10@example.org"}');
     t.equal(await outcomeOf(duplicatePut), 'NOT_UNIQUE', 'and the unique index');
-    if (supports(level, 'orderedBuckets')) {
+    if (isAtLeast(build, '0.3')) {
       const markersOf = async ({ client }: BuildPrograms) => (await client.history(orderedBucket, 'b'))?.versions;
-      t.strictSame(await markersOf(target), await markersOf(released), 'and the markers of an ordered bucket');
+      t.strictSame(await markersOf(target), await markersOf(peer), 'and the markers of an ordered bucket');
     }
 
     for (const [index, { at, contents }] of points.entries()) {

@@ -11,8 +11,8 @@ export const branchDigests: FeatureScenario = async (t, { released }) => {
   const first = await pay(released.store, 'row-1', 'rate');
   await t.rejects(pay(released.store, 'row-1', 'fee'), { code: 'BAD_REQUEST' }, 'the release stores a digest');
 
-  return async (t, { store }) => {
-    t.strictSame(await pay(released.store, 'row-1', 'rate'), first, 'a retry of the release gets its first response');
+  return async (t, { store }, peer) => {
+    t.strictSame(await pay(peer.store, 'row-1', 'rate'), first, 'a retry gets its first response');
     t.has(await pay(store, 'row-2', 'rate'), { results: [{ number: -5 }, { key: 'row-2' }, { value: '7' }] });
     await t.rejects(pay(store, 'row-1', 'fee'), { code: 'BAD_REQUEST', happened: 'unknown' });
     t.equal(await bucketOf(store).get('row-2'), undefined, 'no retry has written');

@@ -30,14 +30,13 @@ export const caches: FeatureScenario = async (t, { released }) => {
   await createBucket(released, 'bounded', { maxBytes });
   const keptKeys = await overfill(released.store, 'old');
   // Keys with one tag are in one shard, and fill its share.
-  const quotaBucket = released.store.bucket('bounded');
   let outcome = 'succeeded';
   for (let at = 0; at < pageCount && outcome === 'succeeded'; at++) {
-    outcome = await outcomeOf(quotaBucket.put(`{one}/${at}`, pageOf('')));
+    outcome = await outcomeOf(released.store.bucket('bounded').put(`{one}/${at}`, pageOf('')));
   }
   t.equal(outcome, 'BUCKET_FULL', 'the release bounds a bucket');
 
-  return async (t, present) => {
+  return async (t, present, peer) => {
     const entries = await collect(cacheOf(present.store).scan());
     // A split can evict some, since the halves of a shard are not equally full.
     t.ok(entries.length > keptKeys.length / 2, `the cache has ${entries.length} of its ${keptKeys.length} keys`);
@@ -49,6 +48,7 @@ export const caches: FeatureScenario = async (t, { released }) => {
 
     const refusedPut = present.store.bucket('bounded').put('{one}/another', pageOf(''));
     t.equal(await outcomeOf(refusedPut), 'BUCKET_FULL', 'the bytes that the release wrote count');
+    const quotaBucket = peer.store.bucket('bounded');
     await quotaBucket.deleteMany(await collect(quotaBucket.keys()));
     t.equal(
       await outcomeOf(quotaBucket.put('{one}/another', pageOf(''))),

@@ -13,21 +13,22 @@ export type BuildPrograms = {
   readonly client: Awaited<ReturnType<typeof connectTo>>;
   /** Returns the standard output, and throws unless the exit code is 0. */
   kvctl(...args: string[]): Promise<string>;
+  close(): Promise<void>;
 };
 
 /** The connections are closed when the test ends. */
 export async function connectPrograms(t: Test, cluster: TestCluster, build: Build): Promise<BuildPrograms> {
   const { connect } = await libraryOf(build);
   const store = await connect({ servers: cluster.nats.url, cluster: 'test', timeout: operationTimeoutMs });
-  t.teardown(() => store.close());
   const client = await connectTo(cluster.nats.url, build);
-  t.teardown(() => client.close());
+  const close = async () => void (await Promise.all([store.close(), client.close()]));
+  t.teardown(close);
   async function kvctl(...args: string[]): Promise<string> {
     const { code, stdout, stderr } = await runKvctl(build, cluster, ['--timeout', `${operationTimeoutMs}ms`, ...args]);
     if (code !== 0) throw new Error(`kvctl ${args.join(' ')} of ${build.name}: exit code ${code}\n${stdout}${stderr}`);
     return stdout.toString();
   }
-  return { build, store, client, kvctl };
+  return { build, store, client, kvctl, close };
 }
 
 /**
@@ -41,6 +42,7 @@ export const ignoreRetryConflict =
       throw error;
   };
 
+/** The settings are spelled as the build spells them. */
 export async function createBucket(
   { build, store }: BuildPrograms,
   name: string,
@@ -51,12 +53,13 @@ export async function createBucket(
 
 export type FeatureSite = {
   readonly cluster: TestCluster;
-  /** Connected before the upgrade, and used across it. */
   readonly released: BuildPrograms;
+  /** Whether the release's programs go on working across the upgrade. Otherwise they end before it. */
+  readonly isRolling: boolean;
 };
 
-/** Runs after the upgrade, with today's programs. */
-export type FeatureCheck = (t: Test, present: BuildPrograms) => Promise<void>;
+/** Runs after the upgrade. `peer` has the release's programs after a rolling upgrade, and is otherwise `present`. */
+export type FeatureCheck = (t: Test, present: BuildPrograms, peer: BuildPrograms) => Promise<void>;
 
 /** Has the release write the data of one feature, asserts that they are of that kind, and returns their check. */
 export type FeatureScenario = (t: Test, site: FeatureSite) => Promise<FeatureCheck>;

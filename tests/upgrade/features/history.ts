@@ -20,13 +20,13 @@ export const history: FeatureScenario = async (t, { released }) => {
   const readVersions = (store: Store) => Promise.all([versionsOf(store, 'theme'), versionsOf(store, 'deleted')]);
   const versionsBefore = await readVersions(released.store);
 
-  return async (t, present) => {
-    for (const { build, store } of [released, present]) {
+  return async (t, present, peer) => {
+    for (const { build, store } of new Set([peer, present])) {
       t.strictSame(await readVersions(store), versionsBefore, `the ${build.name} client reads every version`);
       t.equal((await bucketOf(store).get('theme', { revision }))?.value, 'light');
     }
     await bucketOf(present.store).put('theme', 'green');
-    t.strictSame(await valuesOf(released.store, 'theme'), ['dark', 'blue', 'green'], 'a write drops the oldest');
-    t.equal(await bucket.get('deleted'), undefined);
+    t.strictSame(await valuesOf(peer.store, 'theme'), ['dark', 'blue', 'green'], 'a write drops the oldest');
+    t.equal(await bucketOf(peer.store).get('deleted'), undefined);
   };
 };

@@ -1,10 +1,9 @@
 /** The kinds of data that releases after 0.1 added. */
 import type { Test } from 'tap';
-import { type Feature as GatedFeature, supports } from '../../../src/base/index.js';
-import { TestCluster } from '../../support/cluster.js';
+import type { TestCluster } from '../../support/cluster.js';
 import { leafListen } from '../../support/nats/nats-server.js';
-import { untilLevel } from '../feature-level.js';
-import type { Build } from '../releases.js';
+import { startRelease } from '../released-cluster.js';
+import { type Build, isAtLeast, type Release } from '../releases.js';
 import { bootstrapBuckets } from '../stored-data.js';
 import { backups } from './backups.js';
 import { branchDigests } from './branch-digests.js';
@@ -30,42 +29,39 @@ import { valueFiles } from './value-files.js';
 import { watchToken } from './watch-token.js';
 
 /**
- * Each has its title and the feature that a release needs for it. Written in this order, so that splits cut the data before them
+ * Each has its title and the first release that has it. Written in this order, so that splits cut the data before them
  * and backups contain them. Checked in reverse order.
  */
-const features: readonly (readonly [string, GatedFeature, FeatureScenario])[] = [
-  ['a replaced bucket', 'orphanedLeases', replacedBuckets],
-  ['leaderless buckets', 'leaderlessBuckets', leaderless],
-  ['history', 'history', history],
-  ['indexes and unique values', 'uniqueIndexes', indexes],
-  ['value files', 'valueFiles', valueFiles],
-  ['caches', 'caches', caches],
-  ['leases', 'leases', leases],
-  ['lease records', 'backups', leaseRecords],
-  ['locks', 'leases', locks],
-  ['an ordered bucket', 'orderedBuckets', orderedBuckets],
-  ['a bucket of a JetStream client', 'orderedBuckets', jetstream],
-  ['values of 1 MiB', 'largeValues', largeValues],
-  ['outcomes of requests', 'requestKinds', requestOutcomes],
-  ['digests of transactions', 'branchDigests', branchDigests],
-  ['sessions of applications', 'applicationSessions', sessions],
-  ['lineage', 'lineage', lineage],
-  ['leaderless keys in split shards', 'leaderlessSplits', leaderlessSplits],
-  ['split shards', 'splits', splits],
-  ['a backup, an archive and an export', 'incrementalBackups', backups],
-  ['a watch token', 'watches', watchToken],
-  ['mirrors', 'sharedBuckets', mirrors],
+const features: readonly (readonly [string, Release['version'], FeatureScenario])[] = [
+  ['a replaced bucket', '0.3', replacedBuckets],
+  ['leaderless buckets', '0.2', leaderless],
+  ['history', '0.2', history],
+  ['indexes and unique values', '0.2', indexes],
+  ['value files', '0.2', valueFiles],
+  ['caches', '0.2', caches],
+  ['leases', '0.2', leases],
+  ['lease records', '0.2', leaseRecords],
+  ['locks', '0.2', locks],
+  ['an ordered bucket', '0.3', orderedBuckets],
+  ['a bucket of a JetStream client', '0.3', jetstream],
+  ['values of 1 MiB', '0.3', largeValues],
+  ['outcomes of requests', '0.3', requestOutcomes],
+  ['digests of transactions', '0.4', branchDigests],
+  ['sessions of applications', '0.5', sessions],
+  ['lineage', '0.3', lineage],
+  ['leaderless keys in split shards', '0.3', leaderlessSplits],
+  ['split shards', '0.2', splits],
+  ['a backup, an archive and an export', '0.2', backups],
+  ['a watch token', '0.2', watchToken],
+  ['mirrors', '0.2', mirrors],
 ];
 
 /** Starts a cluster of the release that can store every kind of data, and that stops with the test. */
-export async function startReleasedCluster(t: Test, { kvd, level }: Build, { nodeArgs = {}, settings = {} } = {}) {
-  const hasConsumers = supports(level, 'orderedBuckets');
-  const cluster = await TestCluster.start({
-    kvd,
+export function startReleasedCluster(t: Test, build: Build, { nodeArgs = {}, settings = {} } = {}) {
+  const hasConsumers = isAtLeast(build, '0.3');
+  return startRelease(t, build, {
     nodeArgs,
     shards: 3,
-    // This applies to the nodes that start after `cluster.kvd` is unset.
-    inProcess: true,
     natsConfig: hasConsumers ? `${largePayloadConfig}\nleafnodes { ${leafListen} }` : '',
     settings: (nats) => ({
       ...settings,
@@ -80,8 +76,6 @@ export async function startReleasedCluster(t: Test, { kvd, level }: Build, { nod
       }),
     }),
   });
-  t.teardown(() => cluster.stop());
-  return cluster;
 }
 
 /** Returns the check to run after the upgrade, which adds a subtest for each feature. */
@@ -89,16 +83,17 @@ export async function storeFeatures(
   t: Test,
   cluster: TestCluster,
   build: Build,
+  { isRolling }: { readonly isRolling: boolean },
 ): Promise<(present: Build) => Promise<void>> {
   if (build.name === '0.1') return async () => {};
   const released = await connectPrograms(t, cluster, build);
-  await untilLevel(cluster, released.client, build.level);
   const checks: [string, FeatureCheck][] = [];
-  for (const [name, requiredFeature, write] of features) {
-    if (supports(build.level, requiredFeature)) checks.unshift([name, await write(t, { cluster, released })]);
+  for (const [name, firstVersion, write] of features) {
+    if (isAtLeast(build, firstVersion)) checks.unshift([name, await write(t, { cluster, released, isRolling })]);
   }
+  if (!isRolling) await released.close();
   return async (presentBuild) => {
     const present = await connectPrograms(t, cluster, presentBuild);
-    for (const [name, check] of checks) await t.test(name, (t) => check(t, present));
+    for (const [name, check] of checks) await t.test(name, (t) => check(t, present, isRolling ? released : present));
   };
 }

@@ -27,8 +27,8 @@ export const indexes: FeatureScenario = async (t, { released }) => {
   const keysByAge = people.map(([key]) => key).reverse();
   t.strictSame(await find(released.store, { age: {} }), keysByAge, 'the release has an index');
 
-  return async (t, present) => {
-    for (const { build, store } of [released, present]) {
+  return async (t, present, peer) => {
+    for (const { build, store } of new Set([peer, present])) {
       t.strictSame(
         await find(store, { age: {} }),
         keysByAge,
@@ -40,13 +40,13 @@ export const indexes: FeatureScenario = async (t, { released }) => {
       }
     }
     await bucketOf(present.store).put('p10', { email: 'moved@example.org', age: 5 });
-    await bucketOf(released.store).put('second', { email: 'p10@example.org', age: 1 });
-    t.strictSame(await find(released.store, { age: { lt: 22 } }), ['second', 'p10', 'p29'], 'writes add entries');
+    await bucketOf(peer.store).put('second', { email: 'p10@example.org', age: 1 });
+    t.strictSame(await find(peer.store, { age: { lt: 22 } }), ['second', 'p10', 'p29'], 'writes add entries');
     t.strictSame(await find(present.store, { age: 40 }), [], 'and remove the entries of the release');
 
     const declareTogether = (name: string, on: string) =>
       Promise.all(
-        [released, present].map(({ store }) =>
+        [peer, present].map(({ store }) =>
           outcomeOf(store.admin.createIndex(indexedBucket, name, on, { unique: true })),
         ),
       );

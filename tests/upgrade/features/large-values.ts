@@ -14,11 +14,11 @@ export const largeValues: FeatureScenario = async (_t, { cluster, released }) =>
   await createBucket(released, mebibyteBuckets[1], { mode: 'leaderless', merge: 'newest', writeQuorum });
   for (const bucket of mebibyteBuckets) await released.client.put(bucket, 'image', oldValue);
 
-  return async (t, present) => {
+  return async (t, present, peer) => {
     for (const bucket of mebibyteBuckets) {
       t.ok((await present.client.get(bucket, 'image'))?.value.equals(oldValue), `today's client reads it in ${bucket}`);
       await present.client.put(bucket, 'image', newValue);
-      t.ok((await released.client.get(bucket, 'image'))?.value.equals(newValue), 'the released client reads a new one');
+      t.ok((await peer.client.get(bucket, 'image'))?.value.equals(newValue), 'a new one is read');
     }
   };
 };

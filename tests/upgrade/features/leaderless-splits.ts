@@ -35,14 +35,14 @@ export const leaderlessSplits: FeatureScenario = async (t, { cluster, released }
   t.ok(expiresAtMs, 'the release gives a counter a TTL');
   const withTags = (...tags: string[]) => keys.map((key) => [key, { name: key, tags }]);
 
-  return async (t, present) => {
-    for (const programs of [released, present]) {
+  return async (t, present, peer) => {
+    for (const programs of new Set([peer, present])) {
       t.strictSame(await contentsOf(programs), withTags('a', 'b'), `the ${programs.build.name} client scans every key`);
       const counter = await programs.client.get('expiring', 'visits');
       t.strictSame([String(counter?.value), counter?.expiresAtMs], ['7', expiresAtMs], 'and the counter has its TTL');
     }
     const bucket = bucketOf(present, 'edited');
     await Promise.all(keys.map((key, at) => bucket.remove(key, 'a', { field: 'tags', context: contexts[at] })));
-    t.strictSame(await contentsOf(released), withTags('b'), 'a context of the release removes one member of an edit');
+    t.strictSame(await contentsOf(peer), withTags('b'), 'a context of the release removes one member of an edit');
   };
 };

@@ -60,16 +60,16 @@ export const leaderless: FeatureScenario = async (t, { cluster, released }) => {
   );
   t.match(contentsBefore['siblings/anna']?.join(), 'pears,plums', 'the release keeps siblings');
 
-  return async (t, present) => {
-    for (const { build, store } of [released, present]) {
+  return async (t, present, peer) => {
+    for (const { build, store } of new Set([peer, present])) {
       t.strictSame(await contentsOf(store), contentsBefore, `the ${build.name} client reads every value`);
     }
     const { store } = present;
     await bucketOf(store, 'siblings').put('anna', 'figs', { context });
     await bucketOf(store, 'newest').put('theme', 'blue');
-    await bucketOf(released.store, 'counter').incr('likes', 8);
+    await bucketOf(peer.store, 'counter').incr('likes', 8);
     await bucketOf(store, 'set').remove('colours', 'red');
-    await bucketOf(released.store, 'set').add('colours', 'yellow');
+    await bucketOf(peer.store, 'set').add('colours', 'yellow');
     await bucketOf(store, 'flag').disable('beta');
     await bucketOf(store, 'map').incr('anna', 1, { field: 'visits' });
     await present.kvctl('shard', 'check');

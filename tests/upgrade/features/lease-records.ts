@@ -3,7 +3,6 @@
  * copy overwrote is on its lease again. The records of later releases give the same results.
  */
 import { join } from 'node:path';
-import { supports } from '../../../src/base/index.js';
 import { until } from '../../support/until.js';
 import { createBucket, type FeatureScenario } from './feature.js';
 
@@ -17,11 +16,7 @@ export const leaseRecords: FeatureScenario = async (t, { cluster, released }) =>
   await released.client.grant(bucket, lease, hourMs);
   const { revision } = await released.client.put(bucket, key, 'here', { lease });
   const hasExpiry = Boolean((await released.client.get(bucket, key))?.expiresAtMs);
-  t.equal(
-    hasExpiry,
-    !supports(released.build.level, 'leaseRecords'),
-    "release 0.2 gives a leased key its bucket's TTL",
-  );
+  t.equal(hasExpiry, released.build.name === '0.2', "release 0.2 gives a leased key its bucket's TTL");
   await released.kvctl('backup', 'create', directory);
   await released.kvctl('backup', 'restore', directory, bucket, '--as', restoredBucket);
 

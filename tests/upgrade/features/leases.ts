@@ -1,5 +1,5 @@
 /** Leases that the release granted are still held after the upgrade, can be renewed, and end with their keys. */
-
+import { connect } from 'nats';
 import { collect } from '../../support/collect.js';
 import { until } from '../../support/until.js';
 import { createBucket, type FeatureScenario, outcomeOf } from './feature.js';
@@ -10,7 +10,7 @@ const longLease = { name: '{long}/lease', key: '{long}/address', ttlMs: 3_600_00
 const shortLease = { name: '{short}/lease', key: '{short}/address', ttlMs: 15_000 };
 const renewEveryMs = 1000;
 
-export const leases: FeatureScenario = async (t, { released }) => {
+export const leases: FeatureScenario = async (t, { cluster, released }) => {
   await createBucket(released, bucket);
   async function grant({ name, key, ttlMs }: typeof longLease): Promise<number> {
     const { revision } = await released.client.grant(bucket, name, ttlMs);
@@ -20,17 +20,20 @@ export const leases: FeatureScenario = async (t, { released }) => {
   const revision = await grant(longLease);
   const shortRevision = await grant(shortLease);
   // Renewals fail while the cluster is down. A new leader gives the lease its whole TTL again.
-  const renew = () => released.client.renew(bucket, shortLease.name, { timeoutMs: shortLease.ttlMs }).catch(() => {});
+  const connection = await connect({ servers: cluster.nats.url });
+  t.teardown(() => connection.close());
+  const renew = () =>
+    connection.request(`kv.renew.${bucket}`, JSON.stringify({ key: shortLease.name })).catch(() => {});
   const renewTimer = setInterval(renew, renewEveryMs);
   t.teardown(() => clearInterval(renewTimer));
 
-  return async (t, present) => {
+  return async (t, present, peer) => {
     const keys = () => collect(present.store.bucket(bucket).keys());
     t.strictSame(await keys(), [longLease.key, shortLease.key], 'the keys on both leases are there');
     const renewal = present.client.renew(bucket, shortLease.name, { ifRevision: shortRevision });
     t.equal(await outcomeOf(renewal), 'succeeded', "today's client renews a lease of the release");
     clearInterval(renewTimer);
-    for (const { build, client } of [released, present]) {
+    for (const { build, client } of new Set([peer, present])) {
       const lease = await client.lease(bucket, longLease.name);
       t.strictSame(
         [lease?.revision, lease?.grantedMs, lease?.keys.map(String)],
@@ -41,12 +44,12 @@ export const leases: FeatureScenario = async (t, { released }) => {
       t.equal(await outcomeOf(client.renew(bucket, longLease.name, { ifRevision: revision })), 'succeeded');
     }
     await present.client.put(bucket, '{long}/later', 'here', { lease: longLease.name, leaseRevision: revision });
-    await released.client.revoke(bucket, longLease.name, { ifRevision: revision });
+    await peer.client.revoke(bucket, longLease.name, { ifRevision: revision });
     t.notMatch((await keys()).join(), '{long}', 'revoking it deletes the keys from before and after the upgrade');
     await until(
       'the lease that is no longer renewed has expired with its key',
       async () => (await keys()).length === 0,
     );
-    t.equal(await outcomeOf(released.client.renew(bucket, shortLease.name)), 'LEASE_OVER');
+    t.equal(await outcomeOf(peer.client.renew(bucket, shortLease.name)), 'LEASE_OVER');
   };
 };

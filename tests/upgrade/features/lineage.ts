@@ -13,10 +13,10 @@ export const lineage: FeatureScenario = async (t, { released }) => {
   const lineageBefore = (await released.client.map()).map.lineage;
   t.match(lineageBefore?.cluster, /^[0-9a-f]{16}$/, 'the release gives the cluster an identity');
 
-  return async (t, present) => {
+  return async (t, present, peer) => {
     t.has((await present.client.map()).map.lineage, lineageBefore, 'no identity has changed');
     const { revision } = await present.client.put('unrelated', 'key', 'new');
-    for (const programs of [released, present]) {
+    for (const programs of new Set([peer, present])) {
       const resume = async (bucket: string, since?: string) => (await watch(programs, bucket, since, 1)).events;
       t.strictSame(
         await resume('unrelated', unrelatedWatch.since),

@@ -1,14 +1,13 @@
 /**
- * Mirrors between the upgraded cluster and a second site that stays on the release: one of each kind in each direction, and a leaderless bucket
- * that both sites write.
+ * Mirrors between the upgraded cluster and a second site: one of each kind in each direction, and a leaderless bucket
+ * that both sites write. In a rolling upgrade the second site stays on the release, and otherwise it is upgraded too.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { supports } from '../../../src/base/index.js';
 import { text } from '../../../src/index.js';
-import { TestCluster } from '../../support/cluster.js';
 import { collect } from '../../support/collect.js';
 import { until } from '../../support/until.js';
-import { untilLevel } from '../feature-level.js';
+import { startPresent, startRelease } from '../released-cluster.js';
+import { isAtLeast } from '../releases.js';
 import {
   type BuildPrograms,
   connectPrograms,
@@ -28,14 +27,12 @@ const untilHolds = (site: BuildPrograms, name: string, expected: Readonly<Record
     isDeepStrictEqual(await contentsOf(site, name), expected),
   );
 
-export const mirrors: FeatureScenario = async (t, { cluster, released }) => {
-  const oldSite = await TestCluster.start({ kvd: released.build.kvd, nodes: 1, shards: 2 });
-  t.teardown(() => oldSite.stop());
-  const remote = await connectPrograms(t, oldSite, released.build);
-  await untilLevel(oldSite, remote.client, released.build.level);
-  const hasOrdered = supports(released.build.level, 'orderedBuckets');
+export const mirrors: FeatureScenario = async (t, { cluster, released, isRolling }) => {
+  const otherSite = await startRelease(t, released.build, { nodes: 1, shards: 2 });
+  let remote = await connectPrograms(t, otherSite, released.build);
+  const hasOrdered = isAtLeast(released.build, '0.3');
   for (const [name, source, mirror, sourceCluster] of [
-    ['inbound', remote, released, oldSite],
+    ['inbound', remote, released, otherSite],
     ['outbound', released, remote, cluster],
   ] as const) {
     await createBucket(source, name);
@@ -57,8 +54,17 @@ export const mirrors: FeatureScenario = async (t, { cluster, released }) => {
   await untilHolds(released, 'inbound', { deleted: 'before', kept: 'before' });
   await untilHolds(remote, 'outbound', { deleted: 'before', kept: 'before' });
   for (const site of [released, remote]) await untilHolds(site, 'shared', { tags: '["a","b"]' });
+  if (!isRolling) {
+    await remote.close();
+    await otherSite.signal('n1', 'SIGTERM');
+  }
 
   return async (t, present) => {
+    if (!isRolling) {
+      startPresent(otherSite);
+      await otherSite.untilSettled();
+      remote = await connectPrograms(t, otherSite, present.build);
+    }
     for (const [name, source, mirror] of [
       ['inbound', remote, present],
       ['outbound', present, remote],
@@ -90,7 +96,7 @@ export const mirrors: FeatureScenario = async (t, { cluster, released }) => {
     // Idle mirrors keep polling, which would keep both sites busy during all later checks.
     for (const name of hasOrdered ? ['shared', 'ordered-inbound'] : ['shared'])
       await present.client.manage({ op: 'removeBucket', name });
-    await Promise.all([remote.store.close(), remote.client.close()]);
-    await oldSite.stop();
+    await remote.close();
+    await otherSite.stop();
   };
 };

@@ -26,11 +26,11 @@ export const orderedBuckets: FeatureScenario = async (t, { released }) => {
     Promise.all(['a', 'b', 'c'].map(async (key) => (await bucketOf(store).history(key))?.versions));
   const historiesBefore = await histories(released.store);
 
-  return async (t, present) => {
+  return async (t, present, peer) => {
     await bucketOf(present.store).put('d', 'new');
-    await bucket.put('e', 'old');
+    await bucketOf(peer.store).put('e', 'old');
     const allEvents = [...writtenEvents, '7 put d new', '8 put e old'];
-    for (const { build, store, client } of [released, present]) {
+    for (const { build, store, client } of new Set([peer, present])) {
       t.strictSame(await histories(store), historiesBefore, `the ${build.name} client reads every version and marker`);
       t.strictSame(
         await replay(store, { afterRevision: 0 }),

@@ -37,12 +37,12 @@ export const requestOutcomes: FeatureScenario = async (t, { cluster, released })
   const orderBoth = async (store: Store) => [await order(store, 'a', 'order'), await order(store, 'b', 'order')];
   t.strictSame(await orderBoth(released.store), [1, 2], 'the release records an id with its first key');
 
-  return async (t, { client, store }) => {
-    for (const each of [store, released.store]) t.strictSame(await orderBoth(each), [1, 2], 'both results stay');
+  return async (t, { client, store }, peer) => {
+    for (const each of [store, peer.store]) t.strictSame(await orderBoth(each), [1, 2], 'both results stay');
     const retries = [
       await order(store, 'c', 'new'),
       await order(store, 'd', 'new'),
-      await order(released.store, 'c', 'new'),
+      await order(peer.store, 'c', 'new'),
     ];
     t.strictSame(retries, [3, 3, 3], 'a new id runs once, whatever its first key is');
     const deletion = client.delete('credits', 'note', { requestId: 'put' });

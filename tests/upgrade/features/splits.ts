@@ -33,15 +33,14 @@ export const splits: FeatureScenario = async (t, { released }) => {
   const parents = shardsBefore.flatMap(({ from }) => from ?? []);
   t.strictSame(parents, [1, childShard], 'the release has split a shard, and its upper half again');
 
-  return async (t, present) => {
-    for (const programs of [released, present]) {
+  return async (t, present, peer) => {
+    for (const programs of new Set([peer, present])) {
       t.strictSame(await shardsOf(programs), shardsBefore, `the ${programs.build.name} client sees the same arcs`);
       t.strictSame(await readKeys(programs), keys, 'and every key');
     }
-    await splitShard(released, grandchildShard);
-    t.strictSame(await readKeys(released), keys, "today's nodes split such a shard again");
+    await splitShard(peer, grandchildShard);
+    t.strictSame(await readKeys(peer), keys, "today's nodes split such a shard again");
     t.strictSame(await collect(bucketOf(present).keys()), keys, 'and a scan has each key once');
-    const verdict = ['0.2', '0.3'].includes(released.build.name) ? 'hold the same' : 'match';
-    t.equal(await released.kvctl('shard', 'check'), `the replicas of every shard ${verdict}\n`);
+    t.equal(await peer.kvctl('shard', 'check'), 'the replicas of every shard match\n');
   };
 };

@@ -34,15 +34,15 @@ export const valueFiles: FeatureScenario = async (_t, { cluster, released }) => 
     return entries.filter(({ key, value }) => values.get(key)?.equals(value)).map(({ key }) => key);
   }
 
-  return async (t, present) => {
+  return async (t, present, peer) => {
     const keys = [...values.keys()].sort();
-    for (const { build, store } of [released, present]) {
+    for (const { build, store } of new Set([peer, present])) {
       t.strictSame(await intactKeys(store), keys, `the ${build.name} client reads every value`);
     }
     for (const [key, value] of values) {
       await present.store.bucket(largeBucket).append(key, 'more');
       values.set(key, Buffer.concat([value, Buffer.from('more')]));
     }
-    t.strictSame(await intactKeys(released.store), keys, 'an append builds on each');
+    t.strictSame(await intactKeys(peer.store), keys, 'an append builds on each');
   };
 };

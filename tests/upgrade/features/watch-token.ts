@@ -36,11 +36,11 @@ export const watchToken: FeatureScenario = async (t, { released }) => {
   await bucket.put('changed', 'new');
   await bucket.delete('deleted-before');
 
-  return async (t, present) => {
+  return async (t, present, peer) => {
     await bucketOf(present.store).put('added', 'new');
     await bucketOf(present.store).delete('deleted-after');
     const changes = ['delete deleted-after', 'delete deleted-before', 'put added new', 'put changed new'];
-    for (const { build, store } of [released, present]) {
+    for (const { build, store } of new Set([peer, present])) {
       const resumed = await collectEvents(store, changes.length, since);
       t.strictSame(resumed.events, changes, `the ${build.name} client resumes from it`);
     }

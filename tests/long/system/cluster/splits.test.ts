@@ -9,14 +9,14 @@ import t from '#tap';
 import { isAtNewestLevel, TestCluster } from '../../../support/cluster.js';
 import { clientDoor, connectTo, kvctlDoor, requestDoor } from '../../../upgrade/doors.js';
 import { UpgradeLoad } from '../../../upgrade/load.js';
-import { presentBuild, releasedBuild, releases } from '../../../upgrade/releases.js';
+import { lastRelease, presentBuild, releasedBuild } from '../../../upgrade/releases.js';
 import { bootstrapBuckets, storeData, storedDataDifferences } from '../../../upgrade/stored-data.js';
 
 const patient = ['--timeout', '60s'];
 const keys = Array.from({ length: 5000 }, (_, at) => `key-${String(at).padStart(4, '0')}`);
 
 t.test('two shards become twelve under load', async (t) => {
-  const [released, present] = [await releasedBuild(releases[0]), await presentBuild()];
+  const [released, present] = [await releasedBuild(lastRelease), await presentBuild()];
   const cluster = await TestCluster.start({ shards: 2, settings: { buckets: bootstrapBuckets } });
   t.teardown(() => cluster.stop());
   await cluster.untilLed(isAtNewestLevel);

@@ -81,9 +81,7 @@ export type HeartbeatRequest = MessageHeader & {
   readonly commitIndex: number;
   /** The heartbeat round. Each round has a new number, so a response proves leadership after the round began. */
   readonly round: number;
-  /**
-   * These three fields let a follower bound its staleness; see `StalenessTracker`. Older versions omit them, which means 0.
-   */
+  /** These three fields let a follower bound its staleness; see `StalenessTracker`. Absent means 0. */
   readonly answeredRound?: number;
   readonly confirmedRound?: number;
   readonly leaderCommitIndex?: number;

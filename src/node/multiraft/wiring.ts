@@ -227,7 +227,6 @@ export function buildReplication(
     files: context.snapshotFiles,
     splitReplicas,
     retention,
-    hasRecentContact,
   });
   return {
     mapSaver,

@@ -20,7 +20,6 @@ export { MerkleTree } from './digests/merkle-tree.js';
 export { EvictionOrder, type SizedKey } from './eviction/eviction-order.js';
 export type { FieldIndex } from './indexes/field-keys.js';
 export { validateListLengths } from './indexes/list-limit.js';
-export { gatesOfValue, validateUniqueLists } from './indexes/unique-fields.js';
 export { damagedLeaderlessRanges, leaderlessNamespace } from './leaderless-namespace.js';
 export { LeaderlessStore } from './leaderless-store.js';
 export type { ShardLease } from './leases/lease-records.js';

@@ -46,7 +46,7 @@ const restoreDropsLeases = (): Undo =>
     LeaseTable.prototype['attachmentRecordKey'] = function ({ revision }) {
       return systemKey(this['shardId'], SystemKind.LeasedKeys, revision);
     };
-    LeaseKeeper.prototype['migrateLegacyLeases'] = () => {};
+    LeaseKeeper.prototype['migrateFormat14Leases'] = () => {};
   });
 
 /** A bucket that replaced another one grants locks that clients still hold in the old bucket. */

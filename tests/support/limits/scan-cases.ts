@@ -33,6 +33,7 @@ async function requestPages(
     bucketId: (await node.client.bucketNamed(bucket)).id,
     level: ConsistencyLevel.Linearizable,
     shards: map.shards.map(({ id }) => id),
+    shardCount: map.shards.length,
     mapEpoch: map.epoch,
     ...fields,
   });

@@ -5,7 +5,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { gzipSync } from 'node:zlib';
-import { assertNever, emptyBytes, levelFor, RingraftError, type ShardId, supports } from '../../../base/index.js';
+import { assertNever, emptyBytes, RingraftError, type ShardId } from '../../../base/index.js';
 import {
   type BackupAnswer,
   type BackupRequest,
@@ -14,7 +14,6 @@ import {
   type ClusterMap,
   checkpointParts,
   encodeCheckpointChunk,
-  featureLevelOf,
   type MapBucket,
   type MergeKind,
 } from '../../../protocol/wire/index.js';
@@ -55,7 +54,6 @@ export class BackupServer {
     const { checkpoints } = this.deps.store;
     switch (request.op) {
       case 'hold':
-        this.checkBackupsSupported();
         return { held: this.writeBarrier.hold(request.cut, request.forMs) };
       case 'cut':
         return { cut: this.writeBarrier.appendBarriers(request) };
@@ -71,13 +69,6 @@ export class BackupServer {
       default:
         return assertNever(request, 'request of a backup');
     }
-  }
-
-  private checkBackupsSupported(): void {
-    const { current, featureLevel } = this.deps.localMap;
-    if (supports(featureLevel, 'backups')) return;
-    const message = `backups require feature level ${levelFor('backups')}, but the cluster has ${featureLevelOf(current)}; kvctl cluster status shows which nodes to upgrade`;
-    throw new RingraftError('CONFIG', message);
   }
 
   /** The target size of a response chunk. */
@@ -131,7 +122,7 @@ export class BackupServer {
     const maxBytes = bus.maxPayloadBytes - encodeCheckpointChunk({ ...header, isPacked: true }, emptyBytes).length;
     if (lines.length <= maxBytes) return { piece: header, lines };
     // A single long record may not fit, because binary data grows by a third as base64 in JSON. If compression does not
-    // make up for that, the chunk is sent in parts, which clients before release 0.3 cannot read.
+    // make up for that, the chunk is sent in parts.
     return { piece: { ...header, isPacked: true }, lines: gzipSync(lines) };
   }
 }
@@ -189,7 +180,7 @@ async function readMergedLines(
       ...bytesField('value', value),
       ...(hasSiblings ? { siblings: values.map((sibling) => bytesField('value', sibling)) } : {}),
       ...(expiresAtMs > 0 ? { expiresAtMs } : {}),
-      // Release 0.2 restores an expiry time shared by all members, and ignores `memberExpiries`.
+      // An expiry time that all members share is written once, as that of the key.
       [typeof expiries === 'number' ? 'expiresAtMs' : 'memberExpiries']: expiries,
     });
     bytes += line.length + 1;

@@ -10,15 +10,7 @@
  *    late gets SNAPSHOT_LOST.
  * 3. Parts pin memory and disk space, so their number and age are bounded, and a full disk ends them.
  */
-import {
-  assertNever,
-  type BucketId,
-  levelFor,
-  pause,
-  RingraftError,
-  type ShardId,
-  supports,
-} from '../../../base/index.js';
+import { assertNever, type BucketId, pause, RingraftError, type ShardId } from '../../../base/index.js';
 import {
   type CapturedShards,
   type LedShard,
@@ -160,12 +152,8 @@ export class ScanSnapshots {
   private async prepare({ snapshot, bucket, mapEpoch = 0 }: StepRequest<'prepare'>): Promise<readonly LedShard[]> {
     const { localMap, groups, store, clock } = this.deps;
     const bucketId = bucket as BucketId;
-    if (!this.isStarted || !supports(localMap.featureLevel, 'snapshotScans')) {
-      throw new RingraftError(
-        'BUSY',
-        `this node cannot take read snapshots yet: it is still starting, or the cluster is below feature level ${levelFor('snapshotScans')}`,
-      );
-    }
+    if (!this.isStarted)
+      throw new RingraftError('BUSY', 'this node cannot take read snapshots yet: it is still starting');
     if (localMap.bucket(bucketId) === undefined) {
       const { code, message } = localMap.missingBucketError(bucketId, mapEpoch);
       throw new RingraftError(code, message);

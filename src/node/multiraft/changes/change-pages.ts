@@ -160,7 +160,7 @@ export class ChangePages implements PageBuilder {
       changes,
       (change) => (ledShards.ownsKey(shardId, change.key) ? this.toShardChange(change) : undefined),
       bytesLeft,
-      supportsHasMore(this.query) ? maxChangesPerResponse : Number.POSITIVE_INFINITY,
+      maxChangesPerResponse,
     );
   }
 
@@ -183,13 +183,6 @@ export class ChangePages implements PageBuilder {
     return value.length > maxValueBytes ? undefined : Buffer.from(value);
   }
 }
-
-/**
- * Whether the subscriber understands `hasMore`. A node of release 0.2, which sends neither of these fields, treats every
- * page as complete and tells its watchers that they have caught up.
- */
-const supportsHasMore = ({ maxBytes = 0, failoverNumbers = [] }: ChangesQuery): boolean =>
-  maxBytes > 0 || failoverNumbers.length > 0;
 
 /**
  * The index of the shard that comes first in the first page. It is a hash of the subscriber's revisions, so it varies with

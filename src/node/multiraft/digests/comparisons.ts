@@ -3,13 +3,12 @@
  * and on admin request. `ShardScrubber` runs the comparison of one shard. Differences are reported in admin responses and to
  * the outvoted replica.
  */
-import { levelFor, type ReplicaId, RingraftError, type ShardId, supports } from '../../../base/index.js';
+import type { ReplicaId, ShardId } from '../../../base/index.js';
 import { NodeCalls } from '../../../protocol/transport/index.js';
 import {
   type AdminRequest,
   adminSubject,
   type DigestResponse,
-  featureLevelOf,
   type HashText,
   isMoving,
   type ReplicaDifference,
@@ -52,13 +51,7 @@ export class ReplicaComparisons {
     const { groups, localMap } = this.deps;
     // Nothing is proposed before bootstrap: a node that starts late takes any entry in the system shard's log as proof
     // of it.
-    if (
-      !localMap.isFounded ||
-      nowMs < this.nextCheckMs ||
-      groups.isShuttingDown ||
-      !supports(localMap.featureLevel, 'digests')
-    )
-      return;
+    if (!localMap.isFounded || nowMs < this.nextCheckMs || groups.isShuttingDown) return;
     this.refreshLedShards(nowMs);
     const { runningShards } = this.scrubbersByShard;
     for (const [id, scrubber] of this.scrubbersByShard) {
@@ -150,17 +143,9 @@ export class ReplicaComparisons {
     }
   }
 
-  /**
-   * Reports the comparisons of the shards led here, and schedules new ones for the shards in `requestedShardIds`.
-   * Throws CONFIG if the cluster's feature level has no digest entries yet.
-   */
+  /** Reports the comparisons of the shards led here, and schedules new ones for the shards in `requestedShardIds`. */
   scheduleAndReport(requestedShardIds: readonly ShardId[]): ShardComparisons {
-    const { clock, localMap } = this.deps;
-    if (requestedShardIds.length > 0 && !supports(localMap.featureLevel, 'digests')) {
-      const message = `comparing replicas requires feature level ${levelFor('digests')}, but the cluster has ${featureLevelOf(localMap.current)}; upgrade all nodes`;
-      throw new RingraftError('CONFIG', message);
-    }
-    const nowMs = clock.nowMs();
+    const nowMs = this.deps.clock.nowMs();
     this.refreshLedShards(nowMs);
     this.scrubbersByShard.request(requestedShardIds);
     if (requestedShardIds.length > 0) this.nextCheckMs = nowMs;

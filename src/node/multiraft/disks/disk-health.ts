@@ -71,14 +71,6 @@ export class DiskHealth implements DiskFitness, TickTask {
     return !this.deps.wal.isBacklogTooLarge;
   }
 
-  /**
-   * A slow disk declines only a node of an older release, which does not know of it and would transfer again and again. A node
-   * that knows has a reason to transfer anyway.
-   */
-  declinesLeadership(fromNode: NodeId): boolean {
-    return this.isFull || (this.isSlow && this.speedOf(fromNode) === undefined);
-  }
-
   /** Whether a node's disk is full or stalled. */
   hasFailedOn(node: NodeId): boolean {
     const isFull = node === this.deps.options.nodeId ? this.isFull : this.isDiskFullOn(node);

@@ -12,8 +12,8 @@ export type DiskFitness = {
   readonly isStalled: boolean;
   /** False if the log has no space. Entries are then dropped, and the leader resends them. */
   readonly acceptsEntries: boolean;
-  /** Whether this node should decline a leadership transfer from `fromNode`. */
-  declinesLeadership(fromNode: NodeId): boolean;
+  /** Whether the disk is full. The node then declines leadership transfers. */
+  readonly isFull: boolean;
 };
 
 /** The inbox's interface to `RollbackDetector`, which detects a disk restored from an older copy. */
@@ -70,7 +70,7 @@ export class GroupInbox implements PeerEventListener {
     else if (knownNode !== from) return;
     if (groups.hasNodeEnded || !rollbackDetector.admitsMessage(group, message, nowMs)) return;
     // A replica that should not lead ignores a leadership transfer.
-    if (message.type === 'TimeoutNow' && (group.damage !== undefined || diskFitness.declinesLeadership(from))) return;
+    if (message.type === 'TimeoutNow' && (group.damage !== undefined || diskFitness.isFull)) return;
     if (message.type === 'AppendRequest' && message.entries.length > 0 && !diskFitness.acceptsEntries) return;
     if (message.type === 'AppendRequest' && this.wouldOverloadEngine(group, message)) return;
     if (message.type === 'AppendRequest' && memory?.acceptsEntries(message.entries) === false) return;

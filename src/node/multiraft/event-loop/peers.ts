@@ -20,7 +20,6 @@ import {
   type NodeId,
   pushOrCreate,
   type ShardId,
-  supports,
 } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import {
@@ -34,7 +33,6 @@ import {
   type EnvelopeStarts,
   encodeEnvelopeChunks,
   envelopeItemBytes,
-  featureLevelOf,
   fragmentMessage,
   type LogCounters,
   PartCollector,
@@ -78,7 +76,7 @@ type PeerLink = {
   sharesNoShard: boolean;
   /** When this node's disk speed is next sent to the peer. */
   diskReportDueMs: number;
-  /** The disk speed that the peer reported. Undefined if it reported none, as an older release does. */
+  /** The disk speed that the peer reported. Undefined until its first report. */
   diskSpeed: DiskSpeed | undefined;
   /** The log write counters to send in the next envelope, by which nodes detect a disk that was rolled back. */
   readonly logMarks: { -readonly [Field in keyof LogCounters]: number };
@@ -104,13 +102,11 @@ export type PeerRollbackListener = {
 /** The random ids by which the nodes tell live processes from dead ones. */
 export type StartIds = {
   readonly own: number;
-  /** False if the node has started at a feature level at which its peers may echo no id. */
-  readonly isEchoRequired: boolean;
   /** Called when the peer's envelopes come from another start than before. */
   confirm(node: NodeId, startId: number): void;
 };
 
-const noStartIds: StartIds = { own: 0, isEchoRequired: false, confirm: () => {} };
+const noStartIds: StartIds = { own: 0, confirm: () => {} };
 
 export type PeersOptions = Pick<HostOptions, 'cluster' | 'nodeId' | 'incarnation'> & {
   readonly raft: Pick<HostOptions['raft'], 'heartbeatIntervalMs' | 'electionTimeoutMs'>;
@@ -139,8 +135,6 @@ export class RaftPeers {
   private lostNodes: ReadonlySet<NodeId> = new Set();
   private listener: PeerEventListener | undefined;
   private rollbackListener: PeerRollbackListener | undefined;
-  private sendsLogMarks = false;
-  private sendsStartIds = false;
   private readonly subscriptions: BusSubscription[] = [];
   private readonly inbox: string;
   /** The reassembly buffers by subject. The subject identifies the sender. */
@@ -150,7 +144,6 @@ export class RaftPeers {
   private lastSparseKeepalivesMs = Number.NEGATIVE_INFINITY;
   private fragmentedCount = 0;
   private diskReport: DiskReport = { diskWriteMs: 0, diskState: DiskState.Well };
-  private reportsStalls = false;
   private envelopesSent = 0;
   private envelopesReceived = 0;
   private messagesSent = 0;
@@ -213,9 +206,6 @@ export class RaftPeers {
 
   /** Adds links to the nodes in the map, and removes those to nodes that left the cluster. */
   onMap(map: ClusterMap): void {
-    this.reportsStalls = supports(featureLevelOf(map), 'stalledDisks');
-    this.sendsLogMarks = supports(featureLevelOf(map), 'logMarks');
-    this.sendsStartIds = supports(featureLevelOf(map), 'startIds');
     const nodes = new Set(map.nodes.map(({ id }) => id));
     this.lostNodes = new Set(map.recovery?.lost.filter((nodeId) => !nodes.has(nodeId)));
     for (const nodeId of this.links.keys()) if (!nodes.has(nodeId)) this.links.delete(nodeId);
@@ -227,8 +217,7 @@ export class RaftPeers {
       if (members.includes(this.options.nodeId)) for (const nodeId of members) neighborNodes.add(nodeId);
     }
     for (const link of this.linkList) link.sharesNoShard = !neighborNodes.has(link.nodeId);
-    this.hasManyNeighbors =
-      supports(featureLevelOf(map), 'sparseKeepalives') && neighborNodes.size - 1 > maxNeighborsWithoutSparseLinks;
+    this.hasManyNeighbors = neighborNodes.size - 1 > maxNeighborsWithoutSparseLinks;
   }
 
   get counters(): Readonly<Record<string, number>> {
@@ -242,7 +231,7 @@ export class RaftPeers {
 
   /** Whether every peer has reported what it remembers of this node, or is known to be down. */
   get haveAllReportedLogMarks(): boolean {
-    return !this.sendsLogMarks || this.linkList.every(({ hasReportedLogMarks }) => hasReportedLogMarks);
+    return this.linkList.every(({ hasReportedLogMarks }) => hasReportedLogMarks);
   }
 
   /** The monotonic time of the last envelope from the peer, or -Infinity if there was none. */
@@ -263,7 +252,7 @@ export class RaftPeers {
    * envelope.
    */
   reportDiskSpeed({ writeMs, isSlow, isStalled }: DiskSpeed): void {
-    const slowState = isStalled && this.reportsStalls ? DiskState.Stalled : DiskState.Slow;
+    const slowState = isStalled ? DiskState.Stalled : DiskState.Slow;
     const diskState = isSlow ? slowState : DiskState.Well;
     if (diskState !== this.diskReport.diskState) {
       for (const link of this.linkList) link.diskReportDueMs = Number.NEGATIVE_INFINITY;
@@ -278,7 +267,7 @@ export class RaftPeers {
     );
   }
 
-  /** Returns undefined if the peer does not report its disk speed. */
+  /** Returns undefined until the peer has reported its disk speed. */
   diskSpeedOf(nodeId: NodeId): DiskSpeed | undefined {
     return this.links.get(nodeId)?.diskSpeed;
   }
@@ -354,9 +343,7 @@ export class RaftPeers {
       link.diskReportDueMs = nowMs + diskReportIntervalMs;
     }
     link.logMarks.logMark = this.rollbackListener?.logMark ?? 0;
-    const logMarks = this.sendsLogMarks ? link.logMarks : undefined;
-    // A peer that sends its id has a newer map than this node.
-    const starts = this.sendsStartIds || link.starts.toStart !== 0 ? link.starts : undefined;
+    const { logMarks, starts } = link;
     const chunks = encodeEnvelopeChunks(nodeId, incarnation, link.incarnation, items, dueDiskReport, logMarks, starts);
     const { bus } = this;
     const bytes = chunks.reduce(addLength, 0);
@@ -455,7 +442,7 @@ export class RaftPeers {
   }
 
   private isForThisStart({ toStart }: Envelope): boolean {
-    return toStart === 0 ? !this.startIds.isEchoRequired : toStart === this.startIds.own;
+    return toStart === this.startIds.own;
   }
 
   /**
@@ -491,9 +478,11 @@ export class RaftPeers {
       link.diskSpeed = undefined;
       logMarks.earlierLogMark = Math.max(logMarks.earlierLogMark, logMarks.heardLogMark);
       logMarks.heardLogMark = 0;
-      // A restarted peer delays its elections until it gets an envelope from this node, so one is sent at once.
-      if (hasRestarted && this.sendsLogMarks) link.isKeepaliveDue = true;
-      if (hasRestarted) this.listener?.onPeerLivenessChange(link.nodeId);
+      if (hasRestarted) {
+        // A restarted peer delays its elections until it gets an envelope from this node, so one is sent at once.
+        link.isKeepaliveDue = true;
+        this.listener?.onPeerLivenessChange(link.nodeId);
+      }
     }
     if (logMark > logMarks.heardLogMark) logMarks.heardLogMark = logMark;
     const { incarnation } = this.options;

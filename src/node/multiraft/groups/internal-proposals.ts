@@ -17,6 +17,6 @@ export function proposeInternal(
   if (group.areWritesPaused) return undefined;
   const { featureLevel } = localMap;
   const data = encodeCommandBatch({ timeStampMs: clock.wallMs(), featureLevel, sessions: [], commands });
-  const proposeResult = group.spanOpener.propose(group.raft, data, featureLevel);
+  const proposeResult = group.spanOpener.propose(group.raft, data);
   return typeof proposeResult === 'string' ? undefined : proposeResult;
 }

@@ -2,10 +2,9 @@
  * Puts a new number for the failover log (`src/protocol/wire/failover-log.ts`) into the first entry that a leader
  * proposes in its term.
  *
- * Invariant: from feature level 15 on, no entry of a leadership is committed before the entry with that leadership's
- * number.
+ * Invariant: no entry of a leadership is committed before the entry with that leadership's number.
  */
-import { type Clock, type Random, supports } from '../../../base/index.js';
+import type { Clock, Random } from '../../../base/index.js';
 import { withFailoverNumber } from '../../../protocol/wire/index.js';
 import type { Raft } from '../../../raft/index.js';
 
@@ -18,8 +17,8 @@ export class FailoverStamper {
   constructor(private readonly deps: FailoverStamperDeps) {}
 
   /** Proposes an encoded batch of commands. Hot path. */
-  propose(raft: Raft, data: Buffer, featureLevel: number): ReturnType<Raft['propose']> {
-    if (this.stampedTerm === raft.currentTerm || !supports(featureLevel, 'lineage')) return raft.propose(data);
+  propose(raft: Raft, data: Buffer): ReturnType<Raft['propose']> {
+    if (this.stampedTerm === raft.currentTerm) return raft.propose(data);
     const proposeResult = raft.propose(withFailoverNumber(data, this.drawFailoverNumber(raft.currentTerm)));
     if (typeof proposeResult !== 'string') this.stampedTerm = proposeResult.term;
     return proposeResult;

@@ -12,12 +12,13 @@
  * 4. The leader proposes to delete the keys of an ended lease until none is left: one entry at a time, with at most
  *    `maxCommandsPerEntry`.
  */
-import { type BucketId, supports, systemShardId, userKeyOf } from '../../../base/index.js';
+import { type BucketId, isServedLevel, systemShardId, userKeyOf } from '../../../base/index.js';
 import {
   areLocksSuspended,
   CommandKind,
   ConditionKind,
   encodeLeaseDetails,
+  featureLevelOf,
   internalCommand,
   type LeasePosition,
   type ListedLeases,
@@ -82,7 +83,8 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
     if (awakeClockMs < this.nextCheckMs) return;
     this.nextCheckMs = awakeClockMs + checkIntervalMs;
     const { localMap, groups } = this.deps;
-    if (!supports(localMap.featureLevel, 'leases')) return;
+    // Until the cluster serves, no client can renew a lease, and this node's map may lack buckets that a migration needs.
+    if (!isServedLevel(featureLevelOf(localMap.current))) return;
     for (const group of groups) if (group.shardId !== systemShardId && this.leads(group)) this.expireDueLeases(group);
   }
 
@@ -110,14 +112,13 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
     if (ledLeases.proposedIndex !== undefined) return;
     const dueLeases = ledLeases.collectDue(leases, this.advanceAwakeClock(), maxCommandsPerEntry);
     if (dueLeases.length > 0) this.proposeExpiry(group, ledLeases, dueLeases);
-    else this.migrateLegacyLeases(group, ledLeases, leases);
+    else this.migrateFormat14Leases(group, ledLeases, leases);
   }
 
-  private migrateLegacyLeases(group: RaftGroup, ledLeases: LeaseTtlTracker, leases: LeaseTable): void {
-    const { localMap } = this.deps;
+  private migrateFormat14Leases(group: RaftGroup, ledLeases: LeaseTtlTracker, leases: LeaseTable): void {
     const { unmigrated } = leases;
-    if (!supports(localMap.featureLevel, 'leaseRecords') || unmigrated.keys.size + unmigrated.leases.size === 0) return;
-    const commands = migrationCommands(leases, localMap.current.buckets, maxCommandsPerEntry);
+    if (unmigrated.keys.size + unmigrated.leases.size === 0) return;
+    const commands = migrationCommands(leases, this.deps.localMap.current.buckets, maxCommandsPerEntry);
     if (commands.length > 0) this.proposeCommands(group, ledLeases, commands);
   }
 

@@ -2,7 +2,7 @@
  * Propagates the unique indexes of each bucket into every shard's log. From then on, the shard refuses writes that have
  * not been checked against those indexes.
  */
-import { type BucketId, supports } from '../../../base/index.js';
+import type { BucketId } from '../../../base/index.js';
 import type { LogCommand, UniqueRule } from '../../../protocol/wire/index.js';
 import type { HostContext } from '../context.js';
 import type { RaftGroup } from '../groups/group.js';
@@ -27,8 +27,9 @@ export class UniqueRuleProposer extends MapChangeProposer {
     super.onMap();
   }
 
+  /** A shard may still have a rule that the map no longer has. */
   protected get mayHaveChanges(): boolean {
-    return supports(this.deps.localMap.featureLevel, 'uniqueIndexes');
+    return true;
   }
 
   /** A leader with an older map does not overwrite a rule that the shard learned from a newer one. */

@@ -20,8 +20,7 @@ export class MapHistoryCheck {
 
   /**
    * Whether the sender's map, identified by its epoch and branches (`map-branches.ts`), shares this map's history.
-   * Called once per message. A request without branches comes from a client of an earlier release and cannot be
-   * checked.
+   * Called once per message. A request without branches cannot be checked.
    */
   sharesHistory(map: ClusterMap, epoch: number, branches: Buffer | undefined): boolean {
     if (branches === undefined || branches.length === 0) return true;

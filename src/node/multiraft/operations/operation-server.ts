@@ -96,7 +96,7 @@ export class OperationServer {
 
   /**
    * Passes bucket changes to the in-process client. It decides some requests by its map alone, so it must not keep
-   * buckets that the node knows are removed. It needs a new feature level too, or it would forward writes without their call order.
+   * buckets that the node knows are removed. It needs a new feature level too, or it would refuse that level's options.
    */
   onMap(map: ClusterMap): void {
     if (map.buckets === this.buckets && map.level === this.level) return;

@@ -1,8 +1,8 @@
 /**
  * The highest feature level that records in a node's data directory may have. The directory is marked for a level
- * before the first such record is written, so that an older release refuses the directory instead of misreading it.
+ * before the first such record is written, so that a release without that level refuses the directory instead of misreading it.
  */
-import { firstFeatureLevel } from '../../../base/index.js';
+import { lowestServedLevel } from '../../../base/index.js';
 
 export type DirectoryLevel = {
   /** The level that the directory is durably marked for. */
@@ -17,7 +17,7 @@ export type DirectoryLevel = {
 
 /** For a node whose map, and therefore feature level, never changes. */
 export const fixedDirectoryLevel: DirectoryLevel = {
-  current: firstFeatureLevel,
+  current: lowestServedLevel,
   raise: () => Promise.resolve(),
   recordClusterId: () => Promise.resolve(),
 };

@@ -15,7 +15,7 @@
  */
 import {
   Backoff,
-  firstFeatureLevel,
+  lowestServedLevel,
   newestFeatureLevel,
   type ReplicaId,
   randomReplicaId,
@@ -144,7 +144,7 @@ export class ReplicaRepair {
     }
   }
 
-  private onResponse(shardId: ShardId, { member, level = firstFeatureLevel }: NodeResponse): void {
+  private onResponse(shardId: ShardId, { member, level = lowestServedLevel }: NodeResponse): void {
     const repair = this.repairs.get(shardId);
     if (repair === undefined || repair.isCreating || member !== repair.newId) return;
     const { localMap, groups, createReplica, onCreated } = this.deps;

@@ -7,22 +7,17 @@ import { type Bus, type BusMessage, NodeCalls } from '../../../protocol/transpor
 import { responseOf, stepHeaders } from './snapshot-transfer.js';
 
 const pollIntervalMs = 2000;
-/** A node of release 0.3 or older cannot report its work. It counts as advancing for the time that this rate needs. */
-const legacyInstallBytesPerMs = 64;
 
 export class InstallPoll {
   private readonly calls: NodeCalls;
   private timer: Timer;
-  private readonly assumeProgressUntilMs: number;
   private reportedProgressCounter: number | undefined;
 
   constructor(
     private readonly deps: { readonly bus: Bus; readonly clock: Clock },
     private readonly subject: string,
-    snapshotBytes: number,
     private readonly onProgress: () => void,
   ) {
-    this.assumeProgressUntilMs = deps.clock.nowMs() + snapshotBytes / legacyInstallBytesPerMs;
     this.calls = new NodeCalls(deps, 'snapshot');
     this.timer = deps.clock.after(pollIntervalMs, () => this.poll());
   }
@@ -40,14 +35,8 @@ export class InstallPoll {
 
   private receive(message: BusMessage): void {
     const response = responseOf(message);
-    if (response === undefined) return;
-    const reportedProgressCounter = 'error' in response ? undefined : response.work;
-    if (
-      reportedProgressCounter === undefined
-        ? this.deps.clock.nowMs() < this.assumeProgressUntilMs
-        : reportedProgressCounter !== this.reportedProgressCounter
-    )
-      this.onProgress();
-    this.reportedProgressCounter = reportedProgressCounter;
+    if (response === undefined || 'error' in response || response.work === this.reportedProgressCounter) return;
+    this.reportedProgressCounter = response.work;
+    this.onProgress();
   }
 }

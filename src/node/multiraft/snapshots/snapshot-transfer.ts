@@ -9,8 +9,8 @@
  *
  * Responses have kind `response` and number 0. They go to the reply subject as JSON: `{"ack": seq}` (everything up to it
  * is staged) or `{"error": "..."}`. An acknowledgement with `"isBusy": true` answers a repeated step that the receiver
- * has and is still working on. Older senders take it for a plain acknowledgement. Its `work` is a number that changes
- * while the receiver advances. A message of kind `poll` and number 0 asks for just that; older receivers refuse it.
+ * has and is still working on. Its `work` is a number that changes while the receiver advances. A message of kind
+ * `poll` and number 0 asks for just that.
  */
 import { crc32 } from 'node:zlib';
 import {
@@ -94,8 +94,6 @@ export class SnapshotTransfer {
       readonly subject: string;
       /** Checked before each step. Returns false once the transfer is no longer needed. */
       readonly isStillNeeded: () => boolean;
-      /** Whether the receiver's node sends Raft messages. */
-      readonly isReceiverAlive: () => boolean;
       readonly onProgress: () => void;
       /** The rate limiter that each chunk waits for. */
       readonly bandwidthLimiter: TokenBucket;
@@ -167,11 +165,9 @@ export class SnapshotTransfer {
   }
 
   private retry(): void {
-    const { bandwidthLimiter, isReceiverAlive } = this.deps;
+    const { bandwidthLimiter } = this.deps;
     // The stream checks whether it is still wanted.
     this.wake();
-    // A receiver of release 0.3 or older is silent while an offer waits for its disk.
-    if (this.unacknowledgedSteps[0]?.kind === 'begin' && isReceiverAlive()) this.silentRetries = 0;
     if (++this.silentRetries >= maxSilentRetries) {
       this.fail(new RingraftError('TIMEOUT', 'the node that receives the Raft snapshot is not responding'));
     } else if (++this.retries * retryMs >= maxStallMs) {

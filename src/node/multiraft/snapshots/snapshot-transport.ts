@@ -17,10 +17,8 @@ import {
   type ForegroundCounter,
   isRingraftError,
   messageOf,
-  type NodeId,
   PacerGroup,
   RingraftError,
-  supports,
   TokenBucket,
 } from '../../../base/index.js';
 import type { BusSubscription } from '../../../protocol/transport/index.js';
@@ -41,8 +39,6 @@ const maxTransfersPerNode = 3;
 export type SnapshotTransportDeps = HostContext & {
   readonly files: SnapshotFiles;
   readonly retention: LogRetention;
-  /** Whether the node has sent a Raft envelope recently. */
-  readonly hasRecentContact: (node: NodeId) => boolean;
   readonly splitReplicas: { prepareSnapshot(group: RaftGroup, arcEnd: number): Promise<void> };
 };
 
@@ -80,10 +76,8 @@ export class SnapshotTransport {
 
   /** A replica with log entries is left alone, because it is about to apply them. */
   private startPreload(group: RaftGroup): SnapshotPreload | undefined {
-    const { store, directoryLevel } = this.deps;
     if (group.isRemoved || group.raft.lastIndex > 0) return undefined;
-    if (!supports(directoryLevel.current, 'snapshotPreloads')) return undefined;
-    const preload = store.stateReplacer.preload(group.shardId);
+    const preload = this.deps.store.stateReplacer.preload(group.shardId);
     if (preload === undefined) return undefined;
     group.preload = preload;
     group.installCount++;
@@ -202,7 +196,7 @@ export class SnapshotTransport {
   }
 
   private async runTransfer(followerRetention: FollowerLogRetention, request: SnapshotRequest): Promise<number> {
-    const { bus, clock, random, store, options, retention, hasRecentContact } = this.deps;
+    const { bus, clock, random, store, options, retention } = this.deps;
     const { group, nodeId: node } = followerRetention;
     const { raft } = group;
     const id = random.nextU32().toString(16) + random.nextU32().toString(16);
@@ -224,7 +218,6 @@ export class SnapshotTransport {
       subject,
       isStillNeeded,
       onProgress,
-      isReceiverAlive: () => hasRecentContact(node),
       bandwidthLimiter: this.bandwidthLimiter,
       onBytesSent: (bytes) => {
         this.bytesSent += bytes;
@@ -257,7 +250,7 @@ export class SnapshotTransport {
         retention.onSnapshotSent(
           followerRetention,
           transfer.bytes,
-          () => new InstallPoll(this.deps, subject, transfer.bytes, onProgress),
+          () => new InstallPoll(this.deps, subject, onProgress),
         );
       await source.close();
     }

@@ -41,10 +41,6 @@ export const supportsLeaderlessSplits = (map: Pick<ClusterMap, 'level'>): boolea
 export const leaderlessShards = (map: Pick<ClusterMap, 'shards' | 'level'>): readonly MapShard[] =>
   supportsLeaderlessSplits(map) ? map.shards : foundingShards(map);
 
-/** The number of shards in the map of that epoch. */
-export const shardCountAt = ({ shards }: Pick<ClusterMap, 'shards'>, epoch: number): number =>
-  shards.filter(({ split }) => split === undefined || split.epoch <= epoch).length;
-
 /** Both halves of every split in progress. */
 export const splittingShards = ({ shards }: Pick<ClusterMap, 'shards'>): ReadonlySet<ShardId> =>
   new Set(shards.flatMap(({ id, split, isSplitting }) => (isSplitting && split !== undefined ? [id, split.from] : [])));

@@ -10,16 +10,9 @@ import {
   isRoundedEntry,
   largeIntegersOf,
   parseIndexSource,
-  tooManyElementsMessage,
   uniqueValuesOf,
 } from '../../../protocol/indexes/index.js';
-import {
-  type BucketIndex,
-  hasIndexId,
-  type KeyName,
-  type UniqueRule,
-  uniqueGateKeyOf,
-} from '../../../protocol/wire/index.js';
+import { hasIndexId, type KeyName, type UniqueRule } from '../../../protocol/wire/index.js';
 import type { IndexableValue } from './field-entries.js';
 
 type DeclaredUniqueRule = UniqueRule & {
@@ -141,31 +134,3 @@ function hasNewInteger(
  */
 const isGrandfathered = (source: IndexSource, oldValue: Buffer | undefined, value: Buffer): boolean =>
   oldValue !== undefined && addsNoElement(source, oldValue, value);
-
-/**
- * The gate keys (`uniqueGateKeyOf`) that a transaction writes when it puts this value, so that it conflicts with any other that
- * adds the same unique value.
- */
-export function gatesOfValue(indexes: UniqueRule['indexes'], key: Buffer, value: Buffer): readonly Buffer[] {
-  const sources = indexes.map(({ on }) => parseIndexSource(on));
-  const values = uniqueValuesOf(sources, key, value);
-  return indexes.flatMap(({ id }, i) => values[i]?.entries.map((entry) => uniqueGateKeyOf(id, entry)) ?? []);
-}
-
-/**
- * Explains why one of these unique indexes cannot take the value, or returns undefined if all can. `before` returns the
- * key's old value, if it is known.
- */
-export function validateUniqueLists(
-  indexes: readonly BucketIndex[],
-  key: Buffer,
-  value: Buffer,
-  readOldValue: () => Buffer | undefined,
-): string | undefined {
-  const sources = indexes.map(({ on }) => parseIndexSource(on));
-  const values = uniqueValuesOf(sources, key, value);
-  const index = indexes.find(
-    (_, i) => values[i]?.isTruncated === true && !isGrandfathered(sources[i] as IndexSource, readOldValue(), value),
-  );
-  return index && tooManyElementsMessage(index);
-}

@@ -281,20 +281,19 @@ test('tokens have the lengths that the manual gives', (t) => {
   );
 });
 
-test('only the first accepted entry of a term, or after a lost connection, has a number, and none below level 15', (t) => {
+test('only the first accepted entry of a term, or after a lost connection, has a number', (t) => {
   const opener = new FailoverStamper({ random: seededRandom(1), clock: { wallMs: () => 5 } });
-  const data = encodeCommandBatch({ timeStampMs: 1, featureLevel: 15, sessions: [], commands: [] });
-  const numberIn = (currentTerm: number, level = 15, isBusy = false): number | undefined => {
+  const data = encodeCommandBatch({ timeStampMs: 1, featureLevel: 18, sessions: [], commands: [] });
+  const numberIn = (currentTerm: number, isBusy = false): number | undefined => {
     let proposed = data;
     const propose = (bytes: Buffer) => {
       proposed = bytes;
       return isBusy ? 'busy' : { index: 1, term: currentTerm };
     };
-    opener.propose({ currentTerm, propose } as unknown as Raft, data, level);
+    opener.propose({ currentTerm, propose } as unknown as Raft, data);
     return decodeCommandBatch(proposed).failoverNumber;
   };
-  t.is(numberIn(1, 14), undefined);
-  const numbers = [numberIn(1, 15, true), numberIn(1)];
+  const numbers = [numberIn(1, true), numberIn(1)];
   t.is(numberIn(1), undefined);
   opener.onConnectionLost();
   numbers.push(numberIn(1), numberIn(2));

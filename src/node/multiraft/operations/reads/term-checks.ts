@@ -8,14 +8,7 @@
  * 2. Every check ends once. If it fails or its response is late, the caller uses the ordinary path.
  */
 
-import {
-  type NodeId,
-  noReplica,
-  pushOrCreate,
-  type ReplicaId,
-  type ShardId,
-  supports,
-} from '../../../../base/index.js';
+import { type NodeId, noReplica, pushOrCreate, type ReplicaId, type ShardId } from '../../../../base/index.js';
 import type { BusMessage, BusSubscription } from '../../../../protocol/transport/index.js';
 import {
   decodeTermCheckRequest,
@@ -115,9 +108,9 @@ export class TermChecks implements TurnFlusher {
   }
 
   private peerOf(group: RaftGroup, partner: ReplicaId): TermCheckPeer | undefined {
-    const { clock, localMap, options } = this.deps;
+    const { clock, options } = this.deps;
     const node = partner === noReplica ? undefined : group.nodes.get(partner);
-    if (node === undefined || !supports(localMap.featureLevel, 'termChecks')) return undefined;
+    if (node === undefined) return undefined;
     let peer = this.peers.get(node);
     if (peer === undefined) {
       const subjects = { subject: termCheckSubject(options.cluster, node), inbox: `${this.inbox}.${node}` };

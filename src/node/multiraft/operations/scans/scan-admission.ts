@@ -55,8 +55,8 @@ export class ScanAdmission {
   }
 
   /**
-   * The deadline of a request that has just arrived. Clients that wait 1.6 s or more, as earlier releases do, send no
-   * timeout. Their requests need no deadline, because the queue refuses a waiting request with BUSY sooner than that.
+   * The deadline of a request that has just arrived. Clients that wait 1.6 s or more send no timeout.
+   * Their requests need no deadline, because the queue refuses a waiting request with BUSY sooner than that.
    */
   deadlineOf({ timeoutMs = 0 }: ScanRequest): number {
     return timeoutMs > 0 ? this.deps.clock.nowMs() + timeoutMs : Number.POSITIVE_INFINITY;

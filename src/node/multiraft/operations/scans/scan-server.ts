@@ -35,7 +35,6 @@ import {
 } from '../../../../protocol/wire/index.js';
 import type { PageBudget, ScanPageResult, ScanQuery } from '../../../../storage/state-machine/index.js';
 import type { LeaderlessBucket, LeaderlessService } from '../../../leaderless/index.js';
-import { ScanShardCounts } from '../../../legacy/multiraft/scan-layouts.js';
 import type { ScanSnapshots } from '../../backups/scan-snapshots.js';
 import type { HostContext } from '../../context.js';
 import type { RaftGroup } from '../../groups/group.js';
@@ -84,7 +83,6 @@ export class ScanServer {
   private scanCount = 0;
   private readonly admission: ScanAdmission;
   private readonly indexQueries: IndexQueries;
-  private readonly scanShardCounts = new ScanShardCounts();
   private readonly historyCheck = new MapHistoryCheck();
 
   constructor(private readonly deps: ScanServerDeps) {
@@ -137,7 +135,7 @@ export class ScanServer {
             }
           },
         });
-      this.serve({ request, respond, whenAdmitted }, replyTo);
+      this.serve({ request, respond, whenAdmitted });
     } catch (error) {
       refuse(error);
     }
@@ -156,7 +154,7 @@ export class ScanServer {
     largeResponses.add(replyTo, { bytes: payload.length, bufferedBytes: payload.length, send, refuse });
   }
 
-  private serve(scan: ReceivedScan, replyTo: string): void {
+  private serve(scan: ReceivedScan): void {
     const { request, respond } = scan;
     this.scanCount++;
     if (request.level > ConsistencyLevel.One || request.level === ConsistencyLevel.Quorum) {
@@ -182,27 +180,16 @@ export class ScanServer {
       scan.whenAdmitted((budget) => this.scanLeaderless(scan, bucket as LeaderlessBucket, budget));
       return;
     }
-    const shardCount = this.shardCountOf(request, replyTo);
-    const validationError = bucket?.ordered && validateKeyPrefix(bucket, request.query?.prefix ?? request.gte);
-    if (validationError || request.shards.length === 0)
-      respond(errorPage('BAD_REQUEST', validationError || 'a scan request must name at least one shard'));
-    else if (shardCount === undefined) respond(emptyScanPage(request.shards));
-    else {
-      const recordAndRespond: RespondWithPage = (page) => {
-        if (page.code === 0 && page.notLed.length < request.shards.length)
-          this.scanShardCounts.recordPage(request, replyTo, shardCount, page);
-        respond(page);
-      };
-      this.scanShards({ ...scan, respond: recordAndRespond }, shardCount);
-    }
-  }
-
-  /** The number of shards in the client's map. Undefined if that map is newer, and may have more shards. */
-  private shardCountOf(request: ScanRequest, replyTo: string): number | undefined {
-    const map = this.deps.localMap.current;
     const { shardCount = 0 } = request;
-    if (shardCount > 0) return shardCount > map.shards.length ? undefined : shardCount;
-    return this.scanShardCounts.shardCountOf(request, replyTo, map);
+    const validationError = bucket?.ordered && validateKeyPrefix(bucket, request.query?.prefix ?? request.gte);
+    if (validationError) respond(errorPage('BAD_REQUEST', validationError));
+    else if (request.shards.length === 0 || shardCount === 0)
+      respond(
+        errorPage('BAD_REQUEST', 'a scan request must name at least one shard, and the number of shards in its map'),
+      );
+    // The client has a newer map.
+    else if (shardCount > localMap.current.shards.length) respond(emptyScanPage(request.shards));
+    else this.scanShards(scan, shardCount);
   }
 
   private scanShards({ request, respond, whenAdmitted }: ReceivedScan, shardCount: number): void {

@@ -6,8 +6,15 @@
  * crash every replica at every restart.
  */
 
-import { emptyBytes, levelFor, type NodeId, orderedPrefixBytes, systemBucketId } from '../../../../base/index.js';
-import { operations, unmetRequirementOf, usesLeases, writeFlagOptions } from '../../../../protocol/operations/index.js';
+import {
+  emptyBytes,
+  levelFor,
+  type NodeId,
+  orderedPrefixBytes,
+  supports,
+  systemBucketId,
+} from '../../../../base/index.js';
+import { operations, writeFlagOptions } from '../../../../protocol/operations/index.js';
 import {
   ConditionKind,
   ConsistencyLevel,
@@ -99,7 +106,8 @@ function validateStructure(operation: Operation): string | undefined {
   // `validatePage` refuses the flags of a bulk write with a message of its own.
   const flagError = hasWriteFlags(operation) && kind !== OperationKind.PutPage && validateWriteFlags(operation, kind);
   if (flagError) return flagError;
-  if (usesLeases(operation)) return validateLeaseOperation(operation);
+  if (operation.lease !== undefined || kind === OperationKind.GrantLease || isExistingLeaseOperation(kind))
+    return validateLeaseOperation(operation);
   return level > ConsistencyLevel.One ? `unknown consistency level: ${level}` : undefined;
 }
 
@@ -137,7 +145,10 @@ function validateCallOrder(operation: Operation, bucket: MapBucket | undefined):
 export function validateSize(
   operation: Pick<Operation, 'key' | 'value' | 'expectedValue'>,
   bucket: MapBucket,
-  deps: ValueLimitDeps & { readonly options: { readonly limits: HostLimits } },
+  deps: ValueLimitDeps & {
+    readonly options: { readonly limits: HostLimits };
+    readonly localMap: { readonly featureLevel: number };
+  },
   checksBucketLimits = true,
 ): string | undefined {
   const { limits } = deps.options;
@@ -152,10 +163,6 @@ export function validateSize(
 /** The error message for a write to a mirror. */
 export const readOnlyMirrorMessage = ({ name, mirror }: MapBucket): string =>
   `bucket ${name} is a read-only mirror of bucket ${mirror?.bucket} of ${mirror?.from}; write to the source, or make the mirror writable with kvctl mirror promote`;
-
-/** The error message for an operation above this node's feature level. The cluster may have reached it a moment ago. */
-export const featureLevelMessage = (featureName: string, level: number): string =>
-  `${featureName} requires feature level ${level}, which is not active on this node yet; upgrade all nodes, then retry`;
 
 /** The error message for a write on a full disk. */
 function fullDiskMessage(node: NodeId, isLogFull: boolean): string {
@@ -205,7 +212,7 @@ export class OperationValidator {
     if (pageError !== undefined) return errorResult(requestId, 'BAD_REQUEST', pageError);
     const sizeError = bucket === undefined ? undefined : this.validateSize(operation, bucket);
     if (sizeError !== undefined) return errorResult(requestId, 'TOO_LARGE', sizeError);
-    const retryReason = this.retryLaterReason(operation, bucket);
+    const retryReason = this.retryLaterReason(operation);
     return retryReason === undefined ? undefined : errorResult(requestId, 'BUSY', retryReason);
   }
 
@@ -223,7 +230,7 @@ export class OperationValidator {
       );
     }
     if (kind === OperationKind.Edit) return this.validateEditSize(operation, bucket);
-    return validateSize(operation, bucket, deps, !isRefusableViaLog(operation, bucket, deps.localMap.featureLevel));
+    return validateSize(operation, bucket, deps, !isRefusableViaLog(operation, bucket));
   }
 
   /**
@@ -236,11 +243,12 @@ export class OperationValidator {
   }
 
   /** Returns why the client should retry later, if it should. */
-  private retryLaterReason(operation: Operation, bucket: MapBucket | undefined): string | undefined {
+  private retryLaterReason(operation: Operation): string | undefined {
     const { options, localMap, store, responder, memory } = this.deps;
     const { maxInflightOperations, maxPendingWriteBytes } = options.limits;
-    const unmet = unmetRequirementOf(operation, localMap.featureLevel, 'subject', bucket?.merging !== undefined);
-    if (unmet !== undefined) return featureLevelMessage(unmet.text, levelFor(unmet.feature));
+    // The cluster may have reached the level a moment ago.
+    if (operation.keepsLifetime === true && !supports(localMap.featureLevel, 'keptLifetimes'))
+      return `keeping a key's lifetime requires feature level ${levelFor('keptLifetimes')}, which is not active on this node yet; upgrade all nodes, then retry`;
     if (responder.inflightCount >= maxInflightOperations)
       return `this node is overloaded: ${responder.inflightCount} operations are in flight; retry later`;
     if (memory !== undefined && countsAgainstMemory(operation)) {

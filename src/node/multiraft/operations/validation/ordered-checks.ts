@@ -28,7 +28,7 @@ const maxRevision = 2 ** 47;
 export function validateKeyPrefix(bucket: MapBucket, key: Buffer): string | undefined {
   if (hasBucketPrefix(bucket, key)) return undefined;
   if (bucket.ringTag === undefined) return 'a key cannot begin with the bytes 7b ff fe fd fc, which are reserved';
-  return `bucket ${bucket.name} is ordered, which a direct client of release 0.2 or earlier does not support: update it, or use the NATS API`;
+  return `bucket ${bucket.name} is ordered, and the key lacks the prefix of its stored keys`;
 }
 
 export const validateBucketKey = (bucket: MapBucket, key: Buffer): string | undefined =>

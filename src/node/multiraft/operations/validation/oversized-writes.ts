@@ -28,11 +28,8 @@ export function validateBucketLimits(
 const takesValue = (kind: OperationKind): boolean =>
   kind === OperationKind.Put || kind === OperationKind.Append || kind === OperationKind.Increment;
 
-export const isRefusableViaLog = (write: Operation, bucket: MapBucket, level: number): boolean =>
-  hasRequestRecord(write) &&
-  takesValue(write.kind) &&
-  bucket.merging === undefined &&
-  supports(level, 'recordedRefusals');
+export const isRefusableViaLog = (write: Operation, bucket: MapBucket): boolean =>
+  hasRequestRecord(write) && takesValue(write.kind) && bucket.merging === undefined;
 
 /**
  * The write keeps its key and request id. Its value becomes the error message, and `expectedRevision` holds its

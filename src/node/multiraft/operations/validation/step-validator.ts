@@ -5,15 +5,7 @@
  * Invariant: as with other writes, a step that the state machine could not process is refused here.
  */
 
-import {
-  concatLists,
-  emptyBytes,
-  levelFor,
-  messageOf,
-  type ShardId,
-  supports,
-  systemBucketId,
-} from '../../../../base/index.js';
+import { concatLists, emptyBytes, messageOf, type ShardId, systemBucketId } from '../../../../base/index.js';
 import { ringHash } from '../../../../protocol/ring/index.js';
 import {
   Branch,
@@ -41,13 +33,11 @@ import {
   type TransactionStep,
 } from '../../../../protocol/wire/index.js';
 import { isWriteInTransaction, parseInteger } from '../../../../storage/state-machine/index.js';
-import { lacksGateOfAny, validateLegacyUniqueCheck } from '../../../legacy/multiraft/unlisted-unique-checks.js';
 import type { HostContext } from '../../context.js';
 import type { PendingNodeOperation } from '../../groups/pending.js';
 import { errorResult } from '../results.js';
 import {
   appliesDefaultTtl,
-  featureLevelMessage,
   fitsIn48Bits,
   readOnlyMirrorMessage,
   validateSize,
@@ -127,18 +117,11 @@ function markUniquenessChecked(operation: MutableView<TransactionOperation>, ind
 }
 
 /** Whether the coordinator skipped a unique index, because its map may lack the newest one. */
-function hasSkippedUniqueIndex(
-  operation: TransactionOperation,
-  step: TransactionStep,
-  { indexes }: MapBucket,
-): boolean {
-  const { isUnique, checkedIndexes = emptyBytes } = operation;
-  if (isUnique !== true || indexes === undefined) return false;
-  const uncheckedIndexes = indexes.filter(
-    (index) => enforcesUniqueness(index) && !hasIndexId(checkedIndexes, index.id),
-  );
-  return checkedIndexes.length > 0 ? uncheckedIndexes.length > 0 : lacksGateOfAny(uncheckedIndexes, operation, step);
-}
+const hasSkippedUniqueIndex = (
+  { isUnique, checkedIndexes = emptyBytes }: TransactionOperation,
+  { indexes = [] }: MapBucket,
+): boolean =>
+  isUnique === true && indexes.some((index) => enforcesUniqueness(index) && !hasIndexId(checkedIndexes, index.id));
 
 export class TransactionStepValidator {
   constructor(private readonly deps: HostContext) {}
@@ -162,9 +145,6 @@ export class TransactionStepValidator {
     }
     const validationError = validateStep(step, operation);
     if (validationError !== undefined) return errorResult(requestId, 'BAD_REQUEST', validationError);
-    const feature = step.requestAckedBelow ? 'transactionSessions' : step.anchorClient?.length && 'requestAnchors';
-    if (feature && !supports(this.deps.localMap.featureLevel, feature))
-      return errorResult(requestId, 'BUSY', featureLevelMessage('this transaction', levelFor(feature)));
     pendingOp.transactionStep = step;
     // A step without comparisons and operations finishes a started transaction, and must pass even if a bucket was
     // removed meanwhile.
@@ -194,8 +174,7 @@ export class TransactionStepValidator {
       const bucket = effectiveSettings(this.deps.localMap.bucket(bucketId) as MapBucket);
       const sizeError =
         validateSize({ key, value, expectedValue: emptyBytes }, bucket, this.deps) ??
-        (kind === OperationKind.Replay ? validateRestoredSize(this.deps, stepOperation.value) : undefined) ??
-        validateLegacyUniqueCheck(stepOperation, bucket, this.deps.store);
+        (kind === OperationKind.Replay ? validateRestoredSize(this.deps, stepOperation.value) : undefined);
       if (sizeError !== undefined) return errorResult(requestId, 'TOO_LARGE', sizeError);
       if (bucket.mirror !== undefined && kind !== OperationKind.Get && !this.isMirrorWrite(step)) {
         return errorResult(requestId, 'BAD_REQUEST', readOnlyMirrorMessage(bucket));
@@ -203,7 +182,7 @@ export class TransactionStepValidator {
       if (isUniqueCheckedAtSource(stepOperation, bucket)) {
         markUniquenessChecked(stepOperation, (bucket.indexes ?? []).filter(enforcesUniqueness));
         isChanged = true;
-      } else if (hasSkippedUniqueIndex(stepOperation, step, bucket)) {
+      } else if (hasSkippedUniqueIndex(stepOperation, bucket)) {
         (stepOperation as MutableView<TransactionOperation>).isUnique = false;
         isChanged = true;
       }

@@ -1,10 +1,10 @@
 /**
- * The size limit of a value on this node. It follows the cluster's feature level and the `max_payload` of the node's
- * nats-servers, both of which can change while the node runs.
+ * The size limit of a value on this node. It follows the `max_payload` of the node's nats-servers, which can
+ * change while the node runs.
  *
  * Invariant: only the node that accepts a write applies the limit. Replication and snapshots carry values of any size.
  */
-import { isRingraftError, levelFor, supports } from '../../../../base/index.js';
+import { isRingraftError } from '../../../../base/index.js';
 import type { Bus } from '../../../../protocol/transport/index.js';
 import {
   decodeRestoredKey,
@@ -20,17 +20,15 @@ import type { HostLimits } from '../../groups/options.js';
 
 export type ValueLimitDeps = {
   readonly options: { readonly limits: Pick<HostLimits, 'maxValueBytes'> };
-  readonly localMap: { readonly featureLevel: number };
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
 };
 
-const supportsLargeValues = ({ localMap, bus }: ValueLimitDeps): boolean =>
-  supports(localMap.featureLevel, 'largeValues') && bus.maxPayloadBytes >= largePayloadBytes;
+const carriesLargeValues = ({ bus }: ValueLimitDeps): boolean => bus.maxPayloadBytes >= largePayloadBytes;
 
 function valueLimitOf(deps: ValueLimitDeps): number {
   const configuredBytes = deps.options.limits.maxValueBytes;
   if (configuredBytes !== undefined && configuredBytes <= maxOrdinaryValueBytes) return configuredBytes;
-  if (supportsLargeValues(deps)) return configuredBytes ?? maxLargeValueBytes;
+  if (carriesLargeValues(deps)) return configuredBytes ?? maxLargeValueBytes;
   return configuredBytes === undefined ? defaultMaxValueBytes : maxOrdinaryValueBytes;
 }
 
@@ -46,12 +44,8 @@ export const appendLimitOf = (deps: ValueLimitDeps, bucket: MapBucket | undefine
   );
 
 /** What the cluster lacks for a large value. */
-function missingRequirementMessage({ localMap, bus }: ValueLimitDeps, payloadBytes: number): string {
-  const levelText = `requires feature level ${levelFor('largeValues')} (the cluster has ${localMap.featureLevel})`;
-  const payloadText = `${needsPayloadMessage(payloadBytes)} (the server of this node has ${bus.maxPayloadBytes})`;
-  if (supports(localMap.featureLevel, 'largeValues')) return payloadText;
-  return bus.maxPayloadBytes >= payloadBytes ? levelText : `${levelText}, and ${payloadText}`;
-}
+const missingRequirementMessage = ({ bus }: ValueLimitDeps, payloadBytes: number): string =>
+  `${needsPayloadMessage(payloadBytes)} (the server of this node has ${bus.maxPayloadBytes})`;
 
 /** Returns why the node refuses a value of this size, if it does. */
 export function validateValueSize(deps: ValueLimitDeps, bytes: number, bucket: MapBucket): string | undefined {
@@ -62,7 +56,7 @@ export function validateValueSize(deps: ValueLimitDeps, bytes: number, bucket: M
   return `${limitMessage}; a value of ${bytes} bytes ${missingRequirementMessage(deps, maxPayloadNeededForValue(bytes, bucket.merging !== undefined))}`;
 }
 
-/** The end of the error message for an append beyond the limit. It is empty unless NATS or an upgrade could raise that. */
+/** The end of the error message for an append beyond the limit. It is empty unless a higher `max_payload` could raise that. */
 export function appendAdviceOf(deps: ValueLimitDeps, bucket: MapBucket | undefined, storedKey: Buffer): string {
   const limitBytes = appendLimitOf(deps, bucket, storedKey);
   const maxPossibleBytes = Math.min(
@@ -82,7 +76,7 @@ export function appendAdviceOf(deps: ValueLimitDeps, bucket: MapBucket | undefin
  * still needs a cluster that can serve it.
  */
 export function validateRestoredSize(deps: ValueLimitDeps, restoredRecord: Buffer): string | undefined {
-  if (restoredRecord.length <= maxOrdinaryValueBytes || supportsLargeValues(deps)) return undefined;
+  if (restoredRecord.length <= maxOrdinaryValueBytes || carriesLargeValues(deps)) return undefined;
   try {
     const largeVersion = decodeRestoredKey(restoredRecord).versions.find(
       ({ value }) => value.length > maxOrdinaryValueBytes,

@@ -103,7 +103,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
       this.counters.puts += isPageKind(kind)
         ? countPageRecords(operation.value, kind === OperationKind.RestorePage)
         : 1;
-    if (bucket !== undefined && isRefusableViaLog(operation, bucket, this.deps.localMap.featureLevel)) {
+    if (bucket !== undefined && isRefusableViaLog(operation, bucket)) {
       const limitError = validateBucketLimits(operation, bucket, this.deps.localMap.featureLevel);
       if (limitError !== undefined) convertToRefusal(operation, limitError);
     }
@@ -249,7 +249,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
     const { featureLevel } = this.deps.localMap;
     group.commandBuilder.restamp(this.deps.clock.wallMs());
     for (const { data, batch, operations } of group.commandBuilder.takeEntries(featureLevel)) {
-      const proposeResult = group.spanOpener.propose(group.raft, data, featureLevel);
+      const proposeResult = group.spanOpener.propose(group.raft, data);
       if (typeof proposeResult !== 'string') {
         const proposedAt = compactTimestampOf(this.deps.clock.nowMs());
         const stepTimestamps: WriteStepTimestamps = { proposedAt, durableAt: undefined, committedAt: undefined };

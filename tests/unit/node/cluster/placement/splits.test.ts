@@ -16,7 +16,6 @@ import {
   type ClusterSettings,
   foundingShards,
   type ShardLoad,
-  shardCountAt,
   shardsAtCount,
 } from '../../../../../src/protocol/wire/index.js';
 import { defaultClusterSettings } from '../../../../support/builders/maps.js';
@@ -43,9 +42,8 @@ test('shards split up to the requested number, none more than twice as wide as a
   const widths = map.shards.map(({ arcStart, arcEnd }) => arcEnd - arcStart);
   t.is(widths.length, 50);
   t.true(Math.max(...widths) <= 2 * Math.min(...widths) + 2);
-  for (const { shards, epoch } of earlier) {
+  for (const { shards } of earlier) {
     t.deepEqual(arcsOf(shardsAtCount(map, shards.length)), arcsOf(shards));
-    t.is(shardCountAt(map, epoch), shards.length);
   }
   t.deepEqual(arcsOf(foundingShards(map)), arcsOf(mapOf(3).shards));
 });

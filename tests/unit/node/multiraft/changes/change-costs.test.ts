@@ -84,7 +84,7 @@ test('a write is looked at once, however many other buckets are watched, and the
 test('a response has a bounded number of changes, and only the requested ones', (t) => {
   const { sendRequest, write, told } = started();
   for (let at = 1; at <= maxChangesPerResponse + 100; at++) write(1, `k${at}`);
-  sendRequest({ maxBytes: 1_000_000 });
+  sendRequest({});
   sendRequest({ since: [maxChangesPerResponse + 1] });
   sendRequest({ prefix: Buffer.from('k40') });
   sendRequest({ prefix: Buffer.from('k40'), isExact: true });
@@ -97,13 +97,6 @@ test('a response has a bounded number of changes, and only the requested ones', 
       [1, 100, false],
     ],
   );
-});
-
-test('a node of release 0.2, which takes a response for complete, gets as many changes as fit', (t) => {
-  const { sendRequest, write, told } = started();
-  for (let at = 1; at <= maxChangesPerResponse + 100; at++) write(1, `k${at}`);
-  sendRequest({});
-  t.is(told()[0]?.changes.length, maxChangesPerResponse + 100);
 });
 
 test('values are read only as far as they fit the response', (t) => {

@@ -1,10 +1,17 @@
 /**
  * Goal: the replicas of every shard that this node leads are compared within the first hour, then once or twice a day,
- * a few shards at a time, and at once on an admin command; never at an older feature level. Method: single-replica
+ * a few shards at a time, and at once on an admin command. Method: single-replica
  * groups whose digests are ready on request, on a virtual clock.
  */
 import test from '#ava';
-import { type NodeId, type ReplicaId, type ShardId, seededRandom, shardId } from '../../../../../src/base/index.js';
+import {
+  type NodeId,
+  newestFeatureLevel,
+  type ReplicaId,
+  type ShardId,
+  seededRandom,
+  shardId,
+} from '../../../../../src/base/index.js';
 import { type ComparisonsDeps, ReplicaComparisons } from '../../../../../src/node/multiraft/digests/comparisons.js';
 import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
 import { FailoverStamper } from '../../../../../src/node/multiraft/groups/span-opener.js';
@@ -18,11 +25,12 @@ import { VirtualClock } from '../../../../support/virtual-clock.js';
 
 test.before(initHash);
 
+const level = newestFeatureLevel;
 const hourMs = 3_600_000;
 const arc = { start: 0, end: 1024 };
 
 /** With `isDamaged`, no digest is ever produced. With `isCrowded`, digests of other leaders are always running. */
-function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false, isCrowded = false } = {}) {
+function fixture(shards: number, { digestMs = 0, isDamaged = false, isCrowded = false } = {}) {
   const clock = new VirtualClock();
   const digests = new Map<ShardId, ShardDigestState>();
   /** For each shard, the times at which a digest entry was proposed. */
@@ -37,7 +45,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false, i
       appliedIndex: 0,
       configuration: { voters: [1], outgoing: [], learners: [] },
       propose(data: Buffer) {
-        t5(data);
+        checkLevel(data);
         times.set(id, [...(times.get(id) ?? []), clock.nowMs()]);
         const index = ++raft.appliedIndex;
         if (isDamaged) return { index, term: 1 };
@@ -59,7 +67,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false, i
       raft: typeof raft;
     };
   });
-  const t5 = (data: Buffer): void => {
+  const checkLevel = (data: Buffer): void => {
     if (decodeCommandBatch(data).featureLevel !== level) throw new Error('the entry names its level');
   };
   const current = { level, shards: [{ leaving: [] as string[] }] };
@@ -192,16 +200,6 @@ test('a leader with an unreadable state reports once that it could not be compar
   t.like(found, [{ index: 1, missing: ['n1'] }]);
   t.deepEqual(underWay, []);
   t.is(times.get(shardId(1))?.length, 1);
-});
-
-test('a cluster at an older level gets no digest entries, and the admin command is refused', async (t) => {
-  const { times, run, comparisons } = fixture(3, { level: 4 });
-  await run(30 * hourMs, 60_000);
-  t.is(times.size, 0);
-  t.deepEqual(comparisons.scheduleAndReport([]), { comparisons: [], underWay: [] });
-  t.throws(() => comparisons.scheduleAndReport([shardId(1)]), {
-    message: /requires feature level 5, but the cluster has 4/,
-  });
 });
 
 test('a malformed response of a replica counts as no response', async (t) => {

@@ -206,10 +206,10 @@ test('the first response to a restarted node tells it what the peer remembers of
     const [n1, n2] = ['n1', 'n2'] as [NodeId, NodeId];
     let lastStartId = 0;
     const start = (nodeId: NodeId, peer: NodeId, incarnation: number, logMark: number) => {
-      const startIds = { own: ++lastStartId, isEchoRequired: true, confirm: () => {} };
+      const startIds = { own: ++lastStartId, confirm: () => {} };
       const peers = new RaftPeers(bus, clock, { cluster: 'test', nodeId, incarnation, raft }, silentLogger, startIds);
       const reports: string[] = [];
-      peers.onMap({ ...aClusterMap([n1, n2], []), level: 18 });
+      peers.onMap(aClusterMap([n1, n2], []));
       peers.add(peer);
       peers.start(
         { onMessage: () => {}, onUnreachable: () => {}, onPeerLivenessChange: () => {} },

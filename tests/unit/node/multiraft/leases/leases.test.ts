@@ -60,7 +60,7 @@ async function started(history = 0) {
     { id: 2, ttlMs: 0 },
   ];
   const bucket = (wanted: number) => buckets.find(({ id }) => id === wanted);
-  const maps = { featureLevel: newestFeatureLevel as number, bucket, current: { buckets } };
+  const maps = { featureLevel: newestFeatureLevel, bucket, current: { buckets, level: newestFeatureLevel as number } };
   const keeper = new LeaseKeeper({
     ...fakeHostContext({ clock, localMap: maps as never, groups }),
     // A restart of the fixture replaces its store.
@@ -235,7 +235,7 @@ test('the lease of a replaced bucket is not renewed, and ends by expiry or revoc
   t.is(leases.size, 0);
 });
 
-const legacyLevel = formatFor('leaseRecords') - 1;
+const oldFormat = formatFor('leaseRecords') - 1;
 
 /** Each leased key as `bucket key lease revision`. */
 const attached = ({ store }: StoreFixture): readonly string[] =>
@@ -251,19 +251,19 @@ function restored(key: string, lease: string, revision: number): CommandSpec {
   return { kind: CommandKind.Restore, bucketId: 2, key, value, lease: [lease, 0] };
 }
 
-test("the migration removes a bucket's expiry from leased keys, once the level allows it", async (t) => {
+test("the migration removes a bucket's expiry from leased keys, once the cluster serves", async (t) => {
   const { fixture, maps, pass, commit, clock } = await started();
   const expiresAtMs = clock.wallMs() + 2000;
   const expiring = (key: string) => ({ ...put(key), expiresAtMs, maxVersions: 3 });
   const many = Array.from({ length: 300 }, (_, at) => expiring(`{jobs}/${at}`));
   const own = [grant(), expiring('{jobs}/own')].map((one) => ({ ...one, bucketId: 2 }));
   const plain = { key: '{jobs}/plain', value: 'x', expiresAtMs };
-  await fixture.apply({ featureLevel: legacyLevel, commands: [grant(), ...many, ...own, plain] });
+  await fixture.apply({ featureLevel: oldFormat, commands: [grant(), ...many, ...own, plain] });
   const before = attached(fixture);
-  maps.featureLevel = legacyLevel;
+  maps.current.level = oldFormat;
   await pass(100);
   t.is(await commit(), 0);
-  maps.featureLevel = newestFeatureLevel;
+  maps.current.level = newestFeatureLevel;
   await pass(100);
   t.true((await commit()) > 1, 'it takes several entries');
   await fixture.sync();
@@ -288,7 +288,7 @@ test('the migration attaches keys whose record a restore overwrote, alike on rep
     restored(lock, lock, 4),
     { key: lock, bucketId: 2 },
   ];
-  for (const replica of [leader.fixture, follower]) await replica.apply({ featureLevel: legacyLevel, commands });
+  for (const replica of [leader.fixture, follower]) await replica.apply({ featureLevel: oldFormat, commands });
   for (const replica of [leader.fixture, follower]) await replica.sync();
   await leader.fixture.restart();
   t.deepEqual(attached(leader.fixture), [`2 {jobs}/a ${name} 2`], 'the live keys have lost their records');

@@ -127,7 +127,7 @@ test('buckets are added and removed; a map that lacks one, or brings a removed o
   t.deepEqual(maps.bucket(again.id), again);
 });
 
-test('a map of feature level 3 has removed buckets by their ids, and follows the same rules', (t) => {
+test('a map of format 3 or higher has removed buckets by their ids, and follows the same rules', (t) => {
   const [one, two, three] = [
     aBucket(),
     aBucket({ id: bucketId(2), name: 'two' }),

@@ -3,7 +3,7 @@
  * Method: an operation server over an in-memory bus; its shards fail the test if anything reaches them.
  */
 import test from '#ava';
-import { levelFor, nodeId } from '../../../../../src/base/index.js';
+import { levelFor, lowestServedLevel, nodeId } from '../../../../../src/base/index.js';
 import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
 import { OperationResponder } from '../../../../../src/node/multiraft/operations/operation-responder.js';
 import {
@@ -47,7 +47,7 @@ async function outcomeOf(
     fullSinceMs,
     notAfterMs = 0,
     merging,
-    featureLevel = levelFor('oldValues'),
+    featureLevel = lowestServedLevel,
   }: Circumstances = {},
 ): Promise<number | 'accepted'> {
   const clock = new VirtualClock();
@@ -179,10 +179,9 @@ test('a leaderless write that arrives after its deadline is refused, and may be 
   t.is(await outcomeOf({}, { notAfterMs: now - 1 }), 'accepted', 'where a leader knows it again it may come late');
 });
 
-const ordering = { featureLevel: levelFor('callOrder') };
 const keyFence = { kind: OperationKind.FenceKey, callSequence: 2 };
 
-test('an invalid call order is refused, and a valid one waits for its feature level', async (t) => {
+test('an invalid call order is refused', async (t) => {
   const invalid = [
     { callSequence: 2 ** 48 },
     { callSequence: 1, writer: 2 ** 48 },
@@ -193,17 +192,22 @@ test('an invalid call order is refused, and a valid one waits for its feature le
     { kind: OperationKind.Get, callSequence: 2, predecessor: 1 },
     { ...keyFence, predecessor: 1 },
   ];
-  for (const fields of invalid)
-    t.is(await outcomeOf(fields, ordering), codeNumber('BAD_REQUEST'), JSON.stringify(fields));
-  t.is(await outcomeOf(keyFence, { ...ordering, merging: {} }), codeNumber('BAD_REQUEST'));
-  t.is(await outcomeOf(keyFence), codeNumber('BUSY'));
+  for (const fields of invalid) t.is(await outcomeOf(fields), codeNumber('BAD_REQUEST'), JSON.stringify(fields));
+  t.is(await outcomeOf(keyFence, { merging: {} }), codeNumber('BAD_REQUEST'));
+  t.is(await outcomeOf(keyFence), 'accepted');
   t.is(await outcomeOf({ callSequence: 1 }, { merging: {} }), 'accepted');
 });
 
 test('a full disk takes a key fence, and has a logged read sent alone', async (t) => {
-  const full = { ...ordering, whileFull: 'refused' } as const;
+  const full = { whileFull: 'refused' } as const;
   t.is(await outcomeOf(keyFence, full), 'accepted');
   t.is(await outcomeOf({ kind: OperationKind.LoggedGet, callSequence: 1 }, full), OrderRefusal.ReadTooLarge);
+});
+
+test("a put that keeps the key's lifetime waits for its feature level", async (t) => {
+  const featureLevel = levelFor('keptLifetimes');
+  t.is(await outcomeOf({ keepsLifetime: true }, { featureLevel: featureLevel - 1 }), codeNumber('BUSY'));
+  t.is(await outcomeOf({ keepsLifetime: true }, { featureLevel }), 'accepted');
 });
 
 test("the node's own client learns of a new feature level before its next write", (t) => {
@@ -211,6 +215,6 @@ test("the node's own client learns of a new feature level before its next write"
   const levels: unknown[] = [];
   server.localChannel.followBuckets?.(({ level }) => levels.push(level));
   const buckets: never[] = [];
-  for (const level of [15, 15, 16]) server.onMap({ buckets, level } as never);
-  t.deepEqual(levels, [15, 16]);
+  for (const level of [18, 18, 19]) server.onMap({ buckets, level } as never);
+  t.deepEqual(levels, [18, 19]);
 });

@@ -13,7 +13,6 @@ import {
   type Pacer,
   replicaId,
   shardId,
-  supports,
   systemShardId,
 } from '../../../../../src/base/index.js';
 import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
@@ -119,7 +118,7 @@ class Fixture {
     const directoryLevel = {
       ...fixedDirectoryLevel,
       raise: async (level: number) =>
-        void (supports(level, 'levelInRecords') && this.actions.push(`marked for ${level}`)),
+        void (level > fixedDirectoryLevel.current && this.actions.push(`marked for ${level}`)),
     };
     const context = fakeHostContext({
       clock,
@@ -208,10 +207,10 @@ test('an invitation to a shard that the map places here creates a replica with a
 test('a new replica starts in a directory marked for the level that its leader names, whatever the map says', async (t) => {
   const fixture = await Fixture.start({ node: n4, map: here });
   fixture.replicas.adoptMap(leavingHere);
-  fixture.takeIn(n2, 2);
+  fixture.takeIn(n2, newestFeatureLevel);
   fixture.invite();
   await fixture.pass(1000);
-  t.deepEqual(fixture.actions, ['map 2 kept', 'marked for 2', 'cleared']);
+  t.deepEqual(fixture.actions, ['map 2 kept', `marked for ${newestFeatureLevel}`, 'cleared']);
   const asked = fixture.bus.published.find(({ subject }) => subject === adminSubject('test', n2));
   t.is(JSON.parse(asked?.payload.toString() ?? '').level, newestFeatureLevel, 'it says what it speaks');
 });

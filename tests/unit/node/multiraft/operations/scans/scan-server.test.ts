@@ -8,6 +8,7 @@ import { ScanServer } from '../../../../../../src/node/multiraft/operations/scan
 import { LargeResponsePacer } from '../../../../../../src/protocol/transport/index.js';
 import {
   ConsistencyLevel,
+  codeNumber,
   decodeScanPage,
   encodeScanRequest,
   errorCodeOf,
@@ -60,7 +61,11 @@ function fixture() {
     pointOperationCount: () => 0,
   });
   server.start();
-  const sendRequest = async (level: ConsistencyLevel, timeoutMs = 0): Promise<{ page?: ShardScanPage }> => {
+  const sendRequest = async (
+    level: ConsistencyLevel,
+    timeoutMs = 0,
+    shardCount = 4,
+  ): Promise<{ page?: ShardScanPage }> => {
     const none = Buffer.alloc(0);
     const request = encodeScanRequest({
       bucketId: 1 as never,
@@ -72,6 +77,7 @@ function fixture() {
       level,
       shards,
       maxBytes: 0,
+      shardCount,
       mapEpoch: 0,
       withOver: false,
       timeoutMs,
@@ -157,6 +163,12 @@ for (const level of levels) {
     }
   });
 }
+
+test('a scan must name the number of shards in its map, and one with more shards is sent elsewhere', async (t) => {
+  const { sendRequest } = fixture();
+  t.like(await sendRequest(ConsistencyLevel.One, 0, 0), { page: { code: codeNumber('BAD_REQUEST') } });
+  t.like(await sendRequest(ConsistencyLevel.One, 0, 5), { page: { code: 0, notLed: shards } });
+});
 
 test('two pages are read at a time; a queued one is dropped at its timeout, and refused when the node stops', async (t) => {
   const { clock, reads, sendRequest, server } = fixture();

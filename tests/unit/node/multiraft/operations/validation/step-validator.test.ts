@@ -1,4 +1,4 @@
-/** Goal: a comparison that only ordered buckets have never reaches the log for another bucket, where older nodes would misread it. */
+/** Goal: a comparison that only ordered buckets have never reaches the log for another bucket. */
 import test from '#ava';
 import { bucketId, emptyBytes, nodeId, type ShardId, toStoredKey } from '../../../../../../src/base/index.js';
 import { LocalMap } from '../../../../../../src/node/multiraft/map/local-map.js';

@@ -1,4 +1,4 @@
-/** Goal: a node accepts a large value only if every node can read it and NATS can carry it, and says what is missing. */
+/** Goal: a node accepts a large value only if NATS can carry it, and says what is missing. */
 import test from '#ava';
 import {
   appendLimitOf,
@@ -11,21 +11,18 @@ const mebibyte = 2 ** 20;
 const bucket = { maxValueBytes: 0 } as MapBucket;
 const key = Buffer.alloc(200);
 
-const node = (featureLevel: number, maxPayloadBytes: number, maxValueBytes?: number) => ({
-  localMap: { featureLevel },
+const node = (maxPayloadBytes: number, maxValueBytes?: number) => ({
   bus: { maxPayloadBytes },
   options: { limits: maxValueBytes === undefined ? {} : { maxValueBytes } },
 });
 
-test('the limit follows the setting, the feature level and max_payload', (t) => {
+test('the limit follows the setting and max_payload', (t) => {
   for (const [deps, limit] of [
-    [node(15, 2 * mebibyte), mebibyte],
-    [node(15, 2 * mebibyte - 1), 524_288],
-    [node(14, 8 * mebibyte), 524_288],
-    [node(15, 2 * mebibyte, 1_000_000), 1_000_000],
-    [node(15, mebibyte, mebibyte), 900_000],
-    [node(14, 8 * mebibyte, mebibyte), 900_000],
-    [node(15, 2 * mebibyte, 100), 100],
+    [node(2 * mebibyte), mebibyte],
+    [node(2 * mebibyte - 1), 524_288],
+    [node(2 * mebibyte, 1_000_000), 1_000_000],
+    [node(mebibyte, mebibyte), 900_000],
+    [node(2 * mebibyte, 100), 100],
   ] as const) {
     t.is(validateValueSize(deps, limit, bucket), undefined);
     t.regex(validateValueSize(deps, limit + 1, bucket) ?? '', new RegExp(`^a value .* ${limit} bytes`));
@@ -35,20 +32,17 @@ test('the limit follows the setting, the feature level and max_payload', (t) => 
 
 test('a refusal names only what would help', (t) => {
   const payload = 'needs a max_payload of 2097152 on every nats-server (the server of this node has 1048576)';
-  const level = 'requires feature level 15 (the cluster has 14)';
   const start = 'a value can have at most 524288 bytes; a value of 1000000 bytes';
-  t.is(validateValueSize(node(15, mebibyte), 1_000_000, bucket), `${start} ${payload}`);
-  t.is(validateValueSize(node(14, 2 * mebibyte), 1_000_000, bucket), `${start} ${level}`);
-  t.is(validateValueSize(node(14, mebibyte), 1_000_000, bucket), `${start} ${level}, and ${payload}`);
-  t.is(validateValueSize(node(15, mebibyte, 1000), 1_000_000, bucket), 'a value can have at most 1000 bytes');
+  t.is(validateValueSize(node(mebibyte), 1_000_000, bucket), `${start} ${payload}`);
+  t.is(validateValueSize(node(mebibyte, 1000), 1_000_000, bucket), 'a value can have at most 1000 bytes');
   const leaderless = { ...bucket, merging: {} } as MapBucket;
-  t.regex(validateValueSize(node(15, mebibyte), 1_000_000, leaderless) ?? '', /max_payload of 4001152 /);
+  t.regex(validateValueSize(node(mebibyte), 1_000_000, leaderless) ?? '', /max_payload of 4001152 /);
 });
 
 test("appends stop at the bucket's limit, the node's, or what a put of the key may have", (t) => {
-  t.is(appendLimitOf(node(15, mebibyte), { ...bucket, maxValueBytes: mebibyte }, key), 524_288);
-  t.is(appendLimitOf(node(15, mebibyte), { ...bucket, maxValueBytes: 10 }, key), 10);
-  t.is(appendLimitOf(node(15, 65_536), bucket, key), 65_208);
+  t.is(appendLimitOf(node(mebibyte), { ...bucket, maxValueBytes: mebibyte }, key), 524_288);
+  t.is(appendLimitOf(node(mebibyte), { ...bucket, maxValueBytes: 10 }, key), 10);
+  t.is(appendLimitOf(node(65_536), bucket, key), 65_208);
 });
 
 test('a restore brings a large value only into a cluster that can hold it, whatever the setting', (t) => {
@@ -61,9 +55,8 @@ test('a restore brings a large value only into a cluster that can hold it, whate
     }));
     return encodeRestoredKey({ versions, expiresAtMs: 0 });
   };
-  t.is(validateRestoredSize(node(15, 2 * mebibyte, 100), restored(mebibyte)), undefined);
-  t.is(validateRestoredSize(node(14, mebibyte), restored(900_000)), undefined);
-  t.is(validateRestoredSize(node(14, mebibyte), restored(450_000, 450_000)), undefined);
-  t.regex(validateRestoredSize(node(14, 2 * mebibyte), restored(900_001)) ?? '', /requires feature level 15/);
-  t.regex(validateRestoredSize(node(15, mebibyte), restored(900_001)) ?? '', /max_payload of 2097152/);
+  t.is(validateRestoredSize(node(2 * mebibyte, 100), restored(mebibyte)), undefined);
+  t.is(validateRestoredSize(node(mebibyte), restored(900_000)), undefined);
+  t.is(validateRestoredSize(node(mebibyte), restored(450_000, 450_000)), undefined);
+  t.regex(validateRestoredSize(node(mebibyte), restored(900_001)) ?? '', /max_payload of 2097152/);
 });

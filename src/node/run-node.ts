@@ -21,7 +21,6 @@ import { chooseEngine, isEngineDamage, openEngine } from '../storage/engine/inde
 import { nodeDisk, openWal } from '../storage/wal/index.js';
 import {
   type ClaimedDirectory,
-  checkMaxFeatureLevel,
   claimDataDirectory,
   type DaemonFlags,
   diskReserveBytes,
@@ -182,7 +181,6 @@ async function prepareProcess(
   const claim = (): Promise<ClaimedDirectory> => claimDataDirectory(directory, { cluster: config.cluster, nodeId });
   const directoryLevel = await retryWhileDiskIsFull(claim, { clock, logger, directory, stopping });
   if (directoryLevel === undefined) return undefined;
-  checkMaxFeatureLevel(flags.maxLevel, directoryLevel.current);
   await makeDirectoryPrivate(directory);
   const memoryBudget = withinDiskReserve(
     launchContext.memoryBudget,

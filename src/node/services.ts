@@ -14,6 +14,7 @@ import { MirrorSupervisor, type MirrorSupervisorDeps, OtherSiteTracker } from '.
 import { connectNodeClient } from '../client/routing/index.js';
 import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
 import type { Bus, LeafPort } from '../protocol/transport/index.js';
+import { checkServedLevel } from '../protocol/wire/index.js';
 import { defaultLimits, type ServiceOptions, startService, warnIfStreamsOverlap } from './api/index.js';
 import { type LanePlacer, SubjectGate, type SubjectGateDeps } from './cluster/index.js';
 import { type JetStreamApi, startJetStream } from './jetstream-api/index.js';
@@ -148,12 +149,16 @@ export async function startServices(
  * reachable. Resolves with undefined if stopped first.
  */
 function connectOwnClient(
-  { localChannel }: Host,
+  { localChannel, localMap }: Host,
   { bus, clock, random, logger, stopping: stopSignal }: ServicePorts,
   config: ServicesConfig,
 ) {
   const options = { ...config.ownClient, cluster: config.cluster, clock, random, door: localChannel };
-  return retryUntilAvailable(() => connectNodeClient(bus, options), {
+  const connect = async () => {
+    checkServedLevel(localMap.current);
+    return connectNodeClient(bus, options);
+  };
+  return retryUntilAvailable(connect, {
     clock,
     logger,
     stopSignal,

@@ -1,16 +1,8 @@
 /**
- * A node of a self-managing cluster: the Raft host plus its cluster duties. It determines the map to start from, starts
+ * A node of a self-managing cluster: the Raft host plus its cluster duties. It starts
  * the host, follows the cluster map, runs failure detection, and runs the manager while it leads the system shard.
  */
-import {
-  type Clock,
-  type NodeId,
-  newestFeatureLevel,
-  type Random,
-  randomBetween,
-  supports,
-  type Timer,
-} from '../../base/index.js';
+import { type Clock, type NodeId, randomBetween, supports, type Timer } from '../../base/index.js';
 import { connectNodeClient } from '../../client/routing/index.js';
 import {
   type ClusterMap,
@@ -20,7 +12,6 @@ import {
   managerSubject,
   type ShardReport,
 } from '../../protocol/wire/index.js';
-import type { NodeMetadata } from '../../storage/state-machine/index.js';
 import {
   arcOf,
   type DirectoryLevel,
@@ -30,31 +21,18 @@ import {
   LocalMap,
   SupersededError,
 } from '../multiraft/index.js';
-import { type BootstrapResult, decideBootstrap } from './bootstrap/bootstrap.js';
+import type { BootstrapResult } from './bootstrap/bootstrap.js';
 import { markDirectoryForMap } from './bootstrap/directory-marks.js';
-import { checkConfigMatchesCluster } from './bootstrap/founding-map.js';
-import { joinCluster, type NodeAttributes } from './bootstrap/joining.js';
+import type { StartupOptions } from './bootstrap/startup-map.js';
 import { FencedBus } from './fenced-bus.js';
 import { LoadReporter } from './load-reporter.js';
 import { ManagerServer } from './manager-server.js';
-import { decodeSavedMap, encodeSavedMap, MapSubscriber } from './map/map-subscriber.js';
+import { encodeSavedMap, MapSubscriber } from './map/map-subscriber.js';
 import type { NameClaim } from './node-names/name-claim.js';
 import type { NodeLiveness, NodeWatch } from './node-watch.js';
-import {
-  enterGeneration,
-  exclusionError,
-  GenerationCheck,
-  type GenerationDeps,
-  supportsForcedRecovery,
-} from './recovery/generations.js';
 import { RecoveryAgent } from './recovery/recovery-agent.js';
 import { StartFence } from './start-fence.js';
-import { clusterIdOrNone } from './strays/census.js';
-import { chooseClusterToJoin } from './strays/cluster-chooser.js';
-import type { StrayOptions } from './strays/precedence.js';
 import { StrayWatch } from './strays/stray-watch.js';
-import { markAsNeverServed } from './strays/subject-gate.js';
-import { checkNotReplaced, type WithdrawalDeps, waitWhileStray } from './strays/withdrawal.js';
 import { FailureDetector, type FailureDetectorOptions } from './swim/index.js';
 
 export type DiskUsage = { readonly freeBytes: number | null; readonly usedBytes: number | null };
@@ -69,14 +47,8 @@ export type ClusterNodeDeps = Omit<HostDeps, 'localMap' | 'saveMap'> & {
   readonly restart: () => void;
 };
 
-/** How a node without data starts: by bootstrapping a cluster or by joining one. */
-export type NodeOrigin =
-  /** `map` is the founding map from the node's configuration, and includes the node. */
-  { readonly type: 'found'; readonly map: ClusterMap } | ({ readonly type: 'join' } & NodeAttributes);
-
 export type ClusterNodeOptions = Omit<HostOptions, 'incarnation' | 'canBootstrap'> &
-  StrayOptions & {
-    readonly origin: NodeOrigin;
+  StartupOptions & {
     /** Equal for the nodes of one machine. */
     readonly machineId?: string | undefined;
     readonly gossip?: Partial<FailureDetectorOptions>;
@@ -84,106 +56,6 @@ export type ClusterNodeOptions = Omit<HostOptions, 'incarnation' | 'canBootstrap
 
 const metadataIntervalMs = 2000;
 const unknownUsage: DiskUsage = { freeBytes: null, usedBytes: null };
-
-/**
- * Determines the map that a node starts from: its saved one, the founding map, or that of the cluster it joins. Waits
- * for other nodes where necessary. Rejects with CONFIG if the configuration contradicts the existing cluster, with
- * LOCKED if another process has the node's name, and with CLOSED if `stopping` is aborted.
- */
-export async function resolveStartupMap(
-  deps: WithdrawalDeps & {
-    readonly random?: Random;
-    readonly nodeMetadata: NodeMetadata;
-    readonly nameClaim: Pick<NameClaim, 'acquire' | 'release'>;
-    /** The node's log has data, even if its state is empty. */
-    readonly hasData?: boolean;
-    readonly directoryLevel: DirectoryLevel;
-  },
-  options: Pick<ClusterNodeOptions, 'cluster' | 'origin' | 'highestLevel'> & StrayOptions,
-): Promise<BootstrapResult> {
-  const { nodeMetadata, directoryLevel, nameClaim, ...ports } = deps;
-  const discoveryDeps = {
-    ...ports,
-    directory: directoryLevel,
-    highestLevel: options.highestLevel,
-    replaces: options.replaces,
-  };
-  const { cluster, nodeId, origin } = options;
-  const firstStartPhase = await nodeMetadata.firstStartStage();
-  const bytes = await nodeMetadata.savedMap();
-  const storedMap = bytes && decodeSavedMap(bytes);
-  checkNotReplaced(directoryLevel.clusterId ?? (storedMap && clusterIdOrNone(storedMap)), options);
-  if (storedMap === undefined) await markAsNeverServed(nodeMetadata);
-  const savedMap =
-    storedMap && (await waitWhileStray(deps, options, () => latestGenerationMap(deps, nodeId, storedMap)));
-  if (savedMap !== undefined) await markDirectoryForMap(savedMap, directoryLevel, options);
-  const join = async (attributes: NodeAttributes): Promise<BootstrapResult> => {
-    const scope =
-      directoryLevel.clusterId === undefined ? await chooseClusterToJoin(discoveryDeps, cluster) : undefined;
-    const map = await joinCluster({
-      ...discoveryDeps,
-      cluster,
-      scope,
-      nameClaim,
-      node: joiningNodeOf(options, attributes),
-    });
-    await nameClaim.acquire(map);
-    await markDirectoryForMap(map, directoryLevel, options, () => nodeMetadata.saveMap(encodeSavedMap(map)));
-    return { map, mayBootstrap: false };
-  };
-  // A node that is missing from its own saved map was decommissioned. Starting it to join makes it join anew.
-  if (origin.type === 'join') {
-    if (!savedMap?.nodes.some(({ id }) => id === nodeId)) return join(origin);
-    await nameClaim.acquire(savedMap);
-    return { map: savedMap, mayBootstrap: false };
-  }
-  if (savedMap !== undefined) {
-    checkConfigMatchesCluster(origin.map, savedMap);
-    await nameClaim.acquire(savedMap);
-    return { map: savedMap, mayBootstrap: savedMap.epoch === 0 && firstStartPhase !== 'done' };
-  }
-  const bootstrap = await decideBootstrap({ ...discoveryDeps, nodeId, firstStartPhase, foundingMap: origin.map });
-  checkConfigMatchesCluster(origin.map, bootstrap.map);
-  const { recovery, nodes } = bootstrap.map;
-  if (recovery?.lost.includes(nodeId) === true && nodes.every(({ id }) => id !== nodeId)) {
-    if (deps.hasData === true) throw exclusionError(nodeId, bootstrap.map, recovery.generation);
-    // A founding node that a forced recovery removed returns empty, with its old configuration, and joins anew.
-    return join(origin.map.nodes.find(({ id }) => id === nodeId) as NodeAttributes);
-  }
-  await nameClaim.acquire(bootstrap.map);
-  // Persist the decision, so that a later change of the configuration is detected.
-  await markDirectoryForMap(bootstrap.map, directoryLevel, options, () =>
-    nodeMetadata.saveMap(encodeSavedMap(bootstrap.map)),
-  );
-  return bootstrap;
-}
-
-/** The map to start with. Throws CONFIG if a forced recovery has gone on without this node. */
-async function latestGenerationMap(
-  deps: GenerationDeps & { readonly nodeMetadata: NodeMetadata },
-  nodeId: NodeId,
-  savedMap: ClusterMap,
-): Promise<ClusterMap> {
-  if (savedMap.supersededBy !== undefined) throw exclusionError(nodeId, savedMap, savedMap.supersededBy);
-  const laterMap = supportsForcedRecovery(savedMap)
-    ? await new GenerationCheck(deps).findLaterMap(savedMap)
-    : undefined;
-  if (laterMap === undefined) return savedMap;
-  await enterGeneration(nodeId, savedMap, laterMap, (map) => deps.nodeMetadata.saveMap(encodeSavedMap(map)));
-  return laterMap;
-}
-
-const joiningNodeOf = (
-  { nodeId, highestLevel = newestFeatureLevel }: Pick<ClusterNodeOptions, 'nodeId' | 'highestLevel'>,
-  { zone, weight, host, region }: NodeAttributes,
-) => ({
-  id: nodeId,
-  zone,
-  weight,
-  ...(host === undefined ? {} : { host }),
-  ...(region === undefined ? {} : { region }),
-  level: highestLevel,
-});
 
 export class ClusterNode {
   private readonly mapSubscriber: MapSubscriber;
@@ -207,14 +79,13 @@ export class ClusterNode {
     private readonly recovery: RecoveryAgent,
   ) {
     const { clock, logger, directoryLevel, onFatal } = deps;
-    const { cluster, nodeId, highestLevel = newestFeatureLevel } = options;
+    const { cluster, nodeId } = options;
     this.mapSubscriber = new MapSubscriber({ bus, clock, logger, host, cluster, onFatal, inbox: deps.bus.newInbox() });
     this.strayWatch = new StrayWatch(
       { ...deps, map: () => host.localMap.current, isManager: () => host.systemShard.leaderTerm > 0 },
       options,
     );
     const nodeWatch = createNodeWatch(failureDetector, clock);
-    const levels = { highestLevel, directoryLevel };
     this.manager = new ManagerServer({
       bus,
       plainBus: deps.bus,
@@ -225,7 +96,7 @@ export class ClusterNode {
       nodeWatch,
       cluster,
       nodeId,
-      ...levels,
+      directoryLevel,
       connectClient: () => this.connectManagerClient(),
       onFatal,
     });
@@ -252,11 +123,9 @@ export class ClusterNode {
     const { map, mayBootstrap } = bootstrap;
     const incarnation = await deps.nameClaim.beginIncarnation();
     const saveMap = async (newerMap: ClusterMap): Promise<void> => {
-      await markDirectoryForMap(newerMap, directoryLevel, options, () =>
-        nodeMetadata.saveMap(encodeSavedMap(newerMap)),
-      );
+      await markDirectoryForMap(newerMap, directoryLevel, () => nodeMetadata.saveMap(encodeSavedMap(newerMap)));
     };
-    const startFence = new StartFence(deps, map);
+    const startFence = new StartFence(deps);
     const bus = new FencedBus(deps.bus, clock, map, startFence, directoryLevel.clusterId);
     const host = await Host.start(
       { ...deps, bus, localMap: new LocalMap(map, directoryLevel.clusterId), saveMap, startIds: startFence },

@@ -12,7 +12,15 @@
  * 3. The level never decreases.
  * 4. A cluster without an id first rises to the level that gives it one. Its nodes need the id for their subjects.
  */
-import { firstFeatureLevel, levelFor, lowest, type NodeId, type Timer } from '../../base/index.js';
+import {
+  firstFeatureLevel,
+  levelFor,
+  lowest,
+  lowestServedLevel,
+  type NodeId,
+  newestFeatureLevel,
+  type Timer,
+} from '../../base/index.js';
 import { type BusRuntime, NodeCalls } from '../../protocol/transport/index.js';
 import {
   type AdminRequest,
@@ -28,19 +36,20 @@ import type { ChangeDraft } from './map/map-keeper.js';
 
 /** The polling interval while the level can still rise. */
 const pollMs = 2000;
-/** The polling interval otherwise, which only serves to detect nodes that restarted with an older version. */
+/** The polling interval otherwise, which only keeps the view of the nodes' levels current. */
 const idlePollMs = 15_000;
 
 export type FeatureLevelUpgraderDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
-  /** The highest level that this node supports. */
-  readonly highestLevel: number;
   readonly map: () => ClusterMap;
   /** Called when it is safe to commit the change that `draftRaise` returns. */
   readonly onReadyToRaise: () => void;
 };
 
-/** The cap on the feature level that the cluster setting `level` imposes, or undefined if there is none. */
-const levelCapOf = ({ settings }: ClusterMap): number | undefined => settings.level || undefined;
+/** The level at which the cluster setting `level` holds the cluster. A stored setting may be below any served level. */
+const heldLevelOf = ({ settings: { level } }: ClusterMap): number | undefined =>
+  level ? Math.max(level, lowestServedLevel) : undefined;
+
+const maxLevelOf = (map: ClusterMap): number => Math.min(heldLevelOf(map) ?? newestFeatureLevel, newestFeatureLevel);
 
 export class FeatureLevelUpgrader {
   /** The calls of the current round. A response to an earlier round must not count (invariant 2). */
@@ -83,11 +92,7 @@ export class FeatureLevelUpgrader {
     const request: AdminRequest = { op: 'featureLevel', ...(isPreparing ? { prepare: this.targetLevel } : {}) };
     for (const node of this.queriedNodes)
       this.calls.call(adminSubject(map.cluster, node), request, (response) => this.onResponse(node, response));
-    this.timer = clock.after(this.mayLevelRise(map) ? pollMs : idlePollMs, () => this.onRoundTimeout());
-  }
-
-  private mayLevelRise(map: ClusterMap): boolean {
-    return Math.min(this.deps.highestLevel, levelCapOf(map) ?? Number.POSITIVE_INFINITY) > featureLevelOf(map);
+    this.timer = clock.after(maxLevelOf(map) > featureLevelOf(map) ? pollMs : idlePollMs, () => this.onRoundTimeout());
   }
 
   /** Called when the next round is due. Ends the current one first if some node has not responded. */
@@ -96,9 +101,9 @@ export class FeatureLevelUpgrader {
     this.startRound();
   }
 
-  private onResponse(node: NodeId, response: NodeResponse): void {
+  private onResponse(node: NodeId, { level, prepared }: NodeResponse): void {
     if (this.responses.has(node)) return;
-    this.responses.set(node, nodeLevelOf(response));
+    this.responses.set(node, level === undefined || prepared === undefined ? undefined : { level, prepared });
     if (this.responses.size === this.queriedNodes.length) this.finishRound();
   }
 
@@ -123,53 +128,22 @@ export class FeatureLevelUpgrader {
   private nextTargetLevel(map: ClusterMap): number {
     const levels = this.queriedNodes.map((node) => this.responses.get(node)?.level ?? firstFeatureLevel);
     if (clusterIdOf(map) === undefined) levels.push(levelFor('lineage'));
-    return lowest(levels, Math.min(this.deps.highestLevel, levelCapOf(map) ?? Number.POSITIVE_INFINITY));
+    return lowest(levels, maxLevelOf(map));
   }
 
   /** Returns the change that raises the level, if that is known to be safe for this map. */
   draftRaise(map: ClusterMap): ChangeDraft | undefined {
     const { level, nodes } = this.confirmedRaise ?? { level: firstFeatureLevel, nodes: new Set() };
     if (level <= featureLevelOf(map)) return undefined;
-    if (level > (levelCapOf(map) ?? level) || !map.nodes.every(({ id }) => nodes.has(id))) return undefined;
+    if (level > maxLevelOf(map) || !map.nodes.every(({ id }) => nodes.has(id))) return undefined;
     return { kind: 'levelRaised', summary: `feature level ${level}: every node supports it`, level };
   }
 
-  /** Whether no known obstacle remains, so that the level is about to reach the highest one. */
-  isLevelRising(map: ClusterMap): boolean {
-    const { highestLevel } = this.deps;
-    return (
-      this.mayLevelRise(map) && [...this.lastResponses.values()].every((node) => (node?.level ?? 0) >= highestLevel)
-    );
-  }
-
   view(map: ClusterMap): LevelView {
-    const { highestLevel } = this.deps;
     const behind = map.nodes.flatMap(({ id }) => {
       const level = this.lastResponses.get(id)?.level ?? null;
-      return level !== null && level >= highestLevel ? [] : [{ node: id, level }];
+      return level !== null && level >= newestFeatureLevel ? [] : [{ node: id, level }];
     });
-    return { current: featureLevelOf(map), highest: highestLevel, heldAt: levelCapOf(map) ?? null, behind };
+    return { current: featureLevelOf(map), highest: newestFeatureLevel, heldAt: heldLevelOf(map) ?? null, behind };
   }
-
-  /**
-   * Describes the running nodes whose version is too old to take part. `markedLevel` is the level that directories are marked
-   * for.
-   */
-  problems(map: ClusterMap, markedLevel: number): readonly string[] {
-    const requiredLevel = Math.max(featureLevelOf(map), markedLevel);
-    return map.nodes.flatMap(({ id }) => {
-      const level = this.lastResponses.get(id)?.level;
-      if (level === undefined || level >= requiredLevel) return [];
-      return [
-        `${id} supports only feature level ${level}, but the cluster requires ${requiredLevel}: it gets no data until you upgrade its kvd`,
-      ];
-    });
-  }
-}
-
-/** Returns undefined if the node cannot report its level yet. */
-function nodeLevelOf({ error, level, prepared }: NodeResponse): NodeLevel | undefined {
-  // The first release does not know this request.
-  if (error?.code === 'BAD_REQUEST') return { level: firstFeatureLevel, prepared: firstFeatureLevel };
-  return level === undefined || prepared === undefined ? undefined : { level, prepared };
 }

@@ -8,6 +8,8 @@
  * 3. Soon after that it leaves the plain subjects, except for those that clients use. It never goes back.
  * 4. Every message on a scoped subject passes the `StartFence`, except for Raft envelopes, which confirm the starts. It
  *    holds none of the `unfencedKinds`.
+ *
+ * Only a node whose saved map has a format without scoped subjects starts on the plain ones, until the level has risen.
  */
 import type { Clock, Timer } from '../../base/index.js';
 import type {
@@ -71,7 +73,6 @@ export class FencedBus implements Bus {
   }
 
   onMap(map: ClusterMap): void {
-    this.startFence.onMap(map);
     if (this.clusterId === undefined) {
       this.clusterId = clusterIdOf(map);
       for (const listener of this.subscriptions) this.listenScoped(listener);
@@ -112,7 +113,7 @@ export class FencedBus implements Bus {
   publish(lane: Lane, subject: string, payload: Buffer, options?: PublishOptions): void {
     const outgoingSubject = this.outgoingSubjectOf(subject);
     const replyTo = this.startFence.noReplySubject;
-    const lacksStartId = options?.replyTo === undefined && replyTo !== undefined && outgoingSubject !== subject;
+    const lacksStartId = options?.replyTo === undefined && outgoingSubject !== subject;
     this.bus.publish(lane, outgoingSubject, payload, lacksStartId ? { ...options, replyTo } : options);
   }
 

@@ -3,15 +3,12 @@
  * only the manager subscribes to.
  */
 import {
-  append,
-  type Feature,
   isRingraftError,
+  isServedLevel,
   messageOf,
   type NodeId,
-  pause,
   RingraftError,
   type ShardId,
-  supports,
   type Timer,
 } from '../../base/index.js';
 import {
@@ -25,6 +22,7 @@ import {
   adminSubject,
   type ClusterMap,
   type ClusterView,
+  checkServedLevel,
   clusterIdHeader,
   clusterIdOf,
   encodeJsonResponse,
@@ -68,11 +66,8 @@ import { clusterView } from './views.js';
 
 const pollIntervalMs = 100;
 const maxHistoryChanges = 1000;
-/**
- * The longest wait for the feature level to rise. It is below the clients' retry timeout: released clients send no
- * command id, so their retry would find that the bucket already exists.
- */
-const maxLevelWaitMs = 1000;
+/** What the manager serves while it raises the cluster to a served level. A lost member returns with `join`. */
+const upgradeOperations: ReadonlySet<ManagerRequest['op']> = new Set(['view', 'map', 'history', 'join']);
 
 export type ManagerServerDeps = BusRuntime & {
   /** Publishes on subjects without the cluster id. */
@@ -81,8 +76,6 @@ export type ManagerServerDeps = BusRuntime & {
   readonly nodeWatch: NodeWatch;
   readonly cluster: string;
   readonly nodeId: NodeId;
-  /** The highest feature level that this node supports. */
-  readonly highestLevel: number;
   readonly directoryLevel: DirectoryLevel;
   readonly connectClient: UniqueReconcilerDeps['connectClient'];
   readonly onFatal: (error: unknown) => void;
@@ -171,7 +164,7 @@ export class ManagerServer {
   }
 
   private async startManager(term: number): Promise<void> {
-    const { clock, logger, host, nodeWatch, bus, cluster, highestLevel, onFatal } = this.deps;
+    const { clock, logger, host, nodeWatch, bus, cluster, onFatal } = this.deps;
     const onChange = (change: MapChange, map: ClusterMap): void => this.announce(change, map);
     this.statusCalls = new NodeCalls(this.deps);
     try {
@@ -199,11 +192,10 @@ export class ManagerServer {
       logger.info({ term, epoch: manager.map.epoch }, 'became cluster manager');
       this.adoptMap(manager.map);
       this.uniqueReconciler = new UniqueReconciler(this.deps, manager.mapKeeper);
-      this.uniqueReconciler.reconcile();
+      this.reconcileUniqueIndexes(manager.map);
       this.featureLevels = new FeatureLevelUpgrader({
         bus,
         clock,
-        highestLevel,
         map: () => manager.map,
         onReadyToRaise: () => void this.raiseLevel(manager),
       });
@@ -268,19 +260,18 @@ export class ManagerServer {
     }
   }
 
+  private reconcileUniqueIndexes(map: ClusterMap): void {
+    if (isServedLevel(featureLevelOf(map))) this.uniqueReconciler?.reconcile();
+  }
+
   private announce(change: MapChange, map: ClusterMap): void {
-    const { bus, plainBus, host, cluster, logger } = this.deps;
+    const { bus, plainBus, cluster, logger } = this.deps;
     logger.info({ epoch: change.epoch, kind: change.kind }, change.summary);
     this.adoptMap(map);
-    this.uniqueReconciler?.reconcile();
-    // Nodes of the first release would ignore the level and pass on a map without it. Announcing the change as
-    // `founded` makes them fetch the whole map.
-    const announcedChange: MapChange = change.level === undefined ? change : { ...change, kind: 'founded' };
-    const payload = Buffer.from(JSON.stringify({ ...announcedChange, clusterId: clusterIdOf(map) }));
-    // A node that misses a change fetches the whole map.
-    if (payload.length > bus.maxPayloadBytes && !supports(featureLevelOf(map), 'largeMaps')) return;
-    // Programs subscribe to the plain subject. So does a stray of release 0.3, which would apply the change to its data.
-    const plainSubjectBus = usesScopedSubjects(map) && !host.hasStrays() ? plainBus : undefined;
+    this.reconcileUniqueIndexes(map);
+    const payload = Buffer.from(JSON.stringify({ ...change, clusterId: clusterIdOf(map) }));
+    // Programs subscribe to the plain subject.
+    const plainSubjectBus = usesScopedSubjects(map) ? plainBus : undefined;
     for (const chunk of splitIntoParts(payload, bus.maxPayloadBytes, {})) {
       bus.publish('client', mapChangeSubject(cluster), chunk);
       plainSubjectBus?.publish('client', mapChangeSubject(cluster), chunk);
@@ -306,6 +297,7 @@ export class ManagerServer {
       const { manager, uniqueReconciler } = this;
       if (manager === undefined || uniqueReconciler === undefined)
         throw new RingraftError('NOT_LEADER', 'this node is no longer the manager. Retry the command');
+      if (!upgradeOperations.has(request.op)) checkServedLevel(manager.map);
       return await handlerOf(this.handlers, request)(request, { manager, uniqueReconciler, orderId });
     } catch (error) {
       if (isRingraftError(error)) return errorResponse(error);
@@ -333,26 +325,12 @@ export class ManagerServer {
   }
 
   private view(manager: Manager): ClusterView {
-    const { nodeId, nodeWatch, directoryLevel, host } = this.deps;
+    const { nodeId, nodeWatch, host } = this.deps;
     const view = clusterView(manager, nodeId, nodeWatch);
     const { featureLevels } = this;
     const problems = [...view.problems, ...host.slowDisks.map((disk) => slowDiskMessage(disk.nodeId, disk))];
     if (featureLevels === undefined) return { ...view, problems };
-    append(problems, featureLevels.problems(manager.map, directoryLevel.current));
     return { ...view, problems, level: featureLevels.view(manager.map) };
-  }
-
-  /**
-   * Waits briefly for a feature if the level is about to rise. Users create buckets right after the bootstrap, a moment
-   * before it does.
-   */
-  private async waitForFeature(manager: Manager, feature: Feature | undefined): Promise<void> {
-    if (feature === undefined) return;
-    const { clock } = this.deps;
-    const untilMs = clock.nowMs() + maxLevelWaitMs;
-    const isLevelRising = (): boolean =>
-      clock.nowMs() < untilMs && this.featureLevels?.isLevelRising(manager.map) === true;
-    while (!supports(featureLevelOf(manager.map), feature) && isLevelRising()) await pause(clock, pollIntervalMs);
   }
 
   /** Throws TOO_LARGE if the change would make the map too large. */
@@ -398,7 +376,6 @@ export class ManagerServer {
       return { done: true, epoch: manager.map.epoch };
     },
     recordBackup: async (request, { manager }) => {
-      await this.waitForFeature(manager, 'lastBackup');
       await this.backupRecord.record(request, this.term);
       return { done: true, epoch: manager.map.epoch };
     },
@@ -412,7 +389,6 @@ export class ManagerServer {
       changes: manager.mapKeeper.history(Math.min(limit, maxHistoryChanges), before),
     }),
     join: async (request, { manager }) => {
-      await this.waitForFeature(manager, adminCommands.requiredFeatureOf(request.node));
       this.checkNameUnused(manager.map, request.node.id);
       await this.changeMap(manager, (map) => adminCommands.joinNode(map, request, this.deps.directoryLevel.current));
       return { map: manager.map };
@@ -421,43 +397,30 @@ export class ManagerServer {
     drain: ({ node }, { manager }) => this.changeMap(manager, (map) => adminCommands.drainNode(map, node)),
     recommission: ({ node }, { manager }) => this.changeMap(manager, (map) => adminCommands.recommission(map, node)),
     decommission: (request, { manager }) => this.decommission(manager, request),
-    setNode: async (request, { manager }) => {
-      await this.waitForFeature(manager, adminCommands.requiredFeatureOf(request));
-      return this.changeMap(manager, (map) => adminCommands.setNodeAttributes(map, request));
-    },
+    setNode: (request, { manager }) => this.changeMap(manager, (map) => adminCommands.setNodeAttributes(map, request)),
     move: (request, { manager }) => this.moveReplica(manager, request),
     cancelMove: ({ shard }, { manager }) =>
       this.changeMap(manager, (map) => {
         const draft = adminCommands.cancelMove(map, shard, manager.reports.get(shard as ShardId));
         return dropFromPlanIfChanged(manager, shard, draft);
       }),
-    split: async ({ shard, at }, { manager }) => {
-      await this.waitForFeature(manager, 'splits');
-      return this.changeMap(manager, (map) => dropFromPlanIfChanged(manager, shard, splitShard(map, shard, at)));
-    },
+    split: ({ shard, at }, { manager }) =>
+      this.changeMap(manager, (map) => dropFromPlanIfChanged(manager, shard, splitShard(map, shard, at))),
     settings: (request, { manager }) => this.changeSettings(manager, request),
     renewBuckets: (request, { manager }) =>
       this.changeMap(manager, (map) => bucketCommands.replaceWithEmptyBuckets(map, request, this.wallMs())),
-    createBucket: async (request, context) => {
-      await this.waitForFeature(context.manager, bucketCommands.featureRequiredByBucket(request));
-      return this.changeBucket(context, request.name, (map) =>
-        bucketCommands.createBucket(map, request, this.wallMs()),
-      );
-    },
-    configureBucket: async (request, context) => {
-      await this.waitForFeature(context.manager, bucketCommands.featureRequiredByBucket(request));
-      return this.changeBucket(context, request.name, (map) => bucketCommands.configureBucket(map, request));
-    },
+    createBucket: (request, context) =>
+      this.changeBucket(context, request.name, (map) => bucketCommands.createBucket(map, request, this.wallMs())),
+    configureBucket: (request, context) =>
+      this.changeBucket(context, request.name, (map) => bucketCommands.configureBucket(map, request)),
     renameBucket: (request, context) =>
       this.changeBucket(context, request.to, (map) => bucketCommands.renameBucket(map, request)),
     renewMirror: (request, context) =>
       this.changeBucket(context, request.name, (map) => bucketCommands.recreateMirror(map, request, this.wallMs())),
     removeBucket: (request, context) =>
       this.changeBucket(context, request.name, (map) => bucketCommands.removeBucket(map, request)),
-    createIndex: async (request, context) => {
-      await this.waitForFeature(context.manager, request.unique === true ? 'uniqueIndexes' : 'indexes');
-      return this.changeBucket(context, request.name, (map) => indexCommands.createIndex(map, request));
-    },
+    createIndex: (request, context) =>
+      this.changeBucket(context, request.name, (map) => indexCommands.createIndex(map, request)),
     uniqueCheck: async ({ id }, { uniqueReconciler }) => {
       await this.deps.host.systemShard.confirmLeadership(this.term);
       return { uniqueCheck: uniqueReconciler.stateOf(id) };
@@ -516,7 +479,6 @@ export class ManagerServer {
   }
 
   private async changeSettings(manager: Manager, request: RequestOf<'settings'>): Promise<ManagerAnswer> {
-    await this.waitForFeature(manager, adminCommands.requiredFeatureOf(request.set));
     const response = await this.changeMap(manager, (map) => {
       if ((request.set.minShards ?? 0) > map.shards.length) checkNoMirror(map);
       return adminCommands.changeSettings(map, request.set);

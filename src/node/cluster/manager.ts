@@ -8,12 +8,21 @@
  * 2. A node stays listed as leaving until the shard's leader has reported a committed configuration without it.
  */
 
-import { isRingraftError, messageOf, type NodeId, type Runtime, type ShardId, type Timer } from '../../base/index.js';
+import {
+  isRingraftError,
+  isServedLevel,
+  messageOf,
+  type NodeId,
+  type Runtime,
+  type ShardId,
+  type Timer,
+} from '../../base/index.js';
 import { pluralize } from '../../base/text/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {
   allShards,
   type ClusterMap,
+  featureLevelOf,
   isMoving,
   type MapNode,
   type MapShard,
@@ -175,6 +184,7 @@ export class Manager {
   private async reconcile(): Promise<void> {
     if (this.stopped) return;
     if (isMissingIdentities(this.map)) await this.mapKeeper.change(draftMissingIdentities);
+    if (!isServedLevel(featureLevelOf(this.map))) return;
     await this.mapKeeper.change(
       (map) => this.draftNodeConditions(map) ?? draftDetectedHosts(map, (node) => this.machineIdOf(node)),
     );

@@ -8,13 +8,12 @@
  * sender's start in its reply subject, which costs less than a header.
  *
  * Invariants:
- * 1. If the node has started at the level of `startIds`, a message of an unconfirmed start reaches no fenced handler.
+ * 1. A message of an unconfirmed start reaches no fenced handler.
  * 2. Such a message is held for a while, because a live peer's first messages may overtake its confirmation.
  * 3. A message that names no start passes. It is from a client or a joining node, or it only asks for the map.
  */
-import { type Clock, type NodeId, type Random, randomBetween, supports } from '../../base/index.js';
+import { type Clock, type NodeId, type Random, randomBetween } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
-import { type ClusterMap, featureLevelOf } from '../../protocol/wire/index.js';
 import type { StartIds } from '../multiraft/index.js';
 
 /** V8 stores such a number without an allocation. */
@@ -43,9 +42,9 @@ const bytesOf = ({ message }: HeldMessage): number => message.payload.length + h
 
 export class StartFence implements StartIds {
   readonly own: number;
-  readonly isEchoRequired: boolean;
-  /** The reply subject for messages that have none. Undefined while an older node would respond there. */
-  noReplySubject: string | undefined;
+  readonly isEchoRequired = true;
+  /** The reply subject for messages that have none. */
+  readonly noReplySubject: string;
   private readonly ownTag: string;
   private readonly tagsByNode = new Map<NodeId, string>();
   private readonly confirmedTags = new Set<string>();
@@ -53,20 +52,13 @@ export class StartFence implements StartIds {
   private readonly heldMessages = new Set<HeldMessage>();
   private heldBytes = 0;
 
-  /** `map` is the one that the node starts from. */
   constructor(
     private readonly deps: { readonly bus: { newInbox(): string }; readonly clock: Clock; readonly random: Random },
-    map: ClusterMap,
   ) {
     this.own = randomBetween(deps.random, 1, maxStartId);
     this.ownTag = tagOf(this.own);
     this.confirmedTags.add(this.ownTag);
-    this.isEchoRequired = supports(featureLevelOf(map), 'startIds');
-    this.onMap(map);
-  }
-
-  onMap(map: ClusterMap): void {
-    if (supports(featureLevelOf(map), 'startIds')) this.noReplySubject ??= this.newInbox() + noReplySuffix;
+    this.noReplySubject = this.newInbox() + noReplySuffix;
   }
 
   newInbox(): string {
@@ -96,7 +88,7 @@ export class StartFence implements StartIds {
       return;
     }
     const message = replyTo.endsWith(noReplySuffix) ? { ...received, replyTo: undefined } : received;
-    if (isConfirmed || !this.isEchoRequired || lateHandler === undefined) handler(message);
+    if (isConfirmed || lateHandler === undefined) handler(message);
     else this.hold(tag, message, lateHandler);
   }
 

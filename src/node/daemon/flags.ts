@@ -1,8 +1,7 @@
 /** Parses kvd's command line. It has few flags, because all other settings are in the configuration file. */
 import { parseArgs } from 'node:util';
-import { maxLevelVariable, messageOf, RingraftError } from '../../base/index.js';
+import { messageOf, RingraftError } from '../../base/index.js';
 import { isClusterId, noClusterId } from '../../protocol/wire/index.js';
-import { maxFeatureLevelOf } from './max-level.js';
 
 export type DaemonFlags = {
   /** The path of the configuration file, if one was given. */
@@ -22,8 +21,6 @@ export type DaemonFlags = {
   readonly faults: string | undefined;
   /** The HTTP address for metrics and health checks, if any. */
   readonly http: string | undefined;
-  /** The highest feature level that this node supports. */
-  readonly maxLevel: number;
   readonly logLevel: string | undefined;
   readonly logFormat: 'pretty' | 'json' | undefined;
 };
@@ -63,7 +60,6 @@ Usage: kvd --node ID [options]
 
 The file of --faults is read every 50 ms: {"disk": {"full": true, "writeDelayMs": 200}, "clockOffsetMs": 3600000}.
 Every field is optional. disk.full fails only the creation of log segments. Deleting the file ends the faults.
-${maxLevelVariable}=N limits the node to feature level N. 1 keeps a rollback to release 0.1 possible.
 On SIGTERM or Ctrl-C, kvd transfers its leaderships, finishes its requests and stops. A second signal stops it at once.
 Exit codes: 0 normal stop, 1 error, 2 invalid usage or configuration, 3 data directory or node name in use.
 `;
@@ -104,7 +100,6 @@ export function parseDaemonFlags(
     memory: values.memory,
     faults: values.faults,
     http: values.http ?? env.KVD_HTTP,
-    maxLevel: maxFeatureLevelOf(env),
     logLevel: values['log-level'],
     logFormat,
   };

@@ -15,7 +15,6 @@ export * from './flags.js';
 export { type NodeHealthSource, nodePages } from './http-endpoints.js';
 export * from './logging.js';
 export { readMachineId } from './machine-id.js';
-export { checkMaxFeatureLevel } from './max-level.js';
 export * from './memory/heap-tuning.js';
 export * from './memory/machine-memory.js';
 export * from './memory/memory-breakdown.js';

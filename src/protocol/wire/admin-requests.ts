@@ -223,7 +223,8 @@ const adminOperations = {
   /** Returns the node's copy of the cluster map. With `onlyOldReleases`, a node that knows that field returns none. */
   map: { fields: { onlyOldReleases: optionalFlag } },
   /** Returns how far a bootstrap node has come with its first start. Sent before a cluster is bootstrapped. */
-  founding: { fields: {} },
+  /** With `marksDirectory`, a starting node first marks its data directory for the lowest served level. */
+  founding: { fields: { marksDirectory: optionalFlag } },
   /**
    * The manager requests the feature levels that the node supports, for a rolling upgrade. With `prepare`, the next
    * records may be of that level, so the node durably marks its data directory for it before it responds. An older node

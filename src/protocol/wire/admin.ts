@@ -230,9 +230,16 @@ export type FoundingState = 'new' | 'founding' | 'established';
 
 export type FoundingResponse = {
   readonly founding: FoundingState;
-  /** Null: the node can bootstrap with an id, and knows none yet. Absent: it goes on without one. */
+  /** Null while a new node waits for the id. Absent if the cluster's map has a format without one. */
   readonly clusterId?: string | null | undefined;
+  /** The feature level that the node's data directory is marked for. Release 0.6 does not send it. */
+  readonly dataFormat?: number | undefined;
+  /** From a node that waits at the upgrade barrier. */
+  readonly members?: MapMembers;
 };
+
+/** The nodes of the map with this epoch. */
+export type MapMembers = { readonly epoch: number; readonly nodes: readonly NodeId[] };
 
 export type NodeLevel = {
   /** The highest feature level that the node supports. */

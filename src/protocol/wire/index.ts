@@ -26,6 +26,7 @@ export * from './cluster/management.js';
 export * from './cluster/manager-requests.js';
 export * from './cluster/map-branches.js';
 export * from './cluster/recovery.js';
+export * from './cluster/served-level.js';
 export * from './cluster/splits.js';
 export * from './cluster/strays.js';
 export * from './codecs/envelope-codec.js';

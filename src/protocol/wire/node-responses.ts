@@ -3,7 +3,7 @@
  * subject, so the parser never throws. It checks each known field as deeply as nodes descend into it. It ignores unknown
  * fields, so that versions can be mixed.
  */
-import type { ErrorBody, FoundingState, NodeStatus } from './admin.js';
+import type { ErrorBody, FoundingState, MapMembers, NodeStatus } from './admin.js';
 import { withNormalizedBuckets } from './buckets/buckets.js';
 import type { ClusterMap } from './cluster/cluster-map.js';
 import {
@@ -28,7 +28,9 @@ type ResponseFields = {
   readonly level?: number;
   readonly prepared?: number;
   readonly founding?: FoundingState;
-  readonly clusterId?: string | null;
+  readonly clusterId?: string;
+  readonly dataFormat?: number;
+  readonly members?: MapMembers;
 };
 
 export type NodeResponse = ResponseFields & {
@@ -61,7 +63,9 @@ const fieldChecks: Readonly<Record<keyof ResponseFields, (value: unknown) => boo
   level: isPositiveInteger,
   prepared: isPositiveInteger,
   founding: (state) => state === 'new' || state === 'founding' || state === 'established',
-  clusterId: (id) => id === null || isText(id),
+  clusterId: isText,
+  dataFormat: isPositiveInteger,
+  members: (members) => isObject(members) && isNonNegativeInteger(members.epoch) && listOf(isText)(members.nodes),
 };
 
 export function parseNodeResponse(message: { readonly payload: Buffer; readonly noResponders: boolean }): NodeResponse {
@@ -75,7 +79,7 @@ export function parseNodeResponse(message: { readonly payload: Buffer; readonly 
   if (!isObject(json)) return { problem: 'is not a JSON object' };
   const fields: Record<string, unknown> = {};
   for (const [name, check] of Object.entries(fieldChecks)) {
-    if (json[name] === undefined) continue;
+    if (json[name] === undefined || json[name] === null) continue;
     if (!check(json[name])) return { problem: `has an invalid field ${name}` };
     fields[name] = json[name];
   }

@@ -4,17 +4,14 @@ import {
   type Clock,
   hasCode,
   isRingraftError,
-  levelFor,
   type NodeId,
   noResponseCodes,
   pause,
   RingraftError,
-  supports,
 } from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import {
   type ClusterMap,
-  featureLevelOf,
   generationOf,
   type RecoveryAnswer,
   type RecoveryRequest,
@@ -92,20 +89,8 @@ export async function checkLostNodesDown(client: SurveyDeps['client'], lost: rea
     );
 }
 
-function checkRecoverySupported(map: ClusterMap): void {
-  if (supports(featureLevelOf(map), 'forcedRecovery')) return;
-  const message =
-    `a forced recovery needs feature level ${levelFor('forcedRecovery')}, and the cluster has ${featureLevelOf(map)}: ` +
-    'save what is left with `kvctl backup create DIR --consistency one`, and restore it into a new cluster';
-  throw new RingraftError('CONFIG', message);
-}
-
-async function fetchNodeMap(deps: SurveyDeps, nodeId: NodeId, knownMap: ClusterMap): Promise<ClusterMap> {
-  const response = await requestFromSurvivor(deps, nodeId, { op: 'recovery', step: 'map' }).catch((error: unknown) => {
-    // A node of an older release does not know this request.
-    if (isRingraftError(error, 'BAD_REQUEST')) checkRecoverySupported(knownMap);
-    throw error;
-  });
+async function fetchNodeMap(deps: SurveyDeps, nodeId: NodeId): Promise<ClusterMap> {
+  const response = await requestFromSurvivor(deps, nodeId, { op: 'recovery', step: 'map' });
   if ('newestMap' in response) return response.newestMap;
   throw new RingraftError(
     'BAD_REQUEST',
@@ -128,7 +113,7 @@ export async function findSurvivors(
     const nodeIds = newestMap.nodes.map(({ id }) => id).filter((id) => !lost.includes(id));
     const unqueriedNodes = nodeIds.filter((id) => !maps.has(id) && !errorByNode.has(id));
     const queryNode = (id: NodeId): Promise<unknown> =>
-      fetchNodeMap(deps, id, newestMap).then(
+      fetchNodeMap(deps, id).then(
         (map) => maps.set(id, map),
         (error: unknown) => errorByNode.set(id, error),
       );
@@ -142,7 +127,6 @@ export async function findSurvivors(
         'BAD_REQUEST',
         '--lost names every node, so there is nothing to recover from. Restore a backup into a new cluster',
       );
-    checkRecoverySupported(newestMap);
     const laggingNodes = nodeIds.filter((id) => generationOf(maps.get(id) as ClusterMap) !== generationOf(newestMap));
     if (laggingNodes.length > 0)
       throw new RingraftError(

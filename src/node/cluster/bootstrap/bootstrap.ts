@@ -18,49 +18,33 @@
  *    and its log, which contains the latest map.
  * 6. A cluster that the operator has declared replaced counts for none of this. Its successor always has an id, and
  *    counts, so the declaration may stay in a unit file.
+ * 7. All founding nodes run this version, because the cluster begins at its newest feature level.
  */
 
+import { type NodeId, pause, type Random, RingraftError } from '../../../base/index.js';
+import { type BusRuntime, NodeCalls } from '../../../protocol/transport/index.js';
 import {
-  type Clock,
-  type Logger,
-  levelFor,
-  type NodeId,
-  newestFeatureLevel,
-  pause,
-  type Random,
-  RingraftError,
-  supports,
-  waitLogLevel,
-} from '../../../base/index.js';
-import {
-  type BusMessage,
-  type BusRuntime,
-  type BusSubscription,
-  NodeCalls,
-} from '../../../protocol/transport/index.js';
-import {
-  type AdminResponse,
-  adminSubject,
   type ClusterMap,
-  errorResponse,
   establishedMapOf,
   type FoundingResponse,
   isForeignMap,
   mapSubject,
   type NodeResponse,
+  noClusterId,
 } from '../../../protocol/wire/index.js';
 import type { FirstStartStage } from '../../../storage/state-machine/index.js';
+import type { DirectoryLevel } from '../../multiraft/index.js';
 import { withInitialLeaders } from '../leaders/packing.js';
 import { validateShardCount } from '../map/map-size.js';
 import { clusterIdOrNone } from '../strays/census.js';
 import { ClusterChooser } from '../strays/cluster-chooser.js';
-import { type DirectoryMarks, foreignDirectoryMessage, subjectInScope, subjectScopeOf } from './directory-marks.js';
+import { foreignDirectoryMessage, subjectInScope } from './directory-marks.js';
 import { ClusterIdAgreement } from './founding-id.js';
 import { FoundingStatePoller } from './founding-states.js';
+import { respondWhileStarting, stateWithoutMap } from './startup-responder.js';
+import { WaitLogger } from './wait-logger.js';
 
 const requestIntervalMs = 100;
-const firstLogDelayMs = 3000;
-const logIntervalMs = 10_000;
 
 export type BootstrapResult = { readonly map: ClusterMap; readonly mayBootstrap: boolean };
 
@@ -72,10 +56,9 @@ export type BootstrapDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly hasData?: boolean;
   /** The map computed from the configuration, with epoch 0. */
   readonly foundingMap: ClusterMap;
-  readonly directory?: DirectoryMarks;
-  /** Generates the cluster id. Without it, the node bootstraps as release 0.3 does. */
-  readonly random?: Random;
-  readonly highestLevel?: number | undefined;
+  readonly directory: DirectoryLevel;
+  /** Generates the cluster id. */
+  readonly random: Random;
   /** The ids of the clusters that the new one replaces. */
   readonly replaces?: readonly string[] | undefined;
   readonly stopSignal?: AbortSignal;
@@ -87,11 +70,7 @@ export type BootstrapDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
  */
 export async function decideBootstrap(deps: BootstrapDeps): Promise<BootstrapResult> {
   const { firstStartPhase, foundingMap } = deps;
-  if (firstStartPhase !== 'none')
-    return {
-      map: withFoundingId(foundingMap, subjectScopeOf(deps.directory)),
-      mayBootstrap: firstStartPhase === 'begun',
-    };
+  if (firstStartPhase !== 'none') return { map: substituteMap(deps), mayBootstrap: firstStartPhase === 'begun' };
   const discovery = new ClusterDiscovery(deps);
   try {
     const result = await discovery.run();
@@ -108,54 +87,55 @@ export async function decideBootstrap(deps: BootstrapDeps): Promise<BootstrapRes
 const withFoundingId = (map: ClusterMap, foundingId: string | undefined): ClusterMap =>
   foundingId === undefined ? map : withInitialLeaders({ ...map, foundingId });
 
+/**
+ * What a node starts from if it has lost its saved map. The cluster may have any level, so this map names none, and the
+ * node passes the upgrade barrier.
+ */
+function substituteMap({ foundingMap: { level: _level, ...map }, directory }: BootstrapDeps): ClusterMap {
+  return withFoundingId(map, directory.clusterId);
+}
+
 class ClusterDiscovery {
   private readonly id: ClusterIdAgreement;
   private readonly statePoller: FoundingStatePoller;
   private readonly clusterChooser: ClusterChooser;
   private readonly calls: NodeCalls;
-  private readonly subscription: BusSubscription;
+  private readonly stopResponding: () => void;
   /** A map of the cluster that this node knows to be its own. */
   private map: ClusterMap | undefined;
   /** No node serves a map, or the one that responded has no established map of this node's cluster. */
   private isMapMissing = false;
 
   constructor(private readonly deps: BootstrapDeps) {
-    const { bus, foundingMap, nodeId, random, highestLevel = newestFeatureLevel } = deps;
-    const mayHaveId = supports(Math.min(highestLevel, foundingMap.settings.level || highestLevel), 'scopedSubjects');
-    if (this.isReplacingCluster && !mayHaveId) {
-      const problem = `--replace-cluster requires feature level ${levelFor('scopedSubjects')}`;
-      throw new RingraftError(
-        'CONFIG',
-        `${problem}: unset RINGRAFT_MAX_LEVEL, or stop the old nodes and omit the flag`,
-      );
-    }
+    const { foundingMap, nodeId, random, directory, hasData } = deps;
     this.clusterChooser = new ClusterChooser(deps, foundingMap.cluster);
     this.calls = new NodeCalls(deps);
     this.statePoller = new FoundingStatePoller(this.calls, foundingMap, nodeId, (response) =>
       this.isForeignResponse(response),
     );
-    this.id = new ClusterIdAgreement(foundingMap, nodeId, this.statePoller.responses, mayHaveId ? random : undefined);
-    this.subscription = bus.subscribe('client', adminSubject(foundingMap.cluster, nodeId), (message) =>
-      this.respondToFounder(message),
-    );
+    this.id = new ClusterIdAgreement(foundingMap, nodeId, this.statePoller.responses, random);
+    this.stopResponding = respondWhileStarting(deps, foundingMap.cluster, {
+      founding: () => stateWithoutMap(directory, hasData, this.id.reportedId),
+      waitReason: () => 'this node is still starting, and waits for the other founding nodes',
+    });
   }
 
   close(): void {
     this.clusterChooser.close();
     this.calls.close();
-    this.subscription.unsubscribe();
+    this.stopResponding();
   }
 
   async run(): Promise<BootstrapResult> {
     const { clock, foundingMap, stopSignal } = this.deps;
-    const waitLogger = new WaitLogger(this.deps, () => this.statePoller.heard);
+    const waitLogger = new WaitLogger(this.deps);
     for (;;) {
       const result = this.decide();
       if (result !== undefined) return result;
-      waitLogger.logIfDue('waiting for the other founding nodes to confirm that no cluster exists yet');
+      waitLogger.logIfDue(this.statePoller.heard, this.waitMessage);
       this.statePoller.poll();
       if (!this.knowsOwnCluster) this.clusterChooser.startRound(foundingMap.nodes.map(({ id }) => id));
-      const subject = subjectInScope(mapSubject(foundingMap.cluster), this.scope);
+      const subject = subjectInScope(mapSubject(foundingMap.cluster), this.ownClusterId);
       this.calls.call(subject, undefined, (response) => this.onMapResponse(response));
       await pause(clock, requestIntervalMs);
       if (stopSignal?.aborted === true)
@@ -175,54 +155,39 @@ class ClusterDiscovery {
     }
     if (hasData) {
       const haveAllResponded = this.isMapMissing && this.statePoller.allMatch((state) => state !== 'new');
-      return haveAllResponded
-        ? { map: withFoundingId(foundingMap, subjectScopeOf(directory)), mayBootstrap: false }
-        : undefined;
+      return haveAllResponded ? { map: substituteMap(this.deps), mayBootstrap: false } : undefined;
     }
     const isClusterNameFree = this.knowsOwnCluster || this.clusterChooser.hasSeenNoCluster;
     const isNew =
       isClusterNameFree && this.isMapMissing && this.statePoller.allMatch((state) => state !== 'established');
-    if (!isNew) return undefined;
-    const decision = this.id.decide();
-    if (decision.type === 'undecided') return undefined;
-    const id = decision.type === 'with-id' ? decision.id : undefined;
-    if (directory?.clusterId !== undefined && directory.clusterId !== id)
+    const id = isNew && this.statePoller.previousVersionNodes.length === 0 ? this.id.decide() : undefined;
+    if (id === undefined) return undefined;
+    if (directory.clusterId !== undefined && directory.clusterId !== id)
       throw new RingraftError('CONFIG', foreignDirectoryMessage(foundingMap.cluster, directory.clusterId));
     return { map: withFoundingId(foundingMap, id), mayBootstrap: true };
   }
 
-  /** The id of this node's cluster, if that is known to use scoped subjects. */
-  private get scope(): string | undefined {
-    return subjectScopeOf(this.deps.directory);
+  private get waitMessage(): string {
+    const nodes = this.statePoller.previousVersionNodes.join(', ');
+    return nodes === ''
+      ? 'waiting for the other founding nodes to confirm that no cluster exists yet'
+      : `waiting for ${nodes} to run this release, which all founding nodes of a new cluster must do`;
   }
 
   private isForeignResponse({ founding, clusterId }: FoundingResponse): boolean {
-    // Release 0.3 names no id. If its cluster is not the replaced one, its map prevents the bootstrap.
-    if (clusterId === undefined ? this.isReplacingCluster : this.deps.replaces?.includes(clusterId ?? '')) return true;
-    return founding === 'established' && this.scope !== undefined && clusterId !== this.scope;
-  }
-
-  private get isReplacingCluster(): boolean {
-    return (this.deps.replaces?.length ?? 0) > 0;
+    const { replaces = [] } = this.deps;
+    if (founding !== 'established') return typeof clusterId === 'string' && replaces.includes(clusterId);
+    const isOtherCluster = this.ownClusterId !== undefined && clusterId !== this.ownClusterId;
+    return isOtherCluster || replaces.includes(clusterId ?? noClusterId);
   }
 
   private get ownClusterId(): string | undefined {
-    return this.deps.directory?.clusterId;
+    return this.deps.directory.clusterId;
   }
 
   /** An empty node that knows no id has to choose a cluster. */
   private get knowsOwnCluster(): boolean {
     return this.ownClusterId !== undefined || this.deps.hasData === true;
-  }
-
-  /** Responds to the same inquiry from another founding node. */
-  private respondToFounder({ payload, replyTo }: BusMessage): void {
-    if (replyTo === undefined) return;
-    const ownState: FoundingResponse = this.deps.hasData
-      ? { founding: 'established', clusterId: this.deps.directory?.clusterId }
-      : { founding: 'new', clusterId: this.id.reportedId };
-    const response = bootstrapResponse(payload, ownState);
-    this.deps.bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
   }
 
   private onMapResponse(response: NodeResponse): void {
@@ -235,7 +200,7 @@ class ClusterDiscovery {
   }
 }
 
-export type AwaitFoundersDeps = Omit<BootstrapDeps, 'firstStartPhase'> & {
+export type AwaitFoundersDeps = Pick<BootstrapDeps, 'bus' | 'clock' | 'logger' | 'nodeId' | 'foundingMap'> & {
   /** Returns false once the caller no longer needs the result. */
   readonly shouldContinue: () => boolean;
 };
@@ -254,13 +219,16 @@ export async function awaitAllFounders({
 }: AwaitFoundersDeps): Promise<boolean> {
   const calls = new NodeCalls({ bus, clock });
   const statePoller = new FoundingStatePoller(calls, foundingMap, nodeId);
-  const waitLogger = new WaitLogger({ clock, logger }, () => statePoller.heard);
+  const waitLogger = new WaitLogger({ clock, logger });
   try {
     while (shouldContinue()) {
       // `established` counts too: a node reports it as soon as it has any record, and an earlier bootstrap may have
       // been interrupted between records.
       if (statePoller.allMatch((state) => state !== 'new')) return true;
-      waitLogger.logIfDue('waiting for every founding node to start before bootstrapping the cluster');
+      waitLogger.logIfDue(
+        statePoller.heard,
+        'waiting for every founding node to start before bootstrapping the cluster',
+      );
       statePoller.poll();
       await pause(clock, requestIntervalMs);
     }
@@ -268,38 +236,4 @@ export async function awaitAllFounders({
   } finally {
     calls.close();
   }
-}
-
-/** Periodically logs what the node is waiting for, and which nodes have responded. */
-class WaitLogger {
-  private readonly startedMs: number;
-  private nextLogMs: number;
-
-  constructor(
-    private readonly deps: { readonly clock: Clock; readonly logger: Logger },
-    private readonly progressFields: () => FoundingStatePoller['heard'],
-  ) {
-    this.startedMs = deps.clock.nowMs();
-    this.nextLogMs = this.startedMs + firstLogDelayMs;
-  }
-
-  logIfDue(message: string): void {
-    if (this.deps.clock.nowMs() < this.nextLogMs) return;
-    this.nextLogMs += logIntervalMs;
-    const { clock, logger } = this.deps;
-    logger[waitLogLevel(clock.nowMs() - this.startedMs)](this.progressFields(), message);
-  }
-}
-
-function bootstrapResponse(payload: Buffer, ownState: FoundingResponse): AdminResponse {
-  let op: unknown;
-  try {
-    op = (JSON.parse(payload.toString()) as { op?: unknown }).op;
-  } catch {
-    op = undefined;
-  }
-  if (op === 'founding') return ownState;
-  return errorResponse(
-    new RingraftError('NO_LEADER', 'this node is still starting, and waits for the other founding nodes'),
-  );
 }

@@ -1,19 +1,7 @@
 /** What a data directory records of its cluster: the feature level and the cluster id. Every saved map passes here. */
-import { levelFor, newestFeatureLevel, RingraftError, supports } from '../../../base/index.js';
-import {
-  type ClusterMap,
-  clusterIdOf,
-  featureLevelOf,
-  scopedSubject,
-  usesScopedSubjects,
-} from '../../../protocol/wire/index.js';
+import { lowestServedLevel, newestFeatureLevel, RingraftError } from '../../../base/index.js';
+import { type ClusterMap, clusterIdOf, featureLevelOf, scopedSubject } from '../../../protocol/wire/index.js';
 import type { DirectoryLevel } from '../../multiraft/index.js';
-
-export type DirectoryMarks = Pick<DirectoryLevel, 'current' | 'clusterId'>;
-
-/** The directory's cluster id, if the nodes of that cluster listen on scoped subjects. */
-export const subjectScopeOf = (directory: DirectoryMarks | undefined): string | undefined =>
-  directory !== undefined && supports(directory.current, 'scopedSubjects') ? directory.clusterId : undefined;
 
 /** The subject on which a node without a map asks its cluster. */
 export const subjectInScope = (subject: string, scope: string | undefined): string =>
@@ -31,15 +19,14 @@ export const foreignDirectoryMessage = (cluster: string, ownClusterId: string): 
 export async function markDirectoryForMap(
   map: ClusterMap,
   directory: DirectoryLevel,
-  { highestLevel = newestFeatureLevel }: { readonly highestLevel?: number | undefined },
   save?: () => Promise<void>,
 ): Promise<void> {
   const id = clusterIdOf(map);
   if (id !== undefined && directory.clusterId !== undefined && id !== directory.clusterId)
     throw new RingraftError('CONFIG', foreignDirectoryMessage(map.cluster, directory.clusterId));
-  const level = Math.max(featureLevelOf(map), usesScopedSubjects(map) ? levelFor('scopedSubjects') : 0);
-  if (level > highestLevel) {
-    const message = `cluster ${map.cluster} has feature level ${level}, but this kvd supports only ${highestLevel}: upgrade kvd, or unset RINGRAFT_MAX_LEVEL`;
+  const level = Math.max(featureLevelOf(map), lowestServedLevel);
+  if (level > newestFeatureLevel) {
+    const message = `cluster ${map.cluster} has feature level ${level}, but this kvd supports only ${newestFeatureLevel}: upgrade kvd`;
     throw new RingraftError('CONFIG', message);
   }
   await directory.raise(level);

@@ -2,29 +2,19 @@
  * The founding map, from which a cluster is bootstrapped. Every founding node computes the same one from the
  * configuration file, and the first leader of the system shard stores it as epoch 1.
  */
-import {
-  bucketId,
-  firstFeatureLevel,
-  highest,
-  levelFor,
-  type NodeId,
-  RingraftError,
-  systemShardId,
-} from '../../../base/index.js';
+import { bucketId, type NodeId, newestFeatureLevel, RingraftError, systemShardId } from '../../../base/index.js';
 import { equalArcs, placeShards, ringSize } from '../../../protocol/ring/index.js';
 import {
   type ClusterMap,
   type ClusterSettings,
   checkTotalLabelBytes,
   foundingShards,
-  isLegacyBucketName,
   type MapNode,
   type MapReplica,
   normalizeBucket,
   type RaftTimings,
   type RequestedBucketSettings,
 } from '../../../protocol/wire/index.js';
-import { featureRequiredByBucket } from '../commands/bucket-commands.js';
 import { resolveBucketSettings } from '../commands/bucket-settings.js';
 
 export type FoundingInput = {
@@ -51,17 +41,11 @@ export function foundingMap(input: FoundingInput): ClusterMap {
     )
     .sort((a, b) => a.id - b.id);
   checkTotalLabelBytes(buckets);
-  // The map can start at the feature level that the configured buckets, hosts and regions need. Every founding node
-  // supports that level, because an older version could not have read this configuration.
-  const hasLocations = input.nodes.some(({ host, region }) => (host ?? region) !== undefined);
-  const features = buckets.flatMap((bucket) => featureRequiredByBucket(bucket) ?? []);
-  if (hasLocations) features.push('hostsAndRegions');
-  if (!buckets.every(({ name }) => isLegacyBucketName(name))) features.push('wideBucketNames');
   return {
     cluster,
     epoch: 0,
     replication,
-    ...(features.length > 0 ? { level: highest(features.map(levelFor), firstFeatureLevel) } : {}),
+    level: input.management.level || newestFeatureLevel,
     raft: { electionTimeoutMs, heartbeatIntervalMs, voteHoldMs, leaseMs },
     system: {
       id: systemShardId,

@@ -31,10 +31,17 @@ export class FoundingStatePoller {
     }
   }
 
-  private onResponse(node: NodeId, { founding, clusterId }: NodeResponse): void {
+  private onResponse(node: NodeId, { founding, clusterId, dataFormat }: NodeResponse): void {
     if (founding === undefined) return;
-    const response = clusterId === null || isClusterId(clusterId) ? { founding, clusterId } : { founding };
+    const response = { founding, clusterId: isClusterId(clusterId) ? clusterId : undefined, dataFormat };
     if (!this.isForeign(response)) this.responses.set(node, response);
+  }
+
+  /** The founding nodes that wait for a new cluster with a kvd before this version, which names no data format. */
+  get previousVersionNodes(): readonly NodeId[] {
+    return [...this.responses].flatMap(([node, { founding, dataFormat }]) =>
+      founding !== 'established' && dataFormat === undefined ? [node] : [],
+    );
   }
 
   /** Whether every other founding node has responded with a wanted state. */

@@ -1,6 +1,8 @@
 /** Joining an existing cluster: a new node repeats its request to the manager until it is in the map. */
 import {
   isRingraftError,
+  isServedLevel,
+  lowestServedLevel,
   type NodeId,
   noMajorityCodes,
   pause,
@@ -11,13 +13,14 @@ import { type BusRuntime, NodeCalls } from '../../../protocol/transport/index.js
 import {
   type ClusterMap,
   clusterIdHeader,
+  featureLevelOf,
   isForeignMap,
   type MapNode,
   managerSubject,
   type NodeResponse,
 } from '../../../protocol/wire/index.js';
 import type { NameClaim } from '../node-names/name-claim.js';
-import { type DirectoryMarks, subjectInScope, subjectScopeOf } from './directory-marks.js';
+import { subjectInScope } from './directory-marks.js';
 
 const requestIntervalMs = 250;
 const firstLogDelayMs = 2000;
@@ -31,8 +34,8 @@ export type JoiningDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly node: { readonly id: NodeId; readonly level: number } & NodeAttributes;
   readonly nameClaim: Pick<NameClaim, 'acquire' | 'release'>;
   /** A directory with a cluster id joins only that cluster. */
-  readonly directory?: DirectoryMarks;
-  /** The id of the fenced cluster that an empty node has chosen. */
+  readonly directory?: { readonly clusterId?: string | undefined };
+  /** The id of the cluster to join, unless it has none yet. */
   readonly scope?: string | undefined;
   readonly stopSignal?: AbortSignal;
 };
@@ -49,7 +52,7 @@ export async function joinCluster({
   node,
   nameClaim,
   directory,
-  scope = subjectScopeOf(directory),
+  scope = directory?.clusterId,
   stopSignal,
 }: JoiningDeps): Promise<ClusterMap> {
   const calls = new NodeCalls({ bus, clock });
@@ -66,8 +69,14 @@ export async function joinCluster({
     else if (isRingraftError(result) || isOwnCluster(result)) outcome ??= result;
   };
   let currentMap: ClusterMap | undefined;
-  const onMapResponse = ({ map }: NodeResponse): void => {
-    if (map !== undefined && isOwnCluster(map)) currentMap = map;
+  const onMapResponse = (response: NodeResponse): void => {
+    const { map } = response;
+    if (map === undefined) onJoinResponse(response);
+    else if (!isOwnCluster(map)) return;
+    else if (isServedLevel(featureLevelOf(map)) || map.nodes.some(({ id }) => id === node.id)) {
+      currentMap = map;
+      calls.call(subject, { op: 'join', node }, onJoinResponse, headers);
+    } else blocker = notUpgradedMessage;
   };
   const startedMs = clock.nowMs();
   try {
@@ -76,8 +85,8 @@ export async function joinCluster({
       if (currentMap !== undefined) {
         await nameClaim.acquire(currentMap);
         nameClaim.release();
-      } else if (blocker !== noManagerReason) calls.call(subject, { op: 'map' }, onMapResponse, headers);
-      calls.call(subject, { op: 'join', node }, onJoinResponse, headers);
+      }
+      calls.call(subject, { op: 'map' }, onMapResponse, headers);
       await pause(clock, requestIntervalMs);
       if (stopSignal?.aborted === true)
         throw new RingraftError('CLOSED', 'stopped before the node had joined the cluster');
@@ -93,17 +102,12 @@ export async function joinCluster({
     calls.close();
   }
   if (isRingraftError(outcome)) throw outcome;
-  const { host, region } = outcome.nodes.find(({ id }) => id === node.id) ?? node;
-  if ((node.host !== undefined && host === undefined) || (node.region !== undefined && region === undefined)) {
-    logger.warn(
-      { cluster },
-      'the cluster has not recorded the host or region of this node: set it with `kvctl node set` once all nodes are upgraded',
-    );
-  }
   return outcome;
 }
 
 export const noManagerMessage = 'the cluster has no manager at the moment, or no cluster has that name';
+/** A new member would wait at the upgrade barrier, while the manager moved replicas to it. */
+const notUpgradedMessage = `the cluster is below feature level ${lowestServedLevel}: start all its nodes with this release first`;
 const noOwnManagerMessage = (id: string): string =>
   `the data directory belongs to the cluster with id ${id}, which has no manager: to join another one, start the node empty`;
 

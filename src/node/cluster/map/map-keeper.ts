@@ -8,15 +8,9 @@
  *    no more changes.
  */
 
-import { RingraftError, type Runtime, supports } from '../../../base/index.js';
+import { RingraftError, type Runtime } from '../../../base/index.js';
 import { pluralize } from '../../../base/text/index.js';
-import {
-  type ClusterMap,
-  featureLevelOf,
-  generationOf,
-  type MapChange,
-  type MapRecovery,
-} from '../../../protocol/wire/index.js';
+import { type ClusterMap, generationOf, type MapChange, type MapRecovery } from '../../../protocol/wire/index.js';
 import type { SystemShard } from '../../multiraft/index.js';
 import { withFormerReplicas } from '../placement/planning.js';
 import { generateIdentities } from './identities.js';
@@ -73,16 +67,17 @@ export class MapKeeper {
     }
     const foundingMap = await awaitFoundingMap();
     if (foundingMap === undefined) throw new RingraftError('NOT_FOUND', 'the system shard holds no cluster map');
-    const foundingFields = foundingMap.foundingId === undefined ? {} : { foundedAtMs: Math.floor(clock.wallMs()) };
-    const map: ClusterMap = { ...foundingMap, ...foundingFields, epoch: 1 };
-    assertMapInvariants(map);
-    const { nodes, shards } = map;
-    const summary = `${pluralize(shards.length, 'shard')} of ${pluralize(map.replication, 'replica')} on ${nodes.map(({ id }) => id).join(', ')}`;
+    const { nodes, shards, replication } = foundingMap;
+    const summary = `${pluralize(shards.length, 'shard')} of ${pluralize(replication, 'replica')} on ${nodes.map(({ id }) => id).join(', ')}`;
     const change: MapChange = { epoch: 1, atMs: clock.wallMs(), kind: 'founded', summary };
+    const keeper = new MapKeeper(deps, { ...foundingMap, foundedAtMs: Math.floor(change.atMs) }, [change]);
+    const { map } = keeper.completed(change);
     const batches = foundingRecords(map, change, maxShardsPerChange, [...records.keys()]);
     for (const batch of batches) await system.write(batch, term);
+    keeper.map = map;
+    keeper.hasAddedBranchMark = true;
     deps.onChange(change, map);
-    return new MapKeeper(deps, map, [change]);
+    return keeper;
   }
 
   /**
@@ -154,8 +149,22 @@ export class MapKeeper {
     }
   }
 
+  /** Adds the identities that the map would lack after the change, and this keeper's branch mark. */
+  private completed(draftedChange: MapChange): { readonly change: MapChange; readonly map: ClusterMap } {
+    const { random } = this.deps;
+    const draftedMap = applyChange(this.map, draftedChange);
+    const identities = generateIdentities(draftedMap, random);
+    if (identities === undefined && this.hasAddedBranchMark) return { change: draftedChange, map: draftedMap };
+    const change = {
+      ...draftedChange,
+      ...(identities && { identities }),
+      ...(!this.hasAddedBranchMark && { branchMark: random.nextU32() || 1 }),
+    };
+    return { change, map: applyChange(this.map, change) };
+  }
+
   private async commit(draft: ChangeDraft): Promise<number> {
-    const { clock, random, system, term, onChange } = this.deps;
+    const { clock, system, term, onChange } = this.deps;
     const epoch = this.map.epoch + 1;
     // A change of leadership only reorders replicas. Moves in flight and leaderless replicas would take a new epoch for
     // a new placement.
@@ -163,33 +172,24 @@ export class MapKeeper {
       draft.leadership !== undefined
         ? draft.shards
         : draft.shards?.map((shard) => ({ ...withFormerReplicas(this.map, shard), epoch }));
-    const draftedChange: MapChange = {
+    const { change, map } = this.completed({
       ...draft,
       ...(shards === undefined ? {} : { shards }),
       epoch,
       atMs: clock.wallMs(),
-    };
-    const draftedMap = applyChange(this.map, draftedChange);
-    const identities = generateIdentities(draftedMap, random);
-    const changeWithIdentities = identities === undefined ? draftedChange : { ...draftedChange, identities };
-    const beginsBranch = !this.hasAddedBranchMark && supports(featureLevelOf(draftedMap), 'lineage');
-    const change = beginsBranch ? { ...changeWithIdentities, branchMark: random.nextU32() || 1 } : changeWithIdentities;
-    const map = change === draftedChange ? draftedMap : applyChange(this.map, change);
-    // Below the level of `orderIds`, the command id is kept only in this manager's memory.
-    const { orderId: _, ...changeWithoutId } = change;
-    const storedChange = supports(featureLevelOf(map), 'orderIds') ? change : changeWithoutId;
+    });
     try {
-      await system.write(recordsOfChange(map, storedChange), term);
+      await system.write(recordsOfChange(map, change), term);
     } catch (error) {
       // BUSY means that nothing was written. After any other error the outcome is unknown until a later term.
       if (!(error instanceof RingraftError && error.code === 'BUSY')) this.failure = error;
       throw error;
     }
     this.map = map;
-    this.hasAddedBranchMark ||= beginsBranch;
+    this.hasAddedBranchMark = true;
     this.changes.push(change);
     if (this.changes.length > maxHistoryLength) this.changes.shift();
-    onChange(storedChange, map);
+    onChange(change, map);
     return epoch;
   }
 }

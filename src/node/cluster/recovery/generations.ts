@@ -4,14 +4,13 @@
  * generation before it votes or serves, and the nodes of a recovered cluster announce theirs. In a cluster that was
  * never recovered, no node listens for the request or announces anything.
  *
- * The subjects contain no cluster id, because a removed node may be of an older release. The map in a response has it.
+ * The subjects contain no cluster id, because the map of a removed node may have none. The map in a response has it.
  */
-import { emptyBytes, type NodeId, RingraftError, supports, type Timer } from '../../../base/index.js';
+import { emptyBytes, type NodeId, RingraftError, type Timer } from '../../../base/index.js';
 import { type BusRuntime, type BusSubscription, gather } from '../../../protocol/transport/index.js';
 import {
   type ClusterMap,
   clusterIdOf,
-  featureLevelOf,
   generationAnnouncementSubject,
   generationOf,
   generationSubject,
@@ -110,12 +109,6 @@ export class GenerationCheck {
     return responses.at(-1) ?? undefined;
   }
 }
-
-/**
- * Whether to ask for a later generation at startup. A node whose saved map predates the feature level of forced
- * recovery does not ask, and learns of a recovery from the announcements shortly after it starts.
- */
-export const supportsForcedRecovery = (map: ClusterMap): boolean => supports(featureLevelOf(map), 'forcedRecovery');
 
 export type GenerationWatchDeps = GenerationDeps & {
   readonly map: () => ClusterMap;

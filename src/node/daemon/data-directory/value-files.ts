@@ -4,7 +4,7 @@
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Runtime, supports } from '../../../base/index.js';
+import { isServedLevel, type Runtime } from '../../../base/index.js';
 import type { Engine } from '../../../storage/engine/index.js';
 import { valueRules } from '../../../storage/state-machine/index.js';
 import { defaultValueLimits, loadCompression, ValueSeparatingEngine } from '../../../storage/value-files/index.js';
@@ -46,7 +46,8 @@ export async function withValueFiles(
       maxDescriptors,
       rules: valueRules,
       limits: defaultValueLimits,
-      maySeparate: () => supports(directoryLevel.current, 'valueFiles'),
+      // Before the upgrade barrier, the directory must keep its format.
+      maySeparate: () => isServedLevel(directoryLevel.current),
       hasSpaceFor: (bytes) => diskSpace.hasSpaceToCopy(bytes),
       isLowOnSpace: () => diskSpace.state !== 'roomy',
       isFull: () => diskSpace.isFull,

@@ -8,19 +8,10 @@
  * 3. A leaving sibling never joins, and serves until the manager's map no longer contains it.
  * 4. It asks no other cluster of the same name for a change.
  */
-import {
-  assert,
-  isRingraftError,
-  levelFor,
-  RingraftError,
-  type Runtime,
-  retryUntilAvailable,
-  supports,
-} from '../../../base/index.js';
+import { assert, isRingraftError, RingraftError, type Runtime, retryUntilAvailable } from '../../../base/index.js';
 import {
   type ClusterMap,
   clusterIdOf,
-  featureLevelOf,
   type ManagerAnswer,
   type ManagerRequest,
   type MapNode,
@@ -122,11 +113,6 @@ export class SiblingMembership {
     const { nodeId, first: firstSpec } = this.processSpec;
     assert(firstSpec !== undefined, 'a sibling process must know the first node');
     let map = await fetchMap(manager);
-    if (!supports(featureLevelOf(map), 'hostsAndRegions'))
-      throw new RingraftError(
-        'BUSY',
-        `--processes requires feature level ${levelFor('hostsAndRegions')}, but the cluster is at ${featureLevelOf(map)}: finish upgrading the nodes`,
-      );
     if (findNode(map, firstSpec.nodeId)?.host === undefined) {
       await manager.manage({ op: 'setNode', node: firstSpec.nodeId, host: firstSpec.host });
       map = await fetchMap(manager);

@@ -5,6 +5,7 @@ import {
   fileErrorAdvice,
   firstFeatureLevel,
   isRingraftError,
+  isServedLevel,
   messageOf,
   type NodeId,
   newestFeatureLevel,
@@ -13,7 +14,6 @@ import {
   type ReplicaId,
   RingraftError,
   type ShardId,
-  supports,
 } from '../../../base/index.js';
 import { metricsText } from '../../../protocol/metrics/index.js';
 import type { BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
@@ -188,6 +188,7 @@ export class AdminServer {
     founding: () => ({
       founding: this.deps.localMap.isFounded || this.deps.systemShard.hasRecords ? 'established' : 'founding',
       clusterId: this.deps.localMap.clusterId,
+      dataFormat: this.deps.directoryLevel.current,
     }),
     featureLevel: ({ prepare }) => this.prepareFeatureLevel(prepare ?? firstFeatureLevel),
   };
@@ -222,27 +223,22 @@ export class AdminServer {
     return new Promise((resolve) => this.deps.changeServer.handleRequest(query, resolve));
   }
 
-  /** Marks the data directory for a feature level if this node supports it. This is a step of a rolling upgrade. */
-  private async prepareFeatureLevel(requestedLevel: number): Promise<NodeLevel> {
-    const { directoryLevel, options } = this.deps;
-    const { highestLevel: level = newestFeatureLevel } = options;
-    if (requestedLevel <= level && requestedLevel > directoryLevel.current) {
-      await this.raiseDirectoryLevel(requestedLevel).catch((cause: unknown) => {
-        const message = `cannot record feature level ${requestedLevel} in the data directory: ${messageOf(cause)}. The level cannot rise until this succeeds; ${fileErrorAdvice(cause, 'check the disk')}`;
-        throw new RingraftError('BUSY', message, { cause });
-      });
-    }
-    return { level, prepared: directoryLevel.current };
-  }
-
-  /** A node is not prepared for scoped subjects until it would listen on them even after a crash. */
-  private async raiseDirectoryLevel(level: number): Promise<void> {
+  /** Marks the data directory for a feature level if this node supports it. This is a step of an upgrade. */
+  private async prepareFeatureLevel(level: number): Promise<NodeLevel> {
     const { directoryLevel, localMap } = this.deps;
-    if (supports(level, 'scopedSubjects')) {
-      if (localMap.clusterId === undefined) return;
-      await directoryLevel.recordClusterId(localMap.clusterId);
+    if (isServedLevel(level) && level <= newestFeatureLevel) {
+      // The node is not prepared until it would listen on the subjects with the cluster id even after a crash.
+      if (localMap.clusterId === undefined)
+        throw new RingraftError('BUSY', 'the node does not know the cluster id yet');
+      try {
+        await directoryLevel.recordClusterId(localMap.clusterId);
+        await directoryLevel.raise(level);
+      } catch (cause) {
+        const message = `cannot record feature level ${level} in the data directory: ${messageOf(cause)}. The level cannot rise until this succeeds; ${fileErrorAdvice(cause, 'check the disk')}`;
+        throw new RingraftError('BUSY', message, { cause });
+      }
     }
-    await directoryLevel.raise(level);
+    return { level: newestFeatureLevel, prepared: directoryLevel.current };
   }
 
   /**

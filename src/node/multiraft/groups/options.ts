@@ -46,8 +46,6 @@ export type HostOptions = {
   readonly subjectPrefix?: string;
   /** The name of the storage engine. Used only in the status. */
   readonly engine?: string;
-  /** The highest feature level that this node supports. Defaults to the newest level of this release. */
-  readonly highestLevel?: number;
   /** A number that is greater at each start than at any earlier one, and never 0. */
   readonly incarnation: number;
   /**

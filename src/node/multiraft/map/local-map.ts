@@ -11,6 +11,7 @@
 import {
   type BucketId,
   type IdRanges,
+  lowestServedLevel,
   type NodeId,
   RingraftError,
   type ShardId,
@@ -22,6 +23,7 @@ import {
   type ClusterMap,
   clusterIdOf,
   existedAtShardCount,
+  featureLevelOf,
   foundingShards,
   gatesBucket,
   gatesBucketId,
@@ -65,9 +67,9 @@ export class LocalMap {
     return isForeignMap(map, this.clusterId);
   }
 
-  /** The feature level stamped on newly proposed log entries. */
+  /** The feature level stamped on newly proposed log entries. After the upgrade barrier it is ahead of the map's. */
   get featureLevel(): number {
-    return this.map.level ?? 0;
+    return Math.max(featureLevelOf(this.map), lowestServedLevel);
   }
 
   /** Whether the cluster is bootstrapped, so that the system shard stores the map. Nothing is served before that. */

@@ -14,6 +14,7 @@ import {
   type OperationBatch,
   OperationKind,
   type OperationResult,
+  unservedLevelRefusal,
 } from '../../../protocol/wire/index.js';
 import { type LeaderlessBucket, type LeaderlessService, lateWriteResult } from '../../leaderless/index.js';
 import type { HostContext } from '../context.js';
@@ -153,9 +154,13 @@ export class OperationServer {
   private checkBatch(batch: OperationBatch): BatchRefusal | undefined {
     const message = validateBatch(batch);
     if (message !== undefined) return { code: 'BAD_REQUEST', message };
-    return this.historyCheck.sharesHistory(this.deps.localMap.current, batch.mapEpoch, batch.mapBranches)
-      ? undefined
-      : { code: 'WRONG_SHARD', message: otherHistoryMessage };
+    const map = this.deps.localMap.current;
+    return (
+      unservedLevelRefusal(map) ??
+      (this.historyCheck.sharesHistory(map, batch.mapEpoch, batch.mapBranches)
+        ? undefined
+        : { code: 'WRONG_SHARD', message: otherHistoryMessage })
+    );
   }
 
   /**

@@ -33,10 +33,10 @@ const backoff = new Backoff(20, 250);
 
 /** The request that asks a shard's leader to add a new replica on this node as a learner. */
 export const replacementRequest = (
-  { nodeId, highestLevel: level = newestFeatureLevel }: HostOptions,
+  { nodeId }: HostOptions,
   shardId: ShardId,
   newReplicaId: ReplicaId,
-): AdminRequest => ({ op: 'replaceReplica', shardId, nodeId, newReplicaId, level });
+): AdminRequest => ({ op: 'replaceReplica', shardId, nodeId, newReplicaId, level: newestFeatureLevel });
 
 export const administratorsReason = 'requested by an administrator';
 

@@ -19,7 +19,22 @@ export const [n1, n2, n3, n4, n5] = ['n1', 'n2', 'n3', 'n4', 'n5'].map(nodeId) a
 ];
 
 /** The feature levels of the manager's node. */
-export const ownLevels = { highestLevel: 2, directoryLevel: fixedDirectoryLevel };
+export const ownLevels = { directoryLevel: fixedDirectoryLevel };
+
+/** The marks of a data directory, in memory. */
+export function aDirectory(current = 1, clusterId?: string) {
+  const directory = {
+    current,
+    clusterId,
+    async raise(level: number) {
+      directory.current = Math.max(directory.current, level);
+    },
+    async recordClusterId(id: string) {
+      directory.clusterId = id;
+    },
+  };
+  return directory;
+}
 
 export const notLeader = (): RingraftError => new RingraftError('NOT_LEADER', 'not any more', { happened: 'unknown' });
 export const busy = (): RingraftError => new RingraftError('BUSY', 'not now');

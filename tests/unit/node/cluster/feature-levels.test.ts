@@ -20,10 +20,7 @@ import { aMap, n1, n2, n3, n4 } from './fake-system.js';
 
 type FakeNode = { readonly level: number; prepared: number; readonly canMark?: boolean };
 
-/** The response of a first-release kvd to an unknown operation. */
-const unknownOperation: AdminResponse = {
-  error: { code: 'BAD_REQUEST', message: 'unknown operation', happened: 'no' },
-};
+const previousKvd: FakeNode = { level: 18, prepared: 18 };
 const beginning: AdminResponse = { error: { code: 'NO_LEADER', message: 'only beginning', happened: 'no' } };
 
 class Fixture {
@@ -33,10 +30,7 @@ class Fixture {
   readonly raisedAtMs: number[] = [];
   readonly levels: FeatureLevelUpgrader;
 
-  constructor(
-    public map: ClusterMap,
-    highestLevel = 2,
-  ) {
+  constructor(public map: ClusterMap) {
     for (const { id } of map.nodes) this.add(id);
     const onReadyToRaise = (): void => {
       const draft = this.levels.draftRaise(this.map);
@@ -45,12 +39,12 @@ class Fixture {
       this.map = applyChange(this.map, { ...draft, epoch: this.map.epoch + 1, atMs: 0 });
     };
     const { clock, bus } = this;
-    this.levels = new FeatureLevelUpgrader({ clock, bus, highestLevel, map: () => this.map, onReadyToRaise });
+    this.levels = new FeatureLevelUpgrader({ clock, bus, map: () => this.map, onReadyToRaise });
   }
 
-  /** Adds a node that supports level 2 and has a new directory. */
+  /** Adds a node that supports level 19 and has a directory of level 18. */
   add(id: NodeId): void {
-    this.nodes.set(id, { level: 2, prepared: 1 });
+    this.nodes.set(id, { level: 19, prepared: 18 });
     this.bus.subscribe('client', adminSubject('test', id), ({ payload, replyTo }) => {
       const response = this.respond(id, JSON.parse(payload.toString()) as AdminRequest);
       if (replyTo !== undefined && response !== undefined)
@@ -75,43 +69,41 @@ class Fixture {
   }
 }
 
-const three = aMap(2, [n1, n2, n3]);
+const three = aMap(2, [n1, n2, n3], { level: 18, foundingId: 'a'.repeat(16) });
 
 test('when every node supports the next level all mark their directories, and the map names it at once', async (t) => {
   const fixture = new Fixture(three);
   await fixture.clock.advance(100);
-  t.is(fixture.map.level, 2);
-  t.deepEqual(fixture.prepared(), [2, 2, 2]);
-  t.deepEqual(fixture.levels.view(fixture.map), { current: 2, highest: 2, heldAt: null, behind: [] });
+  t.is(fixture.map.level, 19);
+  t.deepEqual(fixture.prepared(), [19, 19, 19]);
+  t.deepEqual(fixture.levels.view(fixture.map), { current: 19, highest: 19, heldAt: null, behind: [] });
 });
 
 test('no directory is marked while a node is older, down or still starting, and that node is named', async (t) => {
   for (const [response, level] of [
-    [unknownOperation, 1],
+    [previousKvd, 18],
     [beginning, null],
     [undefined, null],
-    [{ level: 1, prepared: 1 }, 1],
   ] as const) {
     const fixture = new Fixture(three);
     if (response === undefined) fixture.nodes.delete(n2);
     else fixture.nodes.set(n2, response);
     await fixture.clock.advance(20_000);
-    t.is(fixture.map.level, undefined);
-    t.deepEqual([fixture.nodes.get(n1), fixture.nodes.get(n3)], Array(2).fill({ level: 2, prepared: 1 }));
+    t.is(fixture.map.level, 18);
+    t.deepEqual([fixture.nodes.get(n1), fixture.nodes.get(n3)], Array(2).fill({ level: 19, prepared: 18 }));
     t.deepEqual(fixture.levels.view(fixture.map).behind, [{ node: n2, level }]);
-    t.deepEqual(fixture.levels.problems(fixture.map, 1), []);
-    fixture.nodes.set(n2, { level: 2, prepared: 1 });
+    fixture.nodes.set(n2, { level: 19, prepared: 18 });
     await fixture.clock.advance(2100);
-    t.is(fixture.map.level, 2, 'two seconds after it is updated');
+    t.is(fixture.map.level, 19, 'two seconds after it is updated');
   }
 });
 
 test('a node that cannot mark its directory keeps the level down', async (t) => {
   const fixture = new Fixture(three);
-  fixture.nodes.set(n3, { level: 2, prepared: 1, canMark: false });
+  fixture.nodes.set(n3, { level: 19, prepared: 18, canMark: false });
   await fixture.clock.advance(20_000);
-  t.is(fixture.map.level, undefined);
-  t.deepEqual(fixture.prepared(), [2, 2, 1]);
+  t.is(fixture.map.level, 18);
+  t.deepEqual(fixture.prepared(), [19, 19, 18]);
 });
 
 test('a node that joins after the others answered is asked before the map names the level', async (t) => {
@@ -120,51 +112,55 @@ test('a node that joins after the others answered is asked before the map names 
   await fixture.clock.advance(5);
   fixture.map = { ...fixture.map, nodes: [...fixture.map.nodes, aMapNode(n4)] };
   fixture.add(n4);
-  fixture.nodes.set(n4, unknownOperation);
+  fixture.nodes.set(n4, previousKvd);
   await fixture.clock.advance(10_000);
-  t.is(fixture.map.level, undefined);
-  fixture.nodes.set(n4, { level: 2, prepared: 1 });
+  t.is(fixture.map.level, 18);
+  fixture.nodes.set(n4, { level: 19, prepared: 18 });
   await fixture.clock.advance(2100);
-  t.is(fixture.map.level, 2);
-  t.deepEqual(fixture.prepared(), [2, 2, 2, 2]);
+  t.is(fixture.map.level, 19);
+  t.deepEqual(fixture.prepared(), [19, 19, 19, 19]);
 });
 
 test('a pinned level stays and no directory is marked; once unpinned it rises', async (t) => {
-  const fixture = new Fixture({ ...three, settings: { ...defaultClusterSettings, level: 1 } });
+  const fixture = new Fixture({ ...three, settings: { ...defaultClusterSettings, level: 18 } });
   await fixture.clock.advance(60_000);
-  t.is(fixture.map.level, undefined);
-  t.deepEqual(fixture.prepared(), [1, 1, 1]);
-  t.is(fixture.levels.view(fixture.map).heldAt, 1);
+  t.is(fixture.map.level, 18);
+  t.deepEqual(fixture.prepared(), [18, 18, 18]);
+  t.is(fixture.levels.view(fixture.map).heldAt, 18);
   fixture.map = { ...fixture.map, settings: { ...defaultClusterSettings, level: 0 } };
   fixture.levels.startRound();
   await fixture.clock.advance(100);
-  t.is(fixture.map.level, 2);
+  t.is(fixture.map.level, 19);
 });
 
-test('the level is the highest that all nodes support, including the manager', async (t) => {
-  for (const [highest, speaks, level] of [
-    [4, 3, 3],
-    [3, 4, 3],
-  ] as const) {
-    const fixture = new Fixture(three, highest);
-    for (const id of [n1, n2, n3]) fixture.nodes.set(id, { level: id === n1 ? 9 : speaks, prepared: 1 });
-    await fixture.clock.advance(100);
-    t.is(fixture.map.level, level);
-  }
+test('the level rises no higher than the manager supports', async (t) => {
+  const fixture = new Fixture(three);
+  for (const id of [n1, n2, n3]) fixture.nodes.set(id, { level: 20, prepared: 18 });
+  await fixture.clock.advance(100);
+  t.is(fixture.map.level, 19);
 });
 
-test('once the level has risen each node is polled four times a minute; an older one is reported as a problem', async (t) => {
+test('a stored setting below the served levels holds the cluster at the lowest of them', async (t) => {
+  const fixture = new Fixture({ ...three, level: 16, settings: { ...defaultClusterSettings, level: 16 } });
+  await fixture.clock.advance(60_000);
+  t.like(fixture.levels.view(fixture.map), { current: 18, heldAt: 18 });
+});
+
+test('a map without an id first rises to the level that gives it one', async (t) => {
+  const fixture = new Fixture(aMap(2, [n1, n2, n3], { level: 14 }));
+  await fixture.clock.advance(60_000);
+  t.is(fixture.map.level, 15);
+  fixture.map = { ...fixture.map, lineage: { cluster: 'a'.repeat(16), buckets: {}, removed: [] } };
+  await fixture.clock.advance(2100);
+  t.is(fixture.map.level, 19);
+});
+
+test('once the level has risen each node is polled four times a minute', async (t) => {
   const fixture = new Fixture(three);
   await fixture.clock.advance(1000);
   const before = fixture.asked;
   await fixture.clock.advance(60_000);
   t.is(fixture.asked - before, 3 * 4);
-  fixture.nodes.set(n3, unknownOperation);
-  await fixture.clock.advance(15_000);
-  t.is(fixture.map.level, 2);
-  t.deepEqual(fixture.levels.problems(fixture.map, 1), [
-    'n3 supports only feature level 1, but the cluster requires 2: it gets no data until you upgrade its kvd',
-  ]);
   fixture.levels.stop();
   t.is(fixture.clock.pendingTimers, 0);
 });

@@ -13,7 +13,7 @@ const mapOf = (digit: string, level = 16) =>
   aMap(1, [n1, n2], { level, lineage: { cluster: digit.repeat(16), buckets: {}, removed: [] } });
 
 const fencedBusOf = (bus: Bus, clock: VirtualClock, map: wire.ClusterMap): FencedBus =>
-  new FencedBus(bus, clock, map, new StartFence({ bus, clock, random: seededRandom(1) }, map));
+  new FencedBus(bus, clock, map, new StartFence({ bus, clock, random: seededRandom(1) }));
 
 const ofClients = [
   wire.mapSubject,

@@ -38,13 +38,19 @@ type Fixture = {
   readonly server: ManagerServer;
   readonly adopted: ClusterMap[];
   readonly fatal: unknown[];
+  /** What every node responds on its admin subject. */
+  readonly nodeResponse: object;
   /** Publishes an arbitrary payload and returns the raw response. */
   sendRequest(payload: unknown): Promise<ManagerAnswer>;
   sendRawRequest(payload: string): Promise<ManagerAnswer>;
 };
 
 /** Four nodes, with rebalancing off so that no shard moves by itself. */
-const still = aMap(4, [n1, n2, n3, n4], { epoch: 0, settings: { ...defaultClusterSettings, rebalance: false } });
+const still = aMap(4, [n1, n2, n3, n4], {
+  epoch: 0,
+  level: 19,
+  settings: { ...defaultClusterSettings, rebalance: false },
+});
 
 async function start(
   founding = still,
@@ -72,9 +78,10 @@ async function start(
     onFatal,
   };
   const server = new ManagerServer(deps);
+  const nodeResponse = { founding: 'founding' };
   for (const { id } of founding.nodes) {
     bus.subscribe('client', adminSubject('test', id), ({ replyTo }) => {
-      if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from('{"founding":"founding"}'));
+      if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(nodeResponse)));
     });
   }
   server.start();
@@ -91,6 +98,7 @@ async function start(
     server,
     adopted,
     fatal,
+    nodeResponse,
     sendRawRequest,
     sendRequest: (payload) => sendRawRequest(JSON.stringify(payload)),
   };
@@ -241,7 +249,7 @@ test('admin commands are answered with their epoch, and announced to all nodes',
 });
 
 test('a refused admin command leaves the plan unchanged', async (t) => {
-  const map = aMap(12, [n1, n2, n3], { epoch: 0, settings: { ...defaultClusterSettings, maxMoves: 1 } });
+  const map = aMap(12, [n1, n2, n3], { epoch: 0, level: 19, settings: { ...defaultClusterSettings, maxMoves: 1 } });
   const grown = { ...map, nodes: [n1, n2, n3, n4].map((id) => aMapNode(id)) };
   const { clock, sendRequest } = await start(grown);
   await clock.advance(1000);
@@ -259,12 +267,12 @@ test('a refused admin command leaves the plan unchanged', async (t) => {
 
 test('join: a new node gets a map that includes it; the name of a running node is BUSY until that node is gone', async (t) => {
   const { sendRequest, watch } = await start();
-  const join: ManagerRequest = { op: 'join', node: { id: 'n5', zone: 'z5', weight: 1 } };
+  const join: ManagerRequest = { op: 'join', node: { id: 'n5', zone: 'z5', weight: 1, level: 19 } };
   for (const time of ['first', 'again, its answer was lost']) {
     const response = await sendRequest(join);
     t.true('map' in response && response.map.nodes.some(({ id }) => id === 'n5'), time);
   }
-  const taken: ManagerRequest = { op: 'join', node: { id: 'n2', zone: 'z', weight: 1 } };
+  const taken: ManagerRequest = { op: 'join', node: { id: 'n2', zone: 'z', weight: 1, level: 19 } };
   for (const state of ['alive', 'suspect'] as const) {
     watch.see(n2, state);
     t.is(codeOf(await sendRequest(taken)), 'BUSY', state);
@@ -275,90 +283,24 @@ test('join: a new node gets a map that includes it; the name of a running node i
   }
 });
 
-test('the level rises when all nodes are ready, and is announced so that nodes of the first release fetch the whole map', async (t) => {
-  const clock = new VirtualClock();
-  const bus = new LocalBus(clock);
-  const system = new FakeSystem();
-  const { host, adopted } = fakeHost(still, system);
-  const announced: MapChange[] = [];
-  bus.subscribe('client', mapChangeSubject('test'), ({ payload }) => announced.push(JSON.parse(payload.toString())));
-  for (const id of [n1, n2, n3, n4]) {
-    bus.subscribe('client', adminSubject('test', id), ({ payload, replyTo }) => {
-      const { op, prepare = 1 } = JSON.parse(payload.toString()) as { op: string; prepare?: number };
-      const response = op === 'founding' ? { founding: 'founding' } : { level: 2, prepared: prepare };
-      if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
-    });
-  }
-  const nodeWatch = new FakeWatch([n1, n2, n3, n4]);
-  const onFatal = (reason: unknown): void => t.fail(String(reason));
-  const deps = {
-    bus,
-    clock,
-    random,
-    logger: silentLogger,
-    host,
-    nodeWatch,
-    cluster: 'test',
-    nodeId: n1,
-    ...ownLevels,
-    connectClient,
-    onFatal,
-  };
-  const server = new ManagerServer(deps);
-  server.start();
-  await clock.advance(1000);
-  t.is(adopted.at(-1)?.level, 2);
-  t.like(announced.at(-1), { kind: 'founded', level: 2 });
-  t.like(JSON.parse(system.records.get('cluster') ?? ''), { level: 2 });
-  t.like(JSON.parse(system.records.get('history/0000000002') ?? ''), { kind: 'levelRaised', level: 2 });
-  server.stop();
+test('the first map of a cluster has its identities', async (t) => {
+  const { adopted } = await start({ ...still, foundingId: 'a'.repeat(16) });
+  t.like(adopted[0], { epoch: 1, lineage: { cluster: 'a'.repeat(16) } });
+  t.regex(adopted[0]?.lineage?.buckets[1] ?? '', /^[0-9a-f]{16}$/);
 });
 
-test('a leaderless bucket waits for a rising level, and is refused if a node is behind', async (t) => {
-  const asked = async (speaks: number): Promise<readonly [ManagerAnswer, number]> => {
-    const clock = new VirtualClock();
-    const bus = new LocalBus(clock);
-    const { host } = fakeHost(still, new FakeSystem());
-    for (const id of [n1, n2, n3, n4]) {
-      bus.subscribe('client', adminSubject('test', id), ({ payload, replyTo }) => {
-        const { op, prepare = 1 } = JSON.parse(payload.toString()) as { op: string; prepare?: number };
-        const response = op === 'founding' ? { founding: 'founding' } : { level: speaks, prepared: prepare };
-        const tell = (): void => bus.publish('client', replyTo ?? '', Buffer.from(JSON.stringify(response)));
-        clock.after(op === 'founding' ? 0 : 100, tell);
-      });
-    }
-    const levels = { ...ownLevels, highestLevel: 5 };
-    const onFatal = (reason: unknown): void => t.fail(String(reason));
-    const nodeWatch = new FakeWatch([n1, n2, n3, n4]);
-    const deps = {
-      bus,
-      clock,
-      random,
-      logger: silentLogger,
-      host,
-      nodeWatch,
-      cluster: 'test',
-      nodeId: n1,
-      ...levels,
-      connectClient,
-      onFatal,
-    };
-    const server = new ManagerServer(deps);
-    server.start();
-    const order = Buffer.from('{"op":"createBucket","name":"carts","mode":"leaderless"}');
-    let response = await clock.until(bus.request(managerSubject('test'), order), 5000);
-    while (response.noResponders) {
-      await clock.advance(5);
-      response = await clock.until(bus.request(managerSubject('test'), order), 5000);
-    }
-    server.stop();
-    return [JSON.parse(response.payload.toString()) as ManagerAnswer, clock.nowMs()];
-  };
-  const [created] = await asked(5);
-  t.like(created, { done: true, bucket: { name: 'carts', mode: 'leaderless' } });
-  const [refused, atMs] = await asked(4);
-  t.regex(messageOf(refused), /level 5, .* at \d/);
-  t.true(atMs < 1000, 'it is known by then that one is behind');
+test('below the served levels the manager changes nothing but the level', async (t) => {
+  const { clock, nodeResponse, sendRequest, system, watch, adopted } = await start({ ...still, level: 14 });
+  watch.see(n4, 'dead', 10 * still.settings.downAfterMs);
+  await clock.advance(10_000);
+  t.is(codeOf(await sendRequest({ op: 'createBucket', name: 'b' })), 'BUSY');
+  t.like(await sendRequest({ op: 'view' }), { view: { epoch: 1, level: { current: 14 } } });
+  watch.see(n4, 'alive');
+  Object.assign(nodeResponse, { level: 19, prepared: 19 });
+  await clock.advance(5000);
+  t.deepEqual(adopted.map(({ level }) => level).slice(-2), [15, 19]);
+  t.like(JSON.parse(system.records.get('history/0000000003') ?? ''), { kind: 'levelRaised', level: 19 });
+  t.like(await sendRequest({ op: 'createBucket', name: 'b' }), { done: true });
 });
 
 test('a disk that is much slower than the others is reported by name as a cluster problem', async (t) => {

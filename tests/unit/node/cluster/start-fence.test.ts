@@ -11,16 +11,16 @@ import { aMap, n1, n2 } from './fake-system.js';
 const clusterId = 'a'.repeat(16);
 const subject = adminSubject('test', n1);
 
-function fixture(receiverLevel = 18, senderLevel = 18, inboxPrefix = '') {
+function fixture(inboxPrefix = '') {
   const clock = new VirtualClock();
   const plain = new LocalBus(clock);
   const random = seededRandom(1);
-  const start = (level: number) => {
-    const map = aMap(1, [n1, n2], { level, lineage: { cluster: clusterId, buckets: {}, removed: [] } });
-    const fence = new StartFence({ bus: { newInbox: () => inboxPrefix + plain.newInbox() }, clock, random }, map);
+  const start = () => {
+    const map = aMap(1, [n1, n2], { level: 18, lineage: { cluster: clusterId, buckets: {}, removed: [] } });
+    const fence = new StartFence({ bus: { newInbox: () => inboxPrefix + plain.newInbox() }, clock, random });
     return { fence, bus: new FencedBus(plain, clock, map, fence) };
   };
-  const [receiver, sender] = [start(receiverLevel), start(senderLevel)];
+  const [receiver, sender] = [start(), start()];
   const received: [string, string | undefined][] = [];
   const subscription = receiver.bus.subscribe('client', subject, ({ payload, replyTo }) =>
     received.push([payload.toString().trim(), replyTo]),
@@ -79,15 +79,8 @@ test("a client's request passes, even if its inbox resembles that of a node", as
   t.deepEqual(received, [['request', replyTo]]);
 });
 
-test('a node that has started below level 18 holds nothing, and such a node adds no reply subject', async (t) => {
-  const { received, send } = fixture(17, 18);
-  await send('unconfirmed');
-  t.deepEqual(received, [['unconfirmed', undefined]]);
-  t.is(fixture(18, 17).sender.fence.noReplySubject, undefined);
-});
-
 test('neither an inbox prefix nor the name of a node is mistaken for a mark of the fence', async (t) => {
-  const { sender, received, send, confirm } = fixture(18, 18, '_INBOX_kvStore.');
+  const { sender, received, send, confirm } = fixture('_INBOX_kvStore.');
   const inbox = `${sender.bus.newInbox()}.none`;
   await send('request', inbox);
   t.deepEqual(received, []);

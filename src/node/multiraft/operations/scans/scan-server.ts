@@ -22,6 +22,7 @@ import {
 } from '../../../../protocol/transport/index.js';
 import {
   ConsistencyLevel,
+  checkServedLevel,
   codeNumber,
   decodeScanRequest,
   emptyScanPage,
@@ -162,6 +163,7 @@ export class ScanServer {
       return;
     }
     const { localMap, store } = this.deps;
+    checkServedLevel(localMap.current);
     if (!this.historyCheck.sharesHistory(localMap.current, request.mapEpoch, request.mapBranches)) {
       respond(errorPage('WRONG_SHARD', otherHistoryMessage));
       return;

@@ -1,6 +1,6 @@
 /** Goal: a cluster is bootstrapped once. Method: scripted nodes answer inquiries over a bus on a virtual clock. */
 import test from '#ava';
-import { isRingraftError, type NodeId } from '../../../../../src/base/index.js';
+import { isRingraftError, type NodeId, newestFeatureLevel, seededRandom } from '../../../../../src/base/index.js';
 import {
   type BootstrapDeps,
   type BootstrapResult,
@@ -19,10 +19,12 @@ import { defaultClusterSettings, defaultRaftTimings } from '../../../../support/
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
-import { aMap, n1, n2, n3, n4, n5 } from '../fake-system.js';
+import { aDirectory, aMap, n1, n2, n3, n4, n5 } from '../fake-system.js';
 
 const five = [n1, n2, n3, n4, n5];
-const foundingOf = (nodes: readonly NodeId[]): ClusterMap => aMap(2, nodes, { epoch: 0 });
+const foundingOf = (nodes: readonly NodeId[]): ClusterMap => aMap(2, nodes, { epoch: 0, level: newestFeatureLevel });
+const withoutLevel = ({ level: _level, ...map }: ClusterMap): ClusterMap => map;
+const ownParts = () => ({ directory: aDirectory(), random: seededRandom(1) });
 
 class Place {
   readonly clock = new VirtualClock();
@@ -41,6 +43,7 @@ class Place {
     const foundingMap = foundingOf(nodes);
     const logger = { ...silentLogger, warn: (_: unknown, message: string) => void this.warnings.push(message) };
     return decideBootstrap({
+      ...ownParts(),
       bus,
       clock,
       logger,
@@ -53,9 +56,10 @@ class Place {
   }
 
   /** Adds a running node that responds with this state. */
-  answers(node: NodeId, founding: FoundingState): void {
-    this.bus.subscribe('client', adminSubject('test', node), ({ replyTo }) => {
-      if (replyTo !== undefined) this.bus.publish('client', replyTo, Buffer.from(JSON.stringify({ founding })));
+  answers(node: NodeId, founding: FoundingState, fields: object = { dataFormat: 1 }) {
+    return this.bus.subscribe('client', adminSubject('test', node), ({ replyTo }) => {
+      if (replyTo !== undefined)
+        this.bus.publish('client', replyTo, Buffer.from(JSON.stringify({ founding, ...fields })));
     });
   }
 
@@ -78,11 +82,27 @@ class Place {
   }
 }
 
-test('nodes that are all new and all reachable bootstrap at once', async (t) => {
+test('nodes that are all new and all reachable bootstrap at once, with the id of the first', async (t) => {
   const place = new Place(five);
-  const asked = five.map((node) => place.sendRequest(node));
-  const outcomes = await Promise.all(asked.map((each) => place.within(500, each)));
-  for (const outcome of outcomes) t.deepEqual(outcome, { map: foundingOf(five), mayBootstrap: true });
+  const [asked, ...others] = five.map((node) => place.sendRequest(node));
+  const first = await place.within(500, asked as Promise<BootstrapResult>);
+  const clusterId = first?.map.foundingId;
+  t.like(first, { map: { epoch: 0, level: newestFeatureLevel }, mayBootstrap: true });
+  t.regex(clusterId ?? '', /^[0-9a-f]{16}$/);
+  place.answers(n1, 'founding', { clusterId, dataFormat: newestFeatureLevel });
+  for (const other of others) t.deepEqual(await place.within(500, other), first);
+});
+
+test('no cluster is bootstrapped while a founding node runs release 0.6, and the log names that node', async (t) => {
+  const place = new Place([n1, n2, n3]);
+  place.answers(n2, 'new');
+  const previous = place.answers(n3, 'new', { clusterId: null });
+  const asked = place.sendRequest(n1);
+  t.is(await place.within(60_000, asked), undefined);
+  t.regex(place.warnings.at(-1) ?? '', /^waiting for n3 to run this release/);
+  previous.unsubscribe();
+  place.answers(n3, 'new');
+  t.true((await place.within(500, asked))?.mayBootstrap);
 });
 
 test('a single founding node bootstraps at once if no node has a map', async (t) => {
@@ -142,12 +162,12 @@ test('a node that lost its state but not its log keeps nodes that lost everythin
   for (const each of asked) t.deepEqual(await place.within(500, each), { map, mayBootstrap: false });
 });
 
-test('if all nodes lost their state, they continue with their logs, and none bootstraps', async (t) => {
+test('if all nodes lost their state, they continue with their logs and assume no level, and none bootstraps', async (t) => {
   const place = new Place([n1, n2, n3]);
   const asked = [n1, n2, n3].map((node) => place.sendRequest(node, 'none', true));
   // A node that has started responds as a running node, since the others may not have asked by then.
   for (const each of asked) {
-    t.deepEqual(await place.within(500, each), { map: foundingOf([n1, n2, n3]), mayBootstrap: false });
+    t.deepEqual(await place.within(500, each), { map: withoutLevel(foundingOf([n1, n2, n3])), mayBootstrap: false });
   }
 });
 
@@ -166,8 +186,14 @@ test('unreadable responses, errors and silence are ignored', async (t) => {
 
 test('an interrupted first start resumes without asking other nodes', async (t) => {
   const place = new Place(five);
-  t.deepEqual(await place.within(1, place.sendRequest(n1, 'begun')), { map: foundingOf(five), mayBootstrap: true });
-  t.deepEqual(await place.within(1, place.sendRequest(n1, 'done')), { map: foundingOf(five), mayBootstrap: false });
+  t.deepEqual(await place.within(1, place.sendRequest(n1, 'begun')), {
+    map: withoutLevel(foundingOf(five)),
+    mayBootstrap: true,
+  });
+  t.deepEqual(await place.within(1, place.sendRequest(n1, 'done')), {
+    map: withoutLevel(foundingOf(five)),
+    mayBootstrap: false,
+  });
   t.deepEqual(place.bus.published, []);
 });
 
@@ -179,8 +205,9 @@ test('during the inquiry a node reports that it is new, and serves nothing else'
     const response = await place.clock.until(place.bus.request(adminSubject('test', n1), Buffer.from(payload)));
     return JSON.parse(response.payload.toString());
   };
-  t.deepEqual(await tell('{"op":"founding"}'), { founding: 'new' });
-  for (const other of ['{"op":"status"}', '{', 'null']) t.like(await tell(other), { error: { code: 'NO_LEADER' } });
+  t.deepEqual(await tell('{"op":"founding"}'), { founding: 'new', clusterId: null, dataFormat: 1 });
+  t.like(await tell('{"op":"status"}'), { error: { code: 'NO_LEADER' } });
+  for (const malformed of ['{', 'null']) t.like(await tell(malformed), { error: { code: 'BAD_REQUEST' } });
 });
 
 test('a stopped node ends its inquiry', async (t) => {
@@ -222,7 +249,7 @@ test('a configuration is compared with the bootstrap settings, not with later ch
   }
 });
 
-test('a cluster bootstrapped with a leaderless bucket starts at the feature level that supports it', async (t) => {
+test('a founding map has the newest feature level, and the founders must agree on the kinds of its buckets', async (t) => {
   await initHash();
   const found = (mode: 'consistent' | 'leaderless'): ClusterMap =>
     foundingMap({
@@ -235,8 +262,7 @@ test('a cluster bootstrapped with a leaderless bucket starts at the feature leve
       raft: defaultRaftTimings,
     });
   const merging = { kind: 'siblings', writeQuorum: 1, readQuorum: 1, isStrict: false } as const;
-  t.like(found('leaderless'), { level: 5, buckets: [{ mode: 'leaderless', merging }] });
-  t.false('level' in found('consistent'), 'it rises once all nodes are there');
+  t.like(found('leaderless'), { level: newestFeatureLevel, buckets: [{ mode: 'leaderless', merging }] });
   const message = /buckets is carts \(1\), but was carts \(1, siblings\) at bootstrap/;
   t.throws(() => checkConfigMatchesCluster(found('consistent'), found('leaderless')), { code: 'CONFIG', message });
 });
@@ -246,7 +272,9 @@ test('no cluster is bootstrapped with more shards than max_payload allows, but o
   const bus = new LocalBus(clock, { maxPayloadBytes: 32_768 });
   const begin = (shards: number, firstStartPhase: BootstrapDeps['firstStartPhase'] = 'none') => {
     const foundingMap = aMap(shards, [n1], { epoch: 0 });
-    return clock.until(decideBootstrap({ bus, clock, logger: silentLogger, nodeId: n1, firstStartPhase, foundingMap }));
+    return clock.until(
+      decideBootstrap({ ...ownParts(), bus, clock, logger: silentLogger, nodeId: n1, firstStartPhase, foundingMap }),
+    );
   };
   t.true((await begin(512)).mayBootstrap);
   await t.throwsAsync(begin(513), { code: 'CONFIG', message: /513 shards need a max_payload of 32832 bytes/ });

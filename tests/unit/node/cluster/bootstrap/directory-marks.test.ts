@@ -3,7 +3,7 @@
  * and does not start with an unsupported level. Method: a store and a directory that record the order of events.
  */
 import test from '#ava';
-import { isRingraftError } from '../../../../../src/base/index.js';
+import { isRingraftError, newestFeatureLevel, seededRandom } from '../../../../../src/base/index.js';
 import { type NodeOrigin, resolveStartupMap } from '../../../../../src/node/cluster/index.js';
 import { encodeSavedMap } from '../../../../../src/node/cluster/map/map-subscriber.js';
 import { type ClusterMap, managerSubject, mapSubject } from '../../../../../src/protocol/wire/index.js';
@@ -13,11 +13,13 @@ import { silentLogger } from '../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 import { aMap, n1, n2, n3 } from '../fake-system.js';
 
-const risen = aMap(2, [n1, n2, n3], { epoch: 5, level: 2 });
+const mapAt = (level: number): ClusterMap => aMap(2, [n1, n2, n3], { epoch: 5, level });
 const found: NodeOrigin = { type: 'found', map: { ...aMap(2, [n1, n2, n3]), epoch: 0 } };
 const join: NodeOrigin = { type: 'join', zone: 'z', weight: 1 };
 
-async function begin(origin: NodeOrigin, highestLevel: number, saved?: ClusterMap): Promise<readonly string[]> {
+async function begin(origin: NodeOrigin, level: number, isSaved = false): Promise<readonly string[]> {
+  const risen = mapAt(level);
+  const saved = isSaved ? risen : undefined;
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   const actions: string[] = [];
@@ -38,8 +40,8 @@ async function begin(origin: NodeOrigin, highestLevel: number, saved?: ClusterMa
     });
   }
   const nameClaim = { acquire: async () => {}, release: () => {} };
-  const deps = { nameClaim, bus, clock, logger: silentLogger, nodeMetadata, directoryLevel };
-  const begun = resolveStartupMap(deps, { cluster: 'test', nodeId: n1, origin, highestLevel });
+  const deps = { nameClaim, random: seededRandom(1), bus, clock, logger: silentLogger, nodeMetadata, directoryLevel };
+  const begun = resolveStartupMap(deps, { cluster: 'test', nodeId: n1, origin });
   try {
     await clock.until(begun);
   } catch (error) {
@@ -49,16 +51,17 @@ async function begin(origin: NodeOrigin, highestLevel: number, saved?: ClusterMa
 }
 
 test('the directory is marked before the map is saved: joining, found by an empty node, and saved earlier', async (t) => {
-  t.deepEqual(await begin(join, 2), ['marked for 2', 'saved']);
-  t.deepEqual(await begin(found, 2), ['marked for 2', 'saved']);
-  t.deepEqual(await begin(found, 2, risen), ['marked for 2']);
+  t.deepEqual(await begin(join, 18), ['marked for 18', 'saved']);
+  t.deepEqual(await begin(found, 18), ['marked for 18', 'saved']);
+  t.deepEqual(await begin(found, 18, true), ['marked for 18']);
 });
 
 test('a node that does not support the level does not start', async (t) => {
+  const level = newestFeatureLevel + 1;
   const refusal = [
-    'CONFIG cluster test has feature level 2, but this kvd supports only 1: upgrade kvd, or unset RINGRAFT_MAX_LEVEL',
+    `CONFIG cluster test has feature level ${level}, but this kvd supports only ${newestFeatureLevel}: upgrade kvd`,
   ];
-  t.deepEqual(await begin(join, 1), refusal);
-  t.deepEqual(await begin(found, 1), refusal);
-  t.deepEqual(await begin(found, 1, risen), refusal);
+  t.deepEqual(await begin(join, level), refusal);
+  t.deepEqual(await begin(found, level), refusal);
+  t.deepEqual(await begin(found, level, true), refusal);
 });

@@ -1,5 +1,6 @@
 /** Goal: a node takes no map of another cluster when it starts, joins or hears of a recovery. Method: scripted responders. */
 import test from '#ava';
+import { seededRandom } from '../../../../../src/base/index.js';
 import { decideBootstrap } from '../../../../../src/node/cluster/bootstrap/bootstrap.js';
 import { markDirectoryForMap } from '../../../../../src/node/cluster/bootstrap/directory-marks.js';
 import { joinCluster } from '../../../../../src/node/cluster/bootstrap/joining.js';
@@ -17,11 +18,11 @@ import {
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { silentLogger as logger } from '../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
-import { aMap, n1, n2, n3 } from '../fake-system.js';
+import { aDirectory, aMap, n1, n2, n3 } from '../fake-system.js';
 
 const [ownId, otherId] = ['a'.repeat(16), 'b'.repeat(16)];
 const mapOf = (epoch: number, cluster?: string): ClusterMap =>
-  aMap(1, [n1, n2, n3], { epoch, level: 15, ...(cluster && { lineage: { cluster, buckets: {}, removed: [] } }) });
+  aMap(1, [n1, n2, n3], { epoch, level: 18, ...(cluster && { lineage: { cluster, buckets: {}, removed: [] } }) });
 const [own, foreign] = [mapOf(5, ownId), mapOf(50, otherId)];
 
 function network() {
@@ -50,43 +51,41 @@ test('a node without an id takes one that was generated later, but not one from 
   );
 });
 
-test('a directory keeps its first id and the format of release 0.3, and saves no map with another id', async (t) => {
+test('a directory keeps its first id, and saves no map with another id', async (t) => {
   let text: string | undefined;
   const write = async (written: string): Promise<void> => {
     text = written;
   };
   const claim = () => claimDataDirectory('data', { cluster: 'test', nodeId: n1 }, { read: async () => text, write });
-  await markDirectoryForMap(own, await claim(), {});
-  const refused = markDirectoryForMap({ ...foreign, level: 16 }, await claim(), {}, async () => t.fail('saved'));
+  await markDirectoryForMap(own, await claim());
+  const refused = markDirectoryForMap({ ...foreign, level: 19 }, await claim(), async () => t.fail('saved'));
   await t.throwsAsync(refused, { code: 'CONFIG', message: /another cluster named test, with id a{16}/ });
-  t.deepEqual(JSON.parse(text ?? ''), { formatVersion: 15, cluster: 'test', nodeId: 'n1', clusterId: ownId });
+  t.deepEqual(JSON.parse(text ?? ''), { formatVersion: 18, cluster: 'test', nodeId: 'n1', clusterId: ownId });
 });
 
-for (const current of [15, 16]) {
-  test(`a node of level ${current} that lost its state waits for its own cluster`, async (t) => {
-    const { serve, ...ports } = network();
-    const deps = { ...ports, directory: { current, clusterId: ownId } };
-    const subjects = [mapSubject('test'), managerSubject('test')];
-    for (const subject of subjects) serve(subject, foreign);
-    const begun = decideBootstrap({
-      ...deps,
-      nodeId: n1,
-      firstStartPhase: 'none',
-      hasData: true,
-      foundingMap: mapOf(0),
-    });
-    const nameClaim = { acquire: async () => {}, release: () => {} };
-    const joined = joinCluster({
-      ...deps,
-      nameClaim,
-      cluster: 'test',
-      node: { id: n1, level: 16, zone: 'z', weight: 1 },
-    });
-    await ports.clock.advance(2000);
-    for (const subject of subjects) serve(current === 16 ? scopedSubject(subject, ownId) : subject, own);
-    t.deepEqual(await ports.clock.until(Promise.all([begun, joined])), [{ map: own, mayBootstrap: false }, own]);
+test('a node that lost its state waits for its own cluster', async (t) => {
+  const { serve, ...ports } = network();
+  const deps = { ...ports, directory: aDirectory(18, ownId), random: seededRandom(1) };
+  const subjects = [mapSubject('test'), managerSubject('test')];
+  for (const subject of subjects) serve(subject, foreign);
+  const begun = decideBootstrap({
+    ...deps,
+    nodeId: n1,
+    firstStartPhase: 'none',
+    hasData: true,
+    foundingMap: mapOf(0),
   });
-}
+  const nameClaim = { acquire: async () => {}, release: () => {} };
+  const joined = joinCluster({
+    ...deps,
+    nameClaim,
+    cluster: 'test',
+    node: { id: n1, level: 19, zone: 'z', weight: 1 },
+  });
+  await ports.clock.advance(2000);
+  for (const subject of subjects) serve(scopedSubject(subject, ownId), own);
+  t.deepEqual(await ports.clock.until(Promise.all([begun, joined])), [{ map: own, mayBootstrap: false }, own]);
+});
 
 test("another cluster's recovery supersedes no founder, and is not asked about for ever", async (t) => {
   const { clock, bus } = network();

@@ -1,4 +1,4 @@
-/** Goal: founders agree on one cluster id, or on having none. Method: a table of the responses that a founder has. */
+/** Goal: founders agree on one cluster id. Method: a table of the responses that a founder has. */
 import test from '#ava';
 import { type NodeId, systemRandom } from '../../../../../src/base/index.js';
 import { ClusterIdAgreement } from '../../../../../src/node/cluster/bootstrap/founding-id.js';
@@ -7,7 +7,6 @@ import { aMap, n1, n2, n3 } from '../fake-system.js';
 
 const id = 'a'.repeat(16);
 const waiting: FoundingResponse = { founding: 'new', clusterId: null };
-const released: FoundingResponse = { founding: 'new' };
 const begun: FoundingResponse = { founding: 'founding', clusterId: id };
 
 const founder = (self: NodeId, responses: Record<string, FoundingResponse>) =>
@@ -18,22 +17,20 @@ const founder = (self: NodeId, responses: Record<string, FoundingResponse>) =>
     systemRandom,
   );
 
-test('the first founder generates an id only if all others wait for one, and does not report it before it is saved', (t) => {
+test('the first founder generates an id, and does not report it before it is saved', (t) => {
   const first = founder(n1, { n2: waiting, n3: waiting });
-  const decision = first.decide();
-  t.regex(decision.type === 'with-id' ? decision.id : '', /^[0-9a-f]{16}$/);
-  t.is(first.reportedId, null);
-  t.deepEqual(founder(n1, { n2: waiting, n3: released }).decide(), { type: 'without-id' });
+  t.regex(first.decide() ?? '', /^[0-9a-f]{16}$/);
+  t.is(first.reportedId, undefined);
 });
 
 test('a first founder that lost its disk takes back the id that another one has heard', (t) => {
   const clusterId = founder(n2, { n1: begun }).reportedId;
-  t.deepEqual(founder(n1, { n2: { founding: 'new', clusterId }, n3: waiting }).decide(), { type: 'with-id', id });
+  t.deepEqual(founder(n1, { n2: { founding: 'new', clusterId }, n3: waiting }).decide(), id);
 });
 
 test('the others follow the first founder alone', (t) => {
   t.deepEqual(
-    [waiting, released, begun].map((first) => founder(n2, { n1: first, n3: begun }).decide()),
-    [{ type: 'undecided' }, { type: 'without-id' }, { type: 'with-id', id }],
+    [waiting, begun].map((first) => founder(n2, { n1: first, n3: begun }).decide()),
+    [undefined, id],
   );
 });

@@ -11,8 +11,8 @@ import { silentLogger } from '../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 import { aMap, n1, n2, n3, n5 } from '../fake-system.js';
 
-const node = { id: n5, zone: 'z', weight: 2, level: 2 };
-const map = aMap(2, [n1, n2, n3], { epoch: 4 });
+const node = { id: n5, zone: 'z', weight: 2, level: 19 };
+const map = aMap(2, [n1, n2, n3], { epoch: 4, level: 19 });
 
 function fixture() {
   const clock = new VirtualClock();
@@ -25,11 +25,11 @@ function fixture() {
   const nameClaim = { acquire: async () => {}, release: () => {} };
   const asked = joinCluster({ nameClaim, bus, clock, logger, cluster: 'test', node, stopSignal: stopping.signal });
   asked.catch(() => {});
-  const respond = (text: () => string) =>
+  const respond = (text: () => string, currentMap = () => map) =>
     bus.subscribe('client', managerSubject('test'), ({ payload, replyTo }) => {
-      if (!payload.includes('"join"')) return;
-      requests.push(JSON.parse(payload.toString()));
-      if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(text()));
+      const isJoin = payload.includes('"join"');
+      if (isJoin) requests.push(JSON.parse(payload.toString()));
+      bus.publish('client', replyTo ?? '', Buffer.from(isJoin ? text() : JSON.stringify({ map: currentMap() })));
     });
   return { clock, bus, said, stopping, requests, asked, respond };
 }
@@ -67,6 +67,20 @@ test('transient refusals and unreadable responses are logged and retried', async
   t.deepEqual(await clock.until(asked), map);
   t.deepEqual(responses, []);
   t.deepEqual(said, ['the response of the manager contains no cluster map']);
+});
+
+test('a cluster below the served levels gets no new member, but one that it has may return', async (t) => {
+  const { clock, asked, respond, requests, said } = fixture();
+  let oldMap = { ...map, level: 17 };
+  respond(
+    () => JSON.stringify({ map: oldMap }),
+    () => oldMap,
+  );
+  await clock.advance(5000);
+  t.deepEqual(requests, []);
+  t.regex(String(said[0]), /below feature level 18/);
+  oldMap = { ...aMap(2, [n1, n2, n5], { epoch: 4 }), level: 17 };
+  t.deepEqual(await clock.until(asked), oldMap);
 });
 
 test('a permanent refusal ends the join', async (t) => {

@@ -1,13 +1,13 @@
 /** Goal: a wait for other nodes is a warning only once it lasts. Method: nothing responds, on a virtual clock. */
 import test from '#ava';
-import { type Logger, RingraftError, retryUntilAvailable } from '../../../../../src/base/index.js';
+import { type Logger, RingraftError, retryUntilAvailable, seededRandom } from '../../../../../src/base/index.js';
 import { decideBootstrap } from '../../../../../src/node/cluster/bootstrap/bootstrap.js';
 import { joinCluster } from '../../../../../src/node/cluster/bootstrap/joining.js';
 import { chooseClusterToJoin } from '../../../../../src/node/cluster/strays/cluster-chooser.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
-import { aMap, n1, n2, n3 } from '../fake-system.js';
+import { aDirectory, aMap, n1, n2, n3 } from '../fake-system.js';
 
 function waitingNode() {
   const clock = new VirtualClock();
@@ -28,7 +28,14 @@ function waitingNode() {
 type Parts = ReturnType<typeof waitingNode>['deps'];
 
 const bootstrap = (deps: Parts) =>
-  decideBootstrap({ ...deps, nodeId: n1, firstStartPhase: 'none', foundingMap: aMap(2, [n1, n2, n3], { epoch: 0 }) });
+  decideBootstrap({
+    ...deps,
+    directory: aDirectory(),
+    random: seededRandom(1),
+    nodeId: n1,
+    firstStartPhase: 'none',
+    foundingMap: aMap(2, [n1, n2, n3], { epoch: 0 }),
+  });
 
 const connect = (deps: Parts, isExpected: boolean) =>
   retryUntilAvailable(() => Promise.reject(new RingraftError('UNREACHABLE', 'no node responds')), {

@@ -1,0 +1,63 @@
+/**
+ * Serves a node's admin subject until its Raft groups start. Other starting nodes ask there whether the cluster exists
+ * (`bootstrap.ts`), and have the data directory marked (`upgrade-barrier.ts`).
+ */
+import { isRingraftError, lowestServedLevel, messageOf, type NodeId, RingraftError } from '../../../base/index.js';
+import type { Bus } from '../../../protocol/transport/index.js';
+import {
+  type AdminResponse,
+  adminSubject,
+  errorResponse,
+  type FoundingResponse,
+  parseAdminRequest,
+} from '../../../protocol/wire/index.js';
+import type { DirectoryLevel } from '../../multiraft/index.js';
+
+export type StartupResponderDeps = {
+  readonly bus: Bus;
+  readonly nodeId: NodeId;
+  readonly directory: DirectoryLevel;
+};
+
+export type StartupState = {
+  readonly founding: () => FoundingResponse;
+  /** Why other requests are refused. Without it they are ignored, because a running node may have the same name. */
+  readonly waitReason?: () => string;
+};
+
+/** What a node that has no map reports about itself. */
+export const stateWithoutMap = (
+  { clusterId }: DirectoryLevel,
+  hasData = false,
+  foundingId?: string,
+): FoundingResponse =>
+  hasData ? { founding: 'established', clusterId } : { founding: 'new', clusterId: foundingId ?? null };
+
+/** Returns the function that ends the service. */
+export function respondWhileStarting(
+  { bus, nodeId, directory }: StartupResponderDeps,
+  cluster: string,
+  { founding, waitReason }: StartupState,
+): () => void {
+  let isOpen = true;
+  const responseTo = async (payload: Buffer): Promise<AdminResponse | undefined> => {
+    const request = parseAdminRequest(payload);
+    if (request.op !== 'founding') return waitReason && errorResponse(new RingraftError('NO_LEADER', waitReason()));
+    if (request.marksDirectory === true) await directory.raise(lowestServedLevel);
+    return { ...founding(), dataFormat: directory.current };
+  };
+  const subscription = bus.subscribe('client', adminSubject(cluster, nodeId), ({ payload, replyTo }) => {
+    void responseTo(payload)
+      .catch((error: unknown) =>
+        errorResponse(isRingraftError(error) ? error : new RingraftError('BUSY', messageOf(error))),
+      )
+      .then((response) => {
+        if (isOpen && replyTo !== undefined && response !== undefined)
+          bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
+      });
+  });
+  return () => {
+    isOpen = false;
+    subscription.unsubscribe();
+  };
+}

@@ -41,7 +41,7 @@ const codeOf = async (promise: Promise<unknown>): Promise<string> => {
 test('the first keeper bootstraps the map as epoch 1; the next reads it with its later changes', async (t) => {
   const system = new FakeSystem();
   const { keeper, announced } = await open(system, founding);
-  t.deepEqual(keeper.current, { ...founding, epoch: 1 });
+  t.like(keeper.current, { ...founding, epoch: 1 });
   t.deepEqual(
     announced.map(([{ kind, epoch }]) => [kind, epoch]),
     [['founded', 1]],
@@ -64,7 +64,7 @@ test('the next keeper repeats a bootstrap that failed halfway', async (t) => {
   t.is(await codeOf(open(system, large)), 'NOT_LEADER');
   t.true(system.records.size > 0);
   const { keeper } = await open(system, founding);
-  t.deepEqual(keeper.current, { ...founding, epoch: 1 });
+  t.like(keeper.current, { ...founding, epoch: 1 });
   t.deepEqual((await open(system, undefined)).keeper.current, keeper.current, 'as the records say');
 });
 

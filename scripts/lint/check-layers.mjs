@@ -6,6 +6,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { allowed, areas, packageUsers, roots } from './layer-rules.mjs';
+import { checkOldReleases } from './old-releases.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 
@@ -177,6 +178,7 @@ export function check(files) {
     checkChance(path, text, say);
     checkCheckerImports(path, text, say);
     checkFeatureGate(path, text, say);
+    checkOldReleases(path, text, say);
     if (!path.startsWith('src/')) continue;
     checkImports(path, text, say, edges);
     if (spreadsIntoCall(text)) say('makes a list the arguments of a call: use highest, lowest or append of src/base');

@@ -28,6 +28,8 @@ import { respondWhileStarting, type StartupResponderDeps } from './startup-respo
 import { WaitLogger } from './wait-logger.js';
 
 const requestIntervalMs = 200;
+/** A previous kvd counts as running for this long after its response, even if another process responds under its name. */
+const previousKvdRetentionMs = 1000;
 
 export type UpgradeBarrierDeps = WithdrawalDeps & StartupResponderDeps;
 
@@ -46,6 +48,7 @@ export class UpgradeBarrier {
   private members: MapMembers;
   /** The data format of each node that runs this version, according to its latest response. */
   private readonly formats = new Map<NodeId, number>();
+  private readonly previousKvdHeardMs = new Map<NodeId, number>();
   private hasSeenServedMap = false;
 
   constructor(
@@ -83,31 +86,33 @@ export class UpgradeBarrier {
     }
   }
 
-  private get peers(): readonly NodeId[] {
-    return this.members.nodes.filter((node) => node !== this.deps.nodeId);
-  }
-
   /** The members that are down, or run a kvd without this barrier. */
   private get absentNodes(): readonly NodeId[] {
-    return this.peers.filter((node) => !this.formats.has(node));
+    const { clock, nodeId } = this.deps;
+    const runsPreviousKvd = (node: NodeId): boolean =>
+      clock.nowMs() - (this.previousKvdHeardMs.get(node) ?? Number.NEGATIVE_INFINITY) < previousKvdRetentionMs;
+    return this.members.nodes.filter((node) => runsPreviousKvd(node) || (node !== nodeId && !this.formats.has(node)));
   }
 
   private get unmarkedNodes(): readonly NodeId[] {
-    return this.peers.filter((node) => !isServedLevel(this.formats.get(node) ?? 0));
+    return this.members.nodes.filter(
+      (node) => node !== this.deps.nodeId && !isServedLevel(this.formats.get(node) ?? 0),
+    );
   }
 
   /** A member that has no map, because it lost its disk or its state, can mark its directory only when it is told to. */
   private poll(marksDirectory: boolean): void {
     const { cluster } = this.map;
-    for (const node of this.peers)
+    for (const node of this.members.nodes)
       this.calls.call(adminSubject(cluster, node), { op: 'founding', marksDirectory }, (response) =>
         this.onNodeResponse(node, response),
       );
     this.calls.call(mapSubject(cluster), undefined, (response) => this.onMapResponse(response));
   }
 
-  private onNodeResponse(node: NodeId, { dataFormat, clusterId, members }: NodeResponse): void {
+  private onNodeResponse(node: NodeId, { founding, dataFormat, clusterId, members }: NodeResponse): void {
     if (clusterId !== undefined && this.clusterId !== undefined && clusterId !== this.clusterId) return;
+    if (founding !== undefined && dataFormat === undefined) this.previousKvdHeardMs.set(node, this.deps.clock.nowMs());
     if (dataFormat === undefined) this.formats.delete(node);
     else this.formats.set(node, dataFormat);
     if (members !== undefined) this.onMembers(members);

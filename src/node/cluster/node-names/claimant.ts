@@ -11,7 +11,7 @@ import {
   requiredFlag,
 } from '../../../protocol/wire/index.js';
 
-/** Where an operator finds a process. Releases before 0.4 report only the pid. */
+/** Where an operator finds a process. */
 export type ProcessLocation = { readonly host?: string; readonly pid?: number; readonly directory?: string };
 
 export type ClusterMapVersion = {
@@ -88,7 +88,7 @@ export function outranks(claimant: Claimant, other: Claimant): boolean {
 }
 
 /** Describes the other process for an error message. */
-export function describeProcess({ pid, host, directory, directoryId }: Partial<Claimant>, self: Claimant): string {
+export function describeProcess({ pid, host, directory, directoryId }: Claimant, self: Claimant): string {
   const isCopy = directoryId !== undefined && directoryId === self.directoryId;
   return [
     pid === undefined ? 'another process' : `process ${pid}`,

@@ -1,7 +1,6 @@
 /**
  * The check with which a starting process finds out whether another process has its node's name. Besides sending
- * claims, it probes the node's admin subject: "no responders" there ends an ordinary start's check early, and releases
- * before 0.4 respond only there.
+ * claims, it probes the node's admin subject: "no responders" there ends an ordinary start's check early.
  *
  * Invariants:
  * 1. Only a response to this process counts, so a delayed message of a dead predecessor refuses no start.
@@ -9,10 +8,10 @@
  *    before it heard of this process.
  * 3. Time is counted in ticks with a NATS connection, so a pause or an outage of this process is not taken for silence.
  */
-import { type NodeId, RingraftError, systemShardId } from '../../../base/index.js';
+import { type NodeId, RingraftError } from '../../../base/index.js';
 import { type BusRuntime, NodeCalls } from '../../../protocol/transport/index.js';
-import { type AdminRequest, adminSubject, type NodeResponse } from '../../../protocol/wire/index.js';
-import { type Claimant, clusterMapVersionOf, describeProcess, mayShareCluster, outranks } from './claimant.js';
+import { adminSubject, type NodeResponse } from '../../../protocol/wire/index.js';
+import { type Claimant, describeProcess, mayShareCluster, outranks } from './claimant.js';
 
 const tickMs = 50;
 const probeIntervalMs = 200;
@@ -22,8 +21,6 @@ const minNoResponders = 2;
 const rivalTimeoutMs = 1000;
 /** A process with an empty directory waits longer, because its takeover discards the other one's replicas. */
 const emptyNodeRivalTimeoutMs = 3000;
-/** A release before 0.4 does not report that it is stopping, so it gets the time of a graceful stop. */
-const oldReleaseStopMs = 5000;
 
 export type NameCheckDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly cluster: string;
@@ -35,10 +32,7 @@ export class NameCheck {
   private elapsedMs = 0;
   private noResponders = 0;
   private rivalLastSeenMs: number | undefined;
-  /** A process of this cluster has responded to a claim, so its admin responses add nothing. */
-  private hasClaimResponse = false;
-  private oldReleaseRival: Partial<Claimant> = {};
-  private winningRival: Partial<Claimant> | undefined;
+  private winningRival: Claimant | undefined;
   private wake = (): void => {};
 
   constructor(
@@ -50,15 +44,11 @@ export class NameCheck {
   async run(sendClaim: () => void): Promise<void> {
     const { bus, clock, cluster, nodeId, stopping } = this.deps;
     const calls = new NodeCalls(this.deps);
-    const probe = (request: AdminRequest): void =>
-      calls.call(adminSubject(cluster, nodeId), request, (response) => this.onAdminResponse(response));
     try {
       while (this.winningRival === undefined && !this.isNameFree) {
         if (this.elapsedMs < minNoResponders * tickMs || this.elapsedMs % probeIntervalMs === 0) {
           sendClaim();
-          if (this.rivalLastSeenMs !== undefined && !this.hasClaimResponse)
-            probe({ op: 'status', shardId: systemShardId });
-          probe({ op: 'map' });
+          calls.call(adminSubject(cluster, nodeId), { op: 'founding' }, (response) => this.onAdminResponse(response));
         }
         await new Promise<void>((resolve) => {
           this.wake = resolve;
@@ -82,10 +72,15 @@ export class NameCheck {
   /** Handles a response to this process's claim. */
   onResponse(rival: Claimant): void {
     if (!mayShareCluster(this.self, rival)) return;
-    this.hasClaimResponse = true;
     const keepsName =
       rival.phase === 'checking' ? outranks(rival, this.self) : !rival.isStopping || this.isBootstrapping;
-    this.onRival(rival, keepsName);
+    if (keepsName) this.winningRival ??= rival;
+    else if (this.rivalLastSeenMs === undefined)
+      this.deps.logger.warn(
+        {},
+        `waiting for ${describeProcess(rival, this.self)} to release the name of this node: this process starts once that one has ended`,
+      );
+    this.rivalLastSeenMs = this.elapsedMs;
   }
 
   private get isNameFree(): boolean {
@@ -99,22 +94,8 @@ export class NameCheck {
     return this.self.epoch === 0 && this.self.incarnation === 0;
   }
 
-  private onRival(rival: Partial<Claimant>, keepsName: boolean): void {
-    if (keepsName) this.winningRival ??= rival;
-    else if (this.rivalLastSeenMs === undefined)
-      this.deps.logger.warn(
-        {},
-        `waiting for ${describeProcess(rival, this.self)} to release the name of this node: this process starts once that one has ended`,
-      );
-    this.rivalLastSeenMs = this.elapsedMs;
-  }
-
-  private onAdminResponse({ map, status, noResponders }: NodeResponse): void {
+  private onAdminResponse({ noResponders }: NodeResponse): void {
     this.noResponders = noResponders ? this.noResponders + 1 : 0;
     if (noResponders && this.isNameFree) this.wake();
-    if (noResponders || this.hasClaimResponse) return;
-    if (status !== undefined) this.oldReleaseRival = { pid: status.pid };
-    if (map !== undefined && mayShareCluster(this.self, clusterMapVersionOf(map)))
-      this.onRival(this.oldReleaseRival, this.isBootstrapping || this.elapsedMs >= oldReleaseStopMs);
   }
 }

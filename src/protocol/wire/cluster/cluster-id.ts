@@ -4,7 +4,7 @@
 import { RingraftError, supports } from '../../../base/index.js';
 import { type ClusterMap, featureLevelOf, isLowerRecoveryRank, recoveryRankOf } from './cluster-map.js';
 
-/** Names the cluster that a joining node's data directory belongs to. Released managers refuse an unknown field. */
+/** Names the cluster that a joining node's data directory belongs to. */
 export const clusterIdHeader = 'Ringraft-Cluster-Id';
 
 /** The error for a request between nodes that arrived on a subject without the cluster id. */

@@ -61,9 +61,17 @@ test('nodes wait unmarked for a member that is down or runs the previous kvd, an
   t.regex(nodes[0]?.reason ?? '', /^waiting for n3 .* Start this release on n3 .*, or start the previous kvd here/);
   previous.unsubscribe();
   nodes.push(site.start(n3));
-  await site.clock.advance(1000);
+  await site.clock.advance(2000);
   t.deepEqual(statesOf(...nodes), [passed, passed, passed]);
   t.is(nodes[0]?.reason, '');
+});
+
+test('a second process under the name of a node that still runs the previous kvd opens nothing', async (t) => {
+  const site = new Site();
+  site.runPreviousKvd(n3);
+  const nodes = [n1, n2, n3].map((id) => site.start(id));
+  await site.clock.advance(30_000);
+  t.deepEqual(statesOf(...nodes), [waiting, waiting, waiting]);
 });
 
 test('a marked node waits for a member that has returned to the previous kvd, and offers no way back', async (t) => {

@@ -46,12 +46,7 @@ function fixture() {
     }, onFatal);
     return process;
   };
-  /** Without a map it is silent. */
-  const subscriber = (map?: ClusterMap) =>
-    bus.subscribe('client', adminSubject('test', n1), ({ payload, replyTo = '' }) => {
-      const response = payload.includes('status') ? { status: { pid: 33, shards: [], counters: {} } } : { map };
-      if (map !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
-    });
+  const subscriber = () => bus.subscribe('client', adminSubject('test', n1), () => {});
   const stateAfter = async (ms: number, process: { readonly state: string }): Promise<string> => {
     await clock.advance(ms);
     return process.state;
@@ -112,21 +107,11 @@ test('a start waits for a stopping predecessor, and can be stopped meanwhile', a
   t.is(await stateAfter(1100, second), 'runs');
 });
 
-test('an old release keeps its name, unless it stops within 5 s', async (t) => {
-  const { start, subscriber, stateAfter } = fixture();
-  const old = subscriber(ours);
-  t.regex(await stateAfter(5100, start(1)), /already running as process 33\. Stop/);
-  const successor = start(1);
-  t.is(await stateAfter(4000, successor), 'waits');
-  old.unsubscribe();
-  t.is(await stateAfter(1100, successor), 'runs');
-});
-
 test('a process of another cluster neither refuses nor supersedes this one', async (t) => {
   const { start, subscriber, stateAfter } = fixture();
   const stray = start(9, theirs);
   t.is(await stateAfter(100, stray), 'runs');
-  subscriber(theirs);
+  subscriber();
   t.deepEqual([await stateAfter(6000, start(1)), stray.state], ['runs', 'runs']);
 });
 

@@ -1,6 +1,7 @@
 /**
- * The public API of the `ringraft` and `ringraft-client` packages. Every export here is a compatibility promise, so
- * each is listed by name. The folders' own index files export more, for internal use only.
+ * The public API of the `ringraft` and `ringraft-client` packages: what the manual names, and the types that those
+ * mention. Every export here is a compatibility promise, so each is listed by name. A member that no page teaches has
+ * the JSDoc tag "internal", which keeps it and its types out of the package's declarations.
  */
 export {
   ConflictError,
@@ -13,18 +14,10 @@ export {
 } from './base/index.js';
 export type {
   AppendResult,
-  BatchOperation,
-  BatchResult,
-  BusHeaders,
   Change,
-  ClientOptions,
-  ConnectOptions,
   Consistency,
-  ContainsResult,
   DeleteResult,
   DoneResult,
-  FindOptions,
-  FoundItem,
   GetResult,
   HistoryResult,
   IncrementResult,
@@ -32,36 +25,18 @@ export type {
   IndexedValue,
   KeptVersion,
   Key,
-  KeyClient,
   KeyFacts,
-  LeaderlessOptions,
-  LeaseResult,
-  LookUpResult,
   MembersResult,
   Merged,
-  MethodName,
-  OldValueResult,
   PutResult,
-  ReadOptions,
-  Results,
-  RingraftClient,
   ScanItem,
-  ScanOptions,
   Served,
   Settled,
   StoreEventMap,
   StoreState,
   TouchResult,
-  TraceSource,
-  TransactionComparison,
-  TransactionOptions,
   TransactionOutcome,
-  TransactionReceipt,
-  TransactionRequest,
-  TransactionResult,
-  TransactionWork,
   Where,
-  WriteOptions,
 } from './client/core/index.js';
 export type { Elected, Held, KeptLease } from './client/locks/index.js';
 export type {
@@ -73,7 +48,6 @@ export type {
   ChangeOptions,
   Codec,
   Coding,
-  Conditions,
   CopiedEntry,
   CreateBucketOptions,
   CreateOptions,
@@ -86,11 +60,9 @@ export type {
   FoundRangeOptions,
   GetOptions,
   GoneEvent,
-  HangingOptions,
   History,
   IndexInfo,
   IndexOptions,
-  LeaderlessCallOptions,
   Lease,
   LeaseOptions,
   ListedEntry,
@@ -99,7 +71,6 @@ export type {
   Members,
   MergeOptions,
   ModifyOptions,
-  PurgeOptions,
   PutEvent,
   PutOptions,
   RangeOptions,
@@ -121,7 +92,6 @@ export type {
   TransactionDone,
   TransactionEntry,
   TransactionWriteOptions,
-  TtlOptions,
   UpdateOptions,
   Version,
   VersionOptions,
@@ -131,28 +101,16 @@ export type {
 } from './client/sdk/index.js';
 export { bytes, connect, json, PartlyFailedError, text } from './client/sdk/index.js';
 export type {
-  Bus,
-  BusMessage,
-  BusSubscription,
-  Lane,
-  MessageStatus,
   NatsClient,
-  NatsOptions,
-  PublishOptions,
   Secret,
-  SubscribeOptions,
-  TlsServer,
 } from './protocol/transport/index.js';
 export type {
   ClusterMap,
   ClusterMapAnswer,
-  ManagerAnswer,
-  ManagerRequest,
   MapBucket,
   MapNode,
   MapReplica,
   MapShard,
   NodeStatus,
   ShardStatus,
-  UnservedApi,
 } from './protocol/wire/index.js';

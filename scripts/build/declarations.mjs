@@ -110,6 +110,10 @@ function withTypeOnlyExports(text, values) {
   return `${declarations.trimEnd()}\n\nexport type { ${names.join(', ')} };\n`;
 }
 
+/** The compiler lists a class's private and protected members by name, with their comments. A program cannot use them. */
+const withoutHiddenMembers = (text) =>
+  text.replaceAll(/^(?: {4}\/\*\*(?:(?!\*\/)[\s\S])*\*\/\n)? {4}(?:private|protected) .*;\n/gm, '');
+
 /** Tabs make the declarations a tenth smaller, which counts in the client package. */
 function writeDeclarations(name, text) {
   const indented = text.replaceAll(/^(?: {4})+/gm, (spaces) => '\t'.repeat(spaces.length / 4));
@@ -131,10 +135,10 @@ mkdirSync(target, { recursive: true });
 for (const name of Object.keys(selfContained)) {
   const text = readFileSync(join(extracted, `${name}.d.ts`), 'utf8');
   const values = Object.keys(await import(pathToFileURL(join(target, `${name}.js`))));
-  writeDeclarations(name, withTypeOnlyExports(withNamedConstants(text), values));
+  writeDeclarations(name, withTypeOnlyExports(withNamedConstants(withoutHiddenMembers(text)), values));
 }
 
-// These must use the library's own `Store`: a copy of a class with private members would be another type.
+// These import the types of the SDK instead of repeating them.
 for (const name of Object.keys(sdkUsers)) {
   const text = readFileSync(entries[name], 'utf8').replaceAll(/'[\w./]+\/sdk\/index\.js'/g, "'./index.cjs'");
   if (/(from |import\()['"]\.\./.test(text)) {

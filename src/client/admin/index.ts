@@ -1,8 +1,10 @@
 /** Sends queries and admin commands to the manager, and waits for their effects. */
 export type {
   BucketKind,
+  ClusterMapAnswer,
   DuplicateIndexValues,
   MapBucket,
+  NodeStatus,
   RequestedBucketSettings,
 } from '../../protocol/wire/index.js';
 export { bucketKindOf, bucketKinds } from '../../protocol/wire/index.js';

@@ -204,13 +204,13 @@ export type ScanItem = {
   /** The expiry time in milliseconds since 1970; absent if the key has no TTL. */
   readonly expiresAtMs?: number;
   /**
-   * The expiry times of a leaderless set's members or map's fields, if any has a TTL. Only the direct client's scans
+   * @internal The expiry times of a leaderless set's members or map's fields, if any has a TTL. Only the direct client's scans
    * report them, with `withExpiry`.
    */
   readonly memberExpiries?: MemberExpiries;
-  /** The stored size of the value. Only the scans that measure a bucket report it. */
+  /** @internal The stored size of the value. Only the scans that measure a bucket report it. */
   readonly valueBytes?: number;
-  /** The lease that the key is attached to, with the revision of its grant. Only the direct client's scans report it. */
+  /** @internal The lease that the key is attached to, with the revision of its grant. Only the direct client's scans report it. */
   readonly lease?: { readonly name: Buffer; readonly revision: number };
 };
 

@@ -181,12 +181,12 @@ export class KeptLease {
     if (!this.backgroundAbortController.signal.aborted && this.term.isOver) this.markLost();
   };
 
-  /** For locks. From now on the lease counts as lost if one of these keys is gone. */
+  /** @internal For locks. From now on the lease counts as lost if one of these keys is gone. */
   require(keys: readonly RequiredKey[]): void {
     this.requiredKeys = [...this.requiredKeys, ...keys];
   }
 
-  /** For locks. Checks the required keys whenever `waitForChange` resolves, and so notices a removal before the next renewal. */
+  /** @internal For locks. Checks the required keys whenever `waitForChange` resolves, and so notices a removal before the next renewal. */
   checkOnChange(waitForChange: (signal: AbortSignal) => Promise<void>): void {
     const { signal } = this.backgroundAbortController;
     const watch = async (): Promise<void> => {

@@ -25,7 +25,7 @@ import { removeAll } from './removal.js';
 import { type ApiRequest, type KvResponse, type Requester, sampleKeyOf, textOf } from './requester.js';
 import { scanKeys } from './scanning.js';
 import { submit } from './scheduling.js';
-import type { BucketMethods, FullStatus, KvEntry, KvWatchEntry, PurgeResponse, QueuedIterator } from './types.js';
+import type { BucketMethods, KvEntry, KvStatus, KvWatchEntry, PurgeResponse, QueuedIterator } from './types.js';
 import { WatchRequests } from './watch-requests.js';
 import { beginWatch, type ReceivedChange, resumeWatch, watchChanges } from './watching.js';
 
@@ -412,7 +412,7 @@ export class KvBucket implements BucketMethods {
     return fetched === null ? [] : [{ ...change, ...fetched }];
   }
 
-  status(): Promise<FullStatus> {
+  status(): Promise<KvStatus> {
     return this.deps.clusterClient.statusOf(this.deps.name);
   }
 

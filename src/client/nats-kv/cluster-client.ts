@@ -20,7 +20,7 @@ import {
 import { badRequestError, errorOf, isDenied, isStoreError, withTimeoutCause } from './errors.js';
 import { defaultTimeoutMs, type Requester, type ServiceInfo, textOf } from './requester.js';
 import { type DescribedBucket, type KvBucketTotals, statusOf } from './status.js';
-import type { FullStatus, NatsMessage } from './types.js';
+import type { KvStatus, NatsMessage } from './types.js';
 import type { KvWatchPage } from './watch-requests.js';
 
 export type KvBucketCommand = Extract<ManagerRequest, { readonly op: 'createBucket' | 'removeBucket' }>;
@@ -135,10 +135,10 @@ export class KvClusterClient {
   }
 
   /** The statuses of all buckets except leaderless ones. */
-  async statuses(): Promise<FullStatus[]> {
+  async statuses(): Promise<KvStatus[]> {
     const { map } = await this.fetchMap();
     const buckets = map.buckets.filter(({ isRemoved, merging }) => !isRemoved && merging === undefined);
-    const statuses: FullStatus[] = [];
+    const statuses: KvStatus[] = [];
     // One at a time: a node admits only a few counts at once, and answers BUSY to the rest.
     for (const bucket of buckets)
       statuses.push(statusOf({ bucket, replication: map.replication }, await this.totalsOf(bucket)));
@@ -175,7 +175,7 @@ export class KvClusterClient {
     return { bucket, replication };
   }
 
-  async statusOf(name: string): Promise<FullStatus> {
+  async statusOf(name: string): Promise<KvStatus> {
     const described = await this.describe(name);
     return statusOf(described, await this.totalsOf(described.bucket));
   }

@@ -1,9 +1,9 @@
 /** Describes a bucket in the terms of `@nats-io/kv`, with the settings that the nodes report to JetStream clients. Pure. */
 import { type MapBucket, storedEchoedSettings, visibleMetadata } from '../../protocol/wire/index.js';
-import type { FullStatus } from './types.js';
+import type { KvStatus } from './types.js';
 
 export type DescribedBucket = { readonly bucket: MapBucket; readonly replication: number };
-export type KvBucketTotals = Pick<FullStatus, 'values' | 'size'>;
+export type KvBucketTotals = Pick<KvStatus, 'values' | 'size'>;
 
 const nanosecondsPerMs = 1_000_000;
 
@@ -22,12 +22,12 @@ export function settingsOf({ bucket, replication }: DescribedBucket) {
     maxValueSize: maxValueBytes === 0 ? -1 : maxValueBytes,
     storage: echoedConfig?.storage === 'memory' ? 'memory' : 'file',
     compression: (echoedConfig?.compression ?? 'none') !== 'none',
-  } satisfies Partial<FullStatus>;
+  } satisfies Partial<KvStatus>;
 }
 
 export type KvBucketSettings = ReturnType<typeof settingsOf>;
 
-export function statusOf(described: DescribedBucket, totals: KvBucketTotals): FullStatus {
+export function statusOf(described: DescribedBucket, totals: KvBucketTotals): KvStatus {
   const { name, createdAtMs = 0 } = described.bucket;
   const settings = settingsOf(described);
   return {

@@ -81,13 +81,13 @@ export type KvLimits = {
   republish: { src: string; dest: string };
 };
 
-export type FullStatus = KvLimits & {
+export type KvStatus = KvLimits & {
   bucket: string;
   ordered: boolean;
   metadata: Record<string, string>;
   /** The number of keys. An ordered bucket counts its retained values and markers. */
   values: number;
-  /** The bytes of the keys and of all retained versions. NaN if a node up to release 0.3 has counted a sharded bucket. */
+  /** The bytes of the keys and of all retained versions. */
   size: number;
   /** The name that `nats` 2 has for `storage`. */
   backingStore: KvLimits['storage'];
@@ -97,7 +97,7 @@ export type FullStatus = KvLimits & {
   placementCluster: string;
   /** The same facts under the names of a JetStream stream. Durations are in nanoseconds. */
   streamInfo: {
-    config: Pick<FullStatus, 'description' | 'metadata' | 'max_bytes' | 'storage'> & {
+    config: Pick<KvStatus, 'description' | 'metadata' | 'max_bytes' | 'storage'> & {
       name: string;
       subjects: string[];
       max_msgs_per_subject: number;
@@ -111,24 +111,6 @@ export type FullStatus = KvLimits & {
     state: { messages: number; bytes: number };
   };
 };
-
-type AddedField = Exclude<
-  keyof FullStatus,
-  | 'bucket'
-  | 'ordered'
-  | 'description'
-  | 'metadata'
-  | 'values'
-  | 'markerTTL'
-  | 'max_bytes'
-  | 'history'
-  | 'ttl'
-  | 'replicas'
-  | 'maxValueSize'
->;
-
-/** A bucket reports every field. Some are optional, so that a status which a program builds for release 0.3 still fits. */
-export type KvStatus = Omit<FullStatus, AddedField> & Partial<Pick<FullStatus, AddedField>>;
 
 export type QueuedIterator<T> = {
   [Symbol.asyncIterator](): AsyncIterator<T>;
@@ -180,8 +162,7 @@ export type KV = RoKV & {
 };
 
 /** Every opened bucket also has these members, which `@nats-io/kv` has only in its class `Bucket`. */
-export type BucketMethods = Omit<KV, 'status'> & {
-  status(): Promise<FullStatus>;
+export type BucketMethods = KV & {
   /** The bucket's name. */
   readonly bucket: string;
   /** The same as `purge`. */

@@ -17,11 +17,13 @@ import {
   type BucketKind,
   bucketKindOf,
   bucketKinds,
+  type ClusterMapAnswer,
   createBucketIfMissing,
   createUniqueIndex,
   fetchBuckets,
   type IndexClient,
   type MapBucket,
+  type NodeStatus,
   type RequestedBucketSettings,
   runBucketCommand,
   type ShownBucket,
@@ -150,15 +152,19 @@ export type BucketInfo = Omit<BucketSettings, 'ttl'> &
     readonly indexes?: readonly IndexInfo[];
   };
 
-export type Passed = 'map' | 'nodeStatus' | 'transferLeader' | 'rebuildReplica' | 'metrics' | 'manage';
-
 /** The admin API. The methods for the cluster map, nodes and the manager are those of the direct client. */
-export class StoreAdministration implements Pick<RingraftClient, Passed> {
-  readonly map: RingraftClient['map'];
-  readonly nodeStatus: RingraftClient['nodeStatus'];
+export class StoreAdministration {
+  /** Fetches the cluster map and the known leaders. */
+  readonly map: (timeoutMs?: number) => Promise<ClusterMapAnswer>;
+  /** The status of one node. Rejects with UNREACHABLE at once if the node is not listening. */
+  readonly nodeStatus: (nodeId: string, timeoutMs?: number) => Promise<NodeStatus>;
+  /** The metrics of one node, in the text format of Prometheus. */
+  readonly metrics: (nodeId: string, timeoutMs?: number) => Promise<string>;
+  /** @internal */
   readonly transferLeader: RingraftClient['transferLeader'];
+  /** @internal */
   readonly rebuildReplica: RingraftClient['rebuildReplica'];
-  readonly metrics: RingraftClient['metrics'];
+  /** @internal */
   readonly manage: RingraftClient['manage'];
 
   /** @internal */

@@ -403,7 +403,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     return { ...result, members: result.members.map((member) => this.valueOf(key, member)) };
   }
 
-  /** Applies many changes to one set or map atomically, in one write. Needs feature level 15. */
+  /** Applies many changes to one set or map atomically, in one write. */
   edit(key: Key, changes: readonly Change<Write>[], options?: MergeOptions): Promise<DoneResult> {
     const { keyClient, valueCodec } = this.deps;
     return this.write(options, acceptedOptions.merge, (clientOptions) =>

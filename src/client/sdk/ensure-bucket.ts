@@ -60,7 +60,7 @@ type BucketDeclaration = BucketRequest & {
 };
 
 const backoff = new Backoff(100, 400);
-/** A node up to release 0.4 describes a bucket by a map that may lag, so a difference counts only if it lasts this many looks. */
+/** While no manager responds, a node describes a bucket by a map that may lag. So a difference counts only after this many checks. */
 const maxMismatchChecks = 4;
 
 export async function ensureBucket(deps: EnsureDeps, name: string, options: EnsureBucketOptions): Promise<BucketInfo> {

@@ -247,17 +247,17 @@ export class Transacting {
     this.readWriteSet.write({ op: 'incr', bucket: name, key: keyBytes(key), by, ...fields });
   }
 
-  /** Whether the function has neither read nor written so far. */
+  /** @internal Whether the function has neither read nor written so far. */
   get isEmpty(): boolean {
     return this.readWriteSet.firstKey === undefined;
   }
 
-  /** The commit request for the reads and writes so far. */
+  /** @internal The commit request for the reads and writes so far. */
   get request(): TransactionRequest {
     return { if: [...this.readWriteSet.comparisons], do: this.readWriteSet.writes };
   }
 
-  /** The bucket of the function's first key. */
+  /** @internal The bucket of the function's first key. */
   get bucket(): string {
     return this.readWriteSet.firstKey?.bucket ?? '';
   }

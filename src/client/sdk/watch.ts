@@ -49,10 +49,7 @@ export type WatchEvent<Value, Key = string> =
   | GoneEvent<Key>
   /** All existing entries have been reported. Later events are changes. */
   | { readonly type: 'caughtUp' }
-  /**
-   * Discard all earlier events: every entry is reported again, followed by another `caughtUp`. A node of release 0.2
-   * gives no `reason`.
-   */
+  /** Discard all earlier events: every entry is reported again, followed by another `caughtUp`. */
   | ResetEvent;
 
 /** Throws BAD_REQUEST for invalid options. */

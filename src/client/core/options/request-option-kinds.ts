@@ -57,8 +57,12 @@ export const clientOptionKinds = describeOptions(requestOptions) as RequestOptio
 export const clientWriteFlagKinds = <Name extends OperationName>(name: Name) =>
   describeOptions(writeFlagsOf(name)) as WriteFlagKindsOf<Name>;
 
+/** `Extract` resolves to a list of names in the package's declarations, so they need not contain the catalogue. */
 export const sdkWriteFlagKinds = <Name extends OperationName>(name: Name) =>
-  describeOptions(writeFlagsOf(name), sdkKindOf) as WriteFlagKindsOf<Name>;
+  describeOptions(writeFlagsOf(name), sdkKindOf) as Pick<
+    RequestOptionKinds,
+    Extract<keyof RequestOptionKinds, OptionNameOf<Name, 'writeFlag'>>
+  >;
 
 export const sdkOptionKinds = <Name extends OperationName>(name: Name) =>
   describeOptions(requestOptionsOf(name), sdkKindOf) as OptionKindsOf<Name>;

@@ -64,7 +64,7 @@ export type TransactionOptions = {
 export type TransactionOutcome = {
   readonly bucket: string;
   readonly key: Buffer;
-  readonly op: TransactionWork['op'];
+  readonly op: 'get' | 'put' | 'delete' | 'incr' | 'append' | 'touch';
   /** Whether the key existed. It is also true for a write that creates the key. */
   readonly found: boolean;
   /** The value that a `get` read. */

@@ -30,20 +30,6 @@ type Missing =
 /** Fails to compile when the status of `@nats-io/kv` has a field that ours lacks. It never reports a mirror or sources. */
 const hasEveryField: Exclude<keyof current.KvStatus, keyof KvStatus> extends 'mirror' | 'sources' ? true : never = true;
 void hasEveryField;
-/** Fails to compile when the type no longer accepts a status as release 0.3 declared it. */
-void ({
-  bucket: 'b',
-  ordered: false,
-  description: '',
-  metadata: {},
-  values: 0,
-  markerTTL: 0,
-  max_bytes: -1,
-  history: 1,
-  ttl: 0,
-  replicas: 1,
-  maxValueSize: -1,
-} satisfies KvStatus);
 const isComplete: [Missing] extends [never] ? true : Missing = true;
 void isComplete;
 

@@ -16,9 +16,11 @@ import { warningWith } from '../../../support/warnings.js';
 async function startStore() {
   const { clock, cluster, client } = await startFixture();
   const orders: unknown[] = [];
-  const manage = async (order: unknown) => {
+  const manage = async (order: { readonly op: string }) => {
+    const bucket = await client.bucketNamed('default');
+    if (order.op === 'map') return { map: { epoch: 1, buckets: [bucket] } };
     orders.push(order);
-    return { done: true, epoch: 1, bucket: await client.bucketNamed('default') };
+    return { done: true, epoch: 1, bucket };
   };
   const administrator: RingraftClient = Object.create(client, { manage: { value: manage } });
   const deps = {

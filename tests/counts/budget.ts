@@ -10,45 +10,45 @@ import type { ChildResult, CostMetrics } from './run-child.js';
 import {
   applicationWorkloads,
   directWorkloads,
-  newestLevelWorkloads,
   plainWorkloads,
+  singleWorkloads,
   transactionWorkloads,
   type Workload,
 } from './workload.js';
 
 type Row<Length extends readonly unknown[]> = { readonly [At in keyof Length]: number };
 
-/** The direct client's costs per operation: put and get with 256 in flight, scans of 50 keys with 16, put and get with one. */
-const directBudgets: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAlone: 0, getAlone: 0]>>> = {
-  'messages, client to node': [0.01172, 0.01172, 1, 1, 1],
-  'messages, node to node': [0.04688, 0.04688, 1.875, 4.031, 4.094],
-  'messages, node to client': [0.01172, 0.01172, 1, 1, 1],
-  'Raft messages in them': [0.25, 0.25, 8, 4.344, 4.375],
-  'bytes, client to node': [286.2, 24.18, 68, 312, 49],
-  'bytes, node to node': [578.5, 4.359, 144.4, 749, 121.5],
-  'bytes, node to client': [12.02, 275, 13_970, 15, 277],
-  'syncs of the log': [0.02344, 0, 0, 3, 0],
-  'pieces written to the log': [0.02344, 0, 0, 3, 0],
-  'bytes written to the log': [868.3, 0, 0, 1131, 0],
-  'batches to the engine': [0.008789, 0, 0, 0, 0],
-  'keys written to the engine': [2.354, 0, 0, 0, 0],
-  'bytes written to the engine': [705.6, 0, 0, 0, 0],
-  'keys asked of the engine': [0, 0, 0, 0, 0],
-  'keys walked in the engine': [0, 0, 51, 0, 0],
-  'turns of the nodes': [0.05859, 0.03516, 0.75, 7.023, 4.047],
-  'timers, client': [0.0007324, 0.0002441, 1, 0.09375, 0.04688],
-  'timers, nodes': [0.01099, 0, 0, 0.3047, 0.1172],
-  'virtual microseconds from first to last': [5.078, 1.562, 43.75, 900, 400],
-  'copies of bytes': [9.406, 5, 310.8, 17.8, 6.07],
-  'bytes copied per byte of value': [11.43, 2.141, 218.5, 13.95, 2.141],
-  'buffers made': [0.2749, 1.07, 109.9, 7.578, 7.094],
-  'bytes of buffers made': [1004, 559.7, 28_600, 1613, 703],
-  'bytes to and from strings': [3.06, 0.1875, 26.25, 60.06, 16.19],
-  'bytes of heap': [7859, 3628, 208_700, 39_050, 20_300],
+/** The direct client's costs per operation: put and get with 256 in flight, and scans of 50 keys with 16. */
+const directBudgets: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0]>>> = {
+  'messages, client to node': [0.01172, 0.01172, 1],
+  'messages, node to node': [0.04688, 0.02344, 0.75],
+  'messages, node to client': [0.01172, 0.01172, 1],
+  'Raft messages in them': [0.25, 0, 0],
+  'bytes, client to node': [286.2, 24.18, 68],
+  'bytes, node to node': [578.5, 1.004, 46.13],
+  'bytes, node to client': [12.02, 275, 13_970],
+  'syncs of the log': [0.02344, 0, 0],
+  'pieces written to the log': [0.02344, 0, 0],
+  'bytes written to the log': [868.3, 0, 0],
+  'batches to the engine': [0.008789, 0, 0],
+  'keys written to the engine': [2.328, 0, 0],
+  'bytes written to the engine': [705.6, 0, 0],
+  'keys asked of the engine': [0, 0, 0],
+  'keys walked in the engine': [0, 0, 51],
+  'turns of the nodes': [0.05859, 0.02344, 0.375],
+  'timers, client': [0.0007324, 0.0002441, 1],
+  'timers, nodes': [0.0105, 0, 0],
+  'virtual microseconds from first to last': [5.078, 1.562, 31.25],
+  'copies of bytes': [9.405, 5, 310.8],
+  'bytes copied per byte of value': [11.43, 2.141, 218.5],
+  'buffers made': [0.2749, 1.048, 109.9],
+  'bytes of buffers made': [1004, 556.3, 28_600],
+  'bytes to and from strings': [3.06, 0.09375, 24],
+  'bytes of heap': [8500, 3237, 199_700],
 };
 
-/** The direct client's costs of a single put and get at the newest feature level. */
-const newestLevelBudgets: Readonly<Record<string, Row<[putAlone: 0, getAlone: 0]>>> = {
+/** The direct client's costs of a single put and get. */
+const singleBudgets: Readonly<Record<string, Row<[putAlone: 0, getAlone: 0]>>> = {
   'messages, client to node': [1, 1],
   'messages, node to node': [4.063, 2.094],
   'messages, node to client': [1, 1],
@@ -229,7 +229,7 @@ const budgetsOf = (
 
 const budgets = [
   ...budgetsOf(directWorkloads, directBudgets),
-  ...budgetsOf(newestLevelWorkloads, newestLevelBudgets),
+  ...budgetsOf(singleWorkloads, singleBudgets),
   ...budgetsOf(plainWorkloads, plainBudgets),
   ...budgetsOf(transactionWorkloads, transactionBudgets),
   ...budgetsOf(applicationWorkloads, applicationBudgets),

@@ -47,11 +47,11 @@ async function minAllocatedBytes(work: () => Promise<void>): Promise<number> {
 async function measureWorkloads(countMode: 'copies' | 'heap'): Promise<Record<string, CostMetrics>> {
   const { CountedCluster } = await import('./counted-cluster.js');
   const { PlainRunner } = await import('./plain-requests.js');
-  const { DirectRunner, directWorkloads, newestLevelWorkloads, plainWorkloads } = await import('./workload.js');
+  const { DirectRunner, directWorkloads, singleWorkloads, plainWorkloads } = await import('./workload.js');
   return {
     ...(await costsOf(countMode, new DirectRunner(await CountedCluster.start()), directWorkloads)),
     ...(await costsOf(countMode, new PlainRunner(await CountedCluster.startWithApi()), plainWorkloads)),
-    ...(await costsOf(countMode, new DirectRunner(await CountedCluster.startWithApi()), newestLevelWorkloads)),
+    ...(await costsOf(countMode, new DirectRunner(await CountedCluster.startWithApi()), singleWorkloads)),
   };
 }
 

@@ -86,9 +86,9 @@ export class CountedCluster {
     readonly clientClock: ClockCounts,
   ) {}
 
-  /** A cluster at the newest feature level, whose nodes also serve plain requests. */
+  /** A cluster whose nodes also serve plain requests. */
   static async startWithApi(): Promise<CountedCluster> {
-    const countedCluster = await CountedCluster.start(undefined, newestFeatureLevel);
+    const countedCluster = await CountedCluster.start();
     const { loop, nodes } = countedCluster;
     for (const node of nodes) await runUntilSettled(loop, serveApi(loop, node));
     await loop.runFor(3000);
@@ -96,11 +96,11 @@ export class CountedCluster {
   }
 
   /** Resolves once every shard is led by its preferred node and no work is pending. */
-  static async start(wrapEngine: WrapEngine = (tree) => tree, level?: number): Promise<CountedCluster> {
+  static async start(wrapEngine: WrapEngine = (tree) => tree): Promise<CountedCluster> {
     await initHash();
     const loop = new EventLoop();
     const network = new CountedNetwork(loop);
-    const map = { ...mapOf(['n1', 'n2', 'n3'].map(nodeId)), ...(level === undefined ? {} : { level }) };
+    const map = { ...mapOf(['n1', 'n2', 'n3'].map(nodeId)), level: newestFeatureLevel };
     const nodes = await runUntilSettled(
       loop,
       Promise.all(map.nodes.map(({ id }, at) => startNode(loop, network, map, id, at, wrapEngine))),

@@ -4,8 +4,8 @@ import { countAll } from './run-child.js';
 import {
   applicationWorkloads,
   directWorkloads,
-  newestLevelWorkloads,
   plainWorkloads,
+  singleWorkloads,
   transactionWorkloads,
 } from './workload.js';
 
@@ -27,12 +27,8 @@ function rowsOf(workloads: readonly string[]): readonly string[] {
   return [`// ${workloads.join(', ')}`, ...rows];
 }
 
-const tables = [
-  directWorkloads,
-  newestLevelWorkloads,
-  plainWorkloads,
-  transactionWorkloads,
-  applicationWorkloads,
-].flatMap((workloads) => rowsOf(Object.keys(workloads)));
+const tables = [directWorkloads, singleWorkloads, plainWorkloads, transactionWorkloads, applicationWorkloads].flatMap(
+  (workloads) => rowsOf(Object.keys(workloads)),
+);
 const overruns = budgetOverrunsOf(measured).map((text) => `// over budget: ${text}`);
 process.stdout.write(`${[...tables, ...overruns].join('\n')}\n`);

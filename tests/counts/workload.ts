@@ -17,22 +17,17 @@ const scanStrideKeys = 30;
 
 export type Workload = { readonly op: 'put' | 'get' | 'scan'; readonly operations: number; readonly inFlight: number };
 
-/**
- * The direct client's workloads, at the feature level of release 0.1. Each operation has a key of its own, which was
- * written before; a scan begins there.
- */
+/** The direct client's workloads. Each operation has a key of its own, which was written before; a scan begins there. */
 export const directWorkloads = {
   put: { op: 'put', operations: keyCount, inFlight: 256 },
   get: { op: 'get', operations: keyCount, inFlight: 256 },
   scan: { op: 'scan', operations: 128, inFlight: 16 },
-  'put alone': { op: 'put', operations: 128, inFlight: 1 },
-  'get alone': { op: 'get', operations: 128, inFlight: 1 },
 } as const satisfies Readonly<Record<string, Workload>>;
 
-/** The direct client's single operations at the newest feature level, with its checksums and term checks. */
-export const newestLevelWorkloads = {
-  'put alone, newest level': directWorkloads['put alone'],
-  'get alone, newest level': directWorkloads['get alone'],
+/** The direct client's single operations. */
+export const singleWorkloads = {
+  'put alone': { op: 'put', operations: 128, inFlight: 1 },
+  'get alone': { op: 'get', operations: 128, inFlight: 1 },
 } as const satisfies Readonly<Record<string, Workload>>;
 
 /** Plain requests take longer to count, so their workloads have fewer operations. */
@@ -45,7 +40,7 @@ export const plainWorkloads = {
 
 export type TransactionWorkload = Omit<Workload, 'op'> & { readonly op: 'put' | 'txn' | 'txn-apart' };
 
-/** The direct client's transactions at the newest feature level: `txn` in one shard, and `txn-apart` over two. */
+/** The direct client's transactions: `txn` in one shard, and `txn-apart` over two. */
 export const transactionWorkloads = {
   txn: { op: 'txn', operations: 512, inFlight: 256 },
   'txn-apart': { op: 'txn-apart', operations: 512, inFlight: 256 },

@@ -26,7 +26,7 @@ import { type BenchmarkPeer, otherBuildPeers, type PeerName } from './peer.js';
 import { formatTables } from './report.js';
 import { type BenchmarkComparison, type ComparisonMeta, parseComparison, ResultCollector } from './results.js';
 import { OrderedPeer } from './ringraft/ordered-peer.js';
-import { checkWorkloads, inspectOtherBuild, type OtherBuild } from './ringraft/other-build.js';
+import { inspectOtherBuild, type OtherBuild } from './ringraft/other-build.js';
 import { RingraftPeer } from './ringraft/peer.js';
 import { debianPackageOf, findServerPrograms, type ServerPrograms } from './server-programs.js';
 import { BenchmarkSession } from './session.js';
@@ -43,14 +43,6 @@ const startedMs = systemClock.nowMs();
 const log = (text: string): void => {
   process.stderr.write(`${((systemClock.nowMs() - startedMs) / 1000).toFixed(1).padStart(7)} s  ${text}\n`);
 };
-
-/** Throws BAD_REQUEST if `--before` names no kvd, or one that cannot run what `--only` asks for. */
-function resolveOtherBuild({ before, hasExplicitSelection, workloads }: CompareFlags): OtherBuild | undefined {
-  if (before === undefined) return undefined;
-  const build = inspectOtherBuild(before);
-  if (hasExplicitSelection) checkWorkloads(build, workloads);
-  return build;
-}
 
 function newPeer(
   name: PeerName,
@@ -105,7 +97,7 @@ function availablePeers(flags: CompareFlags): {
   readonly peers: readonly BenchmarkPeer[];
   readonly skipped: readonly string[];
 } {
-  const otherBuild = resolveOtherBuild(flags);
+  const otherBuild = flags.before === undefined ? undefined : inspectOtherBuild(flags.before);
   const programs = programsFor(flags);
   const skipped: string[] = [];
   const peers = flags.peers

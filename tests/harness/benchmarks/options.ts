@@ -23,8 +23,6 @@ export type CompareFlags = SessionFlags & {
   readonly peers: readonly PeerName[];
   /** The path of another build's kvd. */
   readonly before: string | undefined;
-  /** `--only` has picked the workloads, so the other build must be able to run each of them. */
-  readonly hasExplicitSelection: boolean;
   readonly quick: boolean;
   /** JetStream and the ordered bucket are measured through nats.js itself. */
   readonly usesNatsJs: boolean;
@@ -58,8 +56,7 @@ export const compareUsage = `npm run bench:compare -- [options]: compares Ringra
                          ordered:put@1+get@1 limits a peer to some of the workloads
   --nats-js              that client is the unchanged one of the package nats, instead of a lighter one with the same messages
   --before KVD           also compare another build: the path of its dist/bin/kvd.js; with the peers plain, application
-                         and ordered also in those ways; from release 0.5 on, with its own TypeScript clients;
-                         a workload of --only that the other build cannot run is refused
+                         and ordered also in those ways, and with its own TypeScript clients
   --without-leaf         also measure the peers plain and ordered in clusters without leaf links
   --bare                 also compare minimal programs that only sync puts and answer gets
   --repeats N            each with new clusters; medians are shown           [default: 3; quick: 1]
@@ -119,7 +116,6 @@ export function parseCompareFlags(args: readonly string[]): CompareFlags | undef
   return {
     workloads,
     workloadsByPeer: workloadsByPeerOf(peerSpecs ?? [], workloads),
-    hasExplicitSelection: only !== undefined && !only.includes('all'),
     peers: [
       ...peers,
       ...(peers.includes('application') ? counterpartsOf(peers, tlsPeers) : []),

@@ -1,6 +1,6 @@
 /**
  * Goal: measure a cluster with far more keys than its nodes keep in memory. Method: an import, random gets and scans, a
- * node that is killed and restarted, background work and a restore; on this build and on release 0.3, and the first steps
+ * node that is killed and restarted, background work and a restore; on this build and on the last release, and the first steps
  * on etcd. They run one after another, because a cluster goes on compacting while it is idle.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { formatBytes, formatCount } from '../../../src/base/text/index.js';
 import { availableMemoryVariable } from '../../../src/protocol/config/index.js';
 import { allocatorEnv } from '../../../src/tools/local-cluster/processes.js';
-import { type Build, presentBuild, releasedBuild, releases } from '../../upgrade/releases.js';
+import { type Build, lastRelease, presentBuild, releasedBuild } from '../../upgrade/releases.js';
 import { VersionedDataSet } from './load/data-set.js';
 import type { OptionValues } from './runner/options.js';
 import { requireCpuTime } from './runner/options.js';
@@ -46,7 +46,7 @@ const optionSpecs = {
   restore: { default: 1, min: 0, description: '0: skip the restore' },
   available: { default: 512, min: 512, description: "each node's available memory in MiB" },
   memory: { default: 0, min: 0, description: "each node's --memory in MiB, which it must keep to; 0: none" },
-  old: { default: 1, min: 0, description: '0: skip release 0.3' },
+  old: { default: 1, min: 0, description: '0: skip the last release' },
   etcd: { default: 1, min: 0, description: '0: skip etcd' },
 };
 type Options = OptionValues<typeof optionSpecs>;
@@ -64,7 +64,7 @@ const dataSetOf = ({ keys, value, text }: Options) => new VersionedDataSet(keys,
 
 async function measureBuilds(context: MeasurementContext<Options>, rootDirectory: string) {
   const { options } = context;
-  const oldBuild = options.old === 0 ? undefined : await releasedBuild(releases[2]);
+  const oldBuild = options.old === 0 ? undefined : await releasedBuild(lastRelease);
   const fileFrom = (keyNumber: number): string => join(rootDirectory, `${keyNumber}.ndjson`);
   for (const [from, to] of tenthsOf(options.keys)) await dataSetOf(options).writeImportFile(fileFrom(from), from, to);
   const run = async (build: Build): Promise<BigDataResult> => {
@@ -93,7 +93,7 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
       ? undefined
       : await runEtcdScenario({ ...context, measuredCluster: await context.nextCluster({}) });
 
-  const stores = Object.entries({ 'THIS BUILD': present.stats, '0.3': old?.stats, ETCD: etcd }).filter(
+  const stores = Object.entries({ 'THIS BUILD': present.stats, [lastRelease.version]: old?.stats, ETCD: etcd }).filter(
     (store): store is [string, BigDataStats] => store[1] !== undefined,
   );
   const rows = Object.entries(statRows).map(([name, [title, format]]) => [
@@ -107,14 +107,15 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
   const sections = [
     { title, columns: ['', ...stores.map(([name]) => name)], rows },
     backgroundSection('This build', present.background, options.rate),
-    ...(old ? [backgroundSection('Release 0.3', old.background, options.rate)] : []),
+    ...(old ? [backgroundSection(`Release ${lastRelease.version}`, old.background, options.rate)] : []),
   ];
   return { sections, stats: { present, old, etcd } };
 }
 
 const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'big-data',
-  summary: "far more keys than fit in a node's memory: import, reads, background work, restore; beside 0.3 and etcd",
+  summary:
+    "far more keys than fit in a node's memory: import, reads, background work, restore; beside the last release and etcd",
   optionSpecs,
   clusterOptionsOf,
   measure,

@@ -7,7 +7,8 @@ import { availableParallelism } from 'node:os';
 const programs = {
   failover: 'kills leaders: the time until their shards accept writes again',
   paths: 'breaks a nats-server, a route or the receiver: the pause and the share of successful writes at every door',
-  'big-data': 'millions of keys: import, reads, disk space, background work under load, restore; beside 0.3 and etcd',
+  'big-data':
+    'millions of keys: import, reads, disk space, background work under load, restore; beside the last release and etcd',
   'scale-out': 'throughput at 3, 6 and 12 nodes that have the same CPU quota each',
   traffic: 'messages and bytes of the busiest node, the manager and nats-server at 12, 48 and 200 nodes, by simulation',
   overload: 'two and five times the capacity at one door: what is served, and how the rest fails',

@@ -23,7 +23,7 @@ import {
 import { formatErrors } from './runner/statistics.js';
 
 const optionSpecs = {
-  build: { text: 'this', description: 'this, a release such as 0.5, or the directory of a built checkout' },
+  build: { text: 'this', description: 'this, 0.6, or the directory of a built checkout' },
   door: { text: 'plain', choices: loadDoors, description: 'plain requests, a JetStream client or a TypeScript client' },
   kind: { text: 'put', choices: loadKinds, description: 'the kind of request' },
   leaders: { text: 'packed', choices: ['packed', 'spread'], description: 'the placement of leaders' },

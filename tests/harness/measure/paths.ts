@@ -31,7 +31,7 @@ const faultNames = Object.keys(pathFaults);
 const allDoors = [...doors, ...listedDoors];
 
 const optionSpecs = {
-  build: { text: 'this', description: 'this, a release such as 0.5, or the directory of a built checkout' },
+  build: { text: 'this', description: 'this, 0.6, or the directory of a built checkout' },
   leaders: { text: 'packed', choices: ['packed', 'spread'], description: 'the placement of leaders' },
   servers: { text: 'all', choices: ['all', 'pinned'], description: 'pinned: each node lists only its own server' },
   faults: { text: 'server,route,node', description: `names, or their first word: ${faultNames.join(', ')}` },

@@ -26,7 +26,7 @@ const optionSpecs = {
   nodes: { defaults: [3, 6, 12], min: 3, description: 'cluster sizes' },
   build: {
     text: 'this',
-    description: 'with commas: this, a release such as 0.5, or the directory of a built checkout',
+    description: 'with commas: this, 0.6, or the directory of a built checkout',
   },
   clients: { text: 'plain,application', description: 'plain requests, or the TypeScript client: application, direct' },
   workloads: { text: 'get,put', description: 'get, put, or mix: half of each, on zipfian keys' },

@@ -3,9 +3,7 @@ import { ClockExchange } from '../../../src/node/leaderless/anti-entropy/clock-e
 import { NodeClock } from '../../../src/node/leaderless/crdt/node-clock.js';
 import { LeaderlessPeers } from '../../../src/node/leaderless/nodes/peers.js';
 import { PreferenceList } from '../../../src/node/leaderless/nodes/preference-list.js';
-import { LayoutArcs } from '../../../src/node/leaderless/replicas/shard-layout.js';
 import { StoredReplica } from '../../../src/node/leaderless/replicas/stored-replica.js';
-import { SplitScans } from '../../../src/node/legacy/leaderless/split-scans.js';
 
 /** Nodes exchange clocks and sync whatever their layouts, so a replica that has not split takes a half's word for all its keys. */
 function clockCountsOutsideItsArc(): void {
@@ -30,17 +28,6 @@ function halfWithoutClock(): void {
   };
 }
 
-/** A client that names a shard of the bootstrap gets the keys of its lowest half only. */
-function oldScanMissesHalves(): void {
-  const { scan } = SplitScans.prototype;
-  const { descendantsOf } = LayoutArcs.prototype;
-  SplitScans.prototype.scan = function (this: SplitScans, ...args) {
-    LayoutArcs.prototype.descendantsOf = (id) => [id];
-    scan.apply(this, args);
-    LayoutArcs.prototype.descendantsOf = descendantsOf;
-  };
-}
-
 /** A write from a node that has not split yet reaches the new half as a dot without its object. */
 function halfGetsDotsOnly(): void {
   const { applyUpdateBatch } = StoredReplica.prototype;
@@ -53,7 +40,6 @@ function halfGetsDotsOnly(): void {
 
 export const leaderlessSplitMutants = {
   'half-without-clock': halfWithoutClock,
-  'old-scan-misses-halves': oldScanMissesHalves,
 } as const;
 
 export const scriptedLeaderlessSplitMutants = {

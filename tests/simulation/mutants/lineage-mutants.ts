@@ -11,14 +11,14 @@ import { TokenProof } from '../../../src/node/watch/sharded/token-proof.js';
 import { FailoverLog } from '../../../src/protocol/wire/index.js';
 import { undoable } from '../../support/patching.js';
 
-/** As in release 0.2: a token has a bucket id and revisions, and a reset for another id has no reason. */
+/** A token has only a bucket id and revisions, and a reset for another id has no reason. */
 function tokenOfAnotherHistory(): void {
   const { watch } = Watches.prototype;
   // Watchers wait together only if their pages are the same object.
-  const legacyFormats = new WeakMap<PageFormat, PageFormat>();
+  const formatsWithoutLineage = new WeakMap<PageFormat, PageFormat>();
   Watches.prototype.watch = function (this: Watches, query, caller) {
-    const pageFormat = legacyFormats.get(query.pageFormat) ?? { newSink: () => query.pageFormat.newSink() };
-    legacyFormats.set(query.pageFormat, pageFormat);
+    const pageFormat = formatsWithoutLineage.get(query.pageFormat) ?? { newSink: () => query.pageFormat.newSink() };
+    formatsWithoutLineage.set(query.pageFormat, pageFormat);
     watch.call(this, { ...query, pageFormat }, caller);
   };
   IdentityCheck.prototype.verdictOf = () => 'own';

@@ -380,7 +380,6 @@ const scriptedMutants = [
   'follower-commits-other-entry',
   'follower-ignores-locks',
   'any-term-confirms',
-  'client-verdict-trusted',
   'earlier-rule-trusted',
   'clock-counts-outside-its-arc',
   'former-holders-forgotten',

@@ -48,10 +48,10 @@ export function splitBucketsOf(workloadKind: SplitWorkloadKind | undefined): Non
   return workloadKind === 'transactions' ? [{ id: bankBucket.id, name: bankBucket.name }] : [];
 }
 
-/** The next admin command toward the unique index that the transactions need, or undefined once it exists. */
+/** The admin command that declares the unique index of the transactions, or undefined once it is declared. */
 export function nextIndexCommand({ buckets }: ClusterMap): ManagerRequest | undefined {
   const [index] = buckets.find(({ id }) => id === bankBucket.id)?.indexes ?? [];
   const names = { name: bankBucket.name, index: emailIndex.name };
-  if (index === undefined) return { op: 'createIndex', ...names, on: emailIndex.on, unique: true };
-  return index.unique === 'kept' ? undefined : { op: 'setUnique', ...names, unique: 'kept' };
+  if (index?.unique !== undefined) return undefined;
+  return { op: 'createIndex', ...names, on: emailIndex.on, unique: true, onDuplicates: 'withdraw' };
 }

@@ -170,7 +170,7 @@ class CheckedWatcher {
     private readonly name: string,
     readonly prefix: string,
     readonly isExact: boolean,
-    /** Until this time the watcher requests the tokens of release 0.2. */
+    /** Until this time the watcher requests tokens without a lineage. */
     readonly lineageFromMs: number,
   ) {}
 

@@ -1,5 +1,11 @@
 /** Cluster maps for tests. The defaults describe a small healthy cluster. */
-import { type BucketId, type NodeId, seededRandom, systemShardId } from '../../../src/base/index.js';
+import {
+  type BucketId,
+  type NodeId,
+  newestFeatureLevel,
+  seededRandom,
+  systemShardId,
+} from '../../../src/base/index.js';
 import { generateIdentities } from '../../../src/node/cluster/map/identities.js';
 import {
   type ClusterMap,
@@ -53,6 +59,7 @@ export function aClusterMap(
   return {
     cluster: 'test',
     epoch: 1,
+    level: newestFeatureLevel,
     replication,
     raft: defaultRaftTimings,
     system: aMapShard({ id: systemShardId, arcStart: 0, arcEnd: 0 }, nodes.slice(0, replication)),

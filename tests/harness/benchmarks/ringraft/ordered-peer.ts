@@ -3,7 +3,6 @@ import { bucket } from '../jetstream/bucket.js';
 import { describeJetStreamClient, jetStreamUnsupportedReason } from '../jetstream/client.js';
 import type { PeerStartOptions, PeerTarget } from '../peer.js';
 import type { BenchmarkWorkload } from '../workload.js';
-import { hasOrderedBuckets } from './other-build.js';
 import { RingraftPeer, type RingraftSetup } from './peer.js';
 
 export class OrderedPeer extends RingraftPeer {
@@ -20,10 +19,6 @@ export class OrderedPeer extends RingraftPeer {
 
   protected override get buckets(): object {
     return { buckets: [{ name: bucket, id: 1, ordered: true }] };
-  }
-
-  override unavailableReason(): string | undefined {
-    return hasOrderedBuckets(this.setup.otherBuild) ? super.unavailableReason() : 'that build has no ordered buckets';
   }
 
   override unsupportedReason(workload: BenchmarkWorkload): string | undefined {

@@ -34,14 +34,7 @@ import type { ServerProgram } from '../server-programs.js';
 import type { BenchmarkWorkload } from '../workload.js';
 import { bucketName, clusterName } from './client.js';
 import { findDistantServer } from './distant-server.js';
-import {
-  argumentsFor,
-  clientDirectoryOf,
-  hasOrderedBuckets,
-  type OtherBuild,
-  rocksdbEnvironment,
-  unsupportedReasonOf,
-} from './other-build.js';
+import { clientDirectoryOf, type OtherBuild } from './other-build.js';
 import { applicationUnsupportedReason, singleKeyUnsupportedReason } from './single-keys.js';
 import { waitForSingleReceiver } from './single-receiver.js';
 
@@ -67,16 +60,13 @@ const portsFor = ({ otherBuild, tunesBrokers }: RingraftSetup) => ({
     start: (command: string, args: readonly string[], logPath: string) =>
       startDetached(
         command,
-        otherBuild === undefined
-          ? args
-          : argumentsFor(otherBuild, args).map((arg) => (arg === kvdPath() ? otherBuild.kvd : arg)),
+        otherBuild === undefined ? args : args.map((arg) => (arg === kvdPath() ? otherBuild.kvd : arg)),
         logPath,
         {
           ...allocatorEnv,
           ...smallNodeEnv,
           ...environmentAsShipped(process.env),
           ...(tunesBrokers && brokerEnv(availableParallelism())),
-          ...(otherBuild && rocksdbEnvironment()),
         },
       ),
   },
@@ -164,8 +154,7 @@ export class RingraftPeer implements BenchmarkPeer {
   }
 
   unavailableReason(): string | undefined {
-    if (this.name === 'before-application' && this.clientDirectory === undefined)
-      return 'needs a built checkout of release 0.5 or newer';
+    if (this.name === 'before-application' && this.clientDirectory === undefined) return 'needs a built checkout';
     return this.setup.natsServer === undefined ? 'nats-server is not installed' : undefined;
   }
 
@@ -179,7 +168,7 @@ export class RingraftPeer implements BenchmarkPeer {
   unsupportedReason(workload: BenchmarkWorkload): string | undefined {
     if (this.isSecured) return applicationUnsupportedReason(workload);
     if (this.name !== 'ringraft' && this.name !== 'before') return singleKeyUnsupportedReason(workload);
-    return this.setup.otherBuild === undefined ? undefined : unsupportedReasonOf(this.setup.otherBuild, workload);
+    return undefined;
   }
 
   caveatFor(): string | undefined {
@@ -194,14 +183,14 @@ export class RingraftPeer implements BenchmarkPeer {
   async start({ directory, shards }: PeerStartOptions): Promise<PeerTarget> {
     const { otherBuild } = this.setup;
     const { isSecured, clientDirectory } = this;
-    const hasLeafLinks = hasOrderedBuckets(otherBuild) && !(this.name in noLeafPeers);
+    const hasLeafLinks = !(this.name in noLeafPeers);
     const config = {
       cluster: clusterName,
       shards,
       replication: 3,
       nodes: nodes.map((id, index) => ({ id, zone: `z${index + 1}` })),
       // `kvctl up` writes these for a new cluster.
-      ...(!isSecured && hasOrderedBuckets(otherBuild) && { jetstreamDefault: true, jetstreamManagesBuckets: true }),
+      ...(!isSecured && { jetstreamDefault: true, jetstreamManagesBuckets: true }),
       ...this.buckets,
     };
     const secureDirectory = isSecured ? await writeSecureDirectory(directory, config) : undefined;
@@ -228,7 +217,6 @@ export class RingraftPeer implements BenchmarkPeer {
     const connectTo: Connect = (currentState, timeoutMs) =>
       connect({ config: localAdminConfig(currentState), servers: serverUrlsOf(currentState), cluster, timeoutMs });
     const statuses = await waitUntilReady(directory, state, connectTo);
-    // Release 0.1 does not report its engine, and has no fallback.
     if (statuses.some(({ engine }) => engine === 'classic-level')) this.caveats.add('runs on LevelDB, not RocksDB');
     if (otherBuild === undefined && hasLeafLinks && !(await waitForSingleReceiver(state, connectTo)))
       this.caveats.add('in at least one repeat, several nodes received requests');

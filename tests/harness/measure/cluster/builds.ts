@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { packageRoot } from '../../../../src/base/index.js';
-import { releasedBuild, releases } from '../../../upgrade/releases.js';
+import { lastRelease, releasedBuild } from '../../../upgrade/releases.js';
 import { MeasureUsageError } from '../runner/options.js';
 
 export const kvdIn = (root: string): string => join(root, 'dist', 'bin', 'kvd.js');
@@ -12,11 +12,10 @@ export const kvdIn = (root: string): string => join(root, 'dist', 'bin', 'kvd.js
 export const importFrom = <Module>(root: string, folder: string): Promise<Module> =>
   import(pathToFileURL(join(root, 'dist', 'src', folder, 'index.js')).href);
 
-/** `build` is `this`, a release such as `0.5`, or the directory of a built checkout. */
+/** `build` is `this`, the version of the last release, or the directory of a built checkout. */
 export async function buildRootOf(build: string): Promise<string> {
   if (build === 'this') return packageRoot();
-  const release = releases.find(({ version }) => version === build);
-  if (release !== undefined) return (await releasedBuild(release)).root;
+  if (build === lastRelease.version) return (await releasedBuild(lastRelease)).root;
   if (existsSync(kvdIn(build))) return resolve(build);
   throw new MeasureUsageError(`--build ${build}: ${kvdIn(build)} not found`);
 }

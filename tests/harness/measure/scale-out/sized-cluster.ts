@@ -8,7 +8,6 @@ import { join } from 'node:path';
 import { leafPortConfig } from '../../../../src/tools/local-cluster/broker-cluster.js';
 import { allocatorEnv } from '../../../../src/tools/local-cluster/processes.js';
 import { threadCpuSeconds } from '../../../support/real-cluster/process-stats.js';
-import { rocksdbEnvironment } from '../../benchmarks/ringraft/other-build.js';
 import { buildRootOf, kvdIn } from '../cluster/builds.js';
 import { CpuQuota, requireCpuController } from '../cluster/cpu-quota.js';
 import type { MeasuredCluster } from '../cluster/measured-cluster.js';
@@ -138,7 +137,7 @@ async function withStartedClusters<Result>(
     ...config,
     text: `${config.text}\n${leafPorts[index]?.text}`,
   }));
-  const { ROCKSDB_PREBUILD, NODE_OPTIONS = '' } = build === 'this' ? process.env : rocksdbEnvironment();
+  const { NODE_OPTIONS = '' } = process.env;
   const measuredCluster = await context.addCluster({
     nodes,
     shards,
@@ -147,7 +146,6 @@ async function withStartedClusters<Result>(
     nodeFlags: ['--no-memory-reducer'],
     environment: {
       ...allocatorEnv,
-      ...(ROCKSDB_PREBUILD && { ROCKSDB_PREBUILD }),
       NODE_OPTIONS: `${NODE_OPTIONS} --import ${preloadUrl}`,
     },
     settings: { management: { leaders: 'spread' } },

@@ -3,7 +3,7 @@
  * the file `slowdown` beside its configuration.
  *
  * The log times the disk with the global `performance`, and would take other ways to write if the disk seemed faster. So
- * the globals stay, except in release 0.4, whose `systemClock` uses them too.
+ * the globals stay.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
@@ -14,7 +14,7 @@ import type { Timer } from '../../../../src/base/index.js';
 import { SlowClock } from './slow-clock.js';
 
 const clock = new SlowClock();
-const [, kvdPath = '', ...args] = process.argv;
+const args = process.argv.slice(2);
 /** The process in which kvd tries RocksDB inherits the preload, but has no configuration. */
 const slowdownPath = join(dirname(args[args.indexOf('--config') + 1] ?? ''), 'slowdown');
 const nowMs = (): number => clock.nowMs();
@@ -30,14 +30,9 @@ function replaceImports(module: object, replacements: object): () => void {
   return () => Object.assign(module, Object.fromEntries(originals));
 }
 
-if (existsSync(join(dirname(kvdPath), '..', 'src', 'base', 'real-timers.js'))) {
-  const restores = [replaceImports(timers, slowTimers), replaceImports(perfHooks, { performance: { now: nowMs } })];
-  syncBuiltinESMExports();
-  for (const restore of restores) restore();
-} else {
-  Object.assign(globalThis, slowTimers);
-  performance.now = nowMs;
-}
+const restores = [replaceImports(timers, slowTimers), replaceImports(perfHooks, { performance: { now: nowMs } })];
+syncBuiltinESMExports();
+for (const restore of restores) restore();
 Date.now = () => clock.wallMs();
 const readSlowdown = (): void => clock.setSlowdown(Number(readFileSync(slowdownPath, 'utf8')));
 process.on('SIGUSR2', readSlowdown);

@@ -7,7 +7,6 @@ import { clusterIdOf } from '../../../../src/protocol/wire/index.js';
 import { clusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
 import {
   crashAll,
-  emulateOldRelease,
   idOfCluster,
   replaceLostCluster,
   returnRunning,
@@ -21,7 +20,7 @@ import {
 test(
   'an old machine that boots during an election waits for its result',
   clusterScenario(smallClusterOptions, async (t, s) => {
-    const old = await replaceLostCluster(s, 14);
+    const old = await replaceLostCluster(s);
     s.cluster.manager.process?.pause();
     startAll(old.nodes);
     await s.until(
@@ -83,29 +82,26 @@ test(
   }),
 );
 
-for (const release of ['this build', 'release 0.3']) {
-  test(
-    `--replace-cluster bootstraps beside a node of ${release}, and never a second time`,
-    clusterScenario(smallClusterOptions, async (t, s) => {
-      if (release !== 'this build') emulateOldRelease(s);
-      const old = await startOldCluster(s, release === 'this build' ? undefined : 15);
-      crashAll(old.nodes.slice(1));
-      await s.runFor(2000);
-      for (const node of s.cluster.nodes) node.replacedClusters = [idOfCluster(old)];
-      await s.start();
-      await s.put('key', 'new');
-      t.not(idOfCluster(s.cluster), idOfCluster(old));
-      crashAll(s.cluster.nodes);
-      s.node('n1').wipe();
-      s.node('n1').start();
-      await s.runFor(5000);
-      t.deepEqual(servingNodeIds(s.cluster), []);
-      startAll(s.cluster.nodes);
-      await s.untilSettled('the empty node has rejoined');
-      t.is(await s.get('key'), 'new');
-    }),
-  );
-}
+test(
+  '--replace-cluster bootstraps beside a node of the old cluster, and never a second time',
+  clusterScenario(smallClusterOptions, async (t, s) => {
+    const old = await startOldCluster(s);
+    crashAll(old.nodes.slice(1));
+    await s.runFor(2000);
+    for (const node of s.cluster.nodes) node.replacedClusters = [idOfCluster(old)];
+    await s.start();
+    await s.put('key', 'new');
+    t.not(idOfCluster(s.cluster), idOfCluster(old));
+    crashAll(s.cluster.nodes);
+    s.node('n1').wipe();
+    s.node('n1').start();
+    await s.runFor(5000);
+    t.deepEqual(servingNodeIds(s.cluster), []);
+    startAll(s.cluster.nodes);
+    await s.untilSettled('the empty node has rejoined');
+    t.is(await s.get('key'), 'new');
+  }),
+);
 
 test(
   'a node refuses to replace its own cluster',
@@ -126,22 +122,6 @@ test(
     await s.runFor(4000);
     s.cluster.network.intercept = ({ from, to }) => from !== 'c1' || to.startsWith('old-');
     await t.throwsAsync(s.wait(s.client.raw.map(4000)));
-    crashAll(old.nodes);
-  }),
-);
-
-test(
-  'an admin command for a cluster of release 0.3 is not executed by its successor',
-  clusterScenario(smallClusterOptions, async (t, s) => {
-    emulateOldRelease(s);
-    const old = await startOldCluster(s, 15);
-    const client = s.newClient(3);
-    await s.wait(client.connect());
-    for (const node of s.cluster.nodes) node.replacedClusters = [idOfCluster(old)];
-    await s.start();
-    await s.wait(client.raw.manage({ op: 'createBucket', name: 'theirs' }));
-    await s.runFor(500);
-    t.deepEqual([old.map.buckets.length, s.map.buckets.length], [2, 1]);
     crashAll(old.nodes);
   }),
 );

@@ -147,7 +147,6 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'filter-is-prefix': storeTrigger('filter,watch', ['scan', 'watch']),
   'scope-not-stored': storeTrigger('cross-bucket', ['login']),
   'half-without-clock': storeTrigger('leaderless,split', ['leaderless']),
-  'old-scan-misses-halves': storeTrigger('leaderless,split', ['leaderless']),
   'drop-takes-revision': storeTrigger('ordered,ttl', ['sequence', 'revision index']),
   'head-lost-in-split': storeTrigger('ordered,split', ['sequence', 'revision index', 'revision read']),
   'sequence-does-not-leap': storeTrigger('ordered,recovery', ['revision', 'restore']),

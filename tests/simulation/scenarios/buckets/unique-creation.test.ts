@@ -1,7 +1,6 @@
 /**
  * Goal: every declaration of a unique index gets a true answer, whatever other instances and the cluster do meanwhile.
- * Method: simulated scenarios, in which released instances are stopped between their steps. Those that a mutant must
- * break are also run with that mutant.
+ * Method: simulated scenarios. Those that a mutant must break are also run with that mutant.
  */
 import test from '#ava';
 import { shardId } from '../../../../src/base/index.js';
@@ -17,19 +16,11 @@ import { removePatch } from '../../../support/patching.js';
 import { findsMutant } from '../../mutants/finds-mutant.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
-import {
-  crashAll,
-  emulateOldRelease,
-  replaceLostCluster,
-  smallClusterOptions,
-  startAll,
-} from '../recovery/old-machines.js';
+import { crashAll, replaceLostCluster, returnRunning, smallClusterOptions } from '../recovery/old-machines.js';
 import { loseNodes, recover, rejoinEmpty } from '../recovery/recovery-steps.js';
 import {
   command,
   declare,
-  declareAsReleased,
-  declareReleasedUntil,
   deleteUser,
   indexNames,
   indexOf,
@@ -47,6 +38,7 @@ const twins = ['anna', 'ben'];
 /** A patch lasts until its test ends, so each seed must wrap the original and not the previous seed's patch. */
 const { advance } = UniqueCheck.prototype;
 
+const removeConstraint = (s: ClusterScenario) => s.manage({ op: 'setUnique', ...indexNames, unique: 'none' });
 const untilChecking = (s: ClusterScenario) =>
   s.until(() => indexOf(s.map)?.unique === 'checking', 10_000, 'the check has begun');
 
@@ -87,95 +79,13 @@ test.serial(
 );
 
 test.serial(
-  'a released instance gets NOT_UNIQUE wherever it is when the check for another instance finds duplicates',
-  clusterScenario(oneNode, async (t, s) => {
-    await startWithUsers(s, twins);
-    for (const step of ['before checking', 'after checking', 'before none'] as const) {
-      const released = await declareReleasedUntil(s, step);
-      t.is(await s.wait(outcomeOf(declare(s))), 'NOT_UNIQUE');
-      await s.runFor(propagationMs);
-      t.is(await released.finish(), 'NOT_UNIQUE', step);
-      t.is(indexOf(s.map)?.unique, undefined);
-    }
-    await deleteUser(s, 'ben');
-    t.is(await (await declareReleasedUntil(s, 'before kept')).finish(), 'ok');
-    t.is(await putUser(s, 'ben'), 'NOT_UNIQUE');
-  }),
-);
-
-test.serial(
-  'a released instance that starts while another compares the values gets NOT_UNIQUE too',
+  'a program can remove a confirmed constraint',
   clusterScenario({ ...oneNode, seeds: [1] }, async (t, s) => {
-    await startWithUsers(s, twins);
-    t.teardown(() => Object.assign(UniqueCheck.prototype, { advance }));
-    // As in a large bucket.
-    UniqueCheck.prototype.advance = async function (this: UniqueCheck, client) {
-      const duplicates = await advance.call(this, client);
-      if (duplicates !== undefined) await s.world.sleep(2 * propagationMs);
-      return duplicates;
-    };
-    const first = await declareReleasedUntil(s, 'before none');
-    const second = declareAsReleased(s);
-    await s.runFor(propagationMs);
-    t.is(await first.finish(), 'NOT_UNIQUE');
-    t.is(await s.wait(second), 'NOT_UNIQUE');
-    t.is(indexOf(s.map)?.unique, undefined);
-  }),
-);
-
-test.serial(
-  'a late verdict of duplicates does not remove a constraint that another instance has confirmed',
-  clusterScenario(oneNode, async (t, s) => {
-    await startWithUsers(s, twins);
-    const withdrawer = await declareReleasedUntil(s, 'before none');
-    await deleteUser(s, 'ben');
-    const confirmer = await declareReleasedUntil(s, 'before kept');
-    t.is(await confirmer.finish(), 'ok');
-    t.is(await withdrawer.finish(), 'CONFLICT');
-    await s.runFor(propagationMs);
-    t.is(await putUser(s, 'ben'), 'NOT_UNIQUE');
-  }),
-);
-
-test.serial(
-  'a program can remove a confirmed constraint once no late verdict can be on its way',
-  clusterScenario({ ...oneNode, seeds: [1] }, async (t, s) => {
-    const remove = () => s.wait(outcomeOf(s.client.raw.manage({ op: 'setUnique', ...indexNames, unique: 'none' })));
     await startWithUsers(s, ['anna']);
     await s.wait(declare(s));
-    t.is(await remove(), 'ok');
-    t.is(await (await declareReleasedUntil(s, 'before kept')).finish(), 'ok');
-    t.is(await remove(), 'CONFLICT');
-    await s.runFor(60_000);
-    t.is(await remove(), 'ok');
+    await removeConstraint(s);
     t.is(indexOf(s.map)?.unique, undefined);
   }),
-);
-
-const refusesLateConfirmation = clusterScenario(oneNode, async (t, s) => {
-  await startWithUsers(s, twins);
-  const withdrawer = await declareReleasedUntil(s, 'before none');
-  // The manager sees the duplicate, and the next instance does not.
-  const confirmer = await declareReleasedUntil(s, 'after checking');
-  await s.until(() => indexOf(s.map)?.check === undefined, 5000, "the manager's check ends");
-  await deleteUser(s, 'ben');
-  await confirmer.runUntil('before kept');
-  t.is(await withdrawer.finish(), 'NOT_UNIQUE');
-  await s.runFor(propagationMs);
-  t.is(await putUser(s, 'ben'), 'ok');
-  await declareReleasedUntil(s, 'after checking');
-  t.is(await confirmer.finish(), 'CONFLICT', 'the index was confirmed over a duplicate');
-  t.is(indexOf(s.map)?.unique, 'checking');
-});
-
-test.serial(
-  'a late verdict of no duplicates does not confirm a constraint that was withdrawn meanwhile',
-  refusesLateConfirmation,
-);
-
-test.serial(
-  'with the mutant client-verdict-trusted, it does',
-  findsMutant('client-verdict-trusted', /^the index was confirmed over a duplicate/, refusesLateConfirmation),
 );
 
 /** The node keeps its leaderships, and adopts only the maps that the scenario gives it. */
@@ -199,11 +109,11 @@ function holdBackMaps(node: SimNode) {
 /** A shard's leader still has the rule of a first check during a second one, and only then learns of the withdrawal between them. */
 const waitsForLaggingLeader = clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
   await startWithUsers(s, twins);
-  const withdrawer = await declareReleasedUntil(s, 'before none');
+  await s.wait(enforceUniqueIndex(s.client.raw, command, waitOptions(s)));
   const laggards = s.cluster.founders.filter((node) => node !== s.cluster.manager);
   await s.wait(s.client.raw.transferLeader(1, (laggards[0] as SimNode).id, timeoutMs));
   const adopters = laggards.map(holdBackMaps);
-  await withdrawer.finish();
+  await removeConstraint(s);
   const withdrawnMap = s.map;
   await deleteUser(s, 'ben');
   const declaration = outcomeOf(declare(s));
@@ -308,11 +218,11 @@ test.serial(
 test.serial(
   'a check asks no stray that has the name of a node',
   clusterScenario({ ...smallClusterOptions, seeds: [1] }, async (t, s) => {
-    emulateOldRelease(s);
-    const old = await replaceLostCluster(s, 15);
+    const old = await replaceLostCluster(s);
+    await returnRunning(s, old.nodes);
+    await s.runFor(4000);
     const stray = old.nodes.find(({ id }) => id !== s.cluster.manager.id) as SimNode;
-    startAll([stray]);
-    await s.until(() => stray.isServing, 5000, 'the stray serves');
+    t.true(stray.isServing);
     await s.wait(s.client.raw.map());
     const { intercept } = s.network;
     const askers = new Set<string>();

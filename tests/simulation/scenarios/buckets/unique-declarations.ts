@@ -1,6 +1,6 @@
-/** Instances of a program that declare the same unique index. A scenario can stop those of a release at an exact step. */
-import { isRingraftError, pause } from '../../../../src/base/index.js';
-import { createUniqueIndex, fetchMap, findDuplicateValues, isAllUnique } from '../../../../src/client/admin/index.js';
+/** Instances of a program that declare the same unique index. */
+import { isRingraftError } from '../../../../src/base/index.js';
+import { createUniqueIndex } from '../../../../src/client/admin/index.js';
 import type { ClusterMap } from '../../../../src/protocol/wire/index.js';
 import type { ClusterScenario } from '../cluster-scenario.js';
 
@@ -46,66 +46,3 @@ export const waitOptions = (s: ClusterScenario) => ({
 
 export const declare = (s: ClusterScenario, options = {}) =>
   createUniqueIndex(s.client.raw, command, { ...waitOptions(s), ...options });
-
-/** A moment before an instance asks the manager for a state of the constraint, or after the response. */
-type Step = `${'before' | 'after'} ${'checking' | 'kept' | 'none'}`;
-
-/** The requests of a client of release 0.5. Its waits have no timeout. */
-export async function declareAsReleased(s: ClusterScenario, pass = async (_: Step) => {}): Promise<string> {
-  const { raw, process } = s.client;
-  const setUnique = async (unique: 'checking' | 'kept' | 'none'): Promise<void> => {
-    await pass(`before ${unique}`);
-    await raw.manage({ op: 'setUnique', ...indexNames, unique }, timeoutMs);
-    await pass(`after ${unique}`);
-  };
-  const untilAllNodes = async (isMet: (state: { part: number; isUnique?: boolean }) => boolean): Promise<void> => {
-    for (;;) {
-      const statuses = await Promise.all(s.map.nodes.map(({ id }) => raw.nodeStatus(id, timeoutMs)));
-      if (statuses.every(({ indexes }) => indexes?.some(isMet))) return;
-      await pause(process.clock, 250);
-    }
-  };
-  await raw.manage({ op: 'createIndex', ...command, unique: true }, timeoutMs);
-  await untilAllNodes(({ part }) => part === 1);
-  await setUnique('checking');
-  await untilAllNodes(({ isUnique }) => isUnique === true);
-  if (isAllUnique(await findDuplicateValues(raw, indexNames))) return setUnique('kept').then(() => 'ok');
-  if (indexOf(await fetchMap(raw, timeoutMs))?.unique === 'kept') return 'ok';
-  await setUnique('none');
-  return 'NOT_UNIQUE';
-}
-
-type StoppedInstance = {
-  /** Lets the instance go on, and resolves with `ok` or an error code. */
-  finish(): Promise<string>;
-  runUntil(step: Step): Promise<void>;
-};
-
-export async function declareReleasedUntil(s: ClusterScenario, firstStop: Step): Promise<StoppedInstance> {
-  let nextStop: Step | undefined = firstStop;
-  let resume: (() => void) | undefined;
-  const pass = async (step: Step): Promise<void> => {
-    if (step !== nextStop) return;
-    await new Promise<void>((resolve) => {
-      resume = resolve;
-    });
-  };
-  const goOn = (step: Step | undefined): void => {
-    nextStop = step;
-    resume?.();
-    resume = undefined;
-  };
-  const runUntil = async (step: Step): Promise<void> => {
-    goOn(step);
-    await s.until(() => resume !== undefined, 20_000, `an instance reaches the step "${step}"`);
-  };
-  const outcome = declareAsReleased(s, pass).catch((error: unknown) => outcomeOf(Promise.reject(error)));
-  await runUntil(firstStop);
-  return {
-    runUntil,
-    finish() {
-      goOn(undefined);
-      return s.wait(outcome);
-    },
-  };
-}

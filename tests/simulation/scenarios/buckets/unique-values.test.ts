@@ -1,15 +1,13 @@
 /**
  * Goal: count the cost of writes with unique values, and show that neither a long list nor a stale cluster map bypasses
  * an index.
- * Method: simulated scenarios. A client of release 0.2 is emulated by removing the field that it lacks from the current
- * client's steps.
+ * Method: simulated scenarios.
  */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
 import { createUniqueIndex } from '../../../../src/client/admin/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
-import { UniqueChecks } from '../../../../src/client/routing/unique/checks.js';
-import type { ManagerRequest, TransactionOperation } from '../../../../src/protocol/wire/index.js';
+import type { ManagerRequest } from '../../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { ScenarioClient } from '../scenario-client.js';
 
@@ -37,8 +35,7 @@ async function order(s: ClusterScenario, request: ManagerRequest): Promise<void>
 }
 
 async function addUniqueIndex(s: ClusterScenario, index: string): Promise<void> {
-  await order(s, { op: 'createIndex', name, index, on: `$.${index}`, unique: true });
-  await order(s, { op: 'setUnique', name, index, unique: 'checking' });
+  await order(s, { op: 'createIndex', name, index, on: `$.${index}`, unique: true, onDuplicates: 'enforce' });
 }
 
 async function connect(s: ClusterScenario, name = 'c2'): Promise<RingraftClient> {
@@ -69,28 +66,6 @@ async function costOf(s: ClusterScenario, work: () => Promise<unknown>): Promise
   await work();
   const { commands, lookUps, reads } = await count();
   return { commands: commands - before.commands, lookUps: lookUps - before.lookUps, reads: reads - before.reads };
-}
-
-/** Changes all clients of the process, so only a serial test may call it. */
-async function asRelease02<T>(work: () => Promise<T>): Promise<T> {
-  const { withUniquenessChecks } = UniqueChecks.prototype;
-  const strip = ({ checkedIndexes: _, ...operation }: TransactionOperation): TransactionOperation => operation;
-  const first256 = (_: string, part: unknown): unknown => (Array.isArray(part) ? part.slice(0, 256) : part);
-  const cut = (one: TransactionOperation): TransactionOperation => ({
-    ...one,
-    value: Buffer.from(JSON.stringify(JSON.parse(one.value.toString(), first256))),
-  });
-  UniqueChecks.prototype.withUniquenessChecks = async function (this: UniqueChecks, asked, options) {
-    // The old client checks only the part of a list that the index holds.
-    const checked = await withUniquenessChecks.call(this, { ...asked, thenDo: asked.thenDo.map(cut) }, options);
-    const givenAs = ({ place }: TransactionOperation) => asked.thenDo.find((one) => one.place === place);
-    return { ...checked, thenDo: checked.thenDo.map((one) => ({ ...strip(one), value: (givenAs(one) ?? one).value })) };
-  };
-  try {
-    return await work();
-  } finally {
-    UniqueChecks.prototype.withUniquenessChecks = withUniquenessChecks;
-  }
 }
 
 test(
@@ -139,7 +114,7 @@ test(
   }),
 );
 
-test.serial(
+test(
   'a client whose map lacks the newest unique index gets no duplicate into it',
   clusterScenario(options, async (t, s) => {
     await s.start();
@@ -150,7 +125,7 @@ test.serial(
     t.regex(await put(s, 'bob', user('b', 1), stale), /^NOT_UNIQUE: another key has the same phone/);
     await addUniqueIndex(s, 'nick');
     const nick = JSON.stringify({ email: 'c', nick: 1 });
-    t.regex(await asRelease02(() => put(s, 'carl', nick, stale)), /^NOT_UNIQUE: another key has the same nick/);
+    t.regex(await put(s, 'carl', nick, stale), /^NOT_UNIQUE: another key has the same nick/);
     await addUniqueIndex(s, 'badge');
     // Most of these keys lie in another shard than the first, and are only prepared there.
     const puts = numbers(8).map(
@@ -160,7 +135,7 @@ test.serial(
   }),
 );
 
-test.serial(
+test(
   'a list of more than 256 elements is refused by name, also where it was there before the index',
   clusterScenario(options, async (t, s) => {
     await s.start();
@@ -184,14 +159,13 @@ test.serial(
       await s.wait(outcomeOf(client.transact(name, { do: [{ op: 'put', key: 'long', value: longer }] }))),
       refusal,
     );
-    t.regex(await asRelease02(() => put(s, 'long', longer)), refusal);
     await put(s, 'half', user(numbers(257, 2000)).slice(0, -1));
     t.regex(await s.wait(outcomeOf(client.append(name, 'half', '}'))), refusal);
     t.is(await put(s, 'repeating', user(numbers(1000).map((at) => 3000 + (at % 256)))), 'ok');
   }),
 );
 
-test.serial(
+test(
   'a key with an overlong list keeps it, or a part of it, in writes that add other values',
   clusterScenario(options, async (t, s) => {
     await s.start();
@@ -201,7 +175,7 @@ test.serial(
     await addUniqueIndex(s, 'email');
     await addUniqueIndex(s, 'phone');
     t.is(await put(s, 'long', user(list, 2)), 'ok');
-    t.is(await asRelease02(() => put(s, 'long', user(list, 3))), 'ok');
+    t.is(await put(s, 'long', user(list, 3)), 'ok');
     const both = [
       { op: 'put', key: 'other', value: user(257, 4) },
       { op: 'put', key: 'long', value: user(list, 3) },
@@ -211,9 +185,7 @@ test.serial(
     t.is(await put(s, 'long', user(list.slice(1), 3)), 'ok');
     t.regex(await put(s, 'long', user(list.slice(2), 3)), /^NOT_UNIQUE: .* same email/);
     for (const key of ['long', 'new']) {
-      const putLonger = () => put(s, key, user([...numbers(299, 1000), 0], 5));
-      t.regex(await putLonger(), /^TOO_LARGE/);
-      t.regex(await asRelease02(putLonger), /^TOO_LARGE/);
+      t.regex(await put(s, key, user([...numbers(299, 1000), 0], 5)), /^TOO_LARGE/);
     }
     t.regex(await put(s, 'long', user([...list.slice(1), 0], 5)), /^TOO_LARGE/);
   }),

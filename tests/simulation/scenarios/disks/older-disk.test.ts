@@ -72,7 +72,7 @@ test(
 );
 
 test.serial(
-  "without log marks, as below feature level 15, one shard's heartbeat invalidates the node's replicas of all shards",
+  "without log marks, one shard's heartbeat invalidates the node's replicas of all shards",
   olderDiskScenario({}, async (t, s) => {
     ignoreLogMarks(t);
     const node = threeFoundersOf(s).find((each) =>

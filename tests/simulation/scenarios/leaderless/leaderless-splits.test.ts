@@ -1,6 +1,6 @@
 /**
  * Splits of leaderless replicas, in scripted scenarios on a simulated cluster: nodes that split late or crash, halves
- * that move, clients that know of no split, and shards that were split below feature level 15.
+ * that move, and shards that were split below feature level 15.
  */
 import test from '#ava';
 import { isRingraftError, type NodeId, type ShardId, systemShardId } from '../../../../src/base/index.js';
@@ -8,7 +8,6 @@ import { leaderlessSubject, OperationKind, supportsLeaderlessSplits } from '../.
 import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { findsMutant } from '../../mutants/finds-mutant.js';
 import { leaderlessReplicasOf } from '../../workloads/leaderless-buckets.js';
-import { scanIgnoringSplits } from '../../workloads/scan-ignoring-splits.js';
 import { TrafficMonitor } from '../../world/traffic.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import {
@@ -22,7 +21,7 @@ import {
 } from './leaderless-split-scenario.js';
 
 test(
-  'a half moves with its leaderless keys, and old tokens and scans of the old shard still cover them',
+  'a half moves with its leaderless keys, and old tokens still cover them',
   clusterScenario({ ...splitScenarioOptions, spares: 3 }, async (t, s) => {
     const [story, keys, later] = [new LeaderlessSplitScenario(s), numberedKeys(12), numberedKeys(6, 'later')];
     await story.setUp(keys);
@@ -40,12 +39,7 @@ test(
     const all = [...keys, ...later];
     t.true(all.some(isInUpperShard) && !all.every(isInUpperShard));
     t.deepEqual(await story.scan(), all);
-    for (const reverse of [false, true])
-      t.deepEqual(await s.wait(scanIgnoringSplits(s.map, s.cluster.members, 'carts', reverse)), all);
     t.deepEqual(await story.backup('n5'), { keys: all, silent: [] });
-    // Without the upper half, the old shard must not be served in part.
-    s.isolate(['n4', 'n5', 'n6']);
-    await t.throwsAsync(s.wait(scanIgnoringSplits(s.map, s.cluster.members, 'carts')), { code: 'NO_LEADER' });
   }),
 );
 

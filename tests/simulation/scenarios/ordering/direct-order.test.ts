@@ -188,10 +188,15 @@ test(
   'writes that turn into transactions keep their places in a batch, and a bulk call runs 256 at a time',
   clusterScenario(small, async (t, s) => {
     const { client, get, put, all } = await begin(s);
-    await s.manage({ op: 'createIndex', name: bucket, index: 'id', on: '$.id', unique: true });
-    await s.runFor(2000);
-    await s.manage({ op: 'setUnique', name: bucket, index: 'id', unique: 'checking' });
-    await s.runFor(1000);
+    await s.manage({
+      op: 'createIndex',
+      name: bucket,
+      index: 'id',
+      on: '$.id',
+      unique: true,
+      onDuplicates: 'withdraw',
+    });
+    await s.runFor(3000);
     await s.wait(client.put(bucket, 'other', '{"id":9}'));
     const outcomes = await all([
       put('{}'),

@@ -212,10 +212,8 @@ for (const shards of [1, 4]) {
     clusterScenario({ ...small, shards }, async (t, s) => {
       const { receiver, local, all, read } = await begin(s);
       const index = { name: 'ordered', index: 'email' };
-      await s.manage({ op: 'createIndex', ...index, on: '$.email', unique: true });
-      await s.runFor(2000);
-      await s.manage({ op: 'setUnique', ...index, unique: 'checking' });
-      await s.runFor(2000);
+      await s.manage({ op: 'createIndex', ...index, on: '$.email', unique: true, onDuplicates: 'withdraw' });
+      await s.runFor(4000);
       const { put } = receiver(1);
       const results = await all([
         put('ordered.a', '{"email":1}'),

@@ -214,27 +214,6 @@ test(
 );
 
 test(
-  'a node that accepts only 128 transactions in a request gets shorter ones',
-  clusterScenario(oneNode, async (t, s) => {
-    await start(s);
-    const olderNode = s.network.connect('older node', s.client.process);
-    let refusedCount = 0;
-    s.network.intercept = ({ message: { subject, payload, replyTo, headers = {} } }) => {
-      if (!subject.startsWith('kv.txn') || payload.toString().split('.order.').length - 1 <= 128) return true;
-      const error = { code: 'TOO_LARGE', message: 'too many', happened: 'no' };
-      olderNode.publish('client', replyTo as string, encodePublicResponse('KvTransactionAnswer', { error }), {
-        headers,
-      });
-      refusedCount++;
-      return false;
-    };
-    const { outcomes } = await run(s, connect(s, logins.application), { keyCount: 1, calls: [order] }, '{t}', 140);
-    t.true(outcomes.every((outcome, index) => JSON.parse(outcome).results[0].number === -1 - index));
-    t.is(refusedCount, 1);
-  }),
-);
-
-test(
   'a transaction that the login may not send fails alone',
   clusterScenario(oneNode, async (t, s) => {
     await start(s);

@@ -40,9 +40,8 @@ async function order(s: ClusterScenario, request: ManagerRequest): Promise<void>
 }
 
 async function createUniqueIndex(s: ClusterScenario, index: string): Promise<void> {
-  await order(s, { op: 'createIndex', name, index, on: `$.${index}`, unique: true });
-  await order(s, { op: 'setUnique', name, index, unique: 'checking' });
-  await order(s, { op: 'setUnique', name, index, unique: 'kept' });
+  await order(s, { op: 'createIndex', name, index, on: `$.${index}`, unique: true, onDuplicates: 'withdraw' });
+  await s.runFor(2 * spreadMs);
 }
 
 const user = (email: string, phone = email): string => JSON.stringify({ email, phone });

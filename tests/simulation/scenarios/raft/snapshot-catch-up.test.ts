@@ -13,7 +13,6 @@ import {
   failedTransferCount,
   installedCount,
   restartFarBehind,
-  slowStaging,
   smallLogLimits,
   snapshotScenarioOptions,
   untilCaughtUp,
@@ -65,16 +64,6 @@ test(
     await untilCaughtUp(s, node);
     t.is(s.logCount('a record has a wrong checksum'), 1);
     t.is(installedCount(s), 2);
-  }),
-);
-
-test(
-  'an offer waits for a slow receiver that does not say that it is busy, like one of release 0.3',
-  scenario(snapshotScenarioOptions, async (t, s) => {
-    slowStaging(s.follower(), { create: 12_000 });
-    s.traffic.dropMatching(({ lane, message }) => lane === 'snapshot' && message.payload.includes('"ack":-1'));
-    await untilCaughtUp(s, await restartFarBehind(s));
-    t.is(failedTransferCount(s), 0);
   }),
 );
 

@@ -1,5 +1,5 @@
 /** Steps of scenarios in which the machines of a lost cluster meet its successor. */
-import { censusSubject, clusterIdOf } from '../../../../src/protocol/wire/index.js';
+import { clusterIdOf } from '../../../../src/protocol/wire/index.js';
 import type { SimCluster } from '../../world/sim-cluster.js';
 import type { SimNode } from '../../world/sim-node.js';
 import type { ClusterScenario } from '../cluster-scenario.js';
@@ -21,8 +21,8 @@ export function crashAll(nodes: readonly SimNode[]): void {
   for (const node of nodes) node.crash(true);
 }
 
-export async function startOldCluster(s: ClusterScenario, level?: number): Promise<SimCluster> {
-  const old = s.addCluster('old-', { spares: 0, ...(level && { management: { level } }) });
+export async function startOldCluster(s: ClusterScenario): Promise<SimCluster> {
+  const old = s.addCluster('old-', { spares: 0 });
   startAll(old.nodes);
   await s.until(() => old.unsettledReason() === undefined, 20_000, 'the old cluster is founded');
   const client = s.newClient(2);
@@ -32,8 +32,8 @@ export async function startOldCluster(s: ClusterScenario, level?: number): Promi
   return old;
 }
 
-export async function replaceLostCluster(s: ClusterScenario, level?: number): Promise<SimCluster> {
-  const old = await startOldCluster(s, level);
+export async function replaceLostCluster(s: ClusterScenario): Promise<SimCluster> {
+  const old = await startOldCluster(s);
   crashAll(old.nodes);
   await s.start();
   await s.put('key', 'new');
@@ -49,18 +49,6 @@ export async function returnRunning(s: ClusterScenario, nodes: readonly SimNode[
   startAll(nodes);
   await s.runFor(2000);
   s.healPartitions();
-}
-
-/** Like release 0.3, the old machines take no part in the census, and know no field that came with it. */
-export function emulateOldRelease(s: ClusterScenario): void {
-  s.cluster.network.intercept = ({ from, to, message }) => {
-    if (message.subject === censusSubject('sim')) return !from.startsWith('old-') && !to.startsWith('old-');
-    if (to.startsWith('old-') && message.payload.includes('onlyOldReleases'))
-      Object.assign(message, { payload: Buffer.from('{"op":"map"}') });
-    if (from.startsWith('old-') && message.payload.includes('"founding":"established"'))
-      Object.assign(message, { payload: Buffer.from('{"founding":"established"}') });
-    return true;
-  };
 }
 
 export async function readByNewClient(s: ClusterScenario, clientNumber: number): Promise<string | null> {

@@ -409,8 +409,10 @@ test(
     const survivor = s.cluster.founders.find((node) => node !== s.cluster.leaderOf(shard1)) as SimNode;
     s.isolate([survivor.id]);
     const index = { name: 'default', index: 'email' };
-    await s.wait(client.manage({ op: 'createIndex', ...index, on: '$.email', unique: true }, 20_000));
-    for (const unique of ['checking', 'kept'] as const) await s.manage({ op: 'setUnique', ...index, unique });
+    await s.wait(
+      client.manage({ op: 'createIndex', ...index, on: '$.email', unique: true, onDuplicates: 'withdraw' }, 20_000),
+    );
+    await s.until(() => s.map.buckets[0]?.indexes?.[0]?.unique === 'kept', 20_000, 'the index is unique');
     survivor.host?.adoptMap(s.map);
     const lost = s.cluster.founders.filter((node) => node !== survivor).map(({ id }) => id);
     loseNodes(s, lost);

@@ -14,7 +14,6 @@ import {
 import { clusterScenario } from '../cluster-scenario.js';
 import {
   crashAll,
-  emulateOldRelease,
   idOfCluster,
   readByNewClient,
   replaceLostCluster,
@@ -63,36 +62,6 @@ test(
     t.deepEqual(servingNodeIds(old), []);
     crashAll(old.nodes);
     await s.until(() => straysOf(s.node('n1')).length === 0, 5000, 'it is forgotten');
-  }),
-);
-
-test(
-  'a stray of release 0.3 is reported, and direct clients send it nothing but map requests',
-  clusterScenario(smallClusterOptions, async (t, s) => {
-    emulateOldRelease(s);
-    const old = await replaceLostCluster(s, 15);
-    old.node('n2').start();
-    await s.until(() => old.node('n2').isServing, 5000, 'the stray serves');
-    await s.runFor(10);
-    t.deepEqual(s.cluster.nodes.map(straysOf), Array(3).fill(['n2 oldRelease']));
-    const { network } = s.cluster;
-    const { intercept } = network;
-    const received = new Set<string>();
-    network.intercept = (delivery) => {
-      if (delivery.from.startsWith('c') && delivery.to === 'old-n2') received.add(delivery.message.subject);
-      return intercept(delivery);
-    };
-    for (let number = 3; number < 23; number++) {
-      t.is(clusterIdOf((await s.wait(s.client.raw.map())).map), idOfCluster(s.cluster));
-      t.is(await readByNewClient(s, number), 'new');
-      t.is((await s.wait(s.client.raw.nodeStatus('n2'))).strays?.length, 1);
-      await s.put(`key-${number}`, 'new');
-    }
-    t.is(await s.wait(s.client.raw.count('default')), 21);
-    t.deepEqual([...received], ['_kv.sim.map']);
-    crashAll(s.cluster.nodes);
-    await t.throwsAsync(s.wait(s.client.raw.map(1000)), { code: 'NO_LEADER' });
-    crashAll(old.nodes);
   }),
 );
 

@@ -69,10 +69,9 @@ export const outcomeOf = (call: () => unknown): Promise<unknown> =>
 
 export async function createUniqueIndex({ s, clock }: TransactionFixture, name = bucketName): Promise<void> {
   const index = { name, index: 'email' };
-  await s.client.raw.manage({ op: 'createIndex', ...index, on: '$.email', unique: true }, timeoutMs);
-  for (const unique of ['checking', 'kept'] as const) {
-    await pause(clock, 2000);
-    await s.client.raw.manage({ op: 'setUnique', ...index, unique }, timeoutMs);
-  }
-  await pause(clock, 2000);
+  await s.client.raw.manage(
+    { op: 'createIndex', ...index, on: '$.email', unique: true, onDuplicates: 'withdraw' },
+    timeoutMs,
+  );
+  await pause(clock, 6000);
 }

@@ -90,14 +90,12 @@ test(
   'a stored refusal of a unique index, which quotes a value, is returned only to such a subject too',
   clusterScenario(oneNode, async (t, s) => {
     await begin(s, { users: {} });
-    const { raw, process } = s.client;
+    const { raw } = s.client;
     const index = { name: 'users', index: 'email' };
-    await s.wait(raw.manage({ op: 'createIndex', ...index, on: '$.email', unique: true }, timeoutMs));
-    for (const unique of ['checking', 'kept'] as const) {
-      await s.wait(pause(process.clock, 2000));
-      await s.wait(raw.manage({ op: 'setUnique', ...index, unique }, timeoutMs));
-    }
-    await s.wait(pause(process.clock, 2000));
+    await s.wait(
+      raw.manage({ op: 'createIndex', ...index, on: '$.email', unique: true, onDuplicates: 'withdraw' }, timeoutMs),
+    );
+    await s.runFor(6000);
     const value = '{"email":"anna"}';
     await s.wait(raw.put('users', 'a', value));
     const sendRequest = asker(s);

@@ -12,13 +12,12 @@ import {
   type MapShard,
 } from '../../../../src/protocol/wire/index.js';
 import { leaderlessReplicasOf, replicaNodesAmong } from '../../workloads/leaderless-buckets.js';
-import { scanIgnoringSplits } from '../../workloads/scan-ignoring-splits.js';
 import { CheckedCall, collectListing } from '../checkers/reads.js';
 import type { ClientProgram } from '../program.js';
 import { type StoreRun, setBucket } from '../run.js';
 
-/** With these, W + R may not exceed N, replicas may move below feature level 17, or a majority may lose its data. */
-const breaksOverlap = ['replication', 'upgrade', 'rollback', 'recovery'] as const;
+/** With these, W + R may not exceed N, or a majority may lose its data. */
+const breaksOverlap = ['replication', 'rollback', 'recovery'] as const;
 
 export class SetLoad {
   readonly counts = { writes: 0, reads: 0 };
@@ -95,14 +94,10 @@ export class SetLoad {
     nonEmptyKeys: readonly string[],
   ): Promise<void> {
     const { map, members } = cluster;
-    const scans = {
-      'a scan': [...(await collectListing(keyClient.scan(setBucket))).keys()],
-      'a scan that ignores splits': await scanIgnoringSplits(map, members, setBucket),
-    };
-    for (const [description, listedKeys] of Object.entries(scans))
-      call.check('leaderless', () =>
-        `${listedKeys}` === `${nonEmptyKeys}` ? undefined : `${description} lists ${listedKeys}, not ${nonEmptyKeys}`,
-      );
+    const listedKeys = [...(await collectListing(keyClient.scan(setBucket))).keys()];
+    call.check('leaderless', () =>
+      `${listedKeys}` === `${nonEmptyKeys}` ? undefined : `a scan lists ${listedKeys}, not ${nonEmptyKeys}`,
+    );
     for (const key of nonEmptyKeys) {
       const position = ringHash(Buffer.from(key));
       const shard = leaderlessShards(map).find(({ arcEnd }) => position < arcEnd) as MapShard;

@@ -76,19 +76,19 @@ export type ShardStatus = {
   /** On a leader, the number of entries that the slowest follower lacks. null on other replicas. */
   readonly lagEntries: number | null;
   readonly damage: string | null;
-  /** Whether the shard is quiescent: it runs no heartbeats or timers until it has work. Older nodes omit it. */
+  /** Whether the shard is quiescent: it runs no heartbeats or timers until it has work. Absent for a damaged replica. */
   readonly isQuiet?: boolean;
-  /** On a leader, the number of replicas on unresponsive nodes. Absent if there are none, and from older nodes. */
+  /** On a leader, the number of replicas on unresponsive nodes. Absent if there are none. */
   readonly silentReplicas?: number;
   /** Set on a leader whose replicas have diverged. Absent if they are equal or have not been compared. */
   readonly difference?: Pick<ReplicaDifference, 'sides' | 'isDecided'>;
-  /** With `withVoters`: the Raft configuration, from a leader or a replica that knows none. Older nodes omit it. */
+  /** With `withVoters`: the Raft configuration, from a leader or a replica that knows none. */
   readonly voters?: readonly VoterStatus[];
   /** The other half of a joint configuration. */
   readonly outgoingVoters?: readonly VoterStatus[];
-  /** The committed entries that a follower has not applied. Absent if it keeps up, and from older nodes. */
+  /** The committed entries that a follower has not applied. Absent if it keeps up. */
   readonly overdueEntries?: number;
-  /** A move or a split is creating or removing this replica. Older nodes omit it. */
+  /** A move or a split is creating or removing this replica. */
   readonly isInTransit?: true;
   readonly detail?: ShardDetail;
 };
@@ -143,62 +143,57 @@ export type NodeStatus = {
     readonly syncs: number;
     readonly isFull: boolean;
   };
-  /** Older nodes omit it. */
-  readonly diskSpeed?: ComparedDiskSpeed;
-  /** Free space on the data directory's file system. Absent if it is unknown, and from older nodes. */
+  readonly diskSpeed: ComparedDiskSpeed;
+  /** Free space on the data directory's file system. Absent if it is unknown. */
   readonly disk?: { readonly state: FreeSpaceState; readonly freeBytes: number; readonly reserveBytes: number };
-  /** The storage engine: rocksdb or classic-level. Older nodes omit it. */
+  /** The storage engine: rocksdb or classic-level. */
   readonly engine?: string;
-  /** `heapBytes` is the used heap. Older nodes omit `parts`. */
+  /** `heapBytes` is the used heap. */
   readonly memory: { readonly residentBytes: number; readonly heapBytes: number; readonly parts?: MemoryParts };
-  /** Older nodes omit it. */
-  readonly uptimeMs?: number;
-  /** Every other node of the cluster. Older nodes omit it. */
-  readonly peers?: readonly PeerStatus[];
-  /** The build progress of each secondary index over this node's shards, from 0 to 1. Older nodes omit it. */
+  readonly uptimeMs: number;
+  /** Every other node of the cluster. */
+  readonly peers: readonly PeerStatus[];
+  /** The build progress of each secondary index over this node's shards, from 0 to 1. */
   readonly indexes?: readonly {
     readonly id: number;
     readonly part: number;
     /**
      * Whether all shards on this node refuse writes that would duplicate the indexed value of another key. It is absent
-     * until the manager's first check has ended. A released client waits for it without a timeout, but not for its verdict.
+     * until the manager's first check has ended.
      */
     readonly isUnique?: boolean;
-    /** If all those shards refuse such writes: the oldest map epoch that one has its rule from. Older nodes omit it. */
+    /** If all those shards refuse such writes: the oldest map epoch that one has its rule from. */
     readonly ruleEpoch?: number;
   }[];
-  /** The snapshots that this node is sending. Absent if there are none, and from older nodes. */
+  /** The snapshots that this node is sending. Absent if there are none. */
   readonly sendingSnapshots?: readonly SentSnapshot[];
   /** See `PlacementView`. Only the manager reports it, and only if there is a problem or a warning. */
   readonly placement?: { readonly problems: readonly string[]; readonly warnings: readonly string[] };
-  /** The mirrors whose sources this node follows. Absent if there are none, and from older nodes. */
+  /** The mirrors whose sources this node follows. Absent if there are none. */
   readonly mirrors?: readonly FollowedMirror[];
-  /** Absent if the node uses no certificate or login that expires, and from older nodes. */
+  /** Absent if the node uses no certificate or login that expires. */
   readonly credentials?: Credentials;
-  /** The node's `jetstreamLeafServers` that need no login. Absent if there are none, and from older nodes. */
+  /** The node's `jetstreamLeafServers` that need no login. Absent if there are none. */
   readonly openLeafPorts?: readonly string[];
-  /** The running nodes of other clusters with the same name. Absent if there are none, and from older nodes. */
+  /** The running nodes of other clusters with the same name. Absent if there are none. */
   readonly strays?: readonly StrayNode[];
-  /** The clusters of other names on this node's public subjects. Absent if there are none, and from older nodes. */
+  /** The clusters of other names on this node's public subjects. Absent if there are none. */
   readonly subjectConflicts?: readonly SubjectConflict[];
-  /** Why the node's leaf connection cannot serve JetStream consumers. Absent if it can, and from older nodes. */
+  /** Why the node's leaf connection cannot serve JetStream consumers. Absent if it can. */
   readonly leafProblem?: string;
-  /** What the node's configuration promises, and the node does not serve. Absent if nothing, and from older nodes. */
+  /** What the node's configuration promises, and the node does not serve. Absent if nothing. */
   readonly unserved?: readonly UnservedApi[];
   /** The client adds it if the node has responded only through another nats-server: the name of that server. */
   readonly seenThrough?: string;
-  /** Absent below feature level 16, and until the node serves. */
+  /** Absent until the node serves. */
   readonly reception?: ReceptionStatus;
-  /** Absent with a single nats-server, and from older nodes. */
+  /** Absent with a single nats-server. */
   readonly nats?: NatsPathsStatus;
-  /**
-   * null: no backup is recorded. Absent: the node has no replica of the system shard, or the feature level is below 15.
-   */
+  /** null: no backup is recorded. Absent: the node has no replica of the system shard. */
   readonly lastBackup?: LastBackup | null;
   /** The usage of each bucket that has a quota. Absent if no bucket has one. */
   readonly buckets?: readonly BucketUse[];
-  /** Older nodes omit it. */
-  readonly latencies?: NodeLatencies;
+  readonly latencies: NodeLatencies;
   /** Monotonic counters since the node started, by name. */
   readonly counters: Readonly<Record<string, number>>;
 };
@@ -216,7 +211,7 @@ export type ListedLease = {
 export type ListedLeases = {
   readonly leases: readonly ListedLease[];
   readonly more: boolean;
-  /** With `more`, the position where the page ended. A node of release 0.2 returns no further pages. */
+  /** With `more`, the position where the page ended. */
   readonly last?: LeasePosition;
 };
 
@@ -252,7 +247,7 @@ export type ErrorBody = {
   readonly code: ErrorCode;
   readonly message: string;
   readonly happened: Happened;
-  /** What does not exist: a bucket, a node or a shard. Nodes up to release 0.3 say so only in the message. */
+  /** What does not exist: a bucket, a node or a shard. */
   readonly missing?: string;
 };
 
@@ -260,11 +255,8 @@ export type AdminResponse =
   | ScanSnapshotAnswer
   | { readonly status: NodeStatus }
   | { readonly done: true }
-  /**
-   * The replica's membership is committed. `level`: the feature level that its data directory must be marked for;
-   * absent: the first level.
-   */
-  | { readonly member: number; readonly level?: number }
+  /** The replica's membership is committed. `level`: the feature level that its data directory must be marked for. */
+  | { readonly member: number; readonly level: number }
   | { readonly metrics: string }
   | { readonly traffic: NodeTraffic }
   | InspectedSource

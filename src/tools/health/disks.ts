@@ -11,7 +11,7 @@ export function checkFreeSpace(node: NodeId, disk: NodeStatus['disk'], isLogFull
   return [{ type: 'diskNearlyFull', severity: 'warning', node, freeBytes: disk.freeBytes }];
 }
 
-export function checkDiskSpeed(node: NodeId, speed: NodeStatus['diskSpeed']): readonly DiskFinding[] {
+export function checkDiskSpeed(node: NodeId, speed: NodeStatus['diskSpeed'] | undefined): readonly DiskFinding[] {
   if (speed?.isStalled) return [{ type: 'diskStalled', severity: 'problem', node, speed }];
   return speed?.isSlow === true ? [{ type: 'diskSlow', severity: 'warning', node, speed }] : [];
 }

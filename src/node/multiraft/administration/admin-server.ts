@@ -190,7 +190,7 @@ export class AdminServer {
       clusterId: this.deps.localMap.clusterId,
       dataFormat: this.deps.directoryLevel.current,
     }),
-    featureLevel: ({ prepare }) => this.prepareFeatureLevel(prepare ?? firstFeatureLevel),
+    featureLevel: ({ prepare }) => this.prepareFeatureLevel(prepare ?? 0),
   };
 
   private replaceReplica(request: Extract<AdminRequest, { readonly op: 'replaceReplica' }>): AdminResponse {

@@ -49,16 +49,6 @@ test('node ls distinguishes up, silent and down, and shows when each node was la
   });
 });
 
-test('nodes that report no peers or uptime are still listed', async (t) => {
-  const older = (id: string): NodeStatus => {
-    const { uptimeMs: _uptime, ...rest } = aNode(id, [followerOnNode(1)], { startedAtMs: Date.now() - 60_000 });
-    return rest;
-  };
-  const { nodes, warnings } = await listed(clusterReporting(older('n1'), older('n2'), older('n3')));
-  t.true(nodes[0].uptimeMs >= 60_000);
-  t.deepEqual([nodes[0].heardBy, warnings], [[], []]);
-});
-
 test('damaged replicas have a column when there are any, and a full disk a warning', async (t) => {
   const damaged = followerOnNode(2, { role: 'damaged', damage: 'torn' });
   const wal = { ...first().wal, isFull: true };

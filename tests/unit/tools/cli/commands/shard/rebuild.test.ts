@@ -3,6 +3,7 @@ import test from '#ava';
 import { nodeId, RingraftError, replicaId, shardId } from '../../../../../../src/base/index.js';
 import type { NodeStatus, ShardStatus } from '../../../../../../src/protocol/wire/index.js';
 import { aClusterMap, aMapShard, withoutSystem } from '../../../../../support/builders/maps.js';
+import { aNode } from '../../../../../support/builders/statuses.js';
 import { FakeClient, kvctl } from '../../../../../support/fakes/fake-client.js';
 
 const n2 = nodeId('n2');
@@ -22,18 +23,7 @@ const shard = (fields: Partial<ShardStatus> = {}): ShardStatus => ({
   ...fields,
 });
 
-const status = (shards: readonly ShardStatus[], node = n2): NodeStatus => ({
-  nodeId: node,
-  cluster: 'test',
-  version: '0',
-  pid: 1,
-  startedAtMs: 0,
-  incarnation: 1,
-  shards,
-  wal: { segments: 1, bytesOnDisk: 0, bytesWritten: 0, records: 0, syncs: 0, isFull: false },
-  memory: { residentBytes: 1, heapBytes: 1 },
-  counters: {},
-});
+const status = (shards: readonly ShardStatus[], node = n2): NodeStatus => aNode(node, shards);
 
 const damaged = shard({ role: 'damaged', leaderNode: null, damage: 'segment 3 does not read' });
 

@@ -25,7 +25,7 @@ import {
   movableLanesOf,
   OpenLeafPortMonitor,
 } from '../protocol/transport/index.js';
-import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
+import { announcementRoot, discoverySubject, isAnnouncement } from '../protocol/wire/index.js';
 import type { DiskSpaceWaitingEngine } from '../storage/engine/index.js';
 import {
   LeaderlessStore,
@@ -39,7 +39,6 @@ import { streamNamesSubject } from './api/index.js';
 import {
   ClusterNode,
   foundingMap,
-  isCensusQuerySubject,
   isSupersededError,
   LanePlacer,
   NameClaim,
@@ -319,7 +318,7 @@ async function connectToNats({
   });
   bus?.onError((lane, error) => {
     // The components that use these subjects report a refusal themselves, with an explanation.
-    if (error.fields.subject === streamNamesSubject || isCensusQuerySubject(error.fields.subject)) return;
+    if (error.fields.subject === streamNamesSubject || error.fields.subject === discoverySubject) return;
     if (isAnnouncement(error.fields.subject, announcementRoot(config.subjectPrefix))) return;
     // A server that shuts down can cause the other errors.
     const loginAdvice =

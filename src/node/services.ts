@@ -235,8 +235,6 @@ function startApis(context: ServicesContext, watches: Watches, reception: Recept
       return leaf?.problem === undefined || !servesJetStream(config) ? {} : { leafProblem: leaf.problem };
     },
   });
-  // The client finds a new bucket even while the node's own map lags.
-  const featureLevel = (): number => Math.max(host.localMap.featureLevel, client.featureLevel);
   let jetStream: JetStreamApi | undefined;
   const beginJetStream = (): void => {
     jetStream = startJetStream(bus, client, {
@@ -248,7 +246,7 @@ function startApis(context: ServicesContext, watches: Watches, reception: Recept
       reception,
       logger,
       node: { nodeId, map: () => host.localMap.current },
-      delivery: { leaf, watches, clock, cluster, maxBytes, featureLevel },
+      delivery: { leaf, watches, clock, cluster, maxBytes },
     });
     host.counterSources.push(jetStream);
   };

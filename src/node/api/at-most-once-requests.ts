@@ -8,12 +8,11 @@
  * 1. Only the process that issued a pass accepts it, so a restart cannot make a node execute a request again.
  * 2. A pass is accepted only while the node remembers every request that it has accepted since it issued the pass.
  */
-import { type Clock, isNodeId, isRingraftError, type NodeId, pause, supports } from '../../base/index.js';
+import { type Clock, isNodeId, isRingraftError, type NodeId, pause } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import {
   atMostOnceHeader,
   type ClusterMap,
-  featureLevelOf,
   type PassOffer,
   passGraceMs,
   relaySubject,
@@ -56,9 +55,9 @@ export class AtMostOnceRequests {
   /** Returns this node's offer in a roll call, or undefined once it has withdrawn its passes. */
   createPassOffer(prefix: string, map: ClusterMap | undefined): PassOffer | undefined {
     if (!this.offersPasses) return undefined;
-    const hasPass = map !== undefined && supports(featureLevelOf(map), 'namedRequests');
-    if (hasPass && map.nodes.length > 1) this.passesInUseUntilMs = this.deps.clock.nowMs() + passGraceMs;
-    return { prefix, nodes: map?.nodes.length ?? 1, ...(hasPass && { pass: this.pass }) };
+    if (map === undefined) return { prefix, nodes: 1 };
+    if (map.nodes.length > 1) this.passesInUseUntilMs = this.deps.clock.nowMs() + passGraceMs;
+    return { prefix, nodes: map.nodes.length, pass: this.pass };
   }
 
   /** Offers no more passes, and resolves when clients have stopped using those that they have. */

@@ -33,8 +33,7 @@ export type RequestContext = {
   readonly watches: Pick<Watches, 'watch' | 'shardCount'>;
   readonly keepalives: Keepalives;
   readonly rangeReads: RangeReadAdmission;
-  /** Whether the cluster's feature level has the order of calls. */
-  readonly keepsCallOrder: () => boolean;
+  /** Why the bucket has no sessions. A session is never ignored, because its client resends writes. */
   readonly sessionRefusal: (bucket: string) => RingraftError | undefined;
   readonly cancellations: Cancellations;
   /** Undefined if the client cannot cancel the request. */

@@ -104,16 +104,14 @@ export function prepareKeyRequest(
 }
 
 async function withBucketTraits(
-  { client, keepsCallOrder, sessionRefusal }: RequestContext,
+  { client }: RequestContext,
   bucket: string,
   { payload, headers }: EncodedResponse,
 ): Promise<EncodedResponse> {
   const { ordered, merging } = await client.bucketNamed(bucket);
-  const keepsOrder = merging === undefined && keepsCallOrder();
   const traitHeaders = {
     ...(ordered && { [orderedHeader]: 'true' }),
-    ...(keepsOrder && { [keepsOrderHeader]: 'true' }),
-    ...(keepsOrder && !sessionRefusal(bucket) && { [sessionsHeader]: 'true' }),
+    ...(merging === undefined && { [keepsOrderHeader]: 'true', [sessionsHeader]: 'true' }),
     ...(supports(client.featureLevel, 'keptLifetimes') && { [keepsLifetimesHeader]: 'true' }),
   };
   return { payload, headers: { ...headers, ...traitHeaders } };

@@ -98,7 +98,7 @@ async function readValueOrMarker(
   const version = await visibleVersion(context, bucket, request);
   if (version === undefined) return undefined;
   const marker = markerNames[version.mark ?? Mark.Plain];
-  const hasWriteTimes = context.keepsCallOrder() && !bucket.indexes?.some(({ unique }) => unique !== undefined);
+  const hasWriteTimes = !bucket.indexes?.some(({ unique }) => unique !== undefined);
   const headers = {
     [responseHeaders.revision]: String(version.revision),
     [markerHeaders.op]: changeNames[version.kind],

@@ -21,7 +21,6 @@ import {
   type Logger,
   type NodeId,
   RingraftError,
-  supports,
   systemClock,
 } from '../../base/index.js';
 import type { NodeClient } from '../../client/routing/index.js';
@@ -30,7 +29,7 @@ import {
   atMostOnceHeader,
   type ClusterMap,
   clusterHeader,
-  featureLevelOf,
+  leaderlessSessionError,
   nodeHeader,
   type OperationResult,
   overloadedHeader,
@@ -67,7 +66,6 @@ import {
   statedTimeoutOf,
   wireFormOf,
 } from './requests/request.js';
-import { sessionRefusal } from './requests/session.js';
 import { Responder } from './responder.js';
 import { type EncodedResponse, errorResponse, errorText, responseOverheadBytes } from './responses/response.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
@@ -154,9 +152,8 @@ class KvService implements Service {
   private readonly leaderlessSubjects: LeaderlessSubjects;
   private readonly currentMap: ServiceOptions['map'];
   private readonly atMostOnce: AtMostOnceRequests;
-  private readonly keepsCallOrder: () => boolean;
   private readonly sessionRefusal = (bucket: string) =>
-    sessionRefusal(this.currentMap?.(), bucket, this.leaderlessSubjects.buckets.has(bucket));
+    this.leaderlessSubjects.buckets.has(bucket) ? leaderlessSessionError(bucket) : undefined;
   private readonly subscriptions: BusSubscription[] = [];
   private readonly newWriterId = writerIdGenerator(() => this.bus.newInbox());
   /** Includes the requests that wait for admission. */
@@ -198,7 +195,6 @@ class KvService implements Service {
     this.longPollDeps = { bus, nodeId, responder, cancellations, onSettled, longPolls: watchAdmission.longPolls };
     this.currentMap = options.map;
     this.leaderlessSubjects = new LeaderlessSubjects(options.map);
-    this.keepsCallOrder = () => options.map !== undefined && supports(featureLevelOf(options.map()), 'callOrder');
     this.watches = options.watches;
     this.keepalives = new Keepalives(bus, this.clock, nodeId, (subject) => this.responder.isReplyAllowed(subject));
     const { rangeReadAdmission, leaderlessSubjects } = this;
@@ -333,7 +329,6 @@ class KvService implements Service {
       watches: this.watches,
       keepalives: this.keepalives,
       rangeReads: this.rangeReadAdmission,
-      keepsCallOrder: this.keepsCallOrder,
       sessionRefusal: this.sessionRefusal,
       cancellations: this.cancellations,
       cancelKey,

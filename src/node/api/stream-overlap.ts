@@ -24,7 +24,7 @@ export function warnIfStreamsOverlap(
   for (const subject of subjects) {
     const warn = ({ payload, noResponders }: BusMessage): void => {
       for (const stream of noResponders ? [] : parseStreamNames(payload)) {
-        // The start of this text must stay: released manuals tell operators to look for it.
+        // The start of this text must stay: the manual tells operators to look for it.
         const problem = `the JetStream stream ${stream} answers requests to ${subject} instead of the store`;
         logger.warn({ stream, subject }, `${problem}: remove these subjects from the stream`);
       }

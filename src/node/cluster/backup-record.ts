@@ -3,8 +3,8 @@
  * it creates no new epoch. Every node with a replica of the system shard reports its local value, even without a
  * quorum.
  */
-import { levelFor, messageOf, RingraftError, type Runtime, supports } from '../../base/index.js';
-import { type FinishedBackup, featureLevelOf, type LastBackup, type NodeStatus } from '../../protocol/wire/index.js';
+import { messageOf, type Runtime } from '../../base/index.js';
+import type { FinishedBackup, LastBackup, NodeStatus } from '../../protocol/wire/index.js';
 import type { Host } from '../multiraft/index.js';
 
 const recordKey = 'backup';
@@ -12,7 +12,7 @@ const recordKey = 'backup';
 type StoredBackup = Omit<LastBackup, 'ageMs'>;
 
 export type BackupRecordDeps = Pick<Runtime, 'clock' | 'logger'> & {
-  readonly host: Pick<Host, 'systemShard' | 'localMap'>;
+  readonly host: Pick<Host, 'systemShard'>;
 };
 
 export class BackupRecord {
@@ -36,14 +36,10 @@ export class BackupRecord {
     };
   }
 
-  private get isSupported(): boolean {
-    return supports(featureLevelOf(this.deps.host.localMap.current), 'lastBackup');
-  }
-
   /** Reads the local replica if it has applied entries since the last read. Never rejects. */
   async refresh(): Promise<void> {
     const { appliedIndex } = this.deps.host.systemShard;
-    if (this.isRefreshing || appliedIndex === this.lastReadIndex || !this.isSupported) return;
+    if (this.isRefreshing || appliedIndex === this.lastReadIndex) return;
     this.isRefreshing = true;
     this.lastReadIndex = appliedIndex;
     try {
@@ -61,12 +57,6 @@ export class BackupRecord {
   /** Called by the manager of `term`. A backup that is older than the recorded one changes nothing. */
   async record({ kind, location, ageMs }: FinishedBackup, term: number): Promise<void> {
     const { clock, host } = this.deps;
-    if (!this.isSupported) {
-      throw new RingraftError(
-        'CONFIG',
-        `recording a backup requires feature level ${levelFor('lastBackup')}: finish upgrading the nodes`,
-      );
-    }
     const newBackup: StoredBackup = { kind, location, takenAtMs: Math.max(1, clock.wallMs() - ageMs) };
     await this.runSerially(async () => {
       await host.systemShard.confirmLeadership(term);

@@ -81,10 +81,7 @@ export class ClusterNode {
     const { clock, logger, directoryLevel, onFatal } = deps;
     const { cluster, nodeId } = options;
     this.mapSubscriber = new MapSubscriber({ bus, clock, logger, host, cluster, onFatal, inbox: deps.bus.newInbox() });
-    this.strayWatch = new StrayWatch(
-      { ...deps, map: () => host.localMap.current, isManager: () => host.systemShard.leaderTerm > 0 },
-      options,
-    );
+    this.strayWatch = new StrayWatch({ ...deps, map: () => host.localMap.current }, options);
     const nodeWatch = createNodeWatch(failureDetector, clock);
     this.manager = new ManagerServer({
       bus,

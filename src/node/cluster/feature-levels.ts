@@ -14,6 +14,7 @@
  */
 import {
   firstFeatureLevel,
+  isServedLevel,
   levelFor,
   lowest,
   lowestServedLevel,
@@ -32,6 +33,7 @@ import {
   type NodeLevel,
   type NodeResponse,
 } from '../../protocol/wire/index.js';
+import { resumeChecksOfMapWithoutChecks } from './commands/index-commands.js';
 import type { ChangeDraft } from './map/map-keeper.js';
 
 /** The polling interval while the level can still rise. */
@@ -136,7 +138,10 @@ export class FeatureLevelUpgrader {
     const { level, nodes } = this.confirmedRaise ?? { level: firstFeatureLevel, nodes: new Set() };
     if (level <= featureLevelOf(map)) return undefined;
     if (level > maxLevelOf(map) || !map.nodes.every(({ id }) => nodes.has(id))) return undefined;
-    return { kind: 'levelRaised', summary: `feature level ${level}: every node supports it`, level };
+    const beginsToServe = !isServedLevel(featureLevelOf(map)) && isServedLevel(level);
+    const buckets = beginsToServe ? resumeChecksOfMapWithoutChecks(map) : [];
+    const summary = `feature level ${level}: every node supports it`;
+    return { kind: 'levelRaised', summary, level, ...(buckets.length > 0 && { buckets }) };
   }
 
   view(map: ClusterMap): LevelView {

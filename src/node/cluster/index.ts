@@ -6,6 +6,5 @@ export * from './cluster-node.js';
 export { LanePlacer } from './lanes/lane-placer.js';
 export { decodeSavedMap } from './map/map-subscriber.js';
 export { NameClaim } from './node-names/name-claim.js';
-export { isCensusQuerySubject } from './strays/subject-census.js';
 export { SubjectGate, type SubjectGateDeps } from './strays/subject-gate.js';
 export * from './swim/index.js';

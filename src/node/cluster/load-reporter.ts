@@ -1,14 +1,11 @@
 /**
  * Reports this node's load to the manager. It has no timer of its own.
  *
- * Invariants:
- * 1. An idle node sends only shard sizes and its machine: once a minute, and after the map has changed.
- * 2. Nothing is sent below the feature level at which every manager understands the report.
+ * Invariant: an idle node sends only shard sizes and its machine: once a minute, and after the map has changed.
  */
-import { type Clock, type ShardId, supports } from '../../base/index.js';
+import type { Clock, ShardId } from '../../base/index.js';
 import {
   type ClusterMap,
-  featureLevelOf,
   type LoadReport,
   type MapShard,
   minReportedOpsPerSecond,
@@ -66,7 +63,6 @@ export class LoadReporter {
     if (this.stopped || nowMs - this.periodStartMs < reportIntervalMs - timerToleranceMs) return;
     const report = this.buildReport(nowMs);
     const map = this.deps.map();
-    if (!supports(featureLevelOf(map), 'loadReports')) return;
     const isIdle = !isBusy(report);
     // A node that leads nothing has no sizes, but the manager must know whether it could relieve the leading node.
     const isMachineDue =
@@ -94,11 +90,10 @@ export class LoadReporter {
   private buildReport(nowMs: number): LoadReport {
     const { processorMs = 0, eventLoopMs = 0, machine } = this.deps.processStats();
     const lagMs = Math.round(this.deps.takeLagMs());
-    const hasMachine = machine !== undefined && supports(featureLevelOf(this.deps.map()), 'packedLeaders');
     const report = {
       periodMs: Math.round(nowMs - this.periodStartMs),
       processorMs: Math.round(processorMs - this.processorMs),
-      ...(hasMachine && { eventLoopMs: Math.max(0, Math.round(eventLoopMs - this.eventLoopMs)), lagMs, machine }),
+      ...(machine && { eventLoopMs: Math.max(0, Math.round(eventLoopMs - this.eventLoopMs)), lagMs, machine }),
       ...this.deps.takeWorkload(),
       sizes: this.sizes,
     };

@@ -60,7 +60,7 @@ import type { FindHandedOff } from './placement/handoffs.js';
 import { isReachable } from './placement/move-targets.js';
 import { placementView } from './placement/placement-view.js';
 import { holdsNoReplicas, isFormerReplica } from './placement/planning.js';
-import { checkNoMirror, splitShard } from './placement/splits.js';
+import { splitShard } from './placement/splits.js';
 import { UniqueReconciler, type UniqueReconcilerDeps } from './unique-reconciler.js';
 import { clusterView } from './views.js';
 
@@ -425,24 +425,14 @@ export class ManagerServer {
       await this.deps.host.systemShard.confirmLeadership(this.term);
       return { uniqueCheck: uniqueReconciler.stateOf(id) };
     },
-    setUnique: (request, context) => this.setUnique(context, request),
+    setUnique: (request, context) =>
+      this.changeBucket(context, request.name, (map) => indexCommands.removeUniqueConstraint(map, request)),
     dropIndex: (request, context) =>
       this.changeBucket(context, request.name, (map) => indexCommands.dropIndex(map, request)),
   };
 
   private wallMs(): number {
     return Math.floor(this.deps.clock.wallMs());
-  }
-
-  /** The response to `kept` waits for the manager's own check. */
-  private async setUnique(context: RequestContext, request: RequestOf<'setUnique'>): Promise<ManagerAnswer> {
-    const response = await this.changeBucket(context, request.name, (map) =>
-      indexCommands.setUnique(map, request, (id) => context.uniqueReconciler.mayGetLateVerdict(id)),
-    );
-    const index =
-      'bucket' in response ? response.bucket.indexes?.find(({ name }) => name === request.index) : undefined;
-    if (request.unique !== 'kept' || index?.check === undefined) return response;
-    return { done: true, ...(await context.uniqueReconciler.untilKept(index)) };
   }
 
   private async decommission(manager: Manager, request: RequestOf<'decommission'>): Promise<ManagerAnswer> {
@@ -479,10 +469,7 @@ export class ManagerServer {
   }
 
   private async changeSettings(manager: Manager, request: RequestOf<'settings'>): Promise<ManagerAnswer> {
-    const response = await this.changeMap(manager, (map) => {
-      if ((request.set.minShards ?? 0) > map.shards.length) checkNoMirror(map);
-      return adminCommands.changeSettings(map, request.set);
-    });
+    const response = await this.changeMap(manager, (map) => adminCommands.changeSettings(map, request.set));
     // The setting `level` caps the feature level, and that cap may just have been lifted.
     if (request.set.level !== undefined) this.featureLevels?.startRound();
     return response;

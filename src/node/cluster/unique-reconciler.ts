@@ -6,24 +6,9 @@
  * 1. A verdict changes the map only while its own check is due. Any withdrawal of the constraint ends that check.
  * 2. The keys of duplicates stay out of the map. A client that misses them declares the index again.
  */
-import {
-  Backoff,
-  isRingraftError,
-  pause,
-  pauseUnlessAborted,
-  RingraftError,
-  type Runtime,
-  supports,
-} from '../../base/index.js';
+import { Backoff, isRingraftError, pauseUnlessAborted, type Runtime } from '../../base/index.js';
 import { abridgeDuplicates, type IndexClient, isAllUnique, UniqueCheck } from '../../client/admin/index.js';
-import {
-  type BucketIndex,
-  type DuplicateIndexValues,
-  featureLevelOf,
-  findIndexById,
-  type MapBucket,
-  type UniqueCheckState,
-} from '../../protocol/wire/index.js';
+import { type DuplicateIndexValues, findIndexById, type UniqueCheckState } from '../../protocol/wire/index.js';
 import { type CheckId, draftCheckStep } from './commands/index-commands.js';
 import type { MapKeeper } from './map/map-keeper.js';
 
@@ -34,11 +19,6 @@ const backoff = new Backoff(10, 250);
 const failureRetentionMs = 60_000;
 /** Bounds the memory of one failure, and the response that has it. */
 const maxFailureBytes = 1024 * 1024;
-/** The longest wait of one `setUnique` request. Its client repeats the request meanwhile. */
-const maxVerdictWaitMs = 10_000;
-const verdictPollIntervalMs = 50;
-/** A client looks whether the index is confirmed before it reports duplicates, so its report is late by one request at most. */
-const maxVerdictDelayMs = 60_000;
 
 export type UniqueReconcilerDeps = Pick<Runtime, 'clock'> & {
   readonly connectClient: () => Promise<IndexClient>;
@@ -59,8 +39,6 @@ export class UniqueReconciler {
   /** By index id, like the failures. */
   private readonly runningChecks = new Map<number, RunningCheck>();
   private readonly failures = new Map<number, Failure & { readonly atMs: number }>();
-  /** Until when the verdict of a client that checked an index itself may arrive. Undefined before the first map. */
-  private clientVerdictsUntilMs: ReadonlyMap<number, number> | undefined;
   private isStopped = false;
 
   constructor(
@@ -70,7 +48,6 @@ export class UniqueReconciler {
 
   /** Ends the checks that are no longer due, and starts those that are. Called after each change of the map. */
   reconcile(): void {
-    this.noteClientChecks();
     const dueEpochs = new Map<number, number>();
     for (const { indexes = [], isRemoved } of this.isStopped ? [] : this.mapKeeper.current.buckets)
       for (const { id, check } of indexes) if (check !== undefined && !isRemoved) dueEpochs.set(id, check.epoch);
@@ -84,24 +61,6 @@ export class UniqueReconciler {
         this.start({ indexId, epoch });
     for (const [indexId, { atMs }] of this.failures)
       if (this.deps.clock.nowMs() - atMs > failureRetentionMs) this.failures.delete(indexId);
-  }
-
-  /** A new manager does not know which clients were checking. */
-  private noteClientChecks(): void {
-    const map = this.mapKeeper.current;
-    const latestMs = this.deps.clock.nowMs() + maxVerdictDelayMs;
-    const hasOwnChecks = supports(featureLevelOf(map), 'uniqueChecks');
-    const untilMs = new Map<number, number>();
-    for (const { id, unique, hasClientCheck = !hasOwnChecks } of map.buckets.flatMap(({ indexes = [] }) => indexes)) {
-      const mayBeChecked = this.clientVerdictsUntilMs === undefined || (unique === 'checking' && hasClientCheck);
-      const openUntilMs = mayBeChecked ? Number.POSITIVE_INFINITY : (this.clientVerdictsUntilMs?.get(id) ?? 0);
-      untilMs.set(id, unique === 'kept' ? Math.min(openUntilMs, latestMs) : openUntilMs);
-    }
-    this.clientVerdictsUntilMs = untilMs;
-  }
-
-  mayGetLateVerdict(indexId: number): boolean {
-    return this.deps.clock.nowMs() < (this.clientVerdictsUntilMs?.get(indexId) ?? 0);
   }
 
   stop(): void {
@@ -122,27 +81,6 @@ export class UniqueReconciler {
       ...(found.index.check && { progress: this.runningChecks.get(indexId)?.check.progress ?? queued }),
       ...(failure && { failure: { checkEpoch: failure.checkEpoch, duplicates: failure.duplicates } }),
     };
-  }
-
-  /**
-   * Waits for the end of the index's check, and rejects unless the index is then unique. The error is not NOT_UNIQUE,
-   * because released clients expect fields in that one, which a response cannot have.
-   */
-  async untilKept({ id, name, check }: BucketIndex): Promise<{ readonly epoch: number; readonly bucket: MapBucket }> {
-    const { clock } = this.deps;
-    const deadlineMs = clock.nowMs() + maxVerdictWaitMs;
-    while (!this.isStopped && clock.nowMs() < deadlineMs) {
-      const { epoch, buckets } = this.mapKeeper.current;
-      const found = findIndexById(buckets, id);
-      if (found?.index.unique === 'kept') return { epoch, bucket: found.bucket };
-      if (found?.index.check?.epoch !== check?.epoch)
-        throw new RingraftError(
-          'CONFLICT',
-          `index ${name} has got duplicates or has been changed since this client checked it. Create it again as unique`,
-        );
-      await pause(clock, verdictPollIntervalMs);
-    }
-    throw new RingraftError('TIMEOUT', `the manager is still checking index ${name}`, { happened: 'unknown' });
   }
 
   private start(id: CheckId): void {

@@ -1,12 +1,11 @@
 /** Builds the cluster status view that the manager shows to operators. */
 
-import { type NodeId, supports } from '../../base/index.js';
+import type { NodeId } from '../../base/index.js';
 import { pluralize } from '../../base/text/index.js';
 import {
   allShards,
   type ClusterMap,
   type ClusterView,
-  featureLevelOf,
   isDrainingOrDrained,
   isMoving,
   type MapShard,
@@ -118,7 +117,7 @@ export function clusterView(manager: Manager, node: NodeId, nodeWatch: NodeWatch
     problems: [...problemsOf(map, nodes), ...placement.problems],
     placement,
     settings: map.settings,
-    ...(supports(featureLevelOf(map), 'loadReports') ? { load: manager.loads.view } : {}),
+    load: manager.loads.view,
     replication: map.replication,
   };
 }

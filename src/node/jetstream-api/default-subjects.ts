@@ -75,7 +75,7 @@ export class DefaultSubjects {
     this.subscriptions = [jetStreamApiPrefix(undefined), flowControlPrefix(undefined)].map((subjectPrefix) =>
       reception.subscribe('every-node', `${subjectPrefix}>`, queue, (message) => this.receive(message)),
     );
-    // This text must stay: released manuals tell operators to look for it.
+    // This text must stay: the manual tells operators to look for it.
     logger.info({}, 'JetStream clients are served without a domain');
   }
 

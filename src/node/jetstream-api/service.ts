@@ -58,7 +58,7 @@ export type JetStreamOptions = {
   readonly reception?: Reception;
   /** Without it, the service takes part in no election, and always receives writes. */
   readonly node?: Pick<ReceiverElectionDeps, 'nodeId' | 'map'>;
-  readonly delivery: Pick<ConsumerRegistryDeps, 'leaf' | 'watches' | 'clock' | 'cluster' | 'featureLevel' | 'maxBytes'>;
+  readonly delivery: Pick<ConsumerRegistryDeps, 'leaf' | 'watches' | 'clock' | 'cluster' | 'maxBytes'>;
 };
 
 export type JetStreamApi = {

@@ -1,7 +1,7 @@
 /**
  * Creates, updates and deletes buckets for JetStream clients.
  *
- * Invariant: without `managesBuckets` nothing changes, because the logins of release 0.2 permit these subjects to every
+ * Invariant: without `managesBuckets` nothing changes, because stored logins may permit these subjects to every
  * application of a bucket. A request for the settings that the bucket has still succeeds, since many programs create their
  * bucket at every start.
  */
@@ -120,7 +120,7 @@ function planStream(
   const existingBucket = findLiveBucket(map.buckets, name);
   if (existingBucket?.merging !== undefined) return leaderlessRefusal(operation, existingBucket);
   const isUpdate = operation === 'STREAM.UPDATE' && deps.managesBuckets;
-  // Programs for release 0.2 open an administrator's bucket with labels and replicas that it lacks. The response has the real ones.
+  // A program may open an administrator's bucket with labels and replicas that it lacks. The response has the real ones.
   const isSharded = existingBucket !== undefined && existingBucket.ordered !== true;
   const isUnlabelled =
     isSharded && existingBucket.description === undefined && visibleMetadata(existingBucket.metadata) === undefined;

@@ -1,14 +1,12 @@
 /** Compares the configuration of a requested stream with a bucket, and translates it into bucket settings. Pure. */
 
 import { isDeepStrictEqual } from 'node:util';
-import { supports } from '../../base/index.js';
 import {
   bucketSettingList,
   type ClusterMap,
   echoedSettingsOf,
   echoMetadataKey,
   encodeEchoedSettings,
-  featureLevelOf,
   findMisspeltField,
   findMistypedField,
   hasDeclaredSettings,
@@ -167,18 +165,14 @@ export function settingsFor(
     const origin = existingBucket?.metadata?.[originMetadataKey];
     const metadata = {
       ...requested.metadata,
-      [echoMetadataKey]: encodeEchoedSettings(config, supports(featureLevelOf(map), 'declaredBuckets')),
+      [echoMetadataKey]: encodeEchoedSettings(config, true),
       ...(origin && { [originMetadataKey]: origin }),
     };
     return { description: '', markerTtlMs: 0, ...requested, metadata, ordered: true };
   }
-  // An update replaces the labels. A manager of release 0.2 refuses these fields, so they are sent only if needed.
   const { markerTtlMs: _, ...shardedSettings } = requested;
-  const settings = {
-    ...(existingBucket.description && { description: '' }),
-    ...(existingBucket.metadata && { metadata: {} }),
-    ...shardedSettings,
-  };
+  // An update replaces the labels.
+  const settings = { description: '', metadata: {}, ...shardedSettings };
   const echoedConfig = storedEchoedSettings(existingBucket);
   if (echoedConfig === undefined) return settings;
   // `ringraft/kv` has created the bucket. These are the settings without effect that it can choose.

@@ -1,10 +1,7 @@
-/** Describes buckets as streams: their configuration, and their state. */
-import { supports } from '../../base/index.js';
 import { hasBucket, latestMap } from '../../client/admin/index.js';
 import {
   type ClusterMap,
   defaultDuplicateWindow,
-  featureLevelOf,
   type MapBucket,
   storedEchoedSettings,
   visibleMetadata,
@@ -139,8 +136,7 @@ export async function handleStreamInfo(
     if (request.subjects_filter && keys)
       return badRequest('subjects_filter is not supported: list the keys with a consumer');
     if (request.deleted_details && gaps) return badRequest('deleted_details is not supported');
-    // A manager of release 0.3 does not check the origin of a bucket, so only this field stops that release's `kvctl move-in`.
-    return supports(featureLevelOf(map), 'declaredBuckets') ? info : { ...info, served_by: 'ringraft' };
+    return info;
   });
 }
 

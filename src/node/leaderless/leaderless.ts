@@ -20,7 +20,6 @@ import {
 } from '../../protocol/wire/index.js';
 import { isUnreadable, type LeaderlessStore } from '../../storage/state-machine/index.js';
 import type { Wal } from '../../storage/wal/index.js';
-import { SplitScans } from '../legacy/leaderless/split-scans.js';
 import { CausalStability } from './anti-entropy/causal-stability.js';
 import { ClockExchange } from './anti-entropy/clock-exchange.js';
 import { HandoffBacklog } from './anti-entropy/handoff-backlog.js';
@@ -35,7 +34,7 @@ import type { LeaderlessContext } from './context.js';
 import { type CoordinatedRequest, keyOf, refusalResult } from './coordinator/coordinated-request.js';
 import { LargeObjectAdmission, type LargeObjectAdmissionDeps } from './coordinator/large-objects.js';
 import { ReadCoordinator } from './coordinator/reads.js';
-import type { ScanPageCallback, ScanPageLimits } from './coordinator/scans.js';
+import { type ScanPageCallback, type ScanPageLimits, scanReplicas } from './coordinator/scans.js';
 import { UpdateReceiver } from './coordinator/update-receiver.js';
 import { WriteCoordinator } from './coordinator/writes.js';
 import { decodeObject } from './crdt/crdt-object.js';
@@ -43,7 +42,7 @@ import { groupEditsByField } from './crdt/edits.js';
 import { ClockPoll } from './nodes/clock-poll.js';
 import type { ClusterTime } from './nodes/cluster-time.js';
 import { HybridClock } from './nodes/hybrid-clock.js';
-import { LeaderlessPeers } from './nodes/peers.js';
+import { LeaderlessPeers, PeerRequest } from './nodes/peers.js';
 import { PlacementFence } from './nodes/placement-fence.js';
 import { PreferenceList } from './nodes/preference-list.js';
 import { Journal } from './replicas/journal.js';
@@ -123,7 +122,6 @@ function buildContext(
     startsComplete: (shardId, firstEpoch) => preferenceList.startsComplete(shardId, firstEpoch),
     isReplica: (shardId) => preferenceList.isReplica(shardId),
     shared: () => preferenceList.shared,
-    supportsHeads: () => preferenceList.supports('objectHeads'),
   });
   const peers: LeaderlessPeers = new LeaderlessPeers({
     bus,
@@ -131,7 +129,6 @@ function buildContext(
     layout,
     fence,
     ...options,
-    sendsParts: () => preferenceList.supports('largeValues'),
   });
   return {
     clock,
@@ -187,7 +184,7 @@ export class LeaderlessService {
   private readonly layout: LeaderlessLayout;
   private readonly replicaSplitter: ReplicaSplitter;
   private readonly fence: PlacementFence;
-  private readonly scans: SplitScans;
+  private readonly context: LeaderlessContext;
   readonly clockPoll: ClockPoll;
   readonly localReplicas: ReplicaSet;
   readonly scrubScheduler: ScrubScheduler;
@@ -239,7 +236,9 @@ export class LeaderlessService {
     this.fence = fence;
     this.handoffSurvey = handoffSurvey;
     this.replicaSplitter = replicaSplitter;
-    this.scans = new SplitScans(context);
+    // Silence would make the sender count this node as unreachable.
+    peers.registerHandler(PeerRequest.Scan, (_from, _request, _respond, { refuse }) => refuse());
+    this.context = context;
     this.preferenceList = preferenceList;
     this.peers = peers;
     this.clockPoll = clockPoll;
@@ -351,7 +350,7 @@ export class LeaderlessService {
   }
 
   scan(request: ScanRequest, bucket: LeaderlessBucket, pageLimits: ScanPageLimits, respond: ScanPageCallback): void {
-    this.scans.scan(request, bucket, pageLimits, respond);
+    scanReplicas(this.context, request, bucket, pageLimits, respond);
   }
 
   /** Whether the node is currently considered unreachable. */

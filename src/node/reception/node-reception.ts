@@ -9,12 +9,11 @@
  * 3. A stopping node keeps its subscriptions until no live node relies on it, for at most `maxHandOverMs`.
  * 4. The subscriptions of the leaf link and the client lane overlap by a tick, in which other servers learn of the new ones.
  */
-import { type Clock, type NodeId, type ShardId, supports, type Timer } from '../../base/index.js';
+import type { Clock, NodeId, ShardId, Timer } from '../../base/index.js';
 import type { BusRuntime, LeafPort } from '../../protocol/transport/index.js';
 import {
   allowsOneReceiver,
   type ClusterMap,
-  featureLevelOf,
   leadingNodeOf,
   maxAnyNodeBuckets,
   type NodeStatus,
@@ -191,7 +190,6 @@ export class NodeReception implements Reception {
    * its own pause, which does not count.
    */
   hasWithdrawn(id: NodeId): boolean {
-    if (!supports(featureLevelOf(this.deps.map()), 'cutOffLeaders')) return false;
     if (id === this.deps.nodeId) return this.hasBetterCover;
     // The presence of the node at the other end of the broken path cannot arrive.
     if (this.cutOffFrom.nodes.includes(id)) return true;
@@ -214,7 +212,6 @@ export class NodeReception implements Reception {
   }
 
   get status(): Pick<NodeStatus, 'reception'> {
-    if (!this.supportsReceivers) return {};
     const { role, weight } = this.ownPresence;
     const isRefused = role === 'standby' && this.subscriptions.isLeafRefused;
     const hasLeftQueueGroups = (role === 'standby' && !isRefused) || role === 'withdrawn';
@@ -233,10 +230,6 @@ export class NodeReception implements Reception {
     };
   }
 
-  private get supportsReceivers(): boolean {
-    return supports(featureLevelOf(this.deps.map()), 'receivers');
-  }
-
   private newConnectionId(): string {
     return this.deps.bus.newInbox().split('.').at(-1) as string;
   }
@@ -244,7 +237,7 @@ export class NodeReception implements Reception {
   /** The former server may keep the node's subscriptions, so the weights do not wait for the next tick. */
   private onConnect(): void {
     this.subscribedAtMs = this.deps.clock.nowMs();
-    if (this.supportsReceivers) this.updateWeights();
+    this.updateWeights();
     this.reconcile();
     if (this.tickTimer !== undefined) this.subscriptions.stepTowardsWeight(this.ownPresence.weight);
   }
@@ -279,7 +272,6 @@ export class NodeReception implements Reception {
     const { bus, clock, timers: ticks = clock, nodeId } = this.deps;
     this.tickTimer = ticks.after(tickIntervalMs, () => this.tick());
     this.refusals = refusedSubscriptionsOf(bus, this.isOverSubscriptionLimit);
-    if (!this.supportsReceivers) return;
     this.tickCount++;
     const map = this.deps.map();
     if (map !== this.map) {

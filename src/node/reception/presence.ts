@@ -28,11 +28,11 @@ export type ConnectionPresence = {
   readonly subjects: number;
   /** The connection to which the node leaves requests, or is about to. */
   readonly reliesOn?: string | undefined;
-  /** The nodes of the map that the node does not reach on all lanes. Absent while its probes wait in a backlog, and from release 0.4. */
+  /** The nodes of the map that the node does not reach on all lanes. Absent while its probes wait in a backlog. */
   readonly unreached?: NodeSet | undefined;
   /** Whether another node has reached more nodes for a while. */
   readonly isOutreached?: true | undefined;
-  /** Whether NATS refuses the node subscriptions to public subjects. Absent before release 0.6. */
+  /** Whether NATS refuses the node subscriptions to public subjects. Absent until the node has subscribed. */
   readonly isRefused?: boolean;
 };
 

@@ -60,8 +60,7 @@ export class IdentityCheck {
       if (shards > map.shards.length) verdict = 'unknown';
       else if (shards < foundingShards(map).length) verdict = 'diverged';
     }
-    // If neither the token nor the map has an identity, the watch is reset without a reason, as in release 0.2.
-    return verdict === 'unknown' && identity === undefined && map.lineage === undefined ? 'own' : verdict;
+    return verdict;
   }
 
   /**

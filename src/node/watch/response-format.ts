@@ -40,7 +40,7 @@ export type EventSink<Message = unknown> = {
 /** A response format. Waiting requests with the same selection and the same `PageFormat` object share one message. */
 export type PageFormat<Message = unknown> = {
   newSink(): EventSink<Message>;
-  /** Whether tokens identify their history. They do from feature level 15 on. */
+  /** Whether tokens identify their history. */
   readonly hasLineage?: boolean;
   /**
    * The longest token that the watcher can send back. A token that would be longer omits the failover numbers of the

@@ -11,8 +11,8 @@
  *
  * A count is a varint: seven bits per byte, the lowest first. The text form is base64url without padding.
  *
- * Release 0.2 knows neither identity nor numbers, and it ignores and drops the flag `isAheadUnsent`. The token of a
- * leaderless bucket has the same identity, followed by its own format.
+ * A token without a lineage has neither identity nor numbers. The token of a leaderless bucket has the same identity,
+ * followed by its own format.
  */
 import { crc32 } from 'node:zlib';
 import { highest, RingraftError } from '../../base/index.js';

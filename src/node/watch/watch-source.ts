@@ -70,7 +70,7 @@ export type PageInProgress = { readonly events: EventSink; readonly readAdmissio
 /** A watch request while its response is being built. */
 export type ActiveWatchQuery = Omit<CheckedWatchQuery, 'pageFormat'> &
   PageInProgress & {
-    /** The identity for the response's token. Without one, the token has the format of release 0.2. */
+    /** The identity for the response's token. Without one, the token has no lineage. */
     readonly identity?: TokenIdentity | undefined;
   };
 

@@ -14,7 +14,6 @@ type WatchedLayout = {
 
 /** A live view of the cluster map. */
 export type WatchedMap = LeaderLocations & {
-  readonly level: number;
   /** If absent, resume tokens do not identify their cluster, bucket and history. */
   readonly current?: ClusterMap;
   /** A snapshot of the current shards. A later split does not change the returned object. */

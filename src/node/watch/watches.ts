@@ -3,7 +3,7 @@
  * it to the source for its kind of bucket.
  */
 
-import { levelFor, type NodeId, RingraftError, supports } from '../../base/index.js';
+import { type NodeId, RingraftError } from '../../base/index.js';
 import type { MapBucket, ResetReason } from '../../protocol/wire/index.js';
 import { isLeaderless } from '../leaderless/index.js';
 import { ChangeRequests, type ChangeRequestsDeps } from './change-requests.js';
@@ -132,13 +132,8 @@ export class Watches {
     );
   }
 
-  /** Throws BUSY below the feature level that it needs. */
   listRetainedRemovals({ id }: MapBucket, selection: KeySelection): RetainedRemovals {
     const { map } = this.deps;
-    if (!supports(map.level, 'retainedRemovals')) {
-      const requirement = `resuming a watch requires feature level ${levelFor('retainedRemovals')}`;
-      throw new RingraftError('BUSY', `${requirement}; upgrade all nodes`);
-    }
     return new RetainedRemovals({ changeRequests: this.changeRequests, leaders: this.leaders, map }, id, selection);
   }
 
@@ -173,16 +168,9 @@ export class Watches {
     if (map.isRemoved(bucket)) throw bucketRemovedError(map, bucket.id, bucket.name);
   }
 
-  private checkRequest({ bucket, selection, isForSite }: WatchQuery): void {
+  private checkRequest({ bucket, isForSite }: WatchQuery): void {
     const { map } = this.deps;
     this.checkBucketWatchable(bucket);
-    if (!supports(map.level, 'watches')) {
-      throw new RingraftError('BUSY', `watches require feature level ${levelFor('watches')}; upgrade all nodes`);
-    }
-    if (selection.filter !== undefined && !supports(map.level, 'wildcardFilters')) {
-      const requirement = `a filter requires feature level ${levelFor('wildcardFilters')}`;
-      throw new RingraftError('BAD_REQUEST', `${requirement}; upgrade all nodes`);
-    }
     if (isForSite === true) checkBidirectionalMirror(bucket, map.isMirror(bucket));
   }
 

@@ -60,7 +60,6 @@ export const totalHelp: Readonly<Record<string, string>> = {
   copyBytesReceived: 'Bytes of leaderless updates received by anti-entropy',
   copyBytesSent: 'Bytes of requests and responses sent to other nodes for leaderless buckets',
   copyMessages: 'Requests sent to other nodes for leaderless buckets',
-  copyMessagesTooLarge: 'Messages for leaderless buckets that were too large to send',
   copyMessagesUnanswered: 'Requests to other nodes for leaderless buckets that failed or got no response',
   damagedReplicasRebuilt: 'Replicas on this node that were rebuilt because their data were damaged or lost',
   damageFound: 'Times that damaged data were found in a replica on this node',

@@ -6,6 +6,7 @@ import { QuorumRound } from '../../../src/node/leaderless/coordinator/quorum-rou
 import { WriteCoordinator } from '../../../src/node/leaderless/coordinator/writes.js';
 import type { CrdtObject } from '../../../src/node/leaderless/crdt/crdt-object.js';
 import { EntryKind } from '../../../src/node/leaderless/crdt/entry.js';
+import { bytesOf } from '../../../src/node/leaderless/crdt/tombstones.js';
 import { emptyVector } from '../../../src/node/leaderless/crdt/version-vector.js';
 import { LeaderlessService } from '../../../src/node/leaderless/index.js';
 import { ClusterTime } from '../../../src/node/leaderless/nodes/cluster-time.js';
@@ -138,6 +139,20 @@ function counterNeverExpires(): void {
   };
 }
 
+/** A write to a map is refused where it would have to evict tombstones. */
+function tombstonesFillTheMap(): void {
+  const { write } = ReplicaState.prototype;
+  ReplicaState.prototype.write = function (this: ReplicaState, key, mergeKind, change, ...times) {
+    if (mergeKind === 'map' && change.kind === OperationKind.Put) {
+      const { entries } = this['objects'].find(key);
+      const isFull = bytesOf(entries) + change.value.length > change.maxBytes;
+      if (isFull && entries.some(({ isDeleted }) => isDeleted))
+        return { code: 'TOO_LARGE', message: 'the map is full' };
+    }
+    return write.call(this, key, mergeKind, change, ...times);
+  };
+}
+
 /** Coordinators and replicas ignore the former replicas of a moved shard. */
 function quorumsNotJoint(): void {
   const { placementOf } = PreferenceList.prototype;
@@ -164,9 +179,7 @@ export const leaderlessMutants = {
   'strict-delete-reads-nothing': (): void => {
     WriteCoordinator.prototype['readsQuorumFirst'] = () => false;
   },
-  'tombstones-fill-the-map': (): void => {
-    WriteCoordinator.prototype['evictsTombstones'] = () => false;
-  },
+  'tombstones-fill-the-map': tombstonesFillTheMap,
   'difference-not-announced': (): void => {
     ReplicaState.prototype['mayDivergeAfterMerge'] = () => false;
   },

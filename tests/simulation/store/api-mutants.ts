@@ -45,7 +45,9 @@ function countTooLow(): void {
 function listingUnpinned(): void {
   const { open } = OrderedBucketSource.prototype;
   OrderedBucketSource.prototype.open = function (this: OrderedBucketSource) {
-    setReadonly(this, 'deps', { ...this['deps'], featureLevel: () => 0 });
+    // A pin is named by a new inbox.
+    const bus = { cutsSubjectsAtSign: this['deps'].bus.cutsSubjectsAtSign, newInbox: () => undefined as never };
+    setReadonly(this, 'deps', { ...this['deps'], bus });
     return open.call(this);
   };
 }

@@ -21,7 +21,6 @@ import {
   type MapChange,
   type MapNode,
   type MapShard,
-  mirrorBlockingSplits,
   type RequestedBucketSettings,
 } from '../../../src/protocol/wire/index.js';
 import { defaultClusterSettings, defaultRaftTimings } from '../../support/builders/maps.js';
@@ -300,8 +299,7 @@ export class SimCluster {
       return `shard ${jointShard.id} awaits the leaderless data of ${jointShard.formerReplicas}`;
     const splittingShard = map.shards.find(({ isSplitting }) => isSplitting);
     if (splittingShard !== undefined) return `shard ${splittingShard.id} is being split off`;
-    const maySplit = mirrorBlockingSplits(map) === undefined;
-    if (maySplit && map.shards.length < (map.settings.minShards ?? 0)) return 'there are too few shards';
+    if (map.shards.length < (map.settings.minShards ?? 0)) return 'there are too few shards';
     const drainingNode = map.nodes.find(({ condition }) => condition === 'draining');
     if (drainingNode !== undefined) return `${drainingNode.id} is being drained`;
     if (featureLevelOf(map) < newestFeatureLevel && !map.settings.level) {

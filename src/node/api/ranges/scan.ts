@@ -267,12 +267,12 @@ function pageResponse(
   return { payload: Buffer.concat([Buffer.from('{"items":['), list, trailer]), headers };
 }
 
-/** Counts the keys, and their stored bytes. Those are NaN if a node of release 0.2 reports no sizes. */
+/** Counts the keys, and their stored bytes. */
 async function countWithSizes({ client }: RequestContext, bucket: string, options: ScanOptions) {
   const totals = { count: 0, bytes: 0 };
-  for await (const { key, valueBytes } of client.scan(bucket, { ...options, keysOnly: true, [withSizes]: true })) {
+  for await (const { key, valueBytes = 0 } of client.scan(bucket, { ...options, keysOnly: true, [withSizes]: true })) {
     totals.count++;
-    totals.bytes += key.length + (valueBytes ?? Number.NaN);
+    totals.bytes += key.length + valueBytes;
   }
   return totals;
 }
@@ -303,13 +303,13 @@ export function prepareCount(
         const totals =
           sizesValue === 'true'
             ? await countWithSizes(context, bucket, countOptions)
-            : { count: await client.count(bucket, countOptions), bytes: Number.NaN };
+            : { count: await client.count(bucket, countOptions), bytes: undefined };
         // A count does not finish a snapshot that a scan is reading.
         return { ...totals, more: snapshotRequest?.id !== undefined };
       }),
     );
     const response = keyResponse(form, { count, ...level.responseFields }, 'count');
-    return Number.isNaN(bytes)
+    return bytes === undefined
       ? response
       : { ...response, headers: { ...response.headers, [bytesHeader]: String(bytes) } };
   };

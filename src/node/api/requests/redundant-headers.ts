@@ -1,6 +1,6 @@
 /**
- * The `Kv-` headers beside a JSON or protobuf body without which the result is right. Releases up to 0.4 ignore every
- * header there, so a program may send the same ones with all its requests.
+ * The `Kv-` headers beside a JSON or protobuf body without which the result is right. They are ignored, so that
+ * a program may send the same ones with all its requests.
  *
  * Invariant: a header that may be a condition, or that could change what a write stores, is never redundant.
  */

@@ -5,16 +5,8 @@
  * cannot name the session of a node, of a direct client or of another bucket.
  */
 import { createHash } from 'node:crypto';
-import { type Feature, levelFor, RingraftError, supports } from '../../../base/index.js';
 import type { SessionPlace } from '../../../client/core/index.js';
-import {
-  applicationSequenceBase,
-  type ClusterMap,
-  featureLevelOf,
-  leaderlessSessionError,
-  parseSession,
-  type RequestSession,
-} from '../../../protocol/wire/index.js';
+import { applicationSequenceBase, parseSession, type RequestSession } from '../../../protocol/wire/index.js';
 import type { RequestFieldReader } from './fields.js';
 
 const maxCachedClientIds = 10_000;
@@ -63,20 +55,4 @@ export class BucketSession {
     clientIds.set(name, clientId);
     return clientId;
   }
-}
-
-export function levelRefusal(feature: Feature): RingraftError {
-  const message = `a session requires feature level ${levelFor(feature)}, which is not active yet; upgrade all nodes, or omit the session`;
-  return new RingraftError('CONFIG', message, { fields: { option: 'session' } });
-}
-
-/** Why the bucket has no sessions. A session is never ignored, because its client resends writes. */
-export function sessionRefusal(
-  map: ClusterMap | undefined,
-  bucket: string,
-  isLeaderless: boolean,
-): RingraftError | undefined {
-  if (map === undefined || !supports(featureLevelOf(map), 'applicationSessions'))
-    return levelRefusal('applicationSessions');
-  return isLeaderless ? leaderlessSessionError(bucket) : undefined;
 }

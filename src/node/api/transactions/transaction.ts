@@ -6,7 +6,7 @@
  * names no bucket.
  */
 
-import { concatLists, isRingraftError, RingraftError, supports } from '../../../base/index.js';
+import { concatLists, isRingraftError, RingraftError } from '../../../base/index.js';
 import {
   firstKeyOf,
   maxPipelinedTransactions,
@@ -38,7 +38,7 @@ import { checkStreamedHeader } from '../batches/response-stream.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
 import { badRequest, quoted, type RequestFieldReader, requiredBytes } from '../requests/fields.js';
 import { omitUndefined, parseOptions, timeoutOf } from '../requests/options.js';
-import { BucketSession, levelRefusal } from '../requests/session.js';
+import { BucketSession } from '../requests/session.js';
 import type { EncodedResponse, WireForm } from '../responses/response.js';
 import { type BatchItem, prepareIndependentBatch, prepareOrderedBatch } from './transaction-batches.js';
 import { maxJsonBytesOf, transactionResponse } from './transaction-response.js';
@@ -257,9 +257,6 @@ function runInOrder(
   { bucket, form, isResent, scope: allowedScope, allowedPrefixes: subjectPrefixes }: TransactionParseContext,
   parsed: readonly ParsedTransaction[],
 ): Promise<EncodedResponse>[] {
-  const takesMemorySession = supports(client.featureLevel, 'transactionSessions');
-  if (!takesMemorySession && parsed.some(({ hasMemorySession }) => hasMemorySession))
-    return parsed.map(() => Promise.reject(levelRefusal('transactionSessions')));
   const transactions = parsed.map(({ request, options, order, session, hasSessionId, weight }) => {
     const maxJsonBytes = maxJsonBytesOf(request, form, maxPayloadBytes);
     // A resend that waits for its earlier copy does no work, and must not keep other transactions out.
@@ -280,11 +277,6 @@ function runInOrder(
   return client
     .executeTransactions(bucket, transactions)
     .map(async (result, index) =>
-      transactionResponse(
-        form,
-        await result,
-        maxPayloadBytes,
-        (takesMemorySession && !parsed[index]?.hasMemorySession) || null,
-      ),
+      transactionResponse(form, await result, maxPayloadBytes, !parsed[index]?.hasMemorySession || null),
     );
 }

@@ -44,12 +44,8 @@ import { parseStreamOffer } from './watch-stream.js';
 /** The minimum share of a message that is reserved for the resume token, which takes a few bytes per shard. */
 const minResumeTokenShare = 0.1;
 const maxHeartbeatSubjectLength = 200;
-/**
- * The maximum length of a resume token in a header, unless the request asks for lineage. The `ringraft/kv` client of
- * release 0.2 would send a longer token in a request body, a form that NATS denies to an application that is limited to
- * some keys.
- */
-const maxLegacyTokenInHeader = 4096;
+/** The maximum length of a resume token in a header, unless the request asks for lineage (docs/client-authors.md). */
+const defaultMaxHeaderTokenLength = 4096;
 
 function parseHeartbeatSubject(fields: RequestFieldReader): string | undefined {
   const heartbeatSubject = fields.string('beat');
@@ -125,10 +121,10 @@ export function prepareWatch(
   const heartbeatSubject = parseHeartbeatSubject(fields);
   const requestedLineage = parseLineage(fields, headers);
   const isStrict = headers?.[lineageHeader] === strictLineage;
-  // A mirror of release 0.2 parses its resume tokens and would fail on one with lineage. It always sends `heartbeatSubject`.
+  // A watch with heartbeats gets lineage only if it asks, or if its token has one (docs/client-authors.md).
   const hasLineage = requestedLineage ?? (heartbeatSubject === undefined || hasIdentity(since ?? ''));
   const streamOffer = parseStreamOffer(headers);
-  const maxTokenLength = requestedLineage === true ? maxHeaderTokenLength : maxLegacyTokenInHeader;
+  const maxTokenLength = requestedLineage === true ? maxHeaderTokenLength : defaultMaxHeaderTokenLength;
   fields.finish();
   if (filter !== undefined && (isExact || isForSite)) {
     throw badRequest(

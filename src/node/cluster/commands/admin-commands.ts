@@ -4,14 +4,13 @@
  */
 
 import {
-  type Feature,
   firstFeatureLevel,
   isNodeId,
+  lowestServedLevel,
   type NodeId,
   newestFeatureLevel,
   notInClusterError,
   RingraftError,
-  supports,
 } from '../../../base/index.js';
 import { pluralize } from '../../../base/text/index.js';
 import { regionsOf } from '../../../protocol/ring/index.js';
@@ -34,7 +33,6 @@ import {
 import type { ChangeDraft } from '../map/map-keeper.js';
 import { holdsNoReplicas, isFormerReplica, replicaNodesOf, upNodesOf, withTargetNodes } from '../placement/planning.js';
 import { maxMembers } from '../swim/index.js';
-import { levelTooLowError } from './level-refusal.js';
 
 const namePattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
 
@@ -66,10 +64,9 @@ const checkName = (kind: 'zone' | 'host' | 'region', name: unknown): void => {
 type NodeLocation = Pick<MapNode, 'host' | 'region'>;
 
 /** Validates and returns the host and region. An empty name counts as absent. */
-function validatedLocation(map: ClusterMap, host = '', region = ''): NodeLocation {
+function validatedLocation(host = '', region = ''): NodeLocation {
   if (host !== '') checkName('host', host);
   if (region !== '') checkName('region', region);
-  if (host !== '' || region !== '') checkFeature(map, 'hostsAndRegions', 'a host or region requires');
   return { ...(host === '' ? {} : { host }), ...(region === '' ? {} : { region }) };
 }
 
@@ -83,22 +80,6 @@ const checkWeight = (weight: unknown): void => {
     throw badRequest(`the weight must be a number above 0 and at most 1000, not ${JSON.stringify(weight)}`);
 };
 
-/** The feature that these settings or node attributes require, if any. */
-export const requiredFeatureOf = ({
-  replication,
-  leaderRegions,
-  host,
-  region,
-}: Partial<ClusterSettings> & NodeLocation): Feature | undefined => {
-  if (replication !== undefined) return 'replicationChanges';
-  return (leaderRegions ?? host ?? region) === undefined ? undefined : 'hostsAndRegions';
-};
-
-function checkFeature(map: ClusterMap, feature: Feature, requirement: string): void {
-  if (supports(featureLevelOf(map), feature)) return;
-  throw levelTooLowError(map, feature, requirement);
-}
-
 /**
  * Returns undefined if the node is already in the map. `minLevel` is the feature level that the nodes' data directories
  * are marked for, which may exceed the map's level during an upgrade.
@@ -106,20 +87,20 @@ function checkFeature(map: ClusterMap, feature: Feature, requirement: string): v
 export function joinNode(
   map: ClusterMap,
   { node }: Extract<ManagerRequest, { op: 'join' }>,
-  minLevel = firstFeatureLevel,
+  minLevel = lowestServedLevel,
 ): ChangeDraft | undefined {
   if (!isNodeId(node.id)) throw badRequest(`invalid node id ${JSON.stringify(node.id)}: ${nameRuleMessage}`);
   checkName('zone', node.zone);
   checkWeight(node.weight);
   const [supportedLevel, requiredLevel] = [node.level ?? firstFeatureLevel, Math.max(featureLevelOf(map), minLevel)];
   if (supportedLevel < requiredLevel) {
-    const message = `cluster ${map.cluster} needs feature level ${requiredLevel}, but this kvd supports only ${supportedLevel}: upgrade kvd, or unset RINGRAFT_MAX_LEVEL`;
+    const message = `cluster ${map.cluster} needs feature level ${requiredLevel}, but this kvd supports only ${supportedLevel}: upgrade kvd`;
     throw new RingraftError('CONFIG', message);
   }
   if (map.nodes.some(({ id }) => id === node.id)) return undefined;
   if (map.nodes.length >= maxMembers)
     throw badRequest(`the cluster already has the maximum of ${maxMembers} nodes. Decommission one first`);
-  const location = validatedLocation(map, node.host, node.region);
+  const location = validatedLocation(node.host, node.region);
   const regions = regionsOf(upNodesOf(map));
   // A single node without a region would disable spreading over regions for the whole cluster.
   if (regions.length > 0 && location.region === undefined) {
@@ -189,7 +170,7 @@ export function setNodeAttributes(
   const { zone = node.zone, weight = node.weight, host = node.host, region = node.region } = command;
   checkName('zone', zone);
   checkWeight(weight);
-  const location = validatedLocation(map, host, region);
+  const location = validatedLocation(host, region);
   const { host: hostBefore, region: regionBefore, isHostDetected, ...otherFields } = node;
   const staysDetected = isHostDetected && command.host === undefined;
   const isSameLocation = zone === node.zone && location.host === hostBefore && location.region === regionBefore;
@@ -298,11 +279,7 @@ export function changeSettings(map: ClusterMap, updates: Partial<ClusterSettings
       throw badRequest(`invalid value ${JSON.stringify(value)} for ${name}. See \`kvctl cluster set --help\``);
   }
   if (updates.level !== undefined) checkLevelCap(map, updates.level);
-  if (updates.leaderRegions !== undefined) checkFeature(map, 'hostsAndRegions', 'leaderRegions requires');
-  if (updates.replication !== undefined) {
-    checkFeature(map, 'replicationChanges', 'changing the replication factor requires');
-    checkReplication(map, updates.replication);
-  }
+  if (updates.replication !== undefined) checkReplication(map, updates.replication);
   const nextSettings = { ...map.settings, ...updates };
   if (JSON.stringify(nextSettings) === JSON.stringify(map.settings)) return undefined;
   const descriptions = Object.entries(updates).map(([name, value]) => `${name}=${JSON.stringify(value)}`);

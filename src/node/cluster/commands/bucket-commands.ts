@@ -3,40 +3,24 @@
  * command is invalid.
  */
 
-import {
-  bucketId,
-  type Feature,
-  type IdRange,
-  IdRanges,
-  levelFor,
-  notInClusterError,
-  RingraftError,
-  supports,
-} from '../../../base/index.js';
+import { bucketId, type IdRange, IdRanges, notInClusterError, RingraftError } from '../../../base/index.js';
 import {
   bucketKindAdvice,
-  bucketSettingList,
   type ClusterMap,
   checkNewBucketName,
   checkTotalLabelBytes,
-  featureLevelOf,
   findLiveBucket,
   type ManagerRequest,
   type MapBucket,
   type Merging,
   maxBuckets,
   maxLifetimeBuckets,
-  maxOrdinaryValueBytes,
   normalizeBucket,
-  type RequestedBucketSettings,
   removedBucketsOf,
-  usesSetting,
 } from '../../../protocol/wire/index.js';
-import { checkMoveInSource } from '../../legacy/cluster/move-in-source.js';
 import type { ChangeDraft } from '../map/map-keeper.js';
 import { badRequest } from './admin-commands.js';
 import { resolveBucketSettings } from './bucket-settings.js';
-import { levelTooLowError, upgradeAdvice } from './level-refusal.js';
 
 type ManagerBucketRequest<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
 
@@ -58,7 +42,7 @@ export function createBucket(
   wallMs?: number,
 ): ChangeDraft {
   const { op: _op, name, ringTag, ...requested } = command;
-  checkNewBucketName(name, featureLevelOf(map));
+  checkNewBucketName(name);
   const existingBucket = findLiveBucket(map.buckets, name);
   if (existingBucket !== undefined) {
     const isSharded = existingBucket.ordered !== true && existingBucket.merging === undefined;
@@ -66,57 +50,18 @@ export function createBucket(
       isSharded && (requested.ordered === true || requested.mode === 'leaderless') ? `. ${bucketKindAdvice}` : '';
     throw new RingraftError('CONFLICT', `bucket ${name} already exists${advice}`);
   }
-  checkBucketCount(map);
+  if (map.buckets.length >= maxBuckets)
+    throw badRequest(`the cluster already has the maximum of ${maxBuckets} buckets. Remove one first`);
   const settings = resolveBucketSettings(requested, map.replication, undefined, map.epoch + 1);
   const createdAtMs = settings.ordered === true ? wallMs : undefined;
   const bucket = normalizeBucket({ ...settings, id: nextBucketId(map), name, ringTag, createdAtMs });
-  checkFeatureLevel(map, bucket);
   checkTotalLabelBytes([...map.buckets, bucket]);
-  checkMoveInSource(map, bucket);
   const details = formatSettings(requested);
   return {
     kind: 'bucketCreated',
     summary: `bucket ${name} (${bucket.id})${details === '' ? '' : `: ${details}`}`,
     buckets: [bucket],
   };
-}
-
-function checkBucketCount(map: ClusterMap): void {
-  if (map.buckets.length < maxBuckets) return;
-  const liveCount = map.buckets.filter(({ isRemoved }) => !isRemoved).length;
-  if (liveCount >= maxBuckets)
-    throw badRequest(`the cluster already has the maximum of ${maxBuckets} buckets. Remove one first`);
-  const message =
-    `the cluster has reached the maximum of ${maxBuckets} buckets: it has ${liveCount}, but removed ones count too ` +
-    `below feature level ${levelFor('bucketIdRanges')}, and it is at ${featureLevelOf(map)}. ${upgradeAdvice}`;
-  throw badRequest(message);
-}
-
-/** The newest feature that a bucket needs, if any. */
-export function featureRequiredByBucket(bucket: RequestedBucketSettings): Feature | undefined {
-  const features = bucketSettingList.flatMap((setting) => (usesSetting(bucket, setting) && setting.feature) || []);
-  if ((bucket.maxValueBytes ?? 0) > maxOrdinaryValueBytes) features.push('largeValues');
-  if (bucket.mode === 'leaderless') features.push(bucket.mirror ? 'sharedBuckets' : 'leaderlessBuckets');
-  else if (bucket.mirror) features.push('mirrors');
-  return features.sort((a, b) => levelFor(b) - levelFor(a))[0];
-}
-
-const requirementMessages: Partial<Record<Feature, string>> = {
-  caches: 'maxBytes, evict and cacheEvict require',
-  sharedBuckets: 'buckets that two sites write require',
-  mirrors: 'mirrors require',
-  leaderlessBuckets: 'leaderless buckets require',
-  history: 'history requires',
-  orderedBuckets: 'ordered buckets require',
-  bucketLabels: 'description and metadata require',
-  largeValues: `a maxValueBytes above ${maxOrdinaryValueBytes} requires`,
-  announcements: 'change announcements require',
-};
-
-function checkFeatureLevel(map: ClusterMap, bucket: MapBucket): void {
-  const feature = featureRequiredByBucket(bucket);
-  if (feature === undefined || supports(featureLevelOf(map), feature)) return;
-  throw levelTooLowError(map, feature, requirementMessages[feature] ?? 'these settings require');
 }
 
 /**
@@ -143,9 +88,7 @@ export function configureBucket(
   const settings = resolveBucketSettings(requested, map.replication, existingBucket, map.epoch + 1);
   const bucket = normalizeBucket({ ...settings, id: existingBucket.id, name });
   if (JSON.stringify(bucket) === JSON.stringify(normalizeBucket(existingBucket))) return undefined;
-  checkFeatureLevel(map, bucket);
   checkTotalLabelBytes(map.buckets.map((otherBucket) => (otherBucket === existingBucket ? bucket : otherBucket)));
-  checkMoveInSource(map, bucket, existingBucket);
   return {
     kind: 'bucketChanged',
     summary: `bucket ${name} (${existingBucket.id}): ${formatSettings(requested)}`,
@@ -156,18 +99,15 @@ export function configureBucket(
 /** A rename can replace the bucket that had the name. The renamed bucket lists at most this many such predecessors. */
 const maxReplacedBucketIds = 16;
 
-function replacesField(map: ClusterMap, otherBucket: MapBucket | undefined): Pick<MapBucket, 'replaces'> {
-  if (otherBucket === undefined || !supports(featureLevelOf(map), 'orphanedLeases')) return {};
+function replacesField(otherBucket: MapBucket | undefined): Pick<MapBucket, 'replaces'> {
+  if (otherBucket === undefined) return {};
   return { replaces: [otherBucket.id, ...(otherBucket.replaces ?? [])].slice(0, maxReplacedBucketIds) };
 }
 
 export function renameBucket(map: ClusterMap, command: ManagerBucketRequest<'renameBucket'>): ChangeDraft | undefined {
   const { name, to, replace = false } = command;
-  checkNewBucketName(to, featureLevelOf(map));
+  checkNewBucketName(to);
   const existingBucket = bucketOf(map, name);
-  if (!supports(featureLevelOf(map), 'bucketRenames')) {
-    throw levelTooLowError(map, 'bucketRenames', 'renaming a bucket requires');
-  }
   if (name === to) return undefined;
   const otherBucket = findLiveBucket(map.buckets, to);
   if (otherBucket !== undefined && !replace) throw new RingraftError('CONFLICT', `bucket ${to} already exists`);
@@ -176,7 +116,7 @@ export function renameBucket(map: ClusterMap, command: ManagerBucketRequest<'ren
   return {
     kind: 'bucketChanged',
     summary: `bucket ${name} (${existingBucket.id}) was renamed to ${to}${details}`,
-    buckets: [{ ...existingBucket, name: to, ...replacesField(map, otherBucket) }, ...removedBuckets],
+    buckets: [{ ...existingBucket, name: to, ...replacesField(otherBucket) }, ...removedBuckets],
   };
 }
 
@@ -191,7 +131,7 @@ export function recreateMirror(
     throw badRequest(`cannot recreate mirror ${name}: only an ordered mirror is recreated for a resync`);
   const bucket = normalizeBucket({
     ...existingBucket,
-    ...replacesField(map, existingBucket),
+    ...replacesField(existingBucket),
     id: nextBucketId(map),
     indexes: [],
     createdAtMs: wallMs,
@@ -214,9 +154,6 @@ export function replaceWithEmptyBuckets(
   { ids }: Extract<ManagerRequest, { readonly op: 'renewBuckets' }>,
   wallMs: number,
 ): ChangeDraft | undefined {
-  if (!supports(featureLevelOf(map), 'bucketRenewals')) {
-    throw levelTooLowError(map, 'bucketRenewals', 'replacing buckets with empty ones requires');
-  }
   const requestedIds = new Set(ids);
   const oldBuckets = map.buckets.filter(({ id, isRemoved }) => !isRemoved && requestedIds.has(id));
   if (oldBuckets.length === 0) return undefined;

@@ -4,12 +4,11 @@
  */
 
 import { isDeepStrictEqual } from 'node:util';
-import { type Feature, RingraftError, supports } from '../../../base/index.js';
+import { RingraftError } from '../../../base/index.js';
 import { parseIndexSource } from '../../../protocol/indexes/index.js';
 import {
   type BucketIndex,
   type ClusterMap,
-  featureLevelOf,
   findIndexById,
   gatesBucketId,
   type ManagerRequest,
@@ -22,7 +21,6 @@ import {
 import type { ChangeDraft } from '../map/map-keeper.js';
 import { badRequest } from './admin-commands.js';
 import { bucketOf } from './bucket-commands.js';
-import { levelTooLowError } from './level-refusal.js';
 
 type IndexCommand<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
 
@@ -49,10 +47,7 @@ export function createIndex(map: ClusterMap, command: IndexCommand<'createIndex'
   parseIndexSource(command.on);
   const { indexes = [] } = bucket;
   if (command.unique === true) checkUniqueSupported(map);
-  if (command.onDuplicates !== undefined) {
-    if (command.unique !== true) throw badRequest('createIndex: onDuplicates requires unique');
-    checkFeatureLevel(map, 'checks of unique indexes by the manager', 'uniqueChecks');
-  }
+  else if (command.onDuplicates !== undefined) throw badRequest('createIndex: onDuplicates requires unique');
   const existingIndex = indexes.find(({ name }) => name === command.index);
   if (existingIndex?.on === command.on)
     return draftIndexUpdate(bucket, existingIndex, asDeclared(map, bucket, existingIndex, command));
@@ -60,7 +55,6 @@ export function createIndex(map: ClusterMap, command: IndexCommand<'createIndex'
     const message = `bucket ${bucket.name} already has an index ${existingIndex.name} on ${existingIndex.on}. Drop it first with \`kvctl bucket index ${bucket.name} ${existingIndex.name} --drop\`, or choose another name`;
     throw new RingraftError('CONFLICT', message);
   }
-  checkFeatureLevel(map, 'indexes', 'indexes');
   if (indexes.length >= maxIndexesPerBucket)
     throw badRequest(`bucket ${bucket.name} already has the maximum of ${maxIndexesPerBucket} indexes. Drop one first`);
   const totalIndexes = map.buckets.reduce((sum, otherBucket) => sum + (otherBucket.indexes?.length ?? 0), 0);
@@ -78,17 +72,12 @@ export function createIndex(map: ClusterMap, command: IndexCommand<'createIndex'
 }
 
 function checkUniqueSupported(map: ClusterMap): void {
-  checkFeatureLevel(map, 'unique indexes', 'uniqueIndexes');
   const isGatesIdTaken = removedBucketsOf(map).has(gatesBucketId) || map.buckets.some(({ id }) => id === gatesBucketId);
   if (isGatesIdTaken)
     throw badRequest(
       `this cluster cannot have unique indexes: they require bucket id ${gatesBucketId}, which one of its buckets has used`,
     );
 }
-
-/** A declaration joins the check that is due, if there is one. */
-const checkFor = (map: ClusterMap, { check, hasClientCheck }: BucketIndex): NonNullable<BucketIndex['check']> =>
-  check ?? { epoch: map.epoch + 1, ...(hasClientCheck && { followsClientCheck: true }) };
 
 function asDeclared(
   map: ClusterMap,
@@ -97,8 +86,8 @@ function asDeclared(
   { unique: isUnique, onDuplicates }: IndexCommand<'createIndex'>,
 ): BucketIndex {
   if (isUnique !== true) return index;
-  const { unique = 'building' } = index;
-  const check = checkFor(map, index);
+  // A declaration joins the check that is due, if there is one.
+  const { unique = 'building', check = { epoch: map.epoch + 1 } } = index;
   if (onDuplicates === 'enforce' && bucket.mirror !== undefined) {
     // This is a promotion. A mirror does not enforce uniqueness, so no earlier check counts.
     const state = unique === 'kept' ? 'checking' : unique;
@@ -106,11 +95,6 @@ function asDeclared(
   }
   if (onDuplicates === undefined || unique === 'kept') return { ...index, unique };
   return { ...index, unique, check: onDuplicates === 'enforce' ? { ...check, keepsEnforcing: true } : check };
-}
-
-function checkFeatureLevel(map: ClusterMap, subject: string, feature: Feature): void {
-  if (supports(featureLevelOf(map), feature)) return;
-  throw levelTooLowError(map, feature, `${subject} require`);
 }
 
 /** Adds or replaces an index, keeping the list sorted by name. */
@@ -133,38 +117,29 @@ function draftIndexUpdate(bucket: MapBucket, index: BucketIndex, updated: Bucket
 
 const withoutConstraint = ({ name, on, id }: BucketIndex): BucketIndex => ({ name, on, id });
 
+export function removeUniqueConstraint(map: ClusterMap, command: IndexCommand<'setUnique'>): ChangeDraft | undefined {
+  const bucket = bucketOf(map, command.name);
+  const index = findIndex(bucket, command.index);
+  return draftIndexUpdate(bucket, index, withoutConstraint(index));
+}
+
 /**
- * A step of a client that checks the index itself. Its verdict does not say which check it belongs to, so it may be
- * outdated. From feature level 18, `kept` therefore only makes sure that the manager's own check is due. Without
- * `mayBeLateVerdict`, `none` is a request to remove the constraint.
+ * Maps of format 17 and lower name no checks, so one that was interrupted shows only in the state of its index. Returns
+ * the buckets that have such an index, with its check due. An index that refuses duplicates goes on refusing them.
  */
-export function setUnique(
-  map: ClusterMap,
-  { name, index: indexName, unique }: IndexCommand<'setUnique'>,
-  mayBeLateVerdict: (indexId: number) => boolean = () => true,
-): ChangeDraft | undefined {
-  const bucket = bucketOf(map, name);
-  const index = findIndex(bucket, indexName);
-  const changeTo = (fields: Partial<BucketIndex>) =>
-    draftIndexUpdate(bucket, index, { ...withoutConstraint(index), ...fields });
-  // A mirror does not enforce uniqueness, so it may have received duplicates since the last check.
-  const isMirror = bucket.mirror !== undefined;
-  if (index.unique === 'kept' && (!isMirror || unique === 'kept')) {
-    if (unique !== 'none') return undefined;
-    if (!mayBeLateVerdict(index.id)) return changeTo({});
-    const message = `another check has just found no duplicates in index ${indexName} of bucket ${name}, so it stays unique. Create it again to go on. To remove the constraint, drop the index, or repeat this request in a minute`;
-    throw new RingraftError('CONFLICT', message);
-  }
-  if (unique === 'none') return changeTo({});
-  const hasManagerChecks = supports(featureLevelOf(map), 'uniqueChecks');
-  // The manager's check for another client may have removed the constraint since this client declared it.
-  if (hasManagerChecks && unique === 'checking') checkUniqueSupported(map);
-  else if (index.unique === undefined)
-    throw badRequest(`index ${indexName} of bucket ${name} is not a unique index. Create it again as unique`);
-  if (unique === 'kept' && index.unique !== 'checking')
-    throw badRequest(`index ${indexName} has not been checked for duplicate values yet. Create it again as unique`);
-  if (!hasManagerChecks || (isMirror && unique === 'kept')) return changeTo({ unique });
-  return changeTo({ unique: 'checking', hasClientCheck: true, ...(!isMirror && { check: checkFor(map, index) }) });
+export function resumeChecksOfMapWithoutChecks(map: ClusterMap): readonly MapBucket[] {
+  const epoch = map.epoch + 1;
+  const isUnchecked = ({ unique }: BucketIndex): boolean => unique === 'building' || unique === 'checking';
+  const withCheck = (index: BucketIndex): BucketIndex =>
+    isUnchecked(index)
+      ? { ...index, check: { epoch, ...(index.unique === 'checking' && { keepsEnforcing: true }) } }
+      : index;
+  // A mirror's indexes are checked when it is promoted.
+  return map.buckets.flatMap(({ indexes = [], ...bucket }) =>
+    !bucket.isRemoved && bucket.mirror === undefined && indexes.some(isUnchecked)
+      ? normalizeBucket({ ...bucket, indexes: indexes.map(withCheck) })
+      : [],
+  );
 }
 
 /** Names one check of the manager. */
@@ -182,8 +157,7 @@ export function draftCheckStep(
   if (step === 'built') return draftIndexUpdate(bucket, index, { ...index, unique: 'checking' });
   if (step === 'allUnique') return draftIndexUpdate(bucket, index, { ...withoutConstraint(index), unique: 'kept' });
   const { check, ...checkedIndex } = index;
-  const keepsEnforcing = check?.keepsEnforcing === true || index.hasClientCheck === true;
-  return draftIndexUpdate(bucket, index, keepsEnforcing ? checkedIndex : withoutConstraint(index));
+  return draftIndexUpdate(bucket, index, check?.keepsEnforcing ? checkedIndex : withoutConstraint(index));
 }
 
 function findIndex(bucket: MapBucket, indexName: string): BucketIndex {

@@ -5,16 +5,14 @@
  * spreading counts the shard there. Otherwise the spreading would move the leadership back, or give the relieved node
  * another shard in its place.
  */
-import { type NodeId, supports } from '../../../base/index.js';
-import { type ClusterMap, featureLevelOf, type MapShard } from '../../../protocol/wire/index.js';
+import type { NodeId } from '../../../base/index.js';
+import type { ClusterMap, MapShard } from '../../../protocol/wire/index.js';
 import { replicaNodesOf, shardsWithNewLeaders, upNodesOf } from '../placement/planning.js';
 
 export const leaderOf = (shard: MapShard): NodeId => replicaNodesOf(shard)[0] as NodeId;
 
 export const balancesByLoad = (map: ClusterMap): boolean =>
-  supports(featureLevelOf(map), 'leadersByLoad') &&
-  map.settings.leadersByLoad !== false &&
-  map.leadership?.mode !== 'packed';
+  map.settings.leadersByLoad !== false && map.leadership?.mode !== 'packed';
 
 export function withLeader({ evenLeader: _, ...shard }: MapShard, leader: NodeId, evenLeader = leader): MapShard {
   const replicas = [{ nodeId: leader }, ...shard.replicas.filter(({ nodeId }) => nodeId !== leader)];

@@ -1,13 +1,11 @@
 /**
  * Keeps the cluster map readable. No client could read one that is too large, not even to remove the bucket that made it
- * so, and no node could join or catch up. Below feature level 15 it must fit into one NATS message, because nodes of
- * release 0.2 do not read it in parts.
+ * so, and no node could join or catch up.
  */
-import { levelFor, RingraftError, supports } from '../../../base/index.js';
+import { RingraftError } from '../../../base/index.js';
 import {
   type ChangeKind,
   type ClusterMap,
-  featureLevelOf,
   maxKeptBranches,
   maxMultipartBytes,
   tokenBytesPerShard,
@@ -99,20 +97,15 @@ export function validateMapSize(
 ): RingraftError | undefined {
   if (draft === undefined || !growingChangeKinds.has(draft.kind)) return undefined;
   const nextMap = applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 });
-  const supportsChunks = supports(featureLevelOf(map), 'largeMaps');
   const shards = projectedShardCount(nextMap);
-  const shardCountError =
-    supportsChunks && shards > projectedShardCount(map) ? validateShardCount(shards, maxPayloadBytes) : undefined;
+  const shardCountError = shards > projectedShardCount(map) ? validateShardCount(shards, maxPayloadBytes) : undefined;
   if (shardCountError !== undefined) return shardCountError;
-  const maxBytes = supportsChunks ? Math.max(maxPayloadBytes, maxMapBytes) : maxPayloadBytes;
+  const maxBytes = Math.max(maxPayloadBytes, maxMapBytes);
   const bytes = projectedMapBytes(nextMap);
   if (bytes <= maxBytes - reserveBytes - maxKeptBranches * branchBytes) return undefined;
   const addedBytes = bytes - projectedMapBytes({ ...map, epoch: map.epoch + 1 });
   const limitBytes = maxBytes - reservedBytesFor(map, draft.kind, addedBytes);
   if (bytes <= limitBytes || addedBytes <= 0) return undefined;
-  const explanation = supportsChunks
-    ? `its limit is ${limitBytes}: remove buckets or indexes`
-    : `this NATS server allows only ${limitBytes}: raise its max_payload, remove buckets or indexes, or upgrade to feature level ${levelFor('largeMaps')}`;
-  const message = `the cluster map would take ${bytes} bytes, and ${explanation}`;
+  const message = `the cluster map would take ${bytes} bytes, and its limit is ${limitBytes}: remove buckets or indexes`;
   return new RingraftError('TOO_LARGE', message, { fields: { bytes, limitBytes } });
 }

@@ -103,7 +103,7 @@ export class MapSubscriber {
     if (this.stopped || this.hasMapFromManager) return;
     this.fetchFromManager();
     this.retryTimer = this.deps.clock.after(managerPollIntervalMs, () => {
-      // A node from before the cluster had an id cannot hear its peers, which may need it to elect a manager.
+      // A node whose map has no cluster id yet cannot hear its peers, which may need it to elect a manager.
       if (!this.hasMapFromManager && this.deps.host.localMap.clusterId === undefined) this.fetchFromAnyNode();
       this.pollManager();
     });
@@ -133,13 +133,11 @@ export class MapSubscriber {
       if (!Number.isSafeInteger(change.epoch) || change.epoch <= this.epoch) return;
       const ownClusterId = this.deps.host.localMap.clusterId;
       if (clusterId !== ownClusterId) {
-        // Only the whole map can tell, if this node has no id yet or a manager of release 0.3 names none.
-        if (clusterId === undefined || ownClusterId === undefined) this.fetchFromManager();
+        // Only the whole map can tell, if this node has no id yet.
+        if (ownClusterId === undefined) this.fetchFromManager();
         return;
       }
-      // A level change is announced as `founded` only to make first-release nodes fetch the whole map. This node can
-      // apply it.
-      if (change.kind !== 'founded' || change.level !== undefined) this.bufferChange(change);
+      if (change.kind !== 'founded') this.bufferChange(change);
       this.applyBuffered();
       if (change.epoch <= this.epoch) return;
     } catch (error) {

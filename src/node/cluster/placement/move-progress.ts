@@ -1,6 +1,6 @@
 /**
  * Judges whether one move makes progress, from its leader's reports and status. Reports have only log positions, which
- * stand still during a snapshot. Every release responds to a status request, so mixed clusters need nothing new.
+ * stand still during a snapshot.
  */
 import { lowest, type NodeId, type ShardId } from '../../../base/index.js';
 import type { FollowerStatus, NodeStatus, ShardReport } from '../../../protocol/wire/index.js';
@@ -10,8 +10,6 @@ const maxRestarts = 3;
 /** Further means by this factor, because a shard may grow between attempts. */
 const minSnapshotGainFactor = 1.25;
 const lagSampleIntervalMs = 10_000;
-/** Older nodes do not show how the installation of a snapshot advances. It is given the time that it takes at this rate. */
-const minInstalledBytesPerMs = 1024;
 /** More than a leader sends in offers that are refused, between two status requests. */
 const minSentBytes = 32 * 1024;
 /** The same moment of progress seems later in a status that took longer to arrive. */
@@ -25,7 +23,6 @@ export class MoveProgressTracker {
   /** Why the last snapshot failed, if the move has not advanced since. */
   failure: string | undefined;
   private lastProgressMs: number;
-  private installAllowanceMs = 0;
   private lagSample: { readonly entries: number; readonly atMs: number } | undefined;
   private snapshotBytes = 0;
   private maxSnapshotBytes = 0;
@@ -43,7 +40,7 @@ export class MoveProgressTracker {
 
   /** The time without progress. */
   stalledMs(nowMs: number): number {
-    return nowMs - this.lastProgressMs - this.installAllowanceMs;
+    return nowMs - this.lastProgressMs;
   }
 
   get keepsRestarting(): boolean {
@@ -62,8 +59,7 @@ export class MoveProgressTracker {
     this.lastReport = { report, leader, atMs: nowMs };
   }
 
-  /** `listsSnapshots` is false if the leader may be of a release that only counts the bytes of all its snapshots. */
-  recordStatus(status: NodeStatus, listsSnapshots: boolean, nowMs: number): void {
+  recordStatus(status: NodeStatus, nowMs: number): void {
     const { role, detail } = status.shards.find(({ shardId }) => shardId === this.shardId) ?? {};
     if (status.nodeId !== this.lastReport?.leader || role !== 'leader' || detail === undefined) return;
     this.voters = detail.voters.flatMap((id) => detail.nodes[id] ?? []);
@@ -79,7 +75,7 @@ export class MoveProgressTracker {
     );
     // A leader sends only a few snapshots at a time. A move that is queued behind running transfers is not stuck.
     const sentBytes = counters.snapshotBytesSent ?? 0;
-    const isQueued = shardSnapshots.length === 0 && (sendingSnapshots.length > 0 || !listsSnapshots);
+    const isQueued = shardSnapshots.length === 0 && sendingSnapshots.length > 0;
     if (isQueued && this.lastReport.report.phase === 'copying' && sentBytes >= this.leaderSentBytes + minSentBytes)
       this.lastProgressMs = nowMs;
     this.leaderSentBytes = sentBytes;
@@ -113,14 +109,11 @@ export class MoveProgressTracker {
     }
     if (bytes > Math.max(previousBytes, this.keepsRestarting ? minSnapshotGainFactor * this.maxSnapshotBytes : 0))
       this.markProgress(nowMs);
-    if (bytes === 0 && previousBytes > 0 && !this.keepsRestarting)
-      this.installAllowanceMs = previousBytes / minInstalledBytesPerMs;
     this.snapshotBytes = bytes;
   }
 
   private markProgress(nowMs: number): void {
     this.lastProgressMs = nowMs;
-    this.installAllowanceMs = 0;
     this.failure = undefined;
   }
 }

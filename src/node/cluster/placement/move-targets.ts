@@ -4,8 +4,6 @@
  */
 import type { Clock, NodeId, ShardId } from '../../../base/index.js';
 import type { FreeSpace } from '../../../protocol/ring/index.js';
-import type { NodeFacts } from '../../../protocol/wire/index.js';
-import { defaultReserveBytes } from '../../multiraft/index.js';
 import type { NodeWatch } from '../node-watch.js';
 
 /** A node's gossip may take this long to show the space that a new replica uses. */
@@ -22,13 +20,6 @@ export type MoveTargetsDeps = {
   readonly nodeWatch: NodeWatch;
   readonly shardBytes: (shardId: ShardId) => number;
 };
-
-function reportedSpareBytes(facts: NodeFacts | undefined): number {
-  if (facts?.diskSpareBytes !== undefined) return facts.diskSpareBytes;
-  if (facts === undefined || facts.diskFreeBytes === null) return Number.POSITIVE_INFINITY;
-  // Older nodes do not report their reserve. One that is not full has some space, even with a reserve below the default.
-  return Math.max(1, facts.diskFreeBytes - defaultReserveBytes(facts.diskFreeBytes + (facts.diskUsedBytes ?? 0)));
-}
 
 export const isReachable = (nodeWatch: NodeWatch, node: NodeId): boolean =>
   ['alive', 'suspect'].includes(nodeWatch.livenessOf(node).state);
@@ -53,7 +44,8 @@ export class MoveTargets implements FreeSpace {
   /** A replica on its way counts in full, although the node's gossip may already include a part of it. */
   spareBytes(node: NodeId): number {
     if (this.lastingUnavailableReason(node) !== undefined) return 0;
-    return Math.max(0, reportedSpareBytes(this.deps.nodeWatch.livenessOf(node).metadata) - this.arrivingBytes(node));
+    const { diskSpareBytes = Number.POSITIVE_INFINITY } = this.deps.nodeWatch.livenessOf(node).metadata ?? {};
+    return Math.max(0, diskSpareBytes - this.arrivingBytes(node));
   }
 
   /** The free space without that of the nodes on which a move got stuck lately. */

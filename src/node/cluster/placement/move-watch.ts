@@ -2,11 +2,10 @@
  * Watches the moves in flight: which are stuck and why, and which should be withdrawn from their targets. It is kept
  * only in memory. A new manager comes to the same conclusions after the same waits.
  */
-import { type Clock, type NodeId, type ShardId, supports } from '../../../base/index.js';
+import type { Clock, NodeId, ShardId } from '../../../base/index.js';
 import {
   allShards,
   type ClusterMap,
-  featureLevelOf,
   isMoving,
   type MapShard,
   type NodeStatus,
@@ -85,10 +84,8 @@ export class MoveWatch {
   }
 
   recordStatus(status: NodeStatus): void {
-    // The list of running snapshots came with the same release as this feature.
-    const listsSnapshots = supports(featureLevelOf(this.map()), 'snapshotPreloads');
     for (const { shardId } of status.shards)
-      this.syncWithMap().get(shardId)?.progress.recordStatus(status, listsSnapshots, this.deps.clock.nowMs());
+      this.syncWithMap().get(shardId)?.progress.recordStatus(status, this.deps.clock.nowMs());
   }
 
   detectStuckMoves(): void {

@@ -4,7 +4,7 @@
  * A step never removes a replica directly. It names the target nodes, and the old nodes stay listed as leaving until
  * the shard's leader reports that the new replicas are in place.
  */
-import { type NodeId, type ShardId, supports, systemShardId } from '../../../base/index.js';
+import { type NodeId, type ShardId, systemShardId } from '../../../base/index.js';
 import {
   DomainSpread,
   type FreeSpace,
@@ -19,7 +19,6 @@ import {
 import {
   allShards,
   type ClusterMap,
-  featureLevelOf,
   isMoving,
   type MapNode,
   type MapShard,
@@ -228,7 +227,7 @@ export const hasLeaderlessBuckets = ({ buckets }: ClusterMap): boolean =>
  * until the handoff is done (`handoffs.ts`), however often the shard moves meanwhile.
  */
 export function withFormerReplicas(map: ClusterMap, shard: MapShard): MapShard {
-  if (!supports(featureLevelOf(map), 'jointQuorums') || !hasLeaderlessBuckets(map)) return shard;
+  if (!hasLeaderlessBuckets(map)) return shard;
   const previousShard = map.shards.find(({ id }) => id === shard.id);
   if (previousShard === undefined) return shard;
   const [previousNodes, nodes] = [replicaNodesOf(previousShard), replicaNodesOf(shard)];

@@ -5,17 +5,14 @@
  * Invariant: no shard is split while it moves, and neither half moves until the new one has had a leader. Otherwise the
  * new shard would start on nodes where the map does not place it.
  */
-import { levelFor, RingraftError, type ShardId, shardId, supports, systemShardId } from '../../../base/index.js';
+import { RingraftError, type ShardId, shardId, systemShardId } from '../../../base/index.js';
 import {
   type ClusterMap,
-  checkSplitsSupported,
   defaultSplitPosition,
-  featureLevelOf,
   formatRingPosition,
   isMoving,
   type MapShard,
   maxShardCount,
-  mirrorBlockingSplits,
   type ShardReport,
   splittingShards,
 } from '../../../protocol/wire/index.js';
@@ -49,16 +46,6 @@ export const splitDelayMs = 60_000;
 
 const widthOf = ({ arcStart, arcEnd }: MapShard): number => arcEnd - arcStart;
 
-export function checkNoMirror(map: ClusterMap): void {
-  const mirror = mirrorBlockingSplits(map);
-  if (mirror === undefined) return;
-  throw new RingraftError(
-    'CONFLICT',
-    `cannot split shards while bucket ${mirror.name} is a mirror: promote or remove it first, or upgrade to feature level ${levelFor('mirrorSplits')}`,
-    { happened: 'no' },
-  );
-}
-
 type PlannedSplit = { readonly shard: MapShard; readonly position: number; readonly reason: string };
 
 function draftSplits(map: ClusterMap, splits: readonly PlannedSplit[]): ChangeDraft | undefined {
@@ -78,7 +65,6 @@ export function splitShard(map: ClusterMap, id: number, position: number): Chang
   if (id === systemShardId) throw badRequest('the system shard (shard 0) cannot be split');
   const shard = shardOf(map, id);
   if (map.shards.some(({ split, arcStart }) => split?.from === id && arcStart === position)) return undefined;
-  checkSplitsSupported(map);
   if (map.shards.length >= maxShardCount)
     throw badRequest(`cannot split: the cluster already has the maximum of ${maxShardCount} shards`);
   const [minPosition, maxPosition] = [shard.arcStart + minArcWidth, shard.arcEnd - minArcWidth];
@@ -88,7 +74,6 @@ export function splitShard(map: ClusterMap, id: number, position: number): Chang
     throw badRequest(
       `shard ${id} can only be split at a ring position from ${formatRingPosition(minPosition)} to ${formatRingPosition(maxPosition)}, not at ${formatRingPosition(position)}`,
     );
-  checkNoMirror(map);
   if (isMoving(shard)) throw new RingraftError('BUSY', `shard ${id} is being moved. Retry when the move has finished`);
   if (splittingShards(map).has(shard.id))
     throw new RingraftError('BUSY', `shard ${id} is already being split. Retry when that split has finished`);
@@ -114,7 +99,6 @@ function selectSplits(
   candidates: readonly Omit<PlannedSplit, 'position'>[],
   maxShards: number,
 ): readonly PlannedSplit[] {
-  if (mirrorBlockingSplits(map) !== undefined) return [];
   const splittingIds = splittingShards(map);
   const maxNewSplits = Math.min(maxConcurrentSplits - splittingIds.size / 2, maxShards - map.shards.length);
   return candidates
@@ -132,7 +116,7 @@ function selectSplits(
  */
 export function draftGrowthSplits(map: ClusterMap): ChangeDraft | undefined {
   const { minShards = 0 } = map.settings;
-  if (map.shards.length >= minShards || !supports(featureLevelOf(map), 'splits')) return undefined;
+  if (map.shards.length >= minShards) return undefined;
   const maxWidth = map.shards.reduce((max, shard) => Math.max(max, widthOf(shard)), 0);
   // Nominally equal arcs can differ by one position.
   const widestShards = map.shards.filter((shard) => widthOf(shard) >= maxWidth - 1);
@@ -153,8 +137,7 @@ export class AutoSplitter {
   constructor(private readonly loads: Pick<ShardLoadSource, 'loadOf'>) {}
 
   draft(map: ClusterMap, nowMs: number): ChangeDraft | undefined {
-    const isEnabled = map.settings.autoSplit === true && supports(featureLevelOf(map), 'splits');
-    const candidates = isEnabled ? this.findCandidates(map) : [];
+    const candidates = map.settings.autoSplit === true ? this.findCandidates(map) : [];
     this.candidateSinceMs = new Map(
       candidates.map(({ shard }) => [shard.id, this.candidateSinceMs.get(shard.id) ?? nowMs]),
     );

@@ -2,7 +2,7 @@
  * What a node has recently heard of the clusters that share its name: which nodes run, and which clusters have a
  * majority. It uses subjects without a cluster id, so it needs the bus without the fence.
  *
- * Invariant: only a manager's response to a map request counts as proof of a majority. Every release confirms its
+ * Invariant: only a manager's response to a map request counts as proof of a majority. A manager confirms its
  * leadership with ReadIndex before it sends one.
  */
 import { type Clock, emptyBytes, isNodeId, type NodeId } from '../../../base/index.js';

@@ -2,7 +2,6 @@
 import type { Timer } from '../../../base/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
 import type { ClusterMap, NodeStatus, StrayNode } from '../../../protocol/wire/index.js';
-import { OldReleaseProbe, probeIntervalMs } from '../../legacy/cluster/old-releases.js';
 import { Census, censusIntervalMs } from './census.js';
 import { ClusterPrecedence, type StrayOptions } from './precedence.js';
 import { electionAllowanceMs } from './withdrawal.js';
@@ -12,7 +11,6 @@ const minTicksPerAnnouncement = 3;
 
 export type StrayWatchDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly map: () => ClusterMap;
-  readonly isManager: () => boolean;
   /** The next incarnation waits in `waitWhileStray`. */
   readonly restart: () => void;
 };
@@ -20,7 +18,6 @@ export type StrayWatchDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
 export class StrayWatch {
   private readonly census: Census;
   private readonly precedence: ClusterPrecedence;
-  private readonly oldReleaseProbe: OldReleaseProbe;
   private timer: Timer | undefined;
   private ticks = 0;
   /** Counted in ticks, so that a pause of the process does not count. */
@@ -34,7 +31,6 @@ export class StrayWatch {
     const { bus, clock, map } = deps;
     this.census = new Census(bus, clock, map().cluster);
     this.precedence = new ClusterPrecedence(this.census, clock, map, options);
-    this.oldReleaseProbe = new OldReleaseProbe(bus, clock, map, options.nodeId);
   }
 
   start(): void {
@@ -45,7 +41,6 @@ export class StrayWatch {
   stop(): void {
     this.timer?.cancel();
     this.census.close();
-    this.oldReleaseProbe.close();
   }
 
   get status(): Pick<NodeStatus, 'strays'> {
@@ -59,11 +54,16 @@ export class StrayWatch {
   }
 
   private get strays(): readonly StrayNode[] {
-    const reportedStrays = this.precedence.strays.map(({ node, clusterId, host, isWithdrawn }) => {
-      return { node, clusterId, ...(host && { host }), state: isWithdrawn ? 'withdrawn' : 'serving' } as const;
-    });
-    return [...reportedStrays, ...this.oldReleaseProbe.strays]
-      .map((stray) => ({ ...stray, hasMajority: this.census.hasMajority(stray.clusterId) }))
+    return this.precedence.strays
+      .map(
+        ({ node, clusterId, host, isWithdrawn }): StrayNode => ({
+          node,
+          clusterId,
+          ...(host && { host }),
+          state: isWithdrawn ? 'withdrawn' : 'serving',
+          hasMajority: this.census.hasMajority(clusterId),
+        }),
+      )
       .sort((a, b) => (a.clusterId + a.node < b.clusterId + b.node ? -1 : 1));
   }
 
@@ -84,14 +84,11 @@ export class StrayWatch {
   }
 
   private sendDueMessages(tick: number): void {
-    const { census, precedence, oldReleaseProbe, deps } = this;
+    const { census, precedence, deps } = this;
     const isDue = tick % Math.max(minTicksPerAnnouncement, deps.map().nodes.length) === 0;
     const isContested = precedence.strays.length > 0 || precedence.peers.some(({ isWithdrawn }) => isWithdrawn);
     if (isDue || isContested) census.announce(precedence.ownReport());
     if (this.hasServingStrays) census.queryManagers();
-    if ((tick * censusIntervalMs) % probeIntervalMs !== 0) return;
-    oldReleaseProbe.probe();
-    if (deps.isManager()) oldReleaseProbe.probeAnyNode();
   }
 
   private logStraysIfChanged(): void {

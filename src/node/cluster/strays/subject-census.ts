@@ -1,24 +1,17 @@
-/**
- * The part of the census that spans cluster names: which clusters serve the public subjects of this node. The logins of
- * two clusters share no internal subject, so it asks by service discovery, to which every release responds.
- *
- * Invariant: only responses count as evidence. An application may publish a query, but cannot respond to one.
- */
-import { emptyBytes } from '../../../base/index.js';
 import {
   type BusMessage,
   type BusRuntime,
   type BusSubscription,
   NodeCalls,
 } from '../../../protocol/transport/index.js';
-import { censusQueryPrefix, discoverySubject, parseDiscoveredNode } from '../../../protocol/wire/index.js';
+import { censusQueryPrefix, discoverySubject } from '../../../protocol/wire/index.js';
 import { censusIntervalMs } from './census.js';
 import { ExpiringTable } from './expiring-table.js';
 
 const retentionMs = 3.5 * censusIntervalMs;
 const maxNameLength = 64;
 const nodeInboxRoot = '_INBOX.node.';
-/** A node's login from before release 0.6 may not publish to `discoverySubject`. Every generated one may use this. */
+/** For a stored login that may not publish to `discoverySubject`. Every generated login may use this subject. */
 const fallbackSubject = `${nodeInboxRoot}census`;
 
 /** What a node says of its public subjects. Each is given by its *root*, such as `kv` or `$JS.shop.API`. */
@@ -31,12 +24,6 @@ export type SubjectReport = {
 
 export const rootsOf = ({ served, withheld }: SubjectReport): readonly string[] => [...served, ...withheld];
 
-const isJetStreamRoot = (root: string): boolean => root.startsWith('$JS.');
-
-/** Whether the census publishes to this subject. It copes with a denial. */
-export const isCensusQuerySubject = (subject: unknown): boolean =>
-  subject === discoverySubject || (typeof subject === 'string' && /^\$JS\.[^.]+\.API\.INFO$/.test(subject));
-
 export class SubjectCensus {
   /** How often NATS has said that no node of any cluster listens. */
   noRespondersCount = 0;
@@ -45,10 +32,8 @@ export class SubjectCensus {
   private readonly latestReports: ExpiringTable<SubjectReport>;
   private readonly calls: NodeCalls;
   private readonly subscriptions: BusSubscription[] = [];
-  private readonly deniedSubjects = new Set<unknown>();
+  private isDiscoveryDenied = false;
   private readonly hasFallback: boolean;
-  /** The last other cluster of release 0.5 or older that has responded. */
-  private oldReleaseCluster: string | undefined;
 
   constructor(
     private readonly deps: Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & { readonly detectsConflicts: boolean },
@@ -59,14 +44,16 @@ export class SubjectCensus {
     this.calls = new NodeCalls(deps);
     this.hasFallback = bus.newInbox().startsWith(nodeInboxRoot);
     bus.onError((_lane, { code, fields: { subject } }) => {
-      if (code !== 'DENIED' || !isCensusQuerySubject(subject) || this.deniedSubjects.has(subject)) return;
-      this.deniedSubjects.add(subject);
+      if (code !== 'DENIED' || subject !== discoverySubject || this.isDiscoveryDenied) return;
+      this.isDiscoveryDenied = true;
       logger.info(
         { subject },
         "the node's login may not publish to this subject, so the node may miss another cluster on its public subjects. `kvctl init --secure DIR --refresh` permits it",
       );
     });
-    bus.onConnectionChange((lane) => lane === 'client' && this.deniedSubjects.clear());
+    bus.onConnectionChange((lane) => {
+      if (lane === 'client') this.isDiscoveryDenied = false;
+    });
   }
 
   close(): void {
@@ -101,39 +88,16 @@ export class SubjectCensus {
 
   query(): void {
     this.isAskedByOtherCluster = false;
-    const isDenied = this.deniedSubjects.has(discoverySubject);
-    if (isDenied && !this.hasFallback) return;
+    if (this.isDiscoveryDenied && !this.hasFallback) return;
     const payload = Buffer.from(censusQueryPrefix + JSON.stringify(this.ownReport()));
-    this.calls.callRaw(isDenied ? fallbackSubject : discoverySubject, payload, (message) => this.onResponse(message));
+    const subject = this.isDiscoveryDenied ? fallbackSubject : discoverySubject;
+    this.calls.callRaw(subject, payload, (message) => this.onResponse(message));
   }
 
   private onResponse({ payload, noResponders }: BusMessage): void {
     if (noResponders) this.noRespondersCount++;
-    const text = payload.toString();
-    const report = parseReport(text);
-    if (report !== undefined) this.record(report);
-    const oldNode = report === undefined ? parseDiscoveredNode(text) : undefined;
-    if (oldNode === undefined) return;
-    const ownReport = this.ownReport();
-    const isPeer = oldNode.cluster === ownReport.cluster;
-    this.record({ cluster: oldNode.cluster, served: isPeer ? rootsOf(ownReport) : [oldNode.prefix], withheld: [] });
-    if (isPeer) return;
-    this.oldReleaseCluster = oldNode.cluster;
-    for (const root of ownReport.withheld.filter(isJetStreamRoot)) this.probeDomain(root);
-  }
-
-  /** An old node does not name its JetStream domain. While this cluster withholds one, a response there is not its own. */
-  private probeDomain(root: string): void {
-    const subject = `${root}.INFO`;
-    if (this.deniedSubjects.has(subject)) return;
-    this.calls.callRaw(subject, emptyBytes, ({ noResponders }) => {
-      if (!noResponders && this.ownReport().withheld.includes(root))
-        this.record({ cluster: this.oldReleaseCluster as string, served: [root], withheld: [] });
-    });
-  }
-
-  private record(report: SubjectReport): void {
-    this.latestReports.set(JSON.stringify(report), report);
+    const report = parseReport(payload.toString());
+    if (report !== undefined) this.latestReports.set(JSON.stringify(report), report);
   }
 }
 

@@ -3,7 +3,8 @@
  * (docs/internals/cluster.md, "Two clusters on one prefix"). The prefix and the JetStream domain are decided separately.
  *
  * Invariants:
- * 1. A node that has served a root serves it at every later start, whatever it hears. So does a node of an earlier release.
+ * 1. A node that has served a root serves it at every later start, whatever it hears.
+ *    A data directory with a map and without a record of its roots has served them all.
  * 2. Any other node begins if a node of its own cluster serves the root, or if no other cluster does.
  * 3. A node that has seen another cluster serve the root waits out a restart of that cluster, also after its own restart.
  *    Silence counts only while the node hears a majority of its own cluster, because it may be the one that is cut off.
@@ -38,7 +39,7 @@ type RecordStore = Pick<NodeMetadata, 'publicSubjects' | 'savePublicSubjects'>;
 const saveRecord = (store: RecordStore, record: SubjectRecord): Promise<void> =>
   store.savePublicSubjects(Buffer.from(JSON.stringify(record)));
 
-/** Call it before a new or rebuilt state gets a map. A directory with a map and no record is from an earlier release. */
+/** Call it before a new or rebuilt state gets a map. Without the record, the node would count as having served. */
 export const markAsNeverServed = (store: RecordStore): Promise<void> =>
   saveRecord(store, { served: [], withheldFor: {} });
 

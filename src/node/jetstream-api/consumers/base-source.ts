@@ -13,8 +13,6 @@ export type ConsumerSourceDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly bus: Pick<Bus, 'newInbox' | 'cutsSubjectsAtSign'>;
   readonly client: Pick<RingraftClient, 'bucketNamed' | 'exists' | 'getMany' | 'history'>;
   readonly watches: Pick<Watches, 'watchOnce' | 'listRetainedRemovals' | 'ordered'>;
-  /** The cluster's feature level. */
-  readonly featureLevel?: () => number;
   readonly listingStarts: ListingStarts;
   readonly listingBudget: ConsumerMemoryBudget;
   /** For the page that each consumer is delivering. */

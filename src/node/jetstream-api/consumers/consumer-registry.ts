@@ -51,7 +51,6 @@ export type ConsumerRegistryDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> 
   readonly cluster: string;
   /** Without it, the node does not tell the names of its consumers. */
   readonly nodeId?: NodeId | undefined;
-  readonly featureLevel?: () => number;
   readonly canReplyTo: (subject: string) => boolean;
   /**
    * The memory for all listings. The pages being delivered, large configurations and unacknowledged entries each have as

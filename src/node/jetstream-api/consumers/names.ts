@@ -21,7 +21,7 @@ export const serveConsumerNames = (
       bus.publish('client', replyTo, Buffer.from(JSON.stringify(names.sort().slice(0, namesPerPage))));
   });
 
-/** A node that is gone has no consumers. One of release 0.3 does not subscribe, so its consumers are missing. */
+/** A node that is gone has no consumers. */
 export async function fetchNamesFrom(inbox: Inbox, cluster: string, nodeId: NodeId, bucket: string): Promise<string[]> {
   const names: string[] = [];
   try {

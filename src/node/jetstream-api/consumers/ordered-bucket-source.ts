@@ -11,7 +11,7 @@
  *    written, or the leader pins the bucket for it. Without the pin, an overwritten key comes at the end instead.
  * 4. The first `pending` is exact if the first page with an entry is also the last. Some clients only count the messages.
  */
-import { isRingraftError, RingraftError, supports } from '../../../base/index.js';
+import { isRingraftError, RingraftError } from '../../../base/index.js';
 import {
   changeNames,
   hasWildcards,
@@ -109,14 +109,13 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
 
   /** Other consumers share the result, so this and what it calls leave the position of this one alone. */
   private async readStart(initialQuery: VersionQuery, deadlineMs: number): Promise<ListingStart> {
-    const { bus, clock, featureLevel, watches } = this.deps;
+    const { bus, clock, watches } = this.deps;
     const { start, filter } = this.settings;
-    const canPin = supports(featureLevel?.() ?? 0, 'pinnedListings');
     const isWholeBucket = start !== 'resumed' && filter.isEverything;
     let query = initialQuery;
     const readUnpinned = (): Promise<VersionPage> =>
-      this.read(canPin ? { ...query, maxCount: Math.min(query.maxCount, unpinnedEntries) } : query, deadlineMs);
-    if (canPin && isWholeBucket && start !== 'nothing') {
+      this.read({ ...query, maxCount: Math.min(query.maxCount, unpinnedEntries) }, deadlineMs);
+    if (isWholeBucket && start !== 'nothing') {
       const { head } = await this.read({ ...query, maxCount: 0 }, deadlineMs);
       if ((query.isNewestOnly ? head.keys : head.versions) > maxEntriesPerPage)
         return this.startLargeListing({ ...query, pin: bus.newInbox() }, deadlineMs);
@@ -131,7 +130,7 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
       query = { ...query, after: 0, isNewestOnly: true };
       page = await readUnpinned();
     }
-    if (isLastPage(page) || !canPin) return this.startAt(query, page, deadlineMs);
+    if (isLastPage(page)) return this.startAt(query, page, deadlineMs);
     query = { ...query, pin: bus.newInbox() };
     page = await this.readAndPin(query, deadlineMs);
     return this.startAt(query, page.isDiverged ? { ...page, upTo: page.head.revision } : page, deadlineMs);

@@ -9,7 +9,7 @@ import { forwardedWriteSubject } from '../../../protocol/wire/index.js';
 type ForwardedWriteHead = Pick<BusMessage, 'subject' | 'replyTo' | 'headers' | 'hasBadHeaders'>;
 
 const sequencesPerEpoch = 2 ** 32;
-/** Each epoch numbers its messages in a range of its own. Release 0.4 uses the first range for all epochs. */
+/** Each epoch numbers its messages in a range of its own. */
 const rangeOf = (epoch: number): number => 1 + (epoch % 2 ** 20);
 
 /** The returned function forwards one write, or returns false if a part of it exceeds the server's limit. */
@@ -54,7 +54,7 @@ export function receiveForwarded(
   return bus.subscribe('client', forwardedWriteSubject(cluster, nodeId, '*'), ({ subject, payload }) => {
     const sequence = Number(subject.slice(subject.lastIndexOf('.') + 1));
     const range = Math.floor(sequence / sequencesPerEpoch);
-    if ((range !== rangeOf(epoch) && range !== 0) || sequence <= lastSequence) return;
+    if (range !== rangeOf(epoch) || sequence <= lastSequence) return;
     if (sequence % 2 === 0) head = decodeHead(payload);
     else if (sequence === lastSequence + 1 && head !== undefined) handle({ ...head, payload, noResponders: false });
     lastSequence = sequence;

@@ -18,7 +18,7 @@ import type { StabilityReport } from '../replicas/tombstone-rule.js';
 const timeoutMs = 2000;
 /** The node clocks of this many shards fit into one message. */
 export const maxShardsPerReport = 64;
-/** The state of a shard in a report. Release 0.4 and earlier ones send no 2, and read it as 1. */
+/** The state of a shard in a report. */
 const [noReplica, incompleteReplica, completeReplica] = [0, 1, 2];
 
 type ReplicaReport = StabilityReport & { readonly isComplete: boolean };

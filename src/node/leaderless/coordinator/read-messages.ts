@@ -107,10 +107,7 @@ const flagsOf = (result: ReplicaKeyState): number =>
   (result.isDurable ? durableFlag : 0) |
   (result.matchesDigest ? digestMatchFlag : 0);
 
-/**
- * Writes as many results as fit. The requester asks again for the rest; a node of release 0.2 treats them as
- * unanswered.
- */
+/** Writes as many results as fit. The requester asks again for the rest. */
 export function writeReadResults(
   writer: ByteWriter,
   results: readonly (ReplicaKeyState | undefined)[],

@@ -181,10 +181,7 @@ export class ReadCoordinator {
       done,
       deadlineMs: clientRequest?.deadlineMs ?? clock.nowMs() + internalReadTimeoutMs,
       clientRequest,
-      wantsOutlines:
-        clientRequest !== undefined &&
-        clientRequest.operation.kind !== OperationKind.Get &&
-        preferenceList.supports('objectHeads'),
+      wantsOutlines: clientRequest !== undefined && clientRequest.operation.kind !== OperationKind.Get,
       localObject: undefined,
       views: [],
       countedNodes: [],

@@ -26,7 +26,7 @@ export type ScanPageCallback = (error: Error | undefined, page: ShardScanPage) =
 export type ScanPageLimits = { readonly maxBytes: number; readonly budget: PageBudget };
 
 /** The first pairs that fit, and at least one. A rendered set or map can be larger than the stored one that the page counted. */
-export function pairsWithin(pairs: ScanPair[], maxBytes: number): ScanPair[] {
+function pairsWithin(pairs: ScanPair[], maxBytes: number): ScanPair[] {
   let bytes = 0;
   const overflowIndex = pairs.findIndex(({ key, value, memberExpiries, beside }) => {
     bytes += key.length + value.length + Buffer.byteLength(memberExpiries ?? '') + pairOverheadBytes;
@@ -37,15 +37,20 @@ export function pairsWithin(pairs: ScanPair[], maxBytes: number): ScanPair[] {
 }
 
 export function scanReplicas(
-  { store, localReplicas, preferenceList, clock }: LeaderlessContext,
+  { store, localReplicas, preferenceList, layout, clock }: LeaderlessContext,
   request: ScanRequest,
   { merging }: MapBucket & { readonly merging: Merging },
   { maxBytes, budget }: ScanPageLimits,
   respond: ScanPageCallback,
 ): void {
+  const { arcs } = layout;
+  const clientShardCount = (request.namesHalves === true && request.shardCount) || arcs.foundingCount;
+  // A client that does not know of a split would never ask for the other half. The refusal makes it fetch the map.
+  const hasSameArc = (shardId: ShardId): boolean =>
+    clientShardCount <= arcs.shards.length && arcs.descendantsOf(shardId, clientShardCount).length === 1;
   // An incomplete replica is not scanned, because it would omit keys.
   const isServedLocally = (shardId: ShardId): boolean =>
-    preferenceList.isReplica(shardId) && localReplicas.isComplete(shardId);
+    hasSameArc(shardId) && preferenceList.isReplica(shardId) && localReplicas.isComplete(shardId);
   const shards = new Set((request.shards as ShardId[]).filter(isServedLocally));
   const page = emptyScanPage(request.shards.filter((shardId) => !shards.has(shardId as ShardId)));
   const { shardCount } = preferenceList;

@@ -14,7 +14,7 @@
  * 5. A merge from the other site succeeds only if a second node has it, unless the write quorum is 1.
  */
 
-import { isRingraftError, levelFor, lowest, type NodeId } from '../../../base/index.js';
+import { isRingraftError, lowest, type NodeId } from '../../../base/index.js';
 import { maxPartitionSides, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
 import type { LeaderlessContext } from '../context.js';
 import {
@@ -174,16 +174,7 @@ export class WriteCoordinator {
     );
   }
 
-  /**
-   * Needs a feature level. An evicted tombstone may have superseded a write on only some replicas, and nodes of an
-   * earlier release would not replicate the key again to repair that (`ReplicaState.reissueWithNewDots`).
-   */
-  protected evictsTombstones(): boolean {
-    return this.deps.preferenceList.supports('tombstoneEviction');
-  }
-
   private ttlOf({ operation: { kind, ttlMs }, bucket }: CoordinatedRequest): number {
-    if (kind === OperationKind.Increment && !this.deps.preferenceList.supports('counterExpiry')) return 0;
     return ttlMs || (usesDefaultTtl(kind) ? bucket.ttlMs : 0);
   }
 
@@ -227,14 +218,6 @@ export class WriteCoordinator {
     const quorum = this.quorumOf(clientRequest);
     if (quorum > preferenceList.maxQuorumOf(shardId)) {
       const message = `the write quorum must be at most ${preferenceList.maxQuorumOf(shardId)}, the number of replicas, not ${quorum}`;
-      return refusalResult(requestId, 'BAD_REQUEST', message, false);
-    }
-    if (
-      operation.kind === OperationKind.Increment &&
-      operation.ttlMs > 0 &&
-      !preferenceList.supports('counterExpiry')
-    ) {
-      const message = `a TTL on a counter requires feature level ${levelFor('counterExpiry')}; upgrade all nodes`;
       return refusalResult(requestId, 'BAD_REQUEST', message, false);
     }
     if (clusterTime.isTimeUnknown && this.dependsOnTime(clientRequest)) {
@@ -323,7 +306,6 @@ export class WriteCoordinator {
       keepsLifetime: operation.keepsLifetime === true,
       context,
       maxBytes: this.deps.peers.maxBytes / maxPartitionSides,
-      evictsTombstones: this.evictsTombstones(),
     };
     // Only `ReplicaMaintenance` removes expired values, because it checks the wall clocks of the replicas.
     const writeResult =

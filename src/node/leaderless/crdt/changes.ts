@@ -41,8 +41,6 @@ export type CrdtObjectChange = {
    * one message once merged.
    */
   readonly maxBytes: number;
-  /** Whether the tombstones of a map may be evicted to make space for the write. */
-  readonly evictsTombstones?: boolean;
 };
 
 export type CrdtChangeResult = {
@@ -124,8 +122,7 @@ export function applyChangeTo(
   if ('code' in result) return result;
   const isGrowing = edits === undefined ? growingKinds.has(change.kind) : hasGrown(localObject, result.object, edits);
   if (!isGrowing) return result;
-  const mayEvict = mergeKind === 'map' && change.evictsTombstones === true;
-  const object = mayEvict ? withTombstonesEvicted(result.object, change.maxBytes) : result.object;
+  const object = mergeKind === 'map' ? withTombstonesEvicted(result.object, change.maxBytes) : result.object;
   return (
     validateLimits(object, mergeKind, change.maxBytes, nowMs) ??
     (object === result.object ? result : { ...result, object })

@@ -1,6 +1,6 @@
 /**
  * Polls the wall clocks of peers for `ClusterTime`, and logs a wrong local clock. The request is a clock exchange with
- * no shards, which every release with leaderless buckets answers with its wall clock.
+ * no shards, which a peer answers with its wall clock.
  *
  * Invariant: only a response with a short round trip counts as a reading. A delayed message would make its sender's
  * clock seem behind.

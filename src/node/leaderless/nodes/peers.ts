@@ -9,7 +9,7 @@
  *    for such a node.
  * 3. A response that arrives after its timeout is still delivered if the caller wants it, because under load it may be
  *    the first one.
- * 4. From feature level 15 on, a message that exceeds `max_payload` is sent in parts. An object can exceed it after a
+ * 4. A message that exceeds `max_payload` is sent in parts. An object can exceed it after a
  *    merge, or because it was written through a nats-server with a higher limit.
  * 5. What is said about a shard holds only within its arc. So a request about shards is served, and its response is
  *    delivered, only while both nodes have the same layout. Otherwise it fails as `outdated`. So does any request from a
@@ -47,17 +47,17 @@ export const PeerRequest = {
   StoreDeferred: 10,
   /** Fetch the changes of some shards, or a page of their keys, for a watcher. */
   WatchChanges: 11,
-  /** Fetch a page of all keys that a node has of a bucket, fallback replicas included. Needs feature level 10. */
+  /** Fetch a page of all keys that a node has of a bucket, fallback replicas included. */
   BackupPage: 12,
-  /** Drop old tombstones of a bucket that two sites write. Needs feature level 12. */
+  /** Drop old tombstones of a bucket that two sites write. */
   DropTombstones: 13,
-  /** Fetch the clocks of a node's replicas, to validate a watcher's resume token. Needs feature level 15. */
+  /** Fetch the clocks of a node's replicas, to validate a watcher's resume token. */
   WatchedClocks: 20,
-  /** A part of a request that exceeds the message size. Needs feature level 15. */
+  /** A part of a request that exceeds the message size. */
   Part: 21,
-  /** Another request, from a node that has split shards, with its layout. Needs feature level 15. */
+  /** Another request, from a node that has split shards, with its layout. */
   InLayout: 22,
-  /** Fetch a page of a scan, for a client that does not know of a split. Needs feature level 15. */
+  /** Release 0.6 fetches a page of a scan with it, for a client that does not know of a split. It is always refused. */
   Scan: 23,
 } as const;
 export type PeerRequest = (typeof PeerRequest)[keyof typeof PeerRequest];
@@ -126,7 +126,6 @@ const initialRoundTripMs = 75;
 export type LeaderlessPeersDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly cluster: string;
   readonly nodeId: NodeId;
-  readonly sendsParts: () => boolean;
   readonly fence: Pick<PlacementFence, 'epoch'>;
   readonly layout: Pick<LeaderlessLayout, 'shardCount' | 'foundingCount' | 'digestAt'>;
 };
@@ -149,7 +148,7 @@ export class LeaderlessPeers {
   private sweepTimer: Timer | undefined;
   private isStopped = false;
   private splitMessageCount = 0;
-  readonly counters = { copyMessages: 0, copyMessagesUnanswered: 0, copyMessagesTooLarge: 0, copyBytesSent: 0 };
+  readonly counters = { copyMessages: 0, copyMessagesUnanswered: 0, copyBytesSent: 0 };
   /** Called when a message arrives from a node that was unreachable. */
   onReachable: (node: NodeId) => void = () => {};
 
@@ -251,11 +250,6 @@ export class LeaderlessPeers {
       write(writer);
     });
     const isOversized = payload.length > bus.maxPayloadBytes;
-    if (isOversized && !this.deps.sendsParts()) {
-      this.counters.copyMessagesTooLarge++;
-      clock.defer(() => this.complete(requestId, 'silent'));
-      return;
-    }
     this.counters.copyMessages++;
     this.counters.copyBytesSent += payload.length;
     const subject = leaderlessSubject(cluster, node);
@@ -395,10 +389,6 @@ export class LeaderlessPeers {
       if (isOutdated() || this.isStopped) return;
       const response = encodeWithChecksum(write);
       const isOversized = response.length > bus.maxPayloadBytes;
-      if (isOversized && !this.deps.sendsParts()) {
-        this.counters.copyMessagesTooLarge++;
-        return;
-      }
       this.counters.copyBytesSent += response.length;
       const subject = fence.epoch === 0 ? replyTo : replyTo + fenceSuffix + fence.epoch;
       if (!isOversized) bus.publish('raft', subject, response);

@@ -2,16 +2,7 @@
  * The preference list of a shard: its replicas according to the current cluster map, followed by the fallback nodes for
  * a sloppy quorum.
  */
-import {
-  type BucketId,
-  type Clock,
-  type Feature,
-  firstFeatureLevel,
-  lowest,
-  type NodeId,
-  type ShardId,
-  supports,
-} from '../../../base/index.js';
+import { type BucketId, type Clock, lowest, type NodeId, type ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import { type ClusterMap, LeaderlessPlacement, type MapBucket, type MapShard } from '../../../protocol/wire/index.js';
 import { noSharedBuckets, type SharedBuckets, type Sharing } from '../replicas/shared-buckets.js';
@@ -97,10 +88,6 @@ export class PreferenceList {
     return this.maps.movedEpoch;
   }
 
-  supports(feature: Feature): boolean {
-    return supports(this.maps.current.level ?? firstFeatureLevel, feature);
-  }
-
   /**
    * The largest quorum that a request may specify. Replicas that a forced recovery has removed count as unreachable
    * ones.
@@ -159,7 +146,7 @@ export class PreferenceList {
   }
 
   /**
-   * The shard of the bootstrap that kept this shard's leaderless data until feature level 15, if it was split earlier.
+   * The shard of the bootstrap that kept this shard's leaderless data while the map had format 14 or lower, if it was split then.
    * The half may have moved meanwhile, so that none of its replicas has the data.
    */
   private lateSplitAncestorOf(shardId: ShardId): MapShard | undefined {
@@ -174,7 +161,7 @@ export class PreferenceList {
     return isLateSplit ? shard : undefined;
   }
 
-  /** The other nodes that are not replicas of the shard, and may hold its data from before a move or before feature level 15. */
+  /** The other nodes that are not replicas of the shard, and may hold its data from before a move or a late split. */
   formerHoldersOf(shardId: ShardId): readonly NodeId[] {
     this.refreshIfMapChanged();
     let nodes = this.formerHolders.get(shardId);

@@ -34,10 +34,6 @@ export type ReplicaSetDeps = Runtime & {
   readonly isReplica: (shardId: ShardId) => boolean;
   /** The buckets that another site also writes, according to the current cluster map. */
   readonly shared: () => SharedBuckets;
-  /**
-   * Whether the feature level allows a stored object's header to record until when its key is visible (`objectHeads`).
-   */
-  readonly supportsHeads: () => boolean;
   readonly onFatal: (error: unknown) => void;
 };
 

@@ -64,7 +64,6 @@ export type StoredReplicaDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly readBatcher: ReadBatcher;
   readonly journal: Journal;
   readonly shared: () => SharedBuckets;
-  readonly supportsHeads: () => boolean;
   readonly owns: (key: ObjectKey) => boolean;
   /** See `ReplicaRecord`. */
   readonly arcEnd: () => number | undefined;
@@ -227,7 +226,7 @@ export class StoredReplica {
     if (object.entries.length > 0 || object.context.size > 0) {
       const previousValue =
         this.tasks.loadedValues.size === 0 ? undefined : this.tasks.loadedValues.get(keyNameOf(key));
-      const untilMs = this.deps.supportsHeads() ? visibleUntilMs(object) : undefined;
+      const untilMs = visibleUntilMs(object);
       this.directShard.put(key, encodeObject(object), nextExpiryMs(object), previousValue ?? null, untilMs);
       return;
     }

@@ -349,7 +349,7 @@ function mergedPages(results: readonly WatchReadResult[]): WatchReadResult {
   return { keys: pageKeys, shards: results.flatMap(({ shards }) => shards), resumeAfter };
 }
 
-/** In place of the flag `isExact`: a filter follows. From feature level 15. */
+/** In place of the flag `isExact`: a filter follows. */
 const filterFlag = 2;
 
 function writePosition(writer: ByteWriter, { keys, shards, after }: WatcherPosition): void {

@@ -1,6 +1,6 @@
 /** This node's current knowledge of shard placement and leaders, for routing the requests of its watchers. */
 import type { NodeId, ShardId } from '../../../base/index.js';
-import { type ClusterMap, featureLevelOf, type MapBucket } from '../../../protocol/wire/index.js';
+import type { ClusterMap, MapBucket } from '../../../protocol/wire/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { LocalMap } from '../map/local-map.js';
@@ -31,11 +31,6 @@ export class ShardLocations {
 
   get current(): ClusterMap {
     return this.localMap.current;
-  }
-
-  /** The active feature level. */
-  get level(): number {
-    return featureLevelOf(this.localMap.current);
   }
 
   /** The data shards in ring order, without the system shard. */

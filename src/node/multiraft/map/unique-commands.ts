@@ -44,15 +44,10 @@ export const checkEpochsOf = ({ buckets }: ClusterMap): ReadonlyMap<BucketId, nu
 
 type IndexStatuses = NonNullable<NodeStatus['indexes']>;
 
-/**
- * Adds `isUnique` to the indexes that the shards enforce and that the manager is not checking. A released client would
- * wait for ever if another removed the constraint meanwhile, so a check that follows a client's does not delay it.
- */
+/** Adds `isUnique` to the indexes that the shards enforce and that the manager is not checking. */
 export function withUniqueFlags(statuses: IndexStatuses, { buckets }: ClusterMap): IndexStatuses {
   const checkedIds = new Set(
-    buckets.flatMap(({ indexes = [] }) =>
-      indexes.filter(({ check }) => check && !check.followsClientCheck).map(({ id }) => id),
-    ),
+    buckets.flatMap(({ indexes = [] }) => indexes.filter(({ check }) => check).map(({ id }) => id)),
   );
   return statuses.map((status) =>
     status.ruleEpoch === undefined || checkedIds.has(status.id) ? status : { ...status, isUnique: true },

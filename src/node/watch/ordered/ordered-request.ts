@@ -3,7 +3,7 @@
  * all in the order of their revisions.
  *
  * The token is a `ResumePosition` with two revisions instead of one per shard: the bucket's, and that of its shard,
- * which the failover number proves. So the mirrors of every release can join and compare these tokens. A plain number
+ * which the failover number proves. So a mirror can join and compare these tokens. A plain number
  * also serves as a token, without that proof.
  *
  * Invariant: a watcher that may have missed the marker of a key that it knows is reset, unless it has asked for

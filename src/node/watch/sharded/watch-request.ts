@@ -288,7 +288,6 @@ export class WatchRequest {
     );
     const changesByShard = new Map(shardIndexes.map((shardIndex): [number, ChangeRingEntry[]] => [shardIndex, []]));
     await this.cursor.query.readAdmission.acquire('changes');
-    const feedRevisions = this.cursor.shards.map(({ revision }) => revision);
     while (pendingRevisions.size > 0) {
       const responses = await this.cursor.fetchChangesAfter(pendingRevisions);
       for (const [shardIndex, revision] of [...pendingRevisions]) {
@@ -306,10 +305,7 @@ export class WatchRequest {
         if (this.cursor.mayHaveChangesAhead && shardChanges.revision < (this.cursor.ahead[shardIndex] as number))
           pendingRevisions.set(shardIndex, shardChanges.revision);
         else {
-          // A leader of release 0.2 does not report that it has truncated its response.
-          this.leaderHasMoreChanges ||=
-            shardChanges.hasMore === true ||
-            (shardChanges.revision > revision && shardChanges.revision < (feedRevisions[shardIndex] as number));
+          this.leaderHasMoreChanges ||= shardChanges.hasMore === true;
           updates[shardIndex] = { revision: shardChanges.revision, changes };
         }
       }

@@ -37,14 +37,7 @@ export type BucketIndex = {
     readonly epoch: number;
     /** Duplicates leave the index `checking`. Otherwise they remove the constraint. */
     readonly keepsEnforcing?: true;
-    /** It began while the verdict of a client was outstanding, which may remove the constraint at any time. */
-    readonly followsClientCheck?: true;
   };
-  /**
-   * A client has set `checking` with `setUnique`, and has not sent its verdict. The manager does not remove the
-   * constraint, because a released client would then wait for ever for the shards to enforce it.
-   */
-  readonly hasClientCheck?: true;
 };
 
 export type MapBucket = MapBucketSettings & {

@@ -1,6 +1,6 @@
 /** What the cluster map says about where shards are led, and which nodes receive requests. */
-import { levelFor, type NodeId, supports } from '../../../base/index.js';
-import { type ClusterMap, featureLevelOf, type Leadership, type LeadersSetting } from './cluster-map.js';
+import type { NodeId } from '../../../base/index.js';
+import type { ClusterMap, Leadership, LeadersSetting } from './cluster-map.js';
 
 /** A forced recovery or a removal may drop a node before the manager has named another. */
 const nodeIfInMap = ({ nodes }: ClusterMap, node: NodeId | undefined): NodeId | undefined =>
@@ -15,16 +15,10 @@ export const successorOf = (map: ClusterMap): NodeId | undefined =>
   map.leadership?.mode === 'packed' ? nodeIfInMap(map, map.leadership.successor) : undefined;
 
 /** Whether nodes may leave requests to a single receiver. */
-export const allowsOneReceiver = (map: ClusterMap): boolean =>
-  supports(featureLevelOf(map), 'receivers') && map.settings.receivers !== 'all';
+export const allowsOneReceiver = (map: ClusterMap): boolean => map.settings.receivers !== 'all';
 
-/** Nodes agree on a founding id only if all of them support packed leaders, so a new cluster need not wait for its level. */
-const supportsPacking = (map: ClusterMap): boolean =>
-  map.foundingId !== undefined || supports(featureLevelOf(map), 'packedLeaders');
-
-/** Whether the setting `leaders` and the feature level allow packed leaders. */
-export const canPackLeaders = (map: ClusterMap): boolean =>
-  (map.settings.leaders ?? 'spread') !== 'spread' && supportsPacking(map);
+/** Whether the setting `leaders` allows packed leaders. */
+export const canPackLeaders = (map: ClusterMap): boolean => (map.settings.leaders ?? 'spread') !== 'spread';
 
 /** The mode of the leaders and its reason, for operators. */
 export type LeadersView = {
@@ -42,7 +36,6 @@ const reasonTexts = {
   load: 'one node was saturated',
   replicas: 'the shards are divided among the nodes, so no single node can lead them all',
   zones: 'no node in the preferred zone or region has a replica of every shard',
-  level: `packing requires feature level ${levelFor('packedLeaders')}`,
   pending: 'the manager packs the leaders once no replica is moving',
 } as const;
 
@@ -50,7 +43,6 @@ function leadershipReasonOf(map: ClusterMap): LeadersView['reason'] {
   const { leadership, settings } = map;
   if (leadingNodeOf(map) !== undefined) return settings.leaders === 'auto' ? 'fits' : 'setting';
   if ((settings.leaders ?? 'spread') === 'spread') return 'setting';
-  if (!supportsPacking(map)) return 'level';
   return leadership?.mode === 'spread' && leadership.reason !== 'setting' ? leadership.reason : 'pending';
 }
 

@@ -252,7 +252,7 @@ const managerOperations = {
     name: bucketName,
     index: indexName,
     on: required('the field to index, such as $.email', isText),
-    /** The index is to be unique. Without `onDuplicates`, nothing enforces that until `setUnique`. */
+    /** The index is to be unique. Without `onDuplicates`, it stays `building`, as a mirror's index does until the promotion. */
     unique: optionalFlag,
     /**
      * The manager makes the index unique. If it finds duplicates, it removes the constraint (`withdraw`), or leaves the
@@ -262,16 +262,8 @@ const managerOperations = {
   }),
   /** How far the manager has come with the unique index of this id. From feature level 18. */
   uniqueCheck: { isQuery: true, fields: { id: required('the id of an index', isNonNegativeInteger) } },
-  /**
-   * The steps of a client that checks a unique index itself: it sets `checking`, and then `kept` or `none`. From feature
-   * level 18, the manager repeats the check before it accepts `kept`.
-   */
-  setUnique: bucketCommand({
-    name: bucketName,
-    index: indexName,
-    /** The type requires the state, although the check accepts a request without it. */
-    unique: oneOf(['checking', 'kept', 'none']) as FieldCheck<'checking' | 'kept' | 'none'>,
-  }),
+  /** Removes the constraint from a unique index. */
+  setUnique: bucketCommand({ name: bucketName, index: indexName, unique: required('none', isOneOf(['none'])) }),
   dropIndex: bucketCommand({ name: bucketName, index: indexName }),
   /** Records a finished backup without changing the map. From feature level 15. */
   recordBackup: { fields: finishedBackupFields },

@@ -2,7 +2,7 @@
  * Shard splits. The lower half keeps the shard's id, the upper half gets the next free id, and shards are never merged.
  * So the number of shards at any time determines the arc that each shard had then.
  */
-import { levelFor, RingraftError, type ShardId, supports } from '../../../base/index.js';
+import { type ShardId, supports } from '../../../base/index.js';
 import { type ClusterMap, featureLevelOf, type MapShard } from './cluster-map.js';
 
 export const maxShardCount = 4096;
@@ -37,7 +37,7 @@ export const foundingShards = (map: Pick<ClusterMap, 'shards'>): readonly MapSha
 export const supportsLeaderlessSplits = (map: Pick<ClusterMap, 'level'>): boolean =>
   supports(featureLevelOf(map), 'leaderlessSplits');
 
-/** The shards of leaderless buckets. Below feature level 15 they ignore all splits. */
+/** The shards of leaderless buckets. In maps of format 14 and lower they ignore all splits. */
 export const leaderlessShards = (map: Pick<ClusterMap, 'shards' | 'level'>): readonly MapShard[] =>
   supportsLeaderlessSplits(map) ? map.shards : foundingShards(map);
 
@@ -49,16 +49,4 @@ export const splittingShards = ({ shards }: Pick<ClusterMap, 'shards'>): Readonl
 export const defaultSplitPosition = ({ arcStart, arcEnd }: MapShard): number =>
   arcStart + Math.floor((arcEnd - arcStart) / 2);
 
-/** Finds a mirror that keeps shards from being split, because its follower may be a node that cannot handle a split. */
-export const mirrorBlockingSplits = (map: ClusterMap) =>
-  supports(featureLevelOf(map), 'mirrorSplits')
-    ? undefined
-    : map.buckets.find(({ mirror, merging }) => mirror !== undefined && merging === undefined);
-
 export const formatRingPosition = (position: number): string => position.toString(16).padStart(8, '0');
-
-export function checkSplitsSupported(map: ClusterMap): void {
-  if (supports(featureLevelOf(map), 'splits')) return;
-  const message = `splits require feature level ${levelFor('splits')}, but the cluster has ${featureLevelOf(map)}; kvctl cluster status shows which nodes to upgrade`;
-  throw new RingraftError('CONFIG', message);
-}

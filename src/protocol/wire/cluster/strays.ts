@@ -12,8 +12,8 @@ export type StrayNode = {
   /** `none` if its cluster has no id. */
   readonly clusterId: string;
   readonly host?: string;
-  /** `withdrawn`: it answers no client. `oldRelease`: it runs release 0.3 or older, and never withdraws. */
-  readonly state: 'serving' | 'withdrawn' | 'oldRelease';
+  /** `withdrawn`: it answers no client. */
+  readonly state: 'serving' | 'withdrawn';
   /** Whether its cluster has a majority. */
   readonly hasMajority: boolean;
 };

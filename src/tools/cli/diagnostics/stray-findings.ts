@@ -4,8 +4,6 @@ import type { StrayFinding } from '../../health/index.js';
 const remedies: Readonly<Record<StrayFinding['state'], string>> = {
   withdrawn: 'withdrawn, so it serves no clients. Stop kvd there, and move its data directory away',
   serving: 'serving clients, and about to withdraw if this cluster has a majority. Stop kvd there',
-  oldRelease:
-    "release 0.3 or older, responding to clients with errors or old data. Stop kvd there, or change the nodes' login",
   majority: "it has a majority, and accepts writes. Stop all nodes of one cluster now, or change the nodes' login",
 };
 

@@ -41,7 +41,7 @@ const cases: readonly (readonly [string, Partial<NodeStatus>, number, number])[]
   ['RingraftExpiryImminent', expiring('login', 3 * 24 + 2), 1, 3],
   ['RingraftCredentialUnreadable', unreadable, 0, 1],
   ['RingraftStrayNodes', stray('withdrawn', false), 0, 1],
-  ['RingraftStrayServes', stray('oldRelease', false), 0, 1],
+  ['RingraftStrayServes', stray('serving', false), 0, 1],
   ['RingraftTwoClusters', stray('serving', true), 0, 1],
   ['RingraftSubjectsShared', { subjectConflicts: [{ cluster: 'b', subjects: 'kv.>', state: 'shared' }] }, 0, 1],
   ['RingraftSubjectsWithheld', { subjectConflicts: [{ cluster: 'b', subjects: 'kv.>', state: 'withheld' }] }, 0, 1],

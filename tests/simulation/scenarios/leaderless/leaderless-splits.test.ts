@@ -8,6 +8,7 @@ import { leaderlessSubject, OperationKind, supportsLeaderlessSplits } from '../.
 import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { findsMutant } from '../../mutants/finds-mutant.js';
 import { leaderlessReplicasOf } from '../../workloads/leaderless-buckets.js';
+import { splitShardsServedWhole } from '../../workloads/scan-ignoring-splits.js';
 import { TrafficMonitor } from '../../world/traffic.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import {
@@ -21,7 +22,7 @@ import {
 } from './leaderless-split-scenario.js';
 
 test(
-  'a half moves with its leaderless keys, and old tokens still cover them',
+  'a half moves with its leaderless keys, old tokens still cover them, and a scan of the whole shard is refused',
   clusterScenario({ ...splitScenarioOptions, spares: 3 }, async (t, s) => {
     const [story, keys, later] = [new LeaderlessSplitScenario(s), numberedKeys(12), numberedKeys(6, 'later')];
     await story.setUp(keys);
@@ -39,6 +40,7 @@ test(
     const all = [...keys, ...later];
     t.true(all.some(isInUpperShard) && !all.every(isInUpperShard));
     t.deepEqual(await story.scan(), all);
+    t.deepEqual(await s.wait(splitShardsServedWhole(s.map, s.cluster.members, 'carts')), []);
     t.deepEqual(await story.backup('n5'), { keys: all, silent: [] });
   }),
 );

@@ -1,6 +1,6 @@
 /** Goal: a value that a NATS API request removes is in the response, or it is not removed. */
 import test from '#ava';
-import { levelFor } from '../../../../src/base/index.js';
+import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 const maxPayloadBytes = 20_000;
@@ -8,7 +8,7 @@ const maxPayloadBytes = 20_000;
 async function start() {
   const fixture = await startServiceFixture({ maxPayloadBytes });
   const { cluster, client, clock, request } = fixture;
-  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: levelFor('oldValues') };
+  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: newestFeatureLevel };
   const put = (key: string, value: string) => clock.until(client.put('default', key, value));
   const exists = async (key: string) => (await request(`kv.exists.default.${key}`)).body === 'true';
   return { sendRequest: request, put, exists };

@@ -44,7 +44,13 @@ test('exists: true or false, never an error', async (t) => {
   const { request } = await startServiceFixture();
   const missing = await request('kv.exists.default.k');
   t.is(missing.body, 'false');
-  t.deepEqual(missing.headers, { 'Kv-Found': 'false', 'Kv-Consistency': 'linearizable', 'Kv-Stale': 'false' });
+  t.deepEqual(missing.headers, {
+    'Kv-Found': 'false',
+    'Kv-Consistency': 'linearizable',
+    'Kv-Stale': 'false',
+    'Ringraft-Keeps-Order': 'true',
+    'Ringraft-Sessions': 'true',
+  });
   t.is(
     (await request('kv.exists.default', { key: 'k' })).body,
     '{"key":"k","found":false,"consistency":"linearizable","stale":false}',

@@ -3,7 +3,7 @@
  * Method: the record runs over a fake system shard, and the reporter over a fake manager.
  */
 import test from '#ava';
-import { levelFor, RingraftError } from '../../../../src/base/index.js';
+import { RingraftError } from '../../../../src/base/index.js';
 import { BackupReporter, type BackupReporterDeps } from '../../../../src/client/admin/backup-reporter.js';
 import { BackupRecord } from '../../../../src/node/cluster/backup-record.js';
 import { mapOfRecords } from '../../../../src/node/cluster/map/map-records.js';
@@ -12,11 +12,10 @@ import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, FakeSystem, fakeHost, n1, n2, n3 } from './fake-system.js';
 
-const level = levelFor('lastBackup');
 const backup = { kind: 'backup', location: '/backups/', ageMs: 1000 } as const;
 
-const recordOver = (system: FakeSystem, clock: VirtualClock, at = level): BackupRecord =>
-  new BackupRecord({ clock, logger: silentLogger, host: fakeHost(aMap(1, [n1, n2, n3], { level: at }), system).host });
+const recordOver = (system: FakeSystem, clock: VirtualClock): BackupRecord =>
+  new BackupRecord({ clock, logger: silentLogger, host: fakeHost(aMap(1, [n1, n2, n3]), system).host });
 
 test('another node, or the same one after a restart, reads the record from its replica', async (t) => {
   const [system, clock] = [new FakeSystem(), new VirtualClock()];
@@ -44,12 +43,8 @@ test('an older backup does not replace the record, unless the record is from the
   t.is(record.status.lastBackup?.location, 'now');
 });
 
-test('nothing is written or reported below the feature level, or by a former manager', async (t) => {
+test('nothing is written by a former manager', async (t) => {
   const [system, clock] = [new FakeSystem(), new VirtualClock()];
-  const below = recordOver(system, clock, level - 1);
-  await t.throwsAsync(below.record(backup, 1), { code: 'CONFIG' });
-  await below.refresh();
-  t.deepEqual(below.status, {});
   await t.throwsAsync(recordOver(system, clock).record(backup, 2), { code: 'NOT_LEADER' });
   t.deepEqual(system.writes, []);
 });

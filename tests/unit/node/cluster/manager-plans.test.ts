@@ -3,7 +3,7 @@
  * in-memory system shard, on a virtual clock; every move is reported done some time after it begins.
  */
 import test from '#ava';
-import { nodeId } from '../../../../src/base/index.js';
+import { nodeId, seededRandom } from '../../../../src/base/index.js';
 import { foundingMap } from '../../../../src/node/cluster/bootstrap/founding-map.js';
 import { drainNode, recommission } from '../../../../src/node/cluster/commands/admin-commands.js';
 import { Manager } from '../../../../src/node/cluster/manager.js';
@@ -37,7 +37,7 @@ async function begin(clock: VirtualClock): Promise<Manager> {
     bus: { maxPayloadBytes: 2 ** 20 },
     onFatal: (error: unknown) => Promise.reject(error),
   };
-  const keeping = { clock, system, term: 1, onChange: () => {} };
+  const keeping = { clock, random: seededRandom(1), system, term: 1, onChange: () => {} };
   return Manager.start(deps as never, keeping as never, async () => founding);
 }
 

@@ -3,7 +3,7 @@
  * the manager's side are connected through the JSON of the request, on a manual clock.
  */
 import test from '#ava';
-import { levelFor, shardId } from '../../../../src/base/index.js';
+import { shardId } from '../../../../src/base/index.js';
 import { LoadReporter } from '../../../../src/node/cluster/load-reporter.js';
 import { ShardLoads } from '../../../../src/node/cluster/shard-loads.js';
 import { WorkMeter } from '../../../../src/node/multiraft/operations/metrics/work-meter.js';
@@ -24,8 +24,8 @@ class Fixture {
   readonly loads: ShardLoads;
   private readonly reporter: LoadReporter;
 
-  constructor(shards = 4, level = levelFor('loadReports')) {
-    this.map = aMap(shards, [n1, n2, n3], { level });
+  constructor(shards = 4) {
+    this.map = aMap(shards, [n1, n2, n3]);
     const clock = { nowMs: () => this.nowMs };
     this.loads = new ShardLoads(clock, () => this.map);
     this.reporter = new LoadReporter({
@@ -105,12 +105,6 @@ test('an idle node reports shard sizes once a minute, and after a change of the 
   await fixture.run(12);
   t.is(fixture.sent, 5);
   t.is(fixture.loads.loadOf(second)?.bytes, 2000);
-});
-
-test('nothing is sent to a manager that may be older', async (t) => {
-  const fixture = new Fixture(4, levelFor('loadReports') - 1);
-  await fixture.run(20, fixture.work);
-  t.is(fixture.sent, 0);
 });
 
 test('a report too large for a message comes in parts, and nothing counts twice', async (t) => {

@@ -1,20 +1,13 @@
 /** Goal: a program that declares its bucket at every start can use one that an administrator has created, and no other settings get lost. */
 import test from '#ava';
-import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { configureStream } from '../../../../src/node/jetstream-api/stream-commands.js';
-import { handleStreamInfo } from '../../../../src/node/jetstream-api/stream-info.js';
 import type { JetStreamDeps } from '../../../../src/node/jetstream-api/streams.js';
 import { echoMetadataKey, encodeEchoedSettings, normalizeBucket } from '../../../../src/protocol/wire/index.js';
 
-function depsOf(
-  settings: object = {},
-  managesBuckets = true,
-  level = newestFeatureLevel,
-  keys: string[] = [],
-): JetStreamDeps {
+function depsOf(settings: object = {}, managesBuckets = true, keys: string[] = []): JetStreamDeps {
   const bucket = { id: 2, name: 'b', ttlMs: 0, maxValueBytes: 0, ...settings };
   const client = {
-    map: async () => ({ map: { level, buckets: [bucket], replication: 3 } }),
+    map: async () => ({ map: { buckets: [bucket], replication: 3 } }),
     bucketNamed: async () => normalizeBucket(bucket as never),
     scan: () => keys,
     manage: async ({ op: _, ...changed }: { op: string }) => ({
@@ -54,7 +47,7 @@ test('max_age changes only while no key would keep the old one', async (t) => {
     [0, 1e9],
   ]) {
     const update = (keys: string[], config: object = { max_age: maxAge }) =>
-      configureStream(depsOf({ ttlMs }, true, newestFeatureLevel, keys), 'STREAM.UPDATE', 'KV_b', { ...config });
+      configureStream(depsOf({ ttlMs }, true, keys), 'STREAM.UPDATE', 'KV_b', { ...config });
     t.regex(JSON.stringify(await update(['a'])), /"error".*cannot change max_age.*kvctl bucket config b --ttl/);
     t.like(await update([]), { config: { max_age: maxAge } });
     t.like(await update(['a'], { max_age: Number(ttlMs) * 1e6, max_msg_size: 9 }), { config: { max_msg_size: 9 } });
@@ -77,23 +70,27 @@ test('a bucket that clients manage conflicts with every setting that a program c
     num_replicas: 3,
     discard: 'new',
   };
-  const configured = async (level?: number) => {
-    const deps = depsOf({ ordered: true, ringTag: 2 }, true, level);
-    await configureStream(deps, 'STREAM.UPDATE', 'KV_b', config);
-    return deps.client.bucketNamed('b');
+  const deps = depsOf({ ordered: true, ringTag: 2 });
+  await configureStream(deps, 'STREAM.UPDATE', 'KV_b', config);
+  const bucket = await deps.client.bucketNamed('b');
+  const undeclared = {
+    ...bucket,
+    metadata: { ...bucket.metadata, [echoMetadataKey]: '[3,"memory","s2",0,0,0,0,0,"new",120000000000]' },
   };
-  const [bucket, older] = [await configured(), await configured(15)];
-  t.is(older.metadata?.[echoMetadataKey], '[3,"memory","s2",0,0,0,0,0,"new",120000000000]', 'as release 0.3 stores it');
   const sentBack = { ...config, allow_direct: true, metadata: { a: 'b', '_nats.level': '5', '_nats.ver': '2.15.1' } };
   t.is(await errorOf(depsOf(bucket), sentBack), undefined);
   for (const field of Object.keys(config)) {
     t.is(await errorOf(depsOf(bucket), { ...config, [field]: undefined }), 10058, field);
     t.is(await errorOf(depsOf(bucket, false), { ...config, [field]: undefined }), undefined, field);
-    t.is(await errorOf(depsOf(older), { ...config, [field]: undefined }), undefined, `${field} in release 0.3`);
+    t.is(
+      await errorOf(depsOf(undeclared), { ...config, [field]: undefined }),
+      undefined,
+      `${field} stored without the flag of a declaration`,
+    );
   }
   const toFile = (settings: object) => configureStream(depsOf(settings), 'STREAM.UPDATE', 'KV_b', {});
   t.like(await toFile(bucket), { error: { err_code: 10052 } });
-  t.like(await toFile(older), { config: { storage: 'file' } });
+  t.like(await toFile(undeclared), { config: { storage: 'file' } });
 });
 
 test("an administrator's bucket conflicts only with settings that change what it stores", async (t) => {
@@ -119,10 +116,4 @@ test('the hidden settings of a sharded bucket are no labels, and outlast an upda
   const config = { storage: 'memory', compression: 's2', num_replicas: 5 };
   const updated = await configureStream(deps, 'STREAM.UPDATE', 'KV_b', config);
   t.like(updated, { config: { ...config, num_replicas: 3, deny_purge: true, allow_direct: true } });
-});
-
-test('while the manager may be of release 0.3, the info has the field by which its kvctl knows Ringraft', async (t) => {
-  const fieldAt = async (level: number) =>
-    Reflect.get(await handleStreamInfo(depsOf({}, true, level), 'KV_b', {}), 'served_by');
-  t.deepEqual([await fieldAt(15), await fieldAt(16)], ['ringraft', undefined]);
 });

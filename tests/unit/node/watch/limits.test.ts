@@ -3,7 +3,7 @@
  * Method: the watches of one node over one shard in memory that counts what is read, on a virtual clock.
  */
 import test from '#ava';
-import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId } from '../../../../src/base/index.js';
+import { type BucketId, nodeId, RingraftError, type ShardId } from '../../../../src/base/index.js';
 import type { ScanOptions } from '../../../../src/client/core/index.js';
 import { Watches } from '../../../../src/node/watch/index.js';
 import {
@@ -49,11 +49,8 @@ class Node {
   scanMs = 0;
   isBusy = false;
   hasLeader = true;
-  /**
-   * If nonzero, the leader remembers every put and sends this many at a time without saying that there are more, as
-   * release 0.2 does.
-   */
-  oldLeaderSends = 0;
+  /** If nonzero, the leader remembers every put and sends this many at a time. */
+  maxSentChanges = 0;
   /** The changes that the leader remembers, if that is more than the last put of each key. */
   log: (readonly [string, Stored])[] | undefined;
   watches = this.restart();
@@ -76,7 +73,6 @@ class Node {
         countLimitHit: (name) => void this.limits[name]++,
       },
       map: {
-        level: newestFeatureLevel,
         ...unsplit([1] as ShardId[]),
         isRemoved: () => false,
         isMirror: () => false,
@@ -123,7 +119,7 @@ class Node {
       done({ shards: [], notLed: [1], leaders: [''] });
       return;
     }
-    if (this.oldLeaderSends > 0 && since > 0 && since <= this.revision) {
+    if (this.maxSentChanges > 0 && since > 0 && since <= this.revision) {
       done({ shards: [this.putsFrom(since)], notLed: [], leaders: [] });
       return;
     }
@@ -149,10 +145,11 @@ class Node {
   private putsFrom(since: number) {
     const changes = [...(this.log ?? this.keys)]
       .filter(([, { revision }]) => revision >= since)
-      .slice(0, this.oldLeaderSends)
+      .slice(0, this.maxSentChanges)
       .map(([key, put]) => ({ ...put, key: Buffer.from(key), kind: KeyChange.Put, bucketId: 1, lacksValue: false }));
     this.counts.records += changes.length;
-    return { shard: 1, revision: changes.at(-1)?.revision ?? this.revision, isForgotten: false, changes };
+    const revision = changes.at(-1)?.revision ?? this.revision;
+    return { shard: 1, revision, isForgotten: false, hasMore: revision < this.revision, changes };
   }
 
   request(
@@ -353,12 +350,12 @@ test('a request that is admitted twice gives both turns back', async (t) => {
   t.is(queues.runningCount('backfills'), 0);
 });
 
-test('a watcher is not caught up by a response that a leader of release 0.2 has truncated', async (t) => {
+test('a watcher is not caught up by a response that its leader has truncated', async (t) => {
   const node = new Node();
   node.put('a');
   const since = await node.token();
   for (const key of 'bcd') node.put(key);
-  node.oldLeaderSends = 2;
+  node.maxSentChanges = 2;
   node.restart();
   t.deepEqual((await node.catchUp(since)).events, ['put b', 'put c', 'put d']);
 });
@@ -368,7 +365,7 @@ test('a page of a lagging watcher costs the same however far the watcher has to 
   node.put('a');
   const since = await node.token();
   for (let at = 0; at < 2000; at++) node.put(nameOf(at));
-  node.oldLeaderSends = 100;
+  node.maxSentChanges = 100;
   node.restart();
   const { events, records } = await node.catchUp(since, '', { events: 70, isFresh: true });
   t.deepEqual(
@@ -388,7 +385,7 @@ test('a joined token gets no change that is older than one that was sent, in any
   const told = (await node.token()) as string;
   // The leader has both changes of d.
   node.log = [...log, ['d', node.keys.get('d') as Stored]];
-  node.oldLeaderSends = 1;
+  node.maxSentChanges = 1;
   node.restart();
   const { events } = await node.catchUp(combineTokens(first, told), '', { events: 1 });
   t.deepEqual(events, ['put b', 'put c', 'put e', 'put d']);

@@ -103,7 +103,6 @@ class Cluster {
       },
       map: {
         current,
-        level: newestFeatureLevel,
         ...unsplit([shard.id]),
         isRemoved: () => false,
         isMirror: () => false,
@@ -192,7 +191,7 @@ test('a watcher of an idle bucket outlasts any number of leaders that write to o
   t.false((await cluster.start()(since)).isReset);
 });
 
-test('a token of release 0.2 resumes and gains its lineage; one of another history is not judged', async (t) => {
+test('a token without a lineage resumes and gains one; one of another history is not judged', async (t) => {
   const cluster = new Cluster();
   const { since } = await cluster.start()(undefined, false);
   t.is(Buffer.from(since, 'base64url')[0], 1);

@@ -3,7 +3,7 @@
  * at once and does not wait.
  */
 import test from '#ava';
-import { type BucketId, newestFeatureLevel, nodeId, type ShardId } from '../../../../src/base/index.js';
+import { type BucketId, nodeId, type ShardId } from '../../../../src/base/index.js';
 import { type PageFormat, Watches } from '../../../../src/node/watch/index.js';
 import { type MergeKind, normalizeBucket } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/fakes/local-bus.js';
@@ -19,7 +19,6 @@ const watches = new Watches({
   nodeId: node,
   localSource: { handleRequest: () => {} },
   map: {
-    level: newestFeatureLevel,
     ...unsplit([1 as ShardId]),
     isRemoved: ({ id }) => id === 7,
     isMirror: () => false,

@@ -35,6 +35,6 @@ test('the verdict does not promise that all requests work while a stray answers 
     const health = new ClusterHealth(aClusterMap([status.nodeId], []), [{ id: status.nodeId, state: 'up', status }]);
     return verdictOf(health, ['a problem']).sentence;
   };
-  t.regex(sentenceWith({ ...n2, state: 'oldRelease' }), /Reads and writes that reach this cluster work;/);
+  t.regex(sentenceWith({ ...n2, state: 'serving' }), /Reads and writes that reach this cluster work;/);
   t.regex(sentenceWith(n2), /Reads and writes work;/);
 });

@@ -2,12 +2,7 @@
 import { RingraftError } from '../../../../base/index.js';
 import { parseCount, pluralize } from '../../../../base/text/index.js';
 import { fetchMap, runAdminCommand, waitUntil } from '../../../../client/admin/index.js';
-import {
-  type ClusterMap,
-  checkSplitsSupported,
-  maxShardCount,
-  mirrorBlockingSplits,
-} from '../../../../protocol/wire/index.js';
+import { type ClusterMap, maxShardCount } from '../../../../protocol/wire/index.js';
 import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
 import { operand, option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
@@ -28,7 +23,6 @@ function checkShardCount(map: ClusterMap, targetCount: number): void {
       'BAD_REQUEST',
       `cannot reduce the number of shards from ${length} to ${targetCount}: shards cannot be merged`,
     );
-  if (targetCount > length) checkSplitsSupported(map);
 }
 
 export const growShards = defineCommand({
@@ -53,11 +47,6 @@ export const growShards = defineCommand({
       map = await fetchMap(client, timeoutMs);
       gauge.show(Math.min(targetCount, countReadyShards(map)), targetCount, '');
       if (map.shards.length >= targetCount) return countReadyShards(map) === map.shards.length;
-      const mirror = mirrorBlockingSplits(map);
-      if (mirror !== undefined) {
-        const message = `splitting is paused because bucket ${mirror.name} is now a mirror. It continues once you promote or remove that bucket`;
-        throw new RingraftError('CONFLICT', message, { happened: 'unknown' });
-      }
       if ((map.settings.minShards ?? 0) >= targetCount) return false;
       throw new RingraftError(
         'CONFLICT',

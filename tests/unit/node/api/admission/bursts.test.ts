@@ -3,7 +3,7 @@
  * Method: the services with a window of one request, in front of slow fake nodes, on a virtual clock.
  */
 import test from '#ava';
-import { emptyBytes, featureLevels } from '../../../../../src/base/index.js';
+import { emptyBytes, newestFeatureLevel } from '../../../../../src/base/index.js';
 import { startJetStream } from '../../../../../src/node/jetstream-api/index.js';
 import { startServiceFixture } from '../../../../support/fakes/service-fixture.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
@@ -144,7 +144,7 @@ test('the direct client sends a node a limited number of page requests at a time
 
 test('the direct client runs a limited number of transactions, and the wait counts against their timeout', async (t) => {
   const { client, clock, cluster } = await startServiceFixture();
-  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: featureLevels.transactions };
+  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: newestFeatureLevel };
   await clock.until(client.map());
   cluster.script = () => 'lost';
   const transact = (timeoutMs: number): Promise<unknown> =>
@@ -157,7 +157,7 @@ test('the direct client runs a limited number of transactions, and the wait coun
 
 test('transactions that wait for a shard that is down delay none on another shard', async (t) => {
   const { client, clock, cluster } = await startServiceFixture({ shards: 16 });
-  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: featureLevels.transactions };
+  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: newestFeatureLevel };
   await clock.until(client.map());
   const sent = new Set<string>();
   cluster.script = ({ key }) => {

@@ -39,7 +39,7 @@ test('running counts finish although another one waits, which times out without 
   t.is(JSON.parse((await request('kv.count.default')).body).count, 100, 'without one it goes on while pages come');
 });
 
-test('a count whose pages keep coming may outlast its timeout, as in release 0.2', async (t) => {
+test('a count whose pages keep coming may outlast its timeout', async (t) => {
   const { request } = await slowFixture();
   t.like(JSON.parse((await request('kv.count.default', { timeoutMs: 500 })).body), { count: 100 });
 });

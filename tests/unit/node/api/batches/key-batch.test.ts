@@ -3,7 +3,7 @@
  * Method: requests to a real service with fake nodes.
  */
 import test from '#ava';
-import { levelFor } from '../../../../../src/base/index.js';
+import { newestFeatureLevel } from '../../../../../src/base/index.js';
 import {
   callOrderHeader,
   decodePublicResponse,
@@ -78,7 +78,7 @@ test('a key’s batch stops after a getdel that the client may have to repeat fo
 
 test('a write with a request id that was refused for now is fenced before the next, since it may have a copy', async (t) => {
   const { request, client, clock, cluster } = await startServiceFixture();
-  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: levelFor('callOrder') };
+  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: newestFeatureLevel };
   await clock.advance(10_000);
   // The response reports the new epoch, so the client fetches the map.
   await clock.until(client.get('default', 'k'));

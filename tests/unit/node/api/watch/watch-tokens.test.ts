@@ -1,4 +1,4 @@
-/** Goal: a watcher gets tokens that it can parse and send back, also when it is of release 0.2. */
+/** Goal: a watcher gets tokens that it can parse and send back. */
 import test from '#ava';
 import { RequestForms } from '../../../../../src/client/api/request-forms.js';
 import { WatchCall } from '../../../../../src/client/api/watch/watch-call.js';
@@ -35,7 +35,7 @@ test('a request is held for at most 30 s, so that NATS checks its permission aga
   t.deepEqual(asked, [1000, 30_000, 30_000]);
 });
 
-test('a request with a beat, as from a released mirror, gets lineage only if it asks', async (t) => {
+test('a request with a beat gets lineage only if it asks', async (t) => {
   t.deepEqual(await pagesFor('kv.watch.default', { beat: '_INBOX.b' }), [[false, undefined]]);
   t.deepEqual(await pagesFor('kv.watch.default', { beat: '_INBOX.b', lineage: true }), [[true, undefined]]);
 });

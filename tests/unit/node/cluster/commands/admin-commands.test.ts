@@ -2,7 +2,13 @@
  * Goal: an admin command does what it says and is idempotent, and an invalid one is refused with a code that says why.
  */
 import test from '#ava';
-import { isRingraftError, type NodeId, newestFeatureLevel, systemShardId } from '../../../../../src/base/index.js';
+import {
+  isRingraftError,
+  lowestServedLevel,
+  type NodeId,
+  newestFeatureLevel,
+  systemShardId,
+} from '../../../../../src/base/index.js';
 import * as orders from '../../../../../src/node/cluster/commands/admin-commands.js';
 import { applyChange } from '../../../../../src/node/cluster/map/map-changes.js';
 import type { ChangeDraft } from '../../../../../src/node/cluster/map/map-keeper.js';
@@ -33,7 +39,7 @@ const be = (map: ClusterMap, id: NodeId, condition: MapNode['condition']): Clust
   nodes: map.nodes.map((node) => (node.id === id ? { ...node, condition } : node)),
 });
 const joining = (id: string, zone: unknown = 'z', weight: unknown = 1) =>
-  ({ op: 'join', node: { id, zone, weight } }) as Parameters<typeof orders.joinNode>[1];
+  ({ op: 'join', node: { id, zone, weight, level: newestFeatureLevel } }) as Parameters<typeof orders.joinNode>[1];
 
 test('join: a new node is up with its reported attributes; a known node is unchanged', (t) => {
   const joined = after(four, orders.joinNode(four, joining('n5', 'east', 2.5)));
@@ -42,23 +48,22 @@ test('join: a new node is up with its reported attributes; a known node is uncha
 });
 
 test("join: a node that does not support the records' feature level is permanently refused, known or not", (t) => {
-  const asking = (id: string, level?: number) =>
-    ({ op: 'join', node: { id, zone: 'z', weight: 1, ...(level === undefined ? {} : { level }) } }) as const;
-  const risen: ClusterMap = { ...four, level: 2 };
+  const asking = (id: string, level: number) => ({ op: 'join', node: { id, zone: 'z', weight: 1, level } }) as const;
+  const risen: ClusterMap = { ...four, level: newestFeatureLevel };
   for (const id of ['n5', 'n4']) {
     t.is(
-      refusal(() => orders.joinNode(risen, asking(id))),
+      refusal(() => orders.joinNode(risen, asking(id, lowestServedLevel))),
       'CONFIG',
       id,
     );
     t.is(
-      refusal(() => orders.joinNode(four, asking(id), 2)),
+      refusal(() => orders.joinNode(four, asking(id, lowestServedLevel), newestFeatureLevel)),
       'CONFIG',
       'directories are marked, the map is to follow',
     );
   }
-  t.is(orders.joinNode(risen, asking('n5', 2))?.kind, 'nodeJoined');
-  t.is(orders.joinNode(four, asking('n5'))?.kind, 'nodeJoined');
+  t.is(orders.joinNode(risen, asking('n5', newestFeatureLevel))?.kind, 'nodeJoined');
+  t.is(orders.joinNode(four, asking('n5', lowestServedLevel))?.kind, 'nodeJoined');
 });
 
 test('join: invalid names, zones and weights are refused', (t) => {
@@ -310,12 +315,12 @@ test('settings: invalid values and unknown names are refused, inherited ones too
 });
 
 test('settings: a level pins the cluster, never below the current level or above what this version supports', (t) => {
-  const risen: ClusterMap = { ...four, level: 2 };
-  t.is(after(four, orders.changeSettings(four, { level: 1 })).settings.level, 1);
-  t.is(after(risen, orders.changeSettings(risen, { level: 2 })).settings.level, 2);
+  const risen: ClusterMap = { ...four, level: 19 };
+  t.is(after(four, orders.changeSettings(four, { level: 18 })).settings.level, 18);
+  t.is(after(risen, orders.changeSettings(risen, { level: 19 })).settings.level, 19);
   t.is(after(risen, orders.changeSettings(risen, { level: 0 })).settings.level, 0);
   for (const [map, level, reason] of [
-    [risen, 1, /cannot hold the feature level at 1: the cluster is already at 2/],
+    [risen, 18, /cannot hold the feature level at 18: the cluster is already at 19/],
     [four, newestFeatureLevel + 1, /level must be at most \d+, the highest feature level of this version, not \d+/],
   ] as const) {
     t.regex(t.throws(() => orders.changeSettings(map, { level })).message, reason);

@@ -40,7 +40,7 @@ test('createBucket: a new id above all earlier ones, the given settings, and a c
     refusal(() => createBucket(next, { op: 'createBucket', name: 'old' })),
     'CONFLICT',
   );
-  for (const name of ['', 'A', 'a.b', '-a', 'x'.repeat(64), 'a b', '*'])
+  for (const name of ['', 'a.b', 'x'.repeat(64), 'a b', '*'])
     t.is(
       refusal(() => createBucket(next, { op: 'createBucket', name })),
       'BAD_REQUEST',
@@ -48,19 +48,13 @@ test('createBucket: a new id above all earlier ones, the given settings, and a c
     );
 });
 
-test('changes are announced from feature level 6 on, and not for leaderless buckets', (t) => {
-  const old = aMap(1, [n1, n2, n3], { level: 5 });
+test('changes can be announced, but not for leaderless buckets', (t) => {
+  const quiet = aMap(1, [n1, n2, n3], { level: newestFeatureLevel });
   const create = { op: 'createBucket', name: 'loud', announce: true } as const;
   const configure = { op: 'configureBucket', name: 'default', announce: true } as const;
-  for (const run of [() => createBucket(old, create), () => configureBucket(old, configure)]) {
-    t.throws(run, {
-      code: 'BAD_REQUEST',
-      message: /change announcements require .* level 6, .* at 5/,
-    });
-  }
-  t.is(configureBucket(old, { ...configure, announce: false }), undefined, 'none is announced anyway');
+  t.is(configureBucket(quiet, { ...configure, announce: false }), undefined, 'none is announced anyway');
 
-  const map = after(aMap(1, [n1, n2, n3], { level: 6 }), createBucket(aMap(1, [n1, n2, n3], { level: 6 }), create));
+  const map = after(quiet, createBucket(quiet, create));
   t.true(map.buckets.at(-1)?.announce);
   t.true(after(map, configureBucket(map, configure)).buckets[0]?.announce);
   const off = after(map, configureBucket(map, { op: 'configureBucket', name: 'loud', announce: false }));
@@ -72,40 +66,33 @@ test('changes are announced from feature level 6 on, and not for leaderless buck
   });
 });
 
-test('createBucket: after the last id comes the first unused one; up to feature level 2 at most 1000 buckets ever', (t) => {
+test('createBucket: after the last id comes the first unused one', (t) => {
   const top = aMap(1, [n1, n2, n3], {
     buckets: [1, 2, 0xffff].map((id) => aBucket({ id: bucketId(id), name: `b${id}` })),
   });
   t.is(createBucket(top, { op: 'createBucket', name: 'x' }).buckets?.[0]?.id, bucketId(3));
-  const buckets = Array.from({ length: 1000 }, (_, at) =>
-    aBucket({ id: bucketId(at + 1), name: `b${at}`, isRemoved: at > 0 }),
-  );
-  const full = aMap(1, [n1, n2, n3], { buckets, level: 2 });
-  t.throws(() => createBucket(full, { op: 'createBucket', name: 'x' }), {
-    message: /maximum of 1000 buckets: it has 1, but removed ones count too below feature level 3, and it is at 2\./,
-  });
-  t.true(JSON.stringify(full).length < 250_000, 'so many fit into a message beside 4096 shards');
 });
 
-test('createBucket: from feature level 3 on 1000 buckets at a time, and 65,534 in a life', (t) => {
+test('createBucket: 1000 buckets at a time, and 65,534 in a life', (t) => {
   const createIn = (map: ClusterMap, name: string): ClusterMap =>
     after(map, createBucket(map, { op: 'createBucket', name }));
   const buckets = Array.from({ length: 1000 }, (_, at) => aBucket({ id: bucketId(at + 1), name: `b${at}` }));
-  const full = aMap(1, [n1, n2, n3], { buckets, level: 3 });
+  const full = aMap(1, [n1, n2, n3], { buckets, level: newestFeatureLevel });
   t.throws(() => createIn(full, 'x'), { message: /^the cluster already has the maximum of 1000 buckets\. Remove one/ });
+  t.true(JSON.stringify(full).length < 250_000, 'so many fit into a message beside 4096 shards');
   const next = createIn(after(full, removeBucket(full, { op: 'removeBucket', name: 'b7' })), 'b7');
   t.is(next.buckets.length, 1000);
   t.deepEqual(next.buckets.at(-1), aBucket({ id: bucketId(1001), name: 'b7' }));
   t.deepEqual(next.removedBuckets, [[8, 8]]);
 
-  const worn = aMap(1, [n1, n2, n3], { level: 3, removedBuckets: [[2, 0xfffd]] });
+  const worn = aMap(1, [n1, n2, n3], { level: newestFeatureLevel, removedBuckets: [[2, 0xfffd]] });
   const last = createIn(worn, 'last');
   t.is(last.buckets.at(-1)?.id, bucketId(0xfffe));
   t.throws(() => createIn(last, 'x'), {
     message: /has used all 65534 bucket ids, and ids of removed buckets are not reused/,
   });
   const gap = aMap(1, [n1, n2, n3], {
-    level: 3,
+    level: newestFeatureLevel,
     removedBuckets: [
       [2, 40],
       [42, 0xffff],
@@ -115,7 +102,7 @@ test('createBucket: from feature level 3 on 1000 buckets at a time, and 65,534 i
 });
 
 test('after 20,000 buckets were created and removed the map is as small as before, and finds the next id', (t) => {
-  let map = aMap(1, [n1, n2, n3], { level: 3 });
+  let map = aMap(1, [n1, n2, n3], { level: newestFeatureLevel });
   const { length } = JSON.stringify(map);
   for (let i = 0; i < 20_000; i++) {
     map = after(map, createBucket(map, { op: 'createBucket', name: `run-${i}` }));
@@ -149,7 +136,7 @@ test('configureBucket and removeBucket: the live bucket of the name changes, its
     t.is(refusal(run), 'NOT_FOUND');
 });
 
-const risen = aMap(1, [n1, n2, n3], { level: 5 });
+const risen = aMap(1, [n1, n2, n3], { level: newestFeatureLevel });
 const create = (requested: RequestedBucketSettings, map = risen): ClusterMap =>
   after(map, createBucket(map, { op: 'createBucket', name: 'carts', ...requested }));
 const configure = (map: ClusterMap, requested: RequestedBucketSettings): ClusterMap =>
@@ -207,18 +194,11 @@ test('incompatible settings are refused with a message that says what to do', (t
   }
 });
 
-test('below feature level 5 there is no leaderless bucket, and the refusal says where to look', (t) => {
-  const message = /^leaderless buckets require feature level 5, but the cluster is at 4\. Finish the upgrade/;
-  t.throws(() => create({ mode: 'leaderless' }, { ...risen, level: 4 }), { code: 'BAD_REQUEST', message });
-});
-
-test('a history is kept from feature level 6 on, and never in a leaderless bucket', (t) => {
-  const map = aMap(1, [n1, n2, n3], { buckets: [aBucket()], level: 5 });
+test('a history can be kept, but never in a leaderless bucket', (t) => {
+  const map = aMap(1, [n1, n2, n3], { buckets: [aBucket()], level: newestFeatureLevel });
   const order = { op: 'createBucket', name: 'notes', history: 3 } as const;
-  t.throws(() => createBucket(map, order), { message: /history .* level 6, .* at 5/ });
-  t.throws(() => configureBucket(map, { op: 'configureBucket', name: 'default', history: 2 }), { message: /level 6/ });
   t.is(createBucket(map, { ...order, history: 1 }).buckets?.[0]?.history, undefined, 'one version is what all have');
-  const next = after({ ...map, level: 6 }, createBucket({ ...map, level: 6 }, order));
+  const next = after(map, createBucket(map, order));
   t.is(next.buckets[1]?.history, 3);
   const off = configureBucket(next, { op: 'configureBucket', name: 'notes', history: 1 });
   t.is(off?.buckets?.[0]?.history, undefined);
@@ -230,19 +210,18 @@ test('a history is kept from feature level 6 on, and never in a leaderless bucke
 test('a bucket takes the name, and the place, of another one in one change', (t) => {
   const map = aMap(1, [n1, n2, n3], {
     buckets: [aBucket(), aBucket({ id: bucketId(2), name: 'restored', history: 3 })],
-    level: 10,
+    level: newestFeatureLevel,
   });
   const order = { op: 'renameBucket', name: 'restored', to: 'default' } as const;
   t.throws(() => renameBucket(map, order), { code: 'CONFLICT' });
   const next = after(map, renameBucket(map, { ...order, replace: true }));
-  t.deepEqual(next.buckets, [aBucket({ id: bucketId(2), name: 'default', history: 3 })]);
+  t.deepEqual(next.buckets, [aBucket({ id: bucketId(2), name: 'default', history: 3, replaces: [bucketId(1)] })]);
   t.is(after(map, renameBucket(map, { ...order, to: 'then' })).buckets[1]?.name, 'then');
   t.is(renameBucket(map, { ...order, to: 'restored' }), undefined);
-  t.throws(() => renameBucket(map, { ...order, to: 'A' }), { code: 'BAD_REQUEST' });
-  t.throws(() => renameBucket({ ...map, level: 9 }, order), { message: /requires feature level 10,/ });
+  t.throws(() => renameBucket(map, { ...order, to: 'a.b' }), { code: 'BAD_REQUEST' });
 });
 
-test('the labels of all buckets have at most 128 KiB, and need their feature level', (t) => {
+test('the labels of all buckets have at most 128 KiB', (t) => {
   const description = 'x'.repeat(1022);
   const buckets = Array.from({ length: 128 }, (_, at) =>
     aBucket({ id: bucketId(at + 1), name: `b${at}`, description }),
@@ -255,19 +234,11 @@ test('the labels of all buckets have at most 128 KiB, and need their feature lev
   });
   const freed = after(full, configureBucket(full, { op: 'configureBucket', name: 'b0', description: '' }));
   t.is(after(freed, createBucket(freed, create)).buckets.at(-1)?.description, 'x');
-  t.throws(() => createBucket(aMap(1, [n1, n2, n3]), create), {
-    message: /description and metadata require feature level/,
-  });
 });
 
-test('a maxValueBytes above 900,000 needs feature level 15', (t) => {
-  const [old, current] = [aMap(1, [n1, n2, n3], { level: 14 }), aMap(1, [n1, n2, n3], { level: 15 })];
-  const order = { op: 'createBucket', name: 'large' } as const;
-  t.is(createBucket(old, { ...order, maxValueBytes: 900_000 }).buckets?.[0]?.maxValueBytes, 900_000);
-  t.throws(() => createBucket(old, { ...order, maxValueBytes: 900_001 }), {
-    message: /900000 requires feature level 15/,
-  });
-  t.is(createBucket(current, { ...order, maxValueBytes: 2 ** 20 }).buckets?.[0]?.maxValueBytes, 2 ** 20);
+test('a maxValueBytes may exceed 900,000', (t) => {
+  const order = { op: 'createBucket', name: 'large', maxValueBytes: 2 ** 20 } as const;
+  t.is(createBucket(risen, order).buckets?.[0]?.maxValueBytes, 2 ** 20);
 });
 
 test('renewBuckets: one change gives the buckets new ids, with their settings and without their indexes', (t) => {
@@ -293,7 +264,6 @@ test('renewBuckets: one change gives the buckets new ids, with their settings an
     code: 'BAD_REQUEST',
     message: /bucket copy: it is a mirror/,
   });
-  t.throws(() => replaceWithEmptyBuckets({ ...map, level: 14 }, order, 70), { message: /requires feature level 15,/ });
 });
 
 test('renewBuckets: a leaderless bucket begins at the new epoch, and has never been shared', (t) => {

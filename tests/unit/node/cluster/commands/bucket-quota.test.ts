@@ -3,7 +3,7 @@
  * applied to a map.
  */
 import test from '#ava';
-import { levelFor, nodeId } from '../../../../../src/base/index.js';
+import { nodeId } from '../../../../../src/base/index.js';
 import { configureBucket, createBucket } from '../../../../../src/node/cluster/commands/bucket-commands.js';
 import { foundingMap } from '../../../../../src/node/cluster/index.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
@@ -33,7 +33,6 @@ function boundsAfter(requested: RequestedBucketSettings, map = cache): object | 
 }
 
 test('unnamed settings stay, and a policy is removed with its quota or cache share', (t) => {
-  t.is(cache.level, levelFor('caches'));
   t.deepEqual(boundsAfter({ ttlMs: 5 }), { maxBytes: 1000, evict: 's3fifo', cacheEvict: 'lfu' });
   t.deepEqual(boundsAfter({ evict: 'none', cacheEvict: 'lru' }), { maxBytes: 1000, cacheEvict: 'lru' });
   t.deepEqual(boundsAfter({ maxBytes: 0 }), { cacheEvict: 'lfu' });
@@ -52,9 +51,6 @@ test('incompatible settings are refused by name', (t) => {
   refuses({ mirror: { from: 'far', bucket: 'b' }, maxBytes: 1 }, /maxBytes cannot be set on a mirror/);
   refuses({ evict: 'lru' }, /evict requires maxBytes/);
   refuses({ cacheEvict: 'lru' }, /cacheEvict requires cacheShare/);
-  const older = { ...mapWith({}), level: levelFor('caches') - 1 };
-  refuses({ maxBytes: 1 }, /require feature level 13/, older);
-  refuses({ cacheShare: 0.1, cacheEvict: 'auto' }, /require feature level 13/, older);
   for (const wrong of [{ evict: 'mru' }, { maxBytes: -1 }, { maxBytes: '1GiB' }]) {
     const order = Buffer.from(JSON.stringify({ op: 'createBucket', name: 'other', ...wrong }));
     t.throws(() => parseManagerRequest(order), { code: 'BAD_REQUEST', message: /(evict|maxBytes) must be/ });

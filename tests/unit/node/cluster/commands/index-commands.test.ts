@@ -1,8 +1,14 @@
 /** Goal: an index command does what it says, and an invalid one is refused with a code and a message that say why. */
 import test from '#ava';
-import { bucketId, levelFor } from '../../../../../src/base/index.js';
+import { bucketId, newestFeatureLevel } from '../../../../../src/base/index.js';
 import { configureBucket } from '../../../../../src/node/cluster/commands/bucket-commands.js';
-import { createIndex, dropIndex, setUnique } from '../../../../../src/node/cluster/commands/index-commands.js';
+import {
+  createIndex,
+  draftCheckStep,
+  dropIndex,
+  removeUniqueConstraint,
+  resumeChecksOfMapWithoutChecks,
+} from '../../../../../src/node/cluster/commands/index-commands.js';
 import { applyChange } from '../../../../../src/node/cluster/map/map-changes.js';
 import type { ChangeDraft } from '../../../../../src/node/cluster/map/map-keeper.js';
 import { type ClusterMap, maxClusterIndexes, maxIndexesPerBucket } from '../../../../../src/protocol/wire/index.js';
@@ -11,7 +17,7 @@ import { aMap, n1, n2, n3 } from '../fake-system.js';
 
 const merging = { kind: 'newest', writeQuorum: 2, readQuorum: 2, isStrict: false } as const;
 const carts = aBucket({ id: bucketId(2), name: 'carts', mode: 'leaderless', merging });
-const map = aMap(1, [n1, n2, n3], { level: levelFor('indexes'), buckets: [aBucket({ name: 'users' }), carts] });
+const map = aMap(1, [n1, n2, n3], { level: newestFeatureLevel, buckets: [aBucket({ name: 'users' }), carts] });
 
 const create = (index: string, on: string, name = 'users') => ({ op: 'createIndex', name, index, on }) as const;
 const drop = (index: string) => ({ op: 'dropIndex', name: 'users', index }) as const;
@@ -51,50 +57,54 @@ test('an invalid index definition is refused', (t) => {
     'CONFLICT',
     /index email on \$\.email.*`kvctl bucket index users email --drop`/,
   );
-  refused(() => createIndex({ ...map, level: 6 }, create('email', '$.email')), 'BAD_REQUEST', /feature level 7/);
   refused(() => dropIndex(first, drop('mail')), 'NOT_FOUND', /its indexes are: email/);
   let full = map;
   for (let at = 0; at < maxIndexesPerBucket; at++) full = after(full, createIndex(full, create(`i${at}`, '$.a')));
   refused(() => createIndex(full, create('more', '$.a')), 'BAD_REQUEST', /maximum of 16/);
 });
 
-test('an index becomes unique in steps that cannot be skipped, and a plain index can become unique', (t) => {
-  const unique = { ...create('email', '$.email'), unique: true };
-  t.throws(() => createIndex(map, unique), {
-    message: /unique indexes .* level 8, .* at 7/,
-  });
-  const newer = { ...map, level: levelFor('uniqueIndexes') };
-  const plain = after(newer, createIndex(newer, create('email', '$.email')));
-  const set = (state: 'checking' | 'kept' | 'none') =>
-    ({ op: 'setUnique', name: 'users', index: 'email', unique: state }) as const;
-  const stateOf = ({ buckets }: ClusterMap) => buckets[0]?.indexes?.[0]?.unique;
-  t.throws(() => setUnique(plain, set('checking')), { message: /is not a unique index/ });
+const email = { name: 'email', on: '$.email', id: 1 };
+const mirror = { from: 'paris', bucket: 'users' };
+const indexOf = ({ buckets }: ClusterMap) => buckets[0]?.indexes?.[0];
+
+test('a plain index becomes unique in the steps of its check, and its constraint can be removed', (t) => {
+  const unique = { ...create('email', '$.email'), unique: true, onDuplicates: 'withdraw' } as const;
+  const plain = after(map, createIndex(map, create('email', '$.email')));
   const building = after(plain, createIndex(plain, unique));
-  t.is(stateOf(building), 'building');
-  t.is(building.buckets[0]?.indexes?.[0]?.id, plain.buckets[0]?.indexes?.[0]?.id, 'it is the same index');
-  t.throws(() => setUnique(building, set('kept')), { message: /has not been checked for duplicate values/ });
-  const checking = after(building, setUnique(building, set('checking')));
-  const kept = after(checking, setUnique(checking, set('kept')));
-  t.is(stateOf(kept), 'kept');
+  t.like(indexOf(building), { id: plain.epoch, unique: 'building' });
+  const check = { indexId: plain.epoch, epoch: building.epoch };
+  const checking = after(building, draftCheckStep(building, check, 'built'));
+  t.deepEqual(indexOf(after(checking, draftCheckStep(checking, check, 'hasDuplicates'))), indexOf(plain));
+  const kept = after(checking, draftCheckStep(checking, check, 'allUnique'));
+  t.is(indexOf(kept)?.unique, 'kept');
   for (const same of [
     createIndex(kept, unique),
     createIndex(kept, create('email', '$.email')),
-    setUnique(kept, set('checking')),
+    draftCheckStep(kept, check, 'hasDuplicates'),
   ])
     t.is(same, undefined);
-  t.is(stateOf(after(checking, setUnique(checking, set('none')))), undefined);
-  t.throws(() => setUnique(kept, set('none')), { code: 'CONFLICT' });
+  const removal = { op: 'setUnique', name: 'users', index: 'email', unique: 'none' } as const;
+  for (const state of [building, checking, kept])
+    t.deepEqual(indexOf(after(state, removeUniqueConstraint(state, removal))), indexOf(plain));
 });
 
 test('the unique index of a mirror goes back to checking in one change, so an interrupted promotion never leaves it plain', (t) => {
-  const index = { name: 'email', on: '$.email', id: 1 };
-  const mirror = { from: 'paris', bucket: 'users' };
-  const users = aBucket({ name: 'users', mirror, indexes: [{ ...index, unique: 'kept' }] });
-  const draft = setUnique(
-    { ...map, buckets: [users] },
-    { op: 'setUnique', name: 'users', index: 'email', unique: 'checking' },
-  );
-  t.deepEqual(draft?.buckets?.[0]?.indexes, [{ ...index, unique: 'checking' }]);
+  const users = aBucket({ name: 'users', mirror, indexes: [{ ...email, unique: 'kept' }] });
+  const command = { ...create('email', '$.email'), unique: true, onDuplicates: 'enforce' } as const;
+  t.deepEqual(createIndex({ ...map, buckets: [users] }, command)?.buckets?.[0]?.indexes, [
+    { ...email, unique: 'checking', check: { epoch: map.epoch + 1, keepsEnforcing: true } },
+  ]);
+});
+
+test('the interrupted checks of a map without checks become due, except in a mirror', (t) => {
+  const checksOf = (unique: 'building' | 'checking' | 'kept', fields = {}) =>
+    resumeChecksOfMapWithoutChecks({ ...map, buckets: [aBucket({ ...fields, indexes: [{ ...email, unique }] })] }).map(
+      ({ indexes }) => indexes?.[0]?.check,
+    );
+  const epoch = map.epoch + 1;
+  t.deepEqual(checksOf('building'), [{ epoch }]);
+  t.deepEqual(checksOf('checking'), [{ epoch, keepsEnforcing: true }]);
+  t.deepEqual([checksOf('kept'), checksOf('building', { mirror })], [[], []]);
 });
 
 test('a cluster has at most 500 indexes', (t) => {

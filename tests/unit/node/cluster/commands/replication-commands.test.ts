@@ -3,7 +3,7 @@
  * status reports what a failure would cost.
  */
 import test from '#ava';
-import { isRingraftError, levelFor, nodeId, systemShardId } from '../../../../../src/base/index.js';
+import { isRingraftError, newestFeatureLevel, nodeId, systemShardId } from '../../../../../src/base/index.js';
 import { checkConfigMatchesCluster, foundingMap } from '../../../../../src/node/cluster/bootstrap/founding-map.js';
 import * as orders from '../../../../../src/node/cluster/commands/admin-commands.js';
 import { applyChange } from '../../../../../src/node/cluster/map/map-changes.js';
@@ -36,7 +36,7 @@ const founded = (nodes: readonly Said[], replication = 3, bucket: RequestedBucke
 const running = (...given: Parameters<typeof founded>): ClusterMap => ({
   ...founded(...given),
   epoch: 1,
-  level: levelFor('hostsAndRegions'),
+  level: newestFeatureLevel,
 });
 const five: readonly Said[] = [{}, {}, {}, {}, {}];
 const inRegions = (...regions: string[]): Said[] => regions.map((region) => ({ region }));
@@ -59,7 +59,7 @@ const resized = (map: ClusterMap, replication: number): string =>
 const joined = (map: ClusterMap, said: Said) =>
   orders.joinNode(map, {
     op: 'join',
-    node: { id: 'n9', zone: 'z', weight: 1, level: levelFor('hostsAndRegions'), ...said },
+    node: { id: 'n9', zone: 'z', weight: 1, level: newestFeatureLevel, ...said },
   });
 
 test('replication is 1, 3 or 5, and needs that many nodes up', (t) => {
@@ -83,18 +83,6 @@ test("replication stays if a leaderless bucket's quorums would not fit, or a str
   t.regex(resized(leaderless({ strict: true }), 5), /factor to 5: strict bucket carts .* could miss a write/);
   t.is(resized(leaderless({ strict: true, writeQuorum: 3, readQuorum: 3 }), 5), 'done');
   t.is(resized(leaderless({ strict: true }, 1), 3), 'done');
-});
-
-test('changes that older nodes would handle differently wait for the feature level', (t) => {
-  const map = { ...running(five), level: levelFor('hostsAndRegions') - 1 };
-  const all = [
-    () => orders.changeSettings(map, { replication: 5 }),
-    () => orders.changeSettings(map, { leaderRegions: ['eu'] }),
-    () => orders.setNodeAttributes(map, { op: 'setNode', node: 'n1', host: 'm1' }),
-    () => joined(map, { region: 'eu' }),
-  ];
-  for (const order of all) t.regex(respond(order), /^BAD_REQUEST .* level 13, .* at 12/);
-  t.is(founded(onHosts('a', 'b', 'c')).level, levelFor('hostsAndRegions'));
 });
 
 test('a configuration may name any replication once an admin command has set it', (t) => {

@@ -1,6 +1,6 @@
 /** When the manager packs and spreads leaders. Method: a manager on a virtual clock, with made-up load and liveness. */
 import test from '#ava';
-import { levelFor, type NodeId } from '../../../../../src/base/index.js';
+import { type NodeId, newestFeatureLevel } from '../../../../../src/base/index.js';
 import { changeSettings, drainNode, joinNode } from '../../../../../src/node/cluster/commands/admin-commands.js';
 import { leaderOf } from '../../../../../src/node/cluster/leaders/leader-choice.js';
 import { LoadReporter } from '../../../../../src/node/cluster/load-reporter.js';
@@ -24,9 +24,7 @@ const three = [n1, n2, n3];
 async function start(more: Partial<ClusterMap> = {}, shards = 6): Promise<Fixture> {
   const nodes = three.map((id) => ({ id, zone: `z-${id}`, weight: 1, condition: 'up' }) as const);
   const auto = { ...defaultClusterSettings, leaders: 'auto' } as const;
-  const f = await Fixture.start(
-    aMap(shards, three, { level: levelFor('packedLeaders'), nodes, settings: auto, ...more }),
-  );
+  const f = await Fixture.start(aMap(shards, three, { level: newestFeatureLevel, nodes, settings: auto, ...more }));
   await f.clock.advance(1.5 * stepMs);
   return f;
 }
@@ -85,12 +83,6 @@ test('an upgraded cluster stays spread until it is told otherwise, and packing c
     f.map.shards.map(({ epoch }) => epoch),
     epochs,
   );
-});
-
-test('nothing is packed while a node may run release 0.3', async (t) => {
-  const f = await start({ level: 15 });
-  t.deepEqual(preferred(f), three);
-  t.like(leadersViewOf(f.map), { mode: 'spread', reason: 'level' });
 });
 
 test('lasting saturation spreads the leaders, and only a long calm packs them again', async (t) => {
@@ -181,7 +173,7 @@ test('a join and a drain never pass the leaders from node to node', async (t) =>
   f.watch.see(n4, 'alive');
   await f.clock.until(
     f.manager.mapKeeper.change((map) =>
-      joinNode(map, { op: 'join', node: { id: n4, zone: 'z', weight: 1, level: 16 } }),
+      joinNode(map, { op: 'join', node: { id: n4, zone: 'z', weight: 1, level: newestFeatureLevel } }),
     ),
   );
   await f.untilSettled();
@@ -198,7 +190,7 @@ test('leaders are spread over a preferred zone in which no node has every shard'
   f.watch.see(n4, 'alive');
   await f.clock.until(
     f.manager.mapKeeper.change((map) =>
-      joinNode(map, { op: 'join', node: { id: n4, zone: 'z-n3', weight: 1, level: 16 } }),
+      joinNode(map, { op: 'join', node: { id: n4, zone: 'z-n3', weight: 1, level: newestFeatureLevel } }),
     ),
   );
   await f.untilSettled();

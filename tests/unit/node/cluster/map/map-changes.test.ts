@@ -69,11 +69,11 @@ test('invalid maps are refused: duplicate nodes and replicas, replicas on unknow
   t.notThrows(() => assertMapInvariants(map));
 });
 
-test('from feature level 3 on the map remembers removed buckets by their ids alone, also those it had marked', (t) => {
+test('the map remembers removed buckets by their ids alone, also those that a map of format 2 had marked', (t) => {
   const [five, six] = [aBucket({ id: bucketId(5), name: 'five' }), aBucket({ id: bucketId(6), name: 'six' })];
   const marked = { ...map, level: 2, buckets: [...map.buckets, { ...five, isRemoved: true }, six] };
   t.deepEqual(applyChange(marked, change({})).buckets, marked.buckets, 'below nodes of earlier versions read it');
-  const raised = applyChange(marked, change({ kind: 'levelRaised', level: 3 }));
+  const raised = applyChange(marked, change({ kind: 'levelRaised', level: 15 }));
   t.deepEqual([raised.buckets, raised.removedBuckets], [[...map.buckets, six], [[5, 5]]]);
   const removal = change({ epoch: 3, kind: 'bucketRemoved', buckets: [{ ...six, isRemoved: true }] });
   const next = applyChange(raised, removal);
@@ -89,9 +89,9 @@ test('buckets are ordered by id, one that is named again is replaced, and names 
   t.deepEqual(next.buckets, [...map.buckets, five]);
   const removed = { ...five, isRemoved: true };
   const third = applyChange(next, change({ epoch: 3, kind: 'bucketRemoved', buckets: [removed] }));
-  t.deepEqual(third.buckets, [...map.buckets, removed]);
+  t.deepEqual([third.buckets, third.removedBuckets], [map.buckets, [[5, 5]]]);
   const again = { ...five, id: bucketId(4) };
-  t.deepEqual(applyChange(third, change({ epoch: 4, buckets: [again] })).buckets, [...map.buckets, again, removed]);
+  t.deepEqual(applyChange(third, change({ epoch: 4, buckets: [again] })).buckets, [...map.buckets, again]);
   t.throws(() => applyChange(next, change({ epoch: 3, buckets: [again] })), { message: /two buckets have one name/ });
   t.throws(() => assertMapInvariants({ ...map, buckets: [five, removed] }), {
     message: /a bucket id is in the map twice/,

@@ -3,7 +3,7 @@
  * space in the map.
  */
 import test from '#ava';
-import { levelFor, newestFeatureLevel } from '../../../../../src/base/index.js';
+import { newestFeatureLevel } from '../../../../../src/base/index.js';
 import { changeSettings, drainNode, joinNode } from '../../../../../src/node/cluster/commands/admin-commands.js';
 import {
   configureBucket,
@@ -31,9 +31,9 @@ function fill(start: ClusterMap, order: (map: ClusterMap, at: number) => ChangeD
   }
 }
 
-/** A map that must fit into one message, filled with buckets, and then with small changes to them. */
+/** A map that is filled with buckets, and then with small changes to them. Its long name leaves space for only a few. */
 function fullMap(): ClusterMap {
-  const empty = aMap(8, [n1, n2, n3], { level: levelFor('largeMaps') - 1 });
+  const empty = aMap(8, [n1, n2, n3], { level: newestFeatureLevel, cluster: 'x'.repeat(maxMapBytes - 12_000) });
   const map = fill(empty, (map, at) => createBucket(map, { op: 'createBucket', name: `b${at}` }));
   return fill(map, (map, at) => configureBucket(map, { op: 'configureBucket', name: `b${at}`, maxBytes: 10 ** 9 }));
 }
@@ -55,16 +55,16 @@ test('a full map takes a new node, a drain, fewer replicas and the removal of bu
   }
 });
 
-test('a full map still fits into a message after any number of managers', (t) => {
+test('a full map stays within its limit after any number of managers', (t) => {
   let map = fullMap();
   for (let term = 0; term < 2 * maxKeptBranches; term++)
     map = after(map, { kind: 'leadersSpread', summary: '', branchMark: 2 ** 32 - 1 });
   const bytes = JSON.stringify({ map, leaders: map.shards.map(() => n1) }).length;
-  t.true(bytes > 30_000 && bytes <= maxPayloadBytes, `${bytes} bytes`);
+  t.true(bytes > maxMapBytes - 2768 && bytes <= maxMapBytes, `${bytes} bytes`);
 });
 
-test('at the newest level the map may exceed a message, up to a limit of its own', (t) => {
-  const map = { ...fullMap(), level: newestFeatureLevel };
+test('the map may exceed a message, up to a limit of its own', (t) => {
+  const map = aMap(8, [n1, n2, n3], { level: newestFeatureLevel, cluster: 'x'.repeat(maxPayloadBytes) });
   const draft = createBucket(map, { op: 'createBucket', name: 'more', description: 'x'.repeat(1000) });
   t.is(validateMapSize(map, draft, maxPayloadBytes / 2), undefined);
   const huge = { ...map, cluster: 'x'.repeat(maxMapBytes) };

@@ -112,13 +112,13 @@ test('a bootstrap change causes a fetch of the whole map', async (t) => {
   t.is(epoch(), 1);
 });
 
-test('a change that raises the level is announced as a bootstrap change, and still adopted', async (t) => {
+test('a change that raises the level is adopted', async (t) => {
   const { announce, adopted, asked } = await start();
-  await announce({ epoch: 2, atMs: 0, kind: 'founded', summary: '', level: 2 });
-  t.deepEqual(adopted, [{ ...first, epoch: 2, level: 2 }]);
+  await announce({ epoch: 2, atMs: 0, kind: 'levelRaised', summary: '', level: 19 });
+  t.deepEqual(adopted, [{ ...first, epoch: 2, level: 19 }]);
   t.is(asked(mapSubject('test')), 0);
   await announce(changeTo(3));
-  t.is(adopted.at(-1)?.level, 2, 'what does not name it leaves it');
+  t.is(adopted.at(-1)?.level, 19, 'what does not name it leaves it');
 });
 
 test('a higher epoch is fetched from the node that has it, a lower one is not', async (t) => {
@@ -200,7 +200,7 @@ test('a stopped follower changes nothing', async (t) => {
   t.deepEqual([epoch(), clock.pendingTimers], [1, 0]);
 });
 
-test('at level 15, a change counts only if it names this cluster, or if the whole map of its manager does', async (t) => {
+test('a change counts only if it names this cluster', async (t) => {
   const of = (cluster: string, epoch: number) => ({ ...mapAt(epoch), lineage: { cluster, buckets: {}, removed: [] } });
   const { announce, serve, epoch, confirmed, fatal } = await start(of('own', 1));
   serve(managerSubject('test'), () => of('other', 9));
@@ -209,7 +209,4 @@ test('at level 15, a change counts only if it names this cluster, or if the whol
   t.deepEqual([epoch(), confirmed, fatal], [1, [], []]);
   await announce({ ...changeTo(2), clusterId: 'own' });
   t.is(epoch(), 2);
-  serve(managerSubject('test'), () => of('own', 3));
-  await announce(changeTo(3));
-  t.is(epoch(), 3);
 });

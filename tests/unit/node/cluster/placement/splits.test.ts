@@ -1,9 +1,9 @@
 /** Goal: the manager splits the shards that it should, and no others. */
 import test from '#ava';
-import { levelFor, type ShardId } from '../../../../../src/base/index.js';
+import { newestFeatureLevel, type ShardId } from '../../../../../src/base/index.js';
 import { applyChange } from '../../../../../src/node/cluster/map/map-changes.js';
 import type { ChangeDraft } from '../../../../../src/node/cluster/map/map-keeper.js';
-import { validateMapSize } from '../../../../../src/node/cluster/map/map-size.js';
+import { maxMapBytes, validateMapSize } from '../../../../../src/node/cluster/map/map-size.js';
 import {
   AutoSplitter,
   draftFinishedSplits,
@@ -22,7 +22,7 @@ import { defaultClusterSettings } from '../../../../support/builders/maps.js';
 import { aMap, aReport, n1, n2, n3 } from '../fake-system.js';
 
 const mapOf = (shards: number, settings: Partial<ClusterSettings> = {}): ClusterMap =>
-  aMap(shards, [n1, n2, n3], { level: levelFor('splits'), settings: { ...defaultClusterSettings, ...settings } });
+  aMap(shards, [n1, n2, n3], { level: newestFeatureLevel, settings: { ...defaultClusterSettings, ...settings } });
 
 const after = (map: ClusterMap, draft: ChangeDraft | undefined): ClusterMap =>
   draft === undefined ? map : applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 });
@@ -48,10 +48,7 @@ test('shards split up to the requested number, none more than twice as wide as a
   t.deepEqual(arcsOf(foundingShards(map)), arcsOf(mapOf(3).shards));
 });
 
-test('nothing is split below the feature level, or while its last split is in progress', (t) => {
-  const old = { ...mapOf(2, { minShards: 4 }), level: levelFor('splits') - 1 };
-  t.is(draftGrowthSplits(old), undefined);
-  t.throws(() => splitShard(old, 1, 0x50000), { code: 'CONFIG' });
+test('nothing is split while its last split is in progress', (t) => {
   const begun = after(mapOf(1), splitShard(mapOf(1), 1, 0x100000));
   t.throws(() => splitShard(begun, 1, 0x80000), { code: 'BUSY' });
   t.throws(() => splitShard(begun, 2, 0x500000), { code: 'BUSY' });
@@ -69,16 +66,12 @@ test('no half is narrower than 65,536 positions', (t) => {
   t.throws(() => splitShard(narrow, 1, 0x10000), { message: /^shard 1 is too small to split/ });
 });
 
-test('a mirror with leaders prevents splits only below the level at which every node can follow across one', (t) => {
+test('a mirror with leaders does not prevent splits', (t) => {
   const map = mapOf(2, { minShards: 4 });
   const bucket = { ...map.buckets[0], name: 'orders', mirror: { from: 'nats://east', bucket: 'orders' } };
   const following = { ...map, buckets: [bucket] } as ClusterMap;
-  t.throws(() => splitShard(following, 1, 0x50000), { code: 'CONFLICT', message: /bucket orders is a mirror/ });
-  t.is(draftGrowthSplits(following), undefined);
-  t.not(draftGrowthSplits(map), undefined);
-  const upgraded = { ...following, level: levelFor('mirrorSplits') };
-  t.not(splitShard(upgraded, 1, 0x50000), undefined);
-  t.not(draftGrowthSplits(upgraded), undefined);
+  t.not(splitShard(following, 1, 0x50000), undefined);
+  t.not(draftGrowthSplits(following), undefined);
 });
 
 /** What gets split when shard 1 of four has this load at every check for the given time. */
@@ -126,22 +119,22 @@ test('bursts, an even load and one hot key split nothing', (t) => {
   );
 });
 
-test('a command for more shards is refused if the map would not fit into a message, and accepted if it clearly does', (t) => {
+/** A long name of the cluster takes the rest of the limit. */
+const validateWithin = (map: ClusterMap, draft: ChangeDraft, bytes: number) =>
+  validateMapSize({ ...map, cluster: map.cluster + 'x'.repeat(maxMapBytes - bytes) }, draft, maxMapBytes);
+
+test('a command for more shards is refused if the map would exceed its limit, and accepted if it clearly does not', (t) => {
   const start = mapOf(3);
   const order: ChangeDraft = { kind: 'settingsChanged', summary: '', settings: { ...start.settings, minShards: 200 } };
   let map = after(start, order);
   for (let draft = draftGrowthSplits(map); draft !== undefined; draft = draftGrowthSplits(map))
     map = settled(after(map, draft));
   const bytes = JSON.stringify({ map, leaders: map.shards.map(() => n1) }).length;
-  t.is(validateMapSize(start, order, bytes + 2000)?.code, 'TOO_LARGE');
-  t.is(validateMapSize(start, order, 1.15 * bytes), undefined);
+  t.is(validateWithin(start, order, bytes + 2000)?.code, 'TOO_LARGE');
+  t.is(validateWithin(start, order, 1.15 * bytes), undefined);
 
   const change = (set: Partial<ClusterSettings>): ChangeDraft => ({ ...order, settings: { ...map.settings, ...set } });
-  t.is(validateMapSize(map, change({ replication: 5 }), 1.2 * bytes)?.code, 'TOO_LARGE');
-  t.is(
-    validateMapSize(map, change({ autoSplit: false }), bytes + 100),
-    undefined,
-    'a small change may use the reserve',
-  );
-  t.is(validateMapSize(map, change({ minShards: 0 }), 1000), undefined, 'one that adds nothing is never refused');
+  t.is(validateWithin(map, change({ replication: 5 }), 1.2 * bytes)?.code, 'TOO_LARGE');
+  t.is(validateWithin(map, change({ autoSplit: false }), bytes + 100), undefined, 'a small change may use the reserve');
+  t.is(validateWithin(map, change({ minShards: 0 }), 1000), undefined, 'one that adds nothing is never refused');
 });

@@ -80,13 +80,6 @@ test('a node receives only the shards that leave it space, keeps them when it is
   t.deepEqual(f.view().placement?.warnings, []);
 });
 
-test('a node of release 0.3 is taken to have the default reserve', async (t) => {
-  const { f, run, held } = await start([n4]);
-  f.watch.see(n4, 'alive', 0, { diskFreeBytes: 2 ** 28 + 2.5e6, diskUsedBytes: 1e11 });
-  await run(10);
-  t.is(held(n4), 1);
-});
-
 test('a drain passes over a full node, and a higher replication factor waits for it', async (t) => {
   const { f, run, held } = await start([n4, n5], false);
   f.watch.see(n4, 'alive', 0, { diskRoom: 'full' });

@@ -3,7 +3,7 @@
  * Method: consumers' sources read from a store in memory, which counts their work.
  */
 import test from '#ava';
-import { systemClock as clock, levelFor } from '../../../../../src/base/index.js';
+import { systemClock as clock } from '../../../../../src/base/index.js';
 import { ConsumerMemoryBudget } from '../../../../../src/node/jetstream-api/consumers/budget.js';
 import { ListingStarts } from '../../../../../src/node/jetstream-api/consumers/listing-starts.js';
 import { OrderedBucketSource } from '../../../../../src/node/jetstream-api/consumers/ordered-bucket-source.js';
@@ -19,7 +19,6 @@ function openerOf({ reads, bucket }: OrderedLeader, warn = (): void => {}, nowMs
     clock: { nowMs },
     logger: { warn, debug() {} },
     bus: { newInbox: () => `pin${++inboxCount}` },
-    featureLevel: () => levelFor('pinnedListings'),
     watches: { ordered: reads },
     listingStarts: new ListingStarts(clock),
     pageBudget: new ConsumerMemoryBudget(2 ** 30, () => false),

@@ -31,11 +31,3 @@ test('late messages of another hand-over are ignored, and give no key a wrong va
     t.deepEqual(writesFrom([head, lateHead, lateValue, value]), ['b=current']);
   }
 });
-
-test('the messages of release 0.4, which are numbered from 0, are accepted', (t) => {
-  const messages = messagesOf(epoch, 'a', '1').map(({ payload }, index) => ({
-    subject: `_kv.c.writes.n3.${index}`,
-    payload,
-  }));
-  t.deepEqual(writesFrom(messages), ['a=1']);
-});

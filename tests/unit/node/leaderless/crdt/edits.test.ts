@@ -1,7 +1,6 @@
 /** Goal: an edit does what its changes would do one by one, as a whole, at a cost in proportion to its size. Method: the rules alone, without a node. */
 import test from '#ava';
 import { type BucketId, emptyBytes } from '../../../../../src/base/index.js';
-import { prepareForLevel } from '../../../../../src/client/routing/cluster-map/feature-gates.js';
 import { withoutContradictions } from '../../../../../src/node/leaderless/coordinator/contradictions.js';
 import { type CausalContext, contextOf } from '../../../../../src/node/leaderless/crdt/causal-context.js';
 import { applyChangeTo, type CrdtObjectChange } from '../../../../../src/node/leaderless/crdt/changes.js';
@@ -18,7 +17,6 @@ import { readViewOf } from '../../../../../src/node/leaderless/crdt/read-view.js
 import { emptyVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
 import { ReplicaState } from '../../../../../src/node/leaderless/replicas/replica-state.js';
 import {
-  type ClusterMap,
   decodeEdit,
   type EditPart,
   encodeEdit,
@@ -27,7 +25,6 @@ import {
   maxEditItems,
   OperationKind,
 } from '../../../../../src/protocol/wire/index.js';
-import { putOperation } from '../../../../support/builders/put-operation.js';
 import { fc } from '../../../../support/fast-check.js';
 
 const { Put, Delete, Increment, Add, Remove, Enable, Disable, Edit } = OperationKind;
@@ -178,12 +175,6 @@ test('only a small edit without an increment is sent again', (t) => {
     edits.map((one) => isEditRepeatable(encodeEdit([one]))),
     [true, false, false],
   );
-});
-
-test('a client refuses an edit below feature level 15', (t) => {
-  const prepareAt = (level: number) => () => prepareForLevel(putOperation({ kind: Edit }), { level } as ClusterMap);
-  t.throws(prepareAt(14), { code: 'CONFIG', message: /feature level 15 is needed .* the cluster has level 14/ });
-  t.notThrows(prepareAt(15));
 });
 
 /** How often `work` reads a property of one of the object's entries. */

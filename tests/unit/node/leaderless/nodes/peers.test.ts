@@ -11,7 +11,7 @@ import { VirtualClock } from '../../../../support/virtual-clock.js';
 
 const [n1, n2] = ['n1', 'n2'] as NodeId[];
 
-function setUp({ sendsParts = true } = {}) {
+function setUp() {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock, { maxPayloadBytes: 32_768 });
   const start = (nodeId: NodeId | undefined) => {
@@ -20,7 +20,6 @@ function setUp({ sendsParts = true } = {}) {
       clock,
       cluster: 'test',
       nodeId: nodeId as NodeId,
-      sendsParts: () => sendsParts,
       fence: { epoch: 0 },
       layout: { shardCount: 1, foundingCount: 1, digestAt: () => 0 },
     });
@@ -79,8 +78,8 @@ test('a response that arrived while this node was stalled counts', async (t) => 
 });
 
 /** Sends the bytes to a peer that responds with `times` copies of them. */
-async function echoed(bytes: Buffer, times: number, sendsParts: boolean): Promise<Buffer | string> {
-  const { clock, asking, answering } = setUp({ sendsParts });
+async function echoed(bytes: Buffer, times: number): Promise<Buffer | string> {
+  const { clock, asking, answering } = setUp();
   answering.registerHandler(PeerRequest.Read, (_from, request, respond) => {
     const response = Buffer.concat(new Array(times).fill(request.lengthPrefixed()));
     respond((writer) => writer.lengthPrefixed(response));
@@ -98,9 +97,8 @@ async function echoed(bytes: Buffer, times: number, sendsParts: boolean): Promis
   return outcome;
 }
 
-test('a request and a response beyond max_payload arrive in parts, once every node reads those', async (t) => {
+test('a request and a response beyond max_payload arrive in parts', async (t) => {
   const [large, small] = [randomBytes(100_000), randomBytes(20_000)];
-  t.deepEqual(await echoed(large, 1, true), large);
-  t.deepEqual(await echoed(small, 2, true), Buffer.concat([small, small]));
-  t.deepEqual([await echoed(large, 1, false), await echoed(small, 2, false)], ['silent', 'silent']);
+  t.deepEqual(await echoed(large, 1), large);
+  t.deepEqual(await echoed(small, 2), Buffer.concat([small, small]));
 });

@@ -68,7 +68,6 @@ async function startNode(t: ExecutionContext, onFatal = (error: unknown): void =
     startsComplete: () => false,
     isReplica: () => false,
     shared: () => noSharedBuckets,
-    supportsHeads: () => true,
   });
   await copies.open();
   t.teardown(async () => {

@@ -23,6 +23,7 @@ import {
   type VersionPage,
   type VersionsQuery,
 } from '../../../../../src/protocol/wire/index.js';
+import { silentLogger } from '../../../../support/silent-logger.js';
 
 await initHash();
 
@@ -159,6 +160,8 @@ async function keysListed(reads: OrderedReads, config: object): Promise<readonly
   );
   const deps = {
     clock,
+    logger: silentLogger,
+    bus: { newInbox: () => 'pin' },
     watches: { ordered: reads },
     listingStarts: new ListingStarts(clock),
     pageBudget: new ConsumerMemoryBudget(2 ** 30, () => false),
@@ -171,7 +174,11 @@ async function keysListed(reads: OrderedReads, config: object): Promise<readonly
 }
 
 test('the listing of a consumer has every key, even if the feed lags', async (t) => {
-  const { reads } = await nodeWithLaggingFeed(t);
+  const { reads, script } = await nodeWithLaggingFeed(t);
+  // The consumer reads the head, then the first page without a pin, and then that page with one.
+  script.unshift(script[0] as VersionPage, script[0] as VersionPage);
+  // The release of the pin is a read too.
+  script.push(script.at(-1) as VersionPage);
   t.deepEqual(await keysListed(reads, { deliver_policy: 'last_per_subject' }), ['a', 'b', 'z']);
 });
 

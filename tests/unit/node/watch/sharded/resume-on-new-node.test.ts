@@ -4,7 +4,7 @@
  * Method: the watches of such a node, and two other nodes that lead all shards, on a bus with latency.
  */
 import test from '#ava';
-import { type BucketId, newestFeatureLevel, nodeId, type ShardId } from '../../../../../src/base/index.js';
+import { type BucketId, nodeId, type ShardId } from '../../../../../src/base/index.js';
 import { Watches } from '../../../../../src/node/watch/index.js';
 import {
   type ChangesQuery,
@@ -63,7 +63,6 @@ test('missed changes are requested from all shards at once', async (t) => {
       nodeId: nodeId(name),
       localSource: { handleRequest: () => t.fail() },
       map: {
-        level: newestFeatureLevel,
         ...unsplit(shards),
         isRemoved: () => false,
         isMirror: () => false,

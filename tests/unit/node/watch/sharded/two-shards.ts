@@ -1,11 +1,5 @@
 /** The watches of one node over two shards in memory, whose changes and failures a test controls. */
-import {
-  type BucketId,
-  newestFeatureLevel,
-  nodeId,
-  RingraftError,
-  type ShardId,
-} from '../../../../../src/base/index.js';
+import { type BucketId, nodeId, RingraftError, type ShardId } from '../../../../../src/base/index.js';
 import type { ScanItem } from '../../../../../src/client/core/index.js';
 import {
   type EventSink,
@@ -74,7 +68,6 @@ export class Shards {
     nodeId: node,
     localSource: { handleRequest: (request, done) => this.sendRequest(request, done) },
     map: {
-      level: newestFeatureLevel,
       ...unsplit([1, 2] as ShardId[]),
       isRemoved: () => false,
       isMirror: () => false,

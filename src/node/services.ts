@@ -28,7 +28,6 @@ import {
   tokenCoversDots,
   Watches,
   type WatchesDeps,
-  withoutLineage,
 } from './watch/index.js';
 
 export type ServicePorts = {
@@ -271,7 +270,7 @@ function startMirrors(context: ServicesContext, { ordered }: Watches): MirrorSup
     connect: connectRemote,
     map: () => host.localMap.current,
     leadsAt: (position) => host.shardLocations.leaderOf(host.shardLocations.shardAt(position)) === nodeId,
-    tokenOperations: { combineTokens, highestRevision: highestTokenRevision, withoutLineage, rewindToken },
+    tokenOperations: { combineTokens, highestRevision: highestTokenRevision, rewindToken },
     ordered,
     sites: {
       collectDots: async (signal) => host.siteTombstones?.waitUntilStable(signal),

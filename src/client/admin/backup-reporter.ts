@@ -5,8 +5,8 @@
  * 1. No method rejects: a backup is valid whether or not the cluster records it.
  * 2. One report is in flight at a time, and only the newest one waits.
  */
-import { type Clock, isRingraftError, messageOf } from '../../base/index.js';
-import { type FinishedBackup, isUnknownOperationError, maxBackupLocationLength } from '../../protocol/wire/index.js';
+import { type Clock, messageOf } from '../../base/index.js';
+import { type FinishedBackup, maxBackupLocationLength } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
 
 const timeoutMs = 5000;
@@ -22,9 +22,6 @@ export type BackupReporterDeps = {
 };
 
 type PendingBackupReport = { readonly kind: FinishedBackup['kind']; readonly takenAtMs: number };
-
-/** Whether the cluster cannot record backups, because its feature level is too low or its manager lacks the operation. */
-const isUnsupported = (error: unknown): boolean => isRingraftError(error, 'CONFIG') || isUnknownOperationError(error);
 
 export class BackupReporter {
   private pendingBackup: PendingBackupReport | undefined;
@@ -71,7 +68,7 @@ export class BackupReporter {
       if (this.pendingRestorePoint === pendingRestorePoint) this.pendingRestorePoint = undefined;
       this.isFailing = false;
     } catch (error) {
-      if (!this.isFailing && !isUnsupported(error)) this.deps.onFailure(messageOf(error));
+      if (!this.isFailing) this.deps.onFailure(messageOf(error));
       this.isFailing = true;
     }
   }

@@ -6,7 +6,7 @@ import type { RingraftClient } from '../core/index.js';
 export type ClusterTraffic = {
   readonly map: ClusterMap;
   readonly nodes: readonly (NodeTraffic & { readonly node: string })[];
-  /** The nodes that did not respond, or that run an older release without these statistics. */
+  /** The nodes that did not respond. */
   readonly silent: readonly string[];
 };
 

@@ -1,11 +1,5 @@
 /** Merges the nodes' slow logs, and describes where an operation's time went. Pure. */
-import {
-  isReadKind,
-  OperationKind,
-  type OperationStep,
-  operationSteps,
-  type SlowOperation,
-} from '../../protocol/wire/index.js';
+import { OperationKind, type OperationStep, operationSteps, type SlowOperation } from '../../protocol/wire/index.js';
 import type { ClusterTraffic } from './node-traffic.js';
 
 const stepDescriptions: Readonly<Record<OperationStep, string>> = {
@@ -24,27 +18,13 @@ const stepDescriptions: Readonly<Record<OperationStep, string>> = {
 const minStepFraction = 0.05;
 
 /** The steps that took a noticeable part of the time, in execution order. */
-export function mainStepsOf({
-  kind,
+export const mainStepsOf = ({
   tookMs,
-  waitedMs,
   steps,
-}: SlowOperation): readonly { readonly ms: number; readonly text: string }[] {
-  if (steps !== undefined) {
-    return operationSteps
-      .map((step) => ({ ms: steps[step] ?? 0, text: stepDescriptions[step] }))
-      .filter(({ ms }) => ms > tookMs * minStepFraction);
-  }
-  // A node of an older release reports only two steps.
-  if (waitedMs === undefined) return [];
-  const [firstStepText, secondStepText] = isReadKind(kind as OperationKind)
-    ? (['confirming that the replica is current', 'fetching the value'] as const)
-    : (['waiting for the log', 'replicating and applying'] as const);
-  return [
-    { ms: waitedMs, text: firstStepText },
-    { ms: tookMs - waitedMs, text: secondStepText },
-  ];
-}
+}: SlowOperation): readonly { readonly ms: number; readonly text: string }[] =>
+  operationSteps
+    .map((step) => ({ ms: steps?.[step] ?? 0, text: stepDescriptions[step] }))
+    .filter(({ ms }) => ms > tookMs * minStepFraction);
 
 /** The console measures latency by asking whether keys with this prefix and a number exist. */
 export const probeKeyPrefix = 'console-probe-';

@@ -1,6 +1,6 @@
 /**
  * The check that makes an index unique: wait until it is built, make the shards enforce it, and compare the existing
- * values. The manager runs it. Below feature level 18 the declaring client does.
+ * values. The manager runs it.
  *
  * Invariant: the comparison begins only when every shard's log has the rule, and the transactions from before the rule
  * have ended. A duplicate is therefore either seen or refused.
@@ -91,7 +91,6 @@ type UniqueCheckDeps = {
   readonly readMap: () => ClusterMap | Promise<ClusterMap>;
   /** Sets the index to `checking`. */
   readonly enforce: () => Promise<unknown>;
-  readonly onProgress?: (progress: UniqueCheckProgress) => void;
 };
 
 export class UniqueCheck {
@@ -157,8 +156,6 @@ export class UniqueCheck {
   }
 
   private report(phase: string, fraction: number, isAdvancing: boolean): void {
-    const previous = this.progress;
-    this.progress = { phase, fraction, steps: previous.steps + Number(isAdvancing) };
-    if (phase !== previous.phase || fraction !== previous.fraction) this.deps.onProgress?.(this.progress);
+    this.progress = { phase, fraction, steps: this.progress.steps + Number(isAdvancing) };
   }
 }

@@ -1,20 +1,18 @@
 /** Declares a unique index, and waits for the verdict of its check (`unique-check.ts`). */
-import { isRingraftError, RingraftError, supports, withUnknownOutcome } from '../../base/index.js';
+import { RingraftError, withUnknownOutcome } from '../../base/index.js';
 import {
   type BucketIndex,
   type DuplicateIndexValues,
-  featureLevelOf,
-  findIndexById,
   type MapBucket,
   normalizeBucket,
   type UniqueCheckProgress,
   type UniqueCheckState,
 } from '../../protocol/wire/index.js';
 import { runBucketCommand } from './buckets.js';
-import { abridgeDuplicates, describeDuplicates, isAllUnique } from './duplicate-values.js';
+import { abridgeDuplicates, describeDuplicates } from './duplicate-values.js';
 import { fetchMap, unexpectedResponse } from './manager-requests.js';
 import { type PollContext, waitUntil } from './polling.js';
-import { type IndexClient, UniqueCheck } from './unique-check.js';
+import type { IndexClient } from './unique-check.js';
 
 export type UniqueIndexCommand = { readonly name: string; readonly index: string; readonly on: string };
 
@@ -29,12 +27,6 @@ type UniqueIndexOptions = PollContext & {
 type Declaration = UniqueIndexCommand & { readonly onDuplicates: 'withdraw' | 'enforce' };
 type BucketAtEpoch = { readonly bucket: MapBucket; readonly epoch: number };
 type Verdict = BucketAtEpoch & { readonly duplicates?: DuplicateIndexValues };
-
-/** The two requests of a declaration, which depend on who runs the check. */
-type CheckRequests = {
-  declare(): Promise<BucketAtEpoch>;
-  fetchState(indexId: number): Promise<UniqueCheckState>;
-};
 
 const defaultPollIntervalMs = 100;
 /** A check reports progress a few times a second, so a shorter timeout would end a healthy one. */
@@ -84,10 +76,8 @@ async function declareAndWait(
   const { name, index, on } = declaration;
   const { timeoutMs, pollIntervalMs = defaultPollIntervalMs, onProgress } = options;
   const startMap = await fetchMap(client, timeoutMs);
-  const requests = supports(featureLevelOf(startMap), 'uniqueChecks')
-    ? checkByManager(client, declaration, timeoutMs)
-    : checkByClient(client, declaration, options);
-  const declared = await requests.declare();
+  const declare = () => runBucketCommand(client, { op: 'createIndex', ...declaration, unique: true }, timeoutMs);
+  const declared = await declare();
   let declaredIndex = indexNamed(declared.bucket, index);
   if (declaredIndex.unique === 'kept') return declared;
   let declarationCount = 1;
@@ -98,7 +88,7 @@ async function declareAndWait(
     onProgress?.(progress.fraction, progress.phase);
   };
   const poll = async (): Promise<boolean> => {
-    const { epoch, bucket, progress, failure } = await requests.fetchState(declaredIndex.id);
+    const { epoch, bucket, progress, failure } = await fetchCheckState(client, declaredIndex.id, timeoutMs);
     const current = bucket?.indexes?.find((candidate) => candidate.name === index && candidate.on === on);
     if (bucket === undefined || current === undefined)
       throw new RingraftError('NOT_FOUND', 'the index or its bucket has been removed');
@@ -109,7 +99,7 @@ async function declareAndWait(
       verdict = { bucket: normalizeBucket(bucket), epoch, duplicates: failure.duplicates };
     else if (progress !== undefined) report(progress);
     else {
-      declaredIndex = indexNamed((await requests.declare()).bucket, index);
+      declaredIndex = indexNamed((await declare()).bucket, index);
       declarationCount++;
     }
     return verdict !== undefined;
@@ -128,59 +118,8 @@ async function declareAndWait(
   return verdict;
 }
 
-const checkByManager = (client: IndexClient, declaration: Declaration, timeoutMs: number): CheckRequests => ({
-  declare: () => runBucketCommand(client, { op: 'createIndex', ...declaration, unique: true }, timeoutMs),
-  async fetchState(id) {
-    const response = await client.manage({ op: 'uniqueCheck', id }, timeoutMs);
-    if ('uniqueCheck' in response) return response.uniqueCheck;
-    throw unexpectedResponse();
-  },
-});
-
-/** Below feature level 18 the manager may be of a release that runs no checks. */
-function checkByClient(
-  client: IndexClient,
-  { name, index, on, onDuplicates }: Declaration,
-  { clock, signal, timeoutMs, onProgress }: UniqueIndexOptions,
-): CheckRequests {
-  const readMap = () => fetchMap(client, timeoutMs);
-  const create = () => runBucketCommand(client, { op: 'createIndex', name, index, on, unique: true }, timeoutMs);
-  /** A refusal means that another client's verdict came first, which the next map shows. */
-  const setState = (unique: 'checking' | 'kept' | 'none') =>
-    runBucketCommand(client, { op: 'setUnique', name, index, unique }, timeoutMs).catch((error: unknown) => {
-      if (!isRingraftError(error, 'BAD_REQUEST') && !isRingraftError(error, 'CONFLICT')) throw error;
-    });
-  const showProgress = ({ fraction, phase }: UniqueCheckProgress) => onProgress?.(fraction, phase);
-  let check: UniqueCheck | undefined;
-  return {
-    async declare() {
-      check = undefined;
-      const created = await create();
-      const isPromotion = onDuplicates === 'enforce' && created.bucket.mirror !== undefined;
-      if (!isPromotion || indexNamed(created.bucket, index).unique !== 'kept') return created;
-      const changed = await setState('checking');
-      // A manager of release 0.2 cannot change `kept` directly back to `checking`.
-      if (changed?.bucket.mirror !== undefined && indexNamed(changed.bucket, index).unique === 'kept')
-        await setState('none');
-      return create();
-    },
-    async fetchState(id) {
-      check ??= new UniqueCheck(
-        { clock, signal, readMap, enforce: () => setState('checking'), onProgress: showProgress },
-        id,
-      );
-      const duplicates = await check.advance(client);
-      const hasFailed = duplicates !== undefined && !isAllUnique(duplicates);
-      if (duplicates !== undefined && (!hasFailed || onDuplicates === 'withdraw'))
-        await setState(hasFailed ? 'none' : 'kept');
-      const { epoch, buckets } = await readMap();
-      const found = findIndexById(buckets, id);
-      return {
-        epoch,
-        ...(found && { bucket: found.bucket }),
-        ...(found?.index.unique !== undefined && { progress: check.progress }),
-        ...(hasFailed && { failure: { checkEpoch: Number.POSITIVE_INFINITY, duplicates } }),
-      };
-    },
-  };
+async function fetchCheckState(client: IndexClient, id: number, timeoutMs: number): Promise<UniqueCheckState> {
+  const response = await client.manage({ op: 'uniqueCheck', id }, timeoutMs);
+  if ('uniqueCheck' in response) return response.uniqueCheck;
+  throw unexpectedResponse();
 }

@@ -30,12 +30,10 @@ export async function findCluster(
   isClosed = (): boolean => false,
 ): Promise<ClusterBinding> {
   const nodes = await findClusters(bus, clock, timeoutMs, clusterName, isClosed);
-  const ownNode = requireSingleCluster(nodes.filter(({ cluster }) => cluster === (clusterName ?? cluster)));
-  if (bus.placer) bus.placer.cluster = ownNode.cluster;
-  const binding = new ClusterBinding(clock, ownNode, async () =>
-    (await queryNodes(bus, clock, attemptTimeoutMs, ownNode.cluster)).filter((node) => node !== null),
-  );
-  binding.observe(nodes);
+  const ownNodes = nodes.filter(({ cluster }) => cluster === (clusterName ?? cluster));
+  checkSingleCluster(ownNodes);
+  const binding = new ClusterBinding(ownNodes);
+  if (bus.placer) bus.placer.cluster = binding.cluster;
   return binding;
 }
 
@@ -91,12 +89,9 @@ const untilOthersResponded =
     return count === 1 ? waitMs : undefined;
   };
 
-function requireSingleCluster(nodes: readonly DiscoveredNode[]): DiscoveredNode {
+function checkSingleCluster(nodes: readonly DiscoveredNode[]): void {
   const clusters = new Set(nodes.map(({ cluster }) => cluster));
-  // Strays of the same name may have responded too.
-  const [clusterId, otherId] = new Set(nodes.flatMap((node) => node.clusterId ?? []));
-  if (clusters.size < 2)
-    return { ...(nodes[0] as DiscoveredNode), clusterId: otherId === undefined ? clusterId : undefined };
+  if (clusters.size < 2) return;
   const names = [...clusters].sort().join(', ');
   throw new RingraftError('CONFIG', `found several clusters: ${names}. Choose one with the option cluster`);
 }

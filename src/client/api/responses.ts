@@ -31,7 +31,6 @@ import {
   responseHeaders,
 } from '../../protocol/wire/index.js';
 import { consistencies, levelOf } from '../core/index.js';
-import { errorReasonFieldsOf } from '../legacy/api/released-errors.js';
 
 /** The error for a malformed response, which leaves the outcome of a write unknown. */
 export const invalidResponseError = (subject: string, reason: string, isWrite: boolean): RingraftError =>
@@ -56,11 +55,10 @@ export function decodeResponse<Name extends PublicResponseName>(
 const isErrorCode = (code: unknown): code is ErrorCode => errorCodes.includes(code as ErrorCode);
 
 export function toRingraftError(error: PublicError, bucket: string): RingraftError {
-  const { code, message, happened, revision, context, scope } = error;
+  const { code, message, happened, revision, context, scope, missing, option, index } = error;
   const errorMessage = message || `the node responded with ${code}`;
   if (code === 'CONFLICT' && context == null && happened !== 'unknown')
     return new ConflictError(errorMessage, revision ?? 0);
-  const { missing, option, index } = errorReasonFieldsOf(error);
   const fields = {
     ...(index != null && { index }),
     ...(option != null && { option }),
@@ -84,8 +82,7 @@ export function resultOf(response: PublicSingleKeyResponse, bucket: string): Ope
   const result = blankResult();
   copyLeaderlessInfo(result, error ?? response);
   if (error) {
-    const isKeyMissing =
-      error.consistency != null || ['key', 'lease'].includes(errorReasonFieldsOf(error).missing ?? '');
+    const isKeyMissing = error.consistency != null || error.missing === 'key' || error.missing === 'lease';
     if (error.code !== 'NOT_FOUND' || !isKeyMissing) throw toRingraftError(error, bucket);
     copyConsistencyInfo(result, error);
     return result;

@@ -8,7 +8,7 @@ import { Exchange, type ExchangeDeps } from './exchange/exchange.js';
 import type { OutcomeCallbacks, PendingKeyRequest } from './exchange/pending-request.js';
 import { DownlinkMeasurements, ReadWindow } from './exchange/request-windows.js';
 import { AutoBatcher, type AutoBatcherDeps } from './keys/auto-batcher.js';
-import { bucketTraitsCall, keepsCallOrder } from './keys/bucket-traits.js';
+import { bucketTraitsCall } from './keys/bucket-traits.js';
 import { KeyApiCall } from './keys/key-call.js';
 import { SameKeyBatch } from './keys/same-key-batch.js';
 import { RequestForms } from './request-forms.js';
@@ -35,10 +35,6 @@ function joinSession(requests: readonly PendingKeyRequest[]): void {
     call,
   } = requests[0] as PendingKeyRequest;
   if (target.isLeaderless) return;
-  if (target.sessions.isRefused) {
-    const bytes = requests.reduce((sum, { apiCall }) => sum + (apiCall.isRepeatable ? 0 : apiCall.bytes), 0);
-    if (bytes === 0 || !target.sessions.startsTrial(bytes, call.admittedMs)) return;
-  }
   const session = target.sessions.withCapacityFor(requests.length);
   const readsEndIndex =
     call.admittedMs < target.hasLargeValuesUntilMs ? 0 : requests.findLastIndex(({ apiCall }) => apiCall.isWrite);
@@ -73,9 +69,8 @@ export class ApiTransport implements Transport {
       call.bulkGroup && !call.isWrite ? this.readWindowOf(call.bulkGroup) : undefined,
     );
     if (pending === undefined) return;
-    const { isRepeatable, target, sessions, bytes } = pending.apiCall;
-    if (!isRepeatable && !target.isLeaderless && (!sessions.isRefused || sessions.startsTrial(bytes, call.admittedMs)))
-      pending.joinSession(sessions.withCapacityFor(1));
+    const { isRepeatable, target } = pending.apiCall;
+    if (!isRepeatable && !target.isLeaderless) pending.joinSession(target.sessions.withCapacityFor(1));
     this.exchange.send(pending);
   }
 
@@ -95,11 +90,7 @@ export class ApiTransport implements Transport {
   }
 
   shardLabelOf(bucket: string, key: Buffer): string | undefined {
-    return shardLabelOf(this.batchers.get(bucket)?.target, key, this.deps.clock.nowMs());
-  }
-
-  async keepsCallOrder({ bucket, key }: KeyAccess, timeoutMs: number): Promise<boolean> {
-    return keepsCallOrder(this.deps, this.targetOf(bucket), key, timeoutMs);
+    return shardLabelOf(this.batchers.get(bucket)?.target, key);
   }
 
   async isOrdered({ bucket, key }: KeyAccess, timeoutMs: number): Promise<boolean> {

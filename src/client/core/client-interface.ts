@@ -109,7 +109,7 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   latestMap?(suffices?: (nodeMap: ClusterMap) => boolean, timeoutMs?: number): Promise<ClusterMap>;
   /**
    * The status of one node. Rejects with UNREACHABLE at once if the node is not listening. With `shardId` it reports
-   * only that shard, in detail; an older node reports all its shards, without detail.
+   * only that shard, in detail.
    */
   nodeStatus(nodeId: string, timeoutMs?: number, shardId?: number): Promise<NodeStatus>;
   /**
@@ -126,7 +126,7 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   /**
    * The results of the replica consistency checks for the shards that the node leads. It also starts new checks of the
    * shards in `order`, without waiting for them. `leaderless` in the result and `leaderlessOrder` are the same for
-   * leaderless replicas. An older node returns BAD_REQUEST.
+   * leaderless replicas.
    */
   comparisons(
     nodeId: string,
@@ -137,15 +137,15 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   /** Leases of a bucket in the shards that the node leads. */
   leases(nodeId: string, bucket: number, timeoutMs?: number): Promise<ListedLeases>;
   /**
-   * Makes the node describe a bucket of another cluster, as the source for a mirror. An older node returns BAD_REQUEST.
+   * Makes the node describe a bucket of another cluster, as the source for a mirror.
    */
   inspectSource(nodeId: string, source: Mirroring, timeoutMs?: number): Promise<InspectedSource>;
   metrics(nodeId: string, timeoutMs?: number): Promise<string>;
-  /** The node's hot keys and slow operations. An older node returns BAD_REQUEST. */
+  /** The node's hot keys and slow operations. */
   traffic(nodeId: string, timeoutMs?: number): Promise<NodeTraffic>;
   /** The epoch of the node's cluster map. */
   mapEpoch(nodeId: string, timeoutMs?: number): Promise<number>;
-  /** Sends one request of the backup protocol to a node. An older node returns BAD_REQUEST. */
+  /** Sends one request of the backup protocol to a node. */
   askForBackup(nodeId: string, request: BackupRequest, timeoutMs?: number): Promise<BackupAnswer>;
   /** Runs one step of a forced recovery. `kvctl cluster recover` runs the steps in order. */
   askForRecovery(nodeId: string, request: RecoveryRequest, timeoutMs?: number): Promise<RecoveryAnswer>;

@@ -1,6 +1,5 @@
 /** What every client shares: types, methods, option checks, queues, the retry policy and results. */
 export { maxEditItems } from '../../protocol/wire/index.js';
-export { addExpiries } from '../legacy/core/page-expiries.js';
 export { addAbortListener, removeAbortListener } from './abort-listeners.js';
 
 export { BulkOutcomes } from './bulk-outcomes.js';
@@ -136,7 +135,6 @@ export {
   type ScanHooks,
   scanTimeoutError,
   timeLeft,
-  withLifetimes,
   withSizes,
 } from './scans/scan-hooks.js';
 export { minInFlightToBatch, SendPacing } from './send-pacing.js';

@@ -1,12 +1,11 @@
 /**
  * The options with which a put changes only the value of a key that was read. The shard does that for `keepLifetime`.
- * Until an upgrade has raised the feature level, the client comes as close as the older options allow.
+ * Until an upgrade has raised the feature level, the client comes as close as the options of release 0.6 allow.
  */
 import { isRingraftError } from '../../base/index.js';
 import { placementBytes } from '../../protocol/ring/index.js';
 import type { KeyClient } from './client-interface.js';
 import { CoreClient, type LifetimeFallback, type StepSource } from './core-client.js';
-import { withLifetimes } from './scans/scan-hooks.js';
 import { missingLeasePrefixOf } from './subject-lease.js';
 import type { ReadOptions, WriteOptions } from './types.js';
 
@@ -23,7 +22,7 @@ type ReadKey = {
 
 const keepLifetime: LifetimeOptions = { keepLifetime: true };
 
-/** The older options cannot tell the key's own TTL from its bucket's, so the later expiry counts. */
+/** The options of release 0.6 cannot tell the key's own TTL from its bucket's, so the later expiry counts. */
 function ttlOptionsOf(
   { expiresAtMs, hasTtlOption }: ReadKey,
   { bucketTtlMs, canKeepTtl, wallMs }: LifetimeFallback,
@@ -43,7 +42,7 @@ export async function leaseOptionsOf(
   { isKeyRestricted = false }: Pick<LifetimeFallback, 'isKeyRestricted'>,
   timeoutMs: number,
 ): Promise<LifetimeOptions> {
-  const options = { prefix: key, limit: 1, keysOnly: true, withExpiry: true, [withLifetimes]: true, timeoutMs };
+  const options = { prefix: key, limit: 1, keysOnly: true, withExpiry: true, timeoutMs };
   try {
     for await (const { key: firstKey, lease } of client.scan(bucket, { ...options, consistency: 'linearizable' })) {
       if (lease === undefined || !firstKey.equals(key)) return {};

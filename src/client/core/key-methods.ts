@@ -191,7 +191,7 @@ export abstract class KeyMethods {
     return this.ask(methods.members, bucket, key, '', options);
   }
 
-  /** Applies many changes to one set or map atomically, in one write. Needs feature level 15. */
+  /** Applies many changes to one set or map atomically, in one write. */
   async edit(
     bucket: string,
     key: Key,

@@ -20,7 +20,7 @@ export const processHolderName = (): string => `${hostname().slice(0, maxNameLen
 export const withHolderName = (json: string, name: string): string =>
   JSON.stringify({ ...JSON.parse(json), lockHolder: name });
 
-/** Returns undefined for the value of a client up to release 0.5, and for anything else that a program has written. */
+/** Returns undefined for a value without a name, and for anything else that a program has written. */
 export function holderNameIn(value: Buffer): string | undefined {
   try {
     const { lockHolder } = JSON.parse(value.toString());

@@ -5,17 +5,16 @@
  *   {name}/tickets/KIND-order/NUMBER-ID    The index entry, which lets a client find its predecessors with a short reverse scan.
  *   {name}/tickets/KIND-holders/ID         Only for holders of a semaphore, so that the first waiter needs one watch for all of them.
  *
- * All three are attached to the client's lease, which has the name of the ticket key. Clients of release 0.2 write and read ticket keys only.
- * Released clients recognize the holder of a semaphore by the exact value of its ticket key and index entry, so its name is in the third key.
+ * All three are attached to the client's lease, which has the name of the ticket key.
+ * Clients recognize the holder of a semaphore by the exact value of its ticket key and index entry, so its name is in the third key.
  * No other prefix may end in `/KIND/`, or its keys would be ticket keys in the queue of another name.
  *
  * Invariants:
  * 1. A holder has seen, in linearizable reads after it got its ticket, that fewer than `limit` clients have a smaller one.
- * 2. While an indexed ticket key exists, it has an index entry whose number is at most its ticket. As in Lamport's bakery algorithm, a client announces
+ * 2. While a ticket key exists, it has an index entry whose number is at most its ticket. As in Lamport's bakery algorithm, a client announces
  *    itself before it draws a ticket: it writes a provisional entry under the revision of its lease. A waiter then moves the entry to its ticket.
  *    In an ordered bucket, keys have lower revisions than leases. There the entry is first moved to its own revision.
- * 3. The ID of an indexed ticket key begins with `indexedIdPrefix`. All other ticket keys sort before it, and are read in full.
- * 4. A waiter watches its predecessor only. The first waiter of a semaphore watches the holders.
+ * 3. A waiter watches its predecessor only. The first waiter of a semaphore watches the holders.
  */
 import { isRingraftError, keyAfter, RingraftError, randomId } from '../../base/index.js';
 import { abortableScanOptions, type Key, type ScanItem, type ScanOptions } from '../core/index.js';
@@ -42,16 +41,14 @@ export const lockQueueOf = (taggedName: string, kind: LockKind, limit: number): 
   limit,
 });
 
-/**
- * The first character of the ID of a client that has an index entry. It sorts after the hexadecimal IDs of release 0.2.
- */
-const indexedIdPrefix = 'q';
+/** The first character of an ID. Clients of release 0.6 take a ticket key that sorts before it to have no index entry. */
+const idPrefix = 'q';
 const rankDigits = 16;
 const waitingValue = '{}';
 /** The value that a client writes to its keys once it holds a semaphore. The write wakes the next waiter. */
 const holdingValue = (ticket: number): string => JSON.stringify({ holding: ticket });
 
-export const newWaiterId = ({ random }: LockDeps): string => indexedIdPrefix + randomId(random).toString('hex');
+export const newWaiterId = ({ random }: LockDeps): string => idPrefix + randomId(random).toString('hex');
 
 /** A client in the queue, as its ticket key or its index entry shows it. */
 type Contender = {
@@ -232,16 +229,10 @@ export class LockWaiter {
   private async waitUntilFirst(): Promise<void> {
     const { limit } = this.queue;
     for (;;) {
-      const [indexedPredecessors, unindexedPredecessors] = await Promise.all([
-        this.scanIndexedPredecessors(),
-        this.scanUnindexedPredecessors(),
-      ]);
-      const predecessors = [...indexedPredecessors, ...unindexedPredecessors].sort(
-        (left, right) => left.rank - right.rank,
-      );
+      const predecessors = await this.scanPredecessors();
       if (predecessors.length >= limit) {
         this.lockWait.onBlocked();
-        await waitForChange(this.deps, this.keysToWatch(predecessors.slice(-limit)), this.signal);
+        await waitForChange(this.deps, this.keysToWatch(predecessors), this.signal);
       } else if ((await this.recountPredecessors(predecessors)) < limit) return;
     }
   }
@@ -261,36 +252,29 @@ export class LockWaiter {
    * index entry that is being moved. An entry moves only once after its ticket is drawn, so one of two scans finds it.
    */
   private async recountPredecessors(predecessors: readonly Contender[]): Promise<number> {
-    return new Set([...predecessors, ...(await this.scanIndexedPredecessors())].map(({ id }) => id)).size;
+    return new Set([...predecessors, ...(await this.scanPredecessors())].map(({ id }) => id)).size;
   }
 
-  /** The nearest `limit` index entries before this client's own. */
-  private async scanIndexedPredecessors(): Promise<readonly Contender[]> {
+  /** The nearest `limit` index entries before this client's own, in the order of the queue. */
+  private async scanPredecessors(): Promise<readonly Contender[]> {
     const { queue } = this;
     const lt = keyAfter(Buffer.from(this.queueIndexKey));
     const items = await this.scan(queue.indexPrefix, { lt, reverse: true, limit: queue.limit + 1 });
     const [self, ...predecessors] = items.map((item) => contenderFromIndex(queue, item));
     if (self?.id !== this.id) throw positionLostError();
-    return predecessors;
-  }
-
-  private async scanUnindexedPredecessors(): Promise<readonly Contender[]> {
-    const { queue, ticket } = this;
-    const items = await this.scan(queue.ticketPrefix, { lt: Buffer.from(queue.ticketPrefix + indexedIdPrefix) });
-    return items.map((item) => contenderFromTicket(queue, item)).filter(({ rank }) => rank < ticket);
+    return predecessors.reverse();
   }
 
   private keysToWatch(predecessors: readonly Contender[]): readonly WatchedLockKeys[] {
     const watchExactKey = ({ key, revision }: Contender): WatchedLockKeys => singleWatchedKey(key, revision);
     if (predecessors.at(-1)?.isHolding !== true) return predecessors.slice(-1).map(watchExactKey);
-    const isListedHolder = ({ id, isHolding }: Contender): boolean => isHolding && id.startsWith(indexedIdPrefix);
     const { holderPrefix: prefix } = this.queue;
     // A holder's key is written once, so only its removal counts.
     const revisions = new Map(
-      predecessors.filter(isListedHolder).map(({ id }) => [prefix + id, Number.POSITIVE_INFINITY]),
+      predecessors.filter(({ isHolding }) => isHolding).map(({ id }) => [prefix + id, Number.POSITIVE_INFINITY]),
     );
-    const exactWatches = predecessors.filter((contender) => !isListedHolder(contender)).map(watchExactKey);
-    return revisions.size === 0 ? exactWatches : [{ prefix, isExact: false, revisions }, ...exactWatches];
+    const exactWatches = predecessors.filter(({ isHolding }) => !isHolding).map(watchExactKey);
+    return [{ prefix, isExact: false, revisions }, ...exactWatches];
   }
 
   /** Marks this client as a holder of the semaphore. Resolves with the new revision of its ticket key. */

@@ -8,15 +8,9 @@
  * 2. Such a half starts with a copy of the record of the shard that was split. That record is first marked with the new
  *    layout, and an instance with an older layout neither reads nor overwrites a marked record. So the copy is current.
  */
-import { type Clock, isRingraftError, RingraftError, supports } from '../../base/index.js';
+import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
 import { arcIndexAt, ringHash } from '../../protocol/ring/index.js';
-import {
-  type ClusterMap,
-  featureLevelOf,
-  generationOf,
-  type MapBucket,
-  mirrorsBucket,
-} from '../../protocol/wire/index.js';
+import { type ClusterMap, generationOf, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
 import { type CopyStep, orderedCallsOf } from '../routing/index.js';
 import {
@@ -64,8 +58,7 @@ export class LocalMirrorTarget implements MirrorTarget {
     const { arcStarts, keys, predecessors: parentProgressKeys } = progressKeysOf(map, bucket);
     this.arcStarts = arcStarts;
     this.progressKeys = keys;
-    // Below this level, every split is older than the mirror.
-    this.parentProgressKeys = supports(featureLevelOf(map), 'mirrorSplits') ? parentProgressKeys : new Map();
+    this.parentProgressKeys = parentProgressKeys;
     this.layout = layoutOf(map);
   }
 

@@ -4,10 +4,8 @@
  */
 import {
   isRingraftError,
-  levelFor,
   parseNatsAddress,
   RingraftError,
-  supports,
   validateNatsAddress,
   warnOnce,
   withUnknownOutcome,
@@ -15,7 +13,6 @@ import {
 import {
   type BucketAddress,
   type ClusterMap,
-  featureLevelOf,
   linkKeyOf,
   type MapBucket,
   type MergeKind,
@@ -76,7 +73,7 @@ async function ensureMetadataBucket({ client, timeoutMs }: MirrorCommandDeps): P
   }
 }
 
-/** Returns undefined if the source is unreachable, or one of the two clusters runs release 0.2. */
+/** Returns undefined if the source is unreachable. */
 async function inspectSource(
   client: RingraftClient,
   { nodes }: ClusterMap,
@@ -176,7 +173,6 @@ function isNewMirrorOrdered(
   { mirror, merge, ordered }: MirrorRequest,
   source: SourceDescription | undefined,
   existingBucket: MapBucket | undefined,
-  level: number,
 ): boolean {
   const isOrdered = source?.rules === undefined ? ordered === true : source.rules.ordered === true;
   const badRequest = (message: string) => new RingraftError('BAD_REQUEST', message, { happened: 'no' });
@@ -185,10 +181,7 @@ function isNewMirrorOrdered(
   const mirrorLabel = `the mirror of the ordered bucket ${mirror.bucket} of ${mirror.from}`;
   if (merge !== undefined || existingBucket?.merging !== undefined)
     throw badRequest(`${mirrorLabel} cannot be leaderless`);
-  if (supports(level, 'orderedBuckets')) return true;
-  throw badRequest(
-    `${mirrorLabel} requires feature level ${levelFor('orderedBuckets')}, but this cluster has level ${level}; upgrade all its nodes`,
-  );
+  return true;
 }
 
 /**
@@ -210,12 +203,7 @@ export async function createMirror(
     const reason = 'its mirror must be leaderless too; pass its merge type with --merge';
     throw new RingraftError('BAD_REQUEST', `bucket ${mirror.bucket} of ${mirror.from} is leaderless: ${reason}`);
   }
-  const ordered = isNewMirrorOrdered(
-    request,
-    source,
-    existingBucket,
-    featureLevelOf(await fetchMap(client, timeoutMs)),
-  );
+  const ordered = isNewMirrorOrdered(request, source, existingBucket);
   await ensureMetadataBucket(deps);
   const isJoin = existingBucket?.merging !== undefined;
   if (isJoin) await refuseSecondJoin(client, existingBucket, mirror, buckets);

@@ -33,10 +33,8 @@ export type MirroredPage = {
   readonly isCaughtUp: boolean;
   /** The source sends every key again. A key that it does not send has been deleted. */
   readonly isReset: boolean;
-  /** The reason for `isReset`. A source of release 0.2 gives none. */
+  /** The reason for `isReset`. */
   readonly resetReason?: ResetReason | undefined;
-  /** Whether every node of the source sets `isLeased`. */
-  readonly reportsLeases?: boolean;
   /** The source's settings and indexes, as it reported them before this page was requested. */
   readonly rules?: BucketRules | undefined;
   /**
@@ -89,8 +87,6 @@ export type MirrorFollowerDeps = {
    * revisions, such as lock keys, may have been deleted.
    */
   readonly highestRevision?: (token: string) => number;
-  /** Converts a token into a form that every node of this cluster can resume from. */
-  readonly toCompatibleToken?: (token: string) => string;
   /** Pauses before a failed write is retried. */
   readonly backOff: () => Promise<void>;
   /**
@@ -217,7 +213,7 @@ export class MirrorFollower {
       await this.stopIfDiverged(page);
       if (isFirstPage || page.isReset) await this.beginCopy(page);
       await this.applyPage(page);
-      if (page.reportsLeases !== true || this.omitsLeased) continue;
+      if (this.omitsLeased) continue;
       this.anchor = page.since;
       return;
     }
@@ -259,7 +255,7 @@ export class MirrorFollower {
     );
     const isResync = progressRecords.some(({ isResyncAsked }) => isResyncAsked);
     const resumePoint = isResync ? emptyProgress : (newestProgress ?? emptyProgress);
-    const { since, told: partlyWrittenToken } = resumePoint.withLineage ?? resumePoint;
+    const { since, told: partlyWrittenToken } = resumePoint;
     this.page = (newestProgress?.page ?? 0) + (isResync ? 1 : 0);
     this.since = since;
     this.anchor = since === undefined ? (resumePoint.anchor ?? partlyWrittenToken) : undefined;
@@ -287,7 +283,7 @@ export class MirrorFollower {
     this.isCopying = true;
     this.since = undefined;
     this.anchor = firstPage.since;
-    this.omitsLeased = firstPage.reportsLeases === true;
+    this.omitsLeased = true;
     this.page++;
     const beginShardCopy = async (_: unknown, shard: number): Promise<void> => {
       await this.write(shard, [], undefined);
@@ -378,20 +374,19 @@ export class MirrorFollower {
   }
 
   private async write(shard: number, changes: readonly MirroredChange[], told: string | undefined): Promise<void> {
-    const { target, backOff, toCompatibleToken = (token) => token } = this.deps;
+    const { target, backOff } = this.deps;
     const { page, since, anchor, isCopying, omitsLeased, sourceRevision } = this;
     const writer = `${this.writer}.${++this.writeCount}`;
-    const tokens = { since: since && toCompatibleToken(since), told: told && toCompatibleToken(told) };
     const progress: MirrorProgress = {
       writer,
       page,
-      ...tokens,
+      since,
+      told,
       anchor,
       isCopying,
       floor: this.copyStartRevisionByShard[shard],
       omitsLeased,
       sourceRevision,
-      ...((tokens.since !== since || tokens.told !== told) && { withLineage: { since, told } }),
       ...(this.isDiverged && { isDiverged: true }),
     };
     const expectedRevision = this.revisions[shard] as number;

@@ -10,14 +10,12 @@ import {
   pauseUnlessAborted,
   type Runtime,
   type ShardId,
-  supports,
 } from '../../base/index.js';
 import { formatAge } from '../../base/text/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import {
   type ClusterMap,
   type FollowedMirror,
-  featureLevelOf,
   type InspectedSource,
   type MapBucket,
   type Merging,
@@ -71,7 +69,6 @@ export type MirrorSupervisorDeps = Runtime & {
   readonly connect: (from: string, onFailing: (error: Error) => void) => Promise<RemoteCluster>;
   /** The operations on watch tokens that a follower needs. */
   readonly tokenOperations: Pick<Required<MirrorFollowerDeps>, 'combineTokens' | 'highestRevision'> & {
-    readonly withoutLineage: (token: string) => string;
     readonly rewindToken: (token: string, revision: number) => string;
   };
   /** Reads the ordered buckets of this cluster. */
@@ -145,7 +142,7 @@ export class MirrorSupervisor {
     try {
       const remote = await this.deps.connect(from, () => {});
       const source = await remote.describe(bucket, this.stopController.signal).finally(() => remote.close());
-      return { source: source ?? null };
+      return { source };
     } catch (error) {
       return { source: null, problem: messageOf(error) };
     }
@@ -395,15 +392,13 @@ export class MirrorSupervisor {
   }
 
   private async followSharded(bucket: MirroredBucket, connection: SourceConnection): Promise<void> {
-    const { clusterClock: clock, random, client, logger, tokenOperations, map } = this.deps;
+    const { clusterClock: clock, random, client, logger, tokenOperations } = this.deps;
     const { reporter, signal } = connection;
     const rules = new RuleAdopter({ client, logger, bucket });
     const follower: MirrorFollower = new MirrorFollower({
       random,
       combineTokens: tokenOperations.combineTokens,
       highestRevision: tokenOperations.highestRevision,
-      toCompatibleToken: (token) =>
-        supports(featureLevelOf(map()), 'lineage') ? token : tokenOperations.withoutLineage(token),
       target: this.targetOf(bucket),
       // Only an ordered source honours `versions`, and so gives itself away before anything is copied.
       open: (since) =>

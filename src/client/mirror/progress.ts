@@ -32,11 +32,6 @@ export type MirrorProgress = {
   /** Some of the changes up to this token have been written. */
   readonly told: string | undefined;
   /**
-   * The tokens as the source issued them. Below feature level 15, the fields `since` and `told` are converted to the
-   * form of release 0.2, because a node of that release may take over as follower.
-   */
-  readonly withLineage?: { readonly since: string | undefined; readonly told: string | undefined } | undefined;
-  /**
    * While there is no `since`: a resume token for the data that the mirror holds, used to detect that the source has
    * diverged.
    */
@@ -47,9 +42,7 @@ export type MirrorProgress = {
   readonly isCopying: boolean;
   /** The shard's revision at the start of the copy; undefined if no copy has started in it. */
   readonly floor: number | undefined;
-  /**
-   * Whether the source has flagged leased keys since the last copy began, so that this copy leaves none in the mirror.
-   */
+  /** Whether the last copy leaves out leased keys. The mirror of a stored record without this flag is copied again. */
   readonly omitsLeased?: boolean;
   /** The greatest revision that the source has reported. */
   readonly sourceRevision?: number;
@@ -60,7 +53,7 @@ export type MirrorProgress = {
   /** The bucket is being promoted, or has been. */
   readonly isEnded?: true;
   readonly ordered?: OrderedProgress;
-  /** The shards that the writer knew. Absent if none had been split, and below feature level 15. */
+  /** The shards that the writer knew. Absent if none had been split, and in some stored records. */
   readonly layout?: MirrorShardLayout;
 };
 
@@ -73,14 +66,7 @@ export const noProgress: MirrorProgress = {
   floor: undefined,
 };
 
-/**
- * A node of release 0.2 does not know about divergence and would continue and delete the data. So a diverged mirror is
- * also stored as ended, which such a node leaves alone.
- */
-export function encodeProgress(progress: MirrorProgress): Buffer {
-  const isResumable = progress.isDiverged === true && progress.isEnded !== true;
-  return Buffer.from(JSON.stringify(isResumable ? { ...progress, isEnded: true, isResumable } : progress));
-}
+export const encodeProgress = (progress: MirrorProgress): Buffer => Buffer.from(JSON.stringify(progress));
 
 const asToken = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
 
@@ -96,7 +82,10 @@ function parseOrderedProgress(parsed: JsonRequestFields): OrderedProgress {
   };
 }
 
-/** Returns undefined if the bytes are not a progress record. */
+/**
+ * Returns undefined if the bytes are not a progress record. Two forms are only read: a record whose tokens lack their
+ * lineage has the whole ones in `withLineage`, and one with `isResumable` is diverged rather than ended.
+ */
 export function decodeProgress(bytes: Buffer): MirrorProgress | undefined {
   let parsed: unknown;
   try {
@@ -106,14 +95,12 @@ export function decodeProgress(bytes: Buffer): MirrorProgress | undefined {
   }
   if (!isObject(parsed) || typeof parsed.writer !== 'string' || typeof parsed.page !== 'number') return undefined;
   const { writer, page, floor, sourceRevision, isDiverged, isResyncAsked, isEnded, withLineage, layout } = parsed;
+  const tokens = isObject(withLineage) ? withLineage : parsed;
   return {
     writer,
     page,
-    since: asToken(parsed.since),
-    told: asToken(parsed.told),
-    ...(isObject(withLineage) && {
-      withLineage: { since: asToken(withLineage.since), told: asToken(withLineage.told) },
-    }),
+    since: asToken(tokens.since),
+    told: asToken(tokens.told),
     anchor: asToken(parsed.anchor),
     isCopying: parsed.isCopying === true,
     floor: typeof floor === 'number' ? floor : undefined,

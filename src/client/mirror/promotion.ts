@@ -7,16 +7,9 @@
  * 2. The bucket accepts writes only after the last step, so no client sees it without its rules. Every step is safe to
  *    repeat.
  */
-import { highest, isRingraftError, levelFor, RingraftError, supports, withUnknownOutcome } from '../../base/index.js';
-import {
-  type BucketIndex,
-  type BucketRules,
-  featureLevelOf,
-  maxOrdinaryValueBytes,
-  type RequestedBucketSettings,
-} from '../../protocol/wire/index.js';
+import { highest, isRingraftError, RingraftError, withUnknownOutcome } from '../../base/index.js';
+import type { BucketIndex, BucketRules, RequestedBucketSettings } from '../../protocol/wire/index.js';
 import { describeDuplicates, fetchMap, runBucketCommand, waitUntil } from '../admin/index.js';
-import { findLockKeys } from '../legacy/mirror/lock-keys.js';
 import { type LocalMirrorTarget, ShardLayoutChangedError } from './cluster-target.js';
 import type { MirrorCommandDeps } from './creation.js';
 import { retryOnShardSplit } from './current-target.js';
@@ -25,6 +18,7 @@ import { divergedMessage, fetchMirrorStatus, type MirroredBucket } from './metad
 import { type MirrorProgress, noProgress } from './progress.js';
 import { adoptRules, fetchStoredMirrorRules } from './rules.js';
 import type { MirrorStatus } from './status.js';
+import { findLockKeys } from './unflagged-lock-keys.js';
 import { enforceUnique, findDuplicates, type IndexDuplicates, waitForUniqueIndexes } from './unique-indexes.js';
 
 export type PromotionResult = {
@@ -206,13 +200,12 @@ async function deleteLockKeys(target: MirrorTarget): Promise<void> {
 async function freeLocksAndRaiseRevisions(
   deps: MirrorCommandDeps,
   target: LocalMirrorTarget,
-  level: number,
 ): Promise<readonly string[]> {
   const progress = await readAllShardProgress(target);
   const warnings: string[] = [];
   const revisions = progress.map(({ sourceRevision = 0 }) => sourceRevision);
   const floor = highest(revisions, 0) + revisionHeadroom;
-  if (supports(level, 'backups') && floor < maxRevisionFloor) await target.raiseRevisions(floor);
+  if (floor < maxRevisionFloor) await target.raiseRevisions(floor);
   else warnings.push(smallerFencingTokensWarning);
   // A half that was split off just before has not been raised. One that is split off from now on inherits the revisions.
   if (target.isOutdatedBy(await fetchMap(deps.client, deps.timeoutMs))) throw new ShardLayoutChangedError();
@@ -249,11 +242,11 @@ const supersededValuesWarning =
 const purgedVersionsRemainWarning =
   'versions that the source has purged may still be here: purge those keys again if they must be gone';
 const unflaggedLeasesWarning =
-  'keys were copied by or from release 0.2, which does not flag leases: the keys of locks were deleted, and other keys that were on a lease stay until they are deleted. Delete those yourself';
+  'keys were copied without regard to their leases: the keys of locks were deleted, and other keys that were on a lease stay until they are deleted. Delete those yourself';
 const incompleteCopyWarning =
   'copying the source had not finished: some keys may be missing or outdated. Compare them with the source or a backup';
 const unknownRulesWarning =
-  'the TTL, history, quota and indexes of the source are unknown, because it was never reached or a site runs release 0.2: set them with kvctl bucket config and kvctl bucket index';
+  'the TTL, history, quota and indexes of the source are unknown, because it was never reached: set them with kvctl bucket config and kvctl bucket index';
 
 type PreparedRules = {
   readonly rules: BucketRules | undefined;
@@ -263,22 +256,6 @@ type PreparedRules = {
   readonly warnings: readonly string[];
 };
 
-/** Leaves out the settings that the manager would refuse at this feature level, and adds the reasons to `refusals`. */
-function supportedRules(source: BucketRules, level: number, refusals: string[]): BucketRules {
-  let rules = source;
-  const { maxBytes, evict: _evict, ...rulesWithoutQuota } = rules;
-  if (maxBytes !== undefined && !supports(level, 'caches')) {
-    refusals.push(`maxBytes requires feature level ${levelFor('caches')}`);
-    rules = rulesWithoutQuota;
-  }
-  const { maxValueBytes = 0, ...rulesWithoutValueLimit } = rules;
-  if (maxValueBytes > maxOrdinaryValueBytes && !supports(level, 'largeValues')) {
-    refusals.push(`a maxValueBytes above ${maxOrdinaryValueBytes} requires feature level ${levelFor('largeValues')}`);
-    rules = rulesWithoutValueLimit;
-  }
-  return rules;
-}
-
 /**
  * Runs every check of the source's settings and indexes that can refuse the promotion. The mirror keeps following
  * meanwhile, and also if this rejects.
@@ -286,13 +263,11 @@ function supportedRules(source: BucketRules, level: number, refusals: string[]):
 async function prepareRules(
   deps: MirrorCommandDeps,
   bucket: MirroredBucket,
-  level: number,
   isForced: boolean,
 ): Promise<PreparedRules> {
   const { source: rules, adopted } = await fetchStoredMirrorRules(deps.client, bucket);
-  const refusals = rules === undefined ? [] : [...(await adoptRules(deps.client, bucket, rules, adopted))];
-  const applicableRules = rules && supportedRules(rules, level, refusals);
-  const { indexes: _indexes, history: _history, ...settings } = applicableRules ?? { indexes: [] };
+  const refusals = rules === undefined ? [] : await adoptRules(deps.client, bucket, rules, adopted);
+  const { indexes: _indexes, history: _history, ...settings } = rules ?? { indexes: [] };
   const ruleWarnings = refusals.map((refusal) => `cannot apply a setting or index of the source: ${refusal}`);
   if (ruleWarnings.length > 0 && !isForced) {
     throw new RingraftError('CONFLICT', `${ruleWarnings.join('; ')}. Use --force to promote anyway.`, {
@@ -302,7 +277,7 @@ async function prepareRules(
   const uniqueIndexes = await waitForUniqueIndexes(deps, bucket);
   for (const index of isForced ? [] : uniqueIndexes) await checkNoDuplicates(deps, bucket, index);
   const warnings = rules === undefined ? [unknownRulesWarning] : ruleWarnings;
-  return { rules: applicableRules, settings, uniqueIndexes, warnings };
+  return { rules, settings, uniqueIndexes, warnings };
 }
 
 async function checkNoDuplicates(deps: MirrorCommandDeps, bucket: MirroredBucket, index: BucketIndex): Promise<void> {
@@ -328,20 +303,14 @@ export async function promoteMirror(
     const completeness = await checkCaughtUp(deps, bucket, options);
     return { epoch: (await makeWritable({})).epoch, ...completeness, duplicates: [], warnings: [] };
   }
-  const map = await fetchMap(client, timeoutMs);
   const completeness = await checkCaughtUp(deps, bucket, options);
-  const { rules, settings, uniqueIndexes, warnings } = await prepareRules(
-    deps,
-    bucket,
-    featureLevelOf(map),
-    options.isForced,
-  );
+  const { rules, settings, uniqueIndexes, warnings } = await prepareRules(deps, bucket, options.isForced);
   try {
     const { lockWarnings, copyWarnings } = await retryOnShardSplit(deps, bucket, async (target) => {
       await markAllShardsEnded(target);
       const lockWarnings = await (bucket.ordered === true
         ? takeOverSequence(target, completeness.isWhole)
-        : freeLocksAndRaiseRevisions(deps, target, featureLevelOf(map)));
+        : freeLocksAndRaiseRevisions(deps, target));
       return {
         lockWarnings,
         copyWarnings: (await readAllShardProgress(target)).some(({ isCopying }) => isCopying)

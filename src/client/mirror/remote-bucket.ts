@@ -16,8 +16,7 @@ export type RemoteCluster = {
     since: string | undefined,
     settledToken: () => string | undefined,
   ): ReturnType<SiteFollowerDeps['open']>;
-  /** Returns undefined if the responding node runs release 0.2. */
-  describe(bucket: string, signal: AbortSignal): Promise<SourceDescription | undefined>;
+  describe(bucket: string, signal: AbortSignal): Promise<SourceDescription>;
   close(): Promise<void>;
 };
 
@@ -114,7 +113,6 @@ export class RemoteBucket implements MirrorSource {
 
   /** For a mirror that is not ordered. */
   async next(): Promise<MirroredPage> {
-    const reportsLeases = this.deps.monitor.latestDescription?.cluster !== undefined;
     const { changes, since, isCaughtUp, isReset, resetReason, rules, asOfMs, sequence } = await this.read();
     if (sequence !== undefined && resetReason !== 'diverged') throw this.deps.monitor.kindMismatchError();
     return {
@@ -128,7 +126,6 @@ export class RemoteBucket implements MirrorSource {
       isCaughtUp,
       isReset,
       resetReason,
-      reportsLeases,
       rules,
       asOfMs,
     };

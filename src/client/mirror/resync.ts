@@ -39,9 +39,9 @@ export async function requestResync(target: MirrorTarget): Promise<void> {
     await Promise.all(
       shardProgress.flatMap(({ isDiverged }, shard) => (isDiverged && shard > 0 ? clearDivergence(target, shard) : [])),
     );
-    // A node of release 0.2 does not know the request, but it too begins a copy when the newest page has no token.
+    // The newest page has no token from now on, so no follower can resume from the former position.
     const pages = shardProgress.map(({ page }) => page);
-    const clearedPosition = { since: undefined, told: undefined, withLineage: undefined, page: highest(pages, 0) + 1 };
+    const clearedPosition = { since: undefined, told: undefined, page: highest(pages, 0) + 1 };
     const resyncProgress = {
       ...progress,
       ...clearedPosition,

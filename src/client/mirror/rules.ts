@@ -85,8 +85,7 @@ function adoptionCommands(
 const isRefusal = (error: unknown): error is RingraftError => !hasCode(error, failoverCodes) && isRingraftError(error);
 
 /**
- * Safe to repeat. Returns the manager's refusals, such as for a feature level that is too low. The other commands still
- * run.
+ * Safe to repeat. Returns the manager's refusals. The other commands still run.
  */
 export async function adoptRules(
   client: RingraftClient,

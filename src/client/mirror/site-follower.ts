@@ -93,7 +93,7 @@ export class SiteFollower {
     if (merge === this.deps.merge) return;
     const message =
       merge === undefined
-        ? 'the other cluster does not support active-active replication; upgrade it'
+        ? 'the bucket at the other site is not leaderless, so it cannot be merged with this one'
         : `the bucket has the merge type ${merge} at the other site, but ${this.deps.merge} here; both must be the same. Nothing is replicated until you export the keys of one site, remove its bucket, and create its mirror again with --merge`;
     throw new RingraftError('BAD_REQUEST', message);
   }

@@ -62,12 +62,12 @@ export class SourceMonitor {
   /**
    * Rejects if the mirror must not follow a reset of its source. A source that was recreated as a mirror of this bucket
    * is empty, and a resync would empty this bucket too. So if the source is itself a mirror, this waits briefly for it
-   * to identify its own source, which it never does if that one runs release 0.2.
+   * to identify its own source, which it never does if that one is unreachable.
    */
   async checkReset(): Promise<void> {
     const { clock, signal } = this.deps;
     for (let tries = 0; tries < maxSourceLinkChecks; tries++) {
-      const follows = (await this.fetchAndValidateSource())?.follows;
+      const follows = (await this.fetchAndValidateSource()).follows;
       if (follows === undefined || follows.link !== undefined) return;
       await pauseUnlessAborted(clock, catchUpCheckIntervalMs, signal);
     }
@@ -80,10 +80,9 @@ export class SourceMonitor {
     return new RingraftError('CONFLICT', `${kindMismatchMessage(mirror, ordered !== true)}: ${remedy}`);
   }
 
-  private async fetchAndValidateSource(): Promise<SourceDescription | undefined> {
+  private async fetchAndValidateSource(): Promise<SourceDescription> {
     const { clock, client, remote, bucket, signal } = this.deps;
     const source = await remote.describe(bucket.mirror.bucket, signal);
-    if (source === undefined) return undefined;
     this.latestDescription = source;
     const link = linkTo(bucket.mirror, source, clock.wallMs());
     if (link !== undefined)

@@ -145,13 +145,13 @@ export class KvClusterClient {
     return statuses;
   }
 
-  /** The result lacks `replication` if the login may not watch the whole bucket, or a node up to release 0.3 responds. */
+  /** The result is empty if the login may not watch the whole bucket. */
   describeAsWatcher(name: string): Promise<Partial<SourceDescription>> {
     const request = { operation: 'watch', bucket: name, key: '>', timeoutMs: this.timeoutMs };
     return this.requester.request({ ...request, options: { 'Kv-Describe': true } }).then(
-      ({ data }) => JSON.parse(textOf(data)).description ?? {},
+      ({ data }) => JSON.parse(textOf(data)).description,
       (error: unknown) => {
-        if (isDenied(error) || isStoreError(error, 'BAD_REQUEST')) return {};
+        if (isDenied(error)) return {};
         throw error;
       },
     );

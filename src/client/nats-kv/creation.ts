@@ -120,10 +120,7 @@ function createCommandOf(
   };
 }
 
-/**
- * Earlier releases created a bucket without these settings. So if the cluster cannot store them, because of their size or
- * its feature level, they are given up group by group.
- */
+/** A bucket works without these settings. If the cluster cannot store them, they are given up group by group. */
 const optionalSettingGroups = [settingsWithoutEffect, ['description', 'metadata']] as const;
 
 /** Rejects with CONFLICT as its cause if the bucket exists. */

@@ -13,7 +13,6 @@ import {
   withoutOutcomeClaim,
 } from '../../base/index.js';
 import { isSessionRefusal, type JetStreamError, jetStreamErrorOf } from '../../protocol/wire/index.js';
-import { parseMissingKind } from '../legacy/nats-kv/missing-kind.js';
 
 export class JetStreamApiError extends Error {
   static {
@@ -82,7 +81,7 @@ export function errorOf({
       happened: (happened === 'unknown' ? 'unknown' : 'no') satisfies Happened,
       fields:
         errorCode === 'NOT_FOUND'
-          ? { missing: consistency ? 'key' : (missing ?? parseMissingKind(String(message))) }
+          ? { missing: consistency ? 'key' : missing }
           : { revision, ...(option === 'session' && { option }) },
     }),
   );
@@ -121,7 +120,7 @@ export function isNoResponders(error: unknown): boolean {
   return code === '503' || cause?.name === 'NoResponders';
 }
 
-/** Whether the write has not happened, and may be sent again without its session. */
+/** Whether the write has not happened, because its node takes the bucket to be leaderless. */
 export function lacksSessions(error: unknown): boolean {
   const cause = error instanceof JetStreamApiError ? error.cause : undefined;
   return isRingraftError(cause) && cause.happened === 'no' && isSessionRefusal(cause);

@@ -7,7 +7,7 @@
  * Invariants:
  * 1. Each call is settled by its deadline, and is not sent after it.
  * 2. The writes that follow one with an unknown outcome ask for a fence.
- * 3. A batch is resent only with a session. Otherwise a late copy could apply a write that had failed, after its successors.
+ * 3. Each write has a session. Otherwise a late copy could apply a write that had failed, after its successors.
  */
 import { emptyBytes, highest, lowest, RingraftError, type Timer, takeWhile } from '../../base/index.js';
 import {
@@ -24,9 +24,8 @@ import {
 } from '../../protocol/wire/index.js';
 import type { ClientSession, ClientSessions } from '../core/index.js';
 import type { BucketBinding } from './bucket-binding.js';
-import { errorOf, errorOfWrite, isMissingKey, isPublishDenied, isStoreError, lacksSessions } from './errors.js';
+import { errorOf, errorOfWrite, isMissingKey, isPublishDenied, lacksSessions } from './errors.js';
 import { copyOf, type KvCall } from './kv-call.js';
-import type { BlockingWrite } from './request-carrier.js';
 import {
   type BucketKind,
   defaultTimeoutMs,
@@ -38,17 +37,12 @@ import {
 } from './requester.js';
 import type { NatsHeaders } from './types.js';
 
-/** Up to this many calls are sent one after the other where a batch is impossible or might be lost. */
-const maxSerialCalls = 8;
 /** Covers the headers of a write in a batch, or its error in the response. */
 const bytesPerWrite = 1024;
 const defaultMaxPayloadBytes = 1024 * 1024;
 /** A call that has waited longer tells the node its timeout, even if that is the default. */
 const negligibleWaitMs = 100;
 const minExpiryIntervalMs = 5;
-const probeTimeoutMs = 1000;
-/** Revisions are below 2^47. */
-const unreachableRevision = 2 ** 47;
 
 const hasOption = ({ request }: KvCall, header: string): boolean => request.options[header] !== undefined;
 
@@ -85,12 +79,10 @@ export class KeyCallRunner {
     // A single call needs no timer, because each of its requests ends at its deadline.
     if (this.calls.length > 1) this.scheduleDeadlineCheck();
     try {
-      const refresh = bucket.needsKindRefresh ? bucket.fetchBucketKind(key, this.nodeTimeoutMs(this.calls)) : undefined;
-      // The calls need not wait to learn whether the cluster has sessions by now.
-      refresh?.catch(() => {});
-      this.bucketKind = refresh === undefined || bucket.kind?.keepsCallOrder ? bucket.kind : await refresh;
       while (this.expireCalls()) {
-        await this.sendNext();
+        this.bucketKind ??= bucket.kind;
+        if (this.bucketKind !== undefined) await this.sendNext();
+        else this.bucketKind = await bucket.fetchBucketKind(key, this.nodeTimeoutMs(this.calls));
         for (const [session, sequence] of this.openSequences.splice(0)) session.openSequences.settle(sequence);
       }
     } catch (error) {
@@ -131,22 +123,12 @@ export class KeyCallRunner {
   private sendNext(): Promise<unknown> | undefined {
     const { calls } = this;
     const firstCall = calls[0] as KvCall;
-    const isShortQueue = calls.length <= maxSerialCalls;
     if (this.knownGetResult !== undefined && this.isDerivableGet(firstCall))
       return void firstCall.succeed(copyOf(this.knownGetResult));
-    if (!this.bucketKind?.keepsCallOrder && !isShortQueue) {
-      // One round trip for each call would be too slow. The last write waits for the others, and so prevails.
-      const lastWriteIndex = calls.findLastIndex(({ isWrite }) => isWrite);
-      if (lastWriteIndex > 0) return this.sendConcurrently(calls.slice(0, lastWriteIndex));
-    }
     if (!firstCall.isWrite && !this.isDerivableGet(firstCall)) {
       return this.sendConcurrently(takeWhile(calls, ({ isWrite }) => !isWrite));
     }
-    const mayBatch =
-      firstCall.isWrite &&
-      this.bucketKind?.keepsCallOrder &&
-      (this.hasSessions || !(isShortQueue && this.requester.carrier.expectsLoss));
-    const batch = mayBatch ? this.nextBatch() : [];
+    const batch = firstCall.isWrite ? this.nextBatch() : [];
     return batch.length > 1 ? this.sendBatch(batch) : this.sendOne(firstCall);
   }
 
@@ -181,10 +163,6 @@ export class KeyCallRunner {
     });
   }
 
-  private get hasSessions(): boolean {
-    return this.bucketKind?.hasSessions === true;
-  }
-
   private newSessionHeader(): string {
     const session = this.sessions.withCapacityFor(1);
     const sequence = session.takeSequence();
@@ -192,10 +170,13 @@ export class KeyCallRunner {
     return session.format([sequence]);
   }
 
-  /** A node may lag behind the one that has described the bucket. Returns whether the writes are to be sent again. */
-  private retriesWithoutSession(writes: readonly KvCall[], error: unknown): boolean {
-    if (!this.bucketKind?.hasSessions || !lacksSessions(error)) return false;
-    this.bucketKind = { ...this.bucketKind, hasSessions: false };
+  /**
+   * A leaderless bucket may have taken the name, or the node's map may lag. Returns whether the writes are to be sent again
+   * once the bucket has been checked.
+   */
+  private rechecksBucketAfter(writes: readonly KvCall[], error: unknown): boolean {
+    if (!lacksSessions(error)) return false;
+    this.bucketKind = undefined;
     this.bucket.kind = undefined;
     for (const call of writes) call.happened = 'no';
     return true;
@@ -213,32 +194,11 @@ export class KeyCallRunner {
       ...options,
       [markerHeaders.markers]: this.bucketKind?.isOrdered ? markers : undefined,
       [markerHeaders.ownTtlMs]: this.bucketKind?.isOrdered ? options[markerHeaders.ownTtlMs] : undefined,
-      [callOrderHeader]: call.isWrite && this.bucketKind?.keepsCallOrder ? formatCallOrder([call]) : undefined,
-      [requestHeaders.session]: call.isWrite && this.hasSessions ? this.newSessionHeader() : undefined,
+      [callOrderHeader]: call.isWrite ? formatCallOrder([call]) : undefined,
+      [requestHeaders.session]: call.isWrite ? this.newSessionHeader() : undefined,
       [requestHeaders.timeoutMs]:
         timeoutMs === undefined && remainingMs > defaultTimeoutMs - negligibleWaitMs ? undefined : remainingMs,
     };
-  }
-
-  /** `lastCall` is the last call of the write's request. Without fences, a write that is given up could undo later ones. */
-  private blockingWrite(write: KvCall, lastCall = write): BlockingWrite | undefined {
-    if (!write.isWrite || !this.bucketKind?.keepsCallOrder) return undefined;
-    return { isBlocking: () => this.isBlocking(lastCall), probe: () => this.sendNoOpWrite(write) };
-  }
-
-  private isBlocking(lastCall: KvCall): boolean {
-    const lastUnsettled = this.calls.findLast((call) => !call.isSettled);
-    return lastUnsettled !== undefined && (lastUnsettled.sequence > lastCall.sequence || lastUnsettled.hasSuccessor);
-  }
-
-  /** Sends a write whose condition cannot hold. A read would also pass while a shard holds back all writes. */
-  private async sendNoOpWrite({ request: { operation, key } }: KvCall): Promise<void> {
-    const options = { [requestHeaders.expectedRevision]: unreachableRevision };
-    try {
-      await this.requester.request({ operation, bucket: this.bucket.name, key, options, timeoutMs: probeTimeoutMs });
-    } catch (error) {
-      if (!isStoreError(error, 'CONFLICT')) throw error;
-    }
   }
 
   private async sendConcurrently(calls: readonly KvCall[]): Promise<void> {
@@ -252,21 +212,12 @@ export class KeyCallRunner {
     try {
       const headers = requester.newHeaders() ?? (await this.fetchEmptyHeaders([call]));
       if (!this.isLiveOrTimeOut(call)) return;
-      const [options, write] = [this.markSentAndBuildHeaders(call), this.blockingWrite(call)];
-      const request = {
-        operation,
-        bucket: this.bucket.name,
-        key,
-        payload,
-        headers,
-        options,
-        write,
-        hasSession: this.hasSessions,
-      };
+      const options = this.markSentAndBuildHeaders(call);
+      const request = { operation, bucket: this.bucket.name, key, payload, headers, options, hasSession: true };
       this.succeed(call, await requester.request(request, this.nodeTimeoutMs([call])));
     } catch (error) {
       if (!call.isWrite && isMissingKey(error)) this.succeed(call, null);
-      else if (!this.retriesWithoutSession([call], error)) this.fail(call, error);
+      else if (!this.rechecksBucketAfter([call], error)) this.fail(call, error);
     }
   }
 
@@ -285,16 +236,15 @@ export class KeyCallRunner {
     });
     const { op } = rawWrites[0] as RawWrite;
     const operation = rawWrites.every((write) => write.op === op) ? op : 'txn';
-    const write = this.blockingWrite(writes[0] as KvCall, calls.at(-1));
-    const request = { operation, bucket: this.bucket.name, key, headers, options: { [rawBatchHeader]: true }, write };
+    const request = { operation, bucket: this.bucket.name, key, headers, options: { [rawBatchHeader]: true } };
     try {
       const { data, isResent } = await requester.request(
-        { ...request, payload: encodeRawBatch(rawWrites), hasSession: this.hasSessions },
+        { ...request, payload: encodeRawBatch(rawWrites), hasSession: true },
         this.nodeTimeoutMs(writes),
       );
       this.settleBatch(calls, writes, JSON.parse(textOf(data)) as readonly RawWriteResult[], isResent);
     } catch (error) {
-      if (this.retriesWithoutSession(writes, error)) return;
+      if (this.rechecksBucketAfter(writes, error)) return;
       if (operation === 'txn' && isPublishDenied(error)) {
         this.canMixOperations = false;
         for (const call of writes) call.happened = 'no';

@@ -2,10 +2,9 @@
  * Carries requests over the program's own connection, which offers only request-reply. A nats-server keeps sending
  * requests to the nodes behind a silent route until it drops that route, so in a partition only some copies arrive.
  *
- * Invariant: a write is sent more than once only with a session or a request id. An id costs the shard a record, so in a
- * cluster without sessions, writes get one only after a request has gone unanswered.
+ * Invariant: a write is sent more than once only with a session.
  */
-import { type Clock, QueueDelayEstimator, type Random, randomId } from '../../base/index.js';
+import { type Clock, QueueDelayEstimator, type Random } from '../../base/index.js';
 import {
   attemptTimeoutBackoff,
   maxResendSpanMs,
@@ -14,7 +13,7 @@ import {
   Resender,
   reachableForMs,
 } from '../core/index.js';
-import { errorOf, isNoResponders } from './errors.js';
+import { isNoResponders } from './errors.js';
 
 /** A request without a response for this long may be lost. */
 const resendAfterMs = attemptTimeoutBackoff.delayMs(0);
@@ -22,33 +21,10 @@ const resendAfterMs = attemptTimeoutBackoff.delayMs(0);
 const resendIntervalMs = 200;
 /** After this many copies the interval grows, so that they do not overload a slow node. */
 const maxQuickSends = 20;
-/**
- * For this long after a request went unanswered, writes get a request id. nats-server drops a silent route after six
- * minutes by default.
- */
-const expectLossPeriodMs = 400_000;
 /** Beyond this many unanswered requests, silence is more likely a node's queue than a loss, and copies would lengthen it. */
 const maxUnqueuedRequests = 256;
 /** The time allowed for each further request ahead. */
 const queuedRequestMs = 2;
-
-/** A write that cannot be resent gets at least this long, or a third of its timeout if that is less. */
-const minWriteWaitMs = 2000;
-
-/** A write that later calls on its key may wait for. */
-export type BlockingWrite = {
-  isBlocking(): boolean;
-  /** Resolves once a later write, which changes nothing, has passed through the log of the key's shard. */
-  probe(): Promise<unknown>;
-};
-
-const lostWriteError = (): Error =>
-  errorOf({
-    code: 'TIMEOUT',
-    message:
-      'no response to a write, although its shard accepts writes, and later calls on the key are waiting; read the key before you write it again',
-    happened: 'unknown',
-  });
 
 type RequestPlan = {
   /** Sends one copy, and gets the remaining time. */
@@ -57,7 +33,6 @@ type RequestPlan = {
   readonly reject: (error: unknown) => void;
   readonly timeoutMs: number;
   readonly timeoutFactor: number;
-  readonly write: BlockingWrite | undefined;
   readonly isTransientRefusal: ((response: never) => boolean) | undefined;
   readonly startedMs: number;
   readonly startedWallMs: number;
@@ -67,7 +42,7 @@ class CarriedRequest implements Resendable {
   slot = -1;
   state: OperationState = OperationState.Outgoing;
   dueMs = 0;
-  /** The NATS client ends each copy at its timeout. This is set for a write that is known to be lost, and with `refusal`. */
+  /** The NATS client ends each copy at its timeout. This is set only with `refusal`. */
   deadlineMs = Number.POSITIVE_INFINITY;
   backOffs = 0;
   /** The copies that a node may have received. */
@@ -92,14 +67,13 @@ class CarriedRequest implements Resendable {
 
 export class RequestCarrier {
   private readonly requests: Resender<CarriedRequest>;
-  private expectLossUntilMs = Number.NEGATIVE_INFINITY;
   private lastResponseMs = Number.NEGATIVE_INFINITY;
   private readonly queueDelay = new QueueDelayEstimator();
 
   /** `flush` makes a round trip to the NATS server, behind all that is on the link in either direction. */
   constructor(
     private readonly clock: Clock,
-    private readonly random: Random,
+    random: Random,
     private readonly flush: () => Promise<unknown> = async () => {},
   ) {
     this.requests = new Resender(
@@ -107,34 +81,21 @@ export class RequestCarrier {
       {
         send: (request) => void this.sendCopy(request),
         isSilent: (request, nowMs) => this.isSilent(request, nowMs),
-        onDeadline: (request) => this.giveUp(request, lostWriteError()),
+        onDeadline: (request) => this.settle(request).resolve(request.refusal),
       },
     );
   }
 
-  /** Whether a request went unanswered recently. */
-  get expectsLoss(): boolean {
-    return this.clock.nowMs() < this.expectLossUntilMs;
-  }
-
-  /** A new request id, or undefined if no request was lost recently. */
-  newRequestIdIfLossExpected(): string | undefined {
-    if (!this.expectsLoss) return undefined;
-    return Buffer.concat([randomId(this.random), randomId(this.random)]).toString('hex');
-  }
-
   /**
    * Resolves with the first response to any copy, and rejects if the first copy does. `timeoutFactor` is how many times
-   * longer than a single-key request this one may take. If `write` cannot be resent, it is given up early when it blocks
-   * later calls and a later write to its shard has got a response. In the first half of the timeout, a transient refusal
-   * does not count as that response while another copy is unanswered.
+   * longer than a single-key request this one may take. In the first half of the timeout, a transient refusal does not
+   * count as that response while another copy is unanswered.
    */
   send<T>(
     send: (timeoutMs: number, isResent: boolean) => Promise<T>,
     timeoutMs: number,
     isRepeatable: boolean,
     timeoutFactor = 1,
-    write?: BlockingWrite,
     isTransientRefusal?: (response: T) => boolean,
   ): Promise<T> {
     return new Promise<unknown>((resolve, reject) => {
@@ -145,7 +106,6 @@ export class RequestCarrier {
         reject,
         timeoutMs,
         timeoutFactor,
-        write,
         isTransientRefusal,
         startedMs,
         startedWallMs,
@@ -190,16 +150,12 @@ export class RequestCarrier {
     if (isNoResponders(error) && request.sendCount === 1 && this.clock.nowMs() < retryUntilMs) {
       request.sendCount = 0;
       this.requests.backOff(request);
-    } else this.giveUp(request, error);
-  }
-
-  private giveUp(request: CarriedRequest, error: unknown): void {
-    if (request.refusal === undefined) this.settle(request).reject(error);
+    } else if (request.refusal === undefined) this.settle(request).reject(error);
     else this.settle(request).resolve(request.refusal);
   }
 
   private isSilent(request: CarriedRequest, nowMs: number): boolean {
-    const { startedMs, startedWallMs, timeoutMs, timeoutFactor, write } = request.plan;
+    const { startedMs, startedWallMs, timeoutMs, timeoutFactor } = request.plan;
     if (this.queueDelay.shouldPostponeResend(timeoutFactor, startedMs + timeoutFactor * resendAfterMs, nowMs))
       return false;
     request.dueMs = Number.POSITIVE_INFINITY;
@@ -207,8 +163,6 @@ export class RequestCarrier {
       void this.checkLink(request, nowMs);
       return false;
     }
-    if (timeoutFactor === 1) this.expectLossUntilMs = nowMs + expectLossPeriodMs;
-    if (!request.isRepeatable && write !== undefined) void this.giveUpIfLost(request, write, nowMs);
     return nowMs + 1 <= startedMs + timeoutMs && this.clock.wallMs() - startedWallMs <= maxResendSpanMs;
   }
 
@@ -218,21 +172,6 @@ export class RequestCarrier {
     const nowMs = this.clock.nowMs();
     request.isLinkChecked = true;
     request.dueMs = nowMs - startedMs < resendIntervalMs ? nowMs : nowMs + request.plan.timeoutFactor * resendAfterMs;
-  }
-
-  private async giveUpIfLost(request: CarriedRequest, write: BlockingWrite, probedMs: number): Promise<void> {
-    const { startedMs, timeoutMs } = request.plan;
-    const mayGiveUp = probedMs - startedMs >= Math.min(minWriteWaitMs, timeoutMs / 3) && write.isBlocking();
-    const isLost =
-      mayGiveUp &&
-      (await write.probe().then(
-        () => true,
-        () => false,
-      ));
-    const nowMs = this.clock.nowMs();
-    // A node that has waited for the same election or backlog as the probe needs time to finish the write.
-    if (isLost) request.deadlineMs = nowMs + resendAfterMs + (nowMs - probedMs);
-    else request.dueMs = nowMs + resendIntervalMs;
   }
 
   private settle(request: CarriedRequest): RequestPlan {

@@ -5,18 +5,15 @@
 import { type Clock, type Random, systemClock, systemRandom } from '../../base/index.js';
 import {
   errorHeaders,
-  keepsOrderHeader,
   leaderlessHeaders,
-  markerHeaders,
   nodeHeader,
   orderedHeader,
   rawBatchHeader,
   requestHeaders,
-  sessionsHeader,
 } from '../../protocol/wire/index.js';
 import type { Payload } from './codecs.js';
 import { badRequestError, errorOfWrite, maySucceedElsewhere, withTimeoutCause } from './errors.js';
-import { type BlockingWrite, RequestCarrier } from './request-carrier.js';
+import { RequestCarrier } from './request-carrier.js';
 import type { NatsConnection, NatsHeaders } from './types.js';
 
 /** A node's default timeout. */
@@ -47,16 +44,11 @@ export type ApiRequest = {
   readonly node?: string | undefined;
   /** An empty object for the headers. With it, the request is sent without a wait. */
   readonly headers?: NatsHeaders;
-  readonly write?: BlockingWrite | undefined;
   /** Whether each of its writes has the header `Kv-Session`. */
   readonly hasSession?: boolean;
 };
 
-export type BucketKind = {
-  readonly isOrdered: boolean;
-  readonly keepsCallOrder: boolean;
-  readonly hasSessions: boolean;
-};
+export type BucketKind = { readonly isOrdered: boolean };
 
 /** The connections of `nats` 2 and 3 have these members too, but a program may pass a wrapper that lacks them. */
 type ExtendedConnection = NatsConnection & {
@@ -146,16 +138,9 @@ export class Requester {
       node,
       hasSession = false,
     } = request;
-    // The request id and the timeout are headers only if the key is in the subject. In a body they are fields.
     const isWrite = writeOperations.includes(operation);
-    // Dropping versions takes no request id, and a second copy would find none to count.
-    const needsRequestId =
-      isWrite && key !== undefined && options[markerHeaders.dropBelow] === undefined && !options[rawBatchHeader];
-    const requestId = needsRequestId && !hasSession ? this.carrier.newRequestIdIfLossExpected() : undefined;
-    const headerValues =
-      key === undefined
-        ? {}
-        : { [requestHeaders.requestId]: requestId, [requestHeaders.timeoutMs]: timeoutMs, ...options };
+    // The timeout is a header only if the key is in the subject. In a body it is a field.
+    const headerValues = key === undefined ? {} : { [requestHeaders.timeoutMs]: timeoutMs, ...options };
     const headerPairs = headerEntries({ ...headerValues, [nodeHeader]: node });
     const headers =
       headerPairs.length === 0
@@ -169,13 +154,13 @@ export class Requester {
       isResent = isCopy;
       return this.connection.request(subject, payload, { timeout: remainingMs, ...(headers && { headers }) });
     };
-    const isRepeatable = !isWrite || hasSession || requestId !== undefined;
+    const isRepeatable = !isWrite || hasSession;
     const isRefusal = (response: NatsResponse): boolean => isWrite && isTransientRefusal(request, response);
     let message: NatsResponse;
     try {
       message = await (isLongPoll(request)
         ? send(timeout)
-        : this.carrier.send(send, timeout, isRepeatable, timeoutFactors[operation], request.write, isRefusal));
+        : this.carrier.send(send, timeout, isRepeatable, timeoutFactors[operation], isRefusal));
     } catch (error) {
       throw withTimeoutCause(error, subject, isWrite ? 'unknown' : 'no');
     }
@@ -202,12 +187,7 @@ export class Requester {
   /** Rejects if the bucket does not exist or is leaderless, and so has no revisions. */
   async fetchBucketKind(bucket: string, key: string, timeoutMs: number | undefined): Promise<BucketKind> {
     const { headers } = await this.request({ operation: 'exists', bucket, key }, timeoutMs);
-    if (!headers.has(leaderlessHeaders.context))
-      return {
-        isOrdered: headers.has(orderedHeader),
-        keepsCallOrder: headers.has(keepsOrderHeader),
-        hasSessions: headers.has(sessionsHeader),
-      };
+    if (!headers.has(leaderlessHeaders.context)) return { isOrdered: headers.has(orderedHeader) };
     throw badRequestError(
       `ringraft/kv cannot open bucket ${bucket}, which is leaderless and has no revisions; use connect from ringraft instead`,
     );

@@ -1,13 +1,26 @@
 /** Lists the keys of a bucket page by page. */
 
-import { resultUnlessAborted } from '../../base/index.js';
+import { isRingraftError, resultUnlessAborted } from '../../base/index.js';
 import type { KeyFilter } from '../../protocol/wire/index.js';
-import { requestHeaders } from '../../protocol/wire/index.js';
-import { ServerSideKeyFilter } from './node-filter.js';
+import { requestHeaders, WildcardFilter } from '../../protocol/wire/index.js';
 import { type SendRequest, textOf } from './requester.js';
 
 /** A larger page would count as many requests in a node's admission control. */
 const maxPageKeys = 2000;
+
+/**
+ * The filter with which the nodes send only the matching keys. Undefined if the prefix selects exactly those, or if the
+ * nodes do not accept these patterns. The client therefore checks every key in any case.
+ */
+export function nodeFilterOf({ patterns, prefix, isOneKey }: KeyFilter): string | undefined {
+  if (isOneKey || patterns.includes(`${prefix}>`)) return undefined;
+  try {
+    return new WildcardFilter(patterns).text;
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    return undefined;
+  }
+}
 
 type KeyScanPage = {
   readonly items: readonly { readonly key?: string }[];
@@ -23,7 +36,7 @@ export async function* scanKeys(
   signal: AbortSignal,
 ): AsyncGenerator<string> {
   const { prefix, isOneKey, matches } = filter;
-  const nodeFilter = new ServerSideKeyFilter(filter);
+  const filterText = nodeFilterOf(filter);
   const key = isOneKey ? prefix : `${prefix}>`;
   let page: KeyScanPage | undefined;
   do {
@@ -31,11 +44,10 @@ export async function* scanKeys(
       [requestHeaders.keysOnly]: true,
       [requestHeaders.limit]: maxPageKeys,
       [requestHeaders.after]: page?.resumeAfter,
+      [requestHeaders.filter]: filterText,
       'Kv-After-B64': page?.resumeAfterB64,
     };
-    const send = (filterText: string | undefined) =>
-      sendRequest({ operation: 'scan', key, options: { ...options, [requestHeaders.filter]: filterText } });
-    const response = await resultUnlessAborted(nodeFilter.sendWithFilter(send), signal);
+    const response = await resultUnlessAborted(sendRequest({ operation: 'scan', key, options }), signal);
     if (response === undefined) return;
     page = JSON.parse(textOf(response.data)) as KeyScanPage;
     for (const item of page.items) if (item.key !== undefined && matches(item.key)) yield item.key;

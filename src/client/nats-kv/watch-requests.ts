@@ -14,8 +14,8 @@ import {
 } from '../../protocol/wire/index.js';
 import type { KvChange } from './changes.js';
 import { isDenied } from './errors.js';
-import { ServerSideKeyFilter } from './node-filter.js';
 import { type SendRequest, textOf } from './requester.js';
+import { nodeFilterOf } from './scanning.js';
 
 /** The timeout of a request that may have to read keys. */
 const readTimeoutMs = 5000;
@@ -50,7 +50,7 @@ export class WatchRequests {
   private canAddressNodes = true;
   private isCaughtUp = false;
   private hasFailed = false;
-  private readonly nodeFilter: ServerSideKeyFilter;
+  private readonly nodeFilter: string | undefined;
 
   /** `findLiveNode` resolves with the name of a node that responds now, if there is one. `versions` is for an ordered bucket. */
   constructor(
@@ -59,10 +59,10 @@ export class WatchRequests {
     private readonly findLiveNode: () => Promise<string | undefined>,
     private readonly versions?: WatchedVersionMode,
   ) {
-    this.nodeFilter = new ServerSideKeyFilter(filter);
+    this.nodeFilter = nodeFilterOf(filter);
   }
 
-  /** `isUpdatesOnly` skips the existing keys when there is no token. A node of release 0.2 sends them anyway. */
+  /** `isUpdatesOnly` skips the existing keys when there is no token. */
   async pageAfter(since: string | undefined, isUpdatesOnly: boolean, signal: AbortSignal): Promise<KvWatchPage> {
     signal.throwIfAborted();
     if (this.hasFailed) this.nodes = this.withAnyNode(this.canAddressNodes ? [await this.findLiveNode()] : []);
@@ -70,10 +70,8 @@ export class WatchRequests {
     this.hasFailed = true;
     const timeoutMs = this.isCaughtUp ? pollTimeoutMs : readTimeoutMs;
     this.isCaughtUp = false;
-    const { node, page } = await this.nodeFilter.sendWithFilter((filter) =>
-      bestResponse(
-        this.nodes.map((targetNode) => this.requestFromNode(targetNode, { since, filter }, timeoutMs, isUpdatesOnly)),
-      ),
+    const { node, page } = await bestResponse(
+      this.nodes.map((targetNode) => this.requestFromNode(targetNode, since, timeoutMs, isUpdatesOnly)),
     );
     this.hasFailed = false;
     this.isCaughtUp = page.caughtUp;
@@ -89,11 +87,12 @@ export class WatchRequests {
 
   private async requestFromNode(
     node: string | undefined,
-    { since, filter }: { readonly since: string | undefined; readonly filter: string | undefined },
+    since: string | undefined,
     timeoutMs: number,
     isUpdatesOnly: boolean,
   ): Promise<NodeResponse> {
     const { prefix, isOneKey } = this.filter;
+    const filter = this.nodeFilter;
     const exact = isOneKey ? true : undefined;
     const request =
       since !== undefined && since.length > maxHeaderTokenLength

@@ -1,6 +1,6 @@
 /**
- * The rounds of a key's batch whose order no log enforces: the bucket is leaderless, the calls carry no order, or the
- * cluster lacks the feature `callOrder`. Order then comes from waiting for responses, and yields to the calls' timeouts.
+ * The rounds of a key's batch whose order no log enforces: the bucket is leaderless, or the calls carry no order.
+ * Order then comes from waiting for responses, and yields to the calls' timeouts.
  */
 import { type Clock, takeWhile } from '../../base/index.js';
 import { type MapBucket, OperationKind } from '../../protocol/wire/index.js';

@@ -2,14 +2,8 @@
  * What the direct client and a node's client have in common: the routing layer as the core's transport, scans, and
  * administration. A subclass decides when calls are dispatched.
  */
-import { checkedOptions, isRingraftError, supports } from '../../base/index.js';
-import {
-  type ClusterMap,
-  type ClusterMapAnswer,
-  clusterIdOf,
-  featureLevelOf,
-  type MapBucket,
-} from '../../protocol/wire/index.js';
+import { checkedOptions, isRingraftError } from '../../base/index.js';
+import { type ClusterMap, type ClusterMapAnswer, clusterIdOf, type MapBucket } from '../../protocol/wire/index.js';
 import type {
   BatchOperation,
   BatchResult,
@@ -30,6 +24,7 @@ import { CallDeadline, checkedTimeoutMs, defaultTimeoutMs } from '../core/index.
 import { AdministeredClient, type Administration } from './administration/administration.js';
 import type { CallReporter } from './call-reporter.js';
 import { type BucketNames, minMapRefetchAgeMs } from './cluster-map/bucket-names.js';
+import { keepsLifetimes } from './cluster-map/level-gate.js';
 import { findLookupError, hadNoEffect } from './cluster-map/map-waits.js';
 import type { OrderedCalls } from './ordered-buckets/ordered-calls.js';
 import type { StampedCalls } from './ordered-buckets/stamped-calls.js';
@@ -107,7 +102,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     const context = this.wiringContextFor(options);
     const { checkOpen, uniqueWrites } = context;
     const senders = buildSenders(context);
-    const { buckets, levels: featureLevelWait, newIdentity } = senders;
+    const { buckets, newIdentity } = senders;
     this.buckets = buckets;
     this.writer = senders.writer;
     this.pipeline = senders.pipeline;
@@ -121,8 +116,10 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
       restoreMany: this.restoreMany,
       takeOverMany: this.takeOverMany,
     } = buildBulkWrites(context, keyPath, (call) => this.calls.submit(call)));
-    const submit = featureLevelWait.onceKnown('transactions', submitToLeader);
-    this.homeDoor = new PrimaryClient(submit, new Coordinator({ clock, routes, submit, newIdentity }));
+    this.homeDoor = new PrimaryClient(
+      submitToLeader,
+      new Coordinator({ clock, routes, submit: submitToLeader, newIdentity }),
+    );
     this.shutdown = new Shutdown({
       clock,
       pendingReleases: () => this.transactionComponents.coordinator.pendingLockReleases,
@@ -137,11 +134,10 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
       capture,
       reporter,
       checkOpen: () => this.checkOpen(),
-      batch: (bucket, operations) => this.batch(bucket, operations),
     });
     this.snapshots = snapshots;
     this.scans = scans;
-    const stepDeps = { ...deps, levels: featureLevelWait, scans, submitToLeader, newIdentity, checkOpen };
+    const stepDeps = { ...deps, scans, submitToLeader, newIdentity, checkOpen };
     this.transactionComponents = createTransactionComponents(stepDeps);
     this.stamped = { ...deps, buckets, timeoutMs, submit: submitToLeader, uniqueWrites };
     routes.onNewHistory = () => {
@@ -151,7 +147,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
       this.pipeline.onNewHistory();
     };
     const components = () => this.transactionComponents;
-    const transactionRunner = new TransactionRunner({ ...deps, featureLevelWait, buckets, callOrdering, components });
+    const transactionRunner = new TransactionRunner({ ...deps, buckets, callOrdering, components });
     const transactionCalls = new TransactionCalls({ clock, transactionRunner, callOrdering });
     this.transport = createTransport(deps, keyPath, transactionCalls);
     const get: RingraftClient['get'] = (...args) => this.get(...args);
@@ -242,12 +238,11 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   /** @internal */
   protected override lifetimeFallback(name: string): Promise<LifetimeFallback> | undefined {
     const { routes, clock } = this.deps;
-    const level = featureLevelOf(routes.map);
-    if (supports(level, 'keptLifetimes')) return undefined;
+    if (keepsLifetimes(routes.map)) return undefined;
     return this.bucketNamed(name).then(({ ttlMs, ordered, merging }) => ({
       bucketTtlMs: ttlMs,
       isOrdered: ordered === true,
-      canKeepTtl: merging === undefined && supports(level, 'keptTtls'),
+      canKeepTtl: merging === undefined,
       wallMs: () => clock.wallMs(),
     }));
   }

@@ -30,7 +30,7 @@ import {
 import { isBucketGone, type KeyCall } from '../core/index.js';
 import { BestEffortOrder, isWrite } from './best-effort-order.js';
 import type { MapWaits } from './cluster-map/map-waits.js';
-import { type KeyRouter, turnIntoLoggedRead } from './key-router.js';
+import { hasOrder, type KeyRouter, turnIntoLoggedRead } from './key-router.js';
 import { OperationChain } from './pipeline/operation-chain.js';
 import type { OperationPipeline } from './pipeline/operation-pipeline.js';
 import type { PendingOperation } from './pipeline/pending-operation.js';
@@ -163,8 +163,7 @@ export class DirectKeyBatch {
     if (firstMember !== undefined) {
       const bucket = this.deps.mapWaits.cachedBucketFor(firstMember.call);
       if (bucket === undefined || firstMember.refusal !== undefined) this.startAlone(firstMember);
-      else if (bucket.merging === undefined && this.deps.router.isOrderEnforcedFor(firstMember.call))
-        this.startLinkedRound(firstMember, bucket);
+      else if (bucket.merging === undefined && hasOrder(firstMember.call)) this.startLinkedRound(firstMember, bucket);
       else this.bestEffortOrder.startRound(batchCalls, bucket);
     }
     this.scheduleDeadlineCheck();
@@ -303,8 +302,7 @@ export class DirectKeyBatch {
     const goesThroughLog = call.isWrite
       ? !call.method.isOfLease
       : (this.sendsReadsThroughLog || expectedValue !== undefined) && canReadThroughLog(call);
-    if (!goesThroughLog || refusal !== undefined || (isLinked && (needsFence || !router.isOrderEnforcedFor(call))))
-      return undefined;
+    if (!goesThroughLog || refusal !== undefined || (isLinked && (needsFence || !hasOrder(call)))) return undefined;
     try {
       const operation = router.operationOf(call, bucket);
       if (!call.isWrite) turnIntoLoggedRead(operation, call, bucket);

@@ -8,14 +8,12 @@ import {
   isRingraftError,
   maxTimerMs,
   RingraftError,
-  supports,
   validateOptions,
 } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { BusRuntime } from '../../protocol/transport/index.js';
 import {
   encodeTrace,
-  featureLevelOf,
   type KeyName,
   leaderlessSessionError,
   type MapBucket,
@@ -28,6 +26,7 @@ import {
 import {
   applyBucketPrefix,
   attachTrace,
+  CallDeadline,
   checkSize,
   checkTimeout,
   isBucketGone,
@@ -43,9 +42,8 @@ import {
 } from '../core/index.js';
 import type { CallScope } from './call-scope.js';
 import { effectiveReadOptions } from './cluster-map/bucket-names.js';
-import { prepareForLevel } from './cluster-map/feature-gates.js';
+import { checkKeepsLifetimes, type LevelGateDeps, waitForServedLevel } from './cluster-map/level-gate.js';
 import type { MapWaits } from './cluster-map/map-waits.js';
-import type { RoutingTable } from './cluster-map/routing-table.js';
 import { lostHistoryError } from './pipeline/operation-errors.js';
 import type { OperationPipeline } from './pipeline/operation-pipeline.js';
 import { OperationState, type OutcomeSink, PendingOperation } from './pipeline/pending-operation.js';
@@ -59,20 +57,22 @@ import type { OldValueWrites } from './writes/old-value-writes.js';
 /** The maximum number of concurrent writes with a uniqueness check in one multi-key call. */
 const maxUniqueChecksInBulk = 256;
 
-export type KeyRouterDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
-  readonly routes: RoutingTable;
-  readonly mapWaits: MapWaits;
-  readonly pipeline: OperationPipeline;
-  readonly oldValues: OldValueWrites;
-  /** The writer that nodes derive from this client's id, which operations therefore omit. */
-  readonly writer: number;
-  readonly traceparent: TraceSource | undefined;
-  readonly reads: ReadRouter;
-  readonly uniqueWrites: () => UniqueWrites;
-  readonly checkOpen: () => void;
-};
+export type KeyRouterDeps = Pick<BusRuntime, 'bus'> &
+  LevelGateDeps & {
+    readonly mapWaits: MapWaits;
+    readonly pipeline: OperationPipeline;
+    readonly oldValues: OldValueWrites;
+    /** The writer that nodes derive from this client's id, which operations therefore omit. */
+    readonly writer: number;
+    readonly traceparent: TraceSource | undefined;
+    readonly reads: ReadRouter;
+    readonly uniqueWrites: () => UniqueWrites;
+  };
 
 type OperationTiming = Pick<PendingOperation, 'deadlineMs' | 'timeoutMs'>;
+
+/** Whether the call has a place in the order of its writer, which the logs then enforce. */
+export const hasOrder = ({ sequence }: OrderedCall): boolean => sequence > 0;
 
 /** The error for a method or an option that only the other kind of bucket has. */
 function validateBucketKind({ method, options }: KeyCall, bucket: MapBucket): RingraftError | undefined {
@@ -146,8 +146,9 @@ export class KeyRouter implements CallRouter {
 
   /** Runs one step of a longer call at its shard's leader. */
   submitStep(operation: Operation, timeoutMs: number, scope?: CallScope): Promise<OperationResult> {
-    const { clock, checkOpen, traceparent } = this.deps;
+    const { clock, routes, checkOpen, traceparent } = this.deps;
     checkOpen();
+    if (!routes.isServed) return this.submitStepOnceServed(operation, timeoutMs, scope);
     attachTrace(operation, traceparent);
     return new Promise((resolve, reject) => {
       scope?.throwIfCancelled();
@@ -159,11 +160,21 @@ export class KeyRouter implements CallRouter {
     });
   }
 
+  private async submitStepOnceServed(
+    operation: Operation,
+    timeoutMs: number,
+    scope?: CallScope,
+  ): Promise<OperationResult> {
+    const { remainingMs } = new CallDeadline(this.deps.clock, timeoutMs);
+    await waitForServedLevel(this.deps, remainingMs);
+    return this.submitStep(operation, remainingMs(), scope);
+  }
+
   /** Throws if the operation is too large, or needs a higher feature level. */
   prepare(operation: Operation, timing: OperationTiming, sink: OutcomeSink, isLeaderless: boolean): PendingOperation {
     const { bus, oldValues, routes } = this.deps;
     checkSize(operation, bus.maxPayloadBytes, isLeaderless);
-    prepareForLevel(operation, routes.map);
+    if (operation.keepsLifetime === true) checkKeepsLifetimes(routes.map);
     if (operation.maxOldValueBytes > 0) oldValues.prepare(operation);
     const { deadlineMs, timeoutMs } = timing;
     return new PendingOperation(operation, ringHash(operation.key), deadlineMs, timeoutMs, sink, isLeaderless);
@@ -175,24 +186,19 @@ export class KeyRouter implements CallRouter {
     else uniqueWrites().submit(pending, pipeline);
   }
 
-  /** Whether the call has an order, and the cluster's logs enforce it. */
-  isOrderEnforcedFor({ sequence }: OrderedCall): boolean {
-    return sequence > 0 && supports(featureLevelOf(this.deps.routes.map), 'callOrder');
-  }
-
-  /** For an operation that goes through the log. Does nothing unless the call's order is enforced. */
+  /** For an operation that goes through the log. Does nothing unless the call has an order. */
   addCallOrder(operation: Operation, call: OrderedCall): void {
-    if (!this.isOrderEnforcedFor(call)) return;
+    if (!hasOrder(call)) return;
     operation.callSequence = call.sequence;
     if (call.writer !== this.deps.writer) operation.writer = call.writer;
   }
 
   /**
-   * Resolves once the logs refuse the writer's earlier calls on these stored keys, or at once if the call's order is not
-   * enforced. A fence changes no data, so its errors have `happened: 'no'`.
+   * Resolves once the logs refuse the writer's earlier calls on these stored keys, or at once if the call has no
+   * order. A fence changes no data, so its errors have `happened: 'no'`.
    */
   async fenceKeys(keys: readonly KeyName[], call: OrderedCall, timeoutMs: number, scope?: CallScope): Promise<void> {
-    if (!this.isOrderEnforcedFor(call)) return;
+    if (!hasOrder(call)) return;
     const fence = async ({ bucketId, key }: KeyName): Promise<void> => {
       const operation = writeOperation(OperationKind.FenceKey, bucketId, key, emptyBytes, noOptions);
       this.addCallOrder(operation, call);

@@ -5,7 +5,6 @@ import { writerIdOfClient } from '../../protocol/wire/index.js';
 import type { ClosableClock, ConnectOptions, Transport } from '../core/index.js';
 import { Administration } from './administration/administration.js';
 import { BucketNames } from './cluster-map/bucket-names.js';
-import { LevelWait } from './cluster-map/feature-gates.js';
 import type { ManagerMap } from './cluster-map/manager-map.js';
 import type { MapSource } from './cluster-map/map-source.js';
 import { MapWaits } from './cluster-map/map-waits.js';
@@ -69,7 +68,6 @@ export function buildSenders({
   const clientId = newClientId(random);
   const writer = writerIdOfClient(clientId);
   const newIdentity = (): string => newClientId(random);
-  const levels = new LevelWait(deps);
   const oldValues = new OldValueWrites({ maxPayloadBytes: () => bus.maxPayloadBytes, newIdentity });
   const seenIndexes = new SeenIndexes();
   const reachability = new NodeReachability({ bus, clock, routes, localNodeId: localChannel?.nodeId });
@@ -89,7 +87,6 @@ export function buildSenders({
     buckets,
     writer,
     newIdentity,
-    levels,
     oldValues,
     seenIndexes,
     reachability,
@@ -104,10 +101,10 @@ export function buildSenders({
 export function buildKeyCallComponents(context: WiringContext, senders: Senders) {
   const { deps, options, checkOpen, isClosed, uniqueWrites } = context;
   const { routes, clock } = deps;
-  const { buckets, levels: featureLevelWait, oldValues, pipeline, replicaReads, writer } = senders;
+  const { buckets, oldValues, pipeline, replicaReads, writer } = senders;
   const submitToLeader: SubmitOperation = (operation, timeoutMs, scope) =>
     router.submitStep(operation, timeoutMs, scope);
-  const mapWaits = new MapWaits({ ...deps, buckets, featureLevelWait, isClosed });
+  const mapWaits = new MapWaits({ ...deps, buckets, isClosed });
   const router: KeyRouter = new KeyRouter({
     ...deps,
     mapWaits,
@@ -138,14 +135,14 @@ export function buildBulkWrites(
 
 export function buildScans(
   { deps, options: { cluster }, timeoutMs, onMapDoubted }: WiringContext,
-  { administration, backlog, buckets, levels, reachability }: Senders,
-  client: Pick<BucketScansDeps, 'capture' | 'checkOpen' | 'batch' | 'reporter'>,
+  { administration, backlog, buckets, reachability }: Senders,
+  client: Pick<BucketScansDeps, 'capture' | 'checkOpen' | 'reporter'>,
 ) {
   const onPageRefused = (): void => {
     onMapDoubted();
     void deps.bus.placer?.review();
   };
-  const scanDeps = { ...deps, levels, buckets, onMapDoubted: onPageRefused };
+  const scanDeps = { ...deps, buckets, onMapDoubted: onPageRefused };
   const snapshots = new Snapshots({ ...scanDeps, ask: (...args) => administration.scanSnapshot(...args) });
   const scans = new BucketScans({ ...scanDeps, ...client, backlog, cluster, timeoutMs, reachability, snapshots });
   return { snapshots, scans };
@@ -161,8 +158,6 @@ export const createTransport = (
   sendInOrder: (calls) => new DirectKeyBatch({ clock, router, mapWaits, pipeline }, calls).startRound(),
   transact: (calls) => transactionCalls.run(calls),
   shardLabelOf: (bucket, key) => chainShardOf(routes, bucket, key),
-  // Otherwise no key has a shard label.
-  keepsCallOrder: async () => true,
   isOrdered: async ({ bucket }) => Boolean(routes.bucket(bucket)?.ordered),
   flush: () => pipeline.waitUntilSent().then(() => bus.flush('client')),
   isConnected: () => bus.isConnected('client'),

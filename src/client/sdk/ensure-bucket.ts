@@ -173,12 +173,6 @@ async function fetchBucketSettings(watcher: EnsureDeps['watcher'], name: string,
       `ensureBucket reads the settings through this subject, and requires the right to read the whole bucket ${name}. Grant that right, or leave out the call`,
     );
   });
-  if (description === undefined) {
-    throw new RingraftError(
-      'CONFIG',
-      'a node of release 0.2 cannot report the settings of a bucket to an application; upgrade all nodes',
-    );
-  }
   return description.bucket;
 }
 

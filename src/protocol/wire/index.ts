@@ -1,5 +1,4 @@
 /** The types of NATS messages and log entries. */
-export * from '../legacy/wire/refusal-texts.js';
 export * from './admin.js';
 export * from './admin-requests.js';
 export * from './backups.js';

@@ -58,10 +58,6 @@ export const lifetimeMutants = {
     AttemptTracker.prototype.isLost = () => false;
   },
 
-  'lost-kv-write-blocks-key'() {
-    KeyCallRunner.prototype['isBlocking'] = () => false;
-  },
-
   /** A request of `ringraft/kv` ends at the earliest deadline of its calls. */
   'batch-shares-timeout'() {
     const nodeTimeMs = KeyCallRunner.prototype['nodeTimeoutMs'];

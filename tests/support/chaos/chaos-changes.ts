@@ -81,6 +81,6 @@ export const changesOf = (store: ChaosStore, host: string): ChangesConnection =>
   openSiteReader() {
     throw new RangeError('a store has one site');
   },
-  describe: async () => undefined,
+  describe: async () => ({ nowMs: 0 }),
   close: async () => {},
 });

@@ -7,6 +7,7 @@ import {
   type ErrorCode,
   emptyBytes,
   type NodeId,
+  newestFeatureLevel,
   nodeId,
   type ShardId,
   shardId,
@@ -138,7 +139,7 @@ export class FakeCluster {
     this.map = aClusterMap(
       this.nodes,
       arcs.map(({ shardId: id, start, end }) => aMapShard({ id, arcStart: start, arcEnd: end }, this.nodes)),
-      { buckets },
+      { buckets, level: newestFeatureLevel },
     );
     this.leaders = arcs.map((_, at) => this.nodes[at % this.nodes.length] as NodeId);
     for (const node of this.nodes) this.start(node);
@@ -194,9 +195,11 @@ export class FakeCluster {
         'client',
         mapSubject(cluster),
         ({ replyTo }) => {
+          // A client's report of its calls has the same subject, and expects no response.
+          if (replyTo === undefined) return;
           this.mapRequests++;
           const response = { map: this.map, leaders: this.leaders };
-          if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
+          bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
         },
         { queue: queueGroup },
       ),
@@ -255,6 +258,9 @@ export class FakeCluster {
     const leader = this.leaders[shard];
     if (leader !== node) return refusal(requestId, 'NOT_LEADER', { leaderHint: leader ?? '' });
     if (operation.kind === OperationKind.Get || operation.kind === OperationKind.Exists) return this.read(operation);
+    // These nodes enforce no order of calls, and decide no transactions.
+    if (operation.kind === OperationKind.FenceKey || operation.kind === OperationKind.Decision)
+      return result(requestId);
     const ownClientId = operation.clientId.toString('latin1');
     const session = this.session(
       `${this.map.shards[shard]?.id}:${ownClientId || batch.clientId}`,
@@ -262,7 +268,7 @@ export class FakeCluster {
     );
     const storedOutcome = session.outcomes.get(operation.sequence);
     if (operation.sequence < session.ackedBelow) return refusal(requestId, 'SESSION_EXPIRED');
-    const outcome = storedOutcome ?? this.apply(operation, batch.clientId);
+    const outcome = storedOutcome ?? this.applyLogged(operation, batch.clientId);
     session.outcomes.set(operation.sequence, outcome);
     return { ...outcome, requestId };
   }
@@ -286,6 +292,17 @@ export class FakeCluster {
     const expiresAtMs = this.expiries.get(this.storageKeyOf(operation)) ?? 0;
     const value = operation.kind === OperationKind.Exists ? emptyBytes : pair.value;
     return result(operation.requestId, { found: true, value, revision: pair.revision, servedLevel, expiresAtMs });
+  }
+
+  private applyLogged(operation: Operation, clientId: string): OperationResult {
+    switch (operation.kind) {
+      case OperationKind.LoggedGet:
+        return this.read({ ...operation, kind: OperationKind.Get });
+      case OperationKind.LoggedExists:
+        return this.read({ ...operation, kind: OperationKind.Exists });
+      default:
+        return this.apply(operation, clientId);
+    }
   }
 
   private apply(operation: Operation, clientId: string): OperationResult {
@@ -321,9 +338,6 @@ export class FakeCluster {
     return result(requestId, { ...oldValueFields, revision, number });
   }
 
-  /** Whether scans report expiry times. Nodes of the first release do not. */
-  scansReportExpiry = true;
-
   private scan(node: NodeId, payload: Buffer, replyTo: string): void {
     this.scanRequests++;
     const request = decodeScanRequest(payload);
@@ -355,12 +369,11 @@ export class FakeCluster {
       pairs: pairs.map((pair) => ({
         ...pair,
         ...(request.keysOnly ? { value: emptyBytes, beside: null } : {}),
-        ...(this.scansReportExpiry ? {} : { expiresAtMs: 0 }),
       })),
       more,
       resumeAfter: more ? ((isFull ? pairs : examinedPairs).at(-1)?.key ?? emptyBytes) : emptyBytes,
       notLed,
-      tellsExpiry: this.scansReportExpiry,
+      tellsExpiry: true,
     };
     this.bus.publish('client', replyTo, encodeScanPage(page));
   }

@@ -1,6 +1,5 @@
 /** The interface between `Exchange` and a kind of request: how to encode an attempt and parse its response. */
 import type { BusHeaders, BusMessage } from '../../../protocol/transport/index.js';
-import type { BucketSessions } from './bucket-sessions.js';
 
 export type OutgoingMessage = { readonly subject: string; readonly payload: Buffer; readonly headers: BusHeaders };
 
@@ -10,8 +9,8 @@ export type ApiCall<T> = {
   readonly isRepeatable: boolean;
   /** How many requests a range read counts as in a node's admission control. A request without a weight never queues. */
   readonly weight?: number;
-  /** The sessions that it may join, for a single-key request or a transaction. */
-  readonly sessions?: BucketSessions;
+  /** Whether its bucket may be leaderless, so that a node may refuse its session. */
+  readonly mayBeLeaderless?: boolean;
   /** The attempt timeout, as a multiple of that of a single-key request. */
   readonly timeoutFactor: number;
   /**

@@ -19,7 +19,7 @@ import {
   trafficOf,
 } from '../../../protocol/transport/index.js';
 import { atMostOnceHeader } from '../../../protocol/wire/index.js';
-import { attemptsPerBackoffStep, InFlightList, RequestIdTable } from '../../core/index.js';
+import { InFlightList, RequestIdTable } from '../../core/index.js';
 import type { ClusterBinding } from '../cluster-binding.js';
 import type { OutgoingMessage } from './api-call.js';
 import type { RequestAttempt } from './attempt.js';
@@ -98,11 +98,6 @@ export class AttemptTracker {
     return this.reachability.mustWait(pending, nowMs);
   }
 
-  /** Nodes without passes have no sessions either, and behind a silent route the refused attempt would add to the losses. */
-  shouldSkipSession(pending: PendingRequest, nowMs: number): boolean {
-    return this.reachability.hasJustFoundNoPass(nowMs) && !pending.wasSent && !pending.apiCall.sessions?.isConfirmed;
-  }
-
   mayPublish(subject: string, requests: readonly PendingRequest[], nowMs: number): boolean {
     // A roll call may have begun while a batcher held the requests.
     const awaitsRollCall = requests.some((pending) => this.mustWait(pending, nowMs));
@@ -111,13 +106,12 @@ export class AttemptTracker {
 
   /** Marks the attempt's requests as sent. Throws if the bus refuses the message. */
   publish(attempt: RequestAttempt, message: OutgoingMessage): void {
-    const { pass, needsPass, resendIntervalMs } = this.reachability;
+    const { pass, resendIntervalMs } = this.reachability;
     attempt.id = this.attemptsById.add(attempt);
     this.openAttempts.add(attempt);
     const { bus, clock, binding } = this.deps;
-    binding?.refreshIfDue();
     const canBeRelayed = message.payload.length + maxHeaderBytes <= bus.maxPayloadBytes;
-    if (pass !== undefined && (canBeRelayed || needsPass)) {
+    if (pass !== undefined && canBeRelayed) {
       const onceValue = `${pass} ${this.inbox}.${receiptTokenPrefix}${attempt.id}`;
       attempt.nodePass = pass;
       attempt.message = { ...message, headers: { ...message.headers, [atMostOnceHeader]: onceValue } };
@@ -129,9 +123,8 @@ export class AttemptTracker {
       this.remove(attempt);
       throw error;
     }
-    const timeoutsPerStep = this.reachability.isPassUnavailable ? attemptsPerBackoffStep : 1;
     const wallMs = attempt.hasSession ? clock.wallMs() : 0;
-    for (const pending of attempt.requests) pending.markSent(attempt, wallMs, timeoutsPerStep);
+    for (const pending of attempt.requests) pending.markSent(attempt, wallMs);
   }
 
   /** See invariant 3. */
@@ -247,7 +240,7 @@ export class AttemptTracker {
   private resendAfterRefusal(attempt: RequestAttempt): boolean {
     const { message, requests, awaitingRequests } = attempt;
     this.denials.onPermitted(attempt);
-    if (message === undefined || awaitingRequests.length < requests.length || this.reachability.needsPass) return false;
+    if (message === undefined || awaitingRequests.length < requests.length) return false;
     if (++attempt.refusalCount > maxRefusalsByOtherClusters || !this.deps.bus.isConnected('client')) return false;
     try {
       this.transmit(attempt, message);

@@ -89,9 +89,7 @@ export class Exchange {
 
   /** Whether a node may yet refuse the session of a write, which must then be sent again. */
   get hasUnconfirmedSession(): boolean {
-    return this.liveRequests.all.some(
-      ({ session, apiCall }) => session !== undefined && !apiCall.sessions?.isConfirmed,
-    );
+    return this.liveRequests.all.some(({ session, apiCall }) => session !== undefined && apiCall.mayBeLeaderless);
   }
 
   /** Resolves when no write waits for a connection, a roll call or the attribution of a denial. */
@@ -164,7 +162,6 @@ export class Exchange {
       pending.holdUntil(nowMs + waitingSweepIntervalMs);
       return;
     }
-    if (this.attempts.shouldSkipSession(pending, nowMs)) pending.leaveSession();
     pending.markOutgoing();
     if (pending.batcher === undefined) this.sendAlone(pending, nowMs);
     else pending.batcher.enqueue(pending, nowMs);
@@ -259,7 +256,6 @@ export class Exchange {
       return false;
     }
     const { apiCall, call } = pending;
-    if (pending.session !== undefined && apiCall.isWrite) apiCall.sessions?.onAccepted();
     // A revocation is not deduplicated, so another attempt could still end the next lease of that name.
     if (pending.isUncertain && call && apiCall instanceof KeyApiCall) call.mayApplyAgain = apiCall.name === 'revoke';
     pending.succeed(result);
@@ -282,16 +278,16 @@ export class Exchange {
     if (!canRetry || pending.dueMs >= deadlineMs - responseMarginMs(timeoutMs)) pending.fail(error);
   }
 
-  /** The request goes on without its session, but only once every attempt that had it is refused. */
+  /** The bucket is leaderless. The request goes on without its session, but only once every attempt that had it is refused. */
   private onSessionRefused(pending: PendingRequest): void {
-    const { sessions } = pending.apiCall;
+    const { apiCall } = pending;
     const nowMs = this.deps.clock.nowMs();
-    if (sessions?.onRefused(nowMs)) {
-      for (const other of this.liveRequests.all)
-        if (other.apiCall.sessions === sessions && !other.wasSent) other.leaveSession();
+    if (apiCall instanceof KeyApiCall && !apiCall.target.isLeaderless) {
+      apiCall.target.isLeaderless = true;
+      for (const other of this.liveRequests.all) if (isLeaderless(other) && !other.wasSent) other.leaveSession();
     }
     // A transaction would go on under a request id, which does not know the attempts in the session.
-    if (pending.happened === 'unknown' && pending.apiCall.isRepeatable) {
+    if (pending.happened === 'unknown' && apiCall.isRepeatable) {
       this.liveRequests.backOff(pending);
       return;
     }
@@ -356,7 +352,7 @@ export class Exchange {
 }
 
 const isLeaderless = ({ apiCall }: PendingRequest): boolean =>
-  apiCall instanceof KeyApiCall && apiCall.target.isLeaderless;
+  apiCall instanceof KeyApiCall && apiCall.target.isLeaderless === true;
 
 const isHeldWrite = ({ apiCall, state }: PendingRequest): boolean =>
   state === OperationState.Waiting && apiCall.isWrite;

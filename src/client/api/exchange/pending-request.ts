@@ -229,13 +229,13 @@ export class PendingRequest implements Cancellable, Resendable {
     this.moveTo(OperationState.Outgoing, Number.POSITIVE_INFINITY);
   }
 
-  /** The attempt's timeout doubles after each `timeoutsPerStep` attempts that have timed out. */
-  markSent({ id, subject, sentMs, timeoutFactor }: SentAttempt, wallMs: number, timeoutsPerStep: number): void {
+  /** The attempt's timeout doubles with each attempt that has timed out. */
+  markSent({ id, subject, sentMs, timeoutFactor }: SentAttempt, wallMs: number): void {
     assert(
       this.happened === 'no' || this.isRepeatable,
       'a write that may have happened must be repeatable to be resent',
     );
-    const timeoutMs = timeoutFactor * attemptTimeoutBackoff.delayMs(Math.floor(this.timeoutCount / timeoutsPerStep));
+    const timeoutMs = timeoutFactor * attemptTimeoutBackoff.delayMs(this.timeoutCount);
     this.moveTo(OperationState.Sent, sentMs + timeoutMs);
     if (this.awaitedAttemptId !== 0) this.lostAttemptIds = [...(this.lostAttemptIds ?? []), this.awaitedAttemptId];
     if (!this.wasSent) this.firstSentWallMs = wallMs;

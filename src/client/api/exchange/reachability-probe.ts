@@ -31,16 +31,8 @@ export type ReachabilityProbeDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
 };
 
 export class ReachabilityProbe {
-  /**
-   * The token that addresses requests to the first node that responded. undefined: all nodes responded, or none offered
-   * a token.
-   */
+  /** The token that addresses requests to the first node that responded. undefined: all nodes responded, or none. */
   pass: string | undefined;
-  /**
-   * Whether nodes respond but offer no token to address them by. A missing response is then more likely a lost request
-   * than a slow node.
-   */
-  isPassUnavailable = false;
   /**
    * The interval at which a request that is addressed to one node is resent. It is longer than a round trip to that
    * node.
@@ -63,24 +55,14 @@ export class ReachabilityProbe {
 
   constructor(private readonly deps: ReachabilityProbeDeps) {}
 
-  /** Whether only a pass keeps a request from another cluster. */
-  get needsPass(): boolean {
-    return this.deps.binding?.addressableNodes !== undefined;
-  }
-
   /** Whether a request has to wait for the first response to a roll call. Starts a roll call if one is due. */
   mustWait({ apiCall, session, deadlineMs, timeoutMs }: PendingRequest, nowMs: number): boolean {
-    const isRepeatable = apiCall.isRepeatable || (session !== undefined && apiCall.sessions?.isConfirmed === true);
+    const isRepeatable = apiCall.isRepeatable || (session !== undefined && !apiCall.mayBeLeaderless);
     const needsVerifiedRoute = !isRepeatable && this.deps.bus.hasSingleServer === false;
     const isAfterPause = this.isAfterIdlePeriod || nowMs - this.lastResponseMs >= reachableForMs;
     const isPassOld = this.pass !== undefined && nowMs - this.rollCallStartedMs >= reachableForMs;
     if (isPassOld || (needsVerifiedRoute && (isAfterPause || this.rollCallAwaitedSinceMs !== undefined)))
       this.startRollCall(nowMs);
-    if (this.needsPass && this.pass === undefined) {
-      this.deps.binding?.refreshIfDue();
-      this.startRollCall(nowMs);
-      return true;
-    }
     if (this.rollCallAwaitedSinceMs === undefined || deadlineMs - nowMs <= timeoutMs / 2) return false;
     return needsVerifiedRoute || nowMs - this.rollCallAwaitedSinceMs < rollCallTimeoutMs;
   }
@@ -95,11 +77,6 @@ export class ReachabilityProbe {
     // Stop waiting for the roll call if only requests get responses, as between NATS accounts that do not share service
     // discovery.
     if (nowMs - (this.rollCallAwaitedSinceMs ?? nowMs) >= reachableForMs) this.releaseWaiters();
-  }
-
-  /** `isPassUnavailable` alone may be outdated, because a steady client makes no roll calls. */
-  hasJustFoundNoPass(nowMs: number): boolean {
-    return this.isPassUnavailable && nowMs - this.rollCallStartedMs < reachableForMs;
   }
 
   /** Starts a roll call, unless one has just been made. */
@@ -133,22 +110,13 @@ export class ReachabilityProbe {
     const { id, metadata, offer } = parseRollCallResponse(payload);
     const { binding } = this.deps;
     if (binding !== undefined && metadata?.cluster !== binding.cluster) return;
-    if (id === undefined || (offer !== undefined && offer.prefix !== this.deps.prefix)) return;
-    if (offer === undefined) {
-      // A node of an older release offers no pass. It may belong to another cluster, so a node of this cluster may
-      // still offer one.
-      this.isPassUnavailable = this.pass === undefined;
-      if (this.isPassUnavailable) this.releaseWaiters();
-      return;
-    }
+    if (id === undefined || offer?.prefix !== this.deps.prefix) return;
     if (this.passByRespondingNode.size === 0) {
       this.pass = offer.pass;
       this.resendIntervalMs = Math.max(minResendIntervalMs, 2 * (this.deps.clock.nowMs() - this.rollCallStartedMs));
     }
     this.nodeCount = offer.nodes;
-    const isComplete = this.passByRespondingNode.set(id, offer.pass).size >= offer.nodes;
-    if (isComplete && !this.needsPass) this.pass = undefined;
-    this.isPassUnavailable = !isComplete && this.pass === undefined;
+    if (this.passByRespondingNode.set(id, offer.pass).size >= offer.nodes) this.pass = undefined;
     this.releaseWaiters();
   }
 
@@ -191,7 +159,6 @@ export class ReachabilityProbe {
     this.isAfterIdlePeriod = true;
     this.rollCallAwaitedSinceMs = undefined;
     this.isRollCallDenied = false;
-    this.isPassUnavailable = false;
   }
 
   private releaseWaiters(): void {

@@ -6,8 +6,8 @@ import type { RequestAttempt } from './attempt.js';
 
 /** The empty batch is sent after this many calls could have been batched. */
 const callsBeforeProbe = 16;
-/** An empty batch without both responses is repeated after this time, since a node of release 0.2 may have answered. */
-export const probeIntervalMs = 60_000;
+/** An empty batch without both responses is repeated after this time, since a response may have been lost. */
+const probeIntervalMs = 60_000;
 
 export class StreamingProbe {
   isVerified = false;

@@ -18,7 +18,7 @@ import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { Exchange } from '../exchange/exchange.js';
 import type { PendingKeyRequest, RequestBatcher } from '../exchange/pending-request.js';
 import { type GatheringBatcher, minRemainingMsToWait } from '../exchange/shared-sends.js';
-import { probeIntervalMs, StreamingProbe } from '../exchange/streaming-probe.js';
+import { StreamingProbe } from '../exchange/streaming-probe.js';
 import { invalidResponseError } from '../responses.js';
 import { BatchContents, batchFieldsOf, deliverResult, parseBatchResponse } from './batch-message.js';
 
@@ -66,7 +66,7 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
    * too large for the response, so a read before a write must be one that the session remembers, which is small.
    */
   tryShare(requests: readonly PendingKeyRequest[], nowMs: number): boolean {
-    if (!this.target.sessions.isConfirmed) return false;
+    if (this.target.isLeaderless !== false) return false;
     const lastWriteIndex = requests.findLastIndex(({ apiCall }) => apiCall.isWrite);
     const mayShare = (pending: PendingKeyRequest, index: number): boolean =>
       (index > lastWriteIndex || pending.session !== undefined) &&
@@ -96,8 +96,6 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
       if (Array.isArray(call.access)) return false;
       if (!apiCall.hasSmallResult || apiCall.bytes > maxBatchedCallBytes) return false;
     }
-    // The trial of a session would have its whole batch refused.
-    if (pending.session !== undefined && apiCall.sessions.isRefused) return false;
     if (call.isUrgent || requestForms.isKeyRestricted(bucket) || requestForms.isDenied(this.subject)) return false;
     if (this.streamingProbe.startsWithCall(nowMs)) this.publish([], true, nowMs);
     return isBulk ? resultOverflowCount < (apiCall.isWrite ? 1 : 2) : this.mayStream(pending, nowMs);
@@ -193,13 +191,9 @@ export class AutoBatcher implements RequestBatcher, GatheringBatcher, AttemptHan
     const { positions, more } = response;
     const results = response.results ?? [];
     if (requests.length === 0) this.streamingProbe.onResponse(attempt, more === true);
-    else if (!positions?.length) {
-      if (results.length !== requests.length) {
-        const reason = `${results.length} results for ${requests.length} operations`;
-        return this.failBatch(attempt, invalidResponseError(this.subject, reason, true));
-      }
-      // A node of release 0.2 sends all results in one response, so a slow key delays them all.
-      if (requests[0]?.call?.bulkGroup === undefined) this.streamingProbe.stop(clock.nowMs() + probeIntervalMs);
+    else if (!positions?.length && results.length !== requests.length) {
+      const reason = `${results.length} results for ${requests.length} operations`;
+      return this.failBatch(attempt, invalidResponseError(this.subject, reason, true));
     }
     if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
     results.forEach((result, index) => {

@@ -1,4 +1,4 @@
-/** Chooses the message in which calls on one key travel together, among those that the login and the nodes permit. */
+/** Chooses the message in which calls on one key travel together, among those that the login permits. */
 import { type RingraftError, takeWhile } from '../../../base/index.js';
 import { isAllowedInTransaction } from '../../../protocol/wire/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
@@ -13,7 +13,6 @@ export type KeyRequests = readonly PendingKeyRequest[];
 export type OrderedBatchMessage = {
   readonly subject: string;
   readonly requests: KeyRequests;
-  readonly isKeyBatch: boolean;
 };
 
 export const isWrite = ({ apiCall }: PendingKeyRequest): boolean => apiCall.isWrite;
@@ -41,13 +40,6 @@ export class KeyBatchForms {
 
   constructor(private readonly target: ApiBucketTarget) {}
 
-  /** A message with the first of the requests, as many as it can carry. */
-  messageFor(dueRequests: KeyRequests, nowMs: number): OrderedBatchMessage | undefined {
-    return this.target.takesOrderedBatches(nowMs)
-      ? this.largestPermittedMessage(limitToRepeatable(dueRequests))
-      : this.plainBatchMessage(dueRequests);
-  }
-
   /** Records that the attempt has reached no node. Returns whether another form is worth trying. */
   onUndelivered({ subject, requests }: RequestAttempt, error: RingraftError): boolean {
     const { prefix, bucket, requestForms } = this.target;
@@ -56,7 +48,7 @@ export class KeyBatchForms {
     const keySubject = `${operationSubject}.${key.toString()}`;
     const isOperationSubject = subject === operationSubject || subject === keySubject;
     if (error.code !== 'DENIED') {
-      // Nodes of release 0.1 do not listen on `txn`, and another NATS account may import only some subjects.
+      // Another NATS account may import only some subjects.
       if (!isOperationSubject) this.unusableSubjects.add(subject);
     } else if (subject === keySubject) this.unusableSubjects.add(subject);
     else if (subject === operationSubject) requestForms.recordBucketDenial(bucket, subject);
@@ -67,8 +59,9 @@ export class KeyBatchForms {
     );
   }
 
-  /** Of the subjects that may be permitted, the one that carries the most requests. */
-  private largestPermittedMessage(dueRequests: KeyRequests): OrderedBatchMessage | undefined {
+  /** A message with the first of the requests, on the subject that carries the most among those that may be permitted. */
+  messageFor(candidateRequests: KeyRequests): OrderedBatchMessage | undefined {
+    const dueRequests = limitToRepeatable(candidateRequests);
     const { prefix, bucket, requestForms } = this.target;
     const { name, key } = (dueRequests[0] as PendingKeyRequest).apiCall;
     const isKeyRestricted = requestForms.isKeyRestricted(bucket);
@@ -79,12 +72,11 @@ export class KeyBatchForms {
     const bodyFormStep = (operationName: string, requests: KeyRequests): OrderedBatchMessage => ({
       subject: `${prefix}.${operationName}.${bucket}`,
       requests,
-      isKeyBatch: true,
     });
     const keyFormStep = (operationName: string, requests: KeyRequests): OrderedBatchMessage => {
       const baseSubject = `${prefix}.${operationName}.${bucket}`;
       const fittingRequests = takeWhile(requests, ({ apiCall }) => validateKeyForm(apiCall, baseSubject) === undefined);
-      return { subject: `${baseSubject}.${key.toString()}`, requests: fittingRequests, isKeyBatch: true };
+      return { subject: `${baseSubject}.${key.toString()}`, requests: fittingRequests };
     };
     const transactionalRequests = (): KeyRequests =>
       takeWhile(dueRequests, ({ apiCall }) => isAllowedInTransaction(apiCall.name, apiCall.options));
@@ -101,14 +93,6 @@ export class KeyBatchForms {
       if (bestStep?.requests.length === dueRequests.length) break;
     }
     return bestStep;
-  }
-
-  /** A node up to release 0.3 applies the writes of a plain batch in order, unless it has to retry one. */
-  private plainBatchMessage(dueRequests: KeyRequests): OrderedBatchMessage | undefined {
-    const subject = `${this.target.prefix}.batch.${this.target.bucket}`;
-    return this.mayUseSubject(subject)
-      ? { subject, requests: takeWhile(dueRequests, isWrite), isKeyBatch: false }
-      : undefined;
   }
 
   private mayUseSubject(subject: string): boolean {

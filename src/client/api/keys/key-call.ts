@@ -14,7 +14,6 @@ import type { KeyCall } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import { DualFormCall, isProtobuf, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
-import type { BucketSessions } from '../exchange/bucket-sessions.js';
 import { decodeResponse, invalidResponseError, parseKeyFormResponse, resultOf } from '../responses.js';
 import {
   bodyOf,
@@ -67,8 +66,8 @@ export class KeyApiCall
     return `${this.target.prefix}.${this.name}.${this.bucket}`;
   }
 
-  get sessions(): BucketSessions {
-    return this.target.sessions;
+  get mayBeLeaderless(): boolean {
+    return this.target.isLeaderless !== false;
   }
 
   /** Whether it is a read whose result a session can remember. */

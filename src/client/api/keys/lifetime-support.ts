@@ -1,6 +1,6 @@
 /**
- * Learns whether the cluster takes the option `keepLifetime`. Trying it would not do: an older node refuses the whole
- * batch that has such a write.
+ * Learns whether the cluster takes the option `keepLifetime`. Trying it would not do: a node of release 0.6 refuses the
+ * whole batch that has such a write.
  */
 import { emptyBytes, isRingraftError } from '../../../base/index.js';
 import { keepsLifetimesHeader } from '../../../protocol/operations/index.js';
@@ -16,12 +16,12 @@ import type { AutoBatcherDeps } from './auto-batcher.js';
 import { bucketTraitsCall } from './bucket-traits.js';
 import { validateKeyForSubject } from './key-request.js';
 
-/** A fallback is used for this long. A new cluster reaches its feature level within moments. */
+/** A fallback is used for this long. The feature level rises when an upgrade has ended. */
 const maxFallbackAgeMs = 1000;
 
 type KnownFallback = { readonly fallback: LifetimeFallback; readonly validUntilMs: number };
 
-function descriptionCall({ prefix, bucket }: ApiBucketTarget, key: Buffer): ApiCall<SourceDescription | undefined> {
+function descriptionCall({ prefix, bucket }: ApiBucketTarget, key: Buffer): ApiCall<SourceDescription> {
   const subject = `${prefix}.watch.${bucket}.${subjectTokensOf(key)}>`;
   return {
     isWrite: false,
@@ -63,7 +63,7 @@ class TraitsOfGetCall extends DualFormCall implements ApiCall<BusHeaders> {
     try {
       checkedResponse('KvAnswer', message, this.subject, this.bucket);
     } catch (error) {
-      // What an older node says about the key does not matter.
+      // What a node of release 0.6 says about the key does not matter.
       if (!isRingraftError(error) || error.mayRetry) throw error;
     }
     return message.headers ?? {};
@@ -111,14 +111,13 @@ export class LifetimeSupport {
       this.isSupported = true;
       return undefined;
     }
-    const { bucket, cluster, nowMs = clock.wallMs() } = (await request(descriptionCall(target, key))) ?? {};
+    const { bucket, nowMs = clock.wallMs() } = (await request(descriptionCall(target, key))) ?? {};
     const offsetMs = nowMs - clock.nowMs();
     const fallback = {
       // If the login may not ask, the put is a plain one. Keeping the expiry might let a key in use expire.
       bucketTtlMs: bucket?.ttlMs ?? Number.POSITIVE_INFINITY,
       isOrdered: bucket?.ordered === true,
-      // The cluster has an identity from the feature level that has `keepTtl`.
-      canKeepTtl: cluster !== undefined && bucket?.merging === undefined,
+      canKeepTtl: bucket !== undefined && bucket.merging === undefined,
       isKeyRestricted: target.requestForms.isKeyRestricted(target.bucket),
       wallMs: () => clock.nowMs() + offsetMs,
     };

@@ -12,7 +12,7 @@ import { isRingraftError, RingraftError, takeWhile } from '../../../base/index.j
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicRequest, isSessionRefusal, keyBatchHeader } from '../../../protocol/wire/index.js';
 import { OperationState } from '../../core/index.js';
-import { type ApiBucketTarget, maxBestEffortRoundTrips } from '../bucket-target.js';
+import type { ApiBucketTarget } from '../bucket-target.js';
 import { protobufHeaders } from '../dual-form-call.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { PendingKeyRequest, PendingRequest, RequestBatcher } from '../exchange/pending-request.js';
@@ -21,6 +21,8 @@ import { type AutoBatcher, type AutoBatcherDeps, largeValueCooldownMs } from './
 import { BatchContents, batchFieldsOf, deliverResult, parseBatchResponse } from './batch-message.js';
 import { isPlainRead, isWrite, KeyBatchForms, type KeyRequests, type OrderedBatchMessage } from './key-batch-forms.js';
 
+/** In a leaderless bucket, the rest of a burst is sent at once after this many round trips, or it would time out. */
+const maxBestEffortRoundTrips = 16;
 const keyBatchHeaders = { ...protobufHeaders, [keyBatchHeader]: 'true' };
 
 export const isAbandoned = ({ isExecutedByNode, happened, call }: PendingRequest): boolean =>
@@ -34,6 +36,8 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   private bestEffortRoundTrips = 0;
   private readonly forms: KeyBatchForms;
   private mayShareMessage = true;
+  /** A node has refused a whole message as invalid, as a leaderless bucket does on the subject of transactions. */
+  private mustSendSingly = false;
   private readonly target: ApiBucketTarget;
 
   constructor(
@@ -90,7 +94,7 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     const isShared = this.mayShareMessage && this.sharedBatcher.tryShare(dueRequests, nowMs);
     this.mayShareMessage = false;
     if (isShared) return;
-    if (this.target.isBestEffort(nowMs) && ++this.bestEffortRoundTrips > maxBestEffortRoundTrips)
+    if (this.target.isLeaderless && ++this.bestEffortRoundTrips > maxBestEffortRoundTrips)
       this.sendWithoutOrder(dueRequests, nowMs);
     else this.sendInOrder(dueRequests, nowMs);
   };
@@ -98,7 +102,7 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   private sendInOrder(dueRequests: KeyRequests, nowMs: number): void {
     const head = dueRequests[0] as PendingKeyRequest;
     const unbatchedRequests = isWrite(head) ? [head] : takeWhile(dueRequests, isPlainRead);
-    const message = this.forms.messageFor(dueRequests, nowMs);
+    const message = this.mustSendSingly ? undefined : this.forms.messageFor(dueRequests);
     if (message !== undefined && message.requests.length > unbatchedRequests.length && this.publish(message, nowMs))
       return;
     for (const pending of unbatchedRequests) this.deps.exchange.sendAlone(pending, nowMs);
@@ -157,14 +161,10 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   }
 
   /** Returns false if the bus refused the message. */
-  private publish({ subject, requests, isKeyBatch }: OrderedBatchMessage, nowMs: number): boolean {
-    const payload = encodePublicRequest(
-      isKeyBatch ? 'KvKeyBatchRequest' : 'KvBatchRequest',
-      batchFieldsOf(requests, nowMs),
-    );
-    const headers = isKeyBatch ? keyBatchHeaders : protobufHeaders;
+  private publish({ subject, requests }: OrderedBatchMessage, nowMs: number): boolean {
+    const payload = encodePublicRequest('KvKeyBatchRequest', batchFieldsOf(requests, nowMs));
     try {
-      this.deps.exchange.publish({ subject, payload, headers }, requests, this, 1, nowMs);
+      this.deps.exchange.publish({ subject, payload, headers: keyBatchHeaders }, requests, this, 1, nowMs);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       return false;
@@ -175,7 +175,7 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   }
 
   onResponse(attempt: RequestAttempt, message: BusMessage): boolean {
-    const { clock, exchange } = this.deps;
+    const { exchange } = this.deps;
     const { subject, requests } = attempt;
     const response = parseBatchResponse(message, subject, this.target.bucket);
     const results = response instanceof RingraftError ? [] : (response.results ?? []);
@@ -189,11 +189,11 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     }
     const reason = `${results.length} results for ${requests.length} operations`;
     const error = response instanceof RingraftError ? response : invalidResponseError(subject, reason, true);
-    const isUnsupported =
+    const isInvalid =
       error.code === 'BAD_REQUEST' && error.happened === 'no' && !(attempt.hasSession && isSessionRefusal(error));
-    if (isUnsupported) this.target.onOrderedBatchRefused(clock.nowMs());
+    this.mustSendSingly ||= isInvalid;
     for (const pending of requests) {
-      if (isUnsupported) exchange.resendNow(pending, attempt);
+      if (isInvalid) exchange.resendNow(pending, attempt);
       else exchange.onRefusal(pending, attempt, error);
     }
     return false;

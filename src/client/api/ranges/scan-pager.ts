@@ -4,7 +4,6 @@ import type { Bus } from '../../../protocol/transport/index.js';
 import {
   abortSignalOf,
   addAbortListener,
-  addExpiries,
   boundsAfter,
   CallDeadline,
   checkSnapshotLevel,
@@ -25,7 +24,6 @@ import {
   startEagerly,
   timeLeft,
   toScanItem,
-  withLifetimes,
 } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import { CancellableRead } from '../cancellation.js';
@@ -50,7 +48,7 @@ export type ScanPagerDeps = {
   readonly snapshots: OpenSnapshots;
   /** The default timeout of a scan. */
   readonly timeoutMs: number;
-  readonly client: Pick<KeyClient, 'batch' | 'get'>;
+  readonly client: Pick<KeyClient, 'get'>;
   readonly checkOpen: () => void;
   /** Throws NOT_FOUND for an invalid bucket name. */
   readonly getBucketTarget: () => ApiBucketTarget;
@@ -176,14 +174,6 @@ class ScanPager {
     this.bounds = resumeAfter === undefined ? undefined : boundsAfter(bounds, resumeAfter, reverse);
     // This page fell back to level `one`, so later pages do not wait for a leader either.
     if (level === 'one') this.consistency = 'one';
-    if (options.withExpiry === true && options.snapshot !== true && !options[withLifetimes] && pairs.length > 0) {
-      await addExpiries(
-        (operations) => this.deps.client.batch(this.target.bucket, operations),
-        pairs,
-        options,
-        this.nextRequestMs(),
-      );
-    }
     this.hasStarted = true;
     return page;
   }
@@ -206,7 +196,7 @@ class ScanPager {
       limit,
       consistency,
       available: available ?? undefined,
-      lifetimes: options[withLifetimes] === true,
+      lifetimes: options.withExpiry === true,
       snapshot: options.snapshot === true ? (this.snapshotId ?? true) : undefined,
     };
     const page = await this.send(request, this.nextRequestMs()).catch((error: unknown) => {
@@ -223,7 +213,7 @@ class ScanPager {
     if (request.snapshot !== true || signal.aborted) return exchange.request(call, timeoutMs, signal);
     this.snapshotRead?.end();
     this.snapshotRead = new CancellableRead(bus, this.target.prefix, call);
-    // The response is awaited even after an abort, because a node of release 0.3 frees a snapshot only by its id.
+    // The response is awaited even after an abort, because only its id frees the snapshot if the cancellation is lost.
     return exchange.request(this.snapshotRead, timeoutMs);
   }
 

@@ -51,8 +51,7 @@ export class SharedTransactions implements RequestBatcher, AttemptHandler {
   private sharedSubjectOf(pending: PendingTransaction, nowMs: number): string | undefined {
     const { apiCall, call, hasOpenAttempt, traceparent } = pending;
     if (!this.deps.exchange.sharedSends.isWorthWaiting || hasOpenAttempt || traceparent !== undefined) return undefined;
-    if (!apiCall.sessions.isConfirmed || !apiCall.hasSmallResult || call.bytes > maxBatchedCallBytes) return undefined;
-    if (call.isUrgent) return undefined;
+    if (!apiCall.hasSmallResult || call.bytes > maxBatchedCallBytes || call.isUrgent) return undefined;
     const subject = apiCall.nextSubject;
     const probe = this.probeOf(subject);
     if (probe.startsWithCall(nowMs)) this.publish(subject, [], nowMs);

@@ -10,7 +10,7 @@ import { asBuffer, isRingraftError, type RingraftError } from '../../../base/ind
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicRequest } from '../../../protocol/wire/index.js';
 import { hashTagLabelOf, maxPipelinedTransactions, OperationState } from '../../core/index.js';
-import { type ApiBucketTarget, maxBestEffortRoundTrips, maxTransactionsOfOlderNodes } from '../bucket-target.js';
+import type { ApiBucketTarget } from '../bucket-target.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { RequestBatcher } from '../exchange/pending-request.js';
 import type { AutoBatcherDeps } from '../keys/auto-batcher.js';
@@ -21,8 +21,8 @@ import { batchOf, commonSubjectOf, type PendingTransaction, type TransactionApiC
 const batchTimeoutFactor = 2;
 
 /** An application has no cluster map. It knows only that keys with one hash tag share a shard. */
-export function shardLabelOf(target: ApiBucketTarget | undefined, key: Buffer, nowMs: number): string | undefined {
-  if (!target?.takesMixedBatches(nowMs)) return undefined;
+export function shardLabelOf(target: ApiBucketTarget | undefined, key: Buffer): string | undefined {
+  if (target === undefined || target.isLeaderless) return undefined;
   const { prefix, bucket, requestForms } = target;
   const mayTransact = requestForms.isKeyRestricted(bucket) || !requestForms.isDenied(`${prefix}.txn.${bucket}`);
   return mayTransact ? hashTagLabelOf(bucket, key) : undefined;
@@ -37,7 +37,6 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
   private widensSubjects = true;
   private isSendScheduled = false;
   private needsFence = false;
-  private unbatchedRoundTrips = 0;
 
   constructor(
     private readonly deps: AutoBatcherDeps,
@@ -61,15 +60,7 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
     for (; head?.isSettled; head = this.requests[++this.firstUnsettled]) this.needsFence ||= isAbandoned(head);
     if (head?.state !== OperationState.Outgoing) return;
     const nowMs = clock.nowMs();
-    const areBatchesSupported = head.apiCall.target.takesOrderedBatches(nowMs);
-    if (!areBatchesSupported && !head.call.isInMixedBatch && ++this.unbatchedRoundTrips > maxBestEffortRoundTrips) {
-      for (const pending of this.requests.slice(this.firstUnsettled)) {
-        pending.sendThrough(undefined);
-        exchange.send(pending);
-      }
-      return;
-    }
-    const dueRequests = areBatchesSupported ? this.dueRequests(head) : [head];
+    const dueRequests = this.dueRequests(head);
     for (const { call } of dueRequests) call.needsFence ||= this.needsFence;
     if (dueRequests.length > 1) this.publish(head.apiCall, dueRequests, nowMs);
     else {
@@ -82,9 +73,8 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
     const subjectOf = ({ apiCall }: PendingTransaction): string =>
       widensSubjects ? apiCall.subjectStem : apiCall.nextSubject;
     const subject = subjectOf(head);
-    const size = Math.min(this.maxBatchSize, head.apiCall.target.maxTransactionsPerBatch(this.deps.clock.nowMs()));
     const dueRequests: PendingTransaction[] = [];
-    for (const pending of this.requests.slice(this.firstUnsettled, this.firstUnsettled + size)) {
+    for (const pending of this.requests.slice(this.firstUnsettled, this.firstUnsettled + this.maxBatchSize)) {
       // A node fences each key once in a request, so an abandoned transaction must precede all that it carries.
       if (pending.isSettled ? isAbandoned(pending) : subjectOf(pending) !== subject) break;
       if (!pending.isSettled) dueRequests.push(pending);
@@ -109,7 +99,6 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
   }
 
   onResponse(attempt: RequestAttempt, message: BusMessage): boolean {
-    const { clock, exchange } = this.deps;
     const { target } = (attempt.requests[0] as PendingTransaction).apiCall;
     try {
       const { error, batch } = decodeResponse('KvTransactionAnswer', message, attempt.subject, true);
@@ -120,15 +109,7 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
       );
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      // Nodes up to release 0.3 refuse the unknown field. Later ones refuse only single transactions of a batch.
-      const isUnsupported = error.code === 'BAD_REQUEST' && error.happened === 'no';
-      if (isUnsupported) target.onOrderedBatchRefused(clock.nowMs());
-      const isTooLong = error.code === 'TOO_LARGE' && attempt.requests.length > maxTransactionsOfOlderNodes;
-      if (isTooLong) target.onLongBatchRefused(clock.nowMs());
-      for (const pending of attempt.awaitingRequests) {
-        if (isUnsupported || isTooLong) exchange.resendNow(pending, attempt);
-        else exchange.onRefusal(pending, attempt, error);
-      }
+      for (const pending of attempt.awaitingRequests) this.deps.exchange.onRefusal(pending, attempt, error);
     }
     return false;
   }

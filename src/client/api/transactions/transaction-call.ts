@@ -37,7 +37,6 @@ import { checkBucketName } from '../bucket-name.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import { DualFormCall, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
-import type { BucketSessions } from '../exchange/bucket-sessions.js';
 import type { PendingRequest } from '../exchange/pending-request.js';
 import { subjectTokensOf } from '../ranges/scan-call.js';
 import { decodeResponse, invalidResponseError, toRingraftError } from '../responses.js';
@@ -134,7 +133,6 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
   /** `scope` replaces the narrowest scope that contains the request's keys. See login-prefixes.ts for a caller's request id. */
   constructor(
     readonly target: ApiBucketTarget,
-    readonly sessions: BucketSessions,
     private readonly transaction: TransactionRequest,
     options: TransactionOptions,
     scope?: TransactionScope,
@@ -220,14 +218,13 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
     const { subject } = this;
     const { bucket } = this.target;
     if (this.form instanceof TransactionSubjects) this.form.onPermitted();
-    const { error, succeeded, results, receipt, receiptRevision, takesMemorySession } = decodeResponse(
+    const { error, succeeded, results, receipt, receiptRevision } = decodeResponse(
       'KvTransactionAnswer',
       message,
       subject,
       true,
     );
     if (error) throw toRingraftError(error, bucket);
-    if (takesMemorySession) this.sessions.onAccepted();
     if (this.transaction.receipt !== undefined && succeeded != null) {
       return {
         succeeded,
@@ -266,6 +263,6 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
     const { target, transaction, requestId } = this;
     const { bucket = target.bucket, key } = transaction.receipt as TransactionReceipt;
     const request = receiptProbe({ bucket, key }, isIdOfCall(requestId, transaction, target.bucket) ? 'call' : 'key');
-    return new TransactionApiCall(target, this.sessions, request, { requestId }, scope);
+    return new TransactionApiCall(target, request, { requestId }, scope);
   }
 }

@@ -4,9 +4,8 @@
  */
 import { isRingraftError, type Random } from '../../../base/index.js';
 import { bucketNamePattern, scopeOfKeys, type TransactionScope } from '../../../protocol/wire/index.js';
-import { isIdOfCall, referencedKeys, type TransactionCall } from '../../core/index.js';
+import { ClientSessions, isIdOfCall, referencedKeys, type TransactionCall } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
-import { BucketSessions } from '../exchange/bucket-sessions.js';
 import type { AutoBatcherDeps } from '../keys/auto-batcher.js';
 import { knowsLoginPrefixes, learnLoginPrefixes } from './login-prefixes.js';
 import { SharedTransactions } from './shared-transactions.js';
@@ -15,8 +14,8 @@ import { type PendingTransaction, TransactionApiCall } from './transaction-call.
 
 export class TransactionSender {
   readonly sharedTransactions: SharedTransactions;
-  /** They serve all buckets, and are used once a response has said that the cluster takes them. */
-  private readonly sessions: BucketSessions;
+  /** They serve all buckets. */
+  private readonly sessions: ClientSessions;
 
   constructor(
     private readonly deps: AutoBatcherDeps,
@@ -24,7 +23,7 @@ export class TransactionSender {
     private readonly targetOf: (bucket: string) => ApiBucketTarget,
   ) {
     this.sharedTransactions = new SharedTransactions(deps);
-    this.sessions = new BucketSessions(random);
+    this.sessions = new ClientSessions(random);
   }
 
   /** The transactions take effect in order. */
@@ -73,15 +72,14 @@ export class TransactionSender {
   }
 
   private open(call: TransactionCall): PendingTransaction {
-    const sessions = this.sessions;
-    const apiCall = new TransactionApiCall(this.targetOf(call.bucket), sessions, call.request, call.options);
+    const apiCall = new TransactionApiCall(this.targetOf(call.bucket), call.request, call.options);
     const succeed = call.succeed.bind(call);
     const fail = (error: Error): void =>
       void this.outcomeAfter(error, apiCall, call).then(succeed, (finalError: Error) => call.fail(finalError));
     const pending = this.deps.exchange.open(apiCall, call, { succeed, fail });
     apiCall.isResent = () => pending.happened === 'unknown';
-    if (sessions.isConfirmed && call.options.requestId === undefined && !call.request.receipt)
-      pending.joinSession(sessions.withCapacityFor(1));
+    if (call.options.requestId === undefined && !call.request.receipt)
+      pending.joinSession(this.sessions.withCapacityFor(1));
     return pending as PendingTransaction;
   }
 

@@ -1,11 +1,10 @@
 /**
  * Chooses the subject of a transaction over several buckets. The client does not know its permissions, so it tries up
- * to three subjects until NATS permits one: `<prefix>.txn`, which needs no feature level; the subject that names the
+ * to three subjects until NATS permits one: `<prefix>.txn`; the subject that names the
  * buckets; and the one that also names key prefixes. It begins with the one that is most likely to be permitted.
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { checkScopeSize, formatScope, maxScopeBuckets, type TransactionScope } from '../../../protocol/wire/index.js';
-import { isScopeUnknown, scopeUnknownError } from '../../legacy/api/unknown-scope.js';
 import type { RequestForms } from '../request-forms.js';
 
 export class TransactionSubjects {
@@ -57,10 +56,9 @@ export class TransactionSubjects {
       this.forms.recordDeniedSubject(this.bucketsSubject);
   }
 
-  /** Turns a denial by NATS, or the refusal of a node that does not know these subjects, into an error with advice. */
+  /** Turns a denial by NATS into an error with advice. */
   withAdvice(error: unknown): unknown {
     if (!isRingraftError(error, 'DENIED')) return error;
-    if (isScopeUnknown(error)) return scopeUnknownError(error);
     // Only a denial by NATS has a subject.
     if (error.fields.subject === undefined || !String(error.fields.subject).startsWith(this.txnSubject)) return error;
     if (error.happened === 'no') checkScopeSize(this.scope);

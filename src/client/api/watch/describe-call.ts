@@ -9,7 +9,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { OutgoingMessage } from '../exchange/api-call.js';
 import { subjectTokensOf } from '../ranges/scan-call.js';
-import { parseError, parseObject, toRingraftError } from '../responses.js';
+import { invalidResponseError, parseError, parseObject, toRingraftError } from '../responses.js';
 
 export class DescribeCall {
   private isKeyForm = false;
@@ -34,13 +34,12 @@ export class DescribeCall {
     };
   }
 
-  /** Returns undefined if the node runs release 0.2, which rejects the field `describe`. Throws any other error. */
-  parseResponse(message: BusMessage): SourceDescription | undefined {
+  parseResponse(message: BusMessage): SourceDescription {
     const refusal = parseError(message);
-    if (refusal === undefined) return decodeSourceDescription(parseObject(message.payload)?.description);
-    const error = toRingraftError(refusal, this.bucket);
-    if (error.code === 'BAD_REQUEST') return undefined;
-    throw error;
+    if (refusal !== undefined) throw toRingraftError(refusal, this.bucket);
+    const description = decodeSourceDescription(parseObject(message.payload)?.description);
+    if (description !== undefined) return description;
+    throw invalidResponseError(`${this.prefix}.watch.${this.bucket}`, 'it has no description of the bucket', false);
   }
 
   tryOtherForm(): boolean {

@@ -5,9 +5,9 @@
  *
  * Requests are addressed to a node only after a request was lost, and only for `addressingAfterLossMs` after that.
  */
-import { RingraftError, randomBetween } from '../../../base/index.js';
+import { randomBetween } from '../../../base/index.js';
 import { type BusMessage, type BusRuntime, gather } from '../../../protocol/transport/index.js';
-import { clusterQueryOf, discoverySubject, parseDiscoveredNode } from '../../../protocol/wire/index.js';
+import { clusterQueryOf, discoverySubject } from '../../../protocol/wire/index.js';
 import type { ClusterBinding } from '../cluster-binding.js';
 
 /** By default, nats-server drops a dead connection after six minutes. */
@@ -41,26 +41,8 @@ export class LiveNodes {
     return this.nodes.length > 0;
   }
 
-  /** Whether only the name of a node keeps a request from another cluster. */
-  get mustAddress(): boolean {
-    return this.deps.binding?.()?.addressableNodes !== undefined;
-  }
-
-  /** The node for a request. undefined: any node. Throws CONFIG if another cluster could respond to every choice. */
-  chooseNode(preferredNode: string | undefined): string | undefined {
-    const node = preferredNode ?? this.pickNode();
-    const binding = this.deps.binding?.();
-    binding?.refreshIfDue();
-    if (binding?.addressableNodes === undefined) return node;
-    const { cluster, prefix, addressableNodes: nodes } = binding;
-    if (nodes.length > 0 && !this.isAddressingDenied)
-      return nodes.find((name) => name === node) ?? nodes[randomBetween(this.deps.random, 0, nodes.length - 1)];
-    const message = `cannot watch cluster ${cluster}, because another cluster also serves ${prefix}.> and both run release 0.5 or older; upgrade one of them, or give it another subjectPrefix`;
-    throw new RingraftError('CONFIG', message);
-  }
-
   /** A random node that responded recently. undefined: any node will do, or none can be addressed. */
-  private pickNode(): string | undefined {
+  pickNode(): string | undefined {
     const { clock, random } = this.deps;
     const nowMs = clock.nowMs();
     if (this.isAddressingDenied || nowMs >= this.addressNodesUntilMs) return undefined;
@@ -130,9 +112,9 @@ export class LiveNodes {
         return isOwnNode && ownNodeCount++ === 0 ? otherNodesWaitMs : undefined;
       },
     });
-    const messages = responses.filter((message) => message !== null);
-    binding?.observe(messages.flatMap(({ payload }) => parseDiscoveredNode(payload.toString()) ?? []));
-    this.nodes = messages.flatMap((message) => parseNodeName(message, watchSubject, binding?.cluster) ?? []);
+    this.nodes = responses.flatMap(
+      (message) => (message && parseNodeName(message, watchSubject, binding?.cluster)) ?? [],
+    );
   }
 }
 
@@ -141,7 +123,7 @@ type ServiceInfo = {
   readonly endpoints?: readonly { readonly subject?: unknown }[];
 };
 
-/** Returns undefined for a node of another cluster, and for an older node that cannot be addressed. */
+/** Returns undefined for a node of another cluster or another subject prefix. */
 function parseNodeName({ payload }: BusMessage, watchSubject: string, cluster: string | undefined): string | undefined {
   try {
     const { metadata, endpoints = [] } = JSON.parse(payload.toString()) as ServiceInfo;

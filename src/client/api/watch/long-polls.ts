@@ -276,7 +276,7 @@ export class LongPolls {
     const nowMs = this.clock.nowMs();
     const timeoutMs = this.timeoutOf(request, nowMs);
     try {
-      const node = this.nodes.chooseNode(request.attempt === undefined ? request.options.node : undefined);
+      const node = (request.attempt === undefined ? request.options.node : undefined) ?? this.nodes.pickNode();
       const { subject, payload, headers } = request.apiCall.buildMessage(timeoutMs, cohort.subject, node);
       const attemptId = ++this.lastAttemptId;
       const deadlineMs = nowMs + timeoutMs + lateResponseGraceMs;
@@ -358,7 +358,7 @@ export class LongPolls {
     else if (!message.noResponders) this.succeed(request, message);
     // "No responders" for a superseded attempt says nothing about the latest one.
     else if (request.attempt !== attempt) return;
-    else if (node !== undefined && !this.nodes.mustAddress) {
+    else if (node !== undefined) {
       // No node listens for addressed requests any more, so resend this one to any node.
       this.nodes.reset();
       this.send(request);

@@ -159,7 +159,7 @@ export class WatchNodeSelector {
       };
       const onResponse = (response: ProbeResponse): void => {
         const { isLeaderUnreachable = false, changes, isCaughtUp } = response.page;
-        // A node of release 0.2 does not report a missing leader. It returns no changes and is not caught up.
+        // A page that has no changes and is not caught up proves no contact.
         const hasLeaderContact = !isLeaderUnreachable && (isCaughtUp || changes.length > 0);
         if (hasLeaderContact || bestSoFar === undefined || changes.length > bestSoFar.page.changes.length)
           bestSoFar = response;

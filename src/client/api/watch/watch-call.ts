@@ -51,7 +51,7 @@ export type WatchedChange = {
   readonly expiresAtMs: number;
   /** Leaderless buckets: all concurrent values, if there are several. */
   readonly siblings?: readonly Buffer[];
-  /** The put attached the key to a lease. Nodes of release 0.2 do not report it. */
+  /** The put attached the key to a lease. */
   readonly isLeased?: true;
   /** Present if the page has a `sequence`. */
   readonly version?: VersionTraits & {
@@ -69,13 +69,13 @@ export type ChangePage = {
   readonly isCaughtUp: boolean;
   /** The watch starts over, and all earlier changes are void. */
   readonly isReset: boolean;
-  /** The reason for `isReset`. A node of release 0.2 gives none. */
+  /** The reason for `isReset`. */
   readonly resetReason?: ResetReason;
   /** In an ordered bucket: where the page lacks changes that the history no longer retains. */
   readonly gap?: RevisionGap;
   /** In a response for another site: the bucket's CRDT type. Its presence means that values are in storage format. */
   readonly merge?: string;
-  /** The node has no contact with the leader of a watched shard. A node of release 0.2 does not report this. */
+  /** The node has no contact with the leader of a watched shard. */
   readonly isLeaderUnreachable?: true;
   /** Present if `versions` were asked for and the bucket is ordered, except with `isLeaderUnreachable`. */
   readonly sequence?: WatchedSequence;

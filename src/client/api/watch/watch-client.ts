@@ -59,7 +59,7 @@ export class WatchClient {
 
   /** @internal The clock that the expiry times of these keys refer to. It needs only the permission to watch them. */
   createClusterClock({ bucket, prefix }: WatchedKeyRange): RemoteClock {
-    const fetchWallMs = async () => (await this.describe(bucket, new AbortController().signal, prefix))?.nowMs;
+    const fetchWallMs = async () => (await this.describe(bucket, new AbortController().signal, prefix)).nowMs;
     return new RemoteClock(this.deps.clock, fetchWallMs);
   }
 
@@ -71,14 +71,10 @@ export class WatchClient {
   }
 
   /**
-   * Fetches a bucket's settings and its own sources, for a mirror of it. It makes one attempt, and returns undefined if
-   * the node runs release 0.2. A user that is limited to some keys must name one of them, or their prefix.
+   * Fetches a bucket's settings and its own sources, for a mirror of it. It makes one attempt.
+   * A user that is limited to some keys must name one of them, or their prefix.
    */
-  async describe(
-    bucket: string,
-    signal: AbortSignal,
-    key: Buffer = emptyBytes,
-  ): Promise<SourceDescription | undefined> {
+  async describe(bucket: string, signal: AbortSignal, key: Buffer = emptyBytes): Promise<SourceDescription> {
     checkBucketName(bucket);
     const apiCall = new DescribeCall(await this.prefix(), bucket, key);
     // Each denial is an error in the log of the NATS server, and can stop this client from addressing nodes.

@@ -28,7 +28,7 @@ import type { ChangePage, WatchedChange } from './watch-call.js';
 const digestLength = 12;
 const markPattern = new RegExp(`([\\w-]{${digestLength}})([\\w-]{${digestLength}})`, 'g');
 
-/** It has the form of a key's digest, so that release 0.3 accepts the token. */
+/** In a token, it stands in the place of a key's digest. */
 const restartMark = 'restart'.padEnd(digestLength, '-');
 const pageMark = 'page--';
 /** The start of an ordered bucket. A node assumes that a watcher at this revision has no key. */
@@ -89,7 +89,7 @@ export class WatchPosition {
       if (key.startsWith(pageMark)) this.firstPageMark = key + version;
       else this.marks.set(key, version);
     }
-    // Release 0.3 promises a reset after an undecodable change in the first page.
+    // A token from an undecodable change in the first page always leads to a reset.
     if (dotIndex === 0 && this.marks.size > 1) this.firstPageMark = '';
     const reason = resetReasonOf(this.marks.get(restartMark)?.replaceAll('-', ''));
     this.isRelistingAllKeys = this.marks.delete(restartMark) || dotIndex === 0;

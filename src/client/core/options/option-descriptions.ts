@@ -61,11 +61,11 @@ export const scanOptionKinds = {
   timeoutMs: clientOptionKinds.timeoutMs,
   /** Timeout from one page to the next. Default: `timeoutMs`. */
   stallTimeoutMs: clientOptionKinds.timeoutMs,
-  /** Reports each item's expiry time. Older nodes do not include it in a page, which costs one extra read per key. */
+  /** Reports each item's expiry time and lease. */
   withExpiry: orNull(flag),
   /**
    * Includes expired keys that their shard has not removed yet, which takes about a second. `expiresAtMs` identifies
-   * them. Older nodes omit them. Direct client only.
+   * them. Direct client only.
    */
   withOver: orNull(flag),
 };
@@ -75,7 +75,7 @@ export const findOptionKinds = {
   after: text,
   /** Called with the value for `after` when there are more items than `limit`. */
   onMore: callbackOption<(after: string) => void>(),
-  /** Returns a key once for each of its matching values. Needs feature level 8. Direct client only. */
+  /** Returns a key once for each of its matching values. Direct client only. */
   everyPlace: flag,
 };
 

@@ -9,15 +9,9 @@ export const inSnapshot = Symbol('in snapshot');
 export const onPassed = Symbol('on passed');
 export const withSizes = Symbol('with sizes');
 export const inBulk = Symbol('in bulk');
-export const withLifetimes = Symbol('with lifetimes');
 
 export type ScanHooks = {
-  /**
-   * With `withExpiry`, makes the NATS API client report `lease` and `memberExpiries`, as the direct client does. A node of
-   * release 0.2 refuses that.
-   */
-  readonly [withLifetimes]?: boolean;
-  /** Makes the items of a keys-only scan carry `valueBytes`, except those from a node of release 0.2. */
+  /** Makes the items of a keys-only scan carry `valueBytes`. */
   readonly [withSizes]?: boolean;
   /**
    * For a scan that reads many keys once: it reads from two nodes at a time, and its values do not enter their caches.

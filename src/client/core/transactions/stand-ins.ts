@@ -29,9 +29,8 @@ const maxReadValueBytes = 4096;
 /** The gets that find the sizes bypass admission, so their number is limited. */
 const maxSizedKeys = 2000;
 
-/** What a transport can find out about the bucket of a key. The methods reject if they get no answer. */
+/** What a transport can find out about the bucket of a key. The method rejects if it gets no response. */
 export type BucketTraits = {
-  keepsCallOrder(access: KeyAccess, timeoutMs: number): Promise<boolean>;
   isOrdered(access: KeyAccess, timeoutMs: number): Promise<boolean>;
 };
 
@@ -78,13 +77,11 @@ export async function findUnfitCalls(
 ): Promise<readonly Call[]> {
   const replacedCalls = calls.filter((call) => !call.isTransaction);
   const readingCalls = replacedCalls.filter((call) => operationsOf(call as BatchCall).some(({ op }) => op === 'get'));
-  const [keepsOrder, orderedCreates, valueBytes] = await Promise.all([
-    traits.keepsCallOrder(accessesOf(calls[0] as Call)[0] as KeyAccess, timeoutMs),
+  const [orderedCreates, valueBytes] = await Promise.all([
     findOrderedCreates(calls, timeoutMs, traits),
     readValueSizes(distinctKeysOf(readingCalls), timeoutMs, submit),
     probeTransactions(distinctKeysOf(replacedCalls), timeoutMs, submit),
   ]);
-  if (!keepsOrder) return calls;
   const largeReads = calls.filter(
     (call) => estimateReadBytes(call as BatchCall, valueBytes) > maxStandInBytes && !call.isTransaction,
   );
@@ -102,7 +99,7 @@ function operationsOf(call: BatchCall): TransactionWork[] {
   return [...(request?.do ?? []), ...(request?.else ?? [])];
 }
 
-/** Rejects unless the login, the bucket and the cluster permit transactions on the keys. */
+/** Rejects unless the login and the bucket permit transactions on the keys. */
 function probeTransactions(keys: readonly BucketKey[], timeoutMs: number, submit: SubmitProbe): Promise<unknown> {
   const options = { timeoutMs, [unorderedOption]: true, [probeOption]: true };
   const probes: Promise<TransactionResult>[] = [];

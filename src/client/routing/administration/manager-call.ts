@@ -10,7 +10,6 @@
 import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import { type Inbox, isNoResponders } from '../../../protocol/transport/index.js';
 import {
-  isOrderIdRejected,
   type ManagerAnswer,
   type ManagerRequest,
   managerEntryOf,
@@ -32,8 +31,7 @@ export type ManagerCallDeps = {
   readonly newCommandId: () => string;
 };
 
-type ManagerAttemptOutcome =
-  { readonly answer: ManagerAnswer } | { readonly error: unknown; readonly hadOrderId: boolean };
+type ManagerAttemptOutcome = { readonly answer: ManagerAnswer } | { readonly error: unknown };
 
 const isQuery = ({ op }: ManagerRequest): boolean => managerEntryOf(op)?.isQuery === true;
 
@@ -43,7 +41,7 @@ const isNoManagerError = (error: RingraftError): boolean =>
 export class ManagerCall {
   private readonly request: ManagerRequest;
   private readonly signal: AbortSignal | undefined;
-  private orderId: string | undefined;
+  private readonly orderId: string | undefined;
   private readonly outcomes: ManagerAttemptOutcome[] = [];
   private onOutcome: () => void = () => {};
   /** The number of attempts whose outcome has not been processed yet. */
@@ -72,7 +70,7 @@ export class ManagerCall {
       if (outcome !== undefined) {
         this.openAttemptCount--;
         if ('answer' in outcome) return outcome.answer;
-        this.onAttemptError(outcome.error, outcome.hadOrderId);
+        this.onAttemptError(outcome.error);
         continue;
       }
       if (this.signal?.aborted) throw this.withOutcomeUncertainty(abortedError(this.signal, 'no'));
@@ -102,7 +100,7 @@ export class ManagerCall {
       .then((message) => parseResponse<ManagerAnswer>(message))
       .then(
         (response) => recordOutcome({ answer: response }),
-        (error: unknown) => recordOutcome({ error, hadOrderId: orderId !== undefined }),
+        (error: unknown) => recordOutcome({ error }),
       );
   }
 
@@ -116,14 +114,9 @@ export class ManagerCall {
     });
   }
 
-  private onAttemptError(error: unknown, hadOrderId: boolean): void {
+  private onAttemptError(error: unknown): void {
     if (!isRingraftError(error)) throw error;
     const nowMs = this.deps.clock.nowMs();
-    if (hadOrderId && isOrderIdRejected(error)) {
-      if (this.orderId !== undefined) this.nextAttemptDueMs = nowMs;
-      this.orderId = undefined;
-      return;
-    }
     const isUncertain = error.happened === 'unknown' || error.code === 'TIMEOUT';
     this.isUncertain ||= isUncertain;
     if (error.code === 'CLOSED') throw this.withOutcomeUncertainty(error);

@@ -17,6 +17,7 @@ import type { ClusterMap, MapBucket } from '../../../protocol/wire/index.js';
 import type { Method, ReadOptions } from '../../core/index.js';
 import { CallDeadline, isBucketGone } from '../../core/index.js';
 import { lostHistoryError } from '../pipeline/operation-errors.js';
+import { waitForServedLevel } from './level-gate.js';
 import type { ManagerMap } from './manager-map.js';
 import type { MapSource } from './map-source.js';
 import type { RoutingTable } from './routing-table.js';
@@ -110,6 +111,11 @@ export class BucketNames {
     return candidate;
   }
 
+  /** No bucket is known before this resolves. Rejects with CONFIG if the cluster's feature level stays too low. */
+  waitUntilServed(stepMs: () => number): Promise<void> {
+    return waitForServedLevel(this.deps, stepMs);
+  }
+
   /** The manager is asked last, so a bucket that a node knows is found as fast without one. */
   private async lookUp(
     name: string,
@@ -117,6 +123,7 @@ export class BucketNames {
     stepMs: () => number,
   ): Promise<MapBucket | undefined> {
     const { maps, routes, checkOpen } = this.deps;
+    if (!routes.isServed) await this.waitUntilServed(stepMs);
     const isFound = (): boolean => {
       const candidate = routes.bucket(name);
       return candidate !== undefined && isExpected(candidate);

@@ -8,10 +8,10 @@
  */
 import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
-import type { KeyCall, Settled } from '../../core/index.js';
+import { CallDeadline, type KeyCall, type Settled } from '../../core/index.js';
 import type { RoutedCall } from '../routed-call.js';
 import { type BucketNames, minMapRefetchAgeMs } from './bucket-names.js';
-import { type LevelWait, missingFeature } from './feature-gates.js';
+import { keepsLifetimes, unservedLevelError } from './level-gate.js';
 import type { MapSource } from './map-source.js';
 import type { RoutingTable } from './routing-table.js';
 
@@ -20,7 +20,6 @@ export type MapWaitsDeps = {
   readonly maps: MapSource;
   readonly routes: RoutingTable;
   readonly buckets: BucketNames;
-  readonly featureLevelWait: LevelWait;
   readonly isClosed: () => boolean;
 };
 
@@ -57,35 +56,36 @@ export class MapWaits {
   constructor(private readonly deps: MapWaitsDeps) {}
 
   /** The call's bucket, unless the call needs a newer map. */
-  cachedBucketFor({ bucket, method, options }: KeyCall): MapBucket | undefined {
-    const { routes } = this.deps;
-    return missingFeature(routes.map, method, options) === undefined ? routes.bucket(bucket) : undefined;
+  cachedBucketFor(call: KeyCall): MapBucket | undefined {
+    return this.lacksLevelFor(call) ? undefined : this.deps.routes.bucket(call.bucket);
   }
 
-  /** Waits for the call's bucket, and briefly for the feature level that the call needs. */
+  private lacksLevelFor({ options }: KeyCall): boolean {
+    return options.keepLifetime === true && !keepsLifetimes(this.deps.routes.map);
+  }
+
+  /** Waits for the call's bucket. If the call needs a higher feature level, it first asks whether that has been reached. */
   waitForBucket(routedCall: RoutedCall, resume: ResumeCall): void {
-    const { clock, maps, routes, buckets, featureLevelWait } = this.deps;
+    const { clock, maps, routes, buckets } = this.deps;
     const { call } = routedCall;
-    const feature = missingFeature(routes.map, call.method, call.options);
+    const lacksLevel = this.lacksLevelFor(call);
+    // Such a lookup must last as long as its call, and no longer.
+    const ownTimeoutMs = lacksLevel || !routes.isServed ? call.timeoutMs : undefined;
     const startMs = clock.nowMs();
     const waitForBucket = async (): Promise<MapBucket> => {
-      if (feature !== undefined) await featureLevelWait.until(feature, call.timeoutMs);
-      return buckets.find(call.bucket);
+      const stepMs = ownTimeoutMs === undefined ? undefined : new CallDeadline(clock, ownTimeoutMs).remainingMs;
+      if (lacksLevel) await buckets.confirm(stepMs);
+      return buckets.find(call.bucket, undefined, stepMs);
     };
     const makeTimeoutError = (): Error => {
+      if (!routes.isServed) return asLookupError(unservedLevelError(routes.map));
       const hasNodeResponded =
         routes.bucket(call.bucket) === undefined && maps.ageMs() <= clock.nowMs() - startMs + minMapRefetchAgeMs;
       const message = `no node sent the cluster map within ${Math.round(call.timeoutMs)} ms`;
       return asLookupError(hasNodeResponded ? buckets.noManager() : new RingraftError('UNREACHABLE', message));
     };
     const lookup = () => waitForBucket().catch((error: Error) => Promise.reject(asLookupError(error)));
-    this.wait(
-      routedCall,
-      `find ${feature} ${feature && call.timeoutMs} ${call.bucket}`,
-      lookup,
-      makeTimeoutError,
-      resume,
-    );
+    this.wait(routedCall, `find ${lacksLevel} ${ownTimeoutMs} ${call.bucket}`, lookup, makeTimeoutError, resume);
   }
 
   /** After a node has reported that the bucket is gone. Fails the call with that error unless the name has a new bucket. */

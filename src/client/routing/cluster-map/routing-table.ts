@@ -9,7 +9,15 @@
  *    the replica in this process has learned of another.
  * 3. A route belongs to one map. Code that keeps a route for longer than one request must refresh it with `present`.
  */
-import { emptyBytes, isNodeId, majorityOf, type NodeId, RingraftError, type ShardId } from '../../../base/index.js';
+import {
+  emptyBytes,
+  isNodeId,
+  isServedLevel,
+  majorityOf,
+  type NodeId,
+  RingraftError,
+  type ShardId,
+} from '../../../base/index.js';
 import { arcIndexAt, regionsOf } from '../../../protocol/ring/index.js';
 import {
   type ClusterMap,
@@ -17,11 +25,11 @@ import {
   clusterIdOf,
   compareHistories,
   encodeBranches,
+  featureLevelOf,
   historyOf,
   isSupersededByRecovery,
   type MapBucket,
   nodeOperationsSubject,
-  supportsLeaderlessSplits,
 } from '../../../protocol/wire/index.js';
 import { NodeLink } from '../links/node-link.js';
 import type { PendingOperation } from '../pipeline/pending-operation.js';
@@ -50,9 +58,6 @@ export class RoutingTable {
   private clusterMap: ClusterMap;
   private arcStarts: readonly number[] = [];
   private routes: readonly ShardRoute[] = [];
-  /** The routes of the shards that the cluster was bootstrapped with. */
-  private bootstrapRoutes: readonly ShardRoute[] = [];
-  private bootstrapArcStarts: readonly number[] = [];
   private bucketsByName: ReadonlyMap<string, MapBucket> = new Map();
   /**
    * The buckets of all maps since the cluster's last rollback or new bootstrap; undefined if the client has seen
@@ -68,6 +73,8 @@ export class RoutingTable {
   onNewHistory: () => void = () => {};
   /** Called when a node has returned an older map, which is ignored. */
   onOlderMap: () => void = () => {};
+  /** Whether the map's feature level permits operations on data. Otherwise the table has no buckets (level-gate.ts). */
+  isServed = false;
   /** Whether some nodes are much further away than others. */
   hasRegions = false;
   /**
@@ -109,7 +116,8 @@ export class RoutingTable {
       this.onOlderMap();
       return;
     }
-    if (relation !== 'related') this.replace(map);
+    // Within one history the level never falls.
+    if (relation !== 'related' || (this.isServed && !isServedLevel(featureLevelOf(map)))) this.replace(map);
     else if (map.epoch > this.clusterMap.epoch) this.rebuildFromMap(map);
     this.learnLeaders(response, nowMs);
   }
@@ -147,6 +155,7 @@ export class RoutingTable {
     const knownLeaders = new Map(this.routes.map((route) => [route.id, route.leader]));
     const shards = [...map.shards].sort((a, b) => a.arcStart - b.arcStart);
     this.clusterMap = map;
+    this.isServed = isServedLevel(featureLevelOf(map));
     this.branches = encodeBranches(map);
     this.hasRegions = regionsOf(map.nodes.filter(({ region }) => region !== undefined)).length > 0;
     const oldRoutes = this.routes;
@@ -173,8 +182,6 @@ export class RoutingTable {
         nextReplica: id,
       };
     });
-    this.bootstrapRoutes = this.routes.filter((_, index) => shards[index]?.split === undefined);
-    this.bootstrapArcStarts = this.bootstrapRoutes.map(({ arcStart }) => arcStart);
     const haveSessionsMoved = oldRoutes.some(
       ({ sessionShard }, index) => sessionShard !== this.routes[index]?.sessionShard,
     );
@@ -185,7 +192,7 @@ export class RoutingTable {
         shardsWithMovedSessions(oldRoutes, this.routes),
       );
     }
-    const liveBuckets = map.buckets.filter(({ isRemoved }) => !isRemoved);
+    const liveBuckets = this.isServed ? map.buckets.filter(({ isRemoved }) => !isRemoved) : [];
     this.bucketsByName = new Map(liveBuckets.map((bucket) => [bucket.name, bucket]));
     for (const bucket of liveBuckets) this.generationBuckets?.add(bucket);
   }
@@ -229,20 +236,6 @@ export class RoutingTable {
 
   routeAt(ringPosition: number): ShardRoute {
     return this.routes[arcIndexAt(this.arcStarts, ringPosition)] as ShardRoute;
-  }
-
-  /** The shards of the bootstrap. Below feature level 15, the keys of leaderless buckets stay in them. */
-  get foundingShards(): readonly ShardRoute[] {
-    return this.bootstrapRoutes;
-  }
-
-  /** The route for a key of a leaderless bucket. */
-  mergingRouteAt(ringPosition: number): ShardRoute {
-    return supportsLeaderlessSplits(this.clusterMap) ? this.routeAt(ringPosition) : this.foundingRouteAt(ringPosition);
-  }
-
-  foundingRouteAt(ringPosition: number): ShardRoute {
-    return this.bootstrapRoutes[arcIndexAt(this.bootstrapArcStarts, ringPosition)] as ShardRoute;
   }
 
   /** The current routes for the ring ranges of `routes`, which may be from an older map. */

@@ -48,7 +48,7 @@ export class LeaderlessRouting implements RoutingStrategy {
 
   choose(pending: PendingOperation, nowMs: number): NodeLink | undefined {
     const { routes, reachability, node, nearestFor } = this.deps;
-    const route = routes.mergingRouteAt(pending.ringPosition);
+    const route = routes.routeAt(pending.ringPosition);
     const prefersNearest = routes.hasRegions && node === undefined && !pending.isWrite && pending.link === undefined;
     const nearestLink = prefersNearest
       ? this.coordinatorChooser.chooseNearest(route, nearestFor(pending, route))

@@ -7,22 +7,13 @@ import {
   type ShardId,
   withoutOutcomeClaim,
 } from '../../../base/index.js';
-import {
-  errorCodeOf,
-  heldLeaseMessage,
-  locksSuspendedMessage,
-  type OperationResult,
-  OrderRefusal,
-  RefusalReason,
-} from '../../../protocol/wire/index.js';
+import { errorCodeOf, type OperationResult, OrderRefusal, RefusalReason } from '../../../protocol/wire/index.js';
 import { conflictError, mergeInfoOf, toLeaderlessMetadata } from '../../core/index.js';
 import type { PendingOperation, Refusal } from './pending-operation.js';
 
-/** Whether a BUSY response will not change within a call's timeout. Nodes up to release 0.3 send only the text. */
-const isPersistentBusy = ({ reason, message }: OperationResult): boolean =>
-  reason
-    ? reason === RefusalReason.LeaseHeld || reason === RefusalReason.LocksHeld
-    : message.startsWith(heldLeaseMessage) || message === locksSuspendedMessage;
+/** Whether a BUSY response will not change within a call's timeout. */
+const isPersistentBusy = ({ reason }: OperationResult): boolean =>
+  reason === RefusalReason.LeaseHeld || reason === RefusalReason.LocksHeld;
 
 /** Whether the shard refused the operation because its predecessor was not decided. */
 export const isOutOfOrder = (error: unknown): error is RingraftError =>

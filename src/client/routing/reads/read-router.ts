@@ -11,7 +11,6 @@ import { ConsistencyLevel, type Operation, type OperationResult } from '../../..
 import type { ReadOptions } from '../../core/index.js';
 import { checkQuorumAndStaleness } from '../../core/index.js';
 import type { CallScope } from '../call-scope.js';
-import { prepareForLevel } from '../cluster-map/feature-gates.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import { lostHistoryError } from '../pipeline/operation-errors.js';
 import type { SubmitOperation } from '../transactions/steps.js';
@@ -60,7 +59,6 @@ export class ReadRouter {
     timeoutMs: number,
     scope: CallScope,
   ): Promise<OperationResult> {
-    prepareForLevel(operation, this.deps.routes.map);
     if (options.available !== true)
       return this.readAtLevel(operation.level, operation, ringPosition, options, timeoutMs, scope);
     const { clock, routes } = this.deps;

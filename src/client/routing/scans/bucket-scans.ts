@@ -6,24 +6,15 @@ import {
   orderedPrefix,
   RingraftError,
   type Runtime,
-  supports,
   toStoredKey,
   userKeyOf,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Inbox } from '../../../protocol/transport/index.js';
-import {
-  ConsistencyLevel,
-  featureLevelOf,
-  type IndexQuery,
-  type MapBucket,
-  type ScanPair,
-  supportsLeaderlessSplits,
-} from '../../../protocol/wire/index.js';
+import { ConsistencyLevel, type IndexQuery, type MapBucket, type ScanPair } from '../../../protocol/wire/index.js';
 import type { CaptureMode, RingRange, RingraftClient, ScanItem, ScanOptions } from '../../core/index.js';
 import {
   abortSignalOf,
-  addExpiries,
   CallDeadline,
   checkSnapshotLevel,
   commonRingKey,
@@ -47,7 +38,6 @@ import {
 } from '../../core/index.js';
 import type { CallReporter } from '../call-reporter.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
-import { type LevelWait, featureLevelError as lacksFeature } from '../cluster-map/feature-gates.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import type { LinkBacklog } from '../links/link-backlog.js';
 import type { NodeReachability } from '../links/node-reachability.js';
@@ -68,12 +58,10 @@ export type BucketScansDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly reachability: NodeReachability;
   readonly buckets: BucketNames;
   readonly snapshots: Snapshots;
-  readonly levels: Pick<LevelWait, 'until'>;
   /** The default timeout of a scan. */
   readonly timeoutMs: number;
   readonly checkOpen: () => void;
   readonly onMapDoubted: () => void;
-  readonly batch: RingraftClient['batch'];
   readonly reporter: CallReporter | undefined;
 };
 
@@ -117,7 +105,6 @@ export class BucketScans {
       if (options.snapshot === true) checkSnapshotLevel(options);
       const isSnapshotUnsupported = ({ merging }: MapBucket): boolean =>
         merging !== undefined && options.snapshot === true;
-      if (options.filter !== undefined) await this.requireFilterSupport(options);
       const cachedBucket = buckets.known(bucket);
       // A scan that is empty or refused by the client reaches no node, so no node would report that the bucket is gone.
       if (
@@ -193,19 +180,10 @@ export class BucketScans {
     this.deps.checkOpen();
     const deadline = this.startDeadline(options);
     const bounds = scanBounds(options);
-    if (options.filter !== undefined) await this.requireFilterSupport(options);
     const mapBucket = await this.deps.buckets.find(bucket, undefined, deadline.nextStepMs);
     if (bounds === undefined) return;
     const levelOneOptions = { ...withFirstPageBy(deadline, options), consistency: 'one' } as const;
     yield* this.read(mapBucket, bounds, scanLimit(options), levelOneOptions, toScanItem, undefined, { nodeId, ranges });
-  }
-
-  /** An older node would ignore a filter, and return every key. */
-  private async requireFilterSupport({ timeoutMs }: ScanOptions): Promise<void> {
-    const { levels, routes } = this.deps;
-    await levels.until('wildcardFilters', timeoutMs ?? this.deps.timeoutMs);
-    const level = featureLevelOf(routes.map);
-    if (!supports(level, 'wildcardFilters')) throw lacksFeature('for a filter', 'wildcardFilters', level);
   }
 
   async count(bucket: string, options: Omit<ScanOptions, 'keysOnly'>): Promise<number> {
@@ -225,8 +203,8 @@ export class BucketScans {
     index?: IndexQuery,
     replicas?: ReplicaSelection,
   ): AsyncGenerator<T> {
-    const { cluster, inbox, routes, reachability, clock, random, onMapDoubted, batch } = this.deps;
-    const { id: bucketId, name, defaultLevel, mode, merging, ringTag } = bucket;
+    const { cluster, inbox, routes, reachability, clock, random, onMapDoubted } = this.deps;
+    const { id: bucketId, defaultLevel, mode, merging, ringTag } = bucket;
     const bounds = index === undefined ? toStoredBounds(bucket, requestedBounds) : requestedBounds;
     const query = index && { ...index, prefix: toStoredKey(bucket, index.prefix) };
     const onProgress = options[onPassed];
@@ -246,10 +224,7 @@ export class BucketScans {
     const ringKey =
       query === undefined ? commonRingKey(bounds) : ringTag === undefined ? undefined : orderedPrefix(ringTag);
     const isLeaderless = merging !== undefined;
-    const ignoresSplits = isLeaderless && !supportsLeaderlessSplits(routes.map);
-    const allRoutes = ignoresSplits ? routes.foundingShards : routes.shards;
-    const routeAt = (position: number) => (ignoresSplits ? routes.foundingRouteAt(position) : routes.routeAt(position));
-    const candidateShards = ringKey === undefined ? allRoutes : [routeAt(ringHash(ringKey))];
+    const candidateShards = ringKey === undefined ? routes.shards : [routes.routeAt(ringHash(ringKey))];
     const shards =
       replicas === undefined
         ? candidateShards
@@ -260,7 +235,6 @@ export class BucketScans {
         cluster,
         bucketId,
         isLeaderless,
-        ignoresSplits,
         shards,
         node: replicas && routes.link(replicas.nodeId),
         snapshot,
@@ -274,7 +248,7 @@ export class BucketScans {
         hidesLockKeys: replicas === undefined,
         pageItems: Math.min(limit, maxPageItems),
         pageBytes,
-        isBulk: options[inBulk] === true && supports(featureLevelOf(routes.map), 'bulkScans'),
+        isBulk: options[inBulk] === true,
         progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs, remainingMs: options[timeLeft] }),
         inbox,
         backlog: this.deps.backlog,
@@ -285,10 +259,6 @@ export class BucketScans {
         onMapDoubted,
         onProgress: onProgress && query === undefined ? (key) => onProgress(userKeyOf(key)) : onProgress,
         checkHistory: () => this.deps.buckets.checkHistory(bucket),
-        addExpiries:
-          options.withExpiry === true
-            ? (pairs) => addExpiries((requestedBounds) => batch(name, requestedBounds), pairs, options, stallTimeoutMs)
-            : undefined,
         level: isLevelOne ? ConsistencyLevel.One : ConsistencyLevel.Default,
         onFallback: isAvailable ? () => onLevel('one') : undefined,
       },

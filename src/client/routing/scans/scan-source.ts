@@ -50,8 +50,6 @@ export type ScanContext = {
   readonly bucketId: BucketId;
   /** The bucket is leaderless. */
   readonly isLeaderless: boolean;
-  /** The scan names the shards of the bootstrap: its bucket is leaderless, and it began below feature level 15. */
-  readonly ignoresSplits?: boolean;
   /** All shards that may hold keys of the range. */
   readonly shards: readonly ShardRoute[];
   /** If set, only this node is read from. */
@@ -84,8 +82,6 @@ export type ScanContext = {
   readonly onProgress: ((position: Buffer) => void) | undefined;
   /** Throws if the cluster was rolled back or bootstrapped again since the bucket was looked up. */
   readonly checkHistory: () => void;
-  /** Adds expiry times to a page that lacks them; undefined if the caller does not need them. */
-  readonly addExpiries: ((pairs: readonly ScanPair[]) => Promise<void>) | undefined;
   /** Level `one` reads from any replica. A scan with `onFallback` switches to it when there is no leader. */
   level: ConsistencyLevel;
   /**
@@ -246,14 +242,12 @@ export class ScanSource {
   }
 
   private async fetchPageWithin(part: ScanPart, limitMs: number): Promise<PageOutcome> {
-    const { clock, random, progress, ignoresSplits, routes: routingTable } = this.context;
+    const { clock, random, progress, routes: routingTable } = this.context;
     const attempt = new PageAttempt(this.context, part, new PageDeadline(progress, limitMs));
     for (let backOffs = 0; ;) {
       // The map may change during a scan.
       this.context.checkHistory();
-      attempt.routes = ignoresSplits
-        ? attempt.routes.map(({ arcStart }) => routingTable.foundingRouteAt(arcStart))
-        : routingTable.present(attempt.routes);
+      attempt.routes = routingTable.present(attempt.routes);
       const { replica, routes } = attempt;
       const [group, ...otherGroups] =
         replica === undefined ? groupByLeaders(this.context, routes, attempt.avoidedLink) : [{ link: replica, routes }];
@@ -274,7 +268,6 @@ export class ScanSource {
           progress.recordPage(attempt.deadline.timedOutAttempts);
           if (notLedRoutes.length > 0) this.handOffToOtherSources([{ routes: notLedRoutes, bounds: part.bounds }]);
           const next = page.more ? { routes: ledRoutes, bounds: this.boundsAfterPage(part, page), replica } : undefined;
-          if (!page.tellsExpiry) await this.context.addExpiries?.(page.pairs);
           return { items: itemsOf(page), next };
         }
         attempt.recordNoLeader(group.link);
@@ -420,7 +413,7 @@ class PageAttempt {
       mapBranches: this.context.routes.branches,
       shardCount: this.context.routes.shards.length,
       withOver,
-      ...(this.context.isLeaderless && !this.context.ignoresSplits && { namesHalves: true }),
+      ...(this.context.isLeaderless && { namesHalves: true }),
       ...(this.context.snapshot !== undefined && { snapshot: this.context.snapshot.id }),
       ...(this.context.withMemberExpiries === true && { withMemberExpiries: true }),
       ...(this.context.withSizes === true && { withSizes: true }),

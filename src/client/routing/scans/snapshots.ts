@@ -10,18 +10,11 @@ import {
   type Random,
   RingraftError,
   randomId,
-  supports,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import {
-  featureLevelOf,
-  type MapBucket,
-  nodesOfSnapshot,
-  type ScanSnapshotNotice,
-} from '../../../protocol/wire/index.js';
+import { type MapBucket, nodesOfSnapshot, type ScanSnapshotNotice } from '../../../protocol/wire/index.js';
 import { OpenSnapshots, renewOrReleaseTimeoutMs } from '../../core/index.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
-import { featureLevelError, type LevelWait } from '../cluster-map/feature-gates.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import { type AskNode, SnapshotAttempt } from './snapshot-attempt.js';
 
@@ -32,7 +25,6 @@ export type SnapshotsParts = {
   readonly random: Random;
   readonly routes: RoutingTable;
   readonly buckets: BucketNames;
-  readonly levels: LevelWait;
   readonly ask: AskNode;
   readonly onMapDoubted: () => void;
 };
@@ -81,12 +73,9 @@ export class Snapshots {
   }
 
   async takeIn(bucket: MapBucket, { leftMs: remainingMs, retryForMs }: SnapshotTimes): Promise<Snapshot> {
-    const { clock, random, routes, buckets, levels, ask: sendRequest, onMapDoubted } = this.deps;
+    const { clock, random, routes, buckets, ask: sendRequest, onMapDoubted } = this.deps;
     if (bucket.merging !== undefined) throw snapshotUnsupportedError(bucket);
     const retryUntilMs = clock.nowMs() + retryForMs;
-    await levels.until('snapshotScans', Math.max(1, remainingMs()));
-    const level = featureLevelOf(routes.map);
-    if (!supports(level, 'snapshotScans')) throw featureLevelError('for a snapshot', 'snapshotScans', level);
     const position = bucket.ringTag === undefined ? undefined : ringHash(orderedPrefix(bucket.ringTag));
     for (let attemptCount = 0; ; attemptCount++) {
       buckets.checkHistory(bucket);

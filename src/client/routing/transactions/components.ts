@@ -4,7 +4,6 @@
  * sends nothing once the client has a map of another history.
  */
 import type { Runtime } from '../../../base/index.js';
-import type { LevelWait } from '../cluster-map/feature-gates.js';
 import type { MapSource } from '../cluster-map/map-source.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import { lostHistoryError } from '../pipeline/operation-errors.js';
@@ -22,7 +21,6 @@ export type TransactionComponents = TransactionLoopDeps & { readonly uniqueWrite
 export type TransactionComponentsDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly maps: MapSource;
   readonly routes: RoutingTable;
-  readonly levels: LevelWait;
   readonly scans: BucketScans;
   readonly submitToLeader: SubmitOperation;
   readonly newIdentity: () => string;
@@ -31,20 +29,19 @@ export type TransactionComponentsDeps = Pick<Runtime, 'clock' | 'random'> & {
 
 /** Creates the components for the history of the cached map. */
 export function createTransactionComponents(deps: TransactionComponentsDeps): TransactionComponents {
-  const { clock, random, maps, routes, levels, scans, submitToLeader, newIdentity, checkOpen } = deps;
+  const { clock, random, maps, routes, scans, submitToLeader, newIdentity, checkOpen } = deps;
   const { generation } = routes;
   const checkHistory = (): void => {
     if (routes.generation !== generation) throw lostHistoryError('no');
   };
-  const submitInHistory: SubmitOperation = (operation, timeoutMs, scope) => {
+  const submit: SubmitOperation = (operation, timeoutMs, scope) => {
     checkHistory();
     return submitToLeader(operation, timeoutMs, scope);
   };
-  const submit = levels.onceKnown('transactions', submitInHistory);
   const coordinator = new Coordinator({ clock, routes, submit, newIdentity });
   const uniqueChecks = new UniqueChecks({
     routes,
-    valueLookups: new ValueLookups({ clock, routes, scans, submit }),
+    valueLookups: new ValueLookups({ clock, scans, submit }),
     submit,
   });
   const uniquePlanner = new UniquePlanner({ clock, maps, uniqueChecks, checkHistory });

@@ -5,7 +5,6 @@ import {
   emptyBytes,
   pushOrCreate,
   type ShardId,
-  supports,
   toStoredKey,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -14,7 +13,6 @@ import {
   ComparisonOperator,
   decodeTransactionResponse,
   encodeTransactionStep,
-  featureLevelOf,
   isSameKey,
   type KeyName,
   keyIdOf,
@@ -110,8 +108,7 @@ export const shardOf = (routes: RoutingTable, { key }: KeyName): ShardId => rout
 /** The shard of a caller's key, if the cached map shows that a chain of transactions can run there. */
 export function chainShardOf(routes: RoutingTable, bucketName: string, key: Buffer): ShardId | undefined {
   const bucket = routes.bucket(bucketName);
-  if (bucket === undefined || bucket.merging !== undefined || !supports(featureLevelOf(routes.map), 'callOrder'))
-    return undefined;
+  if (bucket === undefined || bucket.merging !== undefined) return undefined;
   return shardOf(routes, { bucketId: bucket.id, key: toStoredKey(bucket, key) });
 }
 

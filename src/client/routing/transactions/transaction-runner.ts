@@ -4,7 +4,6 @@ import {
   concatLists,
   distinctItems,
   emptyBytes,
-  type Feature,
   isRingraftError,
   RingraftError,
   type Runtime,
@@ -37,12 +36,11 @@ import {
   transactionResultOf,
 } from '../../core/index.js';
 import { type BucketNames, minMapRefetchAgeMs } from '../cluster-map/bucket-names.js';
-import { featureLevelError, type LevelWait } from '../cluster-map/feature-gates.js';
+import { checkKeepsLifetimes, keepsLifetimes } from '../cluster-map/level-gate.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import { newClientId } from '../pipeline/sequence-window.js';
 import type { TransactionComponents } from './components.js';
 import type { TransactionExecution } from './execution.js';
-import { transactionRequirements } from './level-requirements.js';
 import { asNotHappened } from './prepare-phase.js';
 import { type RefusableTransaction, throwIfRefused } from './recorded-refusals.js';
 import { checkRecordedScope, keyScopeOf } from './recorded-scope.js';
@@ -53,7 +51,6 @@ import type { TransactionBatchMember } from './transaction-batch.js';
 import { type ResolvedRequest, TransactionLoop } from './transaction-loop.js';
 
 export type TransactionRunnerDeps = Pick<Runtime, 'clock' | 'random'> & {
-  readonly featureLevelWait: LevelWait;
   readonly routes: RoutingTable;
   readonly buckets: BucketNames;
   /**
@@ -84,6 +81,9 @@ function mayReturnOtherCounter({ do: thenBranch = [], else: elseBranch = [] }: T
   return operations.length > 1 && operations.some(({ op }) => op === 'incr' || op === 'append');
 }
 
+const hasKeepLifetime = ({ do: thenBranch = [], else: elseBranch = [] }: TransactionCall['request']): boolean =>
+  concatLists(thenBranch, elseBranch).some((work) => 'keepLifetime' in work && work.keepLifetime === true);
+
 function digestsFor({ call, home }: TransactionRun): TransactionRun['digests'] {
   const { request, options, session } = call;
   // The attempts that share a receipt may name different keys, and have no results.
@@ -107,9 +107,11 @@ export class TransactionRunner {
     const { request } = call;
     const { requestId } = call.options;
     const deadline = new CallDeadline(this.deps.clock, call.timeoutMs, call.deadlineMs - call.timeoutMs);
-    for (const { feature, appliesTo, purpose, maxWaitMs = call.timeoutMs } of transactionRequirements) {
-      if (!this.supports(feature) && appliesTo(call))
-        await this.requireFeature(purpose, feature, Math.min(deadline.remainingMs(), maxWaitMs));
+    const { routes, buckets } = this.deps;
+    if (!routes.isServed) await buckets.waitUntilServed(deadline.remainingMs);
+    if (!keepsLifetimes(routes.map) && hasKeepLifetime(request)) {
+      await buckets.confirm(deadline.remainingMs);
+      checkKeepsLifetimes(routes.map);
     }
     const run: TransactionRun = {
       call,
@@ -147,7 +149,7 @@ export class TransactionRunner {
 
   private async homeOf({ call, execution, bucketNames, identity }: TransactionRun): Promise<HomeKey | undefined> {
     const firstKey = firstKeyOf(call.request, call.bucket);
-    if (firstKey === undefined || identity === undefined || !this.supports('requestAnchors')) return firstKey;
+    if (firstKey === undefined || identity === undefined) return firstKey;
     const { coordinator } = this.deps.components();
     try {
       const request = { identity, firstKey, bucketNames, subjectPrefixes: call.subjectPrefixes };
@@ -176,11 +178,7 @@ export class TransactionRunner {
     const resolveBucket: BucketResolver = (name = bucket) => bucketsByName.get(name) as MapBucket;
     const deps = this.deps.components();
     const conditions = conditionsOf(request, resolveBucket);
-    // Required comparisons have the same feature level as unique indexes.
-    if ((conditions.length > 0 || request.receipt !== undefined) && !this.supports('uniqueIndexes')) {
-      await this.requireFeature('for conditions and receipts in transactions', 'uniqueIndexes', deadline.remainingMs());
-    }
-    const hasScope = bucketsByName.size > 1 && identity !== undefined && this.supports('scopedTransactions');
+    const hasScope = bucketsByName.size > 1 && identity !== undefined;
     const { comparisons, thenDo, elseDo, primaryKey, receipt } = resolveTransaction(request, resolveBucket, home);
     // Hot path: spreads are measurably slower here.
     const transaction = {
@@ -189,10 +187,13 @@ export class TransactionRunner {
       elseDo,
       primaryKey,
       receipt,
-      maxJsonBytes: this.supports('jsonLimits') ? call.maxJsonBytes : 0,
-      digests: this.supports('branchDigests') ? run.digests : undefined,
+      maxJsonBytes: call.maxJsonBytes,
+      digests: run.digests,
       scope: hasScope ? formatScope(scopeOfKeys(referencedKeys(request, bucket))) : undefined,
-      keyScope: home && this.supports('outcomeOwners') ? keyScopeOf(call, home.bucket) : undefined,
+      keyScope:
+        home && supports(featureLevelOf(this.deps.routes.map), 'outcomeOwners')
+          ? keyScopeOf(call, home.bucket)
+          : undefined,
       execution,
       batchMember,
     };
@@ -230,7 +231,7 @@ export class TransactionRunner {
   ): RequestAnchor | undefined {
     const { request } = call;
     const hasReceipt = request.receipt !== undefined;
-    if ((bucketNames.length === 1 && !hasReceipt) || !this.supports('requestAnchors')) return undefined;
+    if (bucketNames.length === 1 && !hasReceipt) return undefined;
     const { bucket, key } = home ?? (firstKeyOf(request, call.bucket) as HomeKey);
     const writes = concatLists(request.do ?? [], request.else ?? []).filter(({ op }) => op !== 'get');
     if (writes.some((write) => (write.bucket ?? call.bucket) !== bucket)) {
@@ -255,16 +256,6 @@ export class TransactionRunner {
 
   private newIdentity(): RequestIdentity {
     return { clientId: Buffer.from(newClientId(this.deps.random), 'latin1'), sequence: 1 };
-  }
-
-  private supports(feature: Feature): boolean {
-    return supports(featureLevelOf(this.deps.routes.map), feature);
-  }
-
-  /** Waits briefly for the feature, and throws CONFIG if the cluster still does not support it. */
-  private async requireFeature(purpose: string, feature: Feature, timeoutMs: number): Promise<void> {
-    await this.deps.featureLevelWait.until(feature, timeoutMs);
-    if (!this.supports(feature)) throw featureLevelError(purpose, feature, featureLevelOf(this.deps.routes.map));
   }
 
   /** A call with little time still waits for one fresh map, so that it learns whether a bucket exists. */

@@ -8,15 +8,8 @@
  * 1. A turn is a prepared attempt of its own that is never decided, so it stores nothing and delays no reader.
  * 2. Correctness never depends on a turn. The shard releases an old one like any abandoned lock.
  */
-import { isRingraftError, type ShardId, supports } from '../../../base/index.js';
-import {
-  Branch,
-  featureLevelOf,
-  gatesBucketId,
-  type KeyName,
-  StepKind,
-  TransactionStatus,
-} from '../../../protocol/wire/index.js';
+import { isRingraftError, type ShardId } from '../../../base/index.js';
+import { Branch, gatesBucketId, type KeyName, StepKind, TransactionStatus } from '../../../protocol/wire/index.js';
 import type { CallScope } from '../call-scope.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import {
@@ -58,8 +51,7 @@ export class TransactionTurns {
   }
 
   get isNeeded(): boolean {
-    if (this.lostConflictCount < lossesBeforeTurns || this.contendedShard === undefined) return false;
-    return this.isSupported && supports(featureLevelOf(this.deps.routes.map), 'uniqueIndexes');
+    return this.isSupported && this.lostConflictCount >= lossesBeforeTurns && this.contendedShard !== undefined;
   }
 
   /** Returns false if another transaction has the turn. `release` must follow, also after an error. */

@@ -6,25 +6,10 @@
  * 1. A value is looked up only after the read of its gate has returned, and both begin after the call.
  * 2. An index has at most one batch in flight, unless that batch is overdue.
  */
-import {
-  asBuffer,
-  bytesToMapKey,
-  type Clock,
-  emptyBytes,
-  RingraftError,
-  supports,
-  type Timer,
-} from '../../../base/index.js';
+import { asBuffer, bytesToMapKey, type Clock, emptyBytes, RingraftError, type Timer } from '../../../base/index.js';
 import { rangeOfEntry, userKeyOfIndexKey } from '../../../protocol/indexes/index.js';
-import {
-  type BucketIndex,
-  featureLevelOf,
-  gatesBucketId,
-  type MapBucket,
-  uniqueGateKeyOf,
-} from '../../../protocol/wire/index.js';
+import { type BucketIndex, gatesBucketId, type MapBucket, uniqueGateKeyOf } from '../../../protocol/wire/index.js';
 import { readOperation } from '../../core/index.js';
-import type { RoutingTable } from '../cluster-map/routing-table.js';
 import type { BucketScans } from '../scans/bucket-scans.js';
 import type { SubmitOperation } from '../transactions/steps.js';
 
@@ -52,7 +37,6 @@ export type ValueHolders = {
 
 export type ValueLookupsDeps = {
   readonly clock: Clock;
-  readonly routes: RoutingTable;
   readonly scans: Pick<BucketScans, 'read'>;
   readonly submit: SubmitOperation;
 };
@@ -182,19 +166,17 @@ export class ValueLookups {
     chunk: readonly PendingValue[],
     remainingMs: () => number,
   ): Promise<void> {
-    if (supports(featureLevelOf(this.deps.routes.map), 'entryQueries')) {
-      // A value has at most one holder, except in an index that has duplicates or is still being checked for them.
-      const positions = await this.scanPositions(query, chunk, chunk.length + 1, remainingMs());
-      if (positions.length <= chunk.length) {
-        const byEntry = new Map(chunk.map((pendingValue) => [bytesToMapKey(pendingValue.entry), pendingValue]));
-        for (const position of positions) {
-          const key = userKeyOfIndexKey(position);
-          (byEntry.get(bytesToMapKey(position.subarray(0, position.length - key.length))) as PendingValue).holders.push(
-            key,
-          );
-        }
-        return;
+    // A value has at most one holder, except in an index that has duplicates or is still being checked for them.
+    const positions = await this.scanPositions(query, chunk, chunk.length + 1, remainingMs());
+    if (positions.length <= chunk.length) {
+      const byEntry = new Map(chunk.map((pendingValue) => [bytesToMapKey(pendingValue.entry), pendingValue]));
+      for (const position of positions) {
+        const key = userKeyOfIndexKey(position);
+        (byEntry.get(bytesToMapKey(position.subarray(0, position.length - key.length))) as PendingValue).holders.push(
+          key,
+        );
       }
+      return;
     }
     const findSingly = async (pendingValue: PendingValue): Promise<void> => {
       pendingValue.holders = (await this.scanPositions(query, [pendingValue], query.maxHolders, remainingMs())).map(
@@ -204,10 +186,7 @@ export class ValueLookups {
     await Promise.all(chunk.map(findSingly));
   }
 
-  /**
-   * Returns the index positions of the keys that hold these values. An older node ignores `entries`, but still answers
-   * a query for a single value correctly, by its bounds.
-   */
+  /** Returns the index positions of the keys that hold these values. */
   private async scanPositions(
     { bucket, index }: ValueQuery,
     chunk: readonly PendingValue[],

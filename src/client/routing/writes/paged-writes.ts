@@ -1,16 +1,15 @@
 /**
  * Bulk writes as key pages (`key-pages.ts`), which spare client and nodes the bookkeeping for each key.
  *
- * Invariant: every record gets the outcome that a single write would have. Records that no page can carry, those of a
- * refused page, and all records in a cluster without the feature are written one by one.
+ * Invariant: every record gets the outcome that a single write would have. Records that no page can carry, and those of
+ * a refused page, are written one by one.
  */
-import { isRingraftError, RingraftError, supports } from '../../../base/index.js';
+import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import {
   acceptsKeyPages,
   encodeKeyPage,
-  featureLevelOf,
   KeyChange,
   type MapBucket,
   maxKeyPageBytes,
@@ -77,11 +76,7 @@ export class PagedWrites {
   /** Whether plain puts to the bucket travel in pages. False as long as the bucket is not known. */
   supportsPagedPuts(name: string): boolean {
     const bucket = this.deps.buckets.known(name);
-    return bucket !== undefined && this.supportsPages(bucket, false);
-  }
-
-  private supportsPages(bucket: MapBucket, isRestore: boolean): boolean {
-    return supports(featureLevelOf(this.deps.routes.map), 'keyPages') && acceptsKeyPages(bucket, isRestore);
+    return bucket !== undefined && acceptsKeyPages(bucket, false);
   }
 
   /** Resolves with the outcomes in the order of the records. */
@@ -89,7 +84,7 @@ export class PagedWrites {
     const { records, floor, options, writeSingly } = write;
     const bucket = await this.deps.buckets.find(name);
     const isRestore = floor !== undefined;
-    if (!this.supportsPages(bucket, isRestore)) return [...(await writeSingly([...records.keys()]))];
+    if (!acceptsKeyPages(bucket, isRestore)) return [...(await writeSingly([...records.keys()]))];
     const { pages, unpagedIndexes } = this.splitIntoPages(records, isRestore);
     const results = new Array<Settled<PutResult>>(records.length);
     const writeUnpaged = async (indexes: readonly number[], isUnknown = false): Promise<void> => {

@@ -46,8 +46,6 @@ export type DiscoveredNode = {
   readonly node: string;
   /** The first token of the public subjects. */
   readonly prefix: string;
-  /** Whether the node understands requests that name a cluster. Only the response to `clusterQueryOf` says so. */
-  readonly checksCluster: boolean;
   /** The cluster to which the node leaves the prefix. */
   readonly withheldFor?: string;
 };
@@ -55,14 +53,13 @@ export type DiscoveredNode = {
 type ServiceInfo = {
   readonly metadata?: { readonly cluster?: unknown; readonly clusterId?: unknown; readonly node?: unknown };
   readonly endpoints?: readonly { readonly name?: unknown; readonly subject?: unknown }[];
-  readonly checksCluster?: unknown;
   readonly withheldFor?: unknown;
 };
 
 /** Returns undefined for anything but a node's response on `discoverySubject`. */
 export function parseDiscoveredNode(text: string): DiscoveredNode | undefined {
   try {
-    const { metadata, endpoints = [], checksCluster, withheldFor } = JSON.parse(text) as ServiceInfo;
+    const { metadata, endpoints = [], withheldFor } = JSON.parse(text) as ServiceInfo;
     const cluster = metadata?.cluster;
     const getSubject = endpoints.find(({ name }) => name === 'get')?.subject;
     if (typeof cluster !== 'string' || typeof getSubject !== 'string') return undefined;
@@ -71,7 +68,6 @@ export function parseDiscoveredNode(text: string): DiscoveredNode | undefined {
       ...(typeof metadata?.clusterId === 'string' && { clusterId: metadata.clusterId }),
       node: String(metadata?.node),
       prefix: getSubject.slice(0, getSubject.indexOf('.')),
-      checksCluster: checksCluster === true,
       ...(typeof withheldFor === 'string' && { withheldFor }),
     };
   } catch {

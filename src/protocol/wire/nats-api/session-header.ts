@@ -1,6 +1,5 @@
 /** How a request of the NATS API names its client's session (docs/client-authors.md, "Sessions"). */
 import { RingraftError } from '../../../base/index.js';
-import { saysSessionIsUnknown } from '../../legacy/wire/refusal-texts.js';
 
 /** In the response to `exists`: the bucket supports sessions. */
 export const sessionsHeader = 'Ringraft-Sessions';
@@ -51,5 +50,5 @@ export const leaderlessSessionError = (bucket: string): RingraftError =>
   );
 
 /** Whether a node has refused a request only for its session. */
-export const isSessionRefusal = ({ code, message, fields }: RingraftError): boolean =>
-  (code === 'BAD_REQUEST' || code === 'CONFIG') && (fields.option === 'session' || saysSessionIsUnknown(message));
+export const isSessionRefusal = ({ code, fields }: RingraftError): boolean =>
+  code === 'BAD_REQUEST' && fields.option === 'session';

@@ -9,7 +9,7 @@
  * 4. A key that equals the backup is not written, so a restore that was interrupted can be repeated.
  */
 import { bytesToMapKey, isRingraftError, RingraftError } from '../../../base/index.js';
-import { type GetResult, inBulk, type Settled, withLifetimes } from '../../../client/core/index.js';
+import { type GetResult, inBulk, type Settled } from '../../../client/core/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import { DryRunClient, type DryRunTarget, type ImportedRecord, storeOptionsFor } from '../../import-export/index.js';
 import { KeySet } from '../data-files/key-set.js';
@@ -182,7 +182,7 @@ export class PrefixRestore {
     const { neededValues } = this;
     if (neededValues.isEmpty && !shouldReplace) return;
     const range = neededValues.isEmpty ? { prefix, keysOnly: true } : {};
-    const options = { ...this.readOptions, ...range, withExpiry: true, [withLifetimes]: true, [inBulk]: true };
+    const options = { ...this.readOptions, ...range, withExpiry: true, [inBulk]: true };
     for await (const item of this.deps.client.scan(bucket.name, options)) {
       this.throwIfInterrupted();
       const { key, lease } = item;

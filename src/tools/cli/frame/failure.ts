@@ -1,7 +1,7 @@
 /** Turns the failure of a command into an error message and an exit code. */
 import { isDiskFullError, isRingraftError, messageOf, type RingraftError } from '../../../base/index.js';
 import { requestOptions } from '../../../protocol/operations/index.js';
-import { discoverySubject, parseMissingClusterPart } from '../../../protocol/wire/index.js';
+import { discoverySubject } from '../../../protocol/wire/index.js';
 import { bucketOperations } from '../../security/index.js';
 import { escapeKeepingLines, exitCodeOf, exitCodes, type Io, json } from '../../terminal/index.js';
 
@@ -38,7 +38,7 @@ function adviceFor(error: RingraftError): string {
   if (error.code === 'UNREACHABLE' && error.fields.subject === discoverySubject) return `. ${foundingNote}`;
   if (isClusterSilent(error))
     return `. Check that kvd is running and uses this NATS server and account. ${foundingNote}`;
-  const missingKind = error.fields.missing ?? parseMissingClusterPart(error.message);
+  const missingKind = error.fields.missing;
   return missingKind === 'bucket' || missingKind === 'node' || missingKind === 'shard'
     ? `; \`kvctl ${missingKind} ls\` lists the ${missingKind}s`
     : '';

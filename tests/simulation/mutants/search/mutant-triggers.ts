@@ -225,7 +225,6 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'unseen-snapshot-kept': callsTrigger('application', 'episodes', ['leftover']),
   'aborted-scan-awaits-page': callsTrigger('direct', 'episodes', ['leftover']),
   'strict-removal-overtaken': callsTrigger('direct', 'healthy', ['order']),
-  'lost-kv-write-blocks-key': callsTrigger('kv', 'episodes', ['starvation']),
   'lost-write-blocks-key': callsTrigger('application', 'episodes', ['starvation']),
   'batch-shares-timeout': callsTrigger('kv', 'episodes', ['result']),
   'renewals-not-urgent': callsTrigger('application', 'episodes', ['starvation']),

@@ -43,10 +43,11 @@ async function* groupOf(records: readonly ImportedRecord[]): AsyncGenerator<read
 
 async function withoutPages<T>({ client }: ClusterScenario, work: () => Promise<T>): Promise<T> {
   const paged = pagedWritesOf(client.raw) as PagedWrites;
-  const supportsPages = paged['supportsPages'];
-  paged['supportsPages'] = () => false;
+  const { supportsPagedPuts, write } = paged;
+  paged.supportsPagedPuts = () => false;
+  paged.write = async (_, { records, writeSingly }) => [...(await writeSingly([...records.keys()]))];
   return work().finally(() => {
-    paged['supportsPages'] = supportsPages;
+    Object.assign(paged, { supportsPagedPuts, write });
   });
 }
 

@@ -4,7 +4,7 @@
  * permissions, on a cluster of fake nodes with a real service.
  */
 import test from '#ava';
-import { type Clock, levelFor, seededRandom } from '../../../../src/base/index.js';
+import { type Clock, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
 import { anyBucketChecks, anyKeyChecks, keyClientChecks } from '../../../support/checks/key-client-checks.js';
@@ -28,8 +28,7 @@ function holdToKeys(bus: LocalBus, clock: Clock, root: string): void {
 
 async function start(isHeldToKeys: boolean, isDirect: boolean) {
   const fixture = await startServiceFixture();
-  const { bus, clock, cluster } = fixture;
-  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: levelFor('oldValues') };
+  const { bus, clock } = fixture;
   const client: KeyClient = isDirect
     ? fixture.client
     : connectRequests(bus, { prefix: 'kv', clock, random: seededRandom(7) });

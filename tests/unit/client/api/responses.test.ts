@@ -3,7 +3,7 @@
  * arrive in several.
  */
 import test from '#ava';
-import { isRingraftError, levelFor, seededRandom } from '../../../../src/base/index.js';
+import { isRingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import type { BusHeaders } from '../../../../src/protocol/transport/index.js';
 import { encodePublicResponse, errorHeaders, responseHeaders } from '../../../../src/protocol/wire/index.js';
@@ -69,8 +69,7 @@ test('any response ends a call with a result or a RingraftError', async (t) => {
 
 test('values that do not fit one response arrive in several, large ones alone', async (t) => {
   const maxPayloadBytes = 20_000;
-  const { bus, clock, cluster, client: direct } = await startServiceFixture({ maxPayloadBytes });
-  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: levelFor('oldValues') };
+  const { bus, clock, client: direct } = await startServiceFixture({ maxPayloadBytes });
   const client = connectRequests(bus, { prefix: 'kv', clock });
   const sizes = Array.from({ length: 60 }, (_, at) => (at % 20 === 7 ? 19_500 : 1500));
   const pairs = sizes.map((size, at) => [`k${String(at).padStart(2, '0')}`, 'x'.repeat(size)] as const);

@@ -237,28 +237,6 @@ test('a waiter does not overtake a client whose index entry moves during the sca
   t.deepEqual(holders, ['moving']);
 });
 
-test('queue entries of release 0.2 keep their turn', async (t) => {
-  const store = new LockStore();
-  const order: string[] = [];
-  const take = (name: string): Promise<Held> => lock(store.client(), 'job', { ttlMs }).finally(() => order.push(name));
-  store.write('{job}/lock/ffffffffffffffff', '{}');
-  const second = take('second');
-  await store.clock.advance(100);
-  store.write('{job}/lock/0000000000000000', '{}');
-  void take('fourth');
-  for (const [name, release] of [
-    ['first', () => store.write('{job}/lock/ffffffffffffffff')],
-    ['second', async () => (await second).release()],
-    ['third', () => store.write('{job}/lock/0000000000000000')],
-  ] as const) {
-    await store.clock.advance(100);
-    order.push(`${name} releases`);
-    await release();
-  }
-  await store.clock.advance(100);
-  t.deepEqual(order, ['first releases', 'second', 'second releases', 'third releases', 'fourth']);
-});
-
 for (const limit of [1, 3]) {
   test(`clients that overtake one another fill ${limit} permits and no more`, async (t) => {
     const store = new LockStore();
@@ -358,7 +336,7 @@ test('a waiter does not take the lock through a restored copy of its queue entry
 const namesInQueue = async (store: LockStore, kind: 'lock' | 'semaphore') =>
   (await readQueue(store.client(), { name: '{job}', kind }, 1000)).map(({ holder, isHolder }) => [holder, isHolder]);
 
-test('holders and waiters have names, and the values that released clients parse are unchanged', async (t) => {
+test('holders and waiters have names, and the values that other clients parse are unchanged', async (t) => {
   const store = new LockStore();
   const client = { ...store.client(), defaultHolder: 'host (pid 7)' };
   const held = await semaphore(client, 'job', 2, { ttlMs, holder: 'Zoë "1"' });
@@ -386,7 +364,7 @@ test('holders and waiters have names, and the values that released clients parse
   ]);
 });
 
-test('a client of an older release, or a value that is no name, is anonymous', async (t) => {
+test('a client whose value has no valid name is anonymous', async (t) => {
   const store = new LockStore();
   const values = ['{}', 'null', 'text', '{"lockHolder":7}', `{"lockHolder":"${'x'.repeat(201)}"}`];
   for (const [index, value] of values.entries()) {

@@ -1,12 +1,11 @@
 /**
  * Goal: a follower keeps the mirror's data when the source diverges, also during a copy, and removes leased keys that
- * release 0.2 left.
+ * an earlier copy left.
  * Method: a source of one page whose tokens name its history, and a target in memory. Each follower runs until it has
  * caught up or stops.
  */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
-import { findLockKeys } from '../../../../src/client/legacy/mirror/lock-keys.js';
 import {
   MirrorDivergedError,
   type MirroredChange,
@@ -20,7 +19,7 @@ import {
   noProgress,
 } from '../../../../src/client/mirror/progress.js';
 import { requestResync } from '../../../../src/client/mirror/resync.js';
-import { withoutLineage } from '../../../../src/node/legacy/watch/tokens-without-lineage.js';
+import { findLockKeys } from '../../../../src/client/mirror/unflagged-lock-keys.js';
 import { encodeToken, highestTokenRevision } from '../../../../src/node/watch/resume-token.js';
 
 class Target {
@@ -72,7 +71,6 @@ function pageOf(history: string, keys: readonly string[], since: string | undefi
     isCaughtUp: true,
     isReset,
     ...(isReset && { resetReason }),
-    reportsLeases: true,
     asOfMs: 1,
   };
 }
@@ -107,7 +105,6 @@ async function follow(
       return { next, close() {} };
     },
     combineTokens: (since) => since,
-    toCompatibleToken: (token) => `old form of ${token}`,
     backOff: async () => {},
     onPage: () => void (++pages === 3 && control.abort()),
   });
@@ -154,7 +151,7 @@ test('a copy does not restart before the source has validated the token of the e
   t.deepEqual([await follow(target, 'second', ['new'], 2), target.listed], ['diverged', 'old']);
 });
 
-test('a mirror that release 0.2 filled is copied once more, without its leased keys', async (t) => {
+test('a mirror whose progress lacks omitsLeased is copied once more, without its leased keys', async (t) => {
   const keys = ['plain', '{job}/address'];
   const target = new Target(keys, { since: 'first' });
   t.deepEqual([await follow(target, 'first', keys), target.listed], ['follows', 'plain']);
@@ -163,19 +160,14 @@ test('a mirror that release 0.2 filled is copied once more, without its leased k
   t.is(target.data.get('plain'), revision);
 });
 
-test('a node of release 0.2 finds tokens of its own form, leaves a diverged mirror alone, and copies after a resync', async (t) => {
-  const target = new Target([]);
-  const stored = async () => JSON.parse(encodeProgress((await target.progressOf()).progress ?? noProgress).toString());
-  await follow(target, 'first', ['old']);
-  t.like(await stored(), { since: 'old form of first', isEnded: undefined });
-  t.is(await follow(target, 'first', ['old']), 'follows');
-  t.is(await follow(target, 'second', []), 'diverged');
-  t.like(await stored(), { isEnded: true });
-  await requestResync(target);
-  t.like(await stored(), { since: undefined, isEnded: undefined });
+test('a stored record with whole tokens apart, or with a divergence marked as an end, is read', (t) => {
+  const decode = (fields: object) => decodeProgress(Buffer.from(JSON.stringify({ ...noProgress, ...fields })));
+  t.like(decode({ since: 'a', told: 'b', withLineage: { since: 'A', told: 'B' } }), { since: 'A', told: 'B' });
+  t.like(decode({ isDiverged: true, isEnded: true, isResumable: true }), { isDiverged: true, isEnded: undefined });
+  t.like(decode({ isDiverged: true, isEnded: true }), { isEnded: true });
 });
 
-test('a token without its lineage is the token of release 0.2', (t) => {
+test('a token shows the highest revision of its source', (t) => {
   const place = {
     bucketId: 3,
     selection: 7,
@@ -186,7 +178,7 @@ test('a token without its lineage is the token of release 0.2', (t) => {
   };
   const identity = { cluster: '1'.repeat(16), bucket: '2'.repeat(16) };
   const token = encodeToken({ ...place, identity, failoverNumbers: [8, 9] });
-  t.deepEqual([withoutLineage(token), highestTokenRevision(token)], [encodeToken(place), 2 ** 33]);
+  t.is(highestTokenRevision(token), 2 ** 33);
 });
 
 test('the keys of locks are found by their names, and no others', async (t) => {

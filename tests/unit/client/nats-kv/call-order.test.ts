@@ -12,9 +12,9 @@ import {
   callOrderHeader,
   decodeRawBatch,
   errorHeaders,
-  keepsOrderHeader,
   type RawWrite,
   rawBatchHeader,
+  requestHeaders,
 } from '../../../../src/protocol/wire/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -40,7 +40,6 @@ class Connection implements NatsConnection {
   /** The writes that were sent, and the values that were applied. */
   readonly writes: RawWrite[] = [];
   readonly applied: string[] = [];
-  keepsOrder = true;
   info = { max_payload: 1024 * 1024 };
   /** The delay of a request, or its error. By default a request overtakes the one before it. */
   fate: (subject: string) => number | Error = () => 5 - 2 * (this.subjects.length % 3);
@@ -94,7 +93,6 @@ class Connection implements NatsConnection {
       data: Buffer.from(isBatch ? JSON.stringify(results) : (this.applied.at(-1) ?? '')),
       headers: new Headers({
         'Kv-Revision': `${this.applied.length}`,
-        ...(this.keepsOrder && { [keepsOrderHeader]: 'true' }),
       }),
     };
   }
@@ -145,32 +143,25 @@ test('after a write was given up, writes ask for a fence until one succeeds', as
   t.deepEqual(nats.fences, [false, true, false, false, true]);
 });
 
-test('a lost write ends early if later calls wait for it, and its key accepts writes', async (t) => {
+test('a lost write is resent in its session, and the calls behind it wait', async (t) => {
   const nats = new Connection();
   const kv = nats.bucket();
   await nats.outcomes([kv.get('k')]);
   nats.fate = (subject) => (subject.includes('.put.') && nats.writes.length === 0 ? lost : 1);
-  t.deepEqual(await nats.outcomes([kv.put('k', '0'), kv.put('k', '1'), kv.get('k')]), ['TIMEOUT unknown', 'ok', 'ok']);
-  t.deepEqual(nats.fences, [false, true]);
-  t.true(nats.clock.nowMs() < 3000);
-  await nats.clock.advance(100);
-  t.is(nats.clock.pendingTimers, 1, 'only the lost request still waits');
+  t.deepEqual(await nats.outcomes([kv.put('k', '0'), kv.put('k', '1'), kv.get('k')]), ['ok', 'ok', 'ok']);
+  const [first, copy, next] = nats.writes.map(({ headers }) => headers[requestHeaders.session]);
+  t.true(first !== undefined && first === copy && first !== next);
+  t.deepEqual(nats.applied, ['0', '1']);
 });
 
-test('a slow write keeps its time if no call waits for it, if all writes are slow, or without fences', async (t) => {
-  for (const reason of ['alone', 'all slow', 'no fences']) {
-    const nats = new Connection();
-    const kv = nats.bucket();
-    nats.keepsOrder = reason !== 'no fences';
-    await nats.outcomes([kv.get('k')]);
-    const endMs = nats.clock.nowMs() + 4000;
-    const isSlow = (subject: string) =>
-      subject.includes('.put.') && (reason === 'all slow' || nats.writes.length === 0);
-    nats.fate = (subject) => (isSlow(subject) ? Math.max(1, endMs - nats.clock.nowMs()) : 1);
-    const calls = (reason === 'alone' ? ['0'] : ['0', '1']).map((value) => kv.put('k', value));
-    t.deepEqual(new Set(await nats.outcomes(calls)), new Set(['ok']), reason);
-    t.deepEqual(nats.applied, numbers(calls.length));
-  }
+test('a slow write keeps its time, although later calls wait for it', async (t) => {
+  const nats = new Connection();
+  const kv = nats.bucket();
+  await nats.outcomes([kv.get('k')]);
+  const endMs = nats.clock.nowMs() + 4000;
+  nats.fate = () => Math.max(1, endMs - nats.clock.nowMs());
+  t.deepEqual(await nats.outcomes([kv.put('k', '0'), kv.put('k', '1')]), ['ok', 'ok']);
+  t.false(nats.fences.includes(true));
 });
 
 test('a call ends at its own timeout, and is not sent afterwards', async (t) => {
@@ -241,23 +232,6 @@ test('a closed connection ends every call and timer', async (t) => {
   Connection.prototype.close.call(nats);
   t.deepEqual(await nats.outcomes([...calls, kv.get('k')]), ['closed', 'CLOSED no', 'refused by the NATS client']);
   t.is(nats.clock.pendingTimers, 0);
-});
-
-test('below level 16 a few calls keep their order, and the last put of a burst prevails', async (t) => {
-  const nats = new Connection();
-  const kv = nats.bucket();
-  const putAll = (count: number) => nats.outcomes(numbers(count).map((value) => kv.put('k', value)));
-  nats.keepsOrder = false;
-  await putAll(6);
-  t.deepEqual(nats.applied, numbers(6));
-  t.deepEqual(new Set(await putAll(300)), new Set(['ok']));
-  t.is(nats.applied.at(-1), '299');
-  t.true(nats.clock.nowMs() < 100);
-  t.true(nats.writes.every(({ headers }) => headers[callOrderHeader] === undefined));
-  nats.keepsOrder = true;
-  await nats.clock.advance(10_000);
-  await putAll(1);
-  t.truthy(nats.writes.at(-1)?.headers[callOrderHeader], 'an upgrade is noticed');
 });
 
 test('drain and close let the writes that wait for their key go first, but not for ever', async (t) => {

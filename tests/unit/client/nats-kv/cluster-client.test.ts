@@ -2,7 +2,7 @@
 import test from '#ava';
 import { isStoreError } from '../../../../src/client/nats-kv/errors.js';
 import { Kvm, type NatsConnection } from '../../../../src/client/nats-kv/index.js';
-import { managerSubject, mapSubject } from '../../../../src/protocol/wire/index.js';
+import { errorHeaders, leaderlessHeaders, managerSubject, mapSubject } from '../../../../src/protocol/wire/index.js';
 
 /** `responses` has the body for each subject, or the error of the request. Other subjects get an empty object. */
 function scripted(responses: Readonly<Record<string, object>>) {
@@ -29,7 +29,11 @@ test("a bucket that only a node's copy of the map lacks is not reported as missi
     [denial, 'NOT_FOUND'],
   ] as const;
   for (const [managerResponse, code] of rows) {
-    const { kvm } = scripted({ [managerSubject('c')]: managerResponse, [mapSubject('c')]: map });
+    const { kvm } = scripted({
+      'kv.watch.b.>': denial,
+      [managerSubject('c')]: managerResponse,
+      [mapSubject('c')]: map,
+    });
     const error = await (await kvm.open('b')).status().catch((thrown: unknown) => thrown);
     t.true(isStoreError(error, code), String(error));
   }
@@ -45,4 +49,28 @@ test('a bucket whose key was just read is created only if the manager has confir
     await kvm.create('b');
     t.is(subjects.includes(managerSubject('c')), isCreated);
   }
+});
+
+test('a write to a bucket that a leaderless one has replaced is refused, and not sent without its session', async (t) => {
+  const subjects: string[] = [];
+  const refusal = { error: { code: 'BAD_REQUEST', option: 'session', happened: 'no' } };
+  const connection: NatsConnection = {
+    async request(subject) {
+      const isReplaced = subjects.push(subject) > 1;
+      const isPut = subject.startsWith('kv.put.');
+      const values = new Map<string, string>(
+        isReplaced ? [[isPut ? errorHeaders.errorCode : leaderlessHeaders.context, '400']] : [],
+      );
+      const headers = {
+        get: (name: string) => values.get(name) ?? '',
+        set: () => {},
+        delete: () => {},
+        keys: () => [...values.keys()],
+      };
+      return { data: Buffer.from(JSON.stringify(isPut ? refusal : {})), headers };
+    },
+  };
+  const kv = await new Kvm(connection, { cluster: 'c' }).open('b');
+  await t.throwsAsync(kv.put('k', 'v'), { message: /bucket b, which is leaderless/ });
+  t.deepEqual(subjects, ['kv.exists.b.k', 'kv.put.b.k', 'kv.exists.b.k']);
 });

@@ -35,15 +35,18 @@ void isComplete;
 
 type Sent = { readonly subject: string; readonly headers: Record<string, string>; readonly timeout: unknown };
 
+const headersOfEveryWrite = ['Kv-Session', 'Ringraft-Order'];
+
 /** `bodies` holds the response to each operation, keyed by the second token of its subject. */
 function scripted(bodies: Readonly<Record<string, object>> = {}) {
   const sent: Sent[] = [];
   const connection: NatsConnection = {
     async request(subject, _payload, options) {
       const given = options?.headers;
-      const headers = Object.fromEntries(given?.keys().map((name) => [name, given.get(name)]) ?? []);
+      const names = given?.keys().filter((name) => !headersOfEveryWrite.includes(name)) ?? [];
+      const headers = Object.fromEntries(names.map((name) => [name, given?.get(name) ?? '']));
       sent.push({ subject, headers, timeout: options?.timeout });
-      const body = bodies[subject.split('.')[1] ?? ''] ?? {};
+      const body = bodies[subject.split('.')[1] ?? ''] ?? { description: {} };
       const map = new Map('error' in body ? [['Nats-Service-Error-Code', '404']] : []);
       return {
         data: Buffer.from(JSON.stringify(body)),

@@ -1,4 +1,4 @@
-/** Goal: `ringraft/kv` repeats lost reads, and repeats a write only under one request id. Method: a connection that loses requests. */
+/** Goal: `ringraft/kv` repeats lost reads, and repeats a write only with a session. Method: a connection that loses requests. */
 import test from '#ava';
 import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { RequestCarrier } from '../../../../src/client/nats-kv/request-carrier.js';
@@ -23,7 +23,7 @@ function lossy() {
   const connection: NatsConnection = {
     request: (subject, _payload, options) =>
       new Promise((resolve, reject) => {
-        if (ids.push(options?.headers?.get(requestHeaders.requestId)) % 3 !== 0) {
+        if (ids.push(options?.headers?.get(requestHeaders.session)) % 3 !== 0) {
           clock.after(options?.timeout ?? 0, () => reject(new Error('timeout')));
           return;
         }
@@ -34,23 +34,25 @@ function lossy() {
   const requester = new Requester(connection, 'kv', clock, seededRandom(1));
   return {
     ids,
-    sendRequest: (operation: string, key = 'k') => clock.until(requester.request({ operation, bucket: 'b', key })),
+    sendRequest: (operation: string, key = 'k', session?: string) => {
+      const inSession = session !== undefined && { hasSession: true, options: { [requestHeaders.session]: session } };
+      return clock.until(requester.request({ operation, bucket: 'b', key, ...inSession }));
+    },
   };
 }
 
-test('a write without a request id is sent once', async (t) => {
+test('a write without a session is sent once', async (t) => {
   const { ids, sendRequest } = lossy();
   await t.throwsAsync(sendRequest('put'), { message: 'timeout' });
   t.deepEqual(ids, [undefined]);
 });
 
-test('a lost read is repeated, and later writes are repeated under one request id each', async (t) => {
+test('a lost read is repeated, and so is a write with a session', async (t) => {
   const { ids, sendRequest } = lossy();
-  for (const operation of ['get', 'put', 'del']) await sendRequest(operation);
-  const [put, del] = [ids[3], ids[6]];
-  t.deepEqual(ids, [undefined, undefined, undefined, put, put, put, del, del, del]);
-  t.true(Boolean(put) && put !== del);
-  const error = await t.throwsAsync(sendRequest('put', 'busy'));
+  await sendRequest('get');
+  await sendRequest('put', 'k', 'a');
+  t.deepEqual(ids, [undefined, undefined, undefined, 'a', 'a', 'a']);
+  const error = await t.throwsAsync(sendRequest('put', 'busy', 'b'));
   t.is((error.cause as RingraftError).happened, 'unknown');
 });
 
@@ -91,7 +93,7 @@ test('a request is not repeated while it or its response is crossing a slow link
   const carrier = new RequestCarrier(clock, seededRandom(1), () => at(4000));
   let sent = 0;
   await clock.until(carrier.send(() => at(4020 * ++sent), 5000, true));
-  t.deepEqual([sent, carrier.expectsLoss, clock.pendingTimers], [1, false, 0]);
+  t.deepEqual([sent, clock.pendingTimers], [1, 0]);
   await clock.until(carrier.send(() => at(++sent === 2 ? 50_000 : 0), 5000, true));
   t.is(sent, 3, 'a lost one is repeated once the link is idle');
 });
@@ -123,7 +125,7 @@ async function resentWrite(firstBody: object, laterBody: object | undefined) {
 }
 
 test('a transient refusal of one copy does not end a write that another copy can complete', async (t) => {
-  const noSession = { error: { code: 'CONFIG', happened: 'no', option: 'session' } };
+  const noSession = { error: { code: 'BAD_REQUEST', happened: 'no', option: 'session' } };
   for (const refusal of [busy, noSession])
     t.deepEqual(await resentWrite(refusal, stored), { outcome: stored, copies: 2 });
   t.deepEqual(await resentWrite([busy], [stored]), { outcome: [stored], copies: 2 });

@@ -14,10 +14,10 @@ const present: SourceDescription = { nowMs: 0, bucket: normalizeBucket({ id: buc
 /** The last response repeats. */
 function partsWith(...responses: readonly (SourceDescription | RingraftError)[]): EnsureDeps {
   let calls = 0;
-  const describe = async (): Promise<SourceDescription | undefined> => {
+  const describe = async (): Promise<SourceDescription> => {
     const response = responses[Math.min(calls++, responses.length - 1)];
     if (response instanceof RingraftError) throw response;
-    return response;
+    return response as SourceDescription;
   };
   return { client: undefined, clock: systemClock, watcher: { describe }, timeoutMs: hangGuardMs };
 }

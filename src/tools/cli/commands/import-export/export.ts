@@ -1,13 +1,7 @@
 /** kvctl export: writes the keys of a bucket to a file that `kvctl import` can read. */
 import { hasCode, RingraftError } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
-import {
-  checkSnapshotLevel,
-  inBulk,
-  type ScanItem,
-  type ScanOptions,
-  withLifetimes,
-} from '../../../../client/core/index.js';
+import { checkSnapshotLevel, inBulk, type ScanItem, type ScanOptions } from '../../../../client/core/index.js';
 import {
   type ExportOptions,
   exportFormats,
@@ -106,7 +100,6 @@ async function openLiveSource(context: Context, rangeOptions: ScanOptions): Prom
     timeoutMs,
     stallTimeoutMs,
     withExpiry: true,
-    [withLifetimes]: true,
     [inBulk]: true,
     ...rangeOptions,
   };

@@ -2,7 +2,7 @@
 
 import { isRingraftError } from '../../../../base/index.js';
 import { formatAge } from '../../../../base/text/index.js';
-import { type KeyClient, withLifetimes } from '../../../../client/core/index.js';
+import type { KeyClient } from '../../../../client/core/index.js';
 import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
 import { withReadAdvice } from '../../connection/without-majority.js';
 import { operand } from '../../frame/arguments.js';
@@ -16,7 +16,7 @@ const maxLeaseSearchMs = 1000;
 /** Only a scan reports the lease of a key. It needs every shard, so its failure does not fail the command. */
 async function describeKeyWithoutTtl(context: Context, client: KeyClient, key: Buffer): Promise<string> {
   const timeoutMs = Math.min(context.timeoutMs, maxLeaseSearchMs);
-  const options = { prefix: key, limit: 1, keysOnly: true, withExpiry: true, [withLifetimes]: true, timeoutMs };
+  const options = { prefix: key, limit: 1, keysOnly: true, withExpiry: true, timeoutMs };
   try {
     for await (const { key: firstKey, lease } of client.scan(context.args.bucket, options)) {
       if (lease !== undefined && firstKey.equals(key))

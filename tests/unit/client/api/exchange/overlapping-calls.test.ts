@@ -10,6 +10,7 @@ import { parseError, toRingraftError } from '../../../../../src/client/api/respo
 import { abortSignal, type WriteOptions } from '../../../../../src/client/core/index.js';
 import { errorResponse } from '../../../../../src/node/api/responses/response.js';
 import type { Bus } from '../../../../../src/protocol/transport/index.js';
+import { FakeLeaderless } from '../../../../support/fakes/fake-leaderless.js';
 import { startServiceFixture } from '../../../../support/fakes/service-fixture.js';
 
 const outcomeOf = (call: Promise<unknown>): Promise<string> =>
@@ -107,17 +108,28 @@ test('close leaves no timer', async (t) => {
   t.deepEqual([await Promise.all(outcomes), clock.pendingTimers], [['CLOSED unknown', 'CLOSED no'], pendingTimers]);
 });
 
-test('a write that is lost with a node is given up early only if later calls wait for it', async (t) => {
+test('a lost write in a leaderless bucket keeps its time, and does not hold up later calls', async (t) => {
   // Only one of the map's three nodes responds to a roll call.
-  const { bus, clock, incr, all, sent } = await begin({ hasMap: true });
-  bus.filter = ({ subject }) => !subject.startsWith('kv.') || sent().length > 2;
-  let lonely = 'waits';
-  void incr('b').then((outcome) => {
-    lonely = outcome;
+  const { bus, clock, cluster, client, all, sent } = await begin({ hasMap: true });
+  new FakeLeaderless(cluster);
+  const incr = (key: string) => outcomeOf(client.incr('counter', key));
+  await all([incr('shows-the-kind')]);
+  bus.published.length = 0;
+  bus.filter = ({ subject }) => !subject.startsWith('kv.') || sent().length > 1;
+  let lostOutcome = 'waits';
+  void incr('a').then((outcome) => {
+    lostOutcome = outcome;
   });
-  t.deepEqual([await all([incr('a'), incr('a'), incr('a')]), lonely], [['TIMEOUT unknown', 'done', 'done'], 'waits']);
+  t.deepEqual([await all([incr('a'), incr('a')]), lostOutcome], [['done', 'done'], 'waits']);
   await clock.advance(5000);
-  t.is(lonely, 'TIMEOUT unknown');
+  t.is(lostOutcome, 'TIMEOUT unknown');
+});
+
+test('a write that is lost with a node is resent in its session, before the later calls on its key', async (t) => {
+  const { bus, cluster, incr, all, sent } = await begin({ hasMap: true });
+  bus.filter = ({ subject }) => !subject.startsWith('kv.') || sent().length > 1;
+  t.deepEqual(await all([incr('a'), incr('a'), incr('a')]), ['done', 'done', 'done']);
+  t.is(cluster.appliedWrites.length, 3);
 });
 
 test('requests for a shard that is down do not fill the node’s window', async (t) => {
@@ -209,7 +221,7 @@ test('writes that wait for a roll call are not taken for a sign of a fast link',
   t.true((await clock.until(outcomes)).every(({ ok }) => ok));
 });
 
-test('the reason for an error comes from its fields, and from its message only if it has none', (t) => {
+test('the reason for an error comes from its fields', (t) => {
   const reasons = [
     ['BAD_REQUEST', { option: 'strict' }],
     ['NOT_UNIQUE', { index: 'email' }],
@@ -224,15 +236,10 @@ test('the reason for an error comes from its fields, and from its message only i
       },
     );
   }
-  t.is(
-    toRingraftError({ code: 'NOT_UNIQUE', message: 'another key has the same email (a@b)' }, 'b').fields.index,
-    'email',
-  );
 });
 
-test('a lost read is sent again although a write without a request id follows it', async (t) => {
+test('a lost read is sent again although a write follows it', async (t) => {
   const { bus, client, incr, all } = await begin();
-  await all([incr('tries-a-session')]);
   let count = 0;
   bus.filter = ({ subject }) => !subject.startsWith('kv.') || ++count !== 2;
   t.deepEqual(await all([incr('a'), outcomeOf(client.get('default', 'a')), incr('a')]), ['done', 'done', 'done']);

@@ -4,11 +4,12 @@
  * Method: a real service or a stub responder runs on a bus that drops the messages which the test chooses.
  */
 import test from '#ava';
-import { emptyBytes, newestFeatureLevel, RingraftError, seededRandom } from '../../../../../src/base/index.js';
+import { emptyBytes, RingraftError, seededRandom } from '../../../../../src/base/index.js';
 import { connectRequests, type RequestsOptions } from '../../../../../src/client/api/index.js';
 import type { BusMessage } from '../../../../../src/protocol/transport/index.js';
 import { encodePublicResponse } from '../../../../../src/protocol/wire/index.js';
 import { rejectionOf } from '../../../../support/fakes/client-fixture.js';
+import { FakeLeaderless } from '../../../../support/fakes/fake-leaderless.js';
 import { LocalBus, type PublishedMessage } from '../../../../support/fakes/local-bus.js';
 import { startServiceFixture } from '../../../../support/fakes/service-fixture.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
@@ -21,6 +22,13 @@ async function withService(options: Options = {}, fixtureOptions: Parameters<typ
   const client = connectRequests(bus, { prefix: 'kv', clock, random: seededRandom(3), ...options });
   const asked = (): readonly PublishedMessage[] => bus.published.filter(({ subject }) => subject.startsWith('kv.'));
   return { ...fixture, client, asked };
+}
+
+/** With the leaderless buckets of `FakeLeaderless`, which have no sessions. */
+async function withLeaderless() {
+  const fixture = await withService();
+  new FakeLeaderless(fixture.cluster);
+  return fixture;
 }
 
 /** A client on a bus without a service. The test adds its own responders. */
@@ -62,22 +70,22 @@ test('an unanswered read is retried', async (t) => {
 });
 
 test('a write without a session or request id is sent once, and may have happened if no response comes', async (t) => {
-  const { client, clock, bus, asked } = await withService();
-  await clock.until(client.delete('default', 'tries-a-session'));
+  const { client, clock, bus, asked } = await withLeaderless();
+  await clock.until(client.delete('counter', 'tries-a-session'));
   bus.published.length = 0;
   loseFirst(bus, 1, isAnswer);
-  t.like(await rejectionOf(clock, client.incr('default', 'n', 1, { timeoutMs: 3000 })), {
+  t.like(await rejectionOf(clock, client.incr('counter', 'n', 1, { timeoutMs: 3000 })), {
     code: 'TIMEOUT',
     happened: 'unknown',
   });
   t.is(asked().length, 1);
-  t.is((await clock.until(client.get('default', 'n')))?.value.toString(), '1');
+  t.is((await clock.until(client.get('counter', 'n')))?.value.toString(), '1');
 });
 
 test('a write goes on without its session only when every attempt that had it is refused', async (t) => {
-  const { client, clock, bus, asked } = await withService();
+  const { client, clock, bus, asked } = await withLeaderless();
   bus.delayMs = (message) => (message === asked()[0] ? 2000 : 1);
-  const increment = client.incr('default', 'n');
+  const increment = client.incr('counter', 'n');
   await clock.advance(1900);
   t.is(asked().length, 2);
   t.is((await clock.until(increment)).value, 1);
@@ -113,16 +121,16 @@ test('without responders a request is retried until one appears or the timeout e
   t.is(await fixture.clock.until(get), 'UNREACHABLE');
 });
 
-test('after a lost connection reads are retried on the next one, and writes are not', async (t) => {
-  const { client, clock, bus, asked } = await withService();
-  await clock.until(client.put('default', 'k', 'v'));
+test('after a lost connection reads are retried on the next one, and writes without a session are not', async (t) => {
+  const { client, clock, bus, asked } = await withLeaderless();
+  await clock.until(client.incr('counter', 'k', 1));
   bus.filter = (message) => !isAnswer(message);
-  const read = client.get('default', 'k');
-  const write = rejectionOf(clock, client.put('default', 'lost', 'v', { timeoutMs: 2000 }));
+  const read = client.get('counter', 'k');
+  const write = rejectionOf(clock, client.incr('counter', 'lost', 1, { timeoutMs: 2000 }));
   await clock.advance(20);
   bus.setConnected(false);
-  const later = client.exists('default', 'k');
-  const never = rejectionOf(clock, client.put('default', 'other', 'v', { timeoutMs: 10 }));
+  const later = client.exists('counter', 'k');
+  const never = rejectionOf(clock, client.incr('counter', 'other', 1, { timeoutMs: 10 }));
   t.like(await never, { code: 'UNREACHABLE', happened: 'no' });
   bus.filter = () => true;
   const before = asked().length;
@@ -250,7 +258,6 @@ test('a read that waits in the queue of a node is sent once', async (t) => {
 test('the resends of a transaction that a node is still running add nothing to its load', async (t) => {
   const { client, clock, cluster, service, asked } = await withService();
   const admission = service.responder.transactionAdmission;
-  cluster.map = { ...cluster.map, level: newestFeatureLevel };
   cluster.script = () => 'lost';
   const transaction = client.transact('default', { do: [{ op: 'put', key: 'k', value: 'v' }] });
   await clock.advance(100);

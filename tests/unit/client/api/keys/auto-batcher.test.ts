@@ -6,11 +6,8 @@ import test from '#ava';
 import { RingraftError, seededRandom } from '../../../../../src/base/index.js';
 import { connectRequests } from '../../../../../src/client/api/index.js';
 import { errorResponse } from '../../../../../src/node/api/responses/response.js';
-import {
-  decodePublicResponse,
-  leaderlessSessionError,
-  streamedHeader,
-} from '../../../../../src/protocol/wire/index.js';
+import { decodePublicResponse, leaderlessSessionError } from '../../../../../src/protocol/wire/index.js';
+import { FakeLeaderless } from '../../../../support/fakes/fake-leaderless.js';
 import type { LocalBus, PublishedMessage } from '../../../../support/fakes/local-bus.js';
 import { startServiceFixture } from '../../../../support/fakes/service-fixture.js';
 
@@ -24,8 +21,8 @@ const outcomeOf = (call: Promise<unknown>): Promise<unknown> =>
     () => 'done',
     ({ code, happened }: RingraftError) => `${code} ${happened}`,
   );
-const isResponse = (bus: LocalBus, { subject }: PublishedMessage): boolean =>
-  bus.published.some((request) => request.subject === batchSubject && request.options.replyTo === subject);
+const isResponse = (bus: LocalBus, { subject }: PublishedMessage, requestSubject = batchSubject): boolean =>
+  bus.published.some((request) => request.subject === requestSubject && request.options.replyTo === subject);
 
 /** A client that has made one burst of calls, in which it has sent its empty batch. */
 async function warmedUp(prepare: (fixture: Awaited<ReturnType<typeof startServiceFixture>>) => void = () => {}) {
@@ -34,8 +31,6 @@ async function warmedUp(prepare: (fixture: Awaited<ReturnType<typeof startServic
   prepare(fixture);
   const client = connectRequests(bus, { prefix: 'kv', clock, random: seededRandom(3) });
   const all = <T>(call: (key: string) => Promise<T>): Promise<T[]> => clock.until(Promise.all(keys.map(call)));
-  // These nodes have no sessions, which the client learns from its first write.
-  await clock.until(client.delete('default', 'k0'));
   await all((key) => client.put('default', key, '0'));
   bus.published.length = 0;
   const sentTo = (subject: string): number => bus.published.filter((one) => one.subject === subject).length;
@@ -84,12 +79,22 @@ test('the calls of a batch that have their results no longer count in admission 
   t.is(service.responder.requestCounts.counters.apiBusy, 0);
 });
 
-test('if the response is lost, reads are retried, and writes are not and may have happened', async (t) => {
+test('if the response is lost, the calls are retried, and each write takes effect once', async (t) => {
   const { client, bus, all, values } = await warmedUp();
   bus.filter = (message) => !isResponse(bus, message);
   const outcomes = await all((key) => outcomeOf(client.incr('default', key)));
-  t.deepEqual(new Set(outcomes.slice(sentAlone)), new Set(['TIMEOUT unknown']));
+  t.deepEqual(new Set(outcomes.slice(sentAlone)), new Set(['done']));
   t.deepEqual(await values(), new Set(['1']));
+});
+
+test('if the response is lost, the writes of a leaderless bucket are not retried and may have happened', async (t) => {
+  const { client, bus, all } = await warmedUp(({ cluster }) => new FakeLeaderless(cluster));
+  await all((key) => client.incr('counter', key));
+  bus.filter = (message) => !isResponse(bus, message, 'kv.batch.counter');
+  const outcomes = await all((key) => outcomeOf(client.incr('counter', key)));
+  t.deepEqual(new Set(outcomes.slice(sentAlone)), new Set(['TIMEOUT unknown']));
+  const values = await all(async (key) => (await client.get('counter', key))?.value.toString());
+  t.deepEqual(new Set(values), new Set(['2']));
 });
 
 test('when NATS begins to deny batches, the calls are sent alone', async (t) => {
@@ -100,7 +105,6 @@ test('when NATS begins to deny batches, the calls are sent alone', async (t) => 
   };
   t.deepEqual(await values(), new Set(['0']));
   await clock.advance(120_000);
-  await clock.until(client.delete('default', 'tries-a-session'));
   await all((key) => client.incr('default', key));
   t.deepEqual(await values(), new Set(['1']));
   t.deepEqual([sentTo('kv.incr.default'), sentTo(batchSubject)], [keys.length, 1]);
@@ -120,18 +124,6 @@ test('nothing is batched if only one response to a request is delivered, as betw
   });
   t.deepEqual(await values(), new Set(['0']));
   t.is(sentTo(batchSubject), 0);
-});
-
-test('a node that ignores the header, as one of release 0.2 does, serves the batch and gets no further one', async (t) => {
-  const { client, bus, all, sentTo } = await warmedUp();
-  bus.filter = (message) => {
-    const { [streamedHeader]: _, ...headers } = message.options.headers ?? {};
-    if (message.subject === batchSubject) Object.assign(message.options, { headers });
-    return true;
-  };
-  await all((key) => client.put('default', key, key));
-  t.deepEqual(await all(async (key) => (await client.get('default', key))?.value.toString()), keys);
-  t.is(sentTo(batchSubject), 1);
 });
 
 test('a large value is read again alone, and so are the next reads', async (t) => {

@@ -30,20 +30,14 @@ test('a query has no effect, however often it was sent', async (t) => {
   t.like(await refusalOf({ op: 'view' }, 1), { code: 'CONFLICT', happened: 'no' });
 });
 
-type Received = Readonly<Record<string, unknown>>;
-
-/** Simulates the manager of an older release: it does not support command ids, and takes `delayMs` for each command. */
-async function withReleasedManager(delayMs: number, isPresent: boolean) {
+/** Simulates a manager that takes `delayMs` for each attempt of a command. */
+async function withSlowManager(delayMs: number, isPresent: boolean) {
   const fixture = await startFixture();
   const { clock, bus } = fixture;
   let exists = isPresent;
-  bus.subscribe('client', managerSubject('test'), ({ replyTo = '', payload }) => {
+  bus.subscribe('client', managerSubject('test'), ({ replyTo = '' }) => {
     const reply = (response: object): void => bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
     const refuse = (code: string, message: string): void => reply({ error: { code, message, happened: 'no' } });
-    if ('orderId' in (JSON.parse(payload.toString()) as Received)) {
-      refuse('BAD_REQUEST', 'createBucket takes no field "orderId"');
-      return;
-    }
     clock.after(delayMs, () => {
       if (exists) refuse('CONFLICT', 'it exists');
       else reply({ done: true, epoch: 7 });
@@ -53,18 +47,18 @@ async function withReleasedManager(delayMs: number, isPresent: boolean) {
   return fixture;
 }
 
-test('the late response of a slow manager without command ids counts', async (t) => {
-  const { clock, client } = await withReleasedManager(5000, false);
+test('the late response of a slow manager counts', async (t) => {
+  const { clock, client } = await withSlowManager(5000, false);
   t.deepEqual(await clock.until(client.manage(order, 20_000)), { done: true, epoch: 7 });
 });
 
 test('an admin command is definitely refused once a slow manager has refused every attempt', async (t) => {
-  const { clock, client } = await withReleasedManager(2500, true);
+  const { clock, client } = await withSlowManager(2500, true);
   t.like(await rejectionOf(clock, client.manage(order, 20_000)), { code: 'CONFLICT', happened: 'no' });
 });
 
 test('an admin command in flight when its client is closed may have happened', async (t) => {
-  const { clock, client } = await withReleasedManager(1000, false);
+  const { clock, client } = await withSlowManager(1000, false);
   const refusal = rejectionOf(clock, client.manage(order, 20_000));
   clock.after(500, () => void client.close());
   t.like(await refusal, { code: 'CLOSED', happened: 'unknown' });

@@ -4,9 +4,8 @@
  * Method: a client runs against fake nodes on a virtual clock; messages are counted.
  */
 import test from '#ava';
-import { featureLevels, isRingraftError, RingraftError } from '../../../../../src/base/index.js';
+import { isRingraftError, RingraftError } from '../../../../../src/base/index.js';
 import { rejectionOf, startFixture } from '../../../../support/fakes/client-fixture.js';
-import { refusal } from '../../../../support/fakes/fake-cluster.js';
 
 test('a hundred gets of one turn to one node are one message', async (t) => {
   const { clock, cluster, client } = await startFixture();
@@ -52,8 +51,6 @@ test('a batch is split before it exceeds the payload limit', async (t) => {
 
 test('the name of a lease counts towards the payload limit', async (t) => {
   const { clock, cluster, client } = await startFixture({ nodes: 1, maxPayloadBytes: 10_000 });
-  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: featureLevels.leases };
-  await clock.until(client.map());
   const pairs = Array.from({ length: 100 }, (_, at) => [`{t}${at}`, 'v'] as const);
   const results = await clock.until(client.putMany('default', pairs, { lease: `{t}${'l'.repeat(200)}` }));
   t.true(results.every(({ ok }) => ok));
@@ -79,8 +76,6 @@ test('a value that fits no message is refused before anything is sent', async (t
 
 test('a leased write is refused at once if its lease makes the message too large, and only then', async (t) => {
   const { clock, cluster, client } = await startFixture({ nodes: 1, maxPayloadBytes: 10_000 });
-  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: featureLevels.leases };
-  await clock.until(client.map());
   const put = (lease: string) => client.put('default', '{t}', Buffer.alloc(9_869), { lease });
   const startedMs = clock.nowMs();
   const beside = client.put('default', 'small', 'v');
@@ -187,21 +182,6 @@ test('no timer is left when nothing is in flight', async (t) => {
   await clock.until(client.put('default', 'k', 'v'));
   await clock.advance(100);
   t.is(clock.pendingTimers, 0);
-});
-
-test('below feature level 16, a burst on one key keeps its order through a refusal, in few messages', async (t) => {
-  const { clock, cluster, client } = await startFixture();
-  const values = Array.from({ length: 200 }, (_, at) => String(at));
-  const seen: string[] = [];
-  cluster.script = ({ requestId, value, callSequence }) => {
-    t.falsy(callSequence);
-    if (cluster.batches.length === 2) return refusal(requestId, 'BUSY');
-    seen.push(value.toString());
-    return undefined;
-  };
-  await clock.until(Promise.all(values.map((value) => client.put('default', 'k', value))));
-  t.deepEqual(seen, values);
-  t.is(cluster.batches.length, 4);
 });
 
 test('below feature level 16, a long burst of alternating writes and reads does not time out', async (t) => {

@@ -6,12 +6,7 @@ import { maxSequenceWindowSize } from '../../../../../src/client/core/resending/
 import { retryReasonOf } from '../../../../../src/client/routing/pipeline/operation-errors.js';
 import { SequenceWindow } from '../../../../../src/client/routing/pipeline/sequence-window.js';
 import { ringHash } from '../../../../../src/protocol/ring/index.js';
-import {
-  blankResult,
-  codeNumber,
-  locksSuspendedMessage,
-  RefusalReason,
-} from '../../../../../src/protocol/wire/index.js';
+import { blankResult, codeNumber, RefusalReason } from '../../../../../src/protocol/wire/index.js';
 import { type ClientFixture, rejectionOf, startFixture } from '../../../../support/fakes/client-fixture.js';
 
 const calls: Record<string, (client: ClientFixture['client'], options: object) => Promise<unknown>> = {
@@ -20,7 +15,6 @@ const calls: Record<string, (client: ClientFixture['client'], options: object) =
   'a quorum read': (client, options) => client.get('default', 'k', { ...options, consistency: 'quorum' }),
   'a read with a fallback': (client, options) => client.get('default', 'k', { ...options, available: true }),
   'a wait for a bucket': (client, options) => client.put('missing', 'k', 'v', options),
-  'a wait for a feature level': (client, options) => client.put('default', 'k', 'v', { ...options, keepTtl: true }),
 };
 
 for (const [name, call] of Object.entries(calls)) {
@@ -107,9 +101,8 @@ test('a full sequence window does not block the shards of a split elsewhere', (t
   t.is(window.ackedBelow(child), later);
 });
 
-test('the reason makes BUSY final, and the text only in a response without one', (t) => {
+test('the reason makes BUSY final', (t) => {
   const busy = { ...blankResult(), code: codeNumber('BUSY'), message: 'any text' };
   t.is(retryReasonOf(busy), 'busy');
   for (const reason of Object.values(RefusalReason)) t.is(retryReasonOf({ ...busy, reason }), undefined);
-  t.is(retryReasonOf({ ...busy, message: locksSuspendedMessage }), undefined);
 });

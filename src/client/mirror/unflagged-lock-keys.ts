@@ -1,9 +1,8 @@
 /**
- * Finds the keys of locks, semaphores and elections by their names (src/client/locks/lock-queue.ts). A source of release 0.2
- * does not flag leased keys, and a mirror of that release kept them. In a promoted bucket they would hold their locks
- * forever.
+ * Finds the keys of locks, semaphores and elections by their names (src/client/locks/lock-queue.ts). A mirror whose progress
+ * lacks `omitsLeased` may have copied them. In a promoted bucket they would hold their locks forever.
  */
-import type { MirrorTarget } from '../../mirror/follower.js';
+import type { MirrorTarget } from './follower.js';
 
 /** Each pattern begins with a name that has a tag. */
 const queueKeyPattern = /^(.*\{[^}]+\}.*)\/(lock|semaphore|election)\/q?[0-9a-f]{16}$/s;

@@ -1,6 +1,5 @@
 /** Watches: delivers changes to waiting clients. */
 export type { SiteDots } from '../leaderless/index.js';
-export { withoutLineage } from '../legacy/watch/tokens-without-lineage.js';
 export { tokenCoversDots } from './leaderless/leaderless-token.js';
 export { isLostRevision } from './ordered/lost-revisions.js';
 export { type OrderedReads, retainedVersionsQuery } from './ordered/ordered-reads.js';

@@ -78,9 +78,7 @@ export async function fetchIndexReadiness(
       states.map((state) => state?.part ?? 0),
       1,
     ),
-    isEnforced: states.every((state) =>
-      state?.ruleEpoch === undefined ? state?.isUnique === true : state.ruleEpoch >= checkEpoch,
-    ),
+    isEnforced: states.every((state) => state?.ruleEpoch !== undefined && state.ruleEpoch >= checkEpoch),
   };
 }
 

@@ -26,7 +26,6 @@ import type { RaftGroups } from './groups/groups.js';
 import type { HostOptions } from './groups/options.js';
 import type { HostDeps } from './host-deps.js';
 import type { LocalMap } from './map/local-map.js';
-import { withUniqueFlags } from './map/unique-commands.js';
 import type { NodeWorkload } from './operations/metrics/work-meter.js';
 import { stopGracefully } from './replicas/graceful-stop.js';
 import type { DamagedReplica } from './replicas/open-groups.js';
@@ -353,7 +352,7 @@ export class Host {
       latencies: { operations: operationMetrics.latencyStats, logSyncs: wal.syncLatencies, eventLoop: ticker.lagStats },
       counters: Object.assign({}, ...this.counterSources.map(({ counters }) => counters), this.leaderless?.counters),
     };
-    const indexes = withUniqueFlags(this.deps.store.indexes.progress, this.localMap.current);
+    const indexes = this.deps.store.indexes.progress;
     const status = nodeStatus({ ...statusInputs, indexes, buckets: quotas.bucketUsage }, onlyShardId);
     for (const source of this.statusSources) Object.assign(status, source.status);
     const { activeTransfers } = this.components.snapshotTransport;

@@ -1,12 +1,12 @@
 /**
  * The options of single-key operations, each described once. Derived from a row are: the types and checks of the direct
  * client, the SDK and transactions, the request that a client sends to the NATS API and its parser on the node, the
- * flag of kvctl, the feature gates, and the request fields in docs/api.md.
+ * flag of kvctl, and the request fields in docs/api.md.
  *
  * The name of a row is the option's name in the direct client. The comment on a row is what an editor shows to a user of
  * either client. Help texts and error messages list the options in the order of the rows.
  */
-import type { Feature, MeaningOfUndefined } from '../../base/index.js';
+import type { MeaningOfUndefined } from '../../base/index.js';
 import { type PublicSingleKeyRequest, requestHeaders, type WriteFlags } from '../wire/index.js';
 import { type CatalogueEntry, type OperationName, operations } from './catalogue.js';
 
@@ -46,11 +46,6 @@ type RequestOptionRow = {
   readonly header?: string;
   /** The flag of kvctl. Absent: kvctl has none, or a global one. */
   readonly flag?: { readonly name: string; readonly alias?: string; readonly help: string };
-  /**
-   * The feature that the option needs. A client waits briefly for it. Only a write flag is then refused without further
-   * code: any other option needs a row in level-requirements.ts.
-   */
-  readonly feature?: Feature;
   /** The direct client takes null as absent. */
   readonly acceptsNull?: true;
   /** A write may have at most one condition. */
@@ -60,18 +55,16 @@ type RequestOptionRow = {
   /** A read ignores this option of `writes`, because that weakens no guarantee. */
   readonly isIgnoredByReads?: true;
   readonly isLeaderlessOnly?: true;
-  /** Why a leaderless bucket refuses the option, to follow its name. Released clients compare the text: never change it. */
+  /** Why a leaderless bucket refuses the option, to follow its name. kvctl recognizes the option by this text. */
   readonly leaderlessRefusal?: string;
-  /** What kvctl says instead. The refusal cannot be reworded, because clients of release 0.3 recognize it by its text. */
+  /** What kvctl says instead. The refusal cannot be reworded, because kvctl of release 0.6 recognizes it by its text. */
   readonly leaderlessExplanation?: string;
 };
 
-type WriteFlagRow = Required<Pick<RequestOptionRow, 'field' | 'header' | 'flag' | 'feature'>> & {
+type WriteFlagRow = Required<Pick<RequestOptionRow, 'field' | 'header' | 'flag'>> & {
   readonly leaderlessRefusal?: string;
   readonly operations: readonly OperationName[];
   readonly wireField: keyof WriteFlags;
-  /** What a node calls the flag when its feature level is too low: the subject of "requires feature level". */
-  readonly action: string;
   /** A node's error message for the flag on another kind of operation. */
   readonly wrongKindMessage: string;
 };
@@ -199,7 +192,6 @@ export const requestOptionTable = {
     field: 'atRevision',
     header: requestHeaders.atRevision,
     flag: { name: 'revision', help: 'Read the value written at this revision' },
-    feature: 'history',
     leaderlessRefusal: noVersionsRefusal,
   }),
   /** For `put`: the name of the lease to attach the key to. If the lease has ended, the write fails with LEASE_OVER. */
@@ -209,7 +201,6 @@ export const requestOptionTable = {
     field: 'lease',
     header: 'Kv-Lease',
     flag: { name: 'lease', help: 'Attach the key to this lease; it is deleted when the lease ends' },
-    feature: 'leases',
     leaderlessRefusal: noLeasesRefusal,
   }),
   /** The revision of the lease's grant, which distinguishes it from a later lease of the same name. */
@@ -222,7 +213,7 @@ export const requestOptionTable = {
   }),
   /**
    * For `put`, `incr` and `append`: an existing key keeps its expiry time, or its lack of one. The TTL of the call and
-   * that of the bucket then apply only if the write creates the key. Not for leaderless buckets. Needs feature level 15.
+   * that of the bucket then apply only if the write creates the key. Not for leaderless buckets.
    */
   keepTtl: writeFlag({
     operations: ['put', 'cas', 'incr', 'append'],
@@ -232,10 +223,8 @@ export const requestOptionTable = {
       name: 'keep-ttl',
       help: "An existing key keeps its expiry time; --ttl and the bucket's TTL apply only to a new key",
     },
-    feature: 'keptTtls',
     leaderlessRefusal: 'is not for a leaderless bucket: its replicas may disagree on the expiry time',
     wireField: 'keepsTtl',
-    action: 'keeping a TTL',
     wrongKindMessage: 'only a put, an increment or an append can keep a TTL',
   }),
   /**
@@ -247,9 +236,7 @@ export const requestOptionTable = {
     field: 'keepLifetime',
     header: 'Kv-Keep-Lifetime',
     flag: { name: 'keep-lifetime', help: 'Change only the value: an existing key keeps its lease and its own TTL' },
-    feature: 'keptLifetimes',
     wireField: 'keepsLifetime',
-    action: "keeping a key's lifetime",
     wrongKindMessage: "only a put has the option to keep a key's lifetime",
   }),
   /** For `delete`: also removes all versions of the key, even if the key is already deleted. */
@@ -259,7 +246,6 @@ export const requestOptionTable = {
     field: 'purge',
     header: requestHeaders.purge,
     flag: { name: 'purge', help: 'Also delete the history of the key, even if the key is already deleted' },
-    feature: 'history',
     acceptsNull: true,
     leaderlessRefusal: noVersionsRefusal,
   }),
@@ -374,6 +360,12 @@ export function applyWriteFlags<Write extends WriteFlags>(options: OptionValues,
 
 /** The JSON field of an option. Any other name is returned as it is. */
 export const fieldOfOption = (name: string): string => requestOptions.find((row) => row.name === name)?.field ?? name;
+
+/**
+ * In the raw response to `exists`: the cluster has the feature level for the option `keepLifetime`. A `get` with this
+ * header asks the same, and reads nothing.
+ */
+export const keepsLifetimesHeader = 'Ringraft-Keeps-Lifetimes';
 
 /** Every request header of the NATS API, by its JSON field. */
 export const headersByField: ReadonlyMap<string, string> = new Map([

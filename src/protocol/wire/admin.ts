@@ -158,11 +158,9 @@ export type NodeStatus = {
     readonly id: number;
     readonly part: number;
     /**
-     * Whether all shards on this node refuse writes that would duplicate the indexed value of another key. It is absent
-     * until the manager's first check has ended.
+     * If all shards on this node refuse writes that would duplicate the indexed value of another key: the oldest map epoch
+     * that one has its rule from.
      */
-    readonly isUnique?: boolean;
-    /** If all those shards refuse such writes: the oldest map epoch that one has its rule from. */
     readonly ruleEpoch?: number;
   }[];
   /** The snapshots that this node is sending. Absent if there are none. */

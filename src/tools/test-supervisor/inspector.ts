@@ -87,7 +87,8 @@ export class Inspector {
       const hasShards = map.shards.some(({ replicas }) => replicas.some((replica) => replica.nodeId === nodeId));
       return indexes.every((index) => {
         const state = indexStatuses.find(({ id }) => id === index.id);
-        return state?.part === 1 && (state.isUnique === true || !enforcesUniqueness(index) || !hasShards);
+        const isUnique = state?.ruleEpoch !== undefined && index.check === undefined;
+        return state?.part === 1 && (isUnique || !enforcesUniqueness(index) || !hasShards);
       });
     };
     const surveyedNodes = statuses.map((status) => ({ id: status.nodeId, state: 'up', status }) as const);

@@ -41,6 +41,7 @@ import {
   scanSubject,
 } from '../../../src/protocol/wire/index.js';
 import { aClusterMap, aMapShard } from '../builders/maps.js';
+import { aNode } from '../builders/statuses.js';
 import { wallStartMs } from '../virtual-clock.js';
 import type { LocalBus } from './local-bus.js';
 
@@ -417,9 +418,6 @@ export class FakeCluster {
       lagEntries: null,
       damage: null,
     }));
-    const wal = { segments: 1, bytesOnDisk: 0, bytesWritten: 0, records: 0, syncs: 0, isFull: false };
-    const memory = { residentBytes: 1, heapBytes: 1 };
-    const nodeInfo = { cluster: 'test', version: '0.0.0', pid: 1, startedAtMs: 0, incarnation: 1, counters: {} };
-    return { nodeId: node, ...nodeInfo, shards, wal, memory };
+    return aNode(node, shards);
   }
 }

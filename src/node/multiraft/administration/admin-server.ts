@@ -3,9 +3,9 @@
 import {
   type BucketId,
   fileErrorAdvice,
-  firstFeatureLevel,
   isRingraftError,
   isServedLevel,
+  lowestServedLevel,
   messageOf,
   type NodeId,
   newestFeatureLevel,
@@ -184,6 +184,7 @@ export class AdminServer {
     recovery: (request) =>
       this.deps.recovery()?.respond(request) ??
       Promise.reject(new RingraftError('BUSY', 'the node is still starting; retry shortly')),
+    // A node of release 0.6 sends `onlyOldReleases` to find strays that take no part in the census.
     map: ({ onlyOldReleases }) => (onlyOldReleases === true ? { done: true } : { map: this.deps.localMap.current }),
     founding: () => ({
       founding: this.deps.localMap.isFounded || this.deps.systemShard.hasRecords ? 'established' : 'founding',
@@ -246,7 +247,7 @@ export class AdminServer {
    * The level that this node's directory is marked for may already be active, even if the local map does not show it
    * yet.
    */
-  private checkNodeFeatureLevel(node: string, supportedLevel = firstFeatureLevel): void {
+  private checkNodeFeatureLevel(node: string, supportedLevel = lowestServedLevel): void {
     const { current } = this.deps.directoryLevel;
     if (supportedLevel >= current) return;
     const message = `${node} supports only feature level ${supportedLevel}, but the data of this cluster may require level ${current}; upgrade ${node}`;

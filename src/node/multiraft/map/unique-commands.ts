@@ -7,7 +7,6 @@ import {
   enforcesUniqueness,
   internalCommand,
   type LogCommand,
-  type NodeStatus,
   type UniqueRule,
 } from '../../../protocol/wire/index.js';
 
@@ -41,15 +40,3 @@ export const checkEpochsOf = ({ buckets }: ClusterMap): ReadonlyMap<BucketId, nu
       ),
     ]),
   );
-
-type IndexStatuses = NonNullable<NodeStatus['indexes']>;
-
-/** Adds `isUnique` to the indexes that the shards enforce and that the manager is not checking. */
-export function withUniqueFlags(statuses: IndexStatuses, { buckets }: ClusterMap): IndexStatuses {
-  const checkedIds = new Set(
-    buckets.flatMap(({ indexes = [] }) => indexes.filter(({ check }) => check).map(({ id }) => id)),
-  );
-  return statuses.map((status) =>
-    status.ruleEpoch === undefined || checkedIds.has(status.id) ? status : { ...status, isUnique: true },
-  );
-}

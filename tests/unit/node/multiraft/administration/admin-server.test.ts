@@ -1,6 +1,6 @@
 /** Goal: no admin request stops a node. Method: requests over a bus, to a server with stub dependencies. */
 import test from '#ava';
-import { type NodeId, newestFeatureLevel, RingraftError } from '../../../../../src/base/index.js';
+import { lowestServedLevel, type NodeId, newestFeatureLevel, RingraftError } from '../../../../../src/base/index.js';
 import { AdminServer, type AdminServerDeps } from '../../../../../src/node/multiraft/administration/admin-server.js';
 import { LocalMap } from '../../../../../src/node/multiraft/map/local-map.js';
 import {
@@ -30,7 +30,7 @@ function start(directoryLevel: DirectoryLevel = fixedDirectoryLevel, group?: unk
     clock,
     replicas,
     options: { cluster: 'test', nodeId: n1 },
-    localMap: new LocalMap(aClusterMap([n1], [])),
+    localMap: new LocalMap(aClusterMap([n1], []), '0123456789ab'),
     directoryLevel,
     systemShard: { hasRecords: false },
     groups: { get: () => group, markForTurn: () => {} },
@@ -121,7 +121,6 @@ test('any JSON request gets a response', async (t) => {
 function markable(failure?: Error): DirectoryLevel {
   const directory = {
     ...fixedDirectoryLevel,
-    current: 1,
     raise: async (level: number) => {
       if (failure !== undefined) throw failure;
       directory.current = Math.max(directory.current, level);
@@ -133,13 +132,13 @@ function markable(failure?: Error): DirectoryLevel {
 test('the directory is marked before the response says so, and never for an unsupported level', async (t) => {
   const { codeOf } = start(markable());
   const level = newestFeatureLevel;
-  t.is(await codeOf({ op: 'featureLevel' }), `{"level":${level},"prepared":1}`);
-  t.is(await codeOf({ op: 'featureLevel', prepare: level + 1 }), `{"level":${level},"prepared":1}`);
-  t.is(await codeOf({ op: 'featureLevel', prepare: 2 }), `{"level":${level},"prepared":2}`);
-  t.is(await codeOf({ op: 'featureLevel', prepare: 1 }), `{"level":${level},"prepared":2}`);
+  t.is(await codeOf({ op: 'featureLevel' }), `{"level":${level},"prepared":${lowestServedLevel}}`);
+  t.is(await codeOf({ op: 'featureLevel', prepare: level + 1 }), `{"level":${level},"prepared":${lowestServedLevel}}`);
+  t.is(await codeOf({ op: 'featureLevel', prepare: level }), `{"level":${level},"prepared":${level}}`);
+  t.is(await codeOf({ op: 'featureLevel', prepare: lowestServedLevel }), `{"level":${level},"prepared":${level}}`);
   t.is(await codeOf({ op: 'featureLevel', prepare: 0 }), 'BAD_REQUEST');
   const full = start(markable(new Error('ENOSPC')));
-  t.is(await full.codeOf({ op: 'featureLevel', prepare: 2 }), 'BUSY');
+  t.is(await full.codeOf({ op: 'featureLevel', prepare: level }), 'BUSY');
 });
 
 test("a leader admits no replica of a node that does not support the level of the leader's directory", async (t) => {
@@ -150,10 +149,12 @@ test("a leader admits no replica of a node that does not support the level of th
     configuration: { voters: [1, 70_000], outgoing: [], learners: [], learnersNext: [] },
   };
   const { sendRequest, codeOf } = start(directory, { shardId: 1, leaderNode: n1, raft });
-  const request = { op: 'replaceReplica', shardId: 1, nodeId: 'n2', newReplicaId: 70_000 };
-  t.deepEqual(await sendRequest(JSON.stringify(request)), { member: 70_000, level: 1 });
-  await directory.raise(2);
-  t.is(await codeOf(request), 'CONFIG', 'a kvd of the first release says nothing of levels');
-  t.is(await codeOf({ ...request, level: 1 }), 'CONFIG');
-  t.deepEqual(await sendRequest(JSON.stringify({ ...request, level: 2 })), { member: 70_000, level: 2 });
+  const request = { op: 'replaceReplica', shardId: 1, nodeId: 'n2', newReplicaId: 70_000, level: lowestServedLevel };
+  t.deepEqual(await sendRequest(JSON.stringify(request)), { member: 70_000, level: lowestServedLevel });
+  await directory.raise(newestFeatureLevel);
+  t.is(await codeOf(request), 'CONFIG');
+  t.deepEqual(await sendRequest(JSON.stringify({ ...request, level: newestFeatureLevel })), {
+    member: 70_000,
+    level: newestFeatureLevel,
+  });
 });

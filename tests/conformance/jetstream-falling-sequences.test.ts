@@ -95,7 +95,7 @@ const followsShardedBucket = (open: OpenReader) => async (t: ExecutionContext) =
 };
 
 const followsRestore = (open: OpenReader) => async (t: ExecutionContext) => {
-  using reader = await readNewBucket(open, '--ordered');
+  using reader = await readNewBucket(open, '--kind=ordered');
   const { bucket } = reader;
   const directory = join(cluster.directory, bucket);
   await store.put(bucket, 'a', 'saved');

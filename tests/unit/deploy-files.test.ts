@@ -3,11 +3,13 @@
  * and exit codes that exist. Method: the programs' own parsers read them; systemd verifies the unit where it is
  * installed.
  */
+
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import test from '#ava';
+import { lowestServedLevel } from '../../src/base/index.js';
 import { parseSize } from '../../src/base/text/index.js';
 import { daemonUsage, parseDaemonFlags } from '../../src/node/daemon/index.js';
 import { buildJoiningNodeConfig, loadConfig } from '../../src/protocol/config/index.js';
@@ -124,6 +126,39 @@ test('Kubernetes replaces no pod by itself, evicts one at a time, and gives each
   }
   t.false(fields.includes('DoNotSchedule'), 'a strict spread counts tainted machines too');
   t.is(spawnSync('/bin/sh', ['-n', join('scripts', 'deploy', 'kubernetes', 'rollout.sh')]).status, 0);
+});
+
+/** Runs rollout.sh once, with a kubectl whose three pods are ready and outdated, and whose kvctl prints `settings`. */
+function rollOutAt(settings: object) {
+  const directory = mkdtempSync(join(tmpdir(), 'ringraft-rollout-'));
+  const kubectl = `#!/bin/sh
+case "$*" in
+  'get statefulset'*) echo 'shop 3 1|1|new' ;;
+  'get pods'*) [ -e "$0.evicted" ] && hash=new || hash=old; for n in 0 1 2; do echo "kvd-$n|u$n|$hash|True|"; done ;;
+  *'cluster settings'*) echo '${JSON.stringify(settings, null, 2)}' ;;
+  create*) cat >"$0.evicted" ;;
+esac`;
+  try {
+    writeFileSync(join(directory, 'kubectl'), kubectl, { mode: 0o755 });
+    writeFileSync(join(directory, 'sleep'), '#!/bin/sh\n', { mode: 0o755 });
+    const env = { PATH: `${directory}:/usr/bin:/bin`, ROLLOUT_TIMEOUT: '0' };
+    return spawnSync('/bin/sh', [join('scripts', 'deploy', 'kubernetes', 'rollout.sh')], { env, encoding: 'utf8' });
+  } finally {
+    rmSync(directory, { recursive: true });
+  }
+}
+
+test('rollout.sh refuses a cluster below the lowest served level with the way on, and evicts no pod', (t) => {
+  const atLevel = (current: number) => ({ settings: { level: current }, level: { current, highest: 99 } });
+  for (const settings of [atLevel(lowestServedLevel - 1), { settings: {} }]) {
+    const { status, stdout, stderr } = rollOutAt(settings);
+    t.deepEqual([status, stdout], [1, '']);
+    t.regex(stderr, /is at feature level \d+, .* Stop all nodes, .* kubectl --namespace shop delete pods /);
+  }
+  t.like(rollOutAt(atLevel(lowestServedLevel)), {
+    status: 0,
+    stdout: 'replacing kvd-2\nall pods are up to date and ready\n',
+  });
 });
 
 test('the readiness probe runs an existing command', async (t) => {

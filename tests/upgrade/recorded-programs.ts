@@ -70,6 +70,9 @@ const stateCommands = [
 /** These fail during an election, and while a node is silent or its disk is slow. */
 const steadyStateCommands = new Set(['cluster status', 'cluster set maxMoves=3', 'shard info 3', 'status']);
 
+/** Release 0.6 prints another text for these into a pipe, so only their JSON is compared. */
+const jsonOnlyCommands = new Set(['cluster set maxMoves=3', 'bucket ls']);
+
 /** The concurrency of the cluster commands, which do not depend on each other. */
 const commandConcurrency = 4;
 
@@ -110,7 +113,7 @@ export async function recordPrograms(
       const answer = jsonIn(printed) ?? headingOf(printed);
       recording.add(`kvctl ${command}`, { code, answer: maskState(answer) });
       // A refused command is not run again for its text output.
-      if (code !== 0) continue;
+      if (code !== 0 || jsonOnlyCommands.has(command)) continue;
       const textResult = await runWhenSteady(command);
       recording.add(`kvctl ${command}, as text`, { code: textResult.code, heading: headingOf(textResult.printed) });
     }

@@ -12,7 +12,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect, type NatsConnection, nkeyAuthenticator } from 'nats';
 import t, { type Test } from '#tap';
-import { loadConfig } from '../../src/protocol/config/index.js';
+import { loadClientConfig } from '../../src/protocol/config/index.js';
 import { runProgram } from '../support/cluster.js';
 import { kvctl } from '../support/kvctl.js';
 import { findNatsBinary } from '../support/nats/nats-server.js';
@@ -69,7 +69,7 @@ async function refreshRights(t: Test, release: Release): Promise<void> {
   await until('nats-server is ready', () => said().includes('Server is ready'));
 
   const client = async (user: string): Promise<NatsConnection> => {
-    const { nats } = loadConfig(join(keys, `${user}.config.json`));
+    const { nats } = loadClientConfig(join(keys, `${user}.config.json`));
     const authenticator = nkeyAuthenticator(Buffer.from(readFileSync(nats.nkeySeedFile ?? '', 'utf8').trim()));
     const tls = { caFile: nats.tls?.caFile ?? '' };
     const connection = await connect({

@@ -14,7 +14,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, nkeyAuthenticator } from 'nats';
 import t, { type Test } from '#tap';
-import { loadConfig } from '../../src/protocol/config/index.js';
+import { loadClientConfig } from '../../src/protocol/config/index.js';
 import { readState } from '../../src/tools/local-cluster/state.js';
 import { runProgram } from '../support/cluster.js';
 import { collect } from '../support/collect.js';
@@ -88,7 +88,7 @@ async function upgradeSecured(t: Test, release: Release): Promise<void> {
   const pids = readState(stateDirectory)?.nodes.map(({ pid }) => pid);
 
   const config = join(keys, 'app-shop.config.json');
-  const { nats } = loadConfig(config);
+  const { nats } = loadClientConfig(config);
   const connection = await connect({
     servers: [...nats.servers],
     tls: { caFile: nats.tls?.caFile ?? '' },

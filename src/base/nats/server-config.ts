@@ -7,7 +7,7 @@ max_payload: 2MB
 
 /**
  * The ping settings that determine how fast nats-server drops a silent connection. Until it drops a silent route, it
- * sends a share of all plain requests into it. These are top-level settings, which also apply to clients: releases
+ * sends a share of all plain requests into it. These are top-level settings, which also apply to clients: servers
  * before 2.10.10 refuse them inside `cluster`. A shorter interval
  * can interrupt the handshake of a distant client.
  */

@@ -29,7 +29,7 @@ export type WorkLimits = {
 
 /**
  * Two running jobs leave half of libuv's threads to point reads and the log. `maxWaitMs` is below the 1.6 s that
- * released clients wait for a page.
+ * clients wait for a page.
  */
 export const defaultWorkLimits: WorkLimits = {
   maxRunning: 2,

@@ -38,7 +38,7 @@ const numberFields = [
   'max_consumers',
   'subject_delete_marker_ttl',
 ];
-const labelSettingSpecs = bucketSettingList.filter(({ feature }) => feature === 'bucketLabels');
+const labelSettingSpecs = bucketSettingList.filter(({ name }) => name === 'description' || name === 'metadata');
 const unsupportedFields = [
   'mirror',
   'sources',

@@ -28,7 +28,7 @@ const milliseconds = z.int().min(1).max(600_000);
 const count = z.int().min(0);
 
 export const defaultCacheBytes = 33_554_432;
-/** The environment variable that states the memory from which a kvd derives its default sizes. Older releases ignore it. */
+/** The environment variable that states the memory from which a kvd derives its default sizes. */
 export const availableMemoryVariable = 'RINGRAFT_AVAILABLE_MEMORY';
 const maxProcesses = 256;
 const invalidProcessesMessage = `must be a whole number from 1 to ${maxProcesses}, or "cores"`;

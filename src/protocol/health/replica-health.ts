@@ -65,7 +65,7 @@ export function lagReasonFromLeader(follower: ReplicaReport, leader: ReplicaRepo
   return voter.lagBytes > allowedBytes ? { type: 'lacksBytes', shard, bytes: voter.lagBytes } : undefined;
 }
 
-/** For a leader of release 0.3 or older, and for one that has had no acknowledgement from the follower yet. */
+/** For a leader that has had no acknowledgement from the follower yet. */
 function estimatedLagReason({ id, replica }: ReplicaReport, leader: ReplicaReport): ReplicaReason | undefined {
   const { shardId: shard } = replica;
   const { firstIndex, lastIndex, commitIndex, lagEntries } = leader.replica;
@@ -81,7 +81,7 @@ function estimatedLagReason({ id, replica }: ReplicaReport, leader: ReplicaRepor
 
 /** It precedes other reasons, because a node with a stalled disk also loses its leaders and falls behind. */
 export const stalledDiskReason = ({ diskSpeed }: NodeStatus): ReplicaReason | undefined =>
-  diskSpeed?.isStalled ? { type: 'diskStalled' } : undefined;
+  diskSpeed.isStalled ? { type: 'diskStalled' } : undefined;
 
 export const logFullReason = ({ wal }: NodeStatus): ReplicaReason | undefined =>
   wal.isFull ? { type: 'logFull' } : undefined;

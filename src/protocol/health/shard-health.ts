@@ -80,7 +80,7 @@ function membershipsOf(
 }
 
 const isCutOff = ({ id }: ReplicaReport, leader: ReplicaReport | undefined): boolean =>
-  leader?.node.peers?.some(({ nodeId, isSilent }) => nodeId === id && isSilent) === true;
+  leader?.node.peers.some(({ nodeId, isSilent }) => nodeId === id && isSilent) === true;
 
 /** A node that is rebuilding its replica reports the new one, while the configuration still lists the old one. */
 const reportOf = ({ reports }: ShardHealthInput, { node, replicaId }: VoterMember): ReplicaReport | undefined =>

@@ -2,7 +2,6 @@
 
 import type { LatencySnapshot } from '../../base/index.js';
 import { selfReportedReasons } from '../health/index.js';
-import { countersAlsoAsGauges, olderNameHelp } from '../legacy/metrics/deprecated-gauges.js';
 import { type NodeStatus, namedMemoryParts, type ShardStatus } from '../wire/index.js';
 import { gaugeHelp, totalHelp } from './counter-help.js';
 
@@ -106,9 +105,8 @@ function collectCounters({ counters }: NodeStatus, { gauge, counter }: MetricSin
   for (const [name, value] of Object.entries(counters)) {
     const help = gaugeHelp[name];
     if (help === undefined) {
-      // The exporter may be older than the node.
+      // During an upgrade, a node may have a counter that the exporter does not know.
       counter(`${snakeCase(name)}_total`, totalHelp[name] ?? `The counter ${name} of another release`, value);
-      if (countersAlsoAsGauges.has(name)) gauge(snakeCase(name), olderNameHelp(snakeCase(name)), value);
     } else if (msSuffixPattern.test(name))
       gauge(snakeCase(name.replace(msSuffixPattern, 'Seconds')), help, value / 1000);
     else gauge(snakeCase(name), help, value);
@@ -128,11 +126,10 @@ function collectProcessMetrics({ memory, startedAtMs, version }: NodeStatus, { g
 function collectDiskMetrics({ wal, diskSpeed, disk }: NodeStatus, { gauge, counter }: MetricSink): void {
   gauge('wal_segments', 'Segments of the write-ahead log on disk', wal.segments);
   gauge('wal_disk_bytes', 'Bytes of the write-ahead log on disk', wal.bytesOnDisk);
-  gauge('wal_written_bytes', olderNameHelp('wal_written_bytes'), wal.bytesWritten);
   counter('wal_written_bytes_total', 'Bytes written to the write-ahead log since the start', wal.bytesWritten);
   gauge('wal_syncs', 'Synced writes of the write-ahead log since the start', wal.syncs);
   gauge('wal_full', '1 while the log waits for disk space', wal.isFull ? 1 : 0);
-  const { writeMs = null, isSlow = false } = diskSpeed ?? {};
+  const { writeMs, isSlow } = diskSpeed;
   const writeSeconds = writeMs === null ? Number.NaN : writeMs / 1000;
   gauge(
     'disk_write_seconds',

@@ -112,7 +112,7 @@ export class NatsBus implements Bus {
   get hasSingleServer(): boolean {
     return [...this.#lanes.values()].every(({ connection }) => {
       const { info } = connection ?? {};
-      // Check both: a server that has lost all its peers still names its cluster, and an older release may list peers
+      // Check both: a server that has lost all its peers still names its cluster, and some versions of nats-server list peers
       // without naming one.
       return info !== undefined && info.cluster === undefined && (info.connect_urls ?? []).length === 0;
     });

@@ -139,11 +139,11 @@ const recovery = {
 };
 
 const adminOperations = {
-  /** With `shardId`, reports only that shard, in detail. An older node reports all shards, without detail. */
+  /** With `shardId`, reports only that shard, in detail. */
   status: { fields: { shardId: optional(shardId.what, isShardNumber), withVoters: optionalFlag } },
   /** Returns metrics in the Prometheus text format. */
   metrics: { fields: {} },
-  /** Returns hot keys and slow operations. Older nodes do not know this operation. */
+  /** Returns hot keys and slow operations. */
   traffic: { fields: {} },
   transferLeader: { isCommand: true, fields: { shardId, to: node } },
   /**
@@ -156,7 +156,7 @@ const adminOperations = {
       shardId,
       nodeId: node,
       newReplicaId: replicaId,
-      /** The highest feature level that the node supports; absent: the first level. */
+      /** The highest feature level that the node supports. */
       level: featureLevel,
     },
   },
@@ -213,22 +213,21 @@ const adminOperations = {
       maxCount: required('a number of versions', isNonNegativeInteger),
     },
   },
-  /** Describes a bucket of another cluster that a mirror is to follow. Older nodes do not know this operation. */
+  /** Describes a bucket of another cluster that a mirror is to follow. */
   inspectSource: {
     fields: { from: required('a remote or its servers', isText), bucket: required('a bucket name', isText) },
   },
   ...backupOperations,
   scanSnapshot,
   recovery,
-  /** Returns the node's copy of the cluster map. With `onlyOldReleases`, a node that knows that field returns none. */
+  /** Returns the node's copy of the cluster map. Release 0.6 probes for strays with `onlyOldReleases`, and must get no map. */
   map: { fields: { onlyOldReleases: optionalFlag } },
   /** Returns how far a bootstrap node has come with its first start. Sent before a cluster is bootstrapped. */
   /** With `marksDirectory`, a starting node first marks its data directory for the lowest served level. */
   founding: { fields: { marksDirectory: optionalFlag } },
   /**
    * The manager requests the feature levels that the node supports, for a rolling upgrade. With `prepare`, the next
-   * records may be of that level, so the node durably marks its data directory for it before it responds. An older node
-   * does not know this operation, which means that it supports only the first level.
+   * records may be of that level, so the node durably marks its data directory for it before it responds.
    */
   featureLevel: { fields: { prepare: featureLevel } },
 } satisfies AdminTable;

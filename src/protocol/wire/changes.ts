@@ -14,7 +14,7 @@ export type { ShardChange, ShardChanges } from '../proto/index.js';
 /** The requester may complete the page with the fields of `VersionPage` that are not sent. */
 export type ChangeFeedResponse = SentChangeFeedResponse & { versions?: VersionPage | null };
 
-/** `true` on a watch request without a token: the existing keys are not sent. Release 0.2 ignores it, and sends them. */
+/** `true` on a watch request without a token: the existing keys are not sent. */
 export const updatesOnlyHeader = 'Ringraft-Updates-Only';
 
 type BucketScope = Pick<ChangeFeedRequest, 'shardCount' | 'maxBytes'> & { readonly bucketId: BucketId };

@@ -8,7 +8,7 @@ export const maxLeaseTtlMs = 86_400_000;
 
 /**
  * The start of the message of a BUSY error that lasts until a lease of a replaced bucket ends. A client reports it at
- * once, and does not retry. This text must stay: released clients compare it.
+ * once, and does not retry. This text must stay: clients compare it.
  */
 export const heldLeaseMessage = 'nothing was written: the bucket was replaced while lease';
 

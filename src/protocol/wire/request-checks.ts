@@ -38,7 +38,7 @@ export type FieldlessStepOf<Steps> = {
   [Step in keyof Steps]: keyof Steps[Step] extends never ? Step : never;
 }[keyof Steps];
 
-/** The steps without fields of their own form one variant, as in the released types. */
+/** The steps without fields of their own form one variant. */
 export type StepsOf<Steps> = {
   [Step in keyof Steps]: Step extends FieldlessStepOf<Steps>
     ? { readonly step: FieldlessStepOf<Steps> }
@@ -119,14 +119,12 @@ export function parseRequest<Table extends Readonly<Record<string, RequestEntry>
   if (!isObject(json)) throw badRequest(`${requestName} must be a JSON object`);
   const { op, ...fields } = json;
   if (typeof op !== 'string' || !Object.hasOwn(operations, op)) {
-    // "unknown operation" must stay: released clients search for it.
     throw badRequest(
       `${requestName}: unknown operation ${abbreviate(op)}; it must be one of ${Object.keys(operations).join(', ')}`,
     );
   }
   const entry = operations[op] as RequestEntry;
   for (const name of isStrict?.(entry) ? Object.keys(fields) : []) {
-    // This text must stay: released clients compare its end.
     if (!Object.hasOwn(entry.fields, name)) throw badRequest(`${op} takes no field ${abbreviate(name)}`);
   }
   const presentStepFields = Object.values(entry.steps ?? {})

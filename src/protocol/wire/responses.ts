@@ -27,7 +27,7 @@ export function splitResponse(bytes: Buffer, maxPayloadBytes: number, remedy: st
   return splitIntoParts(
     bytes,
     maxPayloadBytes,
-    tooLargeResponse('raise max_payload, or use a client of release 0.3 or later, which reads it in parts'),
+    tooLargeResponse('raise max_payload, or use kvctl or a Ringraft client, which read it in parts'),
   );
 }
 

@@ -1,5 +1,5 @@
 /** Scaling advice: how many nodes the load needs, and why. All nodes count equally, whatever their weights. Pure. */
-import { highest, levelFor, RingraftError } from '../../base/index.js';
+import { highest } from '../../base/index.js';
 import { formatCount, formatShortList, pluralize } from '../../base/text/index.js';
 import type { ClusterView, LoadView, NodeLoad, NodeView } from '../../protocol/wire/index.js';
 
@@ -123,14 +123,9 @@ function hotShardHints(load: LoadView, metrics: readonly LoadMetric[]): readonly
     );
 }
 
-/** Throws CONFLICT if the manager has no load reports. */
 export function scalingAdviceFor(observation: AutoscaleObservation, targets: LoadTargets): ScalingAdvice {
   const { view, shards, replication } = observation;
   const { load } = view;
-  if (load === undefined) {
-    const message = `load reports require feature level ${levelFor('loadReports')}. Finish the upgrade; \`kvctl cluster status\` shows what holds the level back`;
-    throw new RingraftError('CONFLICT', message);
-  }
   const nodes = upNodes(view).length;
   if (!load.isComplete) {
     const reasons = ['the manager is still collecting load reports; try again in 30 seconds'];

@@ -126,7 +126,7 @@ export function nextStep(
     return { step: planAddition(view, policy), why: `${nodesUpText}, and ${minNodes} is the minimum` };
   if (remainingMoveCount(view) > 0 || view.nodes.some(({ condition }) => condition === 'draining'))
     return { why: `${nodesUpText}; replicas are being moved` };
-  if (view.load?.isComplete !== true) return { why: `${nodesUpText}; the manager is still collecting load reports` };
+  if (!view.load.isComplete) return { why: `${nodesUpText}; the manager is still collecting load reports` };
   const reason = `${nodesUpText}, and the load needs ${wantedNodes}`;
   if (wantedNodes > nodes && nodes < policy.maxNodes) return { step: planAddition(view, policy), why: reason };
   const deadNode = view.nodes.find(

@@ -14,7 +14,7 @@ export function identityOf(map: ClusterMap): ClusterIdentity {
   return { ...(clusterId !== undefined && { clusterId }), ...(foundedAtMs !== undefined && { foundedAtMs }) };
 }
 
-/** A cluster may get an id, when it is upgraded, but never loses or changes one. */
+/** A stored manifest may lack the id of its cluster, but a cluster never loses or changes one. */
 export const isAnotherCluster = (earlier: ClusterIdentity, later: ClusterIdentity): boolean =>
   earlier.clusterId !== undefined && earlier.clusterId !== later.clusterId;
 

@@ -4,7 +4,7 @@
  * Invariants:
  * 1. Backups with different cluster names or ids are never in one group.
  * 2. A chain is in one group, because only the cluster that took a backup knows its changes since then.
- * 3. Where an id is missing, as in backups of release 0.3, consecutive chains of one name are in one group unless the
+ * 3. Where a manifest has no cluster id, consecutive chains of one name are in one group unless the
  *    cluster was bootstrapped between them. If that time is unknown, a fall of the revision shows it.
  */
 import { isRingraftError, mapConcurrent, RingraftError } from '../../base/index.js';

@@ -10,10 +10,7 @@ import type { BackupSettings } from './settings.js';
 /** The format version of incremental backups and points. A full backup has `fullFormatVersion`. */
 export const formatVersion = 2;
 export const fullFormatVersion = 1;
-/**
- * The format version of a backup at consistency level `one`. Older releases refuse it, because it is not a consistent
- * snapshot.
- */
+/** The format version of a backup at consistency level `one`, which must not be taken for a consistent snapshot. */
 export const levelOneFormatVersion = 3;
 
 /**
@@ -64,7 +61,7 @@ export type Manifest = {
   readonly version: number;
   readonly id: string;
   readonly cluster: string;
-  /** The cluster's random id. Absent if it has none yet, and in backups of release 0.3 and older. */
+  /** The cluster's random id. A stored manifest may lack it. */
   readonly clusterId?: string;
   /** When the cluster was bootstrapped, if its map says so. */
   readonly foundedAtMs?: number;

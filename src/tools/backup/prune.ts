@@ -11,8 +11,8 @@
  */
 import { append, type Clock, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
-import { withIdentifiedPart } from '../legacy/backup/backups-without-id.js';
 import { pointsIn, type RestorePoint } from './archive/restore-points.js';
+import { withIdentifiedPart } from './backups-without-id.js';
 import { Catalog, type CatalogEntry, hasEncryptionMismatch } from './catalog.js';
 import { type BackupCluster, clustersIn, groupByCluster, selectCluster } from './clusters.js';
 import { isBeingWritten } from './create/progress-file.js';

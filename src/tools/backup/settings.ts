@@ -1,8 +1,7 @@
 /** Saves the cluster settings in a backup, and restores them. */
-import { supports } from '../../base/index.js';
 import { fetchMap, runAdminCommand } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
-import { type ClusterSettings, featureLevelOf } from '../../protocol/wire/index.js';
+import type { ClusterSettings } from '../../protocol/wire/index.js';
 
 const managerTimeoutMs = 10_000;
 
@@ -18,17 +17,13 @@ export function settingsForBackup(settings: ClusterSettings): BackupSettings {
 }
 
 /**
- * Applies the settings, and returns those that changed. Skips zones and regions in which this cluster has no node, and
- * settings that it does not support.
+ * Applies the settings, and returns those that changed. Skips zones and regions in which this cluster has no node.
  */
 export async function restoreSettings(
   client: RingraftClient,
   savedSettings: BackupSettings,
 ): Promise<Partial<BackupSettings>> {
-  const map = await fetchMap(client, managerTimeoutMs);
-  const { nodes, settings } = map;
-  const loadDefaults = supports(featureLevelOf(map), 'leadersByLoad') ? { leadersByLoad: true, autoSplit: false } : {};
-  const modeDefaults = supports(featureLevelOf(map), 'packedLeaders') ? { leaders: 'spread', receivers: 'auto' } : {};
+  const { nodes, settings } = await fetchMap(client, managerTimeoutMs);
   const leaderZones = savedSettings.leaderZones.filter((zone) => nodes.some((node) => node.zone === zone));
   const leaderRegions = savedSettings.leaderRegions?.filter((region) => nodes.some((node) => node.region === region));
   const desiredSettings: Readonly<Record<string, unknown>> = {
@@ -38,8 +33,10 @@ export async function restoreSettings(
   };
   const changedSettings = Object.entries({
     leaderRegions: [],
-    ...loadDefaults,
-    ...modeDefaults,
+    leadersByLoad: true,
+    autoSplit: false,
+    leaders: 'spread',
+    receivers: 'auto',
     ...settingsForBackup(settings),
   }).filter(
     ([name, value]) => name in desiredSettings && JSON.stringify(desiredSettings[name]) !== JSON.stringify(value),

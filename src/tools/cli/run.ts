@@ -188,27 +188,27 @@ function finishHelp(output: string, { commands, path, wantsFullHelp }: ParsedCom
 }
 
 /**
- * Refuses what yargs has accepted but misread, and a line that the user may have meant differently, unless the command only
- * reads. Returns the options that the user typed, and the doubts about a read.
+ * Refuses what yargs has accepted but misread, and a line that the user may have meant differently. Returns the names of
+ * the options that the user typed.
  */
 function checkArguments(
-  { argv, commandIndex, maskedArgv, path, declared, takesData }: ParsedCommandLine,
+  { argv, commandIndex, maskedArgv, declared, takesData }: ParsedCommandLine,
   parsed: ParsedWords,
   masked: ParsedWords,
-) {
+): readonly string[] {
   checkSwitches(declared, maskedArgv, parsed);
   const explicit = findExplicitOptions(declared, maskedArgv);
   refuseDroppedOptionValues(explicit, masked);
   refuseEmptySelectors(declared, explicit, parsed);
   if (takesData) refuseSentenceAsOption(declared, maskedArgv, parsed);
   const [program] = declared.filter(({ gives }) => gives === 'program').flatMap(({ name }) => parsed[name] as string[]);
-  const doubts = [
+  const [doubt] = [
     ...overriddenSelectorDoubts(declared, explicit),
     ...foreignOptionDoubts(argv, commandIndex, program),
     ...(takesData ? swallowedArgumentDoubts(declared, maskedArgv) : []),
   ];
-  if (doubts.length > 0 && path.at(-1)?.onlyReads !== true) throw new UsageError(`nothing was done: ${doubts[0]}`);
-  return { typedNames: explicit.map(({ argument }) => argument.name), doubts };
+  if (doubt !== undefined) throw new UsageError(`nothing was done: ${doubt}`);
+  return explicit.map(({ argument }) => argument.name);
 }
 
 /** Runs one command line and resolves with the exit code. It never throws for a user error. */
@@ -233,7 +233,7 @@ export async function run(
       throw new UsageError('cannot tell which word is the command. Put the command before its options and arguments');
     const parsed = restoreOperands(declared, masked, operands);
     wantsJson = parsed.output === 'json';
-    const { typedNames, doubts } = checkArguments(line, parsed, masked);
+    const typedNames = checkArguments(line, parsed, masked);
     const typedOptions = Object.fromEntries(typedNames.map((name) => [name, parsed[name]]));
     const invokedAs = String([masked._].flat().at(-1));
     const globalArgs = readArguments(globalOptions, parsed, typedNames);
@@ -242,7 +242,6 @@ export async function run(
       { ...globalArgs, invokedAs, typedOptions, literalOperands: operands },
       dependencies,
     );
-    for (const doubt of doubts) context.warn(doubt);
     try {
       exitCode = (await command.run?.(context, readArguments(command.args ?? {}, parsed, typedNames))) ?? exitCodes.ok;
     } catch (error) {

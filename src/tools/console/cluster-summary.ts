@@ -164,10 +164,7 @@ function moveSummaryOf(move: MoveView, { shards }: ClusterHealth, statuses: read
 function duplicatesVerdict(finding: HealthFinding, silentNodes: readonly NodeId[], { nodes }: ClusterView): boolean {
   if (finding.type !== 'reported') return false;
   const { text } = finding;
-  if (nodes.some(({ absence }) => absence !== undefined))
-    return nodes.some(({ id, absence }) => silentNodes.includes(id) && absence?.problem === text && !absence.willMove);
-  // A manager up to release 0.3 sends only the text.
-  return silentNodes.some((id) => text.startsWith(`${id} is `)) && !text.includes('are moved elsewhere in');
+  return nodes.some(({ id, absence }) => silentNodes.includes(id) && absence?.problem === text && !absence.willMove);
 }
 
 function findingSummariesOf(

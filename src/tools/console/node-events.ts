@@ -79,7 +79,7 @@ export class NodeEventLog {
   private observeResponse(id: NodeId, status: NodeStatus, wallMs: number): void {
     const previous = this.lastSightings.get(id)?.status;
     this.lastSightings.set(id, { atMs: wallMs, status });
-    const startedMs = status.uptimeMs === undefined ? status.startedAtMs : wallMs - status.uptimeMs;
+    const startedMs = wallMs - status.uptimeMs;
     if (this.absentNodes.delete(id)) this.add({ atMs: wallMs, node: id, text: `${id} is back` });
     else if (previous === undefined) this.add({ atMs: startedMs, node: id, text: `${id} started` });
     else if (hasRestarted(previous, status)) this.add({ atMs: startedMs, node: id, text: `${id} restarted` });

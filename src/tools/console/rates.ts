@@ -28,15 +28,8 @@ export const addHistograms = (histograms: readonly LatencyHistogramCounts[]): La
 
 const sumOf = (counts: LatencyHistogramCounts): number => counts.reduce((sum, count) => sum + count, 0);
 
-/**
- * Returns a node's cumulative reads and writes. The histograms of reads are those that have a consistency level. A node
- * of an older release has no histograms and does not count leaderless operations.
- */
-function operationTotalsOf({ latencies, counters }: NodeStatus): OperationTotals {
-  if (latencies === undefined) {
-    const writes = (counters.puts ?? 0) + (counters.deletes ?? 0);
-    return { reads: counters.gets ?? 0, writes, readTimes: [], writeTimes: [] };
-  }
+/** Returns a node's cumulative reads and writes. The histograms of reads are those that have a consistency level. */
+function operationTotalsOf({ latencies }: NodeStatus): OperationTotals {
   const latenciesOf = (isRead: boolean): LatencyHistogramCounts =>
     addHistograms(
       latencies.operations.filter(({ level }) => (level !== undefined) === isRead).map(({ counts }) => counts),
@@ -50,7 +43,7 @@ function operationTotalsOf({ latencies, counters }: NodeStatus): OperationTotals
   };
 }
 
-/** A node up to release 0.6 counts no scans, and only some failures. */
+/** A node of release 0.6 counts no scans, and only some failures. */
 export const countsAllRequests = ({ counters }: NodeStatus): boolean => counters.rangeReads !== undefined;
 
 function requestTotalsOf({ counters }: NodeStatus): RequestTotals {
@@ -60,7 +53,7 @@ function requestTotalsOf({ counters }: NodeStatus): RequestTotals {
 
 /** A node that has lost its data directory counts its incarnations anew, so the uptime is compared too. */
 export const hasRestarted = (before: NodeStatus, after: NodeStatus): boolean =>
-  before.incarnation !== after.incarnation || (after.uptimeMs ?? 0) < (before.uptimeMs ?? 0);
+  before.incarnation !== after.incarnation || after.uptimeMs < before.uptimeMs;
 
 const subtractHistograms = (after: LatencyHistogramCounts, before: LatencyHistogramCounts): LatencyHistogramCounts =>
   after.map((count, index) => count - (before[index] ?? 0));
@@ -74,7 +67,7 @@ export function ratesBetween(before: CounterSnapshot, after: CounterSnapshot): R
     const previousStatus = earlierStatuses.get(id);
     if (status === undefined || previousStatus === undefined || hasRestarted(previousStatus, status)) continue;
     // A survey ends late if another node is silent, so the node's own uptime tells best how far apart its counters are.
-    const seconds = ((status.uptimeMs ?? 0) - (previousStatus.uptimeMs ?? 0) || after.atMs - before.atMs) / 1000;
+    const seconds = (status.uptimeMs - previousStatus.uptimeMs || after.atMs - before.atMs) / 1000;
     const [requests, previousRequests] = [requestTotalsOf(status), requestTotalsOf(previousStatus)];
     const [current, previous] = [operationTotalsOf(status), operationTotalsOf(previousStatus)];
     rates.set(id, {

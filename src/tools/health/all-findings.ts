@@ -1,7 +1,6 @@
 /** The list of findings that `kvctl status`, `kvctl cluster status` and the console show. Pure. */
 import { type ClusterHealth, shortfallText } from '../../protocol/health/index.js';
 import type { ClusterView } from '../../protocol/wire/index.js';
-import { checkFirstReleaseNodes } from '../legacy/health/first-release-nodes.js';
 import { checkExcludedReplicas, checkManagerView, checkPlacement, shardsWithoutLeader } from './cluster.js';
 import type { CredentialUser } from './credentials.js';
 import { isDiskReportedIn } from './disks.js';
@@ -43,7 +42,6 @@ export function findingsOf(
     ...checkRecovery(health, wallMs),
     ...managerFindingsOf(health, view),
     ...checkExcludedReplicas(health),
-    ...checkFirstReleaseNodes(health),
     ...checkNodeHealth(nodes, view, programs).filter((finding) => !isDiskReportedIn(view, finding)),
     ...checkDiskRollbacks(health),
     ...nodes.flatMap(checkDivergence),

@@ -3,7 +3,6 @@
 import type { ShardId } from '../../base/index.js';
 import { type ClusterHealth, isServing, shortfallText } from '../../protocol/health/index.js';
 import type { ClusterView, NodeStatus, NodeView } from '../../protocol/wire/index.js';
-import { checkFirstReleaseNodes } from '../legacy/health/first-release-nodes.js';
 import { checkReportedFreeSpace } from './disks.js';
 import type { ClusterFinding } from './finding.js';
 
@@ -28,11 +27,9 @@ export function checkExcludedReplicas({ nodes, allShards }: ClusterHealth): read
 
 /** The value of the gauge `cluster_problems`. Alerts rely on it, so it does not follow the more detailed list of findings. */
 export function countClusterProblems(view: ClusterView, health: ClusterHealth): number {
-  const problems = [
-    ...checkManagerView(view, shardsWithoutLeader(health)),
-    ...checkExcludedReplicas(health),
-    ...checkFirstReleaseNodes(health),
-  ].filter(({ severity }) => severity === 'problem');
+  const problems = [...checkManagerView(view, shardsWithoutLeader(health)), ...checkExcludedReplicas(health)].filter(
+    ({ severity }) => severity === 'problem',
+  );
   return Math.max(problems.length, shortfallText(health) === undefined ? 0 : 1);
 }
 

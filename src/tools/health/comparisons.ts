@@ -1,5 +1,5 @@
 /** Collects the results of replica comparisons (consistency checks) from the nodes that ran them. */
-import { hasCode, highest, isRingraftError, type NodeId, noResponseCodes, type ShardId } from '../../base/index.js';
+import { hasCode, highest, type NodeId, noResponseCodes, type ShardId } from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import {
   type ClusterMap,
@@ -23,10 +23,7 @@ export type ReportedComparisons = {
 /** The replicas of Raft buckets (`led`) and those of leaderless buckets are compared separately. */
 export type ComparisonKind = 'led' | 'leaderless';
 
-export type AllComparisons = Readonly<Record<ComparisonKind, ReportedComparisons>> & {
-  /** The nodes of an earlier release, which do not compare leaderless replicas. */
-  readonly unsupportedNodes: readonly NodeId[];
-};
+export type AllComparisons = Readonly<Record<ComparisonKind, ReportedComparisons>>;
 
 export type ComparisonSelection = Partial<Readonly<Record<ComparisonKind, readonly ShardId[]>>>;
 
@@ -45,8 +42,7 @@ function mergeComparisons(reports: readonly (ShardComparisons | undefined)[]): R
 }
 
 /**
- * Queries every node, and starts a new comparison of the shards in the last argument. Unreachable nodes are skipped. A
- * node's refusal is thrown only if a new comparison was requested.
+ * Queries every node, and starts a new comparison of the shards in the last argument. Unreachable nodes are skipped.
  */
 export async function fetchComparisons(
   client: RingraftClient,
@@ -54,13 +50,11 @@ export async function fetchComparisons(
   timeoutMs: number,
   { led = [], leaderless = [] }: ComparisonSelection = {},
 ): Promise<AllComparisons> {
-  const startsComparison = led.length + leaderless.length > 0;
   const queryNode = async (node: NodeId): Promise<NodeComparisons | undefined> => {
     try {
       return await client.comparisons(node, Math.min(responseTimeoutMs, timeoutMs), led, leaderless);
     } catch (error) {
-      const isUnreachable = hasCode(error, noResponseCodes);
-      if (isUnreachable || (!startsComparison && isRingraftError(error, 'BAD_REQUEST'))) return undefined;
+      if (hasCode(error, noResponseCodes)) return undefined;
       throw error;
     }
   };
@@ -68,9 +62,6 @@ export async function fetchComparisons(
   return {
     led: mergeComparisons(reports),
     leaderless: mergeComparisons(reports.map((report) => report?.leaderless)),
-    unsupportedNodes: nodes.flatMap(({ id }, index) =>
-      reports[index] === undefined || reports[index].leaderless !== undefined ? [] : [id],
-    ),
   };
 }
 

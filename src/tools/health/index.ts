@@ -44,6 +44,7 @@ export {
   type NotRejoinedReason,
   notRejoinedReason,
 } from './restart.js';
+export { requireServedLevel } from './served-level.js';
 export { checkShardHealth, replicaMemberOf, type ShardReplicaReport } from './shard.js';
 export { copiedFractionOf, type MoveSnapshotProgress, minCopiedFraction, snapshotProgressOf } from './snapshots.js';
 export { checkStrays, straysOf } from './strays.js';

@@ -15,7 +15,6 @@ export type ReplicaBacklog = {
   readonly differing: number;
 };
 
-/** Nodes of release 0.1 have no leaderless replicas and do not report these counters. */
 export const replicaBacklogOf = ({ counters }: Pick<NodeStatus, 'counters'>): ReplicaBacklog => ({
   incomplete: counters.leaderlessIncomplete ?? 0,
   incompleteForMs: counters.leaderlessIncompleteWaitMs ?? 0,

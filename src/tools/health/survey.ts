@@ -11,6 +11,7 @@ import {
 } from '../../protocol/health/index.js';
 import type { ShardStatus } from '../../protocol/wire/index.js';
 import { lastContactsOf } from './links.js';
+import { requireServedLevel } from './served-level.js';
 
 export type { NodeState, SurveyedNode };
 
@@ -76,9 +77,10 @@ export async function confirmAbsences(
   return nodes.map((node) => (isHeard(node) ? { ...node, isHeardByPeers: true } : node));
 }
 
-/** Surveys all nodes of the current map. It needs no manager. */
+/** Surveys all nodes of the current map. It needs no manager. Rejects with CONFIG if the cluster's feature level is too low. */
 export async function fetchHealth(client: RingraftClient, timeoutMs: number): Promise<ClusterHealth> {
   const { map } = await client.map(timeoutMs);
+  requireServedLevel(map);
   const ids = map.nodes.map(({ id }) => id);
   return new ClusterHealth(map, await surveyNodes(client, ids, timeoutMs));
 }

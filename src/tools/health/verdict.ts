@@ -286,7 +286,7 @@ function healthySentence({ upNodes, shards }: VerdictContext): string {
   return `Healthy: ${pluralize(upNodes.length, 'node')} ${upNodes.length === 1 ? 'is' : 'are'} up, and ${shardsPhrase} a leader.`;
 }
 
-/** The verdict for people. The healthy `sentence` is a released JSON value, so the margin is added only here. */
+/** The verdict for people. It adds the margin to a healthy `sentence`; in JSON, the margin is a field. */
 export const headlineOf = ({ state, sentence, margin }: ClusterVerdict): string =>
   state === 'healthy' ? `${sentence} ${capitalized(marginText(margin))}.` : sentence;
 

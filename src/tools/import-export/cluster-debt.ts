@@ -37,7 +37,7 @@ export class ClusterDebtThrottle implements BulkThrottle {
     this.signal.removeEventListener('abort', release);
   }
 
-  /** Never rejects. A node that does not respond, or runs a release without the counter, counts as not behind. */
+  /** Never rejects. A node that does not respond counts as not behind. */
   private async poll(): Promise<void> {
     this.nextPollMs = Number.POSITIVE_INFINITY;
     const response = await this.client.map(pollTimeoutMs).catch(() => undefined);

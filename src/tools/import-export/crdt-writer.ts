@@ -132,10 +132,7 @@ function asEdits(allChanges: readonly Change[], { key, options }: CrdtRecord): r
   return edits.map((changes) => ({ op: 'edit', key, changes, options }));
 }
 
-/**
- * The fallback for a cluster that does not support `edit`: one operation per member or field. Each costs a node as much
- * work as writing the whole key.
- */
+/** A change of one member or field needs no `edit`. */
 const asSingleOperations = (
   changes: readonly Change[],
   { key, options: sharedOptions }: CrdtRecord,
@@ -148,9 +145,6 @@ const asSingleOperations = (
   });
 
 export class CrdtWriter {
-  /** False once the cluster has refused an edit because its feature level is too low. */
-  private supportsEdits = true;
-
   constructor(
     private readonly client: Pick<ImportClient, 'get' | 'batch'>,
     private readonly bucket: string,
@@ -180,12 +174,9 @@ export class CrdtWriter {
 
   private async write(changes: readonly Change[], record: CrdtRecord): Promise<Settled<unknown>> {
     const hasSeveralItems = changes.length > 1 || changes.some((change) => itemCountOf(change) > 1);
-    if (hasSeveralItems && this.supportsEdits) {
-      const outcome = await this.sendEditsWithRetry(changes, record);
-      if (outcome.ok || !isRingraftError(outcome.error, 'CONFIG')) return outcome;
-      this.supportsEdits = false;
-    }
-    return this.sendBatch(asSingleOperations(changes, record));
+    return hasSeveralItems
+      ? this.sendEditsWithRetry(changes, record)
+      : this.sendBatch(asSingleOperations(changes, record));
   }
 
   /**

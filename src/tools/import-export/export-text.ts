@@ -161,7 +161,7 @@ function tableRowOf(record: ExportedRecord, position: RecordPosition, options: E
 
 /**
  * Encodes a cell that looks like a formula; the row's `encoding` column names the encoding. The usual defence, a
- * leading apostrophe, would become part of the value when an earlier release imports the file. Base64 of binary data
+ * leading apostrophe, would become part of the value when the file is imported. Base64 of binary data
  * can itself begin with a plus sign, so it falls back to hex.
  */
 function cellOf(bytes: Buffer, encoding: Encoding, options: ExportOptions): readonly [string, Encoding] {

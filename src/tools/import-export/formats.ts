@@ -100,7 +100,7 @@ export async function openRecords(input: AsyncIterable<Uint8Array>, options: Imp
     options.notify('--redis-database is ignored, because the file is not a Redis dump');
   const encoding = detectEncoding(head, options.encoding);
   const headText = new TextDecoder(encoding).decode(head, { stream: true });
-  // A value may have a zero byte, but a header has none, and neither has text in a legacy encoding.
+  // A value may have a zero byte, but a header has none, and neither has text in a single-byte encoding.
   if (/^[^\n]*\0/.test(headText) || (headText.includes('\0') && headText.includes('\ufffd'))) {
     const advice = 'Export the data as CSV or JSON, as `etcdctl get --prefix "" -w json` does for etcd';
     throw new RingraftError('BAD_REQUEST', `the file is binary, and not a Redis dump. ${advice}`);

@@ -1,7 +1,7 @@
 /** The address of a local cluster. It is saved at every start, so that the next start can use the same ports. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { addressInEffectiveConfig } from '../legacy/local-cluster/unsaved-address.js';
+import { effectiveConfigPathOf } from './paths.js';
 import { type LocalState, serverUrlsOf } from './state.js';
 
 export type SavedAddress = {
@@ -26,6 +26,12 @@ export const portsOf = ({ servers, leafServers }: SavedAddress): PreferredPorts 
   client: loopbackPorts(servers),
   leaf: loopbackPorts(leafServers),
 });
+
+/** In a state directory without `address.json`, the effective configuration has the address of the last start. */
+function addressInEffectiveConfig(stateDirectory: string): SavedAddress {
+  const { nats, jetstreamLeafServers = [] } = JSON.parse(readFileSync(effectiveConfigPathOf(stateDirectory), 'utf8'));
+  return { servers: nats.servers, leafServers: jetstreamLeafServers };
+}
 
 function lastAddress(stateDirectory: string): SavedAddress {
   if (existsSync(pathOf(stateDirectory))) return JSON.parse(readFileSync(pathOf(stateDirectory), 'utf8'));

@@ -17,7 +17,7 @@ function topologyFlags(stateDirectory: string, { topology }: LocalState, id: str
 
 /** A node with its own broker gets only that one's leafnode port, because a link to another would bypass partitions. */
 function leafFlags({ topology, brokers }: LocalState, id: string): readonly string[] {
-  const ownBrokerUrl = (topology?.nodeLeafUrls ?? topology?.leafUrls)?.[id];
+  const ownBrokerUrl = topology?.nodeLeafUrls?.[id];
   const urls = ownBrokerUrl === undefined ? brokers.flatMap(({ leafUrl }) => leafUrl ?? []) : [ownBrokerUrl];
   return urls.length === 0 ? [] : ['--set', `jetstreamLeafServers=${JSON.stringify(urls)}`];
 }

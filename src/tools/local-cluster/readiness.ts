@@ -2,17 +2,10 @@
  * Waits until a local cluster is ready. There is no overall timeout as long as the cluster makes progress, because
  * nodes may first have to install snapshots, shard by shard.
  */
-import { isRingraftError, newestFeatureLevel, pause, RingraftError } from '../../base/index.js';
+import { isRingraftError, pause, RingraftError } from '../../base/index.js';
 import { pluralize } from '../../base/text/index.js';
-import { fetchView } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
-import {
-  allowsOneReceiver,
-  type ClusterMap,
-  featureLevelOf,
-  mapSubject,
-  type NodeStatus,
-} from '../../protocol/wire/index.js';
+import { allowsOneReceiver, type ClusterMap, mapSubject, type NodeStatus } from '../../protocol/wire/index.js';
 import { fetchHealth } from '../health/index.js';
 import { logPathOf, logTail } from './paths.js';
 import { procStatFields } from './process-info.js';
@@ -23,8 +16,8 @@ export type Connect = (state: LocalState, timeoutMs: number) => Promise<Ringraft
 
 /** The timeout without any progress. */
 const stallTimeoutMs = 60_000;
-/** A serving cluster counts as ready after this time even if its feature level has not risen, as on a full disk. */
-const maxLevelRiseWaitMs = 20_000;
+/** A serving cluster counts as ready after this time even if no node receives JetStream writes yet. */
+const maxReceiverWaitMs = 20_000;
 const pollMs = 50;
 const requestTimeoutMs = 2000;
 /** The CPU time, in ticks of 10 ms, that counts as progress. An idle node uses less than this within the timeout. */
@@ -60,27 +53,7 @@ async function statusOf(client: RingraftClient, id: string): Promise<NodeStatus 
   }
 }
 
-/** Whether the feature level is about to rise above that of `map`. Until then, newer features may be refused. */
-async function isFeatureLevelRising(
-  client: RingraftClient,
-  map: ClusterMap,
-  nodes: readonly LocalNode[],
-): Promise<boolean> {
-  if (featureLevelOf(map) >= newestFeatureLevel) return false;
-  try {
-    const { level } = await fetchView(client, requestTimeoutMs);
-    if (level !== undefined && level.current > featureLevelOf(map)) return true;
-    if (level === undefined || level.current >= Math.min(level.highest, level.heldAt ?? level.highest)) return false;
-    // The local nodes respond, so the manager will soon know their levels.
-    return level.behind.every(({ node, level }) => level === null && nodes.some(({ id }) => id === node));
-  } catch (error) {
-    // The manager is still being elected.
-    if (isRingraftError(error)) return error.code !== 'DENIED';
-    throw error;
-  }
-}
-
-/** A node reports its reception once it knows the feature level. Until then it executes JetStream writes in no order. */
+/** A node reports its reception once it serves. */
 function isChoosingWriteReceiver(map: ClusterMap, statuses: readonly NodeStatus[]): boolean {
   const roles = statuses.flatMap(({ counters }) => counters.jetstreamReceiver ?? []);
   if (roles.length === 0 || !allowsOneReceiver(map)) return false;
@@ -115,10 +88,9 @@ async function inspectCluster(client: RingraftClient, { nodes }: LocalState): Pr
   // Snapshot transfers alone do not prevent clients from using the cluster.
   if (isServing) {
     const responses = statuses.filter((status) => status !== undefined);
-    const lastSteps: string[] = [];
-    if (isChoosingWriteReceiver(map, responses)) lastSteps.push('choosing the node that receives JetStream writes');
-    else if (await isFeatureLevelRising(client, map, nodes))
-      lastSteps.push('the cluster is enabling its newest features');
+    const lastSteps = isChoosingWriteReceiver(map, responses)
+      ? ['choosing the node that receives JetStream writes']
+      : [];
     return { unmetConditions: lastSteps, progressCounters, statuses: responses };
   }
   if (map.epoch === 0) unmetConditions.unshift('not all nodes have joined yet');
@@ -138,9 +110,10 @@ async function checkReadiness(state: LocalState, connect: Connect): Promise<Loca
     }
   } catch (error) {
     if (!isRingraftError(error)) throw error;
-    // A node that responds has no cluster map until the founding nodes have met.
+    // A node that responds has no cluster map until the founding nodes have met. A low feature level rises at the start.
     const isStarting =
       error.code === 'NO_LEADER' ||
+      error.fields.featureLevel !== undefined ||
       (error.code === 'UNREACHABLE' && error.fields.subject === mapSubject(state.cluster));
     return {
       unmetConditions: [isStarting ? 'the nodes are starting' : error.message],
@@ -157,8 +130,8 @@ const stoppedError = (stateDirectory: string, processName: string, logName: stri
   );
 
 /**
- * Resolves with the nodes' statuses once every node responds, the cluster is bootstrapped, every shard has a leader,
- * and the newest features work if they can. Rejects with UNREACHABLE if a node or nats-server has stopped, quoting the
+ * Resolves with the nodes' statuses once every node responds, the cluster serves clients, and every shard has a
+ * leader. Rejects with UNREACHABLE if a node or nats-server has stopped, quoting the
  * end of its log, or after a minute without progress. `onWaiting` receives what is still missing.
  */
 export async function waitUntilReady(
@@ -182,7 +155,7 @@ export async function waitUntilReady(
     const { unmetConditions, failure, progressCounters, statuses } = await checkReadiness(state, connect);
     if (statuses !== undefined) {
       servingSinceMs ??= clock.nowMs();
-      if (unmetConditions.length === 0 || clock.nowMs() - servingSinceMs >= maxLevelRiseWaitMs) return statuses;
+      if (unmetConditions.length === 0 || clock.nowMs() - servingSinceMs >= maxReceiverWaitMs) return statuses;
     }
     const text = unmetConditions.join('; ');
     onWaiting(text);

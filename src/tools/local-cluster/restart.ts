@@ -3,11 +3,10 @@
  * unavailable.
  */
 
-import { pause, pauseUnlessAborted, RingraftError, supports } from '../../base/index.js';
+import { pause, RingraftError } from '../../base/index.js';
 import { fetchView, type PollContext, waitUntil } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { StopBlocker } from '../../protocol/health/index.js';
-import { featureLevelOf, passGraceMs } from '../../protocol/wire/index.js';
 import { areLeadersBalanced, fetchHealth, type NotRejoinedReason, notRejoinedReason } from '../health/index.js';
 import { readMembership } from './membership.js';
 import { memberNodeIds, startNode } from './nodes.js';
@@ -166,7 +165,6 @@ async function startAndWaitForRejoin(
   const startedNode = startLocalNode(control, id);
   let blocker: RestartBlocker = { type: 'notBack', reason: { type: 'silent' } };
   let hasDied = false;
-  let hasPassGrace = true;
   const reportBlocker = (newBlocker: RestartBlocker): void => {
     blocker = newBlocker;
     onStep(newBlocker);
@@ -176,7 +174,6 @@ async function startAndWaitForRejoin(
     if (hasDied) return true;
     const view = await fetchView(client, control.timeoutMs);
     const health = await fetchHealth(client, control.timeoutMs);
-    hasPassGrace = supports(featureLevelOf(health.map), 'passGrace');
     const isSameProcess = health.nodes.find((node) => node.id === id)?.status?.pid === startedNode.pid;
     const reason = isSameProcess ? notRejoinedReason(id, health, view) : ({ type: 'silent' } as const);
     if (reason !== undefined) reportBlocker({ type: 'notBack', reason });
@@ -186,8 +183,6 @@ async function startAndWaitForRejoin(
   const describeUnmet = () => `${id} was started, but is not ready: ${formatBlocker(blocker)}`;
   const isDone = await waitUntil(control, { describeUnmet, timeoutMs, poll, onTransientError });
   if (hasDied) throw nodeCrashedError(control.stateDirectory, id);
-  // While the node was away, clients took passes of the other nodes. An older node would stop without regard to them.
-  if (!hasPassGrace) await pauseUnlessAborted(control.clock, passGraceMs, control.signal);
   return isDone;
 }
 

@@ -39,8 +39,6 @@ export type LocalTopology = {
   readonly nodeUrls: Readonly<Record<string, string>>;
   /** The URL at which each node reaches the leafnode port of its own broker. */
   readonly nodeLeafUrls?: Readonly<Record<string, string>>;
-  /** Release 0.3 writes these instead. It passes them to its kvd, which refuses them unless it serves JetStream. */
-  readonly leafUrls?: Readonly<Record<string, string>> | undefined;
   /** The command prefix that starts a program on each host. It is empty without namespaces. */
   readonly prefixes: Readonly<Record<string, readonly string[]>>;
   /** The network namespaces, with the `netns` back end. */
@@ -54,8 +52,8 @@ export type Backend = (typeof backends)[number];
 export type LocalState = {
   readonly cluster: string;
   readonly configPath: string;
-  /** The file that the configuration came from. Undefined if an older version started the cluster. */
-  readonly source?: string;
+  /** The file that the configuration came from. */
+  readonly source: string;
   /** The directory with the cluster's keys and certificates. Undefined if the cluster is not secured. */
   readonly secureDirectory?: string | undefined;
   readonly brokers: readonly LocalBroker[];

@@ -9,7 +9,7 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { RingraftError, readTextFile } from '../../base/index.js';
-import { type ClusterConfig, loadConfig, servesJetStream } from '../../protocol/config/index.js';
+import { type ClusterConfig, loadConfig } from '../../protocol/config/index.js';
 import type { PreferredPorts } from './address.js';
 import { bootstrapSettings, recordOrigin, removeOrigin } from './bootstrap-settings.js';
 import { type BrokerPlan, planBrokerCluster } from './broker-cluster.js';
@@ -98,8 +98,7 @@ function writeEffectiveConfig(
   const natsLoginSettings = options.secureDirectory === undefined ? {} : loadConfig(options.configPath).nats;
   input.nats = { ...natsLoginSettings, servers: brokers.map(({ url }) => url) };
   const leafUrls = brokers.flatMap(({ leafUrl }) => leafUrl ?? []);
-  // Release 0.3 reads this file after a rollback, and refuses leafnode ports without JetStream. Nodes also get them as a flag.
-  input.jetstreamLeafServers = leafUrls.length > 0 && servesJetStream(input) ? leafUrls : undefined;
+  input.jetstreamLeafServers = leafUrls.length > 0 ? leafUrls : undefined;
   input.dataDirectory = join(stateDirectory, 'data');
   delete input.$schema;
   if (options.isBootstrapped === true) Object.assign(input, bootstrapSettings(stateDirectory, input));

@@ -1,13 +1,5 @@
 /** The two buckets of a move, as the copy and the comparison read and write them. Every call is retried while that may help. */
-import {
-  type Clock,
-  hasCode,
-  isRingraftError,
-  pause,
-  RingraftError,
-  supports,
-  unavailableCodes,
-} from '../../base/index.js';
+import { type Clock, hasCode, isRingraftError, pause, RingraftError, unavailableCodes } from '../../base/index.js';
 import type { RingraftClient, Settled } from '../../client/core/index.js';
 import { orderedCallsOf, type VersionTrim } from '../../client/routing/index.js';
 import {
@@ -53,17 +45,14 @@ export class MoveBuckets {
     private readonly deps: MoveBucketsDeps,
     readonly bucket: MapBucket,
     { config }: JetStreamInfo,
-    level: number,
   ) {
     const keySubjectPrefix = `$KV.${deps.stream.name.slice('KV_'.length)}.`;
     const { ttlMs, markerTtlMs = defaultMarkerTtlMs(ttlMs) } = bucket;
-    const supportsVersionTraits = supports(level, 'versionTraits');
     this.translation = {
       keySubjectPrefix,
       allowsTtl: config.allow_msg_ttl === true,
       ttlMs,
       markerTtlMs,
-      supportsVersionTraits,
     };
   }
 

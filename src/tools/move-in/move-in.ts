@@ -7,7 +7,7 @@
  * 3. The copy and the comparison read the source in the same way, so both would miss the same message. If nothing expires, the
  *    source's own count must therefore confirm what was read.
  */
-import { firstFeatureLevel, isRingraftError, RingraftError, withUnknownOutcome } from '../../base/index.js';
+import { isRingraftError, RingraftError, withUnknownOutcome } from '../../base/index.js';
 import { pluralize } from '../../base/text/index.js';
 import { latestMap } from '../../client/admin/index.js';
 import type { JetStreamInfo } from '../../protocol/transport/index.js';
@@ -74,10 +74,9 @@ class BucketMove {
     private readonly deps: MoveInDeps,
     bucket: MapBucket,
     info: JetStreamInfo,
-    level: number,
   ) {
     const stallMs = (): number => (this.isFollowing ? Number.POSITIVE_INFINITY : deps.stallMs);
-    this.buckets = new MoveBuckets({ ...deps, stallMs }, bucket, info, level);
+    this.buckets = new MoveBuckets({ ...deps, stallMs }, bucket, info);
   }
 
   private get isFollowing(): boolean {
@@ -273,11 +272,12 @@ export async function moveIn(deps: MoveInDeps): Promise<MoveInResult> {
   const { isCreated, isChanged, id } = await prepareTarget(deps, info);
   let move: BucketMove | undefined;
   try {
-    const map = await latestMap(client, undefined, timeoutMs);
+    // The client's own map may not have the new bucket yet.
+    await latestMap(client, undefined, timeoutMs);
     const bucket = await client.bucketNamed(name);
     if (bucket.id !== id)
       throw new RingraftError('CONFLICT', `bucket ${name} was replaced by another bucket of that name. Run this again`);
-    move = new BucketMove(deps, bucket, info, map.level ?? firstFeatureLevel);
+    move = new BucketMove(deps, bucket, info);
     return { isCreated, ...(await move.run()) };
   } catch (error) {
     throw isChanged || move?.mayHaveChangedTarget

@@ -24,8 +24,6 @@ export type TranslationSettings = StreamTtl & {
   readonly keySubjectPrefix: string;
   /** How long the copy keeps a transient marker. */
   readonly markerTtlMs: number;
-  /** Whether the cluster's feature level keeps the TTL of a purge. */
-  readonly supportsVersionTraits: boolean;
 };
 
 function changeOf(
@@ -38,10 +36,9 @@ function changeOf(
   if (reason === 'MaxAge') return { kind: KeyChange.Expire, mark: Mark.Transient };
   if (operation === 'DEL' || reason === 'Remove') return { kind: KeyChange.Delete, mark: Mark.Plain };
   const ownTtlMs = ownTtlMsOf(headers, translation);
-  if (ownTtlMs && translation.supportsVersionTraits) return { kind: KeyChange.Delete, mark: Mark.Transient, ownTtlMs };
-  // A marker must not go earlier than in the source.
-  const isShortLived = (ownTtlMs || Number.POSITIVE_INFINITY) <= translation.markerTtlMs;
-  return { kind: KeyChange.Delete, mark: isShortLived ? Mark.Transient : Mark.Purge };
+  return ownTtlMs
+    ? { kind: KeyChange.Delete, mark: Mark.Transient, ownTtlMs }
+    : { kind: KeyChange.Delete, mark: Mark.Purge };
 }
 
 /** Throws BAD_REQUEST for a message that is not of a key. */

@@ -5,7 +5,6 @@
 
 import { isIP } from 'node:net';
 import { RingraftError } from '../../base/index.js';
-import { servesJetStream } from '../../protocol/config/index.js';
 import { changeAccountDirectory } from './account-directory.js';
 import { SecureFiles } from './files.js';
 import {
@@ -143,21 +142,13 @@ function writeConfigFiles(
   serverConfigContent: string,
 ): Omit<SecuredDirectory, 'restartReason' | 'narrowedUsers'> {
   const { leafPort } = state;
-  const existingLeafSettings = leafSettingsIn(serverConfigContent);
   // An existing port keeps its settings, because nats-server refuses a reload that changes them.
-  const leafSettings = existingLeafSettings ?? {
+  const leafSettings = leafSettingsIn(serverConfigContent) ?? {
     refusesAnonymous: true,
     hasDefaultDomain: nodeSettings.jetstreamDefault === true,
   };
-  // A setting that the operator has removed stays out, because release 0.3 refuses it without JetStream.
-  const needsLeafServersSetting =
-    existingLeafSettings === undefined ||
-    nodeSettings.jetstreamLeafServers !== undefined ||
-    servesJetStream(nodeSettings);
   const jetstreamLeafServers =
-    leafPort !== undefined && needsLeafServersSetting
-      ? serverUrls({ ...state, port: leafPort })
-      : nodeSettings.jetstreamLeafServers;
+    leafPort === undefined ? nodeSettings.jetstreamLeafServers : serverUrls({ ...state, port: leafPort });
   const clusterConfig = { ...nodeSettings, jetstreamLeafServers };
   const users = serverUsers(files, state, clusterConfig);
   const hasLeafPort = leafPort !== undefined || jetstreamLeafServers !== undefined;

@@ -199,13 +199,11 @@ export function writeUserConfig(
   { servers, tls }: ServerAccess,
 ): void {
   const { dataDirectory, jetstreamLeafServers, ...sharedSettings } = clusterConfig as Readonly<Record<string, unknown>>;
-  const { cluster, subjectPrefix, jetstreamDomain, nodes, replication } = sharedSettings;
+  const { cluster, subjectPrefix, jetstreamDomain } = sharedSettings;
   const nats = { servers, nkeySeedFile: seedFileOf(user), inboxPrefix: inboxPrefixOf(user, state), tls };
-  // Clients up to release 0.5 require the nodes, and every change rewrites the files that they may be using.
-  const forOlderClients = state.account === undefined && { nodes, replication };
   const userSettings = { node: { ...sharedSettings, dataDirectory, jetstreamLeafServers }, admin: sharedSettings }[
     user as string
-  ] ?? { cluster, subjectPrefix, jetstreamDomain, ...forOlderClients };
+  ] ?? { cluster, subjectPrefix, jetstreamDomain };
   const text = `${JSON.stringify({ ...userSettings, nats }, null, 2)}\n`;
   // The settings of other clusters may have passwords, and the file keeps its mode when it is copied to a server.
   if ('remotes' in userSettings) files.writeSecret(configFileOf(user), text);

@@ -42,7 +42,7 @@ const subjectListText = (subjects: readonly string[]): string =>
 
 /** Only nodes may connect as leaf nodes, because some nats-servers do not check what a leaf node publishes. */
 const clientsOnlySetting = '\n      allowed_connection_types: ["STANDARD", "WEBSOCKET"]';
-/** What releases up to 0.4 wrote. */
+/** The form without WebSocket, which an existing configuration may have. */
 const tcpClientsOnlySetting = '\n      allowed_connection_types: ["STANDARD"]';
 
 /** Whether an existing configuration lets no user but `node` connect as a leaf node. */

@@ -1,18 +1,18 @@
 /**
- * Upgrades the permissions that an earlier version wrote into a secured directory to those of this version.
+ * Brings the permissions in a secured directory up to date.
  *
  * Invariants:
- * 1. Only the lists of the cluster's own users change: missing subjects are added, and the wildcards of earlier
- *    versions are removed. Subjects that the operator added are kept, as is every other character of the file.
+ * 1. Only the lists of the cluster's own users change: missing subjects are added, and obsolete
+ *    wildcards are removed. Subjects that the operator added are kept, as is every other character of the file.
  * 2. A bucket whose transactions the operator has denied to a user does not become writable through a subject that
  *    names several buckets.
  * 3. The file is replaced atomically, and keeps its mode and owner.
  */
 import { append, assert, messageOf, RingraftError } from '../../base/index.js';
 import { parseScope } from '../../protocol/wire/index.js';
-import { bucketOfDomainWildcard, isObsoletePermission } from '../legacy/security/wildcard-permissions.js';
 import { SecureFiles } from './files.js';
 import { jetStreamSubjectsIn, permissionsOf, seedFileOf, usersFileOf } from './logins.js';
+import { bucketOfDomainWildcard, isObsoletePermission } from './obsolete-wildcards.js';
 import {
   applicationUser,
   inboxPrefixOf,

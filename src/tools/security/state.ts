@@ -20,7 +20,7 @@ export type ServerState = LoginState & {
   /** The server's host names and addresses. Clients try these, or the loopback address if there are none. */
   readonly hosts: readonly string[];
   readonly port: number;
-  /** The server's leafnode port, for the nodes alone. Release 0.3 wrote it only for clusters that serve JetStream. */
+  /** The server's leafnode port, for the nodes alone. Absent: the server has none. */
   readonly leafPort?: number;
   /** When the server's listen address last changed, if ever. */
   readonly addressChangedMs?: number;
@@ -31,7 +31,7 @@ export type AccountState = LoginState & { readonly account: string };
 
 export type SecurityState = ServerState | AccountState;
 
-/** Releases up to 0.5 read only the first. They would replace the addresses of an existing NATS with their defaults. */
+/** Each kind of directory has its own format, so that a reader of one never overwrites the other. */
 const formatVersions = { server: 1, account: 2 };
 export const stateFile = 'security.json';
 

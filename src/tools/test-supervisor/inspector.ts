@@ -1,6 +1,6 @@
 /** Asks the nodes of a test cluster who leads, and whether they are ready for the next test. */
 
-import { type NodeId, newestFeatureLevel, RingraftError, systemClock, toStoredKey } from '../../base/index.js';
+import { type NodeId, RingraftError, systemClock, toStoredKey } from '../../base/index.js';
 import { fetchMap } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import { ClusterHealth } from '../../protocol/health/index.js';
@@ -12,7 +12,6 @@ import {
   allShards,
   type ClusterMap,
   enforcesUniqueness,
-  featureLevelOf,
   findLiveBucket,
   type NodeStatus,
 } from '../../protocol/wire/index.js';
@@ -81,7 +80,6 @@ export class Inspector {
       this.statuses(nodes),
       Promise.all(nodes.map((id) => this.fetchNodeMap(id))),
     ]);
-    if (featureLevelOf(map) < newestFeatureLevel) return false;
     const indexes = map.buckets.flatMap((bucket) => bucket.indexes ?? []);
     const hasIndexes = ({ nodeId, indexes: indexStatuses = [] }: NodeStatus): boolean => {
       const hasShards = map.shards.some(({ replicas }) => replicas.some((replica) => replica.nodeId === nodeId));

@@ -12,7 +12,7 @@ import { connectRequests } from '../../../src/client/api/index.js';
 import type { KeyClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
 import { connect, json, text } from '../../../src/client/sdk/index.js';
-import { loadConfig } from '../../../src/protocol/config/index.js';
+import { loadClientConfig } from '../../../src/protocol/config/index.js';
 import { type Bus, connectNats } from '../../../src/protocol/transport/index.js';
 import { mergeKinds } from '../../../src/protocol/wire/index.js';
 import { editChecks } from '../../support/checks/edit-checks.js';
@@ -39,7 +39,7 @@ async function kvctl(...args: string[]): Promise<string> {
 /** Long enough to distinguish a response from a timeout. */
 const timeoutMs = 120_000;
 const busOf = (user: string): Promise<Bus> =>
-  connectNats({ ...loadConfig(configOf(user)).nats, name: user }, ['client']);
+  connectNats({ ...loadClientConfig(configOf(user)).nats, name: user }, ['client']);
 
 t.before(async () => {
   const buckets = ['default', ...mergeKinds];

@@ -89,7 +89,7 @@ const untilAlike = (bucket: string) =>
   });
 
 t.test('a mirror has the versions of its source, and a JetStream client goes on after the promotion', async (t) => {
-  await paris.cluster.output('bucket', 'create', 'config', '--ordered', '--history', '3', '--ttl', '1h');
+  await paris.cluster.output('bucket', 'create', 'config', '--kind', 'ordered', '--history', '3', '--ttl', '1h');
   const source = await paris.open('config');
   for (const value of ['1', '2', '3', '4']) await source.put('a', value);
   await source.create('b', '1');
@@ -143,7 +143,7 @@ t.test('a mirror has the versions of its source, and a JetStream client goes on 
 });
 
 t.test('a mirror resumes after a crash, and drops what its source has purged', async (t) => {
-  await paris.cluster.output('bucket', 'create', 'stock', '--ordered', '--history', '4');
+  await paris.cluster.output('bucket', 'create', 'stock', '--kind', 'ordered', '--history', '4');
   const fill = (round: number) =>
     paris.store.putMany(
       'stock',
@@ -174,7 +174,7 @@ t.test('a mirror resumes after a crash, and drops what its source has purged', a
 
 t.test('a mirror starts over for a new source bucket or after a divergence only with a resync', async (t) => {
   for (const name of ['orders', 'bills']) {
-    await paris.cluster.output('bucket', 'create', name, '--ordered', '--history', '2');
+    await paris.cluster.output('bucket', 'create', name, '--kind', 'ordered', '--history', '2');
     for (const key of ['old', 'older']) await paris.store.put(name, key, '{"seat":1}');
     await mirror(name);
     await untilAlike(name);
@@ -185,7 +185,7 @@ t.test('a mirror starts over for a new source bucket or after a divergence only 
   await untilMirror(oslo.cluster, 'orders', ({ problem = '' }) => /is not ordered, but its mirror is/.test(problem));
   t.same((await oslo.versions('orders')).map(brief), ['1 put old', '2 put older']);
   await paris.cluster.output('bucket', 'rm', 'orders', '--yes');
-  await paris.cluster.output('bucket', 'create', 'orders', '--ordered');
+  await paris.cluster.output('bucket', 'create', 'orders', '--kind', 'ordered');
   await paris.store.put('orders', 'new', '{"seat":1}');
   await untilMirror(oslo.cluster, 'orders', ({ problem = '' }) => /diverged/.test(problem));
   t.same((await oslo.versions('orders')).map(brief), ['1 put old', '2 put older']);
@@ -199,8 +199,8 @@ t.test('a mirror starts over for a new source bucket or after a divergence only 
   );
 
   // The mirror's own cluster serves as the other one.
-  await oslo.cluster.output('bucket', 'create', 'twin', '--ordered');
-  await paris.cluster.output('bucket', 'create', 'twin', '--ordered');
+  await oslo.cluster.output('bucket', 'create', 'twin', '--kind', 'ordered');
+  await paris.cluster.output('bucket', 'create', 'twin', '--kind', 'ordered');
   await paris.store.put('twin', 'theirs', '1');
   await oslo.store.put('twin', 'ours', '1');
   await mirror('copy', '--source', 'twin');
@@ -229,7 +229,7 @@ t.test('a mirror starts over for a new source bucket or after a divergence only 
 });
 
 t.test('a mirror copies values that exceed a page, and stops at one that its cluster cannot serve', async (t) => {
-  await paris.cluster.output('bucket', 'create', 'large', '--ordered');
+  await paris.cluster.output('bucket', 'create', 'large', '--kind', 'ordered');
   const value = Buffer.alloc(500_000, 1);
   await paris.store.put('large', 'fits', value);
   await mirror('large');
@@ -246,7 +246,7 @@ t.test('a mirror of the other kind is refused', async (t) => {
 
   await mirror('early');
   await mirror('announced', '--source', 'early', '--ordered');
-  await paris.cluster.output('bucket', 'create', 'early', '--ordered');
+  await paris.cluster.output('bucket', 'create', 'early', '--kind', 'ordered');
   await paris.store.put('early', 'a', '1');
   await untilMirror(oslo.cluster, 'early', ({ problem = '' }) => /is ordered, but its mirror is not/.test(problem));
   await until('the ordered mirror has copied', () => oslo.store.get('announced', 'a'));

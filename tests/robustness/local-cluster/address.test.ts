@@ -68,7 +68,7 @@ t.test('no node starts against a server that took the preferred port at the last
 t.test('a cluster that is secured keeps its name, data, ports, large values and JetStream KV API', (t) =>
   inProject(async ({ cwd, kvctl, ports }) => {
     await kvctl('up', '--cluster', 'shop', ...smallClusterArgs);
-    await kvctl('bucket', 'create', 'orders', '--ordered');
+    await kvctl('bucket', 'create', 'orders', '--kind', 'ordered');
     await kvctl('-b', 'orders', 'put', 'first', 'chairs');
     const before = ports();
     const init = await kvctl('init', '--secure', 'keys', '--app', 'shop:orders');

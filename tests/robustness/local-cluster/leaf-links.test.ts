@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from '#tap';
-import { loadConfig } from '../../../src/protocol/config/index.js';
+import { loadClientConfig, loadConfig } from '../../../src/protocol/config/index.js';
 import { connectNats, LeafLink, type NatsOptions } from '../../../src/protocol/transport/index.js';
 import { connectFaultControl } from '../../../src/tools/faults/index.js';
 import {
@@ -44,7 +44,6 @@ async function startBrokers(t: Test, options: Partial<StartOptions>) {
   recordAdded(stateDirectory, { id: 'added', zone: 'z', weight: 1 });
   startNode(stateDirectory, 'added', processes);
   const config = loadConfig(state.configPath);
-  t.equal(config.jetstreamLeafServers, undefined, 'release 0.3 would refuse the setting in this file');
   const leafUrlsOf = (id: string) =>
     loadConfig(state.configPath, { overrides: settings.get(id) ?? [] }).jetstreamLeafServers ?? [];
 
@@ -88,7 +87,7 @@ t.test('secured clusters on different ports each get a leafnode port for their n
   const second = await startBrokers(t, { ...secured, port: await freePort() });
   for (const { leafUrlsOf, problemOf, config } of [first, second]) {
     const servers = leafUrlsOf('added');
-    const application = loadConfig(join(secureDirectory, 'app-shop.config.json')).nats;
+    const application = loadClientConfig(join(secureDirectory, 'app-shop.config.json')).nats;
     t.match(await problemOf(servers, application), /Authorization Violation/, 'an application');
     t.match(await problemOf(servers, { tls: config.nats.tls }), /Authorization Violation/, 'no login');
     t.equal(await problemOf(servers), undefined, 'a node');

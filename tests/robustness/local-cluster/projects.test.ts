@@ -65,7 +65,7 @@ t.test('a moved address, and a configuration that differs, come with advice', (t
   }),
 );
 
-t.test('a cluster without a saved address, as release 0.3 leaves it, keeps its address and can be secured', (t) =>
+t.test('a cluster without a saved address keeps its address and can be secured', (t) =>
   inProject(async ({ cwd, kvctl, ports }) => {
     const forgetAddress = (): void => rmSync(join(cwd, '.ringraft', 'address.json'));
     const { out: url } = await kvctl('up', '--port', '0', ...smallClusterArgs);

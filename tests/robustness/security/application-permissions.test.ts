@@ -7,7 +7,7 @@ import t from '#tap';
 import { connectRequests } from '../../../src/client/api/index.js';
 import type { KeyClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
-import { loadConfig } from '../../../src/protocol/config/index.js';
+import { loadClientConfig } from '../../../src/protocol/config/index.js';
 import { type Bus, connectNats } from '../../../src/protocol/transport/index.js';
 import {
   anyBucketChecks,
@@ -29,7 +29,7 @@ type Checks = Readonly<Record<string, KeyClientCheck>>;
 type Outcome = readonly [title: string, run: () => Promise<void>];
 
 const busOf = (user: string): Promise<Bus> => {
-  const { nats } = loadConfig(cluster.configOf(user));
+  const { nats } = loadClientConfig(cluster.configOf(user));
   return connectNats({ ...nats, name: user }, ['client']);
 };
 

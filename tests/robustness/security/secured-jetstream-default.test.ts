@@ -1,6 +1,6 @@
 /** Goal: without a domain, a JetStream KV program has the rights of its login, and cannot remove its bucket. */
 import t from '#tap';
-import { loadConfig } from '../../../src/protocol/config/index.js';
+import { loadClientConfig, loadConfig } from '../../../src/protocol/config/index.js';
 import { connectNats, LeafLink } from '../../../src/protocol/transport/index.js';
 import { collect } from '../../support/collect.js';
 import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
@@ -37,7 +37,7 @@ t.test('a program reaches only its own keys', async (t) => {
 t.test('only nodes may connect to the leafnode port', async (t) => {
   const { jetstreamLeafServers: servers = [] } = loadConfig(cluster.configOf('cluster'));
   const problemOf = async (config: string): Promise<string | undefined> => {
-    const options = { ...loadConfig(config).nats, name: 'test' };
+    const options = { ...loadClientConfig(config).nats, name: 'test' };
     const bus = await connectNats(options, ['client']);
     let leaf: LeafLink | undefined;
     const problem = await new Promise<string | undefined>((resolve) => {

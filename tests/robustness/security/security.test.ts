@@ -13,7 +13,7 @@ import { headers, type KV, type Msg, type NatsConnection } from 'nats';
 import t from '#tap';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
 import { endpoints } from '../../../src/node/api/endpoints.js';
-import { loadConfig } from '../../../src/protocol/config/index.js';
+import { loadClientConfig, loadConfig } from '../../../src/protocol/config/index.js';
 import { isConnection } from '../../../src/protocol/transport/connections/nats-dial.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { ServerPool } from '../../../src/protocol/transport/lanes/server-pool.js';
@@ -317,7 +317,7 @@ t.test('discovery is open, but the statistics of other users are not', async (t)
 });
 
 t.test('a connection fails without a key, with a wrong key, without TLS, or with an untrusted server', async (t) => {
-  const { nats } = loadConfig(configOf('app-shop'));
+  const { nats } = loadClientConfig(configOf('app-shop'));
   const { nkeySeedFile, ...anonymous } = nats;
   const options = { name: 'test', connectTimeoutMs: timeout };
   const bus = await connectNats({ ...nats, ...options }, ['client']);
@@ -328,7 +328,7 @@ t.test('a connection fails without a key, with a wrong key, without TLS, or with
   });
   const other = join(root, 'other');
   t.equal((await kvctl('init', '--secure', other)).code, 0);
-  const strangers = loadConfig(join(other, 'admin.config.json')).nats;
+  const strangers = loadClientConfig(join(other, 'admin.config.json')).nats;
   const stranger = { ...nats, ...options, nkeySeedFile: strangers.nkeySeedFile };
   await t.rejects(connectNats(stranger, ['client']), { code: 'DENIED' }, 'a key of another cluster');
   const mistrust = { ...nats, ...options, connectTimeoutMs: 300, tls: strangers.tls };

@@ -1,5 +1,12 @@
 /** Node statuses of a fake cluster, from which tests of kvctl start. */
-import { nodeId, RingraftError, replicaId, shardId, systemShardId } from '../../../src/base/index.js';
+import {
+  FixedLatencyHistogram,
+  nodeId,
+  RingraftError,
+  replicaId,
+  shardId,
+  systemShardId,
+} from '../../../src/base/index.js';
 import type {
   ClusterMapAnswer,
   NodeStatus,
@@ -66,6 +73,8 @@ export const aPeer = (id: string, heardAgoMs: number | null, isSilent = false): 
   isSilent,
 });
 
+const noLatencies = new FixedLatencyHistogram().stats;
+
 export const aNode = (id: string, shards: readonly ShardStatus[], fields: Partial<NodeStatus> = {}): NodeStatus => ({
   nodeId: nodeId(id),
   cluster: 'test',
@@ -75,6 +84,9 @@ export const aNode = (id: string, shards: readonly ShardStatus[], fields: Partia
   incarnation: 1,
   uptimeMs: 3_700_000,
   shards,
+  peers: [],
+  diskSpeed: { writeMs: null, isSlow: false, othersWriteMs: null },
+  latencies: { operations: [], logSyncs: noLatencies, eventLoop: noLatencies },
   wal: { segments: 1, bytesOnDisk: 16_800_000, bytesWritten: 0, records: 0, syncs: 0, isFull: false },
   memory: { residentBytes: 96_000_000, heapBytes: 1 },
   counters: {},

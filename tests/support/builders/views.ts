@@ -30,6 +30,9 @@ export const aView = (nodes: readonly NodeView[], fields: Partial<ClusterView> =
   waitingMoves: 0,
   problems: [],
   settings: defaultClusterSettings,
+  replication: 3,
+  load: { windowMs: 30_000, isComplete: false, nodes: [], shards: [] },
+  placement: { problems: [], warnings: [], spareBytes: {}, meanShardBytes: 0 },
   ...fields,
 });
 

@@ -292,9 +292,7 @@ export class FakeClient extends KeyMethods implements RingraftClient {
     nodeId: string,
     requestedShards: readonly number[],
     requestedLeaderlessShards: readonly number[],
-  ) => NodeComparisons = () => {
-    throw new RingraftError('BAD_REQUEST', 'unknown operation "comparisons"');
-  };
+  ) => NodeComparisons = () => ({ comparisons: [], underWay: [], leaderless: { comparisons: [], underWay: [] } });
 
   async comparisons(
     nodeId: string,
@@ -310,7 +308,7 @@ export class FakeClient extends KeyMethods implements RingraftClient {
 
   hasSingleServer = false;
 
-  trafficOf: (nodeId: string) => NodeTraffic = () => ({ seconds: 0, keys: [], shards: [], slow: [] });
+  trafficOf: (nodeId: string) => NodeTraffic = () => ({ seconds: 0, keys: [], tags: [], shards: [], slow: [] });
 
   inspectSource: RingraftClient['inspectSource'] = async () => ({ source: null });
 

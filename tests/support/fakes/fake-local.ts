@@ -52,6 +52,7 @@ export class FakeLocal {
     const state: LocalState = {
       cluster: 'test',
       configPath: this.configPath,
+      source: join(this.directory, 'source.config.json'),
       brokers,
       nodes,
       settings: [],

@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect, type NatsConnection, nkeyAuthenticator } from 'nats';
-import { loadConfig } from '../../../src/protocol/config/index.js';
+import { loadClientConfig } from '../../../src/protocol/config/index.js';
 import { kvctlPath, runProgram } from '../cluster.js';
 import { freePort } from '../free-port.js';
 import { kvctl, type RunResult } from '../kvctl.js';
@@ -51,7 +51,7 @@ export class SecureCluster {
 
   /** A plain NATS connection with the user's login. */
   async connectAs(user: string, attemptsLeft = 10): Promise<NatsConnection> {
-    const { nats } = loadConfig(this.configOf(user));
+    const { nats } = loadClientConfig(this.configOf(user));
     try {
       const connection = await connect({
         servers: [...nats.servers],

@@ -7,7 +7,7 @@ import { readyCluster } from '../../support/cluster.js';
 
 const cluster = await readyCluster(t, { inProcess: true, shards: 2 });
 await cluster.output('bucket', 'create', 'jobs');
-await cluster.output('bucket', 'create', 'sequence', '--ordered');
+await cluster.output('bucket', 'create', 'sequence', '--kind', 'ordered');
 await cluster.output('bucket', 'create', 'loose', '--mode', 'leaderless');
 
 t.test('a lease name without a hash tag gets the command with one', async (t) => {

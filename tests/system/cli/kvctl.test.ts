@@ -161,7 +161,7 @@ t.test(
     t.equal(large.code, 1);
     t.match(large.err, /TOO_LARGE: .*1024 bytes/);
     t.equal((await kvctl('bucket', 'config', 'sessions', '--max-value', '2KiB', '--cache-share', '0.3')).code, 0);
-    t.match((await kvctl('bucket', 'ls')).out, /\n +3 {2}sessions .* 1h +2KiB +0\.3 +sharded\n/);
+    t.match((await kvctl('bucket', 'ls')).out, /\n +3 {2}sessions +sharded .* 1h +2KiB +0\.3\n/);
 
     t.equal((await kvctl('bucket', 'rm', 'sessions')).code, 2, 'nobody can be asked here');
     t.equal((await kvctl('-b', 'sessions', 'get', 'k')).out, 'v');

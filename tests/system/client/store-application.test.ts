@@ -308,7 +308,7 @@ t.test('kvctl describes a bucket to its application, and explains a bucket that 
 t.test('a bucket has the kind that was chosen, and the way to another kind is named', async (t) => {
   t.match(JSON.parse(await cluster.output('bucket', 'info', 'sales', '-o', 'json')), { bucket: { ordered: true } });
   for (const more of [[], ['--if-missing']]) {
-    const refused = await cluster.kvctl('bucket', 'create', 'stock', '--ordered', ...more);
+    const refused = await cluster.kvctl('bucket', 'create', 'stock', '--kind', 'ordered', ...more);
     t.match(refused, { code: 4, stderr: /kvctl bucket rm.* --bucket-kind or --no-buckets/ });
   }
 });

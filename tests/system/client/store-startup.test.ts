@@ -8,7 +8,7 @@ import { inspect } from 'node:util';
 import t from '#tap';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
 import { type Bucket, connect, json, type Store, text, type Watch } from '../../../src/index.js';
-import { loadConfig } from '../../../src/protocol/config/index.js';
+import { loadClientConfig } from '../../../src/protocol/config/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
 
@@ -20,7 +20,7 @@ const url = `tls://127.0.0.1:${cluster.port}`;
 const timeout = hangGuardMs;
 
 function secretsOf(user: string) {
-  const { nats } = loadConfig(cluster.configOf(user));
+  const { nats } = loadClientConfig(cluster.configOf(user));
   const nkeySeed = readFileSync(nats.nkeySeedFile as string, 'utf8').trim();
   return { nkeySeed, tls: { ca: readFileSync(nats.tls?.caFile as string) }, inboxPrefix: nats.inboxPrefix, timeout };
 }
@@ -127,7 +127,7 @@ t.test('instances that start at once all get their buckets, and a difference is 
     message: /ensureBucket reads .* the right to read the whole bucket sessions/,
   });
   await t.rejects(administrator.admin.createBucket('sessions', settings), { code: 'CONFLICT' });
-  t.match(await cluster.output('bucket', 'create', 'sessions', '--ttl', '1h', '--if-missing'), /exists already/);
+  t.match(await cluster.output('bucket', 'create', 'sessions', '--ttl', '1h', '--if-missing'), /already exists/);
   t.match(await cluster.kvctl('bucket', 'create', 'sessions', '--ttl', '2h', '--if-missing'), { code: 4 });
 });
 

@@ -105,7 +105,7 @@ t.test('bucket info counts the keys and bytes of every kind of bucket, without d
   const kinds = {
     plain: [],
     older: ['--history', '3'],
-    log: ['--ordered'],
+    log: ['--kind', 'ordered'],
     merged: ['--mode', 'leaderless', '-W', '3'],
   };
   const bytes = 'small'.length + 10 + 'large'.length + 100_000;

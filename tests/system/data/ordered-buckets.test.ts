@@ -47,13 +47,12 @@ async function listing(bucket: Pick<Bucket<string>, 'watch'>, options = {}) {
 
 t.test('settings that contradict an order are refused', async (t) => {
   const create = (...flags: string[]) => cluster.kvctl(['bucket', 'create', 'refused', ...flags]);
-  t.match(await create('--ordered', '--mode', 'leaderless'), { code: 2, stderr: /cannot be ordered/ });
-  t.match(await create('--ordered', '--max-bytes', '64MiB', '--evict', 'lru'), {
+  t.match(await create('--kind', 'ordered', '--mode', 'leaderless'), { code: 2, stderr: /cannot be combined/ });
+  t.match(await create('--kind', 'ordered', '--max-bytes', '64MiB', '--evict', 'lru'), {
     code: 2,
     stderr: /cannot evict keys/,
   });
   t.match(await create('--marker-ttl', '1m'), { code: 2, stderr: /ordered/ });
-  t.match(await cluster.kvctl(['bucket', 'config', 'default', '--ordered']), { code: 2, stderr: /not ordered/ });
   await t.rejects(store.bucket('default').watch({ afterRevision: 1 }).next(), /only a watch of an ordered bucket/);
   t.throws(() => store.bucket('default').watch({ afterRevision: 1, since: 'x' }), /cannot be combined/);
 });

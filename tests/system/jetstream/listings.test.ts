@@ -26,7 +26,7 @@ async function kvctl(...args: string[]): Promise<void> {
 }
 
 const createBucket = (name: string, kind: string, history = 1): Promise<void> =>
-  kvctl('bucket', 'create', name, '--history', String(history), ...(kind === 'ordered' ? ['--ordered'] : []));
+  kvctl('bucket', 'create', name, '--history', String(history), ...(kind === 'ordered' ? ['--kind', 'ordered'] : []));
 
 const keysOf = (prefix: string, count: number): string[] => Array.from({ length: count }, (_, at) => `${prefix}.${at}`);
 

@@ -298,10 +298,10 @@ t.test('an unfit target or source is refused by name, and nothing is written', a
     t.match(result.stderr, /"happened": "no"/);
   };
   await refused(4, /bucket other already exists and is not ordered/, 'other', '--source', 'one');
-  await cluster.output('bucket', 'create', 'used', '--ordered');
+  await cluster.output('bucket', 'create', 'used', '--kind', 'ordered');
   await client.put('used', 'a', 'own');
   await refused(4, /bucket used has writes/, 'used', '--source', 'one');
-  await cluster.output('bucket', 'create', 'one', '--ordered', '--history', '2', '--ttl', '1h');
+  await cluster.output('bucket', 'create', 'one', '--kind', 'ordered', '--history', '2', '--ttl', '1h');
   await refused(4, /history is 2 .* and 1 .* `kvctl bucket config one --history 1`/, 'one');
   await cluster.output('bucket', 'config', 'one', '--history', '1');
   await refused(4, /ttlMs is 3600000 .* and 0 .* `kvctl bucket config one --ttl 0`/, 'one');
@@ -320,7 +320,7 @@ t.test('an unfit target or source is refused by name, and nothing is written', a
 });
 
 t.test('Ringraft is refused as the source, as when --from is forgotten', async (t) => {
-  await cluster.output('bucket', 'create', 'prepared', '--ordered');
+  await cluster.output('bucket', 'create', 'prepared', '--kind', 'ordered');
   await cluster.output('bucket', 'create', 'spread');
   await client.put('spread', 'a', 'x');
   // The first would be compared with itself, and the second reports no messages.

@@ -48,11 +48,11 @@ export function validateSecrets(
       return optionError(`${option} must be ${expectedText}; pass a path as ${option}File`);
     }
   }
-  // Only one key can sign the login. Two files are accepted, as in release 0.2, where the seed wins.
+  // Only one key can sign the login.
   const [credentials, seed] = ['credentials', 'nkeySeed'].map((name) =>
     [name, `${name}File`].find((option) => options[option] !== undefined),
   );
-  if (!credentials || !seed || (options.credentials ?? options.nkeySeed) === undefined) return undefined;
+  if (!credentials || !seed) return undefined;
   return new RingraftError('BAD_REQUEST', `${credentials} cannot be combined with ${seed}`, {
     fields: { option: seed },
   });

@@ -98,14 +98,13 @@ export class JetStreamReader {
         'UNREACHABLE',
         `no responders on ${fullSubject}; check that JetStream is enabled for this account and domain`,
       );
-    let body: ResponseBody & { readonly error?: ApiError; readonly served_by?: string };
+    let body: ResponseBody & { readonly error?: ApiError };
     try {
       body = { ...JSON.parse(response.payload.toString()) };
     } catch (cause) {
       throw new RingraftError('BAD_REQUEST', `the response on ${fullSubject} is not JSON`, { cause });
     }
-    // Nodes of release 0.3 send a field instead of the header.
-    const isRingraft = response.headers?.[ringraftHeader] !== undefined || body.served_by === 'ringraft';
+    const isRingraft = response.headers?.[ringraftHeader] !== undefined;
     if (body.error === undefined) return { ...body, isRingraft };
     const { code, err_code: apiCode, description } = body.error;
     if (apiCode === streamNotFoundCode) throw new RingraftError('NOT_FOUND', `JetStream has no stream ${this.name}`);

@@ -142,7 +142,7 @@ export class ClientPlacer implements ServerPlacer {
     });
   }
 
-  /** Returns the number of nodes in the cluster, which nodes before release 0.6 do not state. */
+  /** Returns the number of nodes in the cluster, if the response is from one of them. */
   private recordResponse({ nodes }: ServerRecord, { payload }: BusMessage): number | undefined {
     const { id, metadata, nodeCount } = parseRollCallResponse(payload);
     if (id === undefined || metadata?.cluster !== (this.cluster ?? metadata?.cluster)) return undefined;

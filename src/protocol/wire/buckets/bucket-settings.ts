@@ -1,8 +1,7 @@
 /**
  * The settings of a bucket, each described once. The checks of admin commands, the configuration schema, the options and
- * output of `kvctl`, the entries of the cluster map, the feature gate, restores and mirrors are derived from the table.
+ * output of `kvctl`, the entries of the cluster map, restores and mirrors are derived from the table.
  */
-import type { Feature } from '../../../base/index.js';
 import type { Mirroring } from '../mirrors/mirrors.js';
 import {
   isBoolean,
@@ -135,7 +134,7 @@ export type BucketSetting = {
   readonly default?: string | number | boolean;
   /**
    * The cluster map has the setting even at its default, and `kvctl` also reads it from the environment. Other settings
-   * are absent at their default, so that nodes of an earlier release do not see them.
+   * are absent at their default.
    */
   readonly isBasic?: true;
   /** Only leaderless buckets have the setting. The cluster map keeps it in `merging`. */
@@ -146,8 +145,6 @@ export type BucketSetting = {
   readonly isFixed?: true;
   /** The setting is dropped unless this other setting is in use. */
   readonly needs?: BucketSettingName;
-  /** The feature that the cluster must support before a bucket uses the setting. */
-  readonly feature?: Feature;
   /** The description in the configuration schema. */
   readonly about: string;
   /** The option of `kvctl`, with its short form and help text. */
@@ -230,7 +227,6 @@ const settingsTable: { readonly [Name in BucketSettingName]: Omit<BucketSetting,
     kind: 'policy',
     words: policyNames,
     needs: 'cacheShare',
-    feature: 'caches',
     about: 'Eviction policy of the cache share that cacheShare reserves',
     flag: 'cache-evict',
     help: 'Eviction policy for that cache share; same values as --evict',
@@ -238,7 +234,6 @@ const settingsTable: { readonly [Name in BucketSettingName]: Omit<BucketSetting,
   maxBytes: {
     kind: 'size',
     expected: 'a number of bytes, or 0 for no quota',
-    feature: 'caches',
     needsLeaders: true,
     about: 'Quota for the total size of keys, values and versions; 0 means none; not for leaderless buckets',
     flag: 'max-bytes',
@@ -262,7 +257,6 @@ const settingsTable: { readonly [Name in BucketSettingName]: Omit<BucketSetting,
     max: maxVersions,
     expected: `a number of versions from 1 to ${maxVersions}`,
     default: 1,
-    feature: 'history',
     needsLeaders: true,
     about: 'Number of versions kept for each key, including the newest; not for leaderless buckets',
     flag: 'history',
@@ -271,7 +265,6 @@ const settingsTable: { readonly [Name in BucketSettingName]: Omit<BucketSetting,
   },
   ordered: {
     kind: 'boolean',
-    feature: 'orderedBuckets',
     needsLeaders: true,
     isFixed: true,
     about: 'Whether all keys are in one shard and share one sequence of revisions; cannot be changed later',
@@ -284,7 +277,6 @@ const settingsTable: { readonly [Name in BucketSettingName]: Omit<BucketSetting,
     max: maxTtlMs,
     expected: `a number of milliseconds up to ${maxTtlMs}`,
     needs: 'ordered',
-    feature: 'orderedBuckets',
     needsLeaders: true,
     about:
       'How long an ordered bucket keeps the marker of an expired key; 0 means its TTL, from one minute to one hour',
@@ -294,7 +286,6 @@ const settingsTable: { readonly [Name in BucketSettingName]: Omit<BucketSetting,
   announce: {
     kind: 'switch',
     default: false,
-    feature: 'announcements',
     needsLeaders: true,
     about: 'Whether each change is published on <subjectPrefix>-changed.<bucket>.<key>; not for leaderless buckets',
     flag: 'announce',
@@ -304,7 +295,6 @@ const settingsTable: { readonly [Name in BucketSettingName]: Omit<BucketSetting,
   description: {
     kind: 'text',
     expected: `a string of at most ${maxLabelBytes} bytes as JSON`,
-    feature: 'bucketLabels',
     about: 'What the bucket is for',
     flag: 'description',
     help: 'What the bucket is for; an empty string removes it',
@@ -312,7 +302,6 @@ const settingsTable: { readonly [Name in BucketSettingName]: Omit<BucketSetting,
   metadata: {
     kind: 'labels',
     expected: `an object of strings, of at most ${maxLabelBytes} bytes as JSON`,
-    feature: 'bucketLabels',
     about: 'Key-value pairs of strings for your own use',
     flag: 'metadata',
     help: 'A JSON object of strings for your own use; {} removes it',

@@ -1,6 +1,6 @@
 /**
  * Buckets in the cluster map. The id of a removed bucket is never reused, because keys with that id may still be on
- * some disk; its name can be reused. The map remembers only the id of a removed bucket. Up to feature level 2 it keeps
+ * some disk; its name can be reused. The map remembers only the id of a removed bucket. Maps of format 2 and lower keep
  * the whole entry, marked `isRemoved`.
  */
 import {
@@ -8,15 +8,13 @@ import {
   firstFeatureLevel,
   type IdRange,
   IdRanges,
-  levelFor,
-  newestFeatureLevel,
   RingraftError,
   supports,
 } from '../../../base/index.js';
 import { labelBytes, type MapBucketSettings, storedSettings } from './bucket-settings.js';
 
 export const maxIndexesPerBucket = 16;
-/** The limit keeps the cluster map small. Below the feature `largeMaps` it must fit into one message. */
+/** The limit keeps the cluster map small. */
 export const maxClusterIndexes = 500;
 
 export type BucketIndex = {
@@ -31,7 +29,7 @@ export type BucketIndex = {
    * value belongs to one key.
    */
   readonly unique?: 'building' | 'checking' | 'kept';
-  /** The manager's check for duplicates, until its verdict. From feature level 18, like the next field. */
+  /** The manager's check for duplicates, until its verdict. */
   readonly check?: {
     /** The epoch of the first map that has this check. It tells the check from earlier ones. */
     readonly epoch: number;
@@ -80,7 +78,7 @@ export function checkTotalLabelBytes(buckets: readonly MapBucketSettings[]): voi
 export type PartialBucket = { readonly [Name in keyof MapBucket]?: MapBucket[Name] | undefined };
 
 /**
- * Makes the map's entry for a bucket from a command, a configuration or an earlier version. It fills in the defaults,
+ * Makes the map's entry for a bucket from a command, a configuration or a stored map. It fills in the defaults,
  * and drops unknown fields and settings that are off.
  */
 export const normalizeBucket = (bucket: Pick<MapBucket, 'id' | 'name'> & PartialBucket): MapBucket => ({
@@ -96,7 +94,7 @@ export const normalizeBucket = (bucket: Pick<MapBucket, 'id' | 'name'> & Partial
   isRemoved: bucket.isRemoved ?? false,
 });
 
-/** Fills in the bucket defaults of a map from disk or from another node, which an earlier version may have written. */
+/** Fills in the bucket defaults of a map from disk or from another node, since a stored map may lack settings. */
 export const withNormalizedBuckets = <Map extends { readonly buckets: readonly MapBucket[] }>(map: Map): Map => ({
   ...map,
   buckets: map.buckets.map(normalizeBucket),
@@ -115,7 +113,7 @@ export function removedBucketsOf({ buckets, removedBuckets = [] }: WithBuckets):
   return markedIds.length === 0 ? removedIds : removedIds.union(IdRanges.of(markedIds));
 }
 
-/** Replaces the entries of removed buckets with id ranges, if the map's feature level supports that. */
+/** Replaces the entries of removed buckets with id ranges, except in maps of format 2 and lower. */
 export function compactRemovedBuckets<Map extends WithBuckets>(map: Map): Map {
   const { level = firstFeatureLevel, buckets } = map;
   if (!supports(level, 'bucketIdRanges') || !buckets.some(({ isRemoved }) => isRemoved)) return map;
@@ -130,19 +128,11 @@ export const findLiveBucket = (buckets: readonly MapBucket[], name: string): Map
 /** The names that JetStream allows, up to a length. `__proto__` is left out, because programs index objects by name. */
 export const bucketNamePattern = /^(?!__proto__$)[A-Za-z0-9_-]{1,63}$/;
 export const bucketNameRule = '1 to 63 letters, digits, - and _';
-/** Release 0.2 accepts no other names in its configuration, its backups and its clients. */
-export const isLegacyBucketName = (name: string): boolean => /^[a-z0-9][a-z0-9_-]*$/.test(name);
 
-/** Throws BAD_REQUEST. Without the cluster's feature `level`, only the name itself is checked. */
-export function checkNewBucketName(name: string, level = newestFeatureLevel): void {
+/** Throws BAD_REQUEST. */
+export function checkNewBucketName(name: string): void {
   if (!bucketNamePattern.test(name))
     throw new RingraftError('BAD_REQUEST', `invalid bucket name: it must consist of ${bucketNameRule}`);
-  if (isLegacyBucketName(name) || supports(level, 'wideBucketNames')) return;
-  const requirement = `a bucket name with capitals, or with - or _ first, requires feature level ${levelFor('wideBucketNames')}`;
-  throw new RingraftError(
-    'BAD_REQUEST',
-    `${requirement}, but the cluster has ${level}; upgrade all nodes, or choose another name`,
-  );
 }
 
 /** For a request to create an ordered or leaderless bucket that exists as a sharded one. */

@@ -2,7 +2,7 @@
 
 /** The limit of a node that has no `limits.maxValueBytes`, unless the cluster can hold large values. */
 export const defaultMaxValueBytes = 512 * 1024;
-/** A value above this size is a large value. Nodes of release 0.2 accept none. */
+/** A value above this size is a large value. */
 export const maxOrdinaryValueBytes = 900_000;
 export const maxLargeValueBytes = 1024 * 1024;
 

@@ -5,7 +5,7 @@ import { decode, encode } from '../codecs/message-codec.js';
 export { Mark, type StoredVersion } from '../../proto/index.js';
 
 /**
- * What a version in an ordered bucket keeps of the headers of its write (feature `versionTraits`), and whether any version follows
+ * What a version in an ordered bucket keeps of the headers of its write, and whether any version follows
  * a gap in its key's history (feature `historyGaps`).
  */
 export type VersionTraits = Pick<StoredVersion, 'isCreate' | 'ownTtlMs' | 'afterGap'>;

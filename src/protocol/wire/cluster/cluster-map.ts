@@ -51,14 +51,13 @@ export type MapShard = {
   readonly adding?: number;
   /**
    * The replicas from before a move, until they have handed off the shard's leaderless data. Leaderless quorums must
-   * hold among them too. From feature level 17.
+   * hold among them too.
    */
   readonly formerReplicas?: readonly NodeId[];
-  /** The epoch of the map in which the nodes of the shard's leaderless quorums last changed. From feature level 17. */
+  /** The epoch of the map in which the nodes of the shard's leaderless quorums last changed. */
   readonly movedEpoch?: number;
   /**
-   * If the preferred leader was chosen by load, the node that would lead if leaders were balanced by count only. From
-   * feature level 13.
+   * If the preferred leader was chosen by load, the node that would lead if leaders were balanced by count only.
    */
   readonly evenLeader?: NodeId;
   /** The epoch of the map in which this entry last changed. A change of `leadership` does not count. */
@@ -70,7 +69,7 @@ export type MapShard = {
   readonly split?: { readonly from: ShardId; readonly epoch: number };
   /** The new shard has had no leader yet, so the log of the lower half may not contain the split. */
   readonly isSplitting?: true;
-  /** A forced recovery continued with only this replica. From feature level 15. */
+  /** A forced recovery continued with only this replica. */
   readonly forced?: ForcedReplica;
   /** A forced recovery found no replica of the shard. Its keys are unavailable, and it is neither moved nor split. */
   readonly isLost?: true;
@@ -152,7 +151,7 @@ export type ClusterMap = {
   readonly epoch: number;
   /** The replication factor. */
   readonly replication: number;
-  /** The active feature level; absent: the first level. It never decreases. */
+  /** The active feature level, which is also the map's format. It never decreases. Absent in format 1. */
   readonly level?: number;
   readonly raft: RaftTimings;
   /** The shard that stores this map. It owns no part of the ring. */
@@ -160,20 +159,20 @@ export type ClusterMap = {
   readonly nodes: readonly MapNode[];
   /** Sorted by arc. */
   readonly shards: readonly MapShard[];
-  /** Sorted by id. Up to feature level 2 it includes removed buckets, marked `isRemoved`. */
+  /** Sorted by id. In format 2 and lower it includes removed buckets, marked `isRemoved`. */
   readonly buckets: readonly MapBucket[];
-  /** The ids of removed buckets; absent: none. From feature level 3. */
+  /** The ids of removed buckets; absent: none. */
   readonly removedBuckets?: readonly IdRange[];
-  /** The identities of the cluster and its buckets. From feature level 15. */
+  /** The identities of the cluster and its buckets. Absent in format 14 and lower, like `branches`. */
   readonly lineage?: MapLineage;
   /** The cluster id, if the founding nodes agreed on it before the bootstrap. It becomes `lineage.cluster`. */
   readonly foundingId?: string;
   /** When a cluster with a `foundingId` was bootstrapped, on its first manager's wall clock. */
   readonly foundedAtMs?: number;
-  /** The most recent branches of the map's history, oldest first. From feature level 15. */
+  /** The most recent branches of the map's history, oldest first. */
   readonly branches?: readonly MapBranch[];
   /**
-   * The epoch from which leaderless buckets follow the splits that were made below feature level 15. Absent: there were
+   * The epoch from which leaderless buckets follow the splits that were made in maps of format 14 and lower. Absent: there were
    * none.
    */
   readonly lateSplitEpoch?: number;
@@ -184,7 +183,7 @@ export type ClusterMap = {
    * never starts with this data again.
    */
   readonly supersededBy?: number;
-  /** Absent: leaders have always been spread. From feature level 16. */
+  /** Absent: leaders have always been spread. */
   readonly leadership?: Leadership;
   readonly settings: ClusterSettings;
 };
@@ -235,7 +234,7 @@ export const generationOf = ({ recovery }: Pick<ClusterMap, 'recovery'>): number
 export const areLocksSuspended = ({ recovery }: Pick<ClusterMap, 'recovery'>, wallMs: number): boolean =>
   recovery !== undefined && wallMs < recovery.locksHeldUntilMs;
 
-/** This text must stay: released clients compare it, to report the error at once instead of retrying. */
+/** This text must stay: clients compare it, to report the error at once instead of retrying. */
 export const locksSuspendedMessage =
   'no lock is granted or renewed after a forced recovery, for 24 hours or until `kvctl cluster recover --release-locks`';
 
@@ -299,14 +298,13 @@ export type MapChange = {
   readonly leadership?: Leadership;
   readonly level?: number;
   readonly buckets?: readonly MapBucket[];
-  /** The identities of the cluster and of the buckets that had none. From feature level 15. */
+  /** The identities of the cluster and of the buckets that had none. */
   readonly identities?: Omit<MapLineage, 'removed'>;
   /**
-   * The change begins a new branch of the map's history, with this random mark (`map-branches.ts`). From feature level
-   * 15.
+   * The change begins a new branch of the map's history, with this random mark (`map-branches.ts`).
    */
   readonly branchMark?: number;
   readonly recovery?: MapRecovery;
-  /** The idempotency key of the admin command that made the change. Stored and announced from feature level 15. */
+  /** The idempotency key of the admin command that made the change. */
   readonly orderId?: string;
 };

@@ -19,10 +19,7 @@ export function resetReasonOf(reasonName: unknown): ResetReason | undefined {
   return resetReasons.find((reason) => reason === reasonName) ?? 'diverged';
 }
 
-/**
- * Equivalent to the field `lineage`, in every request format. Release 0.2 ignores this header, whereas it refuses an
- * unknown field or `Kv-` header.
- */
+/** Equivalent to the field `lineage`, in every request format. */
 export const lineageHeader = 'Ringraft-Lineage';
 
 /**

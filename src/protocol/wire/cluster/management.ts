@@ -25,9 +25,9 @@ export type NodeFacts = {
   /** null: unknown. */
   readonly diskFreeBytes: number | null;
   readonly diskUsedBytes: number | null;
-  /** Absent if there is enough free space, and from older nodes. */
+  /** Absent if there is enough free space. */
   readonly diskRoom?: 'nearlyFull' | 'full';
-  /** The free space above the node's reserve. Older nodes neither send nor relay it. */
+  /** The free space above the node's reserve. Absent if it is unknown. */
   readonly diskSpareBytes?: number;
   /** The number of shards for which the node has leaderless data; absent: none. */
   readonly leaderlessCopies?: number;
@@ -54,8 +54,7 @@ export type NodeView = {
   /** The number of shards whose preferred leader it is. */
   readonly preferredLeaders: number;
   /**
-   * Set while the node is away: its entry of `ClusterView.problems`, and whether its replicas will be moved. Absent up to
-   * release 0.3.
+   * Set while the node is away: its entry of `ClusterView.problems`, and whether its replicas will be moved.
    */
   readonly absence?: { readonly problem: string; readonly willMove: boolean };
   /** Absent if nothing was ever received from the node. */
@@ -121,14 +120,12 @@ export type ClusterView = {
   /** Human-readable reasons why replicas on dead or departing nodes cannot be moved. */
   readonly problems: readonly string[];
   readonly settings: ClusterSettings;
-  /** The replication factor. Absent if the manager is of a version that cannot change it. */
-  readonly replication?: number;
-  /** Absent if the manager is of the first release. */
+  /** The replication factor. */
+  readonly replication: number;
+  /** Absent while the manager is taking over. */
   readonly level?: LevelView;
-  /** Absent below feature level 13. */
-  readonly load?: LoadView;
-  /** Absent if the manager is of release 0.3 or older. */
-  readonly placement?: PlacementView;
+  readonly load: LoadView;
+  readonly placement: PlacementView;
 };
 
 export type ManagerAnswer =

@@ -96,7 +96,7 @@ const loadReportFields = {
   operations: required('a whole number', isNonNegativeInteger),
   /** The CPU time of all threads of the process. */
   processorMs: required('milliseconds', isNonNegativeInteger),
-  /** The time in which the event loop was not idle. From feature level 16, like the next two fields. */
+  /** The time in which the event loop was not idle. */
   eventLoopMs: optional('milliseconds', isNonNegativeInteger),
   /** The mean delay of the node's timers. */
   lagMs: optional('milliseconds', isNonNegativeInteger),
@@ -136,7 +136,7 @@ const isJoiningNode = objectWith({
   weight: isNumber,
   host: orAbsent(isText),
   region: orAbsent(isText),
-  /** The highest feature level that the node supports; absent: the first level. */
+  /** The highest feature level that the node supports. */
   level: orAbsent(isPositiveInteger),
 });
 
@@ -178,7 +178,6 @@ const managerOperations = {
   view: { isQuery: true, fields: {} },
   /** Ends the period after a forced recovery in which no lock is granted. */
   releaseLocks: { fields: {} },
-  /** From feature level 13. */
   load: { isNodeOnly: true, fields: { node, ...loadReportFields } },
   map: { isQuery: true, fields: {} },
   /** Returns map changes, newest first. With `before`, only those of lower epochs. */
@@ -205,8 +204,7 @@ const managerOperations = {
   move: { fields: { shard, from: node, to: node } },
   cancelMove: { fields: { shard } },
   /**
-   * Splits a shard; `at` is the first position of the new half. A repeat with the same `at` splits only once. From
-   * feature level 13.
+   * Splits a shard; `at` is the first position of the new half. A repeat with the same `at` splits only once.
    */
   split: { fields: { shard, at: required('a position on the ring', isNonNegativeInteger) } },
   settings: {
@@ -232,22 +230,22 @@ const managerOperations = {
   }),
   /**
    * Fails with CONFLICT if the new name is taken. With `replace`, the bucket of that name and its data are removed in
-   * the same atomic change. From feature level 10.
+   * the same atomic change.
    */
   renameBucket: bucketCommand({ name: bucketName, to: bucketName, replace: optionalFlag }),
   /**
    * Replaces an ordered mirror with an empty one that has its settings, without its indexes. Changes nothing unless the
-   * bucket of that name has this id and is still a mirror. From feature level 15.
+   * bucket of that name has this id and is still a mirror.
    */
   renewMirror: bucketCommand({ name: bucketName, id: required('the id of a bucket', isNonNegativeInteger) }),
   /**
    * Replaces these buckets, in one atomic change, with empty ones that have their names and settings and no indexes. Ids
-   * of removed buckets are skipped, so a retry changes nothing. From feature level 15.
+   * of removed buckets are skipped, so a retry changes nothing.
    */
   renewBuckets: { fields: { ids: required('a list of bucket ids', listOf(isNonNegativeInteger)) } },
   /** Permanently removes the bucket and its data. */
   removeBucket: bucketCommand({ name: bucketName }),
-  /** Fails with CONFLICT if the bucket has an index of that name with another definition. From feature level 7. */
+  /** Fails with CONFLICT if the bucket has an index of that name with another definition. */
   createIndex: bucketCommand({
     name: bucketName,
     index: indexName,
@@ -256,16 +254,16 @@ const managerOperations = {
     unique: optionalFlag,
     /**
      * The manager makes the index unique. If it finds duplicates, it removes the constraint (`withdraw`), or leaves the
-     * index `checking` (`enforce`). From feature level 18.
+     * index `checking` (`enforce`).
      */
     onDuplicates: oneOf(['withdraw', 'enforce']),
   }),
-  /** How far the manager has come with the unique index of this id. From feature level 18. */
+  /** How far the manager has come with the unique index of this id. */
   uniqueCheck: { isQuery: true, fields: { id: required('the id of an index', isNonNegativeInteger) } },
   /** Removes the constraint from a unique index. */
   setUnique: bucketCommand({ name: bucketName, index: indexName, unique: required('none', isOneOf(['none'])) }),
   dropIndex: bucketCommand({ name: bucketName, index: indexName }),
-  /** Records a finished backup without changing the map. From feature level 15. */
+  /** Records a finished backup without changing the map. */
   recordBackup: { fields: finishedBackupFields },
 } satisfies Readonly<Record<string, ManagerEntry>>;
 

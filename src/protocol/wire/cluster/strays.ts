@@ -4,7 +4,7 @@
  */
 import type { NodeId } from '../../../base/index.js';
 
-/** Stands for the id of a cluster that has none, because it is below feature level 15. */
+/** Stands for the id of a cluster whose map has none, which is format 14 and lower. */
 export const noClusterId = 'none';
 
 export type StrayNode = {

@@ -14,7 +14,7 @@ import { fieldsOfMessage, messageOfFields } from './raft-message-fields.js';
 export type EnvelopeItem = { readonly shardId: ShardId; readonly message: RaftMessage };
 export type Envelope = EnvelopeOf<EnvelopeItem>;
 
-/** The sender's disk speed. Only some envelopes carry it, and those of older nodes never do. */
+/** The sender's disk speed. Only some envelopes carry it. */
 export type DiskReport = Pick<Envelope, 'diskWriteMs' | 'diskState'>;
 
 export const DiskState = { Untold: 0, Well: 1, Slow: 2, Stalled: 3 } as const;

@@ -4,7 +4,7 @@
  *
  * Invariants:
  * 1. A message that fits is sent as it is.
- * 2. Each part is a JSON object that explains itself to a receiver that knows no parts. For a response, that is TOO_LARGE.
+ * 2. Each part is a JSON object. To a receiver that joins no parts, such as `nats request`, that of a response reads as TOO_LARGE.
  * 3. A message is identified by a hash of its content. So the parts of different maps never mix, even if several nodes
  *    respond on one subject, and a repeated message fills the gaps of the first.
  */
@@ -24,15 +24,8 @@ const partPrefix = Buffer.from('{"part":{"id":"');
 const messageIdOf = (message: Buffer, partBytes: number): string =>
   `${createHash('sha256').update(message).digest('hex').slice(0, 16)}-${partBytes}`;
 
-/** A node of release 0.2 refuses a request with this operation, and names it. */
-const fieldsThatOldNodesRefuse = { op: 'a request larger than max_payload' };
-
 /** Returns the messages that carry `message`. `fields` are added to each part, for a receiver that knows no parts. */
-export function splitIntoParts(
-  message: Buffer,
-  maxPayloadBytes: number,
-  fields: object = fieldsThatOldNodesRefuse,
-): readonly Buffer[] {
+export function splitIntoParts(message: Buffer, maxPayloadBytes: number, fields: object = {}): readonly Buffer[] {
   if (message.length <= maxPayloadBytes) return [message];
   const encode = (part: JsonPart): Buffer => Buffer.from(JSON.stringify({ part, ...fields }));
   const largestHeader = {

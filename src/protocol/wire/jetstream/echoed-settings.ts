@@ -82,8 +82,8 @@ function storedValuesOf({ metadata }: Pick<MapBucket, 'metadata'>): readonly unk
 }
 
 /**
- * Whether a JetStream client has given the bucket all its settings, so that a request without one of them conflicts. Release 0.3
- * opened a bucket for such a request, and programs may rely on that for the buckets that it has stored.
+ * Whether a JetStream client has given the bucket all its settings, so that a request without one of them conflicts. A bucket
+ * that was stored without this flag is opened for such a request.
  */
 export const hasDeclaredSettings = (bucket: Pick<MapBucket, 'metadata'>): boolean =>
   storedValuesOf(bucket)?.[declaredFlagIndex] === 1;

@@ -35,18 +35,15 @@ export type SourceLink = {
 };
 
 export type SourceDescription = {
-  /**
-   * The identity of the cluster. Absent below feature level 15, where some of its nodes may also not report which keys
-   * are attached to a lease.
-   */
+  /** The identity of the cluster. */
   readonly cluster?: string;
   /** The current time on the source cluster's wall clock. */
   readonly nowMs: number;
-  /** The cluster's replication factor. Absent up to release 0.3. */
+  /** The cluster's replication factor. */
   readonly replication?: number;
   /** Present while the cluster grants no locks after a forced recovery. */
   readonly areLocksHeld?: true;
-  /** @internal The manager has confirmed that there is no such bucket. Up to release 0.4, a node that lags omits the bucket too. */
+  /** @internal The manager has confirmed that there is no such bucket. */
   readonly isMissing?: true;
   /** Absent: there is no such bucket. */
   readonly rules?: BucketRules;
@@ -67,7 +64,7 @@ export type FollowedMirror = {
 };
 
 /**
- * `source` is null if the source cluster runs release 0.2, or if it was unreachable; `problem` then gives the reason.
+ * `source` is null if the source cluster was unreachable; `problem` then gives the reason.
  */
 export type InspectedSource = { readonly source: SourceDescription | null; readonly problem?: string };
 
@@ -98,8 +95,8 @@ function extractRules(settings: JsonRequestFields, indexes: readonly IndexRule[]
     const { name, kind, needs } = setting;
     // `cacheShare` is not taken over from the source, because each site divides its own cache.
     if (name === 'cacheShare' || setting.isLeaderless || (needs && !rules[needs])) continue;
-    // A description and metadata are not rules, and the mirror's cluster may not support them.
-    if (setting.feature === 'bucketLabels') continue;
+    // A description and metadata are not rules.
+    if (name === 'description' || name === 'metadata') continue;
     if (!hasSettingType(setting, settings[name]) || !usesSetting(settings, setting)) continue;
     rules[name] = kind === 'policy' ? policyOf(settings[name] as PolicyName) : settings[name];
   }

@@ -8,14 +8,14 @@ import { passRequestPayload } from './named-requests.js';
 export const discoverySubject = '$SRV.INFO.ringraft';
 
 /**
- * In a request, the cluster that may execute it. Nodes before release 0.6 ignore it. In a response, the cluster that has
+ * In a request, the cluster that may execute it. In a response, the cluster that has
  * refused a request for another.
  */
 export const clusterHeader = 'Ringraft-Cluster';
 
 /**
- * Appended to a node's name in `Kv-Node`, or as the whole value of `Kv-Once`, this names the cluster in a way that keeps
- * older nodes from executing the request: they have no such name, and refuse such a pass.
+ * Appended to a node's name in `Kv-Node`, or as the whole value of `Kv-Once`, this names the cluster that may
+ * execute the request.
  */
 export const clusterSuffixOf = (cluster: string): string => `@${cluster}`;
 
@@ -41,7 +41,7 @@ export function parseDiscoveryQuery(payload: Buffer): DiscoveryQuery {
 
 export type DiscoveredNode = {
   readonly cluster: string;
-  /** Distinguishes clusters of the same name. Nodes before release 0.6 do not report it. */
+  /** Distinguishes clusters of the same name. */
   readonly clusterId?: string | undefined;
   readonly node: string;
   /** The first token of the public subjects. */

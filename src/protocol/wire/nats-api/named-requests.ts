@@ -27,10 +27,7 @@ export type PassOffer = {
   readonly prefix: string;
   /** The number of nodes in the cluster. */
   readonly nodes: number;
-  /**
-   * A token that identifies the responding node, for `atMostOnceHeader`. Absent until every node understands that header,
-   * because an older node would execute every duplicate.
-   */
+  /** A token that identifies the responding node, for `atMostOnceHeader`. Absent while the node has no cluster map. */
   readonly pass?: string;
 };
 

@@ -1,13 +1,9 @@
 /** How the NATS API carries the order of a client's calls (docs/client-authors.md). */
 import { RingraftError } from '../../../base/index.js';
 
-/** Nodes up to release 0.3 ignore this header. They would refuse a new protobuf field. */
 export const callOrderHeader = 'Ringraft-Order';
 
-/**
- * Marks a batch of operations on one key. Nodes up to release 0.3 must not take it for a single operation, and they
- * refuse both an unknown `Kv-` header and the unknown field of its body.
- */
+/** Marks a batch of operations on one key. */
 export const keyBatchHeader = 'Kv-Key-Batch';
 
 /** Marks a transaction that may have been executed before. The node looks for its outcome before it locks any key. */

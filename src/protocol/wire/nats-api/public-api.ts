@@ -71,7 +71,6 @@ export const leaderlessHeaders = {
 
 export const errorHeaders = { error: 'Nats-Service-Error', errorCode: 'Nats-Service-Error-Code' } as const;
 
-// The next three texts must stay: released clients compare them, to tell a missing key from a missing bucket.
 /** The NOT_FOUND message for a missing key. */
 export const missingKeyMessage = 'no such key';
 /** The NOT_FOUND message for a missing lease. */
@@ -83,18 +82,16 @@ export const missingVersionMessage = 'no value of revision';
 export const maxPublicBatchOperations = 1000;
 
 /**
- * Asks for the results of a batch as they become known, in one or more responses. Release 0.2 ignores this header, and
- * sends one response.
+ * Asks for the results of a batch as they become known, in one or more responses.
  */
 export const streamedHeader = 'Ringraft-Streamed';
 
 /**
- * On a request other than a raw batch: its client has just refused calls for overload, which the node then reports. Nodes
- * before release 0.6 ignore it.
+ * On a request other than a raw batch: its client has just refused calls for overload, which the node then reports.
  */
 export const overloadedHeader = 'Ringraft-Overloaded';
 
-/** `true` on a count: the response has `bytesHeader`. Nodes up to release 0.3 ignore it. */
+/** `true` on a count: the response has `bytesHeader`. */
 export const sizesHeader = 'Ringraft-Sizes';
 
 /** The bytes of the counted keys and of their retained versions, in one replica and before compression. */
@@ -102,7 +99,7 @@ export const bytesHeader = 'Ringraft-Bytes';
 
 /**
  * A client cancels a request with a message on `watch-at`, the one public subject that reaches every node and that
- * every generated login may use. The message has no reply subject, so nodes up to release 0.3 ignore it. This header
+ * every generated login may use. The message has no reply subject. This header
  * gives a request a unique id, by which it can be cancelled.
  */
 export const cancelIdHeader = 'Ringraft-Cancel-Id';

@@ -4,7 +4,6 @@
  */
 import { RingraftError } from '../../../base/index.js';
 
-/** Nodes up to release 0.3 refuse an unknown `Kv-` header, and so never store a batch as a value. */
 export const rawBatchHeader = 'Kv-Raw-Batch';
 
 /** In the raw response to `exists`: the cluster obeys `Ringraft-Order`, and all its nodes serve raw batches. */

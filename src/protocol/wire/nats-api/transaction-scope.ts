@@ -8,7 +8,7 @@
  * on. `*` stands for no token. A permission for a short prefix thus matches the subject of any longer one.
  *
  * Invariants:
- * 1. `+` is no bucket name, so no permission for a bucket matches these subjects, and older nodes refuse them.
+ * 1. `+` is no bucket name, so no permission for a bucket matches these subjects.
  * 2. Buckets are in ascending order, so a set of buckets needs one permission.
  */
 import { isUtf8 } from 'node:buffer';

@@ -4,7 +4,7 @@
  */
 import { Mark } from '../buckets/versions.js';
 
-/** Other buckets and release 0.2 ignore the header. A response shows with its `sequence` that the header was honoured. */
+/** Other buckets ignore the header. A response shows with its `sequence` that the header was honoured. */
 export const versionsHeader = 'Ringraft-Versions';
 
 /** The headers of single-key requests that treat a marker as a version, and those of their responses. */

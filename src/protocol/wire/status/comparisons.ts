@@ -61,6 +61,6 @@ export type ShardComparisons = {
 
 /** The comparisons of the shards that a node leads. */
 export type NodeComparisons = ShardComparisons & {
-  /** The comparisons of leaderless replicas that this node runs. Older nodes omit it. */
-  readonly leaderless?: ShardComparisons;
+  /** The comparisons of leaderless replicas that this node runs. */
+  readonly leaderless: ShardComparisons;
 };

@@ -17,7 +17,7 @@ export type ComparedDiskSpeed = DiskSpeed & { readonly othersWriteMs: number | n
 /** A disk with a latency below this is never considered slow. */
 const minSlowWriteMs = 100;
 
-/** Recognizes a `slowDiskMessage` among the manager's problems, which every release sends only as text. */
+/** Recognizes a `slowDiskMessage` among the manager's problems, which are only text. */
 export const isSlowDiskMessage = (node: string, text: string): boolean => text.startsWith(`${node}: its disk `);
 
 /** Describes a slow or stalled disk for the operator. */

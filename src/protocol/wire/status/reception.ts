@@ -24,7 +24,7 @@ export type ReceptionStatus = {
   readonly obstacle?: StandbyObstacle;
   /** Why the leaf link does not work, if that is the obstacle and the reason is known. */
   readonly leafProblem?: string;
-  /** Set if `leafProblem` is a lasting fault of the link. Absent from older nodes. */
+  /** Set if `leafProblem` is a lasting fault of the link. */
   readonly isLeafDown?: true;
   /** The nodes with a connection that does not respond, and whose subscriptions NATS still has. */
   readonly outvoted?: readonly NodeId[];

@@ -5,8 +5,7 @@ export type KeyTraffic = {
   readonly bucketId: number;
   /** The key in base64. */
   readonly key: string;
-  /** Older nodes omit it. */
-  readonly shardId?: number;
+  readonly shardId: number;
   readonly readsPerSecond: number;
   readonly writesPerSecond: number;
 };
@@ -60,7 +59,7 @@ export type SlowOperation = {
    * not get that far, or has no such phase.
    */
   readonly waitedMs?: number;
-  /** The phases, which add up to `tookMs`. Absent if the operation has no such phases, and from older nodes. */
+  /** The phases, which add up to `tookMs`. Absent if the operation has no such phases. */
   readonly steps?: Readonly<Partial<Record<OperationStep, number>>>;
 };
 
@@ -69,8 +68,8 @@ export type NodeTraffic = {
   readonly seconds: number;
   /** The busiest keys first. */
   readonly keys: readonly KeyTraffic[];
-  /** The traffic of all keys with one `{tag}`, across buckets; `key` is the tag. Older nodes omit it. */
-  readonly tags?: readonly KeyTraffic[];
+  /** The traffic of all keys with one `{tag}`, across buckets; `key` is the tag. */
+  readonly tags: readonly KeyTraffic[];
   readonly shards: readonly ShardTraffic[];
   /** The slow operations of the last hour, slowest first. */
   readonly slow: readonly SlowOperation[];

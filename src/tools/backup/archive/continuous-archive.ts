@@ -19,7 +19,7 @@ import { ClusterReplacedError, isAnotherCluster } from '../cluster-identity.js';
 import { canBuildOn, findIntactBase } from '../create/choose-base.js';
 import { copyContents } from '../create/copy-contents.js';
 import { type CreateDeps, createBackup } from '../create/create.js';
-import { type BackupCut, waitForMapWithFeature } from '../create/cut.js';
+import type { BackupCut } from '../create/cut.js';
 import { type BaseManifest, fetchSourceCluster, releaseCut, takeCutWithManifest } from '../create/cut-manifest.js';
 import { refuseAccidentalPlaintext } from '../create/plaintext-guard.js';
 import { ignoreDenied, ProgressFile } from '../create/progress-file.js';
@@ -123,7 +123,6 @@ export class ContinuousArchive {
   /** Runs until the signal is aborted. Rejects on an error that a retry cannot fix. */
   async run(): Promise<void> {
     const { clock, signal, intervalMs } = this.deps;
-    await waitForMapWithFeature(this.deps, 'incrementalBackups', 'archiving requires');
     while (!signal.aborted) {
       const startedMs = clock.nowMs();
       const hasSucceeded = await this.runReportingErrors(() => this.step());

@@ -11,25 +11,21 @@
  */
 import {
   Backoff,
-  type Feature,
   isRingraftError,
-  levelFor,
   messageOf,
   pause,
   RingraftError,
   type Runtime,
   randomId,
-  supports,
 } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
-import {
-  type BackupAnswer,
-  type BackupRequest,
-  type CheckpointFacts,
-  type ClusterMap,
-  type CutShard,
-  featureLevelOf,
-  type MapShard,
+import type {
+  BackupAnswer,
+  BackupRequest,
+  CheckpointFacts,
+  ClusterMap,
+  CutShard,
+  MapShard,
 } from '../../../protocol/wire/index.js';
 
 export type CutDeps = Pick<Runtime, 'clock' | 'random'> & {
@@ -61,8 +57,6 @@ const requestTimeoutMs = 1000;
 const checkpointTimeoutMs = 5000;
 const pollIntervalMs = 50;
 const backoff = new Backoff(50, 1600);
-/** The time to wait for a feature level. A new cluster reaches its level shortly after it accepts writes. */
-const maxFeatureLevelWaitMs = 3000;
 
 type ResponsesByNode = ReadonlyMap<string, BackupAnswer>;
 type ShardHold = { readonly term: number; readonly nodeId: string };
@@ -71,24 +65,6 @@ const replicaNodesOf = ({ shards }: ClusterMap): readonly string[] => [
   ...new Set(shards.flatMap(({ replicas, leaving }) => [...replicas.map(({ nodeId }) => nodeId), ...leaving])),
 ];
 
-/**
- * Returns the cluster map once it supports the feature. Rejects with CONFIG after `maxFeatureLevelWaitMs`; `messagePrefix` is the
- * start of that message.
- */
-export async function waitForMapWithFeature(
-  { client, clock }: Pick<CutDeps, 'client' | 'clock'>,
-  feature: Feature,
-  messagePrefix: string,
-): Promise<ClusterMap> {
-  for (const deadlineMs = clock.nowMs() + maxFeatureLevelWaitMs; ; await pause(clock, pollIntervalMs)) {
-    const { map } = await client.map();
-    if (supports(featureLevelOf(map), feature)) return map;
-    if (clock.nowMs() < deadlineMs) continue;
-    const message = `${messagePrefix} feature level ${levelFor(feature)}, but the cluster is at level ${featureLevelOf(map)}. Finish upgrading the nodes; \`kvctl cluster status\` shows what is left`;
-    throw new RingraftError('CONFIG', message);
-  }
-}
-
 /** If all attempts fail, rejects with BUSY and the reason of the last failure. */
 export async function takeCut(deps: CutDeps): Promise<BackupCut> {
   const { clock, signal } = deps;
@@ -96,7 +72,7 @@ export async function takeCut(deps: CutDeps): Promise<BackupCut> {
   // The cuts of failed attempts are added, so that the shards forget them too.
   const obsoleteCuts = [...(deps.obsoleteCuts ?? [])];
   for (let tries = 0; tries < maxTries && !signal.aborted; tries++) {
-    const map = await waitForMapWithFeature(deps, 'backups', 'backups require');
+    const { map } = await deps.client.map();
     const attempt = new CutAttempt({ ...deps, obsoleteCuts }, map, tries);
     try {
       return await attempt.run();
@@ -131,11 +107,6 @@ class CutAttempt {
     this.nodes = replicaNodesOf(map);
   }
 
-  /** Whether shards remember the cuts of earlier backups. */
-  private get supportsIncremental(): boolean {
-    return supports(featureLevelOf(this.map), 'incrementalBackups');
-  }
-
   abort(): void {
     void this.sendToAll(this.nodes, () => ({ op: 'letGo', cut: this.cut }));
   }
@@ -166,7 +137,7 @@ class CutAttempt {
       op: 'cut',
       cut,
       shards: shardsByNode.get(node) ?? [],
-      ...(this.supportsIncremental && obsoleteCuts.length > 0 ? { over: obsoleteCuts } : {}),
+      ...(obsoleteCuts.length > 0 ? { over: obsoleteCuts } : {}),
     }));
     const barriers = [...responses.values()].flatMap((response) => ('cut' in response ? response.cut : []));
     this.requireAllShards('did not record the backup position in time', (id) =>
@@ -206,7 +177,7 @@ class CutAttempt {
   private async waitForCheckpoints(barriers: readonly CutShard[]): Promise<readonly ShardCheckpoint[]> {
     const { cut } = this;
     const { clock, base } = this.deps;
-    const request = { op: 'copies', cut, ...(this.supportsIncremental && base !== undefined ? { base } : {}) } as const;
+    const request = { op: 'copies', cut, ...(base !== undefined ? { base } : {}) } as const;
     const checkpointNodes = [...new Set<string>(barriers.map(({ nodeId }) => nodeId))];
     const deadlineMs = clock.nowMs() + checkpointTimeoutMs;
     for (;;) {

@@ -2,7 +2,7 @@
  * Takes a backup without a majority, from scans at consistency level `one`. It changes nothing in the cluster.
  *
  * Invariants:
- * 1. The manifest has `consistency: 'one'`, and a format version that older releases refuse.
+ * 1. The manifest has `consistency: 'one'`, and a format version of its own.
  * 2. The manifest has no `cut`, so no other backup builds on it.
  * 3. The manifest names every range that was not read.
  */
@@ -128,7 +128,7 @@ function withUncheckedIndexes(bucket: ShownBucket): ShownBucket {
 
 /**
  * Whether the storage has consistent backups. A level-one backup must not be put beside them: it would be restored by
- * default, and older releases could not list the directory.
+ * default.
  */
 export async function hasConsistentBackups(store: LevelOneDeps['store']): Promise<boolean> {
   const catalog = await Catalog.open(store);

@@ -5,24 +5,11 @@
  * Invariant: before the first key is restored, every shard's revision floor is raised above the revisions of the old
  * cluster, so every later write gets a greater revision.
  */
-import {
-  type Clock,
-  InFlightWindow,
-  isRingraftError,
-  mapConcurrent,
-  RingraftError,
-  supports,
-} from '../../../base/index.js';
-import type { RingraftClient, Settled } from '../../../client/core/index.js';
+import { type Clock, InFlightWindow, isRingraftError, mapConcurrent, RingraftError } from '../../../base/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import { orderedCallsOf } from '../../../client/routing/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import {
-  type ClusterMap,
-  featureLevelOf,
-  type MapBucket,
-  type RestoredKey,
-  type Version,
-} from '../../../protocol/wire/index.js';
+import type { ClusterMap, MapBucket, RestoredKey } from '../../../protocol/wire/index.js';
 import { ClusterDebtThrottle } from '../../import-export/index.js';
 import type { BackupChain } from '../chain.js';
 import { LatestLines } from '../data-files/latest-lines.js';
@@ -103,8 +90,6 @@ export class KeyRestorer {
   readonly restoredKeyCounts = new Map<number, number>();
   /** The number of leased keys that were not restored, by bucket id. */
   readonly leasedKeysSkipped = new Map<number, number>();
-  private keepsLeasedRevisions = false;
-  private leasedWriteQueue: Promise<unknown> = Promise.resolve();
   private readonly floor: number;
   private readonly debtThrottle: ClusterDebtThrottle;
 
@@ -211,48 +196,16 @@ export class KeyRestorer {
 
   /** Returns the number of keys that were left out because their lease ended before they were written. */
   private async restoreBatch(targetBucket: string, keys: readonly RestoredKey[]): Promise<number> {
-    const outcomes = await this.write(targetBucket, keys);
+    const outcomes = await this.deps.client.restoreMany(targetBucket, keys, writeTimeoutMs);
     for (const outcome of outcomes) {
       if (!outcome.ok && !isRingraftError(outcome.error, 'LEASE_OVER')) throw outcome.error;
     }
     return outcomes.filter(({ ok }) => !ok).length;
   }
 
-  private async write(targetBucket: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
-    const { client } = this.deps;
-    if (keys[0]?.lease === undefined || this.keepsLeasedRevisions)
-      return client.restoreMany(targetBucket, keys, writeTimeoutMs);
-    // Without the feature `leaseRecords`, a key's lease record is stored under the key's revision, so a restored one
-    // could overwrite that of a live key. The keys therefore get new revisions, in the order of their old ones, which
-    // preserves the order of a lock's waiters.
-    const pendingWrite = this.leasedWriteQueue.then(() => this.putInOrder(targetBucket, keys));
-    this.leasedWriteQueue = pendingWrite.catch(() => {});
-    return pendingWrite;
-  }
-
-  private async putInOrder(targetBucket: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
-    const { client, clock } = this.deps;
-    const outcomes: Settled<unknown>[] = [];
-    for (const { key, versions, lease, expiresAtMs } of keys) {
-      const ttlOption = expiresAtMs > 0 && { ttlMs: Math.max(1, expiresAtMs - clock.wallMs()) };
-      const options = { lease: lease as Buffer, ...ttlOption, timeoutMs: writeTimeoutMs };
-      try {
-        outcomes.push({
-          ok: true,
-          result: await client.put(targetBucket, key, (versions[0] as Version).value, options),
-        });
-      } catch (error) {
-        if (!isRingraftError(error, 'LEASE_OVER')) throw error;
-        outcomes.push({ ok: false, error });
-      }
-    }
-    return outcomes;
-  }
-
   /** Grants each lease again with its full TTL, and then restores the keys attached to it. */
   async restoreLeases(): Promise<void> {
     const layer = this.chain.newestLayer;
-    this.keepsLeasedRevisions = supports(featureLevelOf((await this.deps.client.map()).map), 'leaseRecords');
     const bucketsWithTtl = new Set<number>(layer.manifest.buckets.filter(({ ttlMs }) => ttlMs > 0).map(({ id }) => id));
     const withoutBucketTtl = (line: BackupLine): BackupLine => {
       const { expiresAtMs: _, ...lineWithoutExpiry } = line;

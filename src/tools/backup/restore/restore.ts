@@ -384,7 +384,7 @@ async function fillBuckets(
 
 /**
  * Recreates the indexes. The restored data may violate a unique index: a mirror may have duplicates, as may a former
- * mirror that was promoted by force, and any bucket of release 0.2 may have an indexed list with too many elements.
+ * mirror that was promoted by force, and a stored value may have an indexed list with too many elements.
  */
 async function addIndexes(
   { client, clock, signal }: KeyRestorerDeps,

@@ -1,19 +1,11 @@
 /** kvctl bucket: `ls`, `config` and `rm`, and the list of all subcommands in help order. */
 import { fetchBucket, runBucketCommand } from '../../../client/admin/index.js';
-import type { RequestedBucketSettings } from '../../../protocol/wire/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import { fetchMapWithFallback } from '../connection/without-majority.js';
 import { flag } from '../frame/arguments.js';
 import { defineCommand } from '../frame/command.js';
 import { askConfirmation } from '../frame/confirm.js';
-import {
-  bucketFields,
-  bucketOperand,
-  bucketTable,
-  isAnySettingTyped,
-  settingOptions,
-  withBucketSettings,
-} from '../options/bucket-settings.js';
+import { bucketFields, bucketOperand, bucketTable, givenSettings, settingOptions } from '../options/bucket-settings.js';
 import { printBucket, showBucket } from './bucket/bucket-details.js';
 import { create } from './bucket/create.js';
 import { index } from './bucket/index.js';
@@ -28,7 +20,7 @@ const ls = defineCommand({
     const client = await context.connect();
     const { epoch, buckets: allBuckets } = await fetchMapWithFallback(context, client);
     const buckets = allBuckets.filter(({ isRemoved }) => !isRemoved);
-    const { columns, rows } = bucketTable(buckets, context.io.out.isTTY === true);
+    const { columns, rows } = bucketTable(buckets);
     await context.print(
       { cluster: context.cluster, epoch, buckets: buckets.map(bucketFields) },
       context.table(columns, rows),
@@ -46,16 +38,14 @@ const config = defineCommand({
     ['kvctl bucket config users --max-value 0 --cache-share 0', 'reset both settings to their defaults'],
     ['kvctl bucket config carts -W 3 -R 1 --strict', 'set the quorums of a leaderless bucket'],
   ],
-  run(context, args) {
-    const configure = async (settings: RequestedBucketSettings) => {
-      const { name } = args;
-      if (Object.keys(settings).length === 0) return showBucket(context, name);
-      const client = await context.connect();
-      const request = { op: 'configureBucket', name, ...settings } as const;
-      const { bucket, epoch } = await runBucketCommand(client, request, context.timeoutMs);
-      await printBucket(context, bucket, epoch);
-    };
-    return withBucketSettings(context, args, configure, { ignoresQuorumVariables: !isAnySettingTyped(args) });
+  async run(context, args) {
+    const { name } = args;
+    const settings = givenSettings(context, args);
+    if (Object.keys(settings).length === 0) return showBucket(context, name);
+    const client = await context.connect();
+    const request = { op: 'configureBucket', name, ...settings } as const;
+    const { bucket, epoch } = await runBucketCommand(client, request, context.timeoutMs);
+    await printBucket(context, bucket, epoch);
   },
 });
 
@@ -79,11 +69,7 @@ const rm = defineCommand({
     }
     const { bucket, epoch } = await runBucketCommand(client, { op: 'removeBucket', name }, timeoutMs);
     const data = { cluster: context.cluster, epoch, name, id: bucket.id, removed: true };
-    const line = context.successLine(
-      `removed bucket ${name}`,
-      `bucket ${name} (id ${bucket.id}) is removed (epoch ${epoch})`,
-    );
-    await context.printLine(data, line);
+    await context.printLine(data, `removed bucket ${name}`);
     return exitCodes.ok;
   },
 });

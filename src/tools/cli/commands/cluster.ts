@@ -1,5 +1,4 @@
 /** kvctl cluster: `history` and `settings`, and the list of all subcommands in help order. */
-import { supports } from '../../../base/index.js';
 import { formatTime } from '../../../base/text/index.js';
 import { fetchMapHistory, fetchView } from '../../../client/admin/index.js';
 import { option } from '../frame/arguments.js';
@@ -48,17 +47,13 @@ const settings = defineCommand({
   async run(context) {
     const { timeoutMs } = context;
     const client = await context.connect();
-    const { epoch, settings, replication, level, load } = await fetchView(client, timeoutMs);
-    const defaults = { ...(level && { level: 0 }), ...(load && { leadersByLoad: true, autoSplit: false }) };
-    const defaultModes =
-      level && supports(level.highest, 'packedLeaders') && ({ leaders: 'spread', receivers: 'auto' } as const);
-    const effectiveSettings = {
-      ...defaults,
-      ...defaultModes,
-      ...(replication !== undefined && { replication }),
-      ...settings,
-    };
-    const rows = settingRows(effectiveSettings).map(({ name, value, meaning }) => [name, value, meaning]);
+    const { epoch, settings, replication, level } = await fetchView(client, timeoutMs);
+    const defaults = { level: 0, leadersByLoad: true, autoSplit: false, leaders: 'spread', receivers: 'auto' } as const;
+    const rows = settingRows({ ...defaults, replication, ...settings }).map(({ name, value, meaning }) => [
+      name,
+      value,
+      meaning,
+    ]);
     const columns = [{ name: 'SETTING' }, { name: 'VALUE' }, { name: '' }];
     const levelLine = level === undefined ? '' : `\nfeature level ${levelText(level)}\n`;
     await context.print(

@@ -62,9 +62,7 @@ const ls = defineCommand({
       ...metadata,
       ...roles.get(name.toString()),
     }));
-    // Scripts rely on the columns of the piped table.
-    const lockFields =
-      roles.size === 0 ? [] : io.out.isTTY === true ? (['lock', 'holder'] as const) : (['lock'] as const);
+    const lockFields = roles.size === 0 ? [] : (['lock', 'holder'] as const);
     const rows = leases.map(({ name, revision, leftMs, grantedMs, keyCount }) => [
       context.keyText(name),
       String(revision),

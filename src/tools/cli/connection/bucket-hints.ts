@@ -10,7 +10,7 @@ const mayBeMeantAsBucket = (context: Context, argument: string): boolean =>
 async function isBucket(context: Context, name: string): Promise<boolean> {
   const application = await context.connectApplication();
   try {
-    if (application !== undefined) return (await application.describe(name, context.signal))?.bucket !== undefined;
+    if (application !== undefined) return (await application.describe(name, context.signal)).bucket !== undefined;
     const { map } = await (await context.connect()).map(context.timeoutMs);
     return findLiveBucket(map.buckets, name) !== undefined;
   } catch (error) {

@@ -2,15 +2,12 @@
 import { emptyBytes, failoverCodes, hasCode } from '../../../base/index.js';
 import { hasBucket, latestMap } from '../../../client/admin/index.js';
 import { areLocksSuspended, findLiveBucket, type MapBucket } from '../../../protocol/wire/index.js';
-import { cannotDescribeError } from '../../legacy/cli/upgrade-errors.js';
 import type { Context } from '../frame/context.js';
 
 export type BucketLookup = {
   /** Undefined if there is no such bucket. */
   readonly bucket: MapBucket | undefined;
   readonly areLocksHeld: boolean;
-  /** Undefined if a node of release 0.3 has responded. */
-  readonly replication: number | undefined;
 };
 
 /** `key` is a key or key prefix that the command uses. An application that is limited to some keys must name one. */
@@ -21,16 +18,10 @@ export async function lookUpBucket(context: Context, name: string, key: Buffer =
     return {
       bucket: findLiveBucket(map.buckets, name),
       areLocksHeld: areLocksSuspended(map, context.clock.wallMs()),
-      replication: map.replication,
     };
   }
-  const description = await application.describe(name, context.signal, key);
-  if (description === undefined) throw cannotDescribeError();
-  return {
-    bucket: description.bucket,
-    areLocksHeld: description.areLocksHeld === true,
-    replication: description.replication,
-  };
+  const { bucket, areLocksHeld } = await application.describe(name, context.signal, key);
+  return { bucket, areLocksHeld: areLocksHeld === true };
 }
 
 /**

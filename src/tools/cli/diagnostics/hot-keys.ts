@@ -1,7 +1,6 @@
 /** Hot key analysis: the share of traffic that each key, tag and shard receives, and advice for hot spots. Pure. */
-import { supports } from '../../../base/index.js';
 import { placementBytes } from '../../../protocol/ring/index.js';
-import { type ClusterMap, featureLevelOf, type KeyTraffic, type NodeTraffic } from '../../../protocol/wire/index.js';
+import type { ClusterMap, KeyTraffic, NodeTraffic } from '../../../protocol/wire/index.js';
 
 export type Rates = { readonly readsPerSecond: number; readonly writesPerSecond: number };
 type BusyKey = Rates & { readonly bucketId: number; readonly key: Buffer; readonly shardId?: number };
@@ -43,15 +42,6 @@ function mergeByName<Item extends Rates>(items: readonly Item[], nameOf: (item: 
 
 const decodeKeyTraffic = (entry: KeyTraffic): BusyKey => ({ ...entry, key: Buffer.from(entry.key, 'base64') });
 
-/** A node of an older release reports no tags, so they are derived from its busiest keys. */
-const tagsOf = ({ keys, tags }: NodeTraffic): readonly BusyKey[] =>
-  tags?.map(decodeKeyTraffic) ??
-  keys
-    .map(decodeKeyTraffic)
-    .flatMap((entry) =>
-      placementBytes(entry.key) === entry.key ? [] : [{ ...entry, key: placementBytes(entry.key) }],
-    );
-
 /** Sums the traffic of all nodes. Several nodes may serve reads of the same key. */
 export function summarizeTraffic(nodes: readonly NodeTraffic[]): TrafficSummary {
   const keys = nodes.flatMap((node) => node.keys.map(decodeKeyTraffic));
@@ -61,7 +51,10 @@ export function summarizeTraffic(nodes: readonly NodeTraffic[]): TrafficSummary 
   );
   return {
     keys: mergeByName(keys, ({ bucketId, key }) => `${bucketId} ${key.toString('latin1')}`),
-    tags: mergeByName(nodes.flatMap(tagsOf), ({ key }) => key.toString('latin1')),
+    tags: mergeByName(
+      nodes.flatMap((node) => node.tags.map(decodeKeyTraffic)),
+      ({ key }) => key.toString('latin1'),
+    ),
     shards,
     readsPerSecond: shards.reduce((sum, shard) => sum + shard.readsPerSecond, 0),
     writesPerSecond: shards.reduce((sum, shard) => sum + shard.writesPerSecond, 0),
@@ -108,7 +101,6 @@ function tagAdvice(traffic: TrafficSummary, formatKey: KeyFormatter): readonly s
 
 /** Suggests splitting the hot shards whose load does not come mostly from one key or tag. */
 function shardAdvice(traffic: TrafficSummary, map: ClusterMap): readonly string[] {
-  if (!supports(featureLevelOf(map), 'loadReports')) return [];
   const overallRate = totalRate(traffic);
   const upNodeCount = map.nodes.filter(({ condition }) => condition === 'up').length;
   const splittableShards = traffic.shards.filter((shard) => {

@@ -18,18 +18,13 @@ type ArgumentRules = {
   readonly requiresValue?: boolean;
   /** `--no-NAME` is allowed although the option takes a value, and gives it the text `false`. */
   readonly isNegatable?: boolean;
-  /**
-   * The `KVCTL_...` variable is ignored, because it may be meant for another command. With `exceptAlias`, the
-   * variable of the short option still counts, as it did in release 0.4.
-   */
-  readonly ignoresEnvironment?: boolean | 'exceptAlias';
-  /** The switch is newer than its command, so a script may use its variable for a value that is neither on nor off. */
-  readonly ignoresInvalidVariable?: boolean;
+  /** The `KVCTL_...` variable is ignored, because it may be meant for another command. */
+  readonly ignoresEnvironment?: boolean;
   /** Repeated values, or those that the function accepts, are joined with commas. Otherwise the last one wins. */
   readonly repeats?: true | ((text: string) => boolean);
   /**
    * The argument selects what the command acts on. An empty value is refused, because it may come from an unset shell
-   * variable. A second value makes the line doubtful, as the user may expect both to apply.
+   * variable. A second value is refused too, as the user may expect both to apply.
    */
   readonly selects?: boolean;
   /** The empty text is a value of this selector like any other, such as the name of a column. */

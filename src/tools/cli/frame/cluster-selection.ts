@@ -159,8 +159,7 @@ export class ClusterSelection {
    */
   private refersToLocal(localState: LocalState, { cluster, nats }: ClientConfig): boolean {
     if (cluster !== localState.cluster) return false;
-    if (localState.source === undefined || [localState.source, localState.configPath].includes(this.configPath))
-      return true;
+    if ([localState.source, localState.configPath].includes(this.configPath)) return true;
     return serverUrlsOf(localState).some((url) => nats.servers.includes(url));
   }
 

@@ -11,10 +11,7 @@ type CommandDefinition<Declared extends Declarations> = {
   readonly describe: string;
   /** The operands, including those of subcommands, are users' data, which may look like a request for help. */
   readonly takesData?: true;
-  /**
-   * The command changes nothing, so it runs with a warning where any other refuses a doubtful line. Even its first operand
-   * is data if it is `help`, whereas `del help` may ask for help.
-   */
+  /** The command changes nothing, so even its first operand is data if it is `help`, whereas `del help` may ask for help. */
   readonly onlyReads?: true;
   readonly args?: Declared;
   /** Two options that cannot be combined. */

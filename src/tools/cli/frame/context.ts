@@ -160,11 +160,6 @@ export class Context {
     return this.print(data, `${line}\n`);
   }
 
-  /** Chooses the wording of a success. Scripts may parse the line that releases up to 0.4 printed, so a pipe still gets it. */
-  successLine(forTerminal: string, asReleased: string): string {
-    return this.io.out.isTTY === true ? forTerminal : asReleased;
-  }
-
   /** Prints one event of a command that keeps running. As JSON, each event is one line. */
   printEvent(data: unknown, text: string): void {
     this.io.out.write(this.wantsJson ? jsonLine(data) : text);
@@ -245,7 +240,7 @@ export class Context {
     if (this.applicationConnection === undefined) this.clockConnection ??= await connect().catch(() => undefined);
     const connection = this.applicationConnection ?? this.clockConnection;
     if (connection === undefined) return;
-    const fetchWallMs = async () => (await connection.describe(this.args.bucket, this.signal, key))?.nowMs;
+    const fetchWallMs = async () => (await connection.describe(this.args.bucket, this.signal, key)).nowMs;
     this.clusterClock ??= new RemoteClock(this.clock, fetchWallMs);
     await this.clusterClock.synchronize();
   }

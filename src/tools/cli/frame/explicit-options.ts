@@ -31,14 +31,14 @@ export function findExplicitOptions(
 const hasSeveralValues = (explicitOptions: readonly ExplicitOption[], option: NamedArgument): boolean =>
   new Set(explicitOptions.filter(({ argument }) => argument === option).map(({ value }) => value)).size > 1;
 
-/** As for all options, the last value of a selector overrides earlier ones. */
+/** yargs would keep only the last value of a selector. */
 export const overriddenSelectorDoubts = (
   declared: readonly NamedArgument[],
   explicitOptions: readonly ExplicitOption[],
 ): readonly string[] =>
   declared
     .filter((argument) => argument.selects && hasSeveralValues(explicitOptions, argument))
-    .map(({ name }) => `--${name} is given more than once, and only the last value counts. Give it once`);
+    .map(({ name }) => `--${name} is given more than once. Give it once`);
 
 /**
  * yargs reads the one word `-t 5s` as an option with its value, and `-h is short` as `--no-help`. Throws a UsageError for

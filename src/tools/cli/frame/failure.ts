@@ -49,7 +49,6 @@ const noConditionsMessage =
 
 /** A leaderless bucket refuses an option under its name in the API, which the user has not typed. */
 export function leaderlessRefusalText({ message }: RingraftError): string | undefined {
-  // Nodes up to release 0.3 send no field for the option, so the wording of these refusals is protocol.
   const option = requestOptions.find(({ name, leaderlessRefusal }) => message === `${name} ${leaderlessRefusal}`);
   if (option?.isCondition) return noConditionsMessage;
   return option?.flag && `--${option.flag.name} ${option.leaderlessExplanation ?? option.leaderlessRefusal}`;

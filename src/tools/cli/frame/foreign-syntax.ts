@@ -90,6 +90,7 @@ export function hintForOption(option: string, command: string): string | undefin
   if (command === 'add' && ['--history', '--replicas', '--storage'].includes(option)) return addBucketHint;
   if (command.startsWith('bucket ') && ['--replicas', '--replication'].includes(option)) return replicasHint;
   if (command === 'bucket config' && option === '--kind') return fixedKindHint;
+  if (command === 'bucket create' && option === '--ordered') return 'Use --kind ordered';
   if (command === 'del' && ['-f', '--force'].includes(option)) return 'Leave it out, or use --yes with --prefix';
   // These commands listen on a port of their own.
   if (['ui', 'exporter', 'up', 'init'].includes(command) && lookUpHint(foreignOptionHints, option) === serverHint)

@@ -2,7 +2,7 @@
 import yargs, { type Argv } from 'yargs';
 import { tryParseSwitch } from '../../../base/text/index.js';
 import type { Io } from '../../terminal/index.js';
-import { envVariableOf, isOperand, type NamedArgument, namedArguments, spellingsOf } from './arguments.js';
+import { envVariableOf, isOperand, type NamedArgument, namedArguments } from './arguments.js';
 import { argumentsOf, type CliCommand } from './command.js';
 import { commonOptions } from './global-options.js';
 
@@ -84,17 +84,10 @@ export function declareCommand(parser: Argv, { args, conflicts, subcommands }: C
  */
 export function applyEnvironmentDefaults(parser: Argv, command: CliCommand, env: Io['env']): Argv {
   for (const argument of argumentsOf(command)) {
-    const { kind, alias, ignoresEnvironment = false, ignoresInvalidVariable } = argument;
-    if (ignoresEnvironment === true || isOperand(argument)) continue;
-    // An alias has a variable too, except that of a choice.
-    for (const name of kind === 'choice' ? [argument.name] : spellingsOf(argument)) {
-      const text = env[envVariableOf(name)];
-      if (!text || (ignoresEnvironment === 'exceptAlias' && name !== alias)) continue;
-      const value = kind === 'flag' ? tryParseSwitch(text) : text;
-      // Options share the variable of a letter: KVCTL_W=3 is a write quorum, and no fault of `--watch`.
-      const isMeantForOtherUse = value === undefined && (name.length === 1 || ignoresInvalidVariable);
-      if (!isMeantForOtherUse) parser.default(name, value ?? text);
-    }
+    const { kind, name, ignoresEnvironment } = argument;
+    const text = env[envVariableOf(name)];
+    if (!text || ignoresEnvironment || isOperand(argument)) continue;
+    parser.default(name, kind === 'flag' ? (tryParseSwitch(text) ?? text) : text);
   }
   return parser;
 }

@@ -1,5 +1,5 @@
 /** Parses and formats the cluster settings that can change at runtime. Pure. */
-import { closestName, formatDuration, RingraftError } from '../../../base/index.js';
+import { closestName, formatDuration, lowestServedLevel, RingraftError } from '../../../base/index.js';
 import {
   formatExactSize,
   parseCount,
@@ -110,7 +110,7 @@ const settingSpecs: ClusterSettingSpecs = {
   level: {
     name: 'level',
     meaning: 'highest feature level to use; newest: the highest that all nodes support',
-    parse: (text) => (text === 'newest' ? 0 : parseCount(text, 'level', 1)),
+    parse: (text) => (text === 'newest' ? 0 : parseCount(text, 'level', lowestServedLevel)),
     format: (value) => (value === 0 ? 'newest' : String(value)),
   },
 };
@@ -121,7 +121,7 @@ const settingNames = settingKeys.map((key) => settingSpecs[key].name);
 
 export type SettingRow = { readonly name: string; readonly value: string; readonly meaning: string };
 
-/** Settings that the responding node does not know are omitted. */
+/** Settings without a value are omitted. */
 export const settingRows = (values: Partial<ClusterSettings>): readonly SettingRow[] =>
   settingKeys.flatMap((key) => {
     const value = values[key];

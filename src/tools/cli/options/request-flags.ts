@@ -11,8 +11,7 @@ import {
   requestOptions,
   requestOptionsOf,
 } from '../../../protocol/operations/index.js';
-import { type BucketLookup, lookUpBucket } from '../connection/bucket-lookup.js';
-import { type Argument, type Arguments, option, optionalFlag } from '../frame/arguments.js';
+import { type Argument, option, optionalFlag } from '../frame/arguments.js';
 import type { Context } from '../frame/context.js';
 
 const isSwitch = ({ type }: RequestOption): boolean => type === 'flag' || type === 'writeFlag' || type === 'boolean';
@@ -29,7 +28,7 @@ function declarationsOf(requestOption: RequestOption, help: string | undefined):
   const rules = {
     name: flag.name,
     alias: flag.alias,
-    ignoresEnvironment: isLeaderlessOnly ? ('exceptAlias' as const) : commandLineOnlyOptions.includes(name),
+    ignoresEnvironment: isLeaderlessOnly || commandLineOnlyOptions.includes(name),
     selects: type === 'name' || flag.name === 'revision',
   };
   const describe = help ?? flag.help;
@@ -77,18 +76,13 @@ function parseFlag(context: Context, args: OptionValues, option: RequestOption):
 }
 
 /** Reads and writes are parsed apart, because `kvctl revert`, which writes, has an operand `revision`. */
-function parseFlags(
-  context: Context,
-  args: OptionValues,
-  access: CatalogueEntry['access'],
-  skippedName?: RequestOptionName,
-): object {
+function parseFlags(context: Context, args: OptionValues, access: CatalogueEntry['access']): object {
   const appliesToAccessKind = ({ operations: scope }: RequestOption): boolean =>
     typeof scope === 'string'
       ? scope === 'all' || scope === `${access}s`
       : scope.some((name) => operations[name].access === access);
   const entries = requestOptions
-    .filter((option) => appliesToAccessKind(option) && option.name !== skippedName)
+    .filter(appliesToAccessKind)
     .map((option) => [option.name, parseFlag(context, args, option)]);
   return { timeoutMs: context.timeoutMs, ...Object.fromEntries(entries.filter(([, value]) => value !== undefined)) };
 }
@@ -98,32 +92,5 @@ export function parseReadOptions(context: Context, args: OptionValues): ReadOpti
   return { ...parseFlags(context, args, 'read'), ...(consistency !== undefined && { consistency }) };
 }
 
-/**
- * The quorum of KVCTL_W, unless the bucket would refuse it: the variable may be set for other buckets, or for `--watch`.
- * If the bucket cannot be looked up, the write keeps the quorum, and reports its own error.
- */
-async function variableWriteQuorum(
-  context: Context,
-  text: string,
-  key: Buffer | undefined,
-): Promise<number | undefined> {
-  const { bucket, replication = Infinity } = await lookUpBucket(context, context.args.bucket, key).catch(
-    (): Partial<BucketLookup> => ({}),
-  );
-  if (bucket !== undefined && bucket.merging === undefined) return undefined;
-  if (/^0*[1-9]\d*$/.test(text) && Number(text) <= replication) return Number(text);
-  context.warn(`KVCTL_W is ignored: a write quorum must be from 1 to the replication factor, not ${text}`);
-  return undefined;
-}
-
-/** `key` is a key or key prefix that the command writes. */
-export async function parseWriteOptions(
-  context: Context,
-  args: OptionValues & Pick<Arguments<RequestFlags>, 'isOnCommandLine'>,
-  key: Buffer | undefined,
-): Promise<WriteOptions> {
-  if (args.writeQuorum === undefined || args.isOnCommandLine('writeQuorum')) return parseFlags(context, args, 'write');
-  const options = parseFlags(context, args, 'write', 'writeQuorum');
-  const writeQuorum = await variableWriteQuorum(context, String(args.writeQuorum), key);
-  return writeQuorum === undefined ? options : { ...options, writeQuorum };
-}
+export const parseWriteOptions = (context: Context, args: OptionValues): WriteOptions =>
+  parseFlags(context, args, 'write');

@@ -1,8 +1,8 @@
 /**
  * Measures the snapshots that are copied while a command waits for replica moves: bytes, rate and time left.
  *
- * The bytes come from counters that nodes of every release have. The size of a replica is estimated from the snapshots
- * so far, and newer nodes also report how far a running one is. A node that does not respond is left out of that sample.
+ * The bytes come from the nodes' counters. The size of a replica is estimated from the snapshots
+ * so far, and the nodes also report how far a running one is. A node that does not respond is left out of that sample.
  */
 import { formatAge, formatBytes } from '../../../base/text/index.js';
 import { remainingMoveCount } from '../../../client/admin/index.js';

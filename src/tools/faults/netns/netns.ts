@@ -17,7 +17,7 @@ async function occupiedSubnets(run: CommandRunner): Promise<readonly string[]> {
 const iptablesRestorePrograms = ['iptables-legacy-restore', 'iptables-restore'] as const;
 
 /**
- * Prefers the legacy iptables, which also works on kernels without nftables. Rejects with BAD_REQUEST if neither is
+ * Prefers iptables-legacy, which also works on kernels without nftables. Rejects with BAD_REQUEST if neither is
  * installed.
  */
 export async function findIptablesRestore(run: CommandRunner): Promise<string> {

@@ -11,7 +11,7 @@ import { readFileSync } from 'node:fs';
 import { connect as connectNats, nkeyAuthenticator } from 'nats';
 import { isRingraftError, messageOf, randomBetween, seededRandom, systemClock } from '../../../../src/base/index.js';
 import { connect, json, type Store } from '../../../../src/client/sdk/index.js';
-import { loadConfig } from '../../../../src/protocol/config/index.js';
+import { loadClientConfig } from '../../../../src/protocol/config/index.js';
 import { startOpenLoop } from '../../chaos/open-loop.js';
 
 /** What has happened since the previous report. */
@@ -111,7 +111,7 @@ async function visitAndClose(): Promise<void> {
   await visit(visitor).finally(() => visitor.close());
 }
 
-const { nats } = loadConfig(config);
+const { nats } = loadClientConfig(config);
 const authenticator = nkeyAuthenticator(Buffer.from(readFileSync(nats.nkeySeedFile ?? '', 'utf8').trim()));
 
 /** The connection ends under the store, which therefore cannot tell the nodes that it leaves. */

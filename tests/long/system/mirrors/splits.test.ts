@@ -24,7 +24,7 @@ t.test('mirrors follow a busy source across splits and a crash, and are promoted
   const oslo = await readyCluster(t, { nodes: 1, shards: 1 });
   const [source, target] = [await paris.client(), await oslo.client()];
   await paris.output('bucket', 'create', 'plain');
-  await paris.output('bucket', 'create', 'ordered', '--ordered');
+  await paris.output('bucket', 'create', 'ordered', '--kind', 'ordered');
   for (const bucket of buckets) await oslo.output('mirror', 'create', bucket, '--from', paris.nats.url);
 
   // Most keys are written once, so that no later write makes up for a lost one.

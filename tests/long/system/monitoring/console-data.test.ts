@@ -23,7 +23,7 @@ async function test(): Promise<void> {
   const cluster = await readyCluster(t, { nodes: 1, shards: 2 });
   const client = await cluster.client();
   const stored = async (bucket: string, key: string) => (await client.get(bucket, key))?.value.toString();
-  await cluster.output('bucket', 'create', 'ordered', '--ordered', '--history', '5');
+  await cluster.output('bucket', 'create', 'ordered', '--kind', 'ordered', '--history', '5');
   await cluster.output('bucket', 'create', 'merging', '--mode', 'leaderless', '--merge', 'newest');
   await cluster.output('bucket', 'create', 'large');
   const pairs = [

@@ -14,7 +14,7 @@ const hangTimeoutMs = 60_000;
 
 async function test(t: Test): Promise<void> {
   const cluster = await readyCluster(t, { shards: 2 });
-  await cluster.output('bucket', 'create', 'jobs', '--ordered');
+  await cluster.output('bucket', 'create', 'jobs', '--kind', 'ordered');
   const ui = await startKvctlServer([...cluster.targetArgs, 'ui']);
   t.teardown(ui.stop);
   const browser = await launchBrowser();

@@ -34,7 +34,7 @@ const timedAlerts = alertNames.filter((name) =>
     name,
   ),
 );
-/** Release 0.3 has this metric, so its name stays. */
+/** Release 0.6 has this metric, so its name stays. */
 const releasedNameFinding = 'ringraft_scan_paused_ms_total metric names should not contain abbreviated units';
 
 t.test('metrics, alerts and dashboard on a failing cluster', { skip }, async (t) => {

@@ -38,7 +38,7 @@ t.test('the manifests on a control plane', { skip }, async (t) => {
   const kubectl = (...args: string[]) => plane.kubectl(args);
   const apply = (text: string) => plane.kubectl(['apply', '--validate=strict', '-f', '-'], text);
 
-  await t.test('they apply over a StatefulSet with the default update strategy, as release 0.2 had', async (t) => {
+  await t.test('they apply over a StatefulSet with the default update strategy', async (t) => {
     const strategy = () => kubectl('get', 'statefulset', 'kvd', '-o', 'jsonpath={.spec.updateStrategy.type}');
     await apply(manifests.replace(/^ {2}updateStrategy:\n(?: {4}.*\n)+/m, ''));
     t.equal(await strategy(), 'RollingUpdate');

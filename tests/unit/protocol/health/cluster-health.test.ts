@@ -64,7 +64,7 @@ test('writes between two reports are not lag', (t) => {
   t.is(summary(judge([leader, {}, {}])), whole, 'a leader of release 0.3');
 });
 
-test('under a leader of release 0.3, the start of its log shows that a snapshot is needed', (t) => {
+test('under a leader that reports no lag, the start of its log shows that a snapshot is needed', (t) => {
   const leader = { ...at(110), lagEntries: 100 };
   t.is(summary(judge([{ ...leader, firstIndex: 11 }, at(110), at(10)])), whole);
   t.is(summary(judge([{ ...leader, firstIndex: 12 }, at(110), at(10)])), withoutThird);

@@ -18,6 +18,8 @@ const status = (nodeId: string, more: object = {}): NodeStatus =>
     memory: { residentBytes: 10, heapBytes: 5 },
     wal: { segments: 1, bytesOnDisk: 2, bytesWritten: 3, syncs: 4, isFull: false },
     shards: [],
+    peers: [],
+    diskSpeed: { writeMs: null, isSlow: false, othersWriteMs: null },
     counters: { gets: 7, cacheHits: 8, inflightOperations: 2, leaderlessGuestsWaitMs: 1500 },
     latencies: { operations: [], logSyncs: figures([]), eventLoop: figures([]) },
     ...more,
@@ -26,18 +28,18 @@ const status = (nodeId: string, more: object = {}): NodeStatus =>
 const linesOf = async (statuses: readonly NodeStatus[], ofCluster?: Parameters<typeof metricsText>[1]) =>
   (await metricsText(statuses, ofCluster)).split('\n');
 
-test('monotonic values are counters; names of the first release are unchanged', async (t) => {
+test('monotonic values are counters, and only counters', async (t) => {
   const lines = await linesOf([status('n1')]);
   const has = (line: string) => t.true(lines.includes(line), line);
-  has('# TYPE ringraft_gets gauge');
-  has('ringraft_gets{node="n1",cluster="main"} 7');
   has('# TYPE ringraft_gets_total counter');
   has('ringraft_gets_total{node="n1",cluster="main"} 7');
   has('# TYPE ringraft_cache_hits_total counter');
   has('# TYPE ringraft_inflight_operations gauge');
   has('ringraft_leaderless_guests_wait_seconds{node="n1",cluster="main"} 1.5');
   has('ringraft_build_info{version="1\\"2",node="n1",cluster="main"} 1');
-  t.false(lines.some((line) => /ringraft_(cache_hits\{|inflight_operations_total)/.test(line)));
+  t.false(
+    lines.some((line) => /ringraft_(gets\{|cache_hits\{|wal_written_bytes\{|inflight_operations_total)/.test(line)),
+  );
 });
 
 test('latencies are cumulative histograms in seconds', async (t) => {

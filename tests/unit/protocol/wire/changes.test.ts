@@ -1,4 +1,4 @@
-/** Goal: every kind of request for changes has the bytes that released nodes send and read. Method: recorded messages. */
+/** Goal: every kind of request for changes has the bytes that nodes of release 0.6 send and read. Method: recorded messages. */
 import test from '#ava';
 import type { BucketId, ShardId } from '../../../../src/base/index.js';
 import {

@@ -6,7 +6,7 @@ import test from '#ava';
 import { nodeId, shardId } from '../../../../src/base/index.js';
 import type { NodeFacts } from '../../../../src/protocol/wire/index.js';
 import { scalingAdviceFor } from '../../../../src/tools/autoscale/index.js';
-import { aNodeView, aView } from '../../../support/builders/views.js';
+import { aNodeView } from '../../../support/builders/views.js';
 import { seenWith } from './cluster-observation.js';
 
 const nodes = (count: number) => Array.from({ length: count }, (_, at) => aNodeView(`n${at + 1}`));
@@ -61,10 +61,4 @@ test('a split is advised for a shard that overloads a node, unless one hot key i
   const { hints } = scalingAdviceFor(seenWith(nodes(5), 4000, { shards }), byOperations);
   t.is(hints.length, 2);
   t.regex(hints.join('\n'), /key or hash tag of shard 1 .*\n.*`kvctl shard split 2`/);
-});
-
-test('there is no advice when the manager has no load metrics', (t) => {
-  t.throws(() => scalingAdviceFor({ view: aView(nodes(5)), shards: 16, replication: 3 }, byOperations), {
-    code: 'CONFLICT',
-  });
 });

@@ -103,7 +103,7 @@ test('overwrites in a chain that is too large to count do not pass for restored 
   t.deepEqual(await restore(), [2, 2]);
 });
 
-test('an upgrade, an older kvctl and a forced recovery make no second cluster', async (t) => {
+test('an upgrade, a backup without an id and a forced recovery make no second cluster', async (t) => {
   const { cluster, backUp, restore, prune } = setUp(t, undefined);
   const ids = [];
   for (const clusterId of [undefined, 'one', undefined, 'one']) {

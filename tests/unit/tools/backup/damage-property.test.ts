@@ -140,7 +140,7 @@ class Run {
     );
   }
 
-  /** What release 0.2 leaves where it is killed during a removal. */
+  /** What an interrupted removal may have left in a storage. */
   private async halfRemove(number: number): Promise<void> {
     const { manifest, key } = [...this.taken.values()][number % Math.max(1, this.taken.size)] ?? {};
     if (manifest === undefined || key === undefined) return;

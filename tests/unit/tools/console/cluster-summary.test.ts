@@ -89,20 +89,6 @@ test('a node that does not respond has no disk figure, although the manager reme
   );
 });
 
-test("the manager's reports are left out where they repeat the verdict", (t) => {
-  const countOf = (problem: string): number => {
-    const view = {
-      ...aView([...threeNodes().slice(0, 2), aNodeView('n3', { liveness: 'dead' })]),
-      problems: [problem],
-    };
-    const { findings } = news({ view, nodes: [up('n1'), up('n2'), down('n3')] });
-    return findings.filter(({ text }) => text === 'reported').length;
-  };
-  const repeated = ['n3 is down', 'n3 is dead; there is no spare node for its replicas'];
-  t.deepEqual(repeated.map(countOf), [0, 0]);
-  t.deepEqual(['n3 is dead; its replicas are moved elsewhere in 9 s', 'n2 is down'].map(countOf), [1, 1]);
-});
-
 test('a manager that describes an absence is believed, whatever its text', (t) => {
   const isShown = (willMove: boolean): boolean => {
     const absent = aNodeView('n3', { liveness: 'dead', absence: { problem: 'any text', willMove } });
@@ -153,17 +139,23 @@ test('moves show their progress', (t) => {
 });
 
 test('rates come from nodes whose counters were not reset', (t) => {
-  const before = { atMs: 0, nodes: [up('n1', { gets: 100, puts: 10 }), up('n2', { gets: 9 }), down('n3')] };
-  const after = {
-    atMs: 2000,
-    nodes: [up('n1', { gets: 300, puts: 14, deletes: 2 }), up('n2', { gets: 1 }, 2), up('n3', { gets: 5 })],
+  const serving = (id: string, reads: number, writes: number, incarnation = 1): SurveyedNode => {
+    const operations = [
+      { bucketKind: 'raft', level: 'linearizable', counts: [reads], sumMs: 0 },
+      { bucketKind: 'raft', counts: [writes], sumMs: 0 },
+    ] as const;
+    const status = aNode(id, [], { incarnation });
+    return { id: nodeId(id), state: 'up', status: { ...status, latencies: { ...status.latencies, operations } } };
   };
-  const untimed = { scans: 0, other: 0, failed: 0, refused: 0, readTimes: [], writeTimes: [] };
-  t.deepEqual([...ratesBetween(before, after)], [[nodeId('n1'), { reads: 100, writes: 3, ...untimed }]]);
+  const before = { atMs: 0, nodes: [serving('n1', 100, 10), serving('n2', 9, 0), down('n3')] };
+  const after = { atMs: 2000, nodes: [serving('n1', 300, 16), serving('n2', 1, 0, 2), serving('n3', 5, 0)] };
+  const rates = ratesBetween(before, after);
+  t.deepEqual([...rates.keys()], [nodeId('n1')]);
+  t.like(rates.get('n1'), { reads: 100, writes: 3, scans: 0, other: 0, failed: 0, refused: 0 });
   t.is(ratesBetween(after, after).size, 0);
 });
 
-test('scans and errors are summed over the nodes, and a node of an older release adds those that it counts', (t) => {
+test('scans and errors are summed over the nodes, and a node of release 0.6 adds those that it counts', (t) => {
   const n1 = (count: number) =>
     up('n1', { rangeReads: count, apiOtherRequests: 2 * count, apiFailures: 3 * count, refused: 4 * count });
   const nodes = [n1(6), up('n2', { apiFailures: 2 })];

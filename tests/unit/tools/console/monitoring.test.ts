@@ -145,6 +145,7 @@ test('the slowest operations come first, with their main steps', async (t) => {
     return {
       seconds: 1,
       keys: [],
+      tags: [],
       shards: [],
       slow: [
         { ...put, tookMs: 2 },
@@ -161,7 +162,7 @@ test("the slow log names every operation, and leaves out the console's probes", 
   const { client, get } = await served(t);
   const key = Buffer.from('console-probe-13').toString('base64');
   const slow = Object.values(OperationKind).map((kind) => ({ atMs: 1, kind, bucketId: 1, key, shardId: 1, tookMs: 2 }));
-  client.trafficOf = (node) => ({ seconds: 1, keys: [], shards: [], slow: node === 'n1' ? slow : [] });
+  client.trafficOf = (node) => ({ seconds: 1, keys: [], tags: [], shards: [], slow: node === 'n1' ? slow : [] });
   const names = (await get<SlowOperationList>('slow')).operations.map(({ operation }) => operation);
   t.is(names.length, slow.length - 1);
   t.true(names.includes('purge'));

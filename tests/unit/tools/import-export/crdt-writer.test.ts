@@ -1,4 +1,4 @@
-/** Goal: an import writes a set or a map in one operation, and member by member where the cluster is too old for that. */
+/** Goal: an import writes a set or a map in one operation. */
 import test from '#ava';
 import { type MemberExpiries, RingraftError } from '../../../../src/base/index.js';
 import type { BatchOperation, BatchResult, Settled } from '../../../../src/client/core/index.js';
@@ -6,12 +6,9 @@ import { type CrdtKind, CrdtWriter } from '../../../../src/tools/import-export/c
 import { isFormula } from '../../../../src/tools/import-export/formulas.js';
 import { expiriesIn, expiriesText } from '../../../../src/tools/import-export/member-expiries.js';
 
-function storing(kind: CrdtKind, takesEdits: boolean) {
+function storing(kind: CrdtKind) {
   const sent: BatchOperation[] = [];
-  const outcomeOf = ({ op }: BatchOperation): Settled<BatchResult> =>
-    op === 'edit' && !takesEdits
-      ? { ok: false, error: new RingraftError('CONFIG', 'feature level 15 is needed') }
-      : { ok: true, result: { op } as BatchResult };
+  const outcomeOf = ({ op }: BatchOperation): Settled<BatchResult> => ({ ok: true, result: { op } as BatchResult });
   const batch = async (_: string, operations: readonly BatchOperation[]) => {
     sent.push(...operations);
     return operations.map(outcomeOf);
@@ -25,13 +22,13 @@ function storing(kind: CrdtKind, takesEdits: boolean) {
 const map = { name: 'Anna', visits: 2, tags: ['a', 'b'], open: true, none: [] };
 
 test('a set of 10,000 members is one operation, and so is a map', async (t) => {
-  const sets = storing('set', true);
+  const sets = storing('set');
   t.true((await sets.store(Array.from({ length: 10_000 }, (_, at) => `u${at}`))).ok);
   t.like(sets.sent, {
     length: 1,
     0: { op: 'edit', options: { ttlMs: 5 }, changes: { 0: { members: { length: 10_000 } } } },
   });
-  const maps = storing('map', true);
+  const maps = storing('map');
   await maps.store(map);
   t.is(maps.sent.length, 1);
   t.like(maps.sent[0], {
@@ -42,17 +39,6 @@ test('a set of 10,000 members is one operation, and so is a map', async (t) => {
       { op: 'enable', field: 'open' },
     ],
   });
-});
-
-test('below feature level 15 each member and field is a write, and an edit is tried only once', async (t) => {
-  const { sent, store } = storing('map', false);
-  t.true((await store(map)).ok);
-  t.true((await store(map)).ok);
-  const singles = ['put name', 'incr visits', 'add tags', 'add tags', 'enable open'];
-  t.deepEqual(
-    sent.map(({ op, options }) => `${op} ${options?.field ?? ''}`.trim()),
-    ['edit', ...singles, ...singles],
-  );
 });
 
 test('an edit whose outcome is unknown is sent once more, unless it increments', async (t) => {
@@ -87,23 +73,18 @@ const timed = (value: unknown, times: MemberExpiries) => ({
 });
 
 test('10,000 members with as many expiry times are one operation, without the expired ones', async (t) => {
-  const { sent, merged } = storing('set', true);
+  const { sent, merged } = storing('set');
   const times = Array.from({ length: 10_000 }, (_, at) => at);
   t.true((await merged.store(timed(times.map(String), times))).ok);
   t.like(sent, { length: 1, 0: { changes: { length: 8999, 0: { members: [Buffer.from('1001')], ttlMs: 1 } } } });
 });
 
-test('below feature level 15 each write has the TTL of its member or field', async (t) => {
-  const { sent, merged } = storing('map', false);
-  await merged.store(timed(map, { name: 1500, visits: 1000, tags: [null, 1700] }));
+test('a single field is a plain write with its TTL', async (t) => {
+  const { sent, merged } = storing('map');
+  await merged.store(timed({ name: 'Anna' }, { name: 1500 }));
   t.deepEqual(
-    sent.slice(1).map(({ op, options }) => [op, options]),
-    [
-      ['put', { field: 'name', ttlMs: 500 }],
-      ['add', { field: 'tags' }],
-      ['add', { field: 'tags', ttlMs: 700 }],
-      ['enable', { field: 'open' }],
-    ],
+    sent.map(({ op, options }) => [op, options]),
+    [['put', { field: 'name', ttlMs: 500 }]],
   );
 });
 

@@ -1,5 +1,5 @@
 /**
- * Goal: a refresh adds the permissions that a directory lacks, removes the wildcards of earlier versions, and leaves
+ * Goal: a refresh adds the permissions that a directory lacks, removes obsolete wildcards, and leaves
  * every other character of its nats-server.conf alone. Method: directories as this version writes them, with
  * permissions removed and typical manual edits added.
  */
@@ -240,7 +240,7 @@ test('a JetStream domain that was configured later gets its permissions', async 
   t.throws(() => refreshSecureDirectory(directory), { message: /cluster\.config\.json is not valid JSON/ });
 });
 
-test('the wildcards of earlier versions are replaced, in every form of list', async (t) => {
+test('obsolete wildcards are replaced, in every form of list', async (t) => {
   const { directory, path, text, change } = await place(t);
   const whole = text();
   const [bucket, keys, domain] = ['kv.*.orders', 'kv.*.orders.>', '$JS.former.API.*.*.KV_orders.>'];

@@ -35,7 +35,7 @@ export async function printBucket(
     indexes?.map(indexLine) ??
     (bucketView.indexes ?? []).map(({ name, on, unique }) => `${name} over ${on}${uniquenessText(unique)}`);
   const rows = [
-    ...bucketSettingRows(bucket, context.io.out.isTTY === true),
+    ...bucketSettingRows(bucket),
     ...(mirrorOf === undefined ? [] : [['mirror of', mirrorOf] as const]),
     ...(size === undefined ? [] : sizeLines(size)),
     ...(used === undefined ? [] : [['used', quotaUsageLine(used)] as const]),

@@ -11,22 +11,22 @@ import {
 } from '../../../../protocol/wire/index.js';
 import { choice, flag } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
-import { bucketFields, bucketOperand, settingOptions, withBucketSettings } from '../../options/bucket-settings.js';
+import { bucketFields, bucketOperand, givenSettings, settingOptions } from '../../options/bucket-settings.js';
 
 const singleServerWarning =
   'kvctl: this cluster has only one nats-server, so a client that cannot reach it can neither read nor write. ' +
   'To keep leaderless buckets available during a partition, run a nats-server beside each node\n';
 
-/** Adds the settings that `--kind` stands for. Throws BAD_REQUEST if other options contradict them. */
+/** Adds the settings that `--kind` stands for. Throws BAD_REQUEST if `--mode` contradicts them. */
 function withKind(settings: RequestedBucketSettings, kind: BucketKind): RequestedBucketSettings {
-  const { mode, ordered, ...otherSettings } = settings;
-  const contradiction = (option: string): RingraftError =>
-    new RingraftError('BAD_REQUEST', `--kind ${kind} cannot be combined with ${option}. Leave one of them out`);
-  if (ordered !== undefined && ordered !== (kind === 'ordered'))
-    throw contradiction(ordered ? '--ordered' : '--no-ordered');
-  if (mode !== undefined && (mode === 'leaderless') !== (kind === 'leaderless')) throw contradiction(`--mode ${mode}`);
-  if (kind === 'leaderless') return { ...otherSettings, mode: kind };
-  return { ...otherSettings, ...(mode && { mode }), ...(kind === 'ordered' && { ordered: true }) };
+  const { mode } = settings;
+  if (mode !== undefined && (mode === 'leaderless') !== (kind === 'leaderless'))
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `--kind ${kind} cannot be combined with --mode ${mode}. Leave one of them out`,
+    );
+  if (kind === 'leaderless') return { ...settings, mode: kind };
+  return kind === 'ordered' ? { ...settings, ordered: true } : settings;
 }
 
 /** The manager refuses a setting of another kind of bucket in the terms of its API. This rethrows that in the terms of kvctl. */
@@ -64,33 +64,26 @@ export const create = defineCommand({
     ['kvctl bucket create config --kind ordered --history 10', 'one order of all changes, as in JetStream KV'],
     ['kvctl bucket create likes --kind leaderless --merge counter', 'counters that stay writable during a partition'],
   ],
-  run: (context, args) =>
-    withBucketSettings(context, args, async (givenSettings) => {
-      const { name, kind } = args;
-      const settings = kind === undefined ? givenSettings : withKind(givenSettings, kind);
-      const { timeoutMs } = context;
-      const client = await context.connect();
-      const rethrow = (error: unknown) => rethrowWithKindAdvice(error, settings);
-      const ensureResult = args.ifMissing
-        ? await createBucketIfMissing(client, name, settings, new CallDeadline(context.clock, timeoutMs)).catch(rethrow)
-        : undefined;
-      const { bucket, epoch } =
-        ensureResult ??
-        (await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs).catch(rethrow));
-      const didExist = ensureResult?.isCreated === false;
-      // No setting stands for `sharded`, so the comparison of the settings cannot find this difference.
-      if (didExist && kind !== undefined && bucketKindOf(bucket) !== kind)
-        throw new RingraftError(
-          'CONFLICT',
-          `bucket ${name} already exists, and is ${bucketKindOf(bucket)}, not ${kind}`,
-        );
-      const created = ensureResult && { created: ensureResult.isCreated };
-      const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket), ...created };
-      const line = context.successLine(
-        didExist ? `bucket ${name} already exists` : `created bucket ${name}`,
-        `bucket ${name} ${didExist ? 'exists already and ' : ''}has id ${bucket.id} (epoch ${epoch})`,
-      );
-      await context.printLine(data, line);
-      if (bucket.mode === 'leaderless' && client.hasSingleServer) context.remark(singleServerWarning);
-    }),
+  async run(context, args) {
+    const { name, kind } = args;
+    const given = givenSettings(context, args);
+    const settings = kind === undefined ? given : withKind(given, kind);
+    const { timeoutMs } = context;
+    const client = await context.connect();
+    const rethrow = (error: unknown) => rethrowWithKindAdvice(error, settings);
+    const ensureResult = args.ifMissing
+      ? await createBucketIfMissing(client, name, settings, new CallDeadline(context.clock, timeoutMs)).catch(rethrow)
+      : undefined;
+    const { bucket, epoch } =
+      ensureResult ??
+      (await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs).catch(rethrow));
+    const didExist = ensureResult?.isCreated === false;
+    // No setting stands for `sharded`, so the comparison of the settings cannot find this difference.
+    if (didExist && kind !== undefined && bucketKindOf(bucket) !== kind)
+      throw new RingraftError('CONFLICT', `bucket ${name} already exists, and is ${bucketKindOf(bucket)}, not ${kind}`);
+    const created = ensureResult && { created: ensureResult.isCreated };
+    const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket), ...created };
+    await context.printLine(data, didExist ? `bucket ${name} already exists` : `created bucket ${name}`);
+    if (bucket.mode === 'leaderless' && client.hasSingleServer) context.remark(singleServerWarning);
+  },
 });

@@ -63,7 +63,7 @@ export const index = defineCommand({
     const line = isDrop
       ? `dropped index ${indexName} of bucket ${name}`
       : `index ${indexName} of bucket ${name} is being built; kvctl bucket info ${name} shows the progress`;
-    await context.printLine(data, context.successLine(line, `${line} (epoch ${epoch})`));
+    await context.printLine(data, line);
     if (path !== undefined) await warnOfUnsuitablePath(context, name, path);
     return exitCodes.ok;
   },
@@ -80,7 +80,7 @@ async function buildUniqueIndex(context: Context, command: UniqueIndexCommand): 
   const { bucket, epoch } = result;
   const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket) };
   const line = `index ${command.index} of bucket ${command.name} is unique`;
-  await context.printLine(data, context.successLine(line, `${line} (epoch ${epoch})`));
+  await context.printLine(data, line);
   await warnOfUnsuitablePath(context, command.name, command.on);
   return exitCodes.ok;
 }

@@ -9,7 +9,6 @@ import {
   indexProgress,
   surveyNodes,
 } from '../../../health/index.js';
-import { cannotDescribeError } from '../../../legacy/cli/upgrade-errors.js';
 import { fetchMapWithFallback } from '../../connection/without-majority.js';
 import { defineCommand } from '../../frame/command.js';
 import type { ApplicationConnection, Context } from '../../frame/context.js';
@@ -48,13 +47,11 @@ async function printBucketForAppLogin(
   application: ApplicationConnection,
   name: string,
 ): Promise<void> {
-  const description = await application.describe(name, context.signal).catch((cause: unknown) => {
+  const { bucket, follows } = await application.describe(name, context.signal).catch((cause: unknown) => {
     if (!isRingraftError(cause, 'DENIED')) throw cause;
     const advice = `a login that is limited to a key prefix can count its keys with \`kvctl count -b ${name} PREFIX\``;
     throw new RingraftError('DENIED', `${cause.message}; ${advice}`, { fields: cause.fields, cause });
   });
-  if (description === undefined) throw cannotDescribeError();
-  const { bucket, follows } = description;
   if (bucket === undefined) throw bucketNotFound(context, name);
   const size = await measureCurrentValues(application.keyClient, name, {
     clock: context.clock,

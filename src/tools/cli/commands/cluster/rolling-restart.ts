@@ -5,6 +5,7 @@
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
+import { requireServedLevel } from '../../../health/index.js';
 import {
   type LocalState,
   memberNodeIds,
@@ -112,6 +113,8 @@ export const rollingRestart = defineCommand({
   async run(context, args) {
     const plan = parseRestartPlan(context, args);
     const client = await context.connect();
+    // At too low a level, a restarted node waits until all nodes run this release.
+    requireServedLevel((await client.map(context.timeoutMs)).map);
     // After Ctrl-C, a node that is stopping must still be started again.
     context.disableInterruptTimeout();
     const { clock, io } = context;

@@ -1,26 +1,11 @@
 /** kvctl cluster set: changes cluster settings at runtime. */
-import { isRingraftError } from '../../../../base/index.js';
 import { runAdminCommand, tryFetchView } from '../../../../client/admin/index.js';
-import type { ClusterMap, ClusterSettings } from '../../../../protocol/wire/index.js';
-import { levelsUnsupportedError } from '../../../legacy/cli/upgrade-errors.js';
+import type { ClusterMap } from '../../../../protocol/wire/index.js';
 import { colorsFor, write } from '../../../terminal/index.js';
 import { warningLines } from '../../diagnostics/findings.js';
 import { operands } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
-import type { Context } from '../../frame/context.js';
-import { parseSettings, settingsLine } from '../../options/cluster-settings.js';
-
-async function applySettings(context: Context, set: Partial<ClusterSettings>): Promise<number> {
-  const { timeoutMs } = context;
-  const client = await context.connect();
-  try {
-    return await runAdminCommand(client, { op: 'settings', set }, timeoutMs);
-  } catch (error) {
-    if (set.level === undefined || !isRingraftError(error, 'BAD_REQUEST')) throw error;
-    const view = await tryFetchView(client, timeoutMs);
-    throw view === undefined || view.level !== undefined ? error : levelsUnsupportedError(view);
-  }
-}
+import { parseSettings } from '../../options/cluster-settings.js';
 
 /**
  * The quorums of a leaderless bucket do not change with the replication factor. Returns a warning for each bucket where
@@ -50,8 +35,8 @@ export const set = defineCommand({
     ['kvctl cluster set leaderRegions=eu,us', 'preferred regions, which take precedence over zones'],
     ['kvctl cluster set replication=5', 'set the replication factor; `shard moves` shows the progress'],
     [
-      'kvctl cluster set level=14',
-      'before an upgrade from 0.2: keep rollback possible; level=newest finalizes the upgrade',
+      'kvctl cluster set level=18',
+      'before an upgrade from release 0.6: keep rollback possible; level=newest finalizes the upgrade',
     ],
   ],
   async run(context, args) {
@@ -61,14 +46,10 @@ export const set = defineCommand({
     const { replication } = set;
     const warnings =
       replication === undefined ? [] : quorumOverlapWarnings((await client.map(timeoutMs)).map, replication);
-    const epoch = await applySettings(context, set);
+    const epoch = await runAdminCommand(client, { op: 'settings', set }, timeoutMs);
     if (warnings.length > 0) await write(io.err, warningLines(warnings, colorsFor(io.err, io.env)));
     // The change is committed, so the command succeeds even if no manager responds now.
     const settings = (await tryFetchView(client, timeoutMs))?.settings ?? null;
-    const line = context.successLine(
-      `set ${args.settings.join(' ')}`,
-      `epoch ${epoch}${settings === null ? '' : `: ${settingsLine(settings)}`}`,
-    );
-    await context.printLine({ cluster: context.cluster, epoch, set, settings }, line);
+    await context.printLine({ cluster: context.cluster, epoch, set, settings }, `set ${args.settings.join(' ')}`);
   },
 });

@@ -294,7 +294,7 @@ function rowBalanceOf(
   return balance;
 }
 
-/** The fields for `-o json`. As in release 0.2, `present` and `expired` are omitted when they are 0. */
+/** The fields for `-o json`. The rare counts are omitted when they are 0. */
 function balanceFields({ present, expired, unfinished, ...otherCounts }: RowBalance): object {
   return {
     ...otherCounts,

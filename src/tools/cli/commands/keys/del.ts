@@ -61,7 +61,7 @@ async function runPrefixDelete(context: Context, args: DelArgs, prefix: string):
   if (args.purge) {
     throw new RingraftError('BAD_REQUEST', prefixConflictMessage('--purge'));
   }
-  const options = await parseWriteOptions(context, args, context.parseKey(prefix));
+  const options = parseWriteOptions(context, args);
   return deleteWithPrefix(context, prefix, {
     isConfirmed: args.yes,
     isDryRun: args.dryRun,

@@ -31,7 +31,7 @@ export async function prepareWrite(
   args: Parameters<typeof parseWriteOptions>[1],
   names: readonly string[],
 ): Promise<{ readonly client: KeyClient; readonly options: WriteOptions }> {
-  const options = await parseWriteOptions(context, args, context.parseKey(names[0] as string));
+  const options = parseWriteOptions(context, args);
   await refuseBucketAsKey(context, names);
   return { client: await context.connectWriter(), options };
 }

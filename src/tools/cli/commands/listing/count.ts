@@ -16,7 +16,7 @@ export const count = defineCommand({
   args: {
     ...prefixArgs,
     // `KVCTL_PREFIX`, set for `scan`, must not silently reduce the count.
-    prefix: { ...prefixArgs.prefix, ignoresEnvironment: 'exceptAlias' },
+    prefix: { ...prefixArgs.prefix, ignoresEnvironment: true },
     filter: { ...filterOption, ignoresEnvironment: true },
     ...rangeOptions,
     available: availableOption,

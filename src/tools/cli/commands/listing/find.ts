@@ -59,7 +59,7 @@ const findArgs = {
     'email=anna@example.org, age>=18, age=18..30, name=an*; an index name alone lists the whole index in order',
     { isRequired: true },
   ),
-  prefix: { ...prefixOption, ignoresEnvironment: 'exceptAlias' as const },
+  prefix: { ...prefixOption, ignoresEnvironment: true },
   limit: option('Maximum number of results', { alias: 'n', parse: countFrom(1) }),
   after: option('Continue from the cursor that the previous page printed', { ignoresEnvironment: true }),
   reverse: flag('Sort in descending order', { alias: 'r' }),

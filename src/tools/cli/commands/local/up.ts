@@ -308,7 +308,7 @@ async function startAtAddress(context: Context, options: StartOptions, { port, f
   return { state, notes: addressNotes(portChoice, state, stateDirectory) };
 }
 
-/** The code UNREACHABLE would make a person look for a server that is down. Scripts may rely on it, and still get it. */
+/** The code UNREACHABLE would make a person look for a server that is down. A script gets it, as a code to act on. */
 function requireNatsServer({ io, wantsJson }: Context): void {
   try {
     findNatsServer(process.env);

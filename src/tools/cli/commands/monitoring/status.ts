@@ -18,7 +18,6 @@ import {
   type ReplicaDifference,
   type StandbyObstacle,
   type StrayNode,
-  usesScopedSubjects,
 } from '../../../../protocol/wire/index.js';
 import { describeFault, type LedgerEntry } from '../../../faults/index.js';
 import {
@@ -42,7 +41,6 @@ import {
   straysOf,
   verdictOf,
 } from '../../../health/index.js';
-import { duplicateClusterFindings } from '../../../legacy/cli/duplicate-clusters.js';
 import { commandLineFor, ledgerOf, readMembership, serverUrlsText } from '../../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
 import { findingText } from '../../diagnostics/findings.js';
@@ -58,18 +56,18 @@ type NodeRow = {
   readonly isHeardByPeers?: true;
   readonly pid: number | null;
   readonly memoryBytes: number | null;
-  /** Absent if the node is down or runs an older release. */
+  /** Absent if the node is down. */
   readonly memoryParts?: MemoryParts;
   readonly replicas: number;
   readonly leaders: number;
   readonly maxLagEntries: number;
   readonly walBytes: number | null;
-  /** Null if the node is down or runs an older release. */
+  /** Null if the node is down. */
   readonly diskSpeed: ComparedDiskSpeed | null;
   readonly disk: NodeStatus['disk'] | null;
-  /** The storage engine. Null if the node is down or runs an older release. */
+  /** The storage engine. Null if the node is down. */
   readonly engine: string | null;
-  /** Absent if the node is down or runs an older release. */
+  /** Absent if the node is down. */
   readonly compactionDebt?: NodeCompactionDebt;
   /** The damaged replicas, which wait to be replaced. */
   readonly damaged: readonly { readonly shardId: number; readonly reason: string | null }[];
@@ -102,7 +100,6 @@ type NodeRow = {
 
 type DivergedShard = Pick<ReplicaDifference, 'sides' | 'isDecided'> & { readonly shardId: number };
 
-/** Older nodes do not report what their memory is made of. */
 type NodeMemory = { readonly id: string; readonly memoryBytes: number | null; readonly memoryParts?: MemoryParts };
 
 /** Explains the node that uses the most memory. Returns an empty string if no node reports its parts. */
@@ -166,7 +163,7 @@ function nodeRow({ id, status, isHeardByPeers }: SurveyedNode, pid: number | nul
       0,
     ),
     walBytes: status.wal.bytesOnDisk,
-    diskSpeed: status.diskSpeed ?? null,
+    diskSpeed: status.diskSpeed,
     disk: status.disk ?? null,
     engine: status.engine ?? null,
     ...(compactionDebtBytes !== undefined && {
@@ -255,7 +252,7 @@ async function publicSubjectFindings(
 ): Promise<readonly StatusFinding[]> {
   const bucket = map.buckets.find(({ isRemoved }) => !isRemoved);
   const isOverloaded = nodes.some(({ status }) => status?.counters.apiOverloaded === 1);
-  if (bucket === undefined || isOverloaded || !usesScopedSubjects(map)) return [];
+  if (bucket === undefined || isOverloaded) return [];
   const obstacle = await context.checkPublicSubjects(bucket.name, Math.min(context.timeoutMs, maxPublicCheckMs));
   if (obstacle === undefined) return [];
   const { subject, stream } = obstacle;
@@ -293,10 +290,7 @@ async function fetchStatus(context: Context): Promise<StatusObservation> {
   const lastBackup = lastBackupOf(nodes);
   const leaderless = shards.filter(({ leader }) => leader === null).length;
   const recovery = checkRecovery(health, wallMs);
-  const findings = [
-    ...(await duplicateClusterFindings(context, health)),
-    ...healthFindings.map((finding) => ({ severity: finding.severity, message: findingText(finding) })),
-  ];
+  const findings = healthFindings.map((finding) => ({ severity: finding.severity, message: findingText(finding) }));
   if (verdictWith(health, findings).state === 'healthy') append(findings, await publicSubjectFindings(context, health));
   const verdict = verdictWith(health, findings);
   const report: StatusReport = {
@@ -466,7 +460,7 @@ export const status = defineCommand({
     memory: flag('Show a breakdown of the memory use of every node'),
     verbose: flag(
       'Also show the placement of leaders, the nodes that receive requests, the cluster id and the last backup. A pipe always gets these',
-      { alias: 'v', ignoresInvalidVariable: true },
+      { alias: 'v' },
     ),
   },
   examples: [['kvctl status', 'show the verdict, the nodes and any problems']],
@@ -474,7 +468,6 @@ export const status = defineCommand({
     const { out, env } = context.io;
     const observation = await fetchStatus(context);
     const { report } = observation;
-    // Scripts may look for the details, which releases up to 0.4 always printed.
     const isVerbose = args.verbose || out.isTTY !== true;
     const sections = { withShards: args.shards, withMemory: args.memory, isVerbose };
     await context.print(report, () => render(observation, sections, colorsFor(out, env)));

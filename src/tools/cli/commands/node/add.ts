@@ -149,8 +149,7 @@ export const add = defineCommand({
     meter.printTotals();
     const { epoch, nodes } = await fetchView(client, timeoutMs);
     const replicas = nodes.find(({ id }) => id === node)?.replicas ?? 0;
-    const joined = `${node} is in the cluster (zone ${member.zone}, weight ${member.weight}`;
-    const line = context.successLine(`${joined})`, `${joined}, epoch ${epoch})`);
+    const line = `${node} is in the cluster (zone ${member.zone}, weight ${member.weight})`;
     const replicasText =
       wait === undefined ? '; replicas move to it automatically' : `, ${pluralize(replicas, 'replica')} on it`;
     const { zone: memberZone, weight: memberWeight } = member;

@@ -61,7 +61,6 @@ type NodeListRow = {
   readonly memoryBytes: number | null;
   readonly logBytes: number | null;
   readonly logFull: boolean | null;
-  /** Null if the node does not respond, or runs an older release that does not report its disk speed. */
   readonly diskSpeed: ComparedDiskSpeed | null;
   readonly version: string | null;
   readonly uptimeMs: number | null;
@@ -120,9 +119,9 @@ function nodeFieldsOf({ status }: SurveyedNode): NodeReportedFields {
     memoryBytes: status.memory.residentBytes,
     logBytes: status.wal.bytesOnDisk,
     logFull: status.wal.isFull,
-    diskSpeed: status.diskSpeed ?? null,
+    diskSpeed: status.diskSpeed,
     version: status.version,
-    uptimeMs: status.uptimeMs ?? Math.max(0, Date.now() - status.startedAtMs),
+    uptimeMs: status.uptimeMs,
   };
 }
 
@@ -172,17 +171,16 @@ const columns = {
   state: {
     name: 'STATE',
     isLeftAligned: true,
-    text({ state, liveness, isHeardByPeers }, colors) {
+    text({ state, isHeardByPeers }, colors) {
       if (isHeardByPeers) return colors.yellow('out of reach');
-      const isHealthy = (liveness ?? state) === 'alive' || (liveness ?? state) === 'up';
-      return isHealthy ? colors.green(liveness ?? state) : colors.red(liveness ?? state);
+      return state === 'up' ? colors.green(state) : colors.red(state);
     },
   },
   condition: {
     name: 'CONDITION',
     isLeftAligned: true,
     text({ condition, leaving, placed }, colors) {
-      if (condition === 'up') return condition;
+      if (condition === 'up') return '-';
       const remainingReplicas = (placed ?? 0) + (leaving ?? 0);
       return colors.yellow(
         condition === 'draining' && remainingReplicas > 0 ? `${condition} ${remainingReplicas}` : condition,
@@ -193,8 +191,7 @@ const columns = {
   host: { name: 'HOST', isLeftAligned: true, text: ({ host }) => host ?? '-' },
   region: { name: 'REGION', isLeftAligned: true, text: ({ region }) => region ?? '-' },
   weight: { name: 'WEIGHT', text: ({ weight }) => weight },
-  replicas: { name: 'REPLICAS', text: ({ replicas }) => formatOrDash(replicas) },
-  groups: { name: 'GROUPS', text: ({ replicas, placed }) => formatOrDash(replicas ?? placed) },
+  replicas: { name: 'REPLICAS', text: ({ replicas, placed }) => formatOrDash(replicas ?? placed) },
   leaders: { name: 'LEADERS', text: ({ leaders }) => formatOrDash(leaders) },
   quiet: { name: 'QUIET', text: ({ quiet }) => formatOrDash(quiet) },
   damaged: {
@@ -203,8 +200,8 @@ const columns = {
   },
   memory: { name: 'MEMORY', text: ({ memoryBytes }) => formatOrDash(memoryBytes, formatBytes) },
   log: { name: 'LOG', text: ({ logBytes }) => formatOrDash(logBytes, formatBytes) },
-  used: { name: 'USED', text: ({ diskUsedBytes }) => formatOrDash(diskUsedBytes, formatBytes) },
-  free: { name: 'FREE', text: ({ diskFreeBytes }) => formatOrDash(diskFreeBytes, formatBytes) },
+  used: { name: 'DISK USED', text: ({ diskUsedBytes }) => formatOrDash(diskUsedBytes, formatBytes) },
+  free: { name: 'DISK FREE', text: ({ diskFreeBytes }) => formatOrDash(diskFreeBytes, formatBytes) },
   version: { name: 'VERSION', isLeftAligned: true, text: ({ version }) => version ?? '-' },
   uptime: { name: 'UPTIME', text: ({ uptimeMs }) => formatOrDash(uptimeMs, formatAge) },
   heard: {
@@ -214,49 +211,38 @@ const columns = {
   },
 } satisfies Record<string, NodeColumn>;
 
-/** Selects the columns for a pipe, which scripts may rely on. `--wide` shows all columns. */
+/** Selects the columns that say something about this cluster. `--wide` shows the details too. */
 function columnsFor({ manager, nodes }: NodeListing, isWide: boolean): readonly NodeColumn[] {
   const c = columns;
-  const hasDamage = nodes.some(({ damaged: damagedColumns }) => (damagedColumns ?? 0) > 0);
-  const hasConditions = nodes.some(({ condition }) => condition !== 'up');
-  const columnIfUsed = (kind: 'host' | 'region'): NodeColumn[] => (nodes.some((node) => kind in node) ? [c[kind]] : []);
-  const locationColumns = [...columnIfUsed('region'), c.zone, ...columnIfUsed('host')];
-  const leadingColumns = [
+  const hasManager = manager !== null;
+  const showsDetails = isWide || !hasManager;
+  const only = (isShown: boolean, ...shownColumns: NodeColumn[]): NodeColumn[] => (isShown ? shownColumns : []);
+  const columnIfUsed = (kind: 'host' | 'region'): NodeColumn[] =>
+    only(
+      nodes.some((node) => kind in node),
+      c[kind],
+    );
+  return [
     c.node,
     c.state,
-    ...(manager !== null || hasConditions ? [c.condition] : []),
-    ...locationColumns,
+    ...only((isWide && hasManager) || nodes.some(({ condition }) => condition !== 'up'), c.condition),
+    ...columnIfUsed('region'),
+    c.zone,
+    ...columnIfUsed('host'),
     c.weight,
-  ];
-  const damagedColumns = hasDamage ? [c.damaged] : [];
-  const diskColumns = [c.used, c.free];
-  if (isWide) {
-    return [
-      ...leadingColumns,
-      c.groups,
-      c.leaders,
-      c.quiet,
-      ...damagedColumns,
-      c.memory,
-      c.log,
-      ...diskColumns,
-      c.version,
-      c.uptime,
-      c.heard,
-    ];
-  }
-  if (manager !== null)
-    return [...leadingColumns, c.groups, c.leaders, ...damagedColumns, ...diskColumns, c.version, c.heard];
-  return [
-    ...leadingColumns,
     c.replicas,
     c.leaders,
-    c.quiet,
-    ...damagedColumns,
-    c.memory,
-    c.log,
+    ...only(showsDetails, c.quiet),
+    ...only(
+      nodes.some(({ damaged }) => (damaged ?? 0) > 0),
+      c.damaged,
+    ),
+    ...only(showsDetails, c.memory, c.log),
+    // The used space is that of the whole disk, and is easily taken for the size of the node's data.
+    ...only(isWide, c.used),
+    ...only(isWide || hasManager, c.free),
     c.version,
-    c.uptime,
+    ...only(showsDetails, c.uptime),
     c.heard,
   ];
 }
@@ -267,21 +253,6 @@ const formatTable = (nodes: readonly NodeListRow[], visibleColumns: readonly Nod
     nodes.map((row) => visibleColumns.map(({ text }) => text(row, colors))),
     colors,
   );
-
-/** A terminal gets these instead, which have the words of `kvctl status`. */
-const terminalColumns = new Map<NodeColumn, NodeColumn>([
-  [columns.state, { ...columns.state, text: (row, colors) => columns.state.text({ ...row, liveness: null }, colors) }],
-  [
-    columns.condition,
-    {
-      ...columns.condition,
-      text: (row, colors) => (row.condition === 'up' ? '-' : columns.condition.text(row, colors)),
-    },
-  ],
-  [columns.groups, { ...columns.groups, name: 'REPLICAS' }],
-  [columns.used, { ...columns.used, name: 'DISK USED' }],
-  [columns.free, { ...columns.free, name: 'DISK FREE' }],
-]);
 
 /** The columns that a narrow terminal loses, in this order. */
 const optionalColumns = [
@@ -296,32 +267,20 @@ const optionalColumns = [
 
 const defaultTerminalWidth = 80;
 
-function terminalColumnsFor(listing: NodeListing, isWide: boolean, width: number): readonly NodeColumn[] {
-  const { nodes } = listing;
-  const without = (omitted: readonly NodeColumn[]): readonly NodeColumn[] =>
-    columnsFor(listing, isWide)
-      .filter((column) => !omitted.includes(column))
-      .map((column) => terminalColumns.get(column) ?? column);
-  if (isWide) return without([]);
-  // The used space is that of the whole disk, and is easily taken for the size of the node's data.
-  const omitted: NodeColumn[] = nodes.every(({ condition }) => condition === 'up')
-    ? [columns.used, columns.condition]
-    : [columns.used];
+function formatTableWithin(width: number, listing: NodeListing, isWide: boolean, colors: Colors): string {
+  let shown = columnsFor(listing, isWide);
   const fits = (): boolean =>
-    formatTable(nodes, without(omitted), colorsFor({}, {}))
+    formatTable(listing.nodes, shown, colorsFor({}, {}))
       .split('\n')
       .every(({ length }) => length <= width);
-  for (const column of optionalColumns) if (!fits()) omitted.push(column);
-  return without(omitted);
+  for (const optional of optionalColumns) if (!fits()) shown = shown.filter((column) => column !== optional);
+  return formatTable(listing.nodes, shown, colors);
 }
 
 function render(listing: NodeListing, isWide: boolean, out: Io['out'], colors: Colors): string {
   const { cluster, manager, nodes, warnings } = listing;
-  const visibleColumns =
-    out.isTTY === true
-      ? terminalColumnsFor(listing, isWide, out.columns || defaultTerminalWidth)
-      : columnsFor(listing, isWide);
-  const body = formatTable(nodes, visibleColumns, colors);
+  const width = out.isTTY === true && !isWide ? out.columns || defaultTerminalWidth : Number.POSITIVE_INFINITY;
+  const body = formatTableWithin(width, listing, isWide, colors);
   const upCount = nodes.filter(({ state, isHeardByPeers }) => state === 'up' || isHeardByPeers).length;
   const managerText = manager === null ? '' : `, managed by ${manager}`;
   return `cluster ${cluster}, ${upCount} of ${nodes.length} nodes up${managerText}\n${body}${warningLines(warnings, colors)}`;
@@ -360,8 +319,6 @@ export const ls = defineCommand({
     '  REPLICAS   the replicas on the node, including that of the system shard',
     "  DISK FREE  the free space of the node's file system. DISK USED counts other programs' files too",
     '  HEARD      the time since the last contact',
-    '',
-    "A pipe gets more columns. If there is a manager, its STATE is the manager's view (alive, suspect, dead, or left after a shutdown), and REPLICAS is called GROUPS.",
   ].join('\n'),
   async run(context, args) {
     const { io } = context;

@@ -104,14 +104,15 @@ async function printPlan(
 /** The manager lists the sizes of only some shards. The others count as average ones, and a node to be added as having space. */
 async function readFreeSpace(context: Context): Promise<FreeSpace> {
   const view = await tryFetchView(await context.connect(), context.timeoutMs);
-  if (view === undefined)
+  if (view === undefined) {
     context.warn('the manager does not respond, so this plan ignores free space. Check `kvctl status`, and plan again');
-  if (view?.placement === undefined) return unlimitedSpace;
+    return unlimitedSpace;
+  }
   const { spareBytes, meanShardBytes } = view.placement;
   const spareBytesByNode = new Map(Object.entries(spareBytes));
   return {
     spareBytes: (node) => spareBytesByNode.get(node) ?? Number.POSITIVE_INFINITY,
-    shardBytes: (id) => view.load?.shards.find(({ shardId }) => shardId === id)?.bytes ?? meanShardBytes,
+    shardBytes: (id) => view.load.shards.find(({ shardId }) => shardId === id)?.bytes ?? meanShardBytes,
   };
 }
 

@@ -26,7 +26,6 @@ import {
   type SecuredDirectory,
   type SecurityState,
   type UserName,
-  usersFileOf,
 } from '../../../security/index.js';
 import { type Arguments, inKebabCase, listOption, option, optionalFlag } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
@@ -252,13 +251,6 @@ function commandsForNodes(context: Context, { secured, isLocalCluster }: Created
   ];
 }
 
-/** Summarizes a user's permissions. An application has one subject per operation and bucket, too many to list. */
-function permissionsText({ name, publish }: SecuredDirectory['users'][number], { state }: SecuredDirectory): string {
-  const application = state.applications.find((app) => applicationUser(app.name) === name);
-  if (application === undefined) return publish.join(' ');
-  return `the operations on ${application.grants.map(grantText).join(' ')} (${usersFileOf(state)} lists the subjects)`;
-}
-
 async function printSecuredDirectory(
   context: Context,
   secured: SecuredDirectory,
@@ -267,20 +259,8 @@ async function printSecuredDirectory(
   const { directory, files, users, restartReason } = secured;
   printTransactionLimits(context.io, secured.state);
   const needsRestart = restartReason !== undefined;
-  const wrote = `wrote ${pluralize(files.length, 'file')} in ${directory}`;
-  const details = [
-    `${wrote}:`,
-    ...files.map((name) => `  ${name}`),
-    'logins, and the subjects that each may publish to:',
-    ...users.map((user) => `  ${user.name}: ${permissionsText(user, secured)}`),
-  ];
-  const summary = `${wrote}, with the logins ${users.map(({ name }) => name).join(', ')}`;
-  const lines = [
-    context.successLine(summary, details.join('\n')),
-    hint,
-    ...next.map((command) => `  ${command}`),
-    ...notes,
-  ];
+  const summary = `wrote ${pluralize(files.length, 'file')} in ${directory}, with the logins ${users.map(({ name }) => name).join(', ')}`;
+  const lines = [summary, hint, ...next.map((command) => `  ${command}`), ...notes];
   await context.print({ directory, files, users, next, notes, needsRestart }, `${lines.join('\n')}\n`);
 }
 

@@ -83,13 +83,8 @@ export const check = defineCommand({
     const shards = selectShards(map, requestedIds);
     const previousComparisons = await fetchComparisons(client, map, context.timeoutMs);
     const leaderlessShards = shardsWithLeaderlessData(map, shards);
-    const canCompareLeaderless = previousComparisons.unsupportedNodes.length === 0;
-    if (leaderlessShards.length > 0 && !canCompareLeaderless) {
-      const nodes = formatList(previousComparisons.unsupportedNodes);
-      context.io.err.write(`leaderless replicas are not compared. To include them, upgrade ${nodes}\n`);
-    }
     const idsOf = (selectedShards: readonly MapShard[]): readonly ShardId[] => selectedShards.map(({ id }) => id);
-    const shardsToCompare = { led: idsOf(shards), leaderless: canCompareLeaderless ? idsOf(leaderlessShards) : [] };
+    const shardsToCompare = { led: idsOf(shards), leaderless: idsOf(leaderlessShards) };
     const waitTimeoutMs = args.waitTimeout;
     const comparisons = await compareShards(context, client, map, shardsToCompare, previousComparisons, waitTimeoutMs);
     if (comparisons === undefined) {

@@ -145,7 +145,7 @@ export const ls = defineCommand({
     const matchesFilter = ({ replicas }: ShardListRow): boolean =>
       nodeFilter === undefined || replicas.some(({ nodeId }) => nodeId === nodeFilter);
     const rows = map.shards.map((shard) => rowOf(shard, nodes)).filter(matchesFilter);
-    // Show the system shard only if a node reports it. Nodes of older releases do not.
+    // Show the system shard only if a node reports it.
     const isSystemShardReported = nodes.some((node) => replicaOf(node, map.system.id) !== undefined);
     const system = isSystemShardReported ? [rowOf(map.system, nodes)].filter(matchesFilter) : [];
     const { cluster, epoch } = map;

@@ -22,7 +22,7 @@ export const moves = defineCommand({
         withSnapshotProgress(client, await fetchView(client, timeoutMs)),
       render: (view: ViewWithSnapshots): string => {
         const table = view.moves.length === 0 ? '' : formatMovesTable(view.moves, colors);
-        const { problems = [], warnings = [] } = view.placement ?? {};
+        const { problems, warnings } = view.placement;
         const notes = [
           ...problems.map((text) => `${colors.red('problem:')} ${text}\n`),
           ...warnings.map((text) => `${colors.yellow('warning:')} ${text}\n`),

@@ -42,9 +42,7 @@ async function printResult(
   hasElse: boolean,
 ): Promise<void> {
   const effect = hasElse ? 'the else part ran' : 'nothing was changed';
-  const verdict = succeeded
-    ? 'succeeded\n'
-    : context.successLine(`a comparison is false, so ${effect}\n`, 'not succeeded: a comparison does not hold\n');
+  const verdict = succeeded ? 'succeeded\n' : `a comparison is false, so ${effect}\n`;
   const columns = [{ name: 'OPERATION' }, { name: 'KEY' }, { name: 'REVISION', right: true }, { name: 'RESULT' }];
   const rows = results.map((result) => [
     operationName(result.op),

@@ -1,13 +1,10 @@
-/** Goal: a bucket may have the names that JetStream allows, once no node of release 0.2 is left. */
+/** Goal: a bucket may have the names that JetStream allows. */
 import test from '#ava';
 import { checkNewBucketName } from '../../../../../src/protocol/wire/index.js';
 
-test('capitals and a leading - or _ need feature level 15', (t) => {
-  for (const name of ['CONFIG', 'userSessions', '_private', '-1']) {
-    t.notThrows(() => checkNewBucketName(name, 15));
-    t.throws(() => checkNewBucketName(name, 14), { code: 'BAD_REQUEST', message: /requires feature level 15/ });
-  }
-  t.notThrows(() => checkNewBucketName('user_sessions-2', 1));
+test('a name may have capitals, and begin with - or _', (t) => {
+  for (const name of ['CONFIG', 'userSessions', '_private', '-1', 'user_sessions-2'])
+    t.notThrows(() => checkNewBucketName(name));
 });
 
 test('a name that could change a subject or an object is refused', (t) => {

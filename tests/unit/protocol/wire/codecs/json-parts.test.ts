@@ -51,7 +51,7 @@ test('each part of a response reads as TOO_LARGE, and a response beyond the limi
   for (const part of encodeJsonResponse({ text: 'a'.repeat(2000) }, 1000, 'ask for less')) {
     const { error } = JSON.parse(part.toString());
     t.like(error, { code: 'TOO_LARGE', happened: 'no' });
-    t.regex(error.message, /max_payload.*release 0\.3/);
+    t.regex(error.message, /max_payload.*in parts/);
   }
   const refusals = encodeJsonResponse({ text: 'a'.repeat(maxMultipartBytes) }, 1000, 'ask for less');
   t.regex(joined(refusals).join(), /^\{"error":\{"code":"TOO_LARGE".*ask for less/);

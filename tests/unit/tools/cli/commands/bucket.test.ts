@@ -68,7 +68,7 @@ test('create and config send the settings that were given, in the units of the m
   const bare = client();
   const { out } = await bucket(['create', 'sessions'], bare);
   t.deepEqual(orders(bare), [{ op: 'createBucket', name: 'sessions' }]);
-  t.is(out.toString(), 'bucket sessions has id 2 (epoch 10)\n');
+  t.is(out.toString(), 'created bucket sessions\n');
   const off = client();
   await bucket(['config', 'sessions', '--ttl', '0', '--max-value', '0', '--cache-share', '0'], off);
   t.deepEqual(orders(off), [{ op: 'configureBucket', name: 'sessions', ttlMs: 0, maxValueBytes: 0, cacheShare: 0 }]);
@@ -90,7 +90,7 @@ test('--kind stands for the settings of that kind', async (t) => {
   for (const [options, settings] of [
     ['--kind sharded', {}],
     ['--kind ordered --mode available', { ordered: true, mode: 'available' }],
-    ['--kind ordered --ordered', { ordered: true }],
+    ['--kind ordered', { ordered: true }],
     ['--kind leaderless --merge set', { mode: 'leaderless', merge: 'set' }],
   ] as const) {
     const fake = client();
@@ -103,8 +103,7 @@ test('--kind stands for the settings of that kind', async (t) => {
 test('a mistake about the kind is refused with the option to use', async (t) => {
   const fake = client();
   for (const [line, expected] of [
-    ['create b --kind sharded --ordered', /--kind sharded cannot be combined with --ordered/],
-    ['create b --kind ordered --no-ordered', /--kind ordered cannot be combined with --no-ordered/],
+    ['create b --ordered', /unknown option --ordered.*--kind ordered/],
     ['create b --kind ordered --mode leaderless', /--kind ordered cannot be combined with --mode leaderless/],
     ['create b --kind leaderless --mode available', /--kind leaderless cannot be combined with --mode available/],
     ['create b --mode ordered', /use kvctl bucket create NAME --kind ordered/],
@@ -134,10 +133,10 @@ test('the kind of a bucket is shown, and --if-missing compares it', async (t) =>
   fake.onManage = (request) =>
     request.op === 'map' ? { map: { ...map, buckets: [aBucket(), log] } } : respond(request);
   const printed = async (line: string) => String((await bucket(line.split(' '), fake)).out);
-  t.regex(await printed('ls'), / KIND\n.* sharded\n.* ordered\n$/);
+  t.regex(await printed('ls'), / KIND .*\n.* sharded .*\n.* ordered .*\n$/);
   t.like(JSON.parse(await printed('ls -o json')), { buckets: [{ kind: 'sharded' }, { kind: 'ordered' }] });
   t.regex(await printed('info log'), /^kind +ordered$/m);
-  t.is(await printed('create log --kind ordered --if-missing'), 'bucket log exists already and has id 4 (epoch 9)\n');
+  t.is(await printed('create log --kind ordered --if-missing'), 'bucket log already exists\n');
   t.like(await bucket(['create', 'log', '--kind', 'sharded', '--if-missing'], fake), {
     code: 4,
     err: 'kvctl: CONFLICT: bucket log already exists, and is ordered, not sharded\n',
@@ -168,7 +167,7 @@ test('changes are announced on request, and the output shows where', async (t) =
     t.is((await bucket(wrong, fake)).code, 2, wrong.join(' '));
   t.is(orders(fake).length, 4);
   const list = (await bucket(['ls'], fake)).out.toString();
-  t.regex(list, /CACHE +ANNOUNCE +KIND\n.* no +sharded\n.* yes +sharded\n$/);
+  t.regex(list, /CACHE +ANNOUNCE\n.* no\n.* yes\n$/);
   t.regex((await bucket(['info', 'loud'], fake)).out.toString(), /\nannounce +yes\n/);
   const { buckets } = JSON.parse((await bucket(['ls', '-o', 'json'], fake)).out.toString());
   t.deepEqual(
@@ -195,16 +194,16 @@ test('the same commands create, change and show a leaderless bucket', async (t) 
   t.is(
     (await bucket(['ls'], fake)).out.toString(),
     [
-      'ID  NAME     MODE        LEVEL         TTL   MAX VALUE         CACHE   MERGE  W  R  STRICT  KIND',
-      " 1  default  consistent  linearizable  none  the node's limit  common  -      -  -  -       sharded",
-      " 4  carts    leaderless  quorum        none  the node's limit  common  set    3  1  yes     leaderless",
+      'ID  NAME     KIND        MODE        LEVEL         TTL   MAX VALUE         CACHE   MERGE  W  R  STRICT',
+      " 1  default  sharded     consistent  linearizable  none  the node's limit  common  -      -  -  -",
+      " 4  carts    leaderless  -           quorum        none  the node's limit  common  set    3  1  yes",
       '',
     ].join('\n'),
   );
   const { out } = await bucket(['info', 'carts'], fake);
   t.regex(
     out.toString(),
-    /\nmode +leaderless\n.*\nmerge +set\nwrite-quorum +3\nread-quorum +1\nstrict +yes\nkeys +0\nsize +0 B\nreplicas +not compared yet\n$/s,
+    /\nkind +leaderless\n.*\nmerge +set\nwrite-quorum +3\nread-quorum +1\nstrict +yes\nkeys +0\nsize +0 B\nreplicas +not compared yet\n$/s,
   );
   const { bucket: shown } = JSON.parse((await bucket(['info', 'carts', '-o', 'json'], fake)).out.toString());
   t.like(shown, requested);
@@ -237,9 +236,9 @@ test('ls, info and config without options show the existing buckets, and change 
   t.is(
     list.out.toString(),
     [
-      'ID  NAME      MODE        LEVEL         TTL   MAX VALUE         CACHE   KIND',
-      " 1  default   consistent  linearizable  none  the node's limit  common  sharded",
-      ' 2  sessions  consistent  linearizable  1h    64KiB             0.2     sharded',
+      'ID  NAME      KIND     MODE        LEVEL         TTL   MAX VALUE         CACHE',
+      " 1  default   sharded  consistent  linearizable  none  the node's limit  common",
+      ' 2  sessions  sharded  consistent  linearizable  1h    64KiB             0.2',
       '',
     ].join('\n'),
   );
@@ -307,7 +306,7 @@ test('at a terminal only a yes confirms', async (t) => {
   for (const no of [['n\n'], ['\n'], [], ['yesterday\n'], [' no yes\n']]) t.false(await asked(...no), no.join('|'));
 });
 
-test('a terminal shows leaderless and ordered as kinds only, and a pipe also as settings', async (t) => {
+test('leaderless and ordered are shown as kinds only, at a terminal and in a pipe', async (t) => {
   const buckets = [
     aBucket({ id: bucketId(2), name: 'likes', mode: 'leaderless' }),
     aBucket({ id: bucketId(3), name: 'config', ordered: true }),
@@ -320,10 +319,9 @@ test('a terminal shows leaderless and ordered as kinds only, and a pipe also as 
   const list = await shown(true, 'ls');
   t.regex(list, /^ID +NAME +KIND +MODE .*\n 2 +likes +leaderless +- .*\n 3 +config +ordered +consistent /);
   t.notRegex(list, /ORDERED/);
-  t.regex(await shown(false, 'ls'), /^ID +NAME +MODE .*ORDERED.* KIND\n 2 +likes +leaderless /);
+  t.is(await shown(false, 'ls'), list);
   t.deepEqual((await shown(true, 'config', 'likes')).match(/.*leaderless/g), ['kind         leaderless']);
   t.deepEqual((await shown(true, 'config', 'config')).match(/.*ordered.*/g), ['kind         ordered']);
-  t.regex(await shown(false, 'config', 'likes'), /^mode +leaderless$/m);
 });
 
 test('an index whose path is given in place of its name is refused with the whole command', async (t) => {

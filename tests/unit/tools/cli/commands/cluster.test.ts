@@ -201,29 +201,42 @@ test('settings are shown as `set` takes them', async (t) => {
     'snapshotBytesPerSecond=32MiB',
     'leaderZones=z1,z2',
     'rebalance=off',
+    ...['autoSplit=off', 'replication=3', 'leaders=spread', 'receivers=auto', 'leadersByLoad=on', 'level=newest'],
   ]);
+  const defaults = {
+    autoSplit: false,
+    replication: 3,
+    leaders: 'spread',
+    receivers: 'auto',
+    leadersByLoad: true,
+    level: 0,
+  };
   t.is((await cluster(['set', ...values], client)).code, 0);
-  t.deepEqual(requestsOf(client), [{ op: 'settings', set: settings }], 'given back they mean the same');
+  t.deepEqual(
+    requestsOf(client),
+    [{ op: 'settings', set: { ...settings, ...defaults } }],
+    'given back they mean the same',
+  );
   const json = JSON.parse((await cluster(['settings', '-o', 'json'], client)).out.toString());
-  t.deepEqual(json, { cluster: json.cluster, epoch: 42, settings });
+  t.deepEqual(json, { cluster: json.cluster, epoch: 42, settings, replication: 3 });
 });
 
 const atLevel = (fields: Partial<LevelView>, more: Partial<ClusterView> = {}): ClusterView =>
-  aView(threeNodes(), { level: { current: 1, highest: 2, heldAt: null, behind: [], ...fields }, ...more });
+  aView(threeNodes(), { level: { current: 18, highest: 19, heldAt: null, behind: [], ...fields }, ...more });
 
 test('the feature level and the reason why it does not rise are shown as information, not as a problem', async (t) => {
   const [n2, n3] = ids.slice(1) as [NodeId, NodeId];
   const behind = [
-    { node: n2, level: 1 },
+    { node: n2, level: 18 },
     { node: n3, level: null },
   ];
   for (const [fields, said] of [
-    [{ current: 2 }, '2'],
-    [{ current: 2, heldAt: 2 }, '2'],
-    [{ heldAt: 1, behind }, '1, held by the setting level=1'],
-    [{ behind }, '1; 2 waits for n2 (supports 1), n3 (does not respond)'],
-    [{}, '1, about to rise to 2'],
-    [{ highest: 4, heldAt: 3, behind: [{ node: n2, level: 3 }] }, '1, about to rise to 3'],
+    [{ current: 19 }, '19'],
+    [{ current: 19, heldAt: 19 }, '19'],
+    [{ heldAt: 18, behind }, '18, held by the setting level=18'],
+    [{ behind }, '18; 19 waits for n2 (supports 18), n3 (does not respond)'],
+    [{}, '18, about to rise to 19'],
+    [{ highest: 21, heldAt: 20, behind: [{ node: n2, level: 20 }] }, '18, about to rise to 20'],
   ] as const) {
     const client = clusterWith(atLevel(fields));
     const status = await cluster(['status'], client);
@@ -232,34 +245,44 @@ test('the feature level and the reason why it does not rise are shown as informa
     t.true((await cluster(['settings'], client)).out.toString().endsWith(`\nfeature level ${said}\n`));
   }
   const json = JSON.parse((await cluster(['status', '-o', 'json'], clusterWith(atLevel({ behind })))).out.toString());
-  t.deepEqual(json.level, { current: 1, highest: 2, heldAt: null, behind });
+  t.deepEqual(json.level, { current: 18, highest: 19, heldAt: null, behind });
 });
 
 test('set level pins the feature level or lets it rise; `settings` shows what `set` takes', async (t) => {
   const client = clusterWith(atLevel({}));
-  for (const given of ['level=1', 'level=newest']) t.is((await cluster(['set', given], client)).code, 0);
+  for (const given of ['level=18', 'level=newest']) t.is((await cluster(['set', given], client)).code, 0);
   t.deepEqual(requestsOf(client), [
-    { op: 'settings', set: { level: 1 } },
+    { op: 'settings', set: { level: 18 } },
     { op: 'settings', set: { level: 0 } },
   ]);
   const shown = async (settings: ClusterSettings): Promise<string> =>
     (await cluster(['settings'], clusterWith(atLevel({}, { settings })))).out.toString();
   t.regex(await shown(defaultClusterSettings), /^level +newest /m);
-  t.regex(await shown({ ...defaultClusterSettings, level: 1 }), /^level +1 /m);
+  t.regex(await shown({ ...defaultClusterSettings, level: 18 }), /^level +18 /m);
 });
 
-test('with a manager of the first release, which has no feature levels, the error says what to do', async (t) => {
-  const client = clusterWith(aView(threeNodes()));
-  client.onManage = fakeManager([aView(threeNodes())], () => {
-    throw new RingraftError('BAD_REQUEST', 'no setting is called level; there are downAfterMs, maxMoves');
-  });
-  const { code, err } = await cluster(['set', 'level=1'], client);
+test('set refuses a level below 18, and sends nothing', async (t) => {
+  const client = clusterWith(atLevel({}));
+  const { code, err } = await cluster(['set', 'level=17'], client);
   t.is(code, 2);
-  t.regex(err, /the manager n1 runs a release without feature levels\. Upgrade n1 first/);
-  client.onManage = fakeManager([atLevel({ current: 2 })], () => {
-    throw new RingraftError('BAD_REQUEST', 'it never falls');
-  });
-  t.is((await cluster(['set', 'level=1'], client)).err, 'kvctl: BAD_REQUEST: it never falls\n');
+  t.regex(err, /level must be .* at least 18/);
+  t.deepEqual(requestsOf(client), []);
+});
+
+test('both status commands name a level below 18 and the way on, and read no status of a node', async (t) => {
+  for (const fields of [{ level: 1 }, { level: 17 }]) {
+    for (const argv of [['status'], ['cluster', 'status']]) {
+      const client = clusterWith(aView(threeNodes()));
+      client.clusterMap = { map: aClusterMap(ids, [], fields), leaders: [] };
+      client.statusOf = () => t.fail('a node was asked');
+      const { code, err } = await kvctl(argv, { client });
+      t.is(code, 2);
+      t.regex(
+        err,
+        /is at feature level 17?, .* at least 18\. Stop all nodes, then start all .*`kvctl down`, then `kvctl up`/,
+      );
+    }
+  }
 });
 
 test('set takes either spelling of a name, durations, sizes, lists and switches', async (t) => {
@@ -288,17 +311,15 @@ test('set takes either spelling of a name, durations, sizes, lists and switches'
   });
 });
 
-test('set prints the epoch and the current settings', async (t) => {
+test('set confirms the change, and its JSON has the epoch and the current settings', async (t) => {
   const client = clusterWith(aView(threeNodes(), { settings: { ...defaultClusterSettings, maxMoves: 8 } }));
-  const atTerminal = await kvctl(['cluster', 'set', 'maxMoves=8', '--cluster', 'test'], { client, isTTY: true });
-  t.is(atTerminal.out.toString(), 'set maxMoves=8\n');
-  t.regex((await cluster(['set', 'maxMoves=8'], client)).out.toString(), /^epoch 43: downAfter=1m maxMoves=8 /);
+  t.is((await cluster(['set', 'maxMoves=8'], client)).out.toString(), 'set maxMoves=8\n');
   const json = JSON.parse((await cluster(['set', 'maxMoves=8', '-o', 'json'], client)).out.toString());
   t.like(json, { epoch: 43, set: { maxMoves: 8 }, settings: { maxMoves: 8 } });
   client.onManage = fakeManager([new RingraftError('NO_LEADER', 'gone')]);
   const after = await cluster(['set', 'maxMoves=8'], client);
   t.is(after.code, 0, 'the order stands, though nobody tells what holds now');
-  t.is(after.out.toString(), 'epoch 43\n');
+  t.is(after.out.toString(), 'set maxMoves=8\n');
 });
 
 test('an invalid setting is reported with the valid form, and nothing is sent', async (t) => {

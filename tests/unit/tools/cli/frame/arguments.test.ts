@@ -59,6 +59,13 @@ test('an invalid value fails only when the command reads it', (t) => {
   t.throws(() => args.maxRate, { code: 'BAD_REQUEST', message: /--max-rate/ });
 });
 
+test('a short option has no variable', async (t) => {
+  const client = new FakeClient();
+  for (const key of ['a/1', 'b/1']) await client.put('default', key, '1');
+  const { out } = await kvctl(['keys'], { client, env: { ...fakeServerEnv, KVCTL_P: 'a/', KVCTL_R: 'on' } });
+  t.is(String(out), 'a/1\nb/1\n');
+});
+
 test('KVCTL_P does not make del delete by prefix', async (t) => {
   const client = new FakeClient();
   await client.put('default', 'a/1', 'v');

@@ -211,14 +211,14 @@ function mayBeRefused(target: Target, argv: string[], orderedUses: Use[]) {
   return hasConflict || isRepeated || orderedUses.some(isSwitchElsewhere);
 }
 
-/** Whether a command that changes something may take the line for doubtful. */
+/** Whether the command may take the line for doubtful. */
 function mayBeDoubtful({ command }: Target, argv: string[], orderedUses: Use[]) {
   const isDoubtfulUse = ({ option, words: [typed = '', value = ''] }: Use) =>
     (option.kind === 'flag' && value !== '') ||
     (['-p', '-n'].includes(typed) && /^\d+$/.test(value)) ||
     (option.selects === true && orderedUses.filter((use) => use.option === option).length > 1);
   const mayOptionFollowProgram = command.name === 'lock' && !argv.includes('--');
-  return command.onlyReads !== true && (mayOptionFollowProgram || orderedUses.some(isDoubtfulUse));
+  return mayOptionFollowProgram || orderedUses.some(isDoubtfulUse);
 }
 
 /** Of an option that joins only some values, the others have a meaning of their own. */

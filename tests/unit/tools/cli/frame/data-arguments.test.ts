@@ -127,15 +127,15 @@ test('a request for help that cannot be data exits with 0', async (t) => {
   }
 });
 
-test('a read that is a habit of another tool gets a warning', async (t) => {
-  for (const [line, warning] of [
+test('a read that is a habit of another tool is refused', async (t) => {
+  for (const [line, reason] of [
     ['-p 6379 keys', /-p is read as --prefix, not as a port/],
     ['-n 1 keys', /-n is read as --limit, not as a database/],
     ['scan --reverse true', /"true" is read as the value of --reverse/],
   ] as const) {
     const { code, err } = await kvctl(line.split(' '));
-    t.is(code, 0, line);
-    t.regex(err, warning, line);
+    t.is(code, 2, line);
+    t.regex(err, reason, line);
   }
   t.regex(
     (await kvctl(['lock', 'job', './backup', '-t', 'soon'])).err,

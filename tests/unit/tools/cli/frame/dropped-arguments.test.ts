@@ -103,10 +103,10 @@ test('a line with a word that would be lost or misread is refused by its name, a
   }
 });
 
-test('a doubt about a read, or an option without effect, is only a warning', async (t) => {
+test('a read with a repeated selector is refused, and an option without effect is only a warning', async (t) => {
   for (const [line, expected, warning] of [
-    ['keys -p a -p b', { code: 0, out: 'b\n' }, /--prefix is given more than once/],
-    ['-b users get a -b default', { code: 0, out: 'old' }, /--bucket is given more than once/],
+    ['keys -p a -p b', { code: 2, out: '' }, /--prefix is given more than once/],
+    ['-b users get a -b default', { code: 2, out: '' }, /--bucket is given more than once/],
     ['find age --count --rank a', { code: 0 }, /--rank has no effect/],
     ['elect primary --wait 5s', { code: 3 }, /--wait has no effect without a value/],
   ] as const) {
@@ -114,8 +114,8 @@ test('a doubt about a read, or an option without effect, is only a warning', asy
     t.like(result, expected, line);
     t.regex(result.err, warning, line);
   }
-  const watched = await kvctl(['watch', '--key', 'a', '--key', 'b'], { signal: AbortSignal.abort() });
-  t.regex(watched.err, /--key is given more than once, and only the last/);
+  const watched = await kvctl(['watch', '--key', 'a', '--key', 'b']);
+  t.regex(watched.err, /--key is given more than once/);
   t.regex((await ran('shard move 1 --cancel --wait')).err, /^kvctl: --cancel does not wait/);
   t.regex((await ran('backup restore nowhere orders --settings')).err, /--settings is ignored.*NOT_FOUND/s);
   t.regex(

@@ -93,7 +93,9 @@ test('a not-found error suggests the command that lists what exists', async (t) 
     ['NOT_FOUND', 'node "n9"', 'node ls'],
     ['WRONG_SHARD', 'shard 99', 'shard ls'],
   ] as const) {
-    client.failure = new RingraftError(code, `cluster demo has no ${missing}`);
+    client.failure = new RingraftError(code, `cluster demo has no ${missing}`, {
+      fields: { missing: missing.split(' ')[0] as string },
+    });
     const { err } = await kvctl(['get', 'k'], { client });
     t.is(
       err,

@@ -151,7 +151,7 @@ test('a second document, or a page after the first, fails the import', async (t)
   }
 });
 
-test('files that release 0.2 read rightly are imported, with a note of what is not kept', async (t) => {
+test('files with unusual fields or options are imported, with a note of what is not kept', async (t) => {
   for (const [text, args, stored, note] of [
     [etcd, '--key id', { a: '1' }, /--key and --value are ignored/],
     [etcd.replace('"cluster_id":1', '"cluster_id":"cdf8"'), '', { a: '1' }],

@@ -6,7 +6,6 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
 import { nodeId, RingraftError } from '../../../../../../src/base/index.js';
-import { reachableForMs } from '../../../../../../src/client/core/index.js';
 import type { ManagerRequest } from '../../../../../../src/protocol/wire/index.js';
 import { readMembership } from '../../../../../../src/tools/local-cluster/membership.js';
 import { writeState } from '../../../../../../src/tools/local-cluster/state.js';
@@ -123,10 +122,7 @@ test('node add starts a node that joins, and records it', async (t) => {
   const local = aLocal(t);
   const { code, out, err } = await local.run(['node', 'add', 'n4', '--zone', 'z4', '--weight', '2']);
   t.is(code, 0, err);
-  t.regex(
-    out.toString(),
-    /^n4 is in the cluster \(zone z4, weight 1, epoch 42\); replicas move to it automatically\n$/,
-  );
+  t.regex(out.toString(), /^n4 is in the cluster \(zone z4, weight 1\); replicas move to it automatically\n$/);
   t.deepEqual(local.startedCommands, [joinFlags('n4', 'z4', '2')]);
   t.deepEqual(readMembership(local.directory), { added: [{ id: 'n4', zone: 'z4', weight: 2 }], removed: [] });
   t.deepEqual(
@@ -335,16 +331,19 @@ test('rolling-restart ends once the leaders have returned, and also if they neve
   t.is((await local.run(['cluster', 'rolling-restart', '--node', 'n1'])).code, 0);
 });
 
-test('during an upgrade, a restart ends only when clients have stopped addressing the other nodes', async (t) => {
-  const restartMsAt = async (level: number): Promise<number> => {
-    const local = aLocal(t);
-    const { map, leaders } = await local.client.map();
+test('rolling-restart refuses a cluster below level 18 with the way on, and stops no node', async (t) => {
+  const local = aLocal(t);
+  const { map, leaders } = await local.client.map();
+  const restartAt = (level: number) => {
     local.client.map = async () => ({ map: { ...map, level }, leaders });
-    const { out } = await local.run(['cluster', 'rolling-restart', '--node', 'n1', '-o', 'json']);
-    return JSON.parse(out.toString()).tookMs;
+    return local.run(['cluster', 'rolling-restart', '--node', 'n1']);
   };
-  t.true((await restartMsAt(16)) > reachableForMs);
-  t.true((await restartMsAt(17)) < reachableForMs);
+  const { code, err } = await restartAt(17);
+  t.is(code, 2);
+  t.regex(err, /^kvctl: CONFIG: cluster test is at feature level 17, .*`kvctl down`, then `kvctl up`/);
+  t.true(local.recordedState.nodes.every((node) => local.processes.isRunning(node)));
+  t.deepEqual(local.startedCommands, []);
+  t.is((await restartAt(18)).code, 0);
 });
 
 test('status does not report a shard whose leader is just being transferred', async (t) => {

@@ -155,7 +155,6 @@ test('a draining or drained node is marked in the table; the JSON fields and the
     ['drained', false, 'down, drained'],
   ] as const) {
     const { code, text } = await run(condition, isRunning);
-    // The first eight columns are those of release 0.2, which scripts split at spaces.
     const rows = (text.match(/^n\d .*/gm) ?? []).map((line) => line.replace(/ [kM]?B\b/g, 'B').split(/ +/));
     const other = state.includes(',') ? 'up, -' : 'up';
     t.deepEqual(

@@ -1,5 +1,5 @@
 import test from '#ava';
-import { levelFor, nodeId } from '../../../../../../src/base/index.js';
+import { nodeId } from '../../../../../../src/base/index.js';
 import { aClusterMap } from '../../../../../support/builders/maps.js';
 import { FakeClient, kvctl } from '../../../../../support/fakes/fake-client.js';
 import { aMap } from '../../../../node/cluster/fake-system.js';
@@ -12,6 +12,7 @@ const clientOf = () => {
 };
 const key = (text: string, readsPerSecond: number, writesPerSecond: number) => ({
   bucketId: 1,
+  shardId: 1,
   key: Buffer.from(text).toString('base64'),
   readsPerSecond,
   writesPerSecond,
@@ -22,6 +23,7 @@ test('hot combines the keys of all nodes, and gives advice when one stands out',
   client.trafficOf = (node) => ({
     seconds: 30,
     keys: [key('news', 900, 0), ...(node === 'n1' ? [key('{u1}/a', 0, 400), key('{u1}/b', 0, 500)] : [])],
+    tags: node === 'n1' ? [key('u1', 0, 900)] : [],
     shards: [{ shardId: 1, readsPerSecond: 1000, writesPerSecond: node === 'n1' ? 2000 : 0 }],
     slow: [],
   });
@@ -51,13 +53,13 @@ test('hot and slow list only keys of existing buckets', async (t) => {
 test('hot reports shards even when the load on keys is uniform', async (t) => {
   const client = clientOf();
   const shards = [{ shardId: 1, readsPerSecond: 0, writesPerSecond: 100 }];
-  client.trafficOf = () => ({ seconds: 30, keys: [], shards, slow: [] });
+  client.trafficOf = () => ({ seconds: 30, keys: [], tags: [], shards, slow: [] });
   t.regex((await kvctl(['hot'], { client })).out.toString(), /^no hot keys\n\nSHARD .*\n1 +0 +300\n$/);
 });
 
 test('hot: a split is advised for a busy shard, unless one key or tag has most of it', async (t) => {
   const client = clientOf();
-  client.clusterMap = { map: aMap(16, nodes, { level: levelFor('loadReports') }), leaders: [] };
+  client.clusterMap = { map: aMap(16, nodes), leaders: [] };
   const writesOf = (shardId: number): number => (shardId <= 3 ? 3000 : 100);
   const shards = Array.from({ length: 16 }, (_, at) => ({
     shardId: at + 1,
@@ -83,7 +85,7 @@ test('slow lists the slowest first, with what they waited for', async (t) => {
   const one = { atMs: 1_790_000_000_000, bucketId: 1, key: Buffer.from('a').toString('base64'), shardId: 3 };
   client.trafficOf = (node) => {
     const slow = node === 'n1' ? [{ ...one, kind: 2, tookMs: 500, waitedMs: 20 }] : [{ ...one, kind: 1, tookMs: 700 }];
-    return { seconds: 30, keys: [], shards: [], slow };
+    return { seconds: 30, keys: [], tags: [], shards: [], slow };
   };
   const { out } = await kvctl(['slow', '-o', 'json'], { client });
   const { slow } = JSON.parse(out.toString());

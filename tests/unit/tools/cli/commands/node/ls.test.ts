@@ -147,17 +147,17 @@ const managed = (): FakeClient => {
   return client;
 };
 
-test('with a manager: condition, liveness, disk and when it last heard each node, in a hundred columns', async (t) => {
+test('with a manager: condition, disk and when it last heard each node, in a hundred columns', async (t) => {
   const { code, out } = await kvctl(['node', 'ls'], { client: managed() });
   t.is(code, 0);
   t.is(
     out.toString(),
     [
       'cluster test, 2 of 3 nodes up, managed by n1',
-      'NODE  STATE  CONDITION   ZONE  WEIGHT  GROUPS  LEADERS      USED     FREE  VERSION     HEARD',
-      'n1    alive  up          z1         1       1        1  123.5 MB  20.0 GB  1.2.3        0 ms',
-      'n2    alive  draining 3  b          2       1        0         -  20.0 GB  1.2.3       40 ms',
-      'n3    dead   down        z3         1       3        -         -        -  -        1 m 30 s',
+      'NODE  STATE  CONDITION   ZONE  WEIGHT  REPLICAS  LEADERS  DISK FREE  VERSION     HEARD',
+      'n1    up     -           z1         1         1        1    20.0 GB  1.2.3        0 ms',
+      'n2    up     draining 3  b          2         1        0    20.0 GB  1.2.3       40 ms',
+      'n3    down   down        z3         1         3        -          -  -        1 m 30 s',
       '',
     ].join('\n'),
   );
@@ -169,7 +169,7 @@ test('with a manager: condition, liveness, disk and when it last heard each node
 });
 
 test('--wide has every column, with and without a manager', async (t) => {
-  const names = /^NODE .*GROUPS .*QUIET .*MEMORY .*LOG .*USED .*FREE .*UPTIME .*HEARD$/m;
+  const names = /^NODE .*REPLICAS .*QUIET .*MEMORY .*LOG .*USED .*FREE .*UPTIME .*HEARD$/m;
   t.regex((await kvctl(['node', 'ls', '--wide'], { client: managed() })).out.toString(), names);
   const alone = clusterReporting(first(), second(), 'down');
   t.regex((await kvctl(['node', 'ls', '--wide'], { client: alone })).out.toString(), names);
@@ -211,7 +211,7 @@ test('--watch shows nodes that join', async (t) => {
   t.regex(text, /2 of 2 nodes up.*2 of 3 nodes up/s);
 });
 
-test('a terminal gets the words of status, in 80 columns', async (t) => {
+test('a terminal gets the columns that fit into its width', async (t) => {
   const shown = async (client: FakeClient, ...options: string[]): Promise<string> => {
     const env = { ...fakeServerEnv, NO_COLOR: '1' };
     return (await kvctl(['node', 'ls', ...options], { client, isTTY: true, env })).out.toString();

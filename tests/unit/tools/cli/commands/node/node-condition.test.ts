@@ -124,7 +124,7 @@ test('the line for a replica that has moved has current figures', async (t) => {
   }
 });
 
-test('with nodes of an older release, the time left is shown once a replica has moved', async (t) => {
+test('without a report on a running snapshot, the time left is shown once a replica has moved', async (t) => {
   const { lines } = await measuredDrain(true);
   t.is(lines[1], 'draining n2    0 %  0 of 4 replicas  10.0 MB copied, 10.0 MB/s');
   t.regex(

@@ -32,7 +32,7 @@ test('the configuration is offered to git, and neither data nor a secured direct
     await init('--secure', join(root, 'secure'), '--app', 'shop:orders');
     t.deepEqual(untracked(), ['cluster.config.json', 'nats-server.conf']);
 
-    // An older release wrote no .gitignore. The next change of the directory does.
+    // A directory without a .gitignore gets one with its next change.
     rmSync(join(root, 'secure', '.gitignore'));
     await init('--secure', join(root, 'secure'), '--add-app', 'web:carts');
     t.deepEqual(

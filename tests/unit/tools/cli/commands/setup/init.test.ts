@@ -8,7 +8,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, w
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
-import { loadConfig } from '../../../../../../src/protocol/config/index.js';
+import { loadClientConfig, loadConfig } from '../../../../../../src/protocol/config/index.js';
 import { loadCommands } from '../../../../../../src/tools/cli/catalogue.js';
 import { argumentsOf } from '../../../../../../src/tools/cli/frame/command.js';
 import { maskOperands } from '../../../../../../src/tools/cli/frame/operands.js';
@@ -44,12 +44,10 @@ function place(t: ExecutionContext) {
 const usersIn = (told: Told): Readonly<Record<string, string>> =>
   Object.fromEntries(told.users.map(({ name, publicKey }) => [name, publicKey]));
 
-test('a terminal gets one line about the files and logins, and a pipe their lists', async (t) => {
+test('one line names the files and logins', async (t) => {
   const { config, directory } = place(t);
-  const init = async (isTTY: boolean) =>
-    (await kvctl(['init', '-c', config, '--secure', directory, '--force'], { isTTY })).out.toString();
-  t.regex(await init(true), /^wrote 10 files in .*, with the logins node, admin\nnext, /);
-  t.regex(await init(false), /^wrote 10 files in .*:\n {2}ca\.pem\n/);
+  const { out } = await kvctl(['init', '-c', config, '--secure', directory]);
+  t.regex(out.toString(), /^wrote 10 files in .*, with the logins node, admin\nnext, /);
 });
 
 const existingNats = ['--account', 'SHOP', '--server', 'nats://a,nats://[::1]:4333'];
@@ -254,14 +252,15 @@ test('a change adds no leafnode port or setting to a directory until its state n
   t.deepEqual(leafServers(), ['tls://127.0.0.1:7422']);
   t.notRegex(read('admin.config.json'), /leaf/i);
 
-  // The port as release 0.3 writes it. A reload must not change it.
+  // A port without the account for anonymous leaf nodes. A reload must not change it.
   writeFileSync(path('nats-server.conf'), read('nats-server.conf').replaceAll(/\n.*ANONYMOUS.*/g, ''));
   edit('cluster.config.json', { jetstreamLeafServers: undefined });
   t.like(await init('--add-app', 'a:b'), { needsRestart: false });
   t.notRegex(read('nats-server.conf'), /ANONYMOUS/);
-  t.is(leafServers(), undefined);
+  t.deepEqual(leafServers(), ['tls://127.0.0.1:7422']);
 
   edit('security.json', { leafPort: undefined });
+  edit('cluster.config.json', { jetstreamLeafServers: undefined });
   await init('--remove-app', 'a');
   t.notRegex(read('nats-server.conf'), /leafnodes/);
   t.is(leafServers(), undefined);
@@ -286,9 +285,9 @@ test('every user has its own seed, a configuration that loads, and its public ke
     t.true(server.includes(`nkey: ${publicKey}\n`), name);
     t.regex(read(`${name}.nk`), /^SU[A-Z2-7]{56}\n$/, name);
     const file = name === 'node' ? 'cluster.config.json' : `${name}.config.json`;
-    const { nats, cluster, nodes } = loadConfig(path(file));
+    const { nats, cluster } = loadClientConfig(path(file));
     t.is(cluster, 'main');
-    t.is(nodes.length, 3);
+    if (!name.startsWith('app-')) t.is(loadConfig(path(file)).nodes.length, 3);
     t.deepEqual(nats.servers, ['tls://127.0.0.1:4222']);
     t.is(nats.nkeySeedFile, path(`${name}.nk`));
     t.is(nats.tls?.caFile, path('ca.pem'));
@@ -331,16 +330,6 @@ test('the kind of a bucket is chosen with --bucket-kind, or left open with --no-
 test('init says when an application cannot use all its buckets in one transaction', async (t) => {
   const { err } = await place(t).run('--app', `wide:${[...'abcdefghijk']}`, '--app', 'narrow:a,b');
   t.deepEqual(err.match(/a transaction of .*?;/g), ['a transaction of app-wide can use at most 4 of its 11 buckets;']);
-});
-
-test('the text report names the grants of an application, not each of its subjects', async (t) => {
-  const { config, directory } = place(t);
-  const argv = ['init', '-c', config, '--secure', directory, '--app', 'shop:orders,carts.web.>'];
-  const { out } = await kvctl(argv, { clock: fastForwardClock() });
-  t.regex(
-    out.toString(),
-    /^ {2}app-shop: the operations on orders carts\.web\.> \(nats-server\.conf lists the subjects\)$/m,
-  );
 });
 
 test('only the owner can read keys and seeds', async (t) => {
@@ -485,7 +474,7 @@ test('withdrawing a login that may have leaf connections needs a restart, and la
   const connectionTypes = new Set(read('nats-server.conf').match(/(?<=allowed_connection_types: ).*/g));
   t.deepEqual([...connectionTypes], ['["STANDARD", "WEBSOCKET"]']);
   writeFileSync(path('nats-server.conf'), read('nats-server.conf').replaceAll(', "WEBSOCKET"', ''));
-  t.like(await init('--rotate-key', 'a'), reload, 'the file of release 0.4 also refuses leaf connections');
+  t.like(await init('--rotate-key', 'a'), reload, 'a file without WEBSOCKET also refuses leaf connections');
 
   // Without `allowed_connection_types`, every user may connect as a leaf node.
   const unrestricted = read('nats-server.conf').replaceAll(/\n.*allowed_connection_types:.*/g, '');

@@ -25,7 +25,8 @@ const decided: ReplicaDifference = {
 };
 const undecided = { ...decided, sides: ids.map((id) => [id]), isDecided: false };
 
-const nothing: NodeComparisons = { comparisons: [], underWay: [] };
+const leaderless = { comparisons: [], underWay: [] };
+const nothing: NodeComparisons = { ...leaderless, leaderless };
 
 /** n1 leads shards 0 and 1, n2 leads 2. A requested comparison finishes two polls later. */
 function client(results: Readonly<Record<number, Partial<ShardComparison>>> = {}): FakeClient {
@@ -41,7 +42,7 @@ function client(results: Readonly<Record<number, Partial<ShardComparison>>> = {}
     for (const id of counted) asked.set(id, (asked.get(id) ?? 0) + 1);
     const isDone = (id: ShardId): boolean => (asked.get(id) ?? 0) > 2;
     const done = counted.filter(isDone).map((id) => ({ shardId: id, index: 9, agoMs: 720_000, ...results[id] }));
-    return { comparisons: done, underWay: counted.filter((id) => !isDone(id)) };
+    return { comparisons: done, underWay: counted.filter((id) => !isDone(id)), leaderless };
   };
   return fake;
 }
@@ -88,14 +89,14 @@ test('a request that was lost with its leader is sent again; a cluster that comp
   // The first request is lost.
   fake.comparisonsOf = (node, order) => (++questions <= 6 ? nothing : comparisonsOf(node, order, []));
   t.is((await run(['shard', 'check'], fake)).code, 0);
-  const old = client();
-  old.comparisonsOf = (_, order) => {
-    if (order.length > 0) throw new RingraftError('CONFIG', 'replicas are compared from feature level 5 on');
+  const refusing = client();
+  refusing.comparisonsOf = (_, order) => {
+    if (order.length > 0) throw new RingraftError('CONFIG', 'the node refuses');
     return nothing;
   };
-  const refused = await run(['shard', 'check'], old);
+  const refused = await run(['shard', 'check'], refusing);
   t.is(refused.code, 2);
-  t.regex(refused.err, /from feature level 5 on/);
+  t.regex(refused.err, /the node refuses/);
 });
 
 test('bucket info reports the shards that differ in this bucket, and when the first was compared', async (t) => {
@@ -103,7 +104,7 @@ test('bucket info reports the shards that differ in this bucket, and when the fi
     const fake = client();
     fake.comparisonsOf = (node) => {
       const found = comparisons.map((one, at) => ({ shardId: shardId(at + 1), index: 3, agoMs: 60_000, ...one }));
-      return { comparisons: node === 'n1' ? found : [], underWay: [] };
+      return { comparisons: node === 'n1' ? found : [], underWay: [], leaderless };
     };
     const { out } = await run(['bucket', 'info', name], fake);
     const text = out.toString();
@@ -177,19 +178,6 @@ test('leaderless replicas are compared too, and the reported differences were fo
   );
   t.like(told, { equal: false, shards: [{ shard: 1, equal: true }] });
   t.like(told.leaderless, [{ shard: 1, equal: false, missing: [], difference: { isDecided: true } }]);
-});
-
-test('Raft replicas are compared even if a node cannot compare leaderless replicas yet', async (t) => {
-  const fake = leaderlessClient([], {});
-  const { comparisonsOf } = fake;
-  fake.comparisonsOf = (node, order, leaderlessOrder) => {
-    const { leaderless, ...others } = comparisonsOf(node, order, leaderlessOrder);
-    return node === 'n2' || leaderless === undefined ? others : { ...others, leaderless };
-  };
-  const { code, out, err } = await run(['shard', 'check'], fake);
-  t.is(code, 0);
-  t.regex(out.toString(), /^.* every shard match\n$/);
-  t.regex(err, /leaderless replicas are not compared\. To include them, upgrade n2\n/);
 });
 
 test('bucket info of a leaderless bucket reports on its replicas', async (t) => {

@@ -221,7 +221,10 @@ test('exit code 4 when a comparison fails and there is no else branch', async (t
   const sendRequest = (input: string) => kvctl(['txn'], { client, input: [Buffer.from(input)] });
   t.is((await sendRequest('revision(a) = 1\n\ndel a')).code, 4);
   t.is((await sendRequest('revision(a) = 1\n\ndel a\n\nget a')).code, 0);
-  t.regex(String((await sendRequest('revision(a) = 1\n\ndel a')).out), /^not succeeded: /);
+  t.regex(
+    String((await sendRequest('revision(a) = 1\n\ndel a')).out),
+    /^a comparison is false, so nothing was changed/,
+  );
   const { out } = await kvctl(['txn'], { client, input: [Buffer.from('revision(a) = 1\n\ndel a')], isTTY: true });
   t.regex(String(out), /^a comparison is false, so nothing was changed\n/);
 });

@@ -1,8 +1,8 @@
 /**
- * Full backups without an id, which a kvctl of release 0.3 or older has added to a cluster with one, may belong to
- * another cluster. The backups before them are then also retained as if they were a cluster's last.
+ * Full backups without a cluster id that follow backups with one may belong to another cluster. The backups before them
+ * are then also retained as if they were a cluster's last.
  */
-import type { BackupCluster } from '../../backup/clusters.js';
+import type { BackupCluster } from './clusters.js';
 
 export function withIdentifiedPart(cluster: BackupCluster): readonly BackupCluster[] {
   const { backups } = cluster;

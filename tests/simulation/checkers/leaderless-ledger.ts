@@ -106,12 +106,13 @@ function checkSizeRefusal({ entries }: CrdtObject, change: CrdtObjectChange): vo
   );
 }
 
-const { write } = ReplicaState.prototype;
+/** The write that the ledger observes. A mutant replaces it here, so that the ledger sees the mutant's results. */
+export const observed = { write: ReplicaState.prototype.write };
 ReplicaState.prototype.write = function (this: ReplicaState, key, merge, request, nowMs, timeUs, upToMs) {
-  if (onWrite === undefined) return write.call(this, key, merge, request, nowMs, timeUs, upToMs);
+  if (onWrite === undefined) return observed.write.call(this, key, merge, request, nowMs, timeUs, upToMs);
   const change = merge === 'map' ? { ...request, maxBytes: maxMapBytes } : request;
   const before = this['objects'].find(key);
-  const written = write.call(this, key, merge, change, nowMs, timeUs, upToMs);
+  const written = observed.write.call(this, key, merge, change, nowMs, timeUs, upToMs);
   if (isRefusal(written) && written.code === 'TOO_LARGE') checkSizeRefusal(before, change);
   if (isRefusal(written) || written.dots.length === 0) return written;
   const [actor, counter] = written.dots as [number, number];

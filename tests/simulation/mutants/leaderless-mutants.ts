@@ -4,6 +4,7 @@ import { ClockExchange } from '../../../src/node/leaderless/anti-entropy/clock-e
 import { ReplicaMaintenance } from '../../../src/node/leaderless/anti-entropy/maintenance.js';
 import { QuorumRound } from '../../../src/node/leaderless/coordinator/quorum-round.js';
 import { WriteCoordinator } from '../../../src/node/leaderless/coordinator/writes.js';
+import { applyChangeTo } from '../../../src/node/leaderless/crdt/changes.js';
 import type { CrdtObject } from '../../../src/node/leaderless/crdt/crdt-object.js';
 import { EntryKind } from '../../../src/node/leaderless/crdt/entry.js';
 import { bytesOf } from '../../../src/node/leaderless/crdt/tombstones.js';
@@ -16,6 +17,7 @@ import { ReplicaSet } from '../../../src/node/leaderless/replicas/replica-set.js
 import { ReplicaState } from '../../../src/node/leaderless/replicas/replica-state.js';
 import { LeaderlessPlacement, OperationKind } from '../../../src/protocol/wire/index.js';
 import { setReadonly } from '../../support/patching.js';
+import { observed } from '../checkers/leaderless-ledger.js';
 
 /** More than the number of nodes, so that an actor modulo this number identifies its node. */
 const maxNodes = 32;
@@ -141,15 +143,16 @@ function counterNeverExpires(): void {
 
 /** A write to a map is refused where it would have to evict tombstones. */
 function tombstonesFillTheMap(): void {
-  const { write } = ReplicaState.prototype;
-  ReplicaState.prototype.write = function (this: ReplicaState, key, mergeKind, change, ...times) {
-    if (mergeKind === 'map' && change.kind === OperationKind.Put) {
-      const { entries } = this['objects'].find(key);
-      const isFull = bytesOf(entries) + change.value.length > change.maxBytes;
-      if (isFull && entries.some(({ isDeleted }) => isDeleted))
+  const { write } = observed;
+  observed.write = function (this: ReplicaState, key, mergeKind, change, nowMs, timeUs, upToMs) {
+    if (mergeKind === 'map' && change.kind !== OperationKind.Delete && change.kind !== OperationKind.Remove) {
+      const dot = { actor: this.actor, counter: this['lastCounter'] + 1, timeUs };
+      const unlimitedChange = { ...change, maxBytes: Infinity };
+      const result = applyChangeTo(this['objects'].find(key), this.clock.liveBase, 'map', unlimitedChange, dot, nowMs);
+      if ('object' in result && bytesOf(result.object.entries) > change.maxBytes)
         return { code: 'TOO_LARGE', message: 'the map is full' };
     }
-    return write.call(this, key, mergeKind, change, ...times);
+    return write.call(this, key, mergeKind, change, nowMs, timeUs, upToMs);
   };
 }
 

@@ -275,9 +275,14 @@ async function openFiles(
 async function startIncarnation(
   processContext: NodeProcessContext,
   stopping: AbortSignal,
-  restartNode: () => void,
+  requestRestart: () => void,
   failureHandlers: FailureHandlers,
 ): Promise<RunningIncarnation> {
+  const restartController = new AbortController();
+  const restartNode = (): void => {
+    restartController.abort();
+    requestRestart();
+  };
   const { directory, diskSpace, logger, clock } = processContext;
   const stateDirectory = new StateDirectory(directory);
   const openedFiles = await retryWhileDiskIsFull(() => openFiles(processContext, stateDirectory, stopping), {
@@ -313,7 +318,9 @@ async function startIncarnation(
   };
   const stopSteps: StopSteps = [];
   try {
-    await serve(processContext, { ...openedFiles, engine, renewState, onFailure, restartNode }, stopping, stopSteps);
+    const restarting = restartController.signal;
+    const resources = { ...openedFiles, engine, renewState, onFailure, restartNode, restarting };
+    await serve(processContext, resources, stopping, stopSteps);
   } catch (error) {
     recordFailure(error);
     if (!stopping.aborted || !isDiskFullError(error)) failureHandlers.onError(error);

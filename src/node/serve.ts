@@ -105,6 +105,8 @@ export type IncarnationResources = OpenedFiles & {
   readonly engine: DiskSpaceWaitingEngine;
   readonly renewState: (reason: string) => void;
   readonly restartNode: () => void;
+  /** Aborted by `restartNode`. */
+  readonly restarting: AbortSignal;
   /** Called with a fatal error, after which no response may be sent. */
   readonly onFailure: (error: unknown) => void;
 };
@@ -180,6 +182,7 @@ export async function serve(
     ...servicePortsOf({ ...connectedContext, tracer }, node.bus),
     lanePlacer,
     nodeMetadata: storage.nodeMetadata,
+    restarting: resources.restarting,
   };
   services = await startServices(host, ports, { ...config, nodeId, version, admission: memoryBudget.service });
   if (services === undefined) return;

@@ -38,6 +38,8 @@ export type ServicePorts = {
   /** Aborted when the process is to stop. It ends the wait for the cluster. */
   readonly stopping: AbortSignal;
   readonly nodeMetadata: SubjectGateDeps['nodeMetadata'];
+  /** Aborted when the node must restart, which a forced recovery can require before the cluster serves. */
+  readonly restarting?: AbortSignal;
   /** Connects a mirror to its source cluster. */
   readonly connectRemote: MirrorSupervisorDeps['connect'];
   /** Called once. Without a leaf connection, the node is no standby, and the JetStream API refuses consumers. */
@@ -145,11 +147,11 @@ export async function startServices(
 /**
  * Connects the in-process client that serves the public API. It reaches the shards led here without NATS. The Raft
  * groups are already running, so a node that starts in a network partition serves its peers as soon as they are
- * reachable. Resolves with undefined if stopped first.
+ * reachable. Resolves with undefined if the node must stop or restart first.
  */
 function connectOwnClient(
   { localChannel, localMap }: Host,
-  { bus, clock, random, logger, stopping: stopSignal }: ServicePorts,
+  { bus, clock, random, logger, stopping, restarting = stopping }: ServicePorts,
   config: ServicesConfig,
 ) {
   const options = { ...config.ownClient, cluster: config.cluster, clock, random, door: localChannel };
@@ -160,7 +162,7 @@ function connectOwnClient(
   return retryUntilAvailable(connect, {
     clock,
     logger,
-    stopSignal,
+    stopSignal: AbortSignal.any([stopping, restarting]),
     dependencyName: 'the cluster',
     isPermanent: (error) => isRingraftError(error, 'CLOSED'),
     isExpected: ({ code }) => code !== 'DENIED',

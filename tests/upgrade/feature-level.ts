@@ -2,13 +2,13 @@
  * The feature level during an upgrade. New records and messages are used only once every node supports them, and from then on a
  * node of the release cannot come back.
  */
-import { readFileSync, renameSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
+import { renameSync, rmSync } from 'node:fs';
 import type { Test } from 'tap';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { featureLevelOf } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
+import { identityIn } from './directories.js';
 import type { Build } from './releases.js';
 import { until, untilHealthy } from './replacement.js';
 
@@ -30,7 +30,7 @@ export async function checkReleaseIsRefused(
   client: RingraftClient,
 ): Promise<void> {
   const directory = cluster.dataDirectoryOf('n3');
-  t.match(JSON.parse(readFileSync(join(directory, 'identity.json'), 'utf8')), { formatVersion: newestFeatureLevel });
+  t.equal(identityIn(directory).formatVersion, newestFeatureLevel);
   await cluster.signal('n3', 'SIGTERM');
   cluster.kvd = released.kvd;
   const refusedNode = cluster.startNode('n3');

@@ -7,7 +7,11 @@ import type { Build } from './releases.js';
 
 /** Waits until these nodes serve, every shard has a leader, and the map has the build's feature level. */
 export async function untilReleaseServes(cluster: TestCluster, build: Build, ids = cluster.nodeIds): Promise<void> {
-  for (const id of ids) await cluster.untilLogged(id, '"serving"');
+  for (const id of ids) {
+    const node = cluster.nodeOf(id);
+    await until(`${id} serves`, () => !node.isRunning || cluster.logOf(id).includes('"serving"'));
+    if (!node.isRunning) throw new Error(`${id} has exited:\n${cluster.logOf(id)}`);
+  }
   await until(`the cluster of release ${build.name} serves`, async () => {
     const client = await connectTo(cluster.nats.url, build);
     const { map, leaders } = await client.map(2000).finally(() => client.close());

@@ -1,11 +1,10 @@
 /** A cluster that an operator takes from the last release to this build and back, by the advice of docs/operations.md. */
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import type { Test } from 'tap';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import type { LevelView } from '../../src/protocol/wire/index.js';
 import { allShardsLed, TestCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';
+import { identityIn } from './directories.js';
 import { connectTo } from './doors.js';
 import { untilLevel } from './feature-level.js';
 import { runKvctl } from './programs.js';
@@ -86,8 +85,7 @@ export class UpgradeSite {
   }
 
   get formatVersions(): readonly number[] {
-    const identityOf = (id: string) => readFileSync(join(this.cluster.dataDirectoryOf(id), 'identity.json'), 'utf8');
-    return this.cluster.nodeIds.map((id) => JSON.parse(identityOf(id)).formatVersion);
+    return this.cluster.nodeIds.map((id) => identityIn(this.cluster.dataDirectoryOf(id)).formatVersion);
   }
 
   private async withClient<T>(build: Build, use: (client: RingraftClient) => Promise<T>): Promise<T> {

@@ -54,7 +54,6 @@ export class ScriptedClient extends CoreClient {
       sendInOrder: record,
       transact: record,
       shardLabelOf: () => undefined,
-      keepsCallOrder: async () => true,
       isOrdered: async () => false,
       flush: () => this.flush(),
       isConnected: () => true,

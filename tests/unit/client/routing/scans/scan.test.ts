@@ -295,7 +295,7 @@ test('a pause of the client process does not count as silence of a node', async 
   );
 });
 
-test('items have their expiry time, also when nodes do not send it with the page', async (t) => {
+test('items have their expiry time, with and without the option withExpiry', async (t) => {
   const { client, clock } = await startFixture();
   await clock.until(client.put('default', 'for ever', '1'));
   await clock.until(client.put('default', 'an hour', '2', { ttlMs: 3_600_000 }));

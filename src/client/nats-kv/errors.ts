@@ -120,7 +120,7 @@ export function isNoResponders(error: unknown): boolean {
   return code === '503' || cause?.name === 'NoResponders';
 }
 
-/** Whether the write has not happened, because its node takes the bucket to be leaderless. */
+/** Whether the write has not happened, because its node has refused its session. */
 export function lacksSessions(error: unknown): boolean {
   const cause = error instanceof JetStreamApiError ? error.cause : undefined;
   return isRingraftError(cause) && cause.happened === 'no' && isSessionRefusal(cause);

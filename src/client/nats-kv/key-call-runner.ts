@@ -56,6 +56,7 @@ export class KeyCallRunner {
   /** Learned in each turn, because a new unique index ends it. */
   private hasWriteTimes = false;
   private needsFence = false;
+  private hasRecheckedBucket = false;
   /** Whether puts and deletes may share a batch, which takes the subject of transactions. */
   private canMixOperations = true;
   private timer: Timer | undefined;
@@ -175,7 +176,8 @@ export class KeyCallRunner {
    * once the bucket has been checked.
    */
   private rechecksBucketAfter(writes: readonly KvCall[], error: unknown): boolean {
-    if (!lacksSessions(error)) return false;
+    if (this.hasRecheckedBucket || !lacksSessions(error)) return false;
+    this.hasRecheckedBucket = true;
     this.bucketKind = undefined;
     this.bucket.kind = undefined;
     for (const call of writes) call.happened = 'no';

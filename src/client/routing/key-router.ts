@@ -144,13 +144,13 @@ export class KeyRouter implements CallRouter {
     else this.submit(routedCall.pending);
   }
 
-  /** Runs one step of a longer call at its shard's leader. */
+  /** Runs one step of a longer call at its shard's leader. It rejects rather than throws, because timers send steps too. */
   submitStep(operation: Operation, timeoutMs: number, scope?: CallScope): Promise<OperationResult> {
     const { clock, routes, checkOpen, traceparent } = this.deps;
-    checkOpen();
     if (!routes.isServed) return this.submitStepOnceServed(operation, timeoutMs, scope);
-    attachTrace(operation, traceparent);
     return new Promise((resolve, reject) => {
+      checkOpen();
+      attachTrace(operation, traceparent);
       scope?.throwIfCancelled();
       checkTimeout(timeoutMs);
       const sink = new StepSink(this.deps, scope, resolve, reject);

@@ -278,7 +278,10 @@ export class Exchange {
     if (!canRetry || pending.dueMs >= deadlineMs - responseMarginMs(timeoutMs)) pending.fail(error);
   }
 
-  /** The bucket is leaderless. The request goes on without its session, but only once every attempt that had it is refused. */
+  /**
+   * The bucket counts as leaderless until a result shows otherwise. The request goes on without its session, but only once
+   * every attempt that had it is refused.
+   */
   private onSessionRefused(pending: PendingRequest): void {
     const { apiCall } = pending;
     const nowMs = this.deps.clock.nowMs();

@@ -34,10 +34,10 @@ export function createTransactionComponents(deps: TransactionComponentsDeps): Tr
   const checkHistory = (): void => {
     if (routes.generation !== generation) throw lostHistoryError('no');
   };
-  const submit: SubmitOperation = (operation, timeoutMs, scope) => {
-    checkHistory();
-    return submitToLeader(operation, timeoutMs, scope);
-  };
+  const submit: SubmitOperation = (operation, timeoutMs, scope) =>
+    routes.generation === generation
+      ? submitToLeader(operation, timeoutMs, scope)
+      : Promise.reject(lostHistoryError('no'));
   const coordinator = new Coordinator({ clock, routes, submit, newIdentity });
   const uniqueChecks = new UniqueChecks({
     routes,

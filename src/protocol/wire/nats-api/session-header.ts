@@ -49,6 +49,6 @@ export const leaderlessSessionError = (bucket: string): RingraftError =>
     { fields: { option: 'session' } },
   );
 
-/** Whether a node has refused a request only for its session. */
+/** Whether a node has refused a request only for its session. A node of release 0.6 says CONFIG until its own map has level 18. */
 export const isSessionRefusal = ({ code, fields }: RingraftError): boolean =>
-  code === 'BAD_REQUEST' && fields.option === 'session';
+  (code === 'BAD_REQUEST' || code === 'CONFIG') && fields.option === 'session';

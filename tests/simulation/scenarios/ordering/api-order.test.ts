@@ -13,7 +13,7 @@ import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 const small = { shards: 1, seeds: [1] };
 const bucket = 'orders';
 
-type Fate = 'delivered' | 'denied' | 'held' | 'unanswered' | 'unknown to the node';
+type Fate = 'delivered' | 'denied' | 'held' | 'unanswered' | 'invalid';
 
 const outcome = (call: Promise<unknown>) =>
   call.then(
@@ -50,7 +50,7 @@ function connect(s: ClusterScenario, fate: (subject: string, isKeyBatch: boolean
     if (chosen === 'denied') process.clock.after(1, () => link.deny(subject));
     else if (chosen === 'held') held.push(send);
     else if (chosen === 'unanswered') send({ replyTo: bus.newInbox() });
-    else send(chosen === 'unknown to the node' ? { headers: { ...others, 'Kv-Unknown': 'true' } } : {});
+    else send(chosen === 'invalid' ? { headers: { ...others, 'Kv-Unknown': 'true' } } : {});
   };
   const client = connectRequests(bus, {
     prefix: 'kv',
@@ -79,20 +79,20 @@ function connect(s: ClusterScenario, fate: (subject: string, isKeyBatch: boolean
 }
 
 test(
-  'a burst keeps its order in as few messages as the login and the nodes permit',
+  'a burst keeps its order in as few messages as the login permits, also if a node refuses its batch',
   clusterScenario(small, async (t, s) => {
     await begin(s);
     const cases = [
       [/./, true, 'put batch'],
       [/\.k$/, true, 'put txn'],
       [/(put|get|append)\.orders\.k$/, true, 'put append get put append get'],
-      [/./, false, 'put batch get batch get'],
+      [/./, false, 'put append append get put append get'],
       [/\.k$/, false, 'put append append get put append get'],
     ] as const;
-    for (const [permitted, knowsKeyBatches, verbs] of cases) {
+    for (const [permitted, acceptsKeyBatches, verbs] of cases) {
       const { link, get, put, append, all } = connect(s, (subject, isKeyBatch) => {
         if (!permitted.test(subject)) return 'denied';
-        return isKeyBatch && !knowsKeyBatches ? 'unknown to the node' : 'delivered';
+        return isKeyBatch && !acceptsKeyBatches ? 'invalid' : 'delivered';
       });
       const calls = [put('a'), append('b'), append('c'), get(), put('x', { ifAbsent: true }), append('d'), get()];
       t.deepEqual(await all(calls), ['ok', 'ok', 'ok', 'abc', 'CONFLICT no', 'ok', 'abcd']);

@@ -125,7 +125,7 @@ async function resentWrite(firstBody: object, laterBody: object | undefined) {
 }
 
 test('a transient refusal of one copy does not end a write that another copy can complete', async (t) => {
-  const noSession = { error: { code: 'BAD_REQUEST', happened: 'no', option: 'session' } };
+  const noSession = { error: { code: 'CONFIG', happened: 'no', option: 'session' } };
   for (const refusal of [busy, noSession])
     t.deepEqual(await resentWrite(refusal, stored), { outcome: stored, copies: 2 });
   t.deepEqual(await resentWrite([busy], [stored]), { outcome: [stored], copies: 2 });

@@ -1,9 +1,10 @@
 /** A node's reads of one ordered bucket, served by a store in memory. It records the work that they cause. */
-import { bucketId, levelFor, nodeId, orderedPrefix, systemClock } from '../../../src/base/index.js';
+import { bucketId, nodeId, orderedPrefix, systemClock } from '../../../src/base/index.js';
 import type { OrderedBucket } from '../../../src/node/watch/index.js';
 import { LeaderResolver } from '../../../src/node/watch/leader-resolver.js';
 import { OrderedReads } from '../../../src/node/watch/ordered/ordered-reads.js';
 import type { ChangeFeedResponse, VersionsQuery } from '../../../src/protocol/wire/index.js';
+import { formatFor } from '../../../src/storage/state-machine/formats/entry-rules.js';
 import { type CommandSpec, StoreFixture, testShard } from './store-fixture.js';
 
 const noWork = () => ({ requests: 0, versions: 0, valueBytes: 0, indexEntries: 0, indexLookups: 0, maxRunning: 0 });
@@ -65,7 +66,7 @@ export async function orderedLeader(history = 1, options?: Parameters<typeof Sto
   /** Applies the command to each key. */
   const write = (keys: readonly string[], spec: Partial<CommandSpec>) =>
     fixture.apply({
-      featureLevel: levelFor('versionTraits'),
+      featureLevel: formatFor('versionTraits'),
       commands: keys.map((key) => ({
         bucketId: bucket.id,
         key: orderedPrefix(bucket.ringTag).toString('latin1') + key,

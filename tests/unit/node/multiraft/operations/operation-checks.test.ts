@@ -73,7 +73,7 @@ async function outcomeOf(
     options: { cluster: 'test', nodeId: nodeId('n1'), limits },
     store: { pendingWriteBytes: 0, isDropped: () => false, oldValueBudget: { estimateBytes: () => 0 }, ...calls },
     localMap: {
-      current: {},
+      current: { level: featureLevel },
       bucket: () => ({ id: 1, name: 'default', maxValueBytes: 0, merging }),
       shardAt: () => 1,
       hasNode: () => true,

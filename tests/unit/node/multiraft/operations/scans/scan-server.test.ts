@@ -3,7 +3,7 @@
  * over an in-memory bus, and a store whose reads the test completes.
  */
 import test from '#ava';
-import { shardId } from '../../../../../../src/base/index.js';
+import { newestFeatureLevel, shardId } from '../../../../../../src/base/index.js';
 import { ScanServer } from '../../../../../../src/node/multiraft/operations/scans/scan-server.js';
 import { LargeResponsePacer } from '../../../../../../src/protocol/transport/index.js';
 import {
@@ -45,7 +45,7 @@ function fixture() {
       bucket: () => ({}),
       shard: () => ({}),
       childShardsOf: () => [],
-      current: { shards: [1, 2, 3, 4].map((id) => ({ id })) },
+      current: { level: newestFeatureLevel, shards: [1, 2, 3, 4].map((id) => ({ id })) },
     } as never,
     // Twice as many shards as a scan requests.
     groups: groupsOf([...groups, { shardId: shardId(3) }, { shardId: shardId(4) }]),

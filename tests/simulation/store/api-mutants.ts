@@ -46,7 +46,10 @@ function listingUnpinned(): void {
   const { open } = OrderedBucketSource.prototype;
   OrderedBucketSource.prototype.open = function (this: OrderedBucketSource) {
     // A pin is named by a new inbox.
-    const bus = { cutsSubjectsAtSign: this['deps'].bus.cutsSubjectsAtSign, newInbox: () => undefined as never };
+    const bus = {
+      cutsSubjectsAtSign: this['deps'].bus.cutsSubjectsAtSign === true,
+      newInbox: () => undefined as never,
+    };
     setReadonly(this, 'deps', { ...this['deps'], bus });
     return open.call(this);
   };

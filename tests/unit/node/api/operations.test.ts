@@ -48,6 +48,7 @@ test('exists: true or false, never an error', async (t) => {
     'Kv-Found': 'false',
     'Kv-Consistency': 'linearizable',
     'Kv-Stale': 'false',
+    'Ringraft-Keeps-Lifetimes': 'true',
     'Ringraft-Keeps-Order': 'true',
     'Ringraft-Sessions': 'true',
   });

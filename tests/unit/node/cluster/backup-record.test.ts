@@ -95,7 +95,7 @@ test('with a leaderless bucket only the backups of an archive count', async (t) 
   t.deepEqual<unknown, unknown>(seen.requests, [reportOf('backup', 70)]);
 });
 
-test('a failed report is logged once and resent, and an older cluster is not a failure', async (t) => {
+test('a failed report is logged once and resent', async (t) => {
   const { clock, seen, reporter, archive } = reporting([{ merging: {} as never, isRemoved: false }]);
   seen.error = new RingraftError('NO_LEADER', 'no manager');
   reporter.onBackup(clock.wallMs());
@@ -103,14 +103,4 @@ test('a failed report is logged once and resent, and an older cluster is not a f
   seen.error = undefined;
   await archive(1);
   t.deepEqual<unknown, unknown>([seen.failures, seen.requests], [['no manager'], [reportOf('backup', 10_000)]]);
-  for (const error of [
-    new RingraftError('CONFIG', 'recording a backup requires feature level 15: finish upgrading the nodes'),
-    new RingraftError('BAD_REQUEST', 'a request to the manager: unknown operation "recordBackup"; there are report'),
-  ]) {
-    const older = reporting();
-    older.seen.error = error;
-    older.reporter.onBackup(0);
-    await older.reporter.finish();
-    t.deepEqual(older.seen.failures, []);
-  }
 });

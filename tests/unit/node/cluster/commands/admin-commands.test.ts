@@ -49,6 +49,7 @@ test('join: a new node is up with its reported attributes; a known node is uncha
 
 test("join: a node that does not support the records' feature level is permanently refused, known or not", (t) => {
   const asking = (id: string, level: number) => ({ op: 'join', node: { id, zone: 'z', weight: 1, level } }) as const;
+  const held: ClusterMap = { ...four, level: lowestServedLevel };
   const risen: ClusterMap = { ...four, level: newestFeatureLevel };
   for (const id of ['n5', 'n4']) {
     t.is(
@@ -57,13 +58,13 @@ test("join: a node that does not support the records' feature level is permanent
       id,
     );
     t.is(
-      refusal(() => orders.joinNode(four, asking(id, lowestServedLevel), newestFeatureLevel)),
+      refusal(() => orders.joinNode(held, asking(id, lowestServedLevel), newestFeatureLevel)),
       'CONFIG',
       'directories are marked, the map is to follow',
     );
   }
   t.is(orders.joinNode(risen, asking('n5', newestFeatureLevel))?.kind, 'nodeJoined');
-  t.is(orders.joinNode(four, asking('n5', lowestServedLevel))?.kind, 'nodeJoined');
+  t.is(orders.joinNode(held, asking('n5', lowestServedLevel))?.kind, 'nodeJoined');
 });
 
 test('join: invalid names, zones and weights are refused', (t) => {
@@ -316,7 +317,7 @@ test('settings: invalid values and unknown names are refused, inherited ones too
 
 test('settings: a level pins the cluster, never below the current level or above what this version supports', (t) => {
   const risen: ClusterMap = { ...four, level: 19 };
-  t.is(after(four, orders.changeSettings(four, { level: 18 })).settings.level, 18);
+  t.is(after(four, orders.changeSettings({ ...four, level: 18 }, { level: 18 })).settings.level, 18);
   t.is(after(risen, orders.changeSettings(risen, { level: 19 })).settings.level, 19);
   t.is(after(risen, orders.changeSettings(risen, { level: 0 })).settings.level, 0);
   for (const [map, level, reason] of [

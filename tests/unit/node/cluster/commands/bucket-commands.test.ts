@@ -29,13 +29,11 @@ function after(map: ClusterMap, draft: ChangeDraft | undefined): ClusterMap {
 }
 
 test('createBucket: a new id above all earlier ones, the given settings, and a change that describes it', (t) => {
-  const marks = aMap(1, [n1, n2, n3], {
-    buckets: [aBucket(), aBucket({ id: bucketId(9), name: 'old', isRemoved: true })],
-  });
+  const marks = aMap(1, [n1, n2, n3], { removedBuckets: [[9, 9]] });
   const draft = createBucket(marks, { op: 'createBucket', name: 'old', cacheShare: 0.5 });
   t.is(draft.summary, 'bucket old (10): cacheShare=0.5');
   const next = after(marks, draft);
-  t.deepEqual(next.buckets[2], aBucket({ id: bucketId(10), name: 'old', cacheShare: 0.5 }));
+  t.deepEqual(next.buckets[1], aBucket({ id: bucketId(10), name: 'old', cacheShare: 0.5 }));
   t.is(
     refusal(() => createBucket(next, { op: 'createBucket', name: 'old' })),
     'CONFLICT',
@@ -113,22 +111,16 @@ test('after 20,000 buckets were created and removed the map is as small as befor
   t.is(map.buckets.at(-1)?.id, bucketId(20_001));
 });
 
-test('configureBucket and removeBucket: the live bucket of the name changes, its id and mark stay', (t) => {
-  const old = aBucket({ id: bucketId(2), name: 'b', isRemoved: true });
-  const map = aMap(1, [n1, n2, n3], { buckets: [aBucket(), old, aBucket({ id: bucketId(3), name: 'b', ttlMs: 9 })] });
+test('configureBucket and removeBucket: the live bucket of the name changes, and its id stays', (t) => {
+  const map = aMap(1, [n1, n2, n3], {
+    buckets: [aBucket(), aBucket({ id: bucketId(3), name: 'b', ttlMs: 9 })],
+    removedBuckets: [[2, 2]],
+  });
   const changed = after(map, configureBucket(map, { op: 'configureBucket', name: 'b', maxValueBytes: 5 }));
-  t.deepEqual(changed.buckets[1], old);
-  t.deepEqual(changed.buckets[2], aBucket({ id: bucketId(3), name: 'b', ttlMs: 9, maxValueBytes: 5 }));
+  t.deepEqual(changed.buckets[1], aBucket({ id: bucketId(3), name: 'b', ttlMs: 9, maxValueBytes: 5 }));
   t.is(configureBucket(map, { op: 'configureBucket', name: 'b', ttlMs: 9 }), undefined);
   const removed = after(map, removeBucket(map, { op: 'removeBucket', name: 'b' }));
-  t.deepEqual(
-    removed.buckets.map(({ id, isRemoved }) => [Number(id), isRemoved]),
-    [
-      [1, false],
-      [2, true],
-      [3, true],
-    ],
-  );
+  t.deepEqual([removed.buckets, removed.removedBuckets], [[aBucket()], [[2, 3]]]);
   for (const run of [
     () => removeBucket(removed, { op: 'removeBucket', name: 'b' }),
     () => configureBucket(removed, { op: 'configureBucket', name: 'b' }),

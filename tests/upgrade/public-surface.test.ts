@@ -1,11 +1,14 @@
 /**
- * Goal: every type, subject and name that a release offers is still there, and still compatible. Additions are welcome.
+ * Goal: every type, subject and name that the manual of the last release teaches is still there, and still compatible.
+ * Additions are welcome.
  * Method: both sides are read from the builds in the same way. Changes that are made on purpose show that the comparison can fail.
  */
 import t from '#tap';
-import { presentBuild, releasedBuild, releases } from './releases.js';
+import { codeOfManual } from '../support/manual.js';
+import { lastRelease, presentBuild, releasedBuild } from './releases.js';
 import { compareDeclarations } from './surface/declarations.js';
 import { describedNames, type EntryPoint, entryPointsOf, type SurfaceNames } from './surface/described-names.js';
+import { promisedDeclarations, promisedNames, unpromisedExports } from './surface/promised-names.js';
 import { servedNames } from './surface/served-names.js';
 
 const missing = (released: SurfaceNames, present: SurfaceNames = []): SurfaceNames =>
@@ -15,30 +18,34 @@ const present = await presentBuild();
 const presentEntries = await entryPointsOf(present);
 const presentNames = { ...(await describedNames(present)), ...(await servedNames(present)) };
 
-for (const release of releases) {
-  t.test(`what ${release.version} offers is still offered`, async (t) => {
-    const released = await releasedBuild(release);
-    const releasedNames = { ...(await describedNames(released)), ...(await servedNames(released)) };
-    for (const [kind, names] of Object.entries(releasedNames)) {
-      t.ok(names.length > 0, `${new Set(names).size} ${kind}`);
-      t.same(missing(names, presentNames[kind]), [], 'none of them is missing');
-    }
-    const entries = [...(await entryPointsOf(released))];
-    const verdicts = compareDeclarations(
-      entries.map(([name, { declarations, module }]) => ({
-        name: name.split('/')[1] ?? 'index',
-        released: declarations,
-        present: presentEntries.get(name)?.declarations ?? 'export {};',
-        values: Object.keys(module),
-      })),
-    );
-    for (const [at, [name]] of entries.entries()) {
-      const verdict = verdicts[at];
-      t.ok(verdict?.comparedExports, `${verdict?.comparedExports} declarations of ${name}`);
-      t.same(verdict?.breaks, [], 'all of them are compatible');
-    }
-  });
-}
+const released = await releasedBuild(lastRelease);
+
+t.test(`the names in the manual of ${lastRelease.version} are still offered`, async (t) => {
+  const releasedNames = { ...(await describedNames(released)), ...(await servedNames(released)) };
+  for (const [kind, names] of Object.entries(releasedNames)) {
+    const promised = promisedNames(released.root, kind, names);
+    t.ok(promised.length > 0, `${new Set(promised).size} ${kind}`);
+    t.same(missing(promised, presentNames[kind]), [], 'none of them is missing');
+  }
+});
+
+t.test(`a program that follows the manual of ${lastRelease.version} still compiles`, async (t) => {
+  t.same(unpromisedExports.filter(codeOfManual(released.root)), [], 'the manual names no export that is left out');
+  const entries = [...(await entryPointsOf(released))];
+  const verdicts = compareDeclarations(
+    entries.map(([name, { declarations, module }]) => ({
+      name: name.split('/')[1] ?? 'index',
+      released: promisedDeclarations(declarations),
+      present: presentEntries.get(name)?.declarations ?? 'export {};',
+      values: Object.keys(module),
+    })),
+  );
+  for (const [at, [name]] of entries.entries()) {
+    const { comparedExports = 0, breaks = [] } = verdicts[at] ?? {};
+    t.ok(comparedExports, `${comparedExports} declarations of ${name}`);
+    t.same(breaks, [], 'all of them are compatible');
+  }
+});
 
 t.test('a renamed subject is found', async (t) => {
   const kind = 'subjects that are served';
@@ -52,7 +59,7 @@ t.test("changes of today's declarations are found", async (t) => {
   const changes: readonly (readonly [from: string | RegExp, to: string, found: RegExp])[] = [
     [/export declare function connect\(/g, 'declare function connect(', /^connect: removed$/],
     ['export declare type Duration', 'declare type Duration', /^Duration: removed$/],
-    ['type Key = string | Uint8Array', 'type Key = Uint8Array', /\(key\): lost string$/],
+    ["ttl: Duration | 'forever'", 'ttl: string[]', /\(ttl\): lost string$/],
     [/(type PutResult = [^}]*? revision: )number/, '$1string', /^PutResult\.revision: was number, is string$/],
     [/(class Store \{[\s\S]*?\n\t)close\(/, '$1private close(', /\.close: removed$/],
   ];

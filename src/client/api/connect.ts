@@ -2,15 +2,13 @@
 import {
   type Clock,
   knownOptions,
-  type OptionKind,
-  optionKinds,
   type Random,
   RingraftError,
   systemClock,
   systemRandom,
   validateOptions,
 } from '../../base/index.js';
-import { type Bus, natsOptionNames } from '../../protocol/transport/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
 import { connectKinds, defaultTimeoutMs, type TraceSource } from '../core/index.js';
 import { RequestsClient } from './client.js';
 import type { ClusterBinding } from './cluster-binding.js';
@@ -18,16 +16,8 @@ import type { ClusterBinding } from './cluster-binding.js';
 /** A client on a network gains nothing from more. */
 const defaultMaxInFlight = 256;
 
-const { unused } = optionKinds;
-/** The same object may also hold the options of `connectNats` and `connectClient`. */
-const natsOptionKinds: Readonly<Record<string, OptionKind>> = Object.fromEntries(
-  natsOptionNames.map((name) => [name, unused]),
-);
 const requestsOptions = knownOptions({
-  ...natsOptionKinds,
   ...connectKinds,
-  cluster: unused,
-  door: unused,
   prefix: {
     is: 'a NATS subject without wildcards',
     accepts: (value) => typeof value === 'string' && /^[^\s.*>]+(\.[^\s.*>]+)*$/.test(value),

@@ -78,7 +78,7 @@ export {
 } from './options/accepted-options.js';
 export { type CaptureMode, captureBytes, copyIfBytes } from './options/capture.js';
 export { filterOptionKinds } from './options/option-descriptions.js';
-export { type OptionKindsOf, sdkOptionKinds, sdkWriteFlagKinds } from './options/request-option-kinds.js';
+export { type RequestOptionKinds, sdkOptionKinds, sdkWriteFlagKinds } from './options/request-option-kinds.js';
 export { type ClusterIdentity, type Origin, originKey, originOf, refuseOtherCluster } from './origin.js';
 export { type ClientSession, ClientSessions } from './resending/client-sessions.js';
 export { maxSequenceWindowSize, OpenSequences } from './resending/open-sequences.js';

@@ -1,7 +1,6 @@
 /** The options and results of the TypeScript client. */
 import type { ExactOptionsOf, MemberExpiries } from '../../base/index.js';
 import type { OperationName, OperationNameIn, operations } from '../../protocol/operations/index.js';
-import type { BusHeaders } from '../../protocol/transport/index.js';
 import { bucketLevels } from '../../protocol/wire/index.js';
 import type {
   callOptionKinds,
@@ -9,7 +8,7 @@ import type {
   findOptionKinds,
   scanOptionKinds,
 } from './options/option-descriptions.js';
-import type { OptionKindsOf, RequestOptionKinds } from './options/request-option-kinds.js';
+import type { OptionKindsOf } from './options/request-option-kinds.js';
 import type { ScanHooks } from './scans/scan-hooks.js';
 
 export type { IndexConditions, Scalar as IndexedValue, Where } from '../../protocol/indexes/index.js';
@@ -17,9 +16,6 @@ export type { IndexConditions, Scalar as IndexedValue, Where } from '../../proto
 /** The consistency levels that a read can request. The result reports the level at which it was served. */
 export const consistencies = bucketLevels;
 export type Consistency = (typeof consistencies)[number];
-
-/** Options for leaderless buckets only. */
-export type LeaderlessOptions = ExactOptionsOf<Pick<RequestOptionKinds, 'field' | 'strict'>>;
 
 /** Options of a read. Unknown or mistyped options are refused with BAD_REQUEST, and undefined counts as absent. */
 export type ReadOptions = ExactOptionsOf<OptionKindsOf<OperationNameIn<'reads'>>>;
@@ -104,7 +100,7 @@ export type HistoryResult = Served & {
 };
 
 /** The result of an operation that only leaderless buckets have. It has no revision. */
-export type WithoutRevision = Merged & { readonly revision?: never };
+type WithoutRevision = Merged & { readonly revision?: never };
 /** `found` is whether the member is in the set. */
 export type ContainsResult = Served & WithoutRevision & { readonly found: boolean };
 /** All members of a set in byte order, or all siblings of a key. */
@@ -138,7 +134,7 @@ export type MethodName = (typeof operations)[OperationName]['method'];
 type CatalogueEntryOf<Name extends MethodName> = Extract<(typeof operations)[OperationName], { readonly method: Name }>;
 
 /** The result types, by the kind of result that an operation returns. */
-export type Results = {
+type Results = {
   readonly value: GetResult | undefined;
   readonly facts: KeyFacts | undefined;
   readonly revision: PutResult;
@@ -164,9 +160,7 @@ type ArgumentFields<Description> = Description extends { readonly argument: 'val
       : Description extends { readonly argument: 'changes' }
         ? { readonly changes: readonly Change[] }
         : unknown;
-export type OperationOptions<Description> = Description extends { readonly access: 'read' }
-  ? ReadOptions
-  : WriteOptions;
+type OperationOptions<Description> = Description extends { readonly access: 'read' } ? ReadOptions : WriteOptions;
 
 /** A single-key operation as data; `op` is the method name. A `touch` without `options.ttlMs` removes the TTL. */
 export type BatchOperation = {
@@ -177,9 +171,7 @@ export type BatchOperation = {
   } & ArgumentFields<CatalogueEntryOf<Name>>;
 }[MethodName];
 
-export type ServedOf<Description> = Description extends { readonly access: 'read' }
-  ? { readonly served: Served }
-  : unknown;
+type ServedOf<Description> = Description extends { readonly access: 'read' } ? { readonly served: Served } : unknown;
 
 export type BatchResult = {
   readonly [Name in MethodName]: { readonly op: Name; readonly result: MethodResult<Name> } & ServedOf<
@@ -225,8 +217,6 @@ export type FoundItem = ScanItem & {
 
 export type Key = string | Uint8Array;
 
-export type ClientOptions = { readonly cluster: string } & ExactOptionsOf<typeof callOptionKinds>;
+type ClientOptions = { readonly cluster: string } & ExactOptionsOf<typeof callOptionKinds>;
 
 export type ConnectOptions = ClientOptions & ExactOptionsOf<typeof connectOptionKinds>;
-
-export type { BusHeaders };

@@ -6,7 +6,7 @@ import { nameToString } from './codecs.js';
 import { type BucketOptions, createBucket, namesOtherStream, warnIfSettingsDiffer } from './creation.js';
 import { badRequestError, isDenied, isStoreError } from './errors.js';
 import { NoopKvCodecs, validateBucket } from './keys.js';
-import { knownKvOptions, type OptionsOfCall, validateOptions } from './options.js';
+import { type KvmOptions, knownKvOptions, validateOptions } from './options.js';
 import { Requester } from './requester.js';
 import type { BucketMethods, JetStreamClient, KV, KvStatus, Lister, NatsConnection } from './types.js';
 
@@ -32,7 +32,7 @@ export class Kvm {
   private readonly cluster: KvClusterClient;
 
   /** The caller keeps ownership of the connection. */
-  constructor(connectionOrClient: NatsConnection | JetStreamClient, options: OptionsOfCall['Kvm'] = {}) {
+  constructor(connectionOrClient: NatsConnection | JetStreamClient, options: KvmOptions = {}) {
     const connection = connectionOf(connectionOrClient);
     const { prefix = 'kv', cluster } = validateOptions(options, knownKvOptions.Kvm);
     this.requester = new Requester(connection, prefix);

@@ -216,10 +216,10 @@ export function validateOptions<Options extends object>(options: Options, schema
 }
 
 /** The exported types have the same modifiers as the types of the same name in `@nats-io/kv`. */
-export type Writable<Options> = { -readonly [Name in keyof Options]: Options[Name] };
-export type AllOf<Description> = Writable<Required<ExactOptionsOf<Description>>>;
+type Writable<Options> = { -readonly [Name in keyof Options]: Options[Name] };
+type AllOf<Description> = Writable<Required<ExactOptionsOf<Description>>>;
 
-export type KvmOptions = ExactOptionsOf<typeof kvmOptions>;
+export type KvmOptions = OptionsOf<typeof kvmOptions>;
 export type KvOptions = AllOf<typeof bucketOptions> & Writable<ExactOptionsOf<typeof ringraftBucketOptions>>;
 export type KvPutOptions = AllOf<typeof putOptions>;
 export type KvDeleteOptions = AllOf<typeof deleteOptions>;
@@ -239,7 +239,6 @@ export const defaultBucketOpts = (): Partial<KvOptions> => ({
 
 /** What each call takes: every option may be absent. `previousSeq`, `key` and `filter` must not be `undefined`. */
 export type OptionsOfCall = {
-  readonly Kvm: OptionsOf<typeof kvmOptions>;
   readonly bucket: OptionsOf<typeof bucketOptions & typeof aliasBucketOptions & typeof ringraftBucketOptions>;
   readonly put: OptionsOf<typeof putOptions>;
   readonly get: OptionsOf<typeof getOptions>;

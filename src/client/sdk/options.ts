@@ -18,7 +18,7 @@ import {
   restricting,
   tryParseDuration,
 } from '../../base/index.js';
-import type { OperationName } from '../../protocol/operations/index.js';
+import type { OperationName, OptionNameOf } from '../../protocol/operations/index.js';
 import {
   abortableScanOptions,
   abortSignal,
@@ -26,8 +26,8 @@ import {
   filterOptionKinds,
   type Key,
   noOptions,
-  type OptionKindsOf,
   type ReadOptions,
+  type RequestOptionKinds,
   resumedAfter,
   type ScanOptions,
   sdkOptionKinds,
@@ -74,20 +74,21 @@ const sdkOverriddenOptions = [
   'maxOldValueBytes',
 ] as const;
 
-type SharedOptionKinds<Name extends OperationName> = Omit<OptionKindsOf<Name>, (typeof sdkOverriddenOptions)[number]>;
+type OverriddenOption = (typeof sdkOverriddenOptions)[number];
 
 /**
  * The options of a call: `ownKinds`, and those that its operation has in the table of request options. The type is an
- * intersection, because a spread would lose the table's comments in the package's declarations.
+ * intersection, because a spread would lose the table's comments in the package's declarations. `Pick` resolves
+ * to a list of names there, so they need not contain the catalogue of operations.
  */
 function optionKindsFor<Name extends OperationName, OwnKinds>(
   name: Name,
   ownKinds: OwnKinds,
-): typeof callOptionKinds & OwnKinds & SharedOptionKinds<Name> {
+): typeof callOptionKinds & OwnKinds & Pick<RequestOptionKinds, Exclude<OptionNameOf<Name>, OverriddenOption>> {
   const sharedKinds = Object.entries(sdkOptionKinds(name)).filter(
     ([option]) => !sdkOverriddenOptions.some((replaced) => replaced === option),
   );
-  return { ...callOptionKinds, ...ownKinds, ...(Object.fromEntries(sharedKinds) as SharedOptionKinds<Name>) };
+  return { ...callOptionKinds, ...ownKinds, ...(Object.fromEntries(sharedKinds) as RequestOptionKinds) };
 }
 
 const stalenessOptionKinds = {
@@ -249,20 +250,15 @@ const replicaOptionKinds = <Change>() => ({
 });
 
 export type CallOptions = OptionsOf<typeof callOptionKinds>;
-/** Options for leaderless buckets only. */
-export type LeaderlessCallOptions = OptionsOf<typeof leaderlessOptionKinds>;
 export type GetOptions = OptionsOf<typeof getOptionKinds>;
 export type VersionOptions = OptionsOf<typeof versionOptionKinds>;
 export type PurgeOptions = OptionsOf<Pick<typeof deleteOptionKinds, 'purge'>>;
 export type ChangeOptions = OptionsOf<typeof changeOptionKinds>;
-export type TtlOptions = OptionsOf<typeof ttlOptionKinds>;
-export type HangingOptions = OptionsOf<typeof attachOptionKinds>;
-/** The conditions of a write. At most one may be given, and it is evaluated when the write is applied. */
-export type Conditions<Value> = OptionsOf<typeof conditionOptionKinds, never, Value>;
 export type CreateOptions = OptionsOf<typeof createOptionKinds>;
 export type MergeOptions = OptionsOf<typeof mergeOptionKinds>;
 export type RemoveOptions<Value> = OptionsOf<typeof removeOptionKinds, never, Value>;
 export type ModifyOptions<Value> = OptionsOf<typeof modifyOptionKinds, never, Value>;
+/** At most one condition may be given, and it is evaluated when the write is applied. */
 export type PutOptions<Value> = OptionsOf<typeof putOptionKinds, never, Value>;
 export type DeleteOptions<Value> = OptionsOf<typeof deleteOptionKinds, never, Value>;
 export type UpdateOptions<Value> = OptionsOf<typeof updateOptionKinds, never, Value>;
@@ -311,13 +307,7 @@ export function millisecondsOf(input: Duration): number {
 }
 
 /** An undefined option counts as absent, in the underlying clients too. */
-type SdkCallOptions = CallOptions &
-  HangingOptions &
-  VersionOptions &
-  PurgeOptions &
-  ChangeOptions &
-  TtlOptions &
-  Omit<Conditions<unknown>, 'ifValue'>;
+type SdkCallOptions = VersionOptions & PurgeOptions & Omit<PutOptions<unknown>, 'ifValue'>;
 
 export function readOptionsOf(options: VersionOptions | undefined, kinds = acceptedOptions.get): ReadOptions {
   if (options === undefined) return noOptions;

@@ -28,7 +28,7 @@ export { OpenLeafPortMonitor } from './leaf/leaf-port-watch.js';
 export type * from './local-channel.js';
 export { connectNats } from './nats-bus.js';
 export { connectionOption, type NatsClient } from './nats-js/nats-client.js';
-export { type NatsOptions, natsLoginOptions, natsOptionNames } from './nats-options.js';
+export { type NatsOptions, natsLoginOptions } from './nats-options.js';
 export { NodeCalls } from './node-calls.js';
 export { gather, request } from './request-reply.js';
 export { overlapsSubject } from './subject-patterns.js';

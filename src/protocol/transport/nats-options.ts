@@ -15,7 +15,7 @@ import {
 } from '../../base/index.js';
 import { secretOption, validateSecrets } from './credentials/secret-values.js';
 
-const { text, secret, milliseconds, object, unused, path } = optionKinds;
+const { text, secret, milliseconds, object, path } = optionKinds;
 
 const isListOfText = (value: unknown): boolean =>
   Array.isArray(value) && value.every((item) => typeof item === 'string');
@@ -82,21 +82,8 @@ const natsOptionKinds = {
   ...connectTimeoutOption,
 } satisfies Record<keyof NatsOptions, OptionKind>;
 
-export const natsOptionNames: readonly string[] = Object.keys(natsOptionKinds);
-
 const natsOptions = knownOptions(natsOptionKinds);
 const tlsOptions = knownOptions(tlsSettings);
-
-/** The same object may also hold the options of the Ringraft client. */
-const natsAndClientOptions = knownOptions({
-  cluster: unused,
-  timeoutMs: unused,
-  maxInFlight: unused,
-  clock: unused,
-  random: unused,
-  ownsBus: unused,
-  ...natsOptionKinds,
-});
 
 export function validateInboxPrefix(prefix: string | undefined): RingraftError | undefined {
   if (!prefix?.split('.').some((token) => token === '*' || token === '>' || /\s/.test(token))) return undefined;
@@ -104,8 +91,7 @@ export function validateInboxPrefix(prefix: string | undefined): RingraftError |
 }
 
 export function validateNatsOptions(options: NatsOptions): RingraftError | undefined {
-  const hasClientOptions = object.accepts(options) && 'cluster' in options;
-  const validationError = validateOptions(options, hasClientOptions ? natsAndClientOptions : natsOptions);
+  const validationError = validateOptions(options, natsOptions);
   if (validationError !== undefined) return validationError;
   if (options.servers === undefined) return new RingraftError('BAD_REQUEST', 'the option servers is required');
   const prefixError = validateInboxPrefix(options.inboxPrefix);

@@ -78,18 +78,19 @@ export type ShardStatus = {
   readonly damage: string | null;
   /** Whether the shard is quiescent: it runs no heartbeats or timers until it has work. Absent for a damaged replica. */
   readonly isQuiet?: boolean;
-  /** On a leader, the number of replicas on unresponsive nodes. Absent if there are none. */
+  /** @internal On a leader, the number of replicas on unresponsive nodes. Absent if there are none. */
   readonly silentReplicas?: number;
-  /** Set on a leader whose replicas have diverged. Absent if they are equal or have not been compared. */
+  /** @internal Set on a leader whose replicas have diverged. Absent if they are equal or have not been compared. */
   readonly difference?: Pick<ReplicaDifference, 'sides' | 'isDecided'>;
-  /** With `withVoters`: the Raft configuration, from a leader or a replica that knows none. */
+  /** @internal With `withVoters`: the Raft configuration, from a leader or a replica that knows none. */
   readonly voters?: readonly VoterStatus[];
-  /** The other half of a joint configuration. */
+  /** @internal The other half of a joint configuration. */
   readonly outgoingVoters?: readonly VoterStatus[];
-  /** The committed entries that a follower has not applied. Absent if it keeps up. */
+  /** @internal The committed entries that a follower has not applied. Absent if it keeps up. */
   readonly overdueEntries?: number;
-  /** A move or a split is creating or removing this replica. */
+  /** @internal A move or a split is creating or removing this replica. */
   readonly isInTransit?: true;
+  /** @internal */
   readonly detail?: ShardDetail;
 };
 
@@ -143,17 +144,23 @@ export type NodeStatus = {
     readonly syncs: number;
     readonly isFull: boolean;
   };
+  /** @internal */
   readonly diskSpeed: ComparedDiskSpeed;
   /** Free space on the data directory's file system. Absent if it is unknown. */
   readonly disk?: { readonly state: FreeSpaceState; readonly freeBytes: number; readonly reserveBytes: number };
   /** The storage engine: rocksdb or classic-level. */
   readonly engine?: string;
   /** `heapBytes` is the used heap. */
-  readonly memory: { readonly residentBytes: number; readonly heapBytes: number; readonly parts?: MemoryParts };
+  readonly memory: {
+    readonly residentBytes: number;
+    readonly heapBytes: number;
+    /** @internal */
+    readonly parts?: MemoryParts;
+  };
   readonly uptimeMs: number;
   /** Every other node of the cluster. */
   readonly peers: readonly PeerStatus[];
-  /** The build progress of each secondary index over this node's shards, from 0 to 1. */
+  /** @internal The build progress of each secondary index over this node's shards, from 0 to 1. */
   readonly indexes?: readonly {
     readonly id: number;
     readonly part: number;
@@ -163,34 +170,38 @@ export type NodeStatus = {
      */
     readonly ruleEpoch?: number;
   }[];
-  /** The snapshots that this node is sending. Absent if there are none. */
+  /** @internal The snapshots that this node is sending. Absent if there are none. */
   readonly sendingSnapshots?: readonly SentSnapshot[];
-  /** See `PlacementView`. Only the manager reports it, and only if there is a problem or a warning. */
+  /** @internal See `PlacementView`. Only the manager reports it, and only if there is a problem or a warning. */
   readonly placement?: { readonly problems: readonly string[]; readonly warnings: readonly string[] };
-  /** The mirrors whose sources this node follows. Absent if there are none. */
+  /** @internal The mirrors whose sources this node follows. Absent if there are none. */
   readonly mirrors?: readonly FollowedMirror[];
-  /** Absent if the node uses no certificate or login that expires. */
+  /** @internal Absent if the node uses no certificate or login that expires. */
   readonly credentials?: Credentials;
-  /** The node's `jetstreamLeafServers` that need no login. Absent if there are none. */
+  /** @internal The node's `jetstreamLeafServers` that need no login. Absent if there are none. */
   readonly openLeafPorts?: readonly string[];
-  /** The running nodes of other clusters with the same name. Absent if there are none. */
+  /** @internal The running nodes of other clusters with the same name. Absent if there are none. */
   readonly strays?: readonly StrayNode[];
-  /** The clusters of other names on this node's public subjects. Absent if there are none. */
+  /** @internal The clusters of other names on this node's public subjects. Absent if there are none. */
   readonly subjectConflicts?: readonly SubjectConflict[];
-  /** Why the node's leaf connection cannot serve JetStream consumers. Absent if it can. */
+  /** @internal Why the node's leaf connection cannot serve JetStream consumers. Absent if it can. */
   readonly leafProblem?: string;
-  /** What the node's configuration promises, and the node does not serve. Absent if nothing. */
+  /** @internal What the node's configuration promises, and the node does not serve. Absent if nothing. */
   readonly unserved?: readonly UnservedApi[];
-  /** The client adds it if the node has responded only through another nats-server: the name of that server. */
+  /**
+   * The client adds it if the node has responded only through another nats-server: the name of that server.
+   * @internal
+   */
   readonly seenThrough?: string;
-  /** Absent until the node serves. */
+  /** @internal Absent until the node serves. */
   readonly reception?: ReceptionStatus;
-  /** Absent with a single nats-server. */
+  /** @internal Absent with a single nats-server. */
   readonly nats?: NatsPathsStatus;
-  /** null: no backup is recorded. Absent: the node has no replica of the system shard. */
+  /** @internal null: no backup is recorded. Absent: the node has no replica of the system shard. */
   readonly lastBackup?: LastBackup | null;
-  /** The usage of each bucket that has a quota. Absent if no bucket has one. */
+  /** @internal The usage of each bucket that has a quota. Absent if no bucket has one. */
   readonly buckets?: readonly BucketUse[];
+  /** @internal */
   readonly latencies: NodeLatencies;
   /** Monotonic counters since the node started, by name. */
   readonly counters: Readonly<Record<string, number>>;

@@ -15,15 +15,17 @@ import { type Build, importModule, type ModuleName } from '../releases.js';
 
 export type SurfaceNames = readonly string[];
 
-/** Up to release 0.5, `import` and `require` had one file. */
-type Types = string | { readonly require: string };
-
 type Manifest = {
   readonly bin: Readonly<Record<string, string>>;
-  readonly exports?: Readonly<Record<string, string | { readonly types: Types; readonly default: string }>>;
+  readonly exports?: Readonly<
+    Record<string, string | { readonly types: { readonly require: string }; readonly default: string }>
+  >;
 };
 
 export type EntryPoint = { readonly declarations: string; readonly module: Readonly<Record<string, unknown>> };
+
+/** The manual teaches no subject of the cluster's own protocol. The rolling upgrade shows that those still work. */
+export const isPublicSubject = (subject: string): boolean => !subject.startsWith('_kv.');
 
 const read = (...path: readonly string[]): string => readFileSync(join(...path), 'utf8');
 const load = <Module>(...path: readonly string[]): Promise<Module> => import(pathToFileURL(join(...path)).href);
@@ -34,9 +36,7 @@ const matchesOf = (text: string, pattern: RegExp): SurfaceNames =>
 
 function sourcesOf({ root }: Build, extension: string): SurfaceNames {
   const names = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' });
-  // Released builds have the benchmarks below `src`, and those speak the protocols of other systems.
-  const productFiles = names.filter((name) => name.endsWith(extension) && !/^(compare|harness.benchmarks)/.test(name));
-  return productFiles.map((name) => read(root, 'src', name));
+  return names.filter((name) => name.endsWith(extension)).map((name) => read(root, 'src', name));
 }
 
 /** A release's declarations are kept as it shipped them: each entry point's file for `require` in `dist/lib` of its commit, compressed with gzip. */
@@ -52,8 +52,10 @@ export async function entryPointsOf(build: Build): Promise<ReadonlyMap<string, E
   for (const [subpath, target] of Object.entries(manifestOf(build).exports ?? {})) {
     if (typeof target === 'string') continue;
     const module = await load<EntryPoint['module']>(build.root, target.default);
-    const path = typeof target.types === 'string' ? target.types : target.types.require;
-    entryPoints.set(`ringraft${subpath.slice(1)}`, { declarations: declarationsOf(build, path), module });
+    entryPoints.set(`ringraft${subpath.slice(1)}`, {
+      declarations: declarationsOf(build, target.types.require),
+      module,
+    });
   }
   return entryPoints;
 }
@@ -63,15 +65,19 @@ async function packageContents(build: Build): Promise<SurfaceNames> {
     Object.entries(module).map(([name, value]) => `${entry}: ${typeof value} ${name}`),
   );
   const { bin, exports = {} } = manifestOf(build);
-  return [...values, ...Object.keys(exports), ...Object.entries(bin).map((program) => program.join(' at '))];
+  return [
+    ...values,
+    ...Object.keys(exports).map((subpath) => `ringraft${subpath.slice(1)}`),
+    ...Object.entries(bin).map((program) => program.join(' at ')),
+  ];
 }
 
-/** The subjects that nodes and clients send to, including announcements, which no node subscribes to. */
+/** The public subjects that nodes and clients send to, including announcements, which no node subscribes to. */
 async function sentSubjects(build: Build): Promise<SurfaceNames> {
   const wire = await moduleOf<Readonly<Record<string, unknown>>>(build, 'wire');
   return Object.entries(wire).flatMap(([name, make]) => {
     const subject: unknown = /(Subject|Root)$/.test(name) && typeof make === 'function' && make('A', 'B', 'C');
-    return typeof subject === 'string' ? [subject] : [];
+    return typeof subject === 'string' && isPublicSubject(subject) ? [subject] : [];
   });
 }
 
@@ -108,7 +114,7 @@ function keysIn({ properties = {}, items, anyOf = [], enum: values = [] }: Schem
   ];
 }
 
-export async function configurationKeys(build: Build): Promise<SurfaceNames> {
+async function configurationKeys(build: Build): Promise<SurfaceNames> {
   const { configJsonSchema } = await moduleOf<typeof configModule>(build, 'config');
   return keysIn(configJsonSchema() as Schema, '');
 }
@@ -135,10 +141,7 @@ async function commandsFrom(
 ): Promise<SurfaceNames> {
   const command = ['kvctl', ...commandPath].join(' ');
   const names = [command];
-  const firstHelp = await helpOf(cli, [...commandPath, '--help']);
-  // From release 0.5 on, the first help is short, and leads to the list of all commands.
-  const isShort = commandPath.length === 0 && firstHelp.includes('kvctl help all');
-  const help = isShort ? await helpOf(cli, ['help', 'all']) : firstHelp;
+  const help = await helpOf(cli, commandPath.length === 0 ? ['help', 'all'] : [...commandPath, '--help']);
   const lines = help.split(/\nExamples:|\nGlobal Options: /)[0]?.split('\n') ?? [];
   // A command may only name the global options, which the help of kvctl itself describes.
   const globalOptions: SurfaceNames = help.split('\nGlobal Options: ')[1]?.match(/--[\w-]+/g) ?? [];

@@ -2,14 +2,13 @@
  * What a running node of a build offers: its subscriptions as nats-server lists them, its metrics, and the fields of
  * its JSON responses.
  */
-import { supports } from '../../../src/base/index.js';
 import { featureLevelOf, writeReceiverSubject } from '../../../src/protocol/wire/index.js';
 import { allShardsLed, TestCluster } from '../../support/cluster.js';
 import { freePort } from '../../support/free-port.js';
 import { until } from '../../support/until.js';
 import { connectTo } from '../doors.js';
 import type { Build } from '../releases.js';
-import { configurationKeys, type SurfaceNames } from './described-names.js';
+import { isPublicSubject, type SurfaceNames } from './described-names.js';
 
 type Connections = {
   readonly connections: readonly {
@@ -18,11 +17,8 @@ type Connections = {
   }[];
 };
 
-/** Only nodes use these subjects, and they add the cluster id once no released node can be a member. */
-const scopeBetweenNodes = /(?<=^_kv\.test\.(?!node\.|scan\.|admin\.)[^@]+)@[0-9a-f]{16}/;
-
-/** The id of the cluster, and that of a node's reception, differ in every run. The latter may end with the id of the node's start. */
-const randomId = /(?<=@|\.reception\.n1\.)[0-9a-f]+(_kvS[0-9a-f]{8})?/;
+/** The id of the cluster differs in every run. */
+const randomId = /(?<=@)[0-9a-f]+/;
 
 /** Reply inboxes have random names, and a receiver's tap lasts only for its takeover. Both are left out. */
 async function subscriptionsAt(monitorPort: number): Promise<SurfaceNames> {
@@ -33,7 +29,7 @@ async function subscriptionsAt(monitorPort: number): Promise<SurfaceNames> {
     .flatMap(({ subscriptions_list_detail: subscriptions = [] }) => subscriptions)
     .filter(({ subject, qgroup }) => !/inbox/i.test(subject) && qgroup?.startsWith('tap-') !== true)
     .map(({ subject, qgroup }) => (qgroup === undefined ? subject : `${subject} in queue ${qgroup}`))
-    .map((name) => name.replace(scopeBetweenNodes, '').replace(randomId, 'ID'));
+    .map((name) => name.replace(randomId, 'ID'));
 }
 
 function fieldsOf(value: unknown, path: string): SurfaceNames {
@@ -45,8 +41,7 @@ function fieldsOf(value: unknown, path: string): SurfaceNames {
 /** By the kind of name. `configOverrides` go into the configuration of the node. */
 export async function servedNames(build: Build, configOverrides = {}): Promise<Readonly<Record<string, SurfaceNames>>> {
   // A node serves the JetStream API only where it has a domain.
-  const hasJetStream = (await configurationKeys(build)).includes('.jetstreamDomain');
-  const settings = { ...(hasJetStream && { jetstreamDomain: 'store' }), ...configOverrides };
+  const settings = { jetstreamDomain: 'store', ...configOverrides };
   const monitorPort = await freePort();
   const natsConfig = `http: "127.0.0.1:${monitorPort}"`;
   const cluster = await TestCluster.start({ kvd: build.kvd, nodes: 1, shards: 1, natsConfig, settings });
@@ -58,18 +53,14 @@ export async function servedNames(build: Build, configOverrides = {}): Promise<R
       await client.put('default', 'key', 'value');
       await client.get('default', 'key');
       // A node reads its record of the last backup a moment after the feature level has risen.
-      if (supports(build.level, 'lastBackup')) {
-        await until('the node knows its last backup', async () => 'lastBackup' in (await client.nodeStatus('n1')));
-      }
+      await until('the node knows its last backup', async () => 'lastBackup' in (await client.nodeStatus('n1')));
       // A node subscribes to some subjects only once it has become the receiver of JetStream writes.
-      if (supports(build.level, 'writeStamps')) {
-        const isPoll = (name: string): boolean => name.startsWith(writeReceiverSubject('test'));
-        await until('the node is the receiver', async () => (await subscriptionsAt(monitorPort)).some(isPoll));
-      }
+      const isPoll = (name: string): boolean => name.startsWith(writeReceiverSubject('test'));
+      await until('the node is the receiver', async () => (await subscriptionsAt(monitorPort)).some(isPoll));
       const responses = { ...(await client.map()), status: await client.nodeStatus('n1') };
       const metrics = await client.metrics('n1');
       return {
-        'subjects that are served': await subscriptionsAt(monitorPort),
+        'subjects that are served': (await subscriptionsAt(monitorPort)).filter(isPublicSubject),
         metrics: [...metrics.matchAll(/^# TYPE (.+)$/gm)].map(([, nameAndType = '']) => nameAndType),
         'JSON fields of the map and of a status': fieldsOf(responses, ''),
       };

@@ -29,7 +29,6 @@ import {
   requestOptions,
   requestOptionsOf,
 } from '../../../protocol/operations/index.js';
-import { natsOptionNames } from '../../../protocol/transport/index.js';
 import type { BatchOperation, ReadOptions, WriteOptions } from '../types.js';
 import { callOptionKinds, connectOptionKinds, findOptionKinds, scanOptionKinds } from './option-descriptions.js';
 import { clientOptionKinds, describeOptions } from './request-option-kinds.js';
@@ -37,7 +36,7 @@ import { clientOptionKinds, describeOptions } from './request-option-kinds.js';
 /** The shared default for calls without options. Comparing with it skips validation. */
 export const noOptions: ReadOptions & WriteOptions = Object.freeze({});
 
-const { number, text, object, anything, unused } = optionKinds;
+const { number, text, anything, unused } = optionKinds;
 
 const notApplicableTo = (target: string): OptionKind => refusedOption(`does not apply to ${target}`);
 
@@ -172,12 +171,9 @@ export const findOptions = knownOptions({
 
 export const connectKinds: Kinds = { cluster: text, ...callOptionKinds, ...connectOptionKinds };
 const connectOptions = knownOptions(connectKinds);
-/** The same object may also hold the options of `connectNats`. */
-const sharedConnectOptions = knownOptions({ ...describeAllAs(natsOptionNames, unused), ...connectKinds });
 
 export function validateConnectOptions(options: object): RingraftError | undefined {
-  const hasNatsOptions = object.accepts(options) && 'servers' in options;
-  const validationError = validateOptions(options, hasNatsOptions ? sharedConnectOptions : connectOptions);
+  const validationError = validateOptions(options, connectOptions);
   if (validationError !== undefined) return validationError;
   const { cluster } = options as { readonly cluster?: string };
   if (cluster === undefined) return new RingraftError('BAD_REQUEST', 'the option cluster is required');

@@ -21,7 +21,7 @@ import { clientOptionKinds } from './request-option-kinds.js';
 
 const { flag, number, text, bytes, positiveCount } = optionKinds;
 
-export type ScanLevel = 'linearizable' | 'one';
+type ScanLevel = 'linearizable' | 'one';
 
 export const filterOptionKinds = {
   /**

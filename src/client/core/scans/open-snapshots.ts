@@ -7,7 +7,7 @@ const renewIntervalMs = 10_000;
 /** The timeout of a renewal or a release. A node that misses a release ends the snapshot after its idle timeout. */
 export const renewOrReleaseTimeoutMs = 1000;
 
-export type Tell = (notice: 'renew' | 'release') => Promise<unknown>;
+type Tell = (notice: 'renew' | 'release') => Promise<unknown>;
 
 type LevelOptions = {
   readonly consistency?: string | null | undefined;

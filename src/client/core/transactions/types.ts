@@ -9,8 +9,8 @@ export type ComparisonSign = (typeof comparisonOperators)[number];
  */
 export type TransactionComparison = FieldsOfPart<typeof comparisonFields, 'key'>;
 
-export type Operations = typeof operationFields;
-export type Unconditional = {
+type Operations = typeof operationFields;
+type Unconditional = {
   readonly [Name in Exclude<keyof Operations['delete'], keyof Operations['get']>]?: undefined;
 };
 

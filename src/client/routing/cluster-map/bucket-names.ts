@@ -29,7 +29,7 @@ const lookupPausesMs = [100, 200, 400];
 /** Maximum wait for a newer map before a client-side refusal is returned. */
 const refreshTimeoutMs = 1000;
 
-export type BucketNamesParts = {
+type BucketNamesParts = {
   readonly cluster: string;
   readonly maps: MapSource;
   /** @internal */

@@ -20,7 +20,7 @@ import { type AskNode, SnapshotAttempt } from './snapshot-attempt.js';
 
 const backoff = new Backoff(10, 400);
 
-export type SnapshotsParts = {
+type SnapshotsParts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly routes: RoutingTable;
@@ -29,14 +29,14 @@ export type SnapshotsParts = {
   readonly onMapDoubted: () => void;
 };
 
-export type Snapshot = {
+type Snapshot = {
   readonly id: string;
   readonly nodes: readonly NodeId[];
   /** Tells all nodes of the snapshot. Rejects with the first error, once all have responded or timed out. */
   readonly tell: (notice: ScanSnapshotNotice) => Promise<void>;
 };
 
-export type SnapshotTimes = {
+type SnapshotTimes = {
   /** The time until the caller's deadline. */
   readonly leftMs: () => number;
   /** No further attempt begins after this time. */

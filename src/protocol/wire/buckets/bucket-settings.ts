@@ -35,11 +35,13 @@ export type Merging = {
   /**
    * The epoch of the first map that has the bucket. A replica that is older than that knows that it has missed none of
    * the bucket's data.
+   * @internal
    */
   readonly since?: number;
   /**
    * The epoch of the first map in which another site also wrote to the bucket. It remains after the sharing ends.
    * Absent: never shared.
+   * @internal
    */
   readonly sharedSince?: number;
 };

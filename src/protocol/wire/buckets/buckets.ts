@@ -29,7 +29,7 @@ export type BucketIndex = {
    * value belongs to one key.
    */
   readonly unique?: 'building' | 'checking' | 'kept';
-  /** The manager's check for duplicates, until its verdict. */
+  /** @internal The manager's check for duplicates, until its verdict. */
   readonly check?: {
     /** The epoch of the first map that has this check. It tells the check from earlier ones. */
     readonly epoch: number;
@@ -44,11 +44,15 @@ export type MapBucket = MapBucketSettings & {
   readonly isRemoved: boolean;
   /** Secondary indexes, sorted by name. Absent if there are none. A leaderless bucket never has any. */
   readonly indexes?: readonly BucketIndex[];
-  /** The most recent buckets that had this name and were replaced, newest first. Their leases may still be held. */
+  /**
+   * The most recent buckets that had this name and were replaced, newest first. Their leases may still be held.
+   * @internal
+   */
   readonly replaces?: readonly BucketId[];
   /**
    * Present if and only if the bucket is ordered. It determines the bucket's ring position (`ordered-keys.ts`). It is the
    * bucket's id, or the tag of the bucket that this one was created to replace, whose leases must be in the same shard.
+   * @internal
    */
   readonly ringTag?: number;
   /** When an admin command created this ordered bucket. */

@@ -25,7 +25,7 @@ export type MapNode = {
   readonly condition: NodeCondition;
   /** The machine that the node shares with other nodes; absent: it has its own machine. */
   readonly host?: string;
-  /** The manager has derived `host` from the machines that the nodes report, and keeps it current. */
+  /** @internal The manager has derived `host` from the machines that the nodes report, and keeps it current. */
   readonly isHostDetected?: true;
   /**
    * The data centre of the node's zone; absent: the cluster has only one. Regions take effect once every node names
@@ -47,17 +47,20 @@ export type MapShard = {
   /**
    * The number of replicas that are being added without replacing another, because `replication` was raised. Absent:
    * none.
+   * @internal
    */
   readonly adding?: number;
   /**
    * The replicas from before a move, until they have handed off the shard's leaderless data. Leaderless quorums must
    * hold among them too.
+   * @internal
    */
   readonly formerReplicas?: readonly NodeId[];
-  /** The epoch of the map in which the nodes of the shard's leaderless quorums last changed. */
+  /** @internal The epoch of the map in which the nodes of the shard's leaderless quorums last changed. */
   readonly movedEpoch?: number;
   /**
    * If the preferred leader was chosen by load, the node that would lead if leaders were balanced by count only.
+   * @internal
    */
   readonly evenLeader?: NodeId;
   /** The epoch of the map in which this entry last changed. A change of `leadership` does not count. */
@@ -65,11 +68,12 @@ export type MapShard = {
   /**
    * The shard was split off as the upper half of shard `from`, in the map of `epoch`. Absent: it has existed since
    * bootstrap.
+   * @internal
    */
   readonly split?: { readonly from: ShardId; readonly epoch: number };
-  /** The new shard has had no leader yet, so the log of the lower half may not contain the split. */
+  /** @internal The new shard has had no leader yet, so the log of the lower half may not contain the split. */
   readonly isSplitting?: true;
-  /** A forced recovery continued with only this replica. */
+  /** @internal A forced recovery continued with only this replica. */
   readonly forced?: ForcedReplica;
   /** A forced recovery found no replica of the shard. Its keys are unavailable, and it is neither moved nor split. */
   readonly isLost?: true;
@@ -161,29 +165,31 @@ export type ClusterMap = {
   readonly shards: readonly MapShard[];
   /** Sorted by id. In format 2 and lower it includes removed buckets, marked `isRemoved`. */
   readonly buckets: readonly MapBucket[];
-  /** The ids of removed buckets; absent: none. */
+  /** @internal The ids of removed buckets; absent: none. */
   readonly removedBuckets?: readonly IdRange[];
-  /** The identities of the cluster and its buckets. Absent in format 14 and lower, like `branches`. */
+  /** @internal The identities of the cluster and its buckets. Absent in format 14 and lower, like `branches`. */
   readonly lineage?: MapLineage;
-  /** The cluster id, if the founding nodes agreed on it before the bootstrap. It becomes `lineage.cluster`. */
+  /** @internal The cluster id, if the founding nodes agreed on it before the bootstrap. It becomes `lineage.cluster`. */
   readonly foundingId?: string;
-  /** When a cluster with a `foundingId` was bootstrapped, on its first manager's wall clock. */
+  /** @internal When a cluster with a `foundingId` was bootstrapped, on its first manager's wall clock. */
   readonly foundedAtMs?: number;
-  /** The most recent branches of the map's history, oldest first. */
+  /** @internal The most recent branches of the map's history, oldest first. */
   readonly branches?: readonly MapBranch[];
   /**
    * The epoch from which leaderless buckets follow the splits that were made in maps of format 14 and lower. Absent: there were
    * none.
+   * @internal
    */
   readonly lateSplitEpoch?: number;
-  /** Absent: the cluster was never recovered by force. */
+  /** @internal Absent: the cluster was never recovered by force. */
   readonly recovery?: MapRecovery;
   /**
    * Only in a node's saved copy of the map: the generation of the forced recovery that excluded this node. The node
    * never starts with this data again.
+   * @internal
    */
   readonly supersededBy?: number;
-  /** Absent: leaders have always been spread. */
+  /** @internal Absent: leaders have always been spread. */
   readonly leadership?: Leadership;
   readonly settings: ClusterSettings;
 };
@@ -254,7 +260,7 @@ export const isLowerRecoveryRank = (rank: RecoveryRank, otherRank: RecoveryRank)
 export type ClusterMapAnswer = {
   readonly map: ClusterMap;
   readonly leaders: readonly (NodeId | null)[];
-  /** Nodes of another cluster with the same name answer clients too. */
+  /** @internal Nodes of another cluster with the same name answer clients too. */
   readonly hasStrays?: true;
 };
 

@@ -243,7 +243,7 @@ test('options are checked', (t) => {
   for (const options of [{}, { prefix: 'kv.>' }, { prefix: '' }, { prefix: 'kv', timeout: 5 }, { prefix: 'a b' }]) {
     t.throws(() => connectRequests(bus, options as RequestsOptions), { instanceOf: RingraftError });
   }
-  t.truthy(connectRequests(bus, { prefix: 'my.own-kv', servers: ['x'], cluster: 'y' } as RequestsOptions));
+  t.truthy(connectRequests(bus, { prefix: 'my.own-kv' }));
 });
 
 test('a read that waits in the queue of a node is sent once', async (t) => {

@@ -254,14 +254,6 @@ test('connecting with unknown options fails, and closes a bus that the client ow
   }
 });
 
-test('one object may hold the options of the connection and of the client', async (t) => {
-  const shared = { servers: ['nats://127.0.0.1'], name: 'test', cluster: 'test', timeoutMs: 500 };
-  t.is(validateNatsOptions(shared), undefined);
-  const clock = new VirtualClock();
-  const error = await rejectionOf(clock, connectClient(new LocalBus(clock), { ...shared, clock }));
-  t.like(error, { code: 'UNREACHABLE' });
-});
-
 test('NATS connection options are validated, and no error message contains a password', (t) => {
   const given = { servers: ['nats://127.0.0.1'], name: 'test' };
   for (const [options, expected] of [

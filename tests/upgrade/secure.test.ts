@@ -121,6 +121,10 @@ async function upgradeSecured(t: Test, release: Release): Promise<void> {
   isUpgrading = false;
   await application;
   if (!isRolling) {
+    for (const command of ['status', 'cluster status', 'cluster rolling-restart']) {
+      const stderr = new RegExp(`is at feature level ${release.level}, .*kvctl down.*kvctl up`);
+      t.match(await attempt(present.kvctl, ...command.split(' ')), { code: 2, stderr }, `${command} names the way on`);
+    }
     for (const command of ['down', 'up']) await run(present.kvctl, command);
     // The logins of release 0.1 lack the rights for the library's calls.
     if (release.version !== '0.1') libraries.push(await connectApplication(t, present, config));

@@ -10,9 +10,9 @@ export type BucketSize = {
   readonly keys: number;
   /**
    * The size of these keys and their values in one replica, before compression. It includes their older versions and, in a
-   * leaderless bucket, the causal metadata. Null if a node is too old to report sizes.
+   * leaderless bucket, the causal metadata.
    */
-  readonly bytes: number | null;
+  readonly bytes: number;
   /** If false, `keys` and `bytes` are lower bounds. */
   readonly isComplete: boolean;
   /** The error that ended the scan, if one did before any limit was reached. */
@@ -35,7 +35,7 @@ type ScanClient = Pick<RingraftClient, 'scan'>;
  * replica. Rejects with NOT_FOUND if the bucket does not exist.
  */
 export function measureBucket(client: ScanClient, bucket: string, limits: SizeLimits): Promise<BucketSize> {
-  return measureByScan(client, bucket, limits, { keysOnly: true, [withSizes]: true }, (item) => item.valueBytes);
+  return measureByScan(client, bucket, limits, { keysOnly: true, [withSizes]: true }, (item) => item.valueBytes ?? 0);
 }
 
 /** Like `measureBucket`, for an application. The public subjects report no sizes, so this reads the values. */
@@ -54,7 +54,7 @@ async function measureByScan(
   bucket: string,
   { clock, timeoutMs, maxKeys }: SizeLimits,
   baseOptions: ScanOptions,
-  valueBytesOf: (item: ScanItem) => number | undefined,
+  valueBytesOf: (item: ScanItem) => number,
 ): Promise<BucketSize> {
   const deadlineMs = clock.nowMs() + timeoutMs;
   const options: ScanOptions = {
@@ -65,13 +65,12 @@ async function measureByScan(
     [timeLeft]: () => deadlineMs - clock.nowMs(),
   };
   let keys = 0;
-  let bytes: number | null = 0;
+  let bytes = 0;
   try {
     for await (const item of client.scan(bucket, options)) {
       if (keys === maxKeys) return { keys, bytes, isComplete: false };
       keys++;
-      const valueBytes = valueBytesOf(item);
-      bytes = bytes === null || valueBytes === undefined ? null : bytes + item.key.length + valueBytes;
+      bytes += item.key.length + valueBytesOf(item);
     }
     return { keys, bytes, isComplete: true };
   } catch (error) {

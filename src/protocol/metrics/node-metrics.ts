@@ -147,7 +147,6 @@ function collectDiskMetrics({ wal, diskSpeed, disk }: NodeStatus, { gauge, count
 }
 
 function collectLatencies({ latencies }: NodeStatus, { latencies: recordLatencies }: MetricSink): void {
-  if (latencies === undefined) return;
   for (const { bucketKind, level, ...histogram } of latencies.operations) {
     const labels = { bucket_kind: bucketKind };
     if (level === undefined)

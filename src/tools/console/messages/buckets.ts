@@ -25,8 +25,8 @@ export type BucketDetail = { readonly settings: readonly SettingView[]; readonly
 
 export type BucketSizeView = {
   readonly keys: number;
-  /** The size of keys, values and versions in one replica. Null if a node is too old to report it. */
-  readonly bytes: number | null;
+  /** The size of keys, values and versions in one replica. */
+  readonly bytes: number;
   /** If false, both numbers are lower bounds. */
   readonly isComplete: boolean;
   /** The error that ended the count. */

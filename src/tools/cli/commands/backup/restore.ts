@@ -5,7 +5,7 @@
 
 import { isRingraftError, RingraftError, systemRandom } from '../../../../base/index.js';
 import { parseUpperBoundTime, pluralize } from '../../../../base/text/index.js';
-import { type ClusterSettings, usesScopedSubjects } from '../../../../protocol/wire/index.js';
+import type { ClusterSettings } from '../../../../protocol/wire/index.js';
 import {
   type BackupChain,
   chooseCluster,
@@ -81,7 +81,7 @@ async function restoreClusterSettings(
 /** A connection reaches either of two clusters with one name, and a restore into the wrong one would roll its data back. */
 async function checkSoleCluster(context: Context): Promise<void> {
   const { map, hasStrays = false } = await (await context.connect()).map();
-  if (usesScopedSubjects(map) && !hasStrays) return;
+  if (!hasStrays) return;
   const clusterIds = await context.findServingClusters(clusterDiscoveryMs);
   if (clusterIds.length > 1)
     throw new RingraftError('CONFLICT', `nothing was restored: ${duplicateClustersText(map.cluster, clusterIds)}`);

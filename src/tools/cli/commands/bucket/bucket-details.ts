@@ -68,10 +68,7 @@ function sizeLines({
   const scope = isCurrentOnly ? ' (keys and current values)' : '';
   return [
     ['keys', `${lowerBoundText}${formatCount(keys)}${reason}`],
-    [
-      'size',
-      bytes === null ? 'unknown until all nodes are upgraded' : `${lowerBoundText}${formatBytes(bytes)}${scope}`,
-    ],
+    ['size', `${lowerBoundText}${formatBytes(bytes)}${scope}`],
   ];
 }
 

@@ -34,5 +34,5 @@ export const keyCountText = (size: BucketSizeView | undefined): string =>
 
 export function sizeText(size: BucketSizeView | undefined): string {
   if (size === undefined) return '...';
-  return size.bytes === null ? 'unknown' : boundText(size, bytesText(size.bytes));
+  return boundText(size, bytesText(size.bytes));
 }

@@ -48,8 +48,10 @@ async function measureWorkloads(countMode: 'copies' | 'heap'): Promise<Record<st
   const { CountedCluster } = await import('./counted-cluster.js');
   const { PlainRunner } = await import('./plain-requests.js');
   const { DirectRunner, directWorkloads, singleWorkloads, plainWorkloads } = await import('./workload.js');
+  // The heap depends on what V8 has optimized, so the single operations also run once before the plain requests.
+  const firstWorkloads = { ...directWorkloads, ...singleWorkloads };
   return {
-    ...(await costsOf(countMode, new DirectRunner(await CountedCluster.start()), directWorkloads)),
+    ...(await costsOf(countMode, new DirectRunner(await CountedCluster.start()), firstWorkloads)),
     ...(await costsOf(countMode, new PlainRunner(await CountedCluster.startWithApi()), plainWorkloads)),
     ...(await costsOf(countMode, new DirectRunner(await CountedCluster.startWithApi()), singleWorkloads)),
   };

@@ -67,6 +67,8 @@ export class ClusterChecks {
   private checkedConfigurationCount = 0;
   /** The maximum number of concurrent replica moves seen. */
   maxConcurrentMoves = 0;
+  /** Set while a scenario rewrites the present map in the system shard. It converts a map to the new format. */
+  pendingRewrite: ((map: ClusterMap) => ClusterMap) | undefined;
 
   constructor(
     private readonly nowMs: () => number,
@@ -117,8 +119,14 @@ export class ClusterChecks {
       if (recordKey === 'cluster') isMapComplete = true;
     }
     if (!isMapComplete) return;
-    if (this.recoveredMap === undefined) this.onMapWritten();
+    if (this.pendingRewrite !== undefined) this.onMapRewritten(this.pendingRewrite);
+    else if (this.recoveredMap === undefined) this.onMapWritten();
     else this.onRecoveryWritten(this.recoveredMap);
+  }
+
+  private onMapRewritten(rewrite: (map: ClusterMap) => ClusterMap): void {
+    this.pendingRewrite = undefined;
+    this.maps.splice(0, this.maps.length, ...this.maps.map(rewrite));
   }
 
   private onMapWritten(): void {

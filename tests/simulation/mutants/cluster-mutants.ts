@@ -2,6 +2,7 @@
 import { newestFeatureLevel } from '../../../src/base/index.js';
 import { ClusterBinding } from '../../../src/client/api/cluster-binding.js';
 import { FoundingStatePoller } from '../../../src/node/cluster/bootstrap/founding-states.js';
+import { UpgradeBarrier } from '../../../src/node/cluster/bootstrap/upgrade-barrier.js';
 import { FeatureLevelUpgrader } from '../../../src/node/cluster/feature-levels.js';
 import { Manager } from '../../../src/node/cluster/manager.js';
 import { SubjectGate } from '../../../src/node/cluster/strays/subject-gate.js';
@@ -56,6 +57,17 @@ function levelRaisedUnprepared(): void {
   };
 }
 
+/** A node with old data passes the upgrade barrier together with a majority of the members. */
+function barrierNeedsMajority(): void {
+  const onNodeResponse = UpgradeBarrier.prototype['onNodeResponse'];
+  UpgradeBarrier.prototype['onNodeResponse'] = function (...args) {
+    onNodeResponse.apply(this, args);
+    const { epoch, nodes } = this['members'];
+    const runningNodes = nodes.filter((node) => this['formats'].has(node));
+    if (2 * runningNodes.length > nodes.length) this['members'] = { epoch, nodes: runningNodes };
+  };
+}
+
 /** A new cluster serves its prefix whatever it hears of another. */
 function beginsBesideOtherCluster(): void {
   SubjectGate.prototype['followReports'] = () => false;
@@ -72,6 +84,7 @@ export const clusterMutants = {
   'founded-without-asking': foundedWithoutAsking,
   'map-not-kept-first': mapNotKeptFirst,
   'level-raised-unprepared': levelRaisedUnprepared,
+  'barrier-needs-majority': barrierNeedsMajority,
   'begins-beside-other-cluster': beginsBesideOtherCluster,
   'requests-name-no-cluster': requestsNameNoCluster,
 } as const;

@@ -11,7 +11,7 @@ function clockCountsOutsideItsArc(): void {
   LeaderlessPeers.prototype['canServe'] = () => true;
 }
 
-/** A half that has moved counts as complete without the data that stayed behind below feature level 15. */
+/** A half that has moved counts as complete without the data that stayed behind in a map of format 14. */
 function formerHoldersForgotten(): void {
   PreferenceList.prototype.formerHoldersOf = () => [];
 }

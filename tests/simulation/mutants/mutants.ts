@@ -389,6 +389,7 @@ const scriptedMutants = [
   'fence-lost-in-split',
   'ancestor-not-read',
   'outcome-page-lost',
+  'barrier-needs-majority',
   'begins-beside-other-cluster',
   'requests-name-no-cluster',
   'overload-taken-for-burst',

@@ -210,9 +210,13 @@ export class ClusterScenario extends BaseScenario {
     await this.until(() => this.workloads.every(({ isIdle }) => isIdle), maxRecoveryMs, 'clients are answered');
     await this.untilSettled('the cluster comes to rest');
     for (const key of new Set(this.history.map((record) => record.key))) await this.get(key);
-    await this.untilSettled('the cluster agrees');
-    // Let the applied entries reach the engine.
-    await world.runUntil(world.nowMs + engineDelayMs);
+    // Let the applied entries reach the engine. The manager may change the map meanwhile, such as by ending a check.
+    let restingEpoch: number;
+    do {
+      await this.untilSettled('the cluster agrees');
+      restingEpoch = this.map.epoch;
+      await world.runUntil(world.nowMs + engineDelayMs);
+    } while (this.map.epoch !== restingEpoch);
     cluster.compareStates();
     assertLinearizable(this.history);
   }

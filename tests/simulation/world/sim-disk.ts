@@ -164,6 +164,11 @@ export class SimMachine {
     return JSON.parse(this.identity ?? '{}').formatVersion ?? firstFeatureLevel;
   }
 
+  /** Overwrites the level and the cluster id in `identity.json`. Call it while no process runs. */
+  setMarks(level: number, clusterId: string | undefined): void {
+    this.identity = JSON.stringify({ ...JSON.parse(this.identity as string), formatVersion: level, clusterId });
+  }
+
   private deleteKey(key: Buffer): void {
     const batch = this.engine.batch();
     batch.delete(key);

@@ -1,5 +1,6 @@
 /** Reads and writes `mutant-seeds.json`: for each mutant, the run that last found it. */
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
 import { type SeededMutantName, seededMutantNames } from '../mutants.js';
 
 export type MutantSeed = { readonly seed: number; readonly variant: number; readonly check: string };
@@ -16,5 +17,8 @@ export function recordMutantSeed(mutant: SeededMutantName, mutantSeed: MutantSee
   const lines = seededMutantNames
     .filter((name) => name in seeds)
     .map((name) => `  "${name}": ${JSON.stringify(seeds[name])}`);
-  writeFileSync(seedsFile, `{\n${lines.join(',\n')}\n}\n`);
+  // A search may be killed at any moment, so the file is replaced atomically.
+  const temporaryPath = `${fileURLToPath(seedsFile)}.${process.pid}`;
+  writeFileSync(temporaryPath, `{\n${lines.join(',\n')}\n}\n`);
+  renameSync(temporaryPath, seedsFile);
 }

@@ -76,6 +76,11 @@ export class LeaderlessSplitScenario {
 
   /** Moves the upper half to three nodes that join for it. */
   async moveUpperAway(): Promise<void> {
+    await this.startMovingUpperAway();
+    await this.untilSettled();
+  }
+
+  async startMovingUpperAway(): Promise<void> {
     const { s } = this;
     for (const node of s.cluster.spares) node.start();
     await s.until(() => s.map.nodes.length === 6, 20_000, 'the nodes join');
@@ -87,7 +92,6 @@ export class LeaderlessSplitScenario {
       );
       await s.manage({ op: 'move', shard: upperShard, from: `n${index + 1}`, to });
     }
-    await this.untilSettled();
   }
 
   untilSettled(): Promise<unknown> {

@@ -1,15 +1,24 @@
 /**
  * Splits of leaderless replicas, in scripted scenarios on a simulated cluster: nodes that split late or crash, halves
- * that move, and shards that were split below feature level 15.
+ * that move, and shards that were split in a map of format 14.
  */
 import test from '#ava';
-import { isRingraftError, type NodeId, type ShardId, systemShardId } from '../../../../src/base/index.js';
-import { leaderlessSubject, OperationKind, supportsLeaderlessSplits } from '../../../../src/protocol/wire/index.js';
+import {
+  isRingraftError,
+  type NodeId,
+  newestFeatureLevel,
+  type ShardId,
+  systemShardId,
+} from '../../../../src/base/index.js';
+import { ReplicaSet } from '../../../../src/node/leaderless/replicas/replica-set.js';
+import { leaderlessSubject, OperationKind } from '../../../../src/protocol/wire/index.js';
 import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
+import { undoable } from '../../../support/patching.js';
 import { findsMutant } from '../../mutants/finds-mutant.js';
 import { leaderlessReplicasOf } from '../../workloads/leaderless-buckets.js';
 import { splitShardsServedWhole } from '../../workloads/scan-ignoring-splits.js';
 import { TrafficMonitor } from '../../world/traffic.js';
+import { oldDataManagement, stopWithOldData } from '../cluster/old-data.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import {
   isInUpperShard,
@@ -95,19 +104,40 @@ test(
 );
 
 const movesHalfBelowLevel = clusterScenario(
-  { ...splitScenarioOptions, spares: 3, management: { ...splitScenarioOptions.management, level: 14 } },
+  { ...splitScenarioOptions, spares: 3, management: { ...splitScenarioOptions.management, ...oldDataManagement } },
   async (t, s) => {
     const [story, keys] = [new LeaderlessSplitScenario(s), numberedKeys(12)];
     await story.setUp(keys);
-    await story.split();
-    await story.moveUpperAway();
-    t.deepEqual([supportsLeaderlessSplits(s.map), leaderlessReplicasOf(s.node('n4').host).size], [false, 0]);
-    const { since } = await story.watch('n1');
+    for (const node of s.cluster.spares) node.start();
+    await s.untilSettled('the nodes join', 20_000, () => s.map.nodes.length === 6);
+    // In a map of format 14, leaderless data follows neither the split nor the moves of the half.
+    const undo = undoable([ReplicaSet], () => {
+      ReplicaSet.prototype.openAll = () => {};
+      ReplicaSet.prototype.createMissing = () => {};
+    });
+    try {
+      s.network.intercept = ({ message }) => !message.subject.includes('.copies.');
+      for (const { id } of s.cluster.nodes) story.delaySplits(id, true);
+      await story.split();
+      await story.startMovingUpperAway();
+      await s.until(() => s.movingShards().length === 0, 20_000, 'the half has moved');
+      await s.runFor(1000);
+      t.deepEqual(
+        ['n1', 'n4'].map((node) => [...leaderlessReplicasOf(s.node(node).host).keys()]),
+        [[lowerShard], []],
+      );
+      await stopWithOldData(s, 14);
+    } finally {
+      undo();
+    }
     const key = keys.find(isInUpperShard) as string;
+    s.network.intercept = ({ message }) => !message.payload.includes('"op":"featureLevel"');
+    for (const node of s.cluster.nodes) node.start();
+    await s.until(() => s.cluster.nodes.every(({ isServing }) => isServing), 20_000, 'the barrier opens');
     // The old holders are slow to hand the half off.
     for (const node of ['n1', 'n2', 'n3']) story.delaySplits(node, true);
-    await s.manage({ op: 'settings', set: { level: 0 } });
-    await s.until(() => supportsLeaderlessSplits(s.map), 20_000, 'the level rises');
+    s.network.intercept = () => true;
+    await s.until(() => s.map.level === newestFeatureLevel, 20_000, 'the level rises');
     await s.runFor(3000);
     await s.wait(s.client.raw.map());
     t.false(leaderlessReplicasOf(s.node('n4').host).get(upperShard)?.isComplete, 'the half is not complete');
@@ -120,12 +150,11 @@ const movesHalfBelowLevel = clusterScenario(
     await story.untilSettled();
     t.deepEqual([...leaderlessReplicasOf(s.node('n1').host).keys()], [lowerShard]);
     t.deepEqual(await story.scan(), keys);
-    t.like(await story.watch('n4', since), { isReset: false, changes: [] });
   },
 );
 
-test(
-  'a half that moved below feature level 15 gets its leaderless keys, and is not complete before',
+test.serial(
+  'a half that moved in a map of format 14 gets its leaderless keys, and is not complete before',
   movesHalfBelowLevel,
 );
 

@@ -378,10 +378,6 @@ export const featureCases: LimitCases = {
     file: 'tests/unit/protocol/wire/codecs/json-parts.test.ts',
     title: 'a response beyond the limit of parts is refused',
   },
-  'cluster map below feature level 15': {
-    file: 'tests/robustness/api/small-max-payload.test.ts',
-    title: 'make the cluster map larger than a message',
-  },
   'snapshots that a node sends at a time': {
     file: 'tests/long/simulation/raft/snapshot-catch-up.test.ts',
     title: 'leaves a sending slot for other nodes',

@@ -7,7 +7,6 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { newestFeatureLevel } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
@@ -315,10 +314,6 @@ export class TestCluster {
     this.checkNoCrash();
   }
 }
-
-/** A new cluster reaches its feature level shortly after it accepts writes. */
-export const isAtNewestLevel = (mapResponse: ClusterMapAnswer): boolean =>
-  allShardsLed(mapResponse) && mapResponse.map.level === newestFeatureLevel;
 
 export const allShardsLed = ({ leaders }: ClusterMapAnswer): boolean => leaders.every((leader) => leader !== null);
 

@@ -180,9 +180,9 @@ t.test(
       const bucket = await new Kvm(connection).open('padding7');
       t.match(await bucket.status(), { description: commands[7]?.description, values: 1 });
     }
-    // Released clients read the first response.
+    // A plain NATS client reads the first response.
     const first = await old.request(mapSubject(map.cluster), '', { timeout: 120_000 });
-    t.match(first.json(), { error: { code: 'TOO_LARGE', message: /max_payload.*release 0\.3/ } });
+    t.match(first.json(), { error: { code: 'TOO_LARGE', message: /raise max_payload/ } });
 
     cluster.joinNode('n2');
     await until('n2 has the map', async () => (await newcomer.mapEpoch('n2').catch(() => 0)) > map.epoch);

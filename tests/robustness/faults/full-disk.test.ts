@@ -8,7 +8,7 @@ import { basename, join } from 'node:path';
 import t, { type Test } from '#tap';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { SmallDisk } from '../../../src/tools/faults/index.js';
-import { isAtNewestLevel, TestCluster } from '../../support/cluster.js';
+import { TestCluster } from '../../support/cluster.js';
 import { smallDiskSkipReason as skip } from '../../support/storage/small-disk.js';
 import { until } from '../../support/until.js';
 import { logLines } from '../../support/wordings.js';
@@ -60,7 +60,7 @@ class SmallCluster {
     });
     t.equal(disks.length, nodes);
     for (const id of cluster.nodeIds) cluster.startNode(id);
-    await cluster.untilLed(isAtNewestLevel);
+    await cluster.untilLed();
     return new SmallCluster(cluster, await cluster.client(), disks, earlierLogs);
   }
 

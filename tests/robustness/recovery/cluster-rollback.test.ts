@@ -4,7 +4,7 @@
  */
 import { cpSync, rmSync } from 'node:fs';
 import t from '#tap';
-import { isAtNewestLevel, readyCluster } from '../../support/cluster.js';
+import { readyCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 
 t.test('a client outlives the history of its cluster', async (t) => {
@@ -15,7 +15,7 @@ t.test('a client outlives the history of its cluster', async (t) => {
     await cluster.signal('n1', 'SIGTERM');
     meanwhile();
     cluster.startNode('n1');
-    await cluster.untilLed(isAtNewestLevel);
+    await cluster.untilLed();
     for (const name of buckets) await cluster.output('bucket', 'create', name);
   };
   const wipe = (): void => rmSync(data, { recursive: true });

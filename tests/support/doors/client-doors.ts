@@ -53,7 +53,7 @@ function names(op: ModelOp): OptionNames {
   return { ...commonNames, by: '(by)', ...(op === 'touch' || op === 'grant' ? { ttlMs: '(ttlMs)' } : {}) };
 }
 
-/** Released programs pass null for these, and mean that the option is absent. */
+/** Programs of release 0.6 may pass null for these, and mean that the option is absent. */
 const nullableOptions: readonly OptionName[] = [
   'consistency',
   'available',

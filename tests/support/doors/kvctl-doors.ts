@@ -345,9 +345,9 @@ export function kvctlDoors(config: string, directory: string, reference: Door): 
       omittedFields,
       unsupportedOptions: { txn: ['timeoutMs'] },
       adapterNames: () => ['op', 'key', 'value', 'if', 'then', 'else'],
-      // As in release 0.2, a program may give all parts the same fields. It gets a warning.
+      // A program may give all parts the same fields. It gets a warning.
       ignoredOptions: (op) => (/^txn\.(when|get|del)$/.test(op) ? ['ttlMs'] : []),
-      // As in every release, null stands for an absent field.
+      // A null stands for an absent field.
       canMistype: (_op, _option, value) => value !== null && isJsonValue(value),
       send: async (call) => outcomeIn(call, await run(call, [], [], jsonOf(call))),
     },

@@ -120,13 +120,13 @@ export class WatchNode {
     private readonly clock: Clock,
     private readonly keys: WatchedKeys,
     private readonly name: string,
-    /** Whether this is a node of an older release, which requests cannot name. */
-    private readonly isOlderRelease = false,
+    /** Whether the node lacks the endpoint `watch-at`, so that requests cannot name it. */
+    private readonly isUnaddressable = false,
   ) {
     const receive = (message: BusMessage): void => this.receive(message);
     this.subscriptions = [
       bus.subscribe('client', 'kv.watch.>', receive, { queue: 'kv' }),
-      ...(isOlderRelease
+      ...(isUnaddressable
         ? []
         : [
             bus.subscribe(
@@ -142,7 +142,7 @@ export class WatchNode {
 
   private sendServiceInfo(replyTo: string): void {
     if (this.isHung) return;
-    const names = this.isOlderRelease ? ['watch'] : ['watch', 'watch-at'];
+    const names = this.isUnaddressable ? ['watch'] : ['watch', 'watch-at'];
     const endpoints = names.map((name) => ({ name, subject: `kv.${name}.>` }));
     const information = { metadata: { cluster: 'test', node: this.name }, endpoints };
     this.bus.publish('client', replyTo, Buffer.from(JSON.stringify(information)));
@@ -275,7 +275,7 @@ export function watchedBucket(valueCodec: Codec<string> = text, keyCodec: Codec<
   const onFailing = ({ code }: RingraftError): void => void failureCodes.push(code);
   const watcher = new WatchClient({ bus, clock, random: seededRandom(5), prefix, keyClient: client, onFailing });
   const bucket = new Bucket('default', { keyClient: client, watcher, timeoutMs: 5000, valueCodec, keyCodec });
-  const start = (name: string, isOlderRelease = false): WatchNode =>
-    new WatchNode(bus, clock, keys, name, isOlderRelease);
+  const start = (name: string, isUnaddressable = false): WatchNode =>
+    new WatchNode(bus, clock, keys, name, isUnaddressable);
   return { clock, bus, keys, longValues, failureCodes, watcher, bucket, start };
 }

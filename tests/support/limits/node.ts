@@ -3,7 +3,7 @@ import { setImmediate } from 'node:timers/promises';
 import { connect, type NatsConnection, headers as natsHeaders } from 'nats';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { allocatorEnv } from '../../../src/tools/local-cluster/processes.js';
-import { isAtNewestLevel, TestCluster } from '../cluster.js';
+import { TestCluster } from '../cluster.js';
 
 export const memoryLimitBytes = 256 * 2 ** 20;
 /** Lower than the default, which the limit on the bytes of writes in flight would hide. */
@@ -37,7 +37,7 @@ export class LimitedNode {
     });
     try {
       const { pid = 0 } = cluster.startNode('n1', ['--memory', `${memoryLimitBytes / 2 ** 20}MiB`]).child;
-      await cluster.untilLed(isAtNewestLevel);
+      await cluster.untilLed();
       return new LimitedNode(cluster, await cluster.client(), await connect({ servers: cluster.nats.url }), pid);
     } catch (error) {
       await cluster.stop();

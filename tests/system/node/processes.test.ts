@@ -4,7 +4,7 @@
  */
 import t from '#tap';
 import { allocatorEnv } from '../../../src/tools/local-cluster/processes.js';
-import { isAtNewestLevel, readyCluster, TestCluster } from '../../support/cluster.js';
+import { readyCluster, TestCluster } from '../../support/cluster.js';
 import { hangTimeoutMs, keys, untilSpread, valuesIn } from '../../support/real-cluster/process-fixture.js';
 import { until } from '../../support/until.js';
 
@@ -13,7 +13,7 @@ t.test('one machine bootstraps three replicas, and another joins with two proces
   const cluster = await TestCluster.create({ nodes: 1, shards: 4, settings: { nodes, replication: 3 } });
   t.teardown(() => cluster.stop());
   cluster.startNode('n1', ['--processes', '3']);
-  await cluster.untilLed(isAtNewestLevel);
+  await cluster.untilLed();
   const client = await cluster.client(hangTimeoutMs);
   await Promise.all(keys.map((key) => client.put('default', key, key)));
   cluster.joinNode('n2', ['--host', 'b', '--processes', '2']);

@@ -6,7 +6,7 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
-import { isAtNewestLevel, TestCluster } from '../../../support/cluster.js';
+import { TestCluster } from '../../../support/cluster.js';
 import { clientDoor, connectTo, kvctlDoor, requestDoor } from '../../../upgrade/doors.js';
 import { UpgradeLoad } from '../../../upgrade/load.js';
 import { lastRelease, presentBuild, releasedBuild } from '../../../upgrade/releases.js';
@@ -19,7 +19,6 @@ t.test('two shards become twelve under load', async (t) => {
   const [released, present] = [await releasedBuild(lastRelease), await presentBuild()];
   const cluster = await TestCluster.start({ shards: 2, settings: { buckets: bootstrapBuckets } });
   t.teardown(() => cluster.stop());
-  await cluster.untilLed(isAtNewestLevel);
   const kvctl = (...args: string[]): Promise<string> => cluster.output(...args, ...patient);
   const exported = async (bucket: string): Promise<string> =>
     (await kvctl('export', '-b', bucket)).split('\n').sort().join('\n');

@@ -12,7 +12,7 @@ import t from '#tap';
 import { isRingraftError } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { SmallDisk } from '../../../../src/tools/faults/index.js';
-import { isAtNewestLevel, TestCluster } from '../../../support/cluster.js';
+import { TestCluster } from '../../../support/cluster.js';
 import { hangGuardMs } from '../../../support/hang-guard.js';
 import { smallDiskSkipReason as skip } from '../../../support/storage/small-disk.js';
 import { until } from '../../../support/until.js';
@@ -41,7 +41,7 @@ async function start(t: Teardown, engine: string, disk = {}): Promise<Started> {
     await cluster.stop();
   });
   cluster.startNode('n1');
-  await cluster.untilLed(isAtNewestLevel);
+  await cluster.untilLed();
   return { cluster, client: await cluster.client(), disk: small };
 }
 

@@ -248,7 +248,6 @@ test.serial(
     const startServices = (node: SimNode) =>
       s.wait(new Promise((resolve) => node.process?.run(() => resolve(node.services?.start({})))));
     await s.runFor(1500);
-    // Only a node that starts at the newest level requires confirmations.
     for (const node of [n1, n2, n3]) await restart(s, node);
     for (const node of [n2, n3]) await startServices(node);
     s.network.intercept = ({ from, to, lane }) => lane !== 'raft' || from === to || ![from, to].includes(n1.id);

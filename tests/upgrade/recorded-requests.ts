@@ -127,7 +127,7 @@ export class RequestRecorder {
   }
 }
 
-/** Names, kinds and labels of the metrics in a Prometheus text. */
+/** Names, kinds and labels of the metrics in a Prometheus text, without the gauges of release 0.6 that only repeat a counter. */
 function metricsIn(text: string): Readonly<Record<string, unknown>> {
   const metrics: Record<string, unknown> = {};
   for (const [, name = '', kind = ''] of text.matchAll(/^# TYPE (\S+) (\S+)$/gm)) metrics[name] = { [kind]: 'kind' };
@@ -135,7 +135,8 @@ function metricsIn(text: string): Readonly<Record<string, unknown>> {
     const names = labels.match(/[a-z_A-Z]+(?==")/g) ?? [];
     metrics[`${name} by`] = Object.fromEntries(names.map((label) => [label, 'label']));
   }
-  return metrics;
+  const repeatsCounter = (name: string): boolean => `${name.replace(/ by$/, '')}_total` in metrics;
+  return Object.fromEntries(Object.entries(metrics).filter(([name]) => !repeatsCounter(name)));
 }
 
 const bytes = (text: string): Buffer => Buffer.from(text);

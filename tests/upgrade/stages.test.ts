@@ -75,7 +75,9 @@ async function raiseLevel(t: Test, { site, released, present }: Upgrade): Promis
 async function checkPrograms(t: Test, { cluster }: UpgradeSite, released: Build, before: Recording): Promise<void> {
   await cluster.untilSettled();
   const after = await recordResponses(cluster, released);
-  t.strictSame(before.missingIn(after), [], 'the released programs get the same responses after the upgrade');
+  // The manual of release 0.6 does not name this counter, and CHANGELOG.md lists its removal.
+  const missing = before.missingIn(after).filter((difference) => !/copy_?messages_?too_?large/i.test(difference));
+  t.strictSame(missing, [], 'the released programs get the same responses after the upgrade');
 }
 
 /** Checks that the released kvctl restores what today's kvctl saves at the newest level. */

@@ -87,13 +87,22 @@ async function handOver(t: Test, heldLock: Holder, waiter: BuildPrograms): Promi
   return holderOf(acquiredLock);
 }
 
+/** Today's clients do not queue behind those of release 0.2, so CHANGELOG.md has their leases end first. */
+async function acquireAfterRelease(t: Test, heldLock: Holder, successor: BuildPrograms): Promise<Holder> {
+  await heldLock.release(successor);
+  const acquiredLock = await releaseOnTeardown(t, successor.store.bucket(lockBucket).lock('report', lockOptions));
+  t.ok(acquiredLock.fencing > heldLock.fencing, 'the next holder has a higher fencing number');
+  return holderOf(acquiredLock);
+}
+
 export const locks: FeatureScenario = async (t, site) => {
   await createBucket(site.released, lockBucket);
   const heldLock = await holdAcrossUpgrade(t, site, { bucket: lockBucket, name: 'report' });
   const leadership = await holdAcrossUpgrade(t, site, { bucket: lockBucket, name: 'primary', value: '10.0.0.7' });
 
   return async (t, present, peer) => {
-    const presentLock = await handOver(t, heldLock, present);
+    const takeOver = site.released.build.name === '0.2' ? acquireAfterRelease : handOver;
+    const presentLock = await takeOver(t, heldLock, present);
     await (await handOver(t, presentLock, peer)).release(peer);
     const leader = () => present.store.bucket(lockBucket).leaderOf('primary');
     t.equal(String(await leader()), '10.0.0.7', 'the elected leader is still in office');

@@ -14,12 +14,9 @@ const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 const maxLines = 800;
 const importPattern = /(?:^|\n)\s*(?:import|export)\s[^;]*?\bfrom\s+'([^']+)'|\bimport\(\s*'([^']+)'\s*\)/g;
 
-/**
- * The module of a file under src. It is empty for a composition root directly in src or in an area that has modules. A file
- * in `AREA/legacy/MODULE` belongs to that module.
- */
+/** The module of a file under src. It is empty for a composition root directly in src or in an area that has modules. */
 function folderOf(path) {
-  const [area = '', name] = path.replace('/legacy/', '/').split('/').slice(1, -1);
+  const [area = '', name] = path.split('/').slice(1, -1);
   // An area that is itself a module, such as raft, may have subfolders that are not modules.
   if (name !== undefined && (`${area}/${name}` in allowed || !(area in allowed))) return `${area}/${name}`;
   return area in areas && !(area in allowed) ? '' : area;
@@ -36,9 +33,6 @@ function untidy(path, text, say) {
     say('holds `as any`, a silenced type, a TODO or a FIXME');
   }
   if (/\btest\w*(\.\w+)*\.only\(|\bonly: true\b/.test(text)) say('runs one test alone (.only)');
-  if (/^src\/\w+\/legacy\//.test(path) && !/\breleases?[\s*]+0\.\d/i.test(text.split('*/')[0])) {
-    say('lies in a legacy folder, but its header names no release that needs it');
-  }
   if (name.endsWith('.test.ts') && /^import test\b.* from 'ava'/m.test(text)) {
     say("imports ava directly, which a suite cannot share: import test from '#ava'");
   }

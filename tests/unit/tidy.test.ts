@@ -32,8 +32,6 @@ test('the check finds violations of the rules', (t) => {
   t.regex(breach('tests/harness/checker/a.ts', "import { x } from '../../../src/raft/index.js';\n"), /only src\/base/);
   t.regex(breach('src/tools/cli/a.ts', "import { x } from '../../node/api/index.js';\n"), /imports area node/);
   t.regex(breach('src/unknown/a.ts', ''), /no rule/);
-  t.regex(breach('src/node/legacy/api/a.ts', '/** Old. */'), /names no release/);
-  t.regex(breach('src/node/api/a.ts', "import { x } from '../legacy/watch/b.js';\n"), /past its index/);
   t.regex(
     breach('src/raft/a.ts', "const x = await import('../storage/wal/index.js');\n"),
     /imports src\/storage\/wal: not allowed/,

@@ -15,7 +15,6 @@
 import {
   firstFeatureLevel,
   isServedLevel,
-  levelFor,
   lowest,
   lowestServedLevel,
   type NodeId,
@@ -30,6 +29,7 @@ import {
   clusterIdOf,
   featureLevelOf,
   type LevelView,
+  mapFormats,
   type NodeLevel,
   type NodeResponse,
 } from '../../protocol/wire/index.js';
@@ -129,7 +129,7 @@ export class FeatureLevelUpgrader {
   /** The highest level that all nodes support and that the cluster setting `level` allows. */
   private nextTargetLevel(map: ClusterMap): number {
     const levels = this.queriedNodes.map((node) => this.responses.get(node)?.level ?? firstFeatureLevel);
-    if (clusterIdOf(map) === undefined) levels.push(levelFor('lineage'));
+    if (clusterIdOf(map) === undefined) levels.push(mapFormats.lineage);
     return lowest(levels, maxLevelOf(map));
   }
 

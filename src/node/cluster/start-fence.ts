@@ -42,7 +42,6 @@ const bytesOf = ({ message }: HeldMessage): number => message.payload.length + h
 
 export class StartFence implements StartIds {
   readonly own: number;
-  readonly isEchoRequired = true;
   /** The reply subject for messages that have none. */
   readonly noReplySubject: string;
   private readonly ownTag: string;

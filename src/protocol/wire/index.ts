@@ -24,6 +24,7 @@ export * from './cluster/loads.js';
 export * from './cluster/management.js';
 export * from './cluster/manager-requests.js';
 export * from './cluster/map-branches.js';
+export * from './cluster/map-formats.js';
 export * from './cluster/recovery.js';
 export * from './cluster/served-level.js';
 export * from './cluster/splits.js';

@@ -1,10 +1,9 @@
 /** Mutants of shard splits; see `mutants.ts`. */
 
-import { supports } from '../../../src/base/index.js';
 import { Manager } from '../../../src/node/cluster/manager.js';
 import { splitShard } from '../../../src/node/cluster/placement/splits.js';
 import { ringHash } from '../../../src/protocol/ring/index.js';
-import { defaultSplitPosition, featureLevelOf, isMoving, splittingShards } from '../../../src/protocol/wire/index.js';
+import { defaultSplitPosition, isMoving, splittingShards } from '../../../src/protocol/wire/index.js';
 import { isOnArc } from '../../../src/storage/state-machine/records/keys.js';
 import { lockKey } from '../../../src/storage/state-machine/records/transaction-records.js';
 import { ParkedSessions } from '../../../src/storage/state-machine/sessions/parked-sessions.js';
@@ -56,7 +55,7 @@ function splitWhileMoving(): void {
     await step.call(this);
     await this.mapKeeper.change((map) => {
       const shard = map.shards.find((candidate) => isMoving(candidate) && !splittingShards(map).has(candidate.id));
-      if (shard === undefined || !supports(featureLevelOf(map), 'splits') || map.shards.length > 8) return undefined;
+      if (shard === undefined || map.shards.length > 8) return undefined;
       const mapWithoutMove = {
         ...map,
         shards: map.shards.map((candidate) => (candidate === shard ? { ...candidate, leaving: [] } : candidate)),

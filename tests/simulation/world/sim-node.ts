@@ -2,10 +2,10 @@
 import {
   AssertionError,
   isRingraftError,
+  isServedLevel,
   type Logger,
   messageOf,
   type NodeId,
-  supports,
 } from '../../../src/base/index.js';
 import {
   ClusterNode,
@@ -333,7 +333,7 @@ export class SimNode {
       rules: valueRules,
       limits,
       compression,
-      maySeparate: () => supports(this.machine.markedLevel, 'valueFiles'),
+      maySeparate: () => isServedLevel(this.machine.markedLevel),
       hasSpaceFor: (bytes) => diskSpace.hasSpaceToCopy(bytes),
       isLowOnSpace: () => diskSpace.state !== 'roomy',
     });

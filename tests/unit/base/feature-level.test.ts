@@ -1,12 +1,21 @@
 /**
- * Goal: the feature gate agrees with docs/internals/data-format.md, released levels never change, and no code bypasses the gate.
- * Method: the table is compared with the page and with a copy of the released rows; the lint rule is run on samples.
+ * Goal: the feature gate agrees with docs/internals/data-format.md, stored formats never change, and no code bypasses the gate.
+ * Method: the table is compared with the page and with a copy of the stored formats; the lint rule is run on samples.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import test from '#ava';
-import { type Feature, featureLevels, levelFor, newestFeatureLevel, supports } from '../../../src/base/index.js';
+import {
+  type Feature,
+  featureLevels,
+  levelFor,
+  lowestServedLevel,
+  newestFeatureLevel,
+  supports,
+} from '../../../src/base/index.js';
+import { mapFormats } from '../../../src/protocol/wire/index.js';
+import { formatFor } from '../../../src/storage/state-machine/formats/entry-rules.js';
 import { releases } from '../../upgrade/releases.js';
 
 type Checker = { check(files: readonly { readonly path: string; readonly text: string }[]): string[] };
@@ -30,44 +39,27 @@ function tableOf(heading: string): readonly (readonly string[])[] {
     .map((row) => cellsOf(row).slice(1));
 }
 
-/** Levels 1 to 18. A new release adds its level; no line is ever edited. */
-const released = [
-  '',
-  'levelInRecords valueChecksums durableOutcomes',
-  'bucketIdRanges',
-  'oldValues',
-  'leaderlessBuckets digests',
-  'removalRecords watches history announcements',
-  'indexes leases transactions',
-  'uniqueIndexes',
-  'mirrors',
-  'backups bucketRenames',
-  'incrementalBackups',
-  'sharedBuckets',
-  'splits hostsAndRegions replicationChanges caches loadReports leadersByLoad',
-  'valueFiles',
-  'jsonLimits scopedTransactions orderIds exactQuotas recordedRefusals requestKinds leaseRecords orphanedLeases ' +
-    'lineage counterExpiry tombstoneEviction edits namedRequests forcedRecovery bucketRenewals lastBackup ' +
-    'logMarks entryQueries checkedIndexes valueHeads snapshotPreloads objectHeads termChecks wideBucketNames ' +
-    'retainedRemovals snapshotScans bucketLabels orderedBuckets largeValues keyPages bulkScans leaderlessSplits ' +
-    'keptTtls wildcardFilters mirrorSplits largeMaps',
-  'scopedSubjects writeStamps packedLeaders receivers callOrder branchDigests pinnedListings versionTraits ' +
-    'declaredBuckets',
-  'jointQuorums applicationSessions passGrace stalledDisks cutOffLeaders sparseKeepalives',
-  'startIds outcomePages sessionEpochs transactionSessions requestAnchors uniqueChecks',
-];
+/** The formats of stored data. A release adds the rules of its level; no number is ever edited. */
+const storedFormats = {
+  2: ['levelInRecords', 'valueChecksums', 'durableOutcomes'],
+  3: ['bucketIdRanges'],
+  6: ['removalRecords'],
+  11: ['incrementalBackups'],
+  15: ['jsonLimits', 'exactQuotas', 'requestKinds', 'leaseRecords', 'checkedIndexes', 'valueHeads', 'objectHeads'],
+  16: ['callOrder', 'branchDigests', 'versionTraits'],
+  18: ['outcomePages', 'sessionEpochs', 'requestAnchors'],
+} as const;
 
-test('released levels keep the features that they had at their release', (t) => {
-  t.is(released.length, releases.at(-1)?.level as number);
-  t.deepEqual(
-    released.map((_, at) => broughtBy(at + 1).join(' ')),
-    released,
-  );
+test('the rules of stored entries and maps keep the formats that they had at their release', (t) => {
+  for (const [format, rules] of Object.entries(storedFormats))
+    for (const rule of rules) t.is(formatFor(rule), Number(format), rule);
+  t.deepEqual(mapFormats, { lineage: 15, leaderlessSplits: 15, scopedSubjects: 16 });
 });
 
-test('all features since the last release share one level', (t) => {
-  t.is(newestFeatureLevel, released.length + 1);
-  t.deepEqual(levels.flatMap(broughtBy).sort(), [...features].sort());
+test('the last release has the lowest served level, and all features since share the next one', (t) => {
+  t.is(lowestServedLevel, releases.at(-1)?.level as number);
+  t.is(newestFeatureLevel, lowestServedLevel + 1);
+  t.deepEqual(broughtBy(newestFeatureLevel), features);
 });
 
 test('a feature is supported from its level on', (t) => {

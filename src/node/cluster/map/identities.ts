@@ -3,11 +3,11 @@
  * manager generates them, and they take effect with a change of the map, so all nodes agree on them. A cluster that was
  * bootstrapped with an id keeps it (`founding-id.ts`).
  */
-import { type Random, randomId, supports } from '../../../base/index.js';
+import { type Random, randomId } from '../../../base/index.js';
 import {
   type ClusterMap,
   clusterIdOf,
-  featureLevelOf,
+  hasMapTrait,
   type MapChange,
   type MapLineage,
   maxRemovedIdentities,
@@ -17,11 +17,11 @@ type NewIdentities = MapChange['identities'];
 
 /** Whether the level allows identities and the map has none. Buckets get theirs with the cluster, or when they are created. */
 export const isMissingIdentities = (map: ClusterMap): boolean =>
-  supports(featureLevelOf(map), 'lineage') && map.lineage === undefined;
+  hasMapTrait(map, 'lineage') && map.lineage === undefined;
 
 /** Generates the identities that the map lacks. Returns undefined if it lacks none. */
 export function generateIdentities(map: ClusterMap, random: Random): NewIdentities {
-  if (!supports(featureLevelOf(map), 'lineage')) return undefined;
+  if (!hasMapTrait(map, 'lineage')) return undefined;
   const { lineage } = map;
   const bucketsWithoutId = map.buckets.filter(({ id }) => lineage?.buckets[id] === undefined);
   if (lineage !== undefined && bucketsWithoutId.length === 0) return undefined;

@@ -3,14 +3,7 @@
  * some disk; its name can be reused. The map remembers only the id of a removed bucket. Maps of format 2 and lower keep
  * the whole entry, marked `isRemoved`.
  */
-import {
-  type BucketId,
-  firstFeatureLevel,
-  type IdRange,
-  IdRanges,
-  RingraftError,
-  supports,
-} from '../../../base/index.js';
+import { type BucketId, type IdRange, IdRanges, RingraftError } from '../../../base/index.js';
 import { labelBytes, type MapBucketSettings, storedSettings } from './bucket-settings.js';
 
 export const maxIndexesPerBucket = 16;
@@ -105,7 +98,6 @@ export const withNormalizedBuckets = <Map extends { readonly buckets: readonly M
 });
 
 type WithBuckets = {
-  readonly level?: number;
   readonly buckets: readonly MapBucket[];
   readonly removedBuckets?: readonly IdRange[];
 };
@@ -117,10 +109,10 @@ export function removedBucketsOf({ buckets, removedBuckets = [] }: WithBuckets):
   return markedIds.length === 0 ? removedIds : removedIds.union(IdRanges.of(markedIds));
 }
 
-/** Replaces the entries of removed buckets with id ranges, except in maps of format 2 and lower. */
+/** Replaces the entries of removed buckets with id ranges. */
 export function compactRemovedBuckets<Map extends WithBuckets>(map: Map): Map {
-  const { level = firstFeatureLevel, buckets } = map;
-  if (!supports(level, 'bucketIdRanges') || !buckets.some(({ isRemoved }) => isRemoved)) return map;
+  const { buckets } = map;
+  if (!buckets.some(({ isRemoved }) => isRemoved)) return map;
   const removedBuckets = removedBucketsOf(map).ranges;
   return { ...map, buckets: buckets.filter(({ isRemoved }) => !isRemoved), removedBuckets };
 }

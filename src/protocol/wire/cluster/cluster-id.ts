@@ -1,8 +1,9 @@
 /**
  * The cluster id, which distinguishes clusters of the same name (docs/internals/recovery.md, "Cluster identity").
  */
-import { RingraftError, supports } from '../../../base/index.js';
-import { type ClusterMap, featureLevelOf, isLowerRecoveryRank, recoveryRankOf } from './cluster-map.js';
+import { RingraftError } from '../../../base/index.js';
+import { type ClusterMap, isLowerRecoveryRank, recoveryRankOf } from './cluster-map.js';
+import { hasMapTrait } from './map-formats.js';
 
 /** Names the cluster that a joining node's data directory belongs to. */
 export const clusterIdHeader = 'Ringraft-Cluster-Id';
@@ -18,7 +19,7 @@ export const clusterIdOf = (map: ClusterMap): string | undefined => map.lineage?
 
 /** Whether all nodes of the cluster listen on subjects that contain its id. */
 export const usesScopedSubjects = (map: ClusterMap): boolean =>
-  map.foundingId !== undefined || (map.lineage !== undefined && supports(featureLevelOf(map), 'scopedSubjects'));
+  map.foundingId !== undefined || (map.lineage !== undefined && hasMapTrait(map, 'scopedSubjects'));
 
 /**
  * Whether the map belongs to another cluster than a node that has data and knows `localClusterId`. A cluster never loses its id,

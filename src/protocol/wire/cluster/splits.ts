@@ -2,8 +2,9 @@
  * Shard splits. The lower half keeps the shard's id, the upper half gets the next free id, and shards are never merged.
  * So the number of shards at any time determines the arc that each shard had then.
  */
-import { type ShardId, supports } from '../../../base/index.js';
-import { type ClusterMap, featureLevelOf, type MapShard } from './cluster-map.js';
+import type { ShardId } from '../../../base/index.js';
+import type { ClusterMap, MapShard } from './cluster-map.js';
+import { hasMapTrait } from './map-formats.js';
 
 export const maxShardCount = 4096;
 /** The space that a page of a watch reserves for each shard in its resume token. */
@@ -35,7 +36,7 @@ export function shardsAtCount({ shards }: Pick<ClusterMap, 'shards'>, shardCount
 export const foundingShards = (map: Pick<ClusterMap, 'shards'>): readonly MapShard[] => shardsAtCount(map, 0);
 
 export const supportsLeaderlessSplits = (map: Pick<ClusterMap, 'level'>): boolean =>
-  supports(featureLevelOf(map), 'leaderlessSplits');
+  hasMapTrait(map, 'leaderlessSplits');
 
 /** The shards of leaderless buckets. In maps of format 14 and lower they ignore all splits. */
 export const leaderlessShards = (map: Pick<ClusterMap, 'shards' | 'level'>): readonly MapShard[] =>

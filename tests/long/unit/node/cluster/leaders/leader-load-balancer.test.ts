@@ -4,7 +4,7 @@
  * assigns it to lead.
  */
 import test from '#ava';
-import { levelFor, type NodeId, seededRandom } from '../../../../../../src/base/index.js';
+import { type NodeId, newestFeatureLevel, seededRandom } from '../../../../../../src/base/index.js';
 import * as orders from '../../../../../../src/node/cluster/commands/admin-commands.js';
 import { leaderOf } from '../../../../../../src/node/cluster/leaders/leader-choice.js';
 import { reportIntervalMs } from '../../../../../../src/node/cluster/load-reporter.js';
@@ -108,7 +108,7 @@ class Fixture {
 }
 
 const five = (fields: Partial<ClusterMap> = {}): ClusterMap =>
-  aMap(30, [n1, n2, n3, n4, n5], { level: levelFor('leadersByLoad'), ...fields });
+  aMap(30, [n1, n2, n3, n4, n5], { level: newestFeatureLevel, ...fields });
 
 /** The six shards that n1 leads at first have four times the load of the others. */
 const skewed: Traffic = (shard) => (shard % 5 === 1 ? 2000 : 500);
@@ -187,7 +187,7 @@ test('a new manager keeps the leaders chosen by load; leadersByLoad=off undoes t
 });
 
 test('leaders stay in leaderZones, and are evened out within them', async (t) => {
-  const map = aMap(12, [n1, n2, n3], { level: levelFor('leadersByLoad') });
+  const map = aMap(12, [n1, n2, n3], { level: newestFeatureLevel });
   const nodes = map.nodes.map((node) => ({ ...node, zone: node.id === n3 ? 'far' : 'near' }));
   const fixture = await Fixture.start({ ...map, nodes, settings: { ...map.settings, leaderZones: ['near'] } });
   const first = fixture.leaders;
@@ -201,12 +201,9 @@ test('leaders stay in leaderZones, and are evened out within them', async (t) =>
   t.deepEqual([...new Set(fixture.leaders)], [n3]);
 });
 
-test('nothing moves while a node is suspected, or below the feature level', async (t) => {
-  const suspecting = await Fixture.start(five());
-  suspecting.watch.see(n4, 'suspect');
-  const older = await Fixture.start(five({ level: levelFor('leadersByLoad') - 1 }));
-  for (const fixture of [suspecting, older]) {
-    await fixture.run(8, skewed);
-    t.deepEqual(fixture.moves, []);
-  }
+test('nothing moves while a node is suspected', async (t) => {
+  const fixture = await Fixture.start(five());
+  fixture.watch.see(n4, 'suspect');
+  await fixture.run(8, skewed);
+  t.deepEqual(fixture.moves, []);
 });

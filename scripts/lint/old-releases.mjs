@@ -13,7 +13,7 @@ const mention = new RegExp(
     String.raw`\b(?:first|old|earlier)(?:${gap}|-)releases?\b`,
     String.raw`\b(?:older|released)${gap}${peers}\b`,
     String.raw`\bfeature${gap}levels?${gap}(?:1[0-7]|[1-9])\b`,
-    'legacy',
+    '(?<!iptables-)legacy',
     '@deprecated',
   ].join('|'),
   'i',

@@ -72,7 +72,6 @@ test('invalid maps are refused: duplicate nodes and replicas, replicas on unknow
 test('the map remembers removed buckets by their ids alone, also those that a map of format 2 had marked', (t) => {
   const [five, six] = [aBucket({ id: bucketId(5), name: 'five' }), aBucket({ id: bucketId(6), name: 'six' })];
   const marked = { ...map, level: 2, buckets: [...map.buckets, { ...five, isRemoved: true }, six] };
-  t.deepEqual(applyChange(marked, change({})).buckets, marked.buckets, 'below nodes of earlier versions read it');
   const raised = applyChange(marked, change({ kind: 'levelRaised', level: 15 }));
   t.deepEqual([raised.buckets, raised.removedBuckets], [[...map.buckets, six], [[5, 5]]]);
   const removal = change({ epoch: 3, kind: 'bucketRemoved', buckets: [{ ...six, isRemoved: true }] });

@@ -19,14 +19,16 @@ import { connectTo } from './doors.js';
 import { untilLevel } from './feature-level.js';
 import { startPresent, startRelease, untilReleaseServes } from './released-cluster.js';
 import { type Build, releasedBuild, releaseOf } from './releases.js';
+import { sendAdminCommand } from './stored-data.js';
 
 const origins = [{ version: '0.1' }, { version: '0.3' }, { version: '0.6', heldLevel: 17 }] as const;
 const joinedNode = 'n4';
+/** Small log segments make the copies cheap. */
+const clusterOptions = { shards: 2, settings: { wal: { segmentBytes: 1 << 20 } }, inProcess: true } as const;
 
 /** The directories of a stopped cluster, and what was written to it. */
 type Image = {
   readonly build: Build;
-  readonly settings: Record<string, unknown>;
   readonly directory: string;
   readonly writes: AcknowledgedWrites;
   /** The level that the cluster must reach. */
@@ -40,15 +42,16 @@ async function writeImage(t: Test, origin: (typeof origins)[number]): Promise<Im
   const released = await releasedBuild(releaseOf(origin.version));
   const isHeld = 'heldLevel' in origin;
   const build = isHeld ? { ...released, level: origin.heldLevel } : released;
-  // Small segments make the copies cheap.
-  const settings = { wal: { segmentBytes: 1 << 20 }, ...(isHeld && { management: { level: build.level } }) };
-  const cluster = await startRelease(t, build, { shards: 2, settings });
+  // The variable holds a new cluster of release 0.6 until the setting can be given.
+  const environment = isHeld ? { RINGRAFT_MAX_LEVEL: String(build.level) } : {};
+  const cluster = await startRelease(t, build, { ...clusterOptions, environment });
   const client = await connectTo(cluster.nats.url, build);
+  if (isHeld) await sendAdminCommand(client, { op: 'settings', set: { level: build.level } });
   const writes = new AcknowledgedWrites('default');
   await writes.writeEveryKind(client, 'stored');
+  const { epoch } = (await client.map()).map;
   for (const id of cluster.nodeIds) {
-    const savedLevel = async () => (await savedMapIn(cluster.dataDirectoryOf(id))).level ?? 1;
-    await until(`${id} has saved the map`, async () => (await savedLevel()) === build.level);
+    await until(`${id} has saved the map`, async () => (await savedMapIn(cluster.dataDirectoryOf(id))).epoch >= epoch);
   }
   // A case may keep only one node, which must then have every write.
   await until('every replica has applied every entry', async () => {
@@ -59,12 +62,12 @@ async function writeImage(t: Test, origin: (typeof origins)[number]): Promise<Im
   await client.close();
   await endAll(cluster, cluster.nodeIds, 'SIGKILL');
   const finalLevel = isHeld ? lowestServedLevel : newestFeatureLevel;
-  return { build, settings, directory: join(cluster.directory, 'data'), writes, finalLevel };
+  return { build, directory: join(cluster.directory, 'data'), writes, finalLevel };
 }
 
 /** No node runs yet. */
-async function copyOf(t: Test, { directory, settings }: Image): Promise<TestCluster> {
-  const cluster = await TestCluster.create({ shards: 2, settings, inProcess: true });
+async function copyOf(t: Test, { directory }: Image): Promise<TestCluster> {
+  const cluster = await TestCluster.create(clusterOptions);
   t.teardown(() => cluster.stop());
   cpSync(directory, join(cluster.directory, 'data'), { recursive: true });
   return cluster;

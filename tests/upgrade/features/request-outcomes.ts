@@ -5,7 +5,7 @@
 import { connect } from 'nats';
 import { type Store, text } from '../../../src/index.js';
 import { operationTimeoutMs } from '../doors.js';
-import { createBucket, type FeatureScenario, outcomeOf } from './feature.js';
+import { type BuildPrograms, createBucket, type FeatureScenario, outcomeOf } from './feature.js';
 
 export const requestOutcomes: FeatureScenario = async (t, { cluster, released }) => {
   const connection = await connect({ servers: cluster.nats.url });
@@ -13,8 +13,9 @@ export const requestOutcomes: FeatureScenario = async (t, { cluster, released })
   await createBucket(released, 'credits', { maxValueBytes: 10 });
   await createBucket(released, 'debits');
   await released.client.put('credits', 'note', 'kept', { requestId: 'put' });
-  const putLarge = () => outcomeOf(released.client.put('credits', 'large', 'v'.repeat(11), { requestId: 'large' }));
-  t.equal(await putLarge(), 'TOO_LARGE');
+  const putLarge = ({ client }: BuildPrograms) =>
+    outcomeOf(client.put('credits', 'large', 'v'.repeat(11), { requestId: 'large' }));
+  t.equal(await putLarge(released), 'TOO_LARGE');
   await released.kvctl('bucket', 'config', 'credits', '--max-value', '1KiB');
   const steps = ['credits', 'debits'].map((bucket) => ({ op: 'incr', bucket, key: 'sum', by: 5 }));
   // biome-ignore lint/suspicious/noThenProperty: the API names this field.
@@ -47,7 +48,7 @@ export const requestOutcomes: FeatureScenario = async (t, { cluster, released })
     t.strictSame(retries, [3, 3, 3], 'a new id runs once, whatever its first key is');
     const deletion = client.delete('credits', 'note', { requestId: 'put' });
     t.equal(await outcomeOf(deletion), 'BAD_REQUEST', 'the id of a put is refused for a delete');
-    t.equal(await putLarge(), 'TOO_LARGE', 'a refused write stays refused, although it would fit now');
+    t.equal(await putLarge(peer), 'TOO_LARGE', 'a refused write stays refused, although it would fit now');
     t.has(await transfer(), response, 'the transaction gets its first response');
     for (const { bucket, key } of steps) t.equal(String((await client.get(bucket, key))?.value), '5', 'and ran once');
   };

@@ -4,7 +4,7 @@ import { notReadyText, selfReportedReasons } from '../../protocol/health/index.j
 import { metricsContentType, metricsText, type TextPage } from '../../protocol/metrics/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
 
-/** `status` is set only while the node is serving, and `withdrawalReason` only while it is a withdrawn stray. */
+/** `status` is set only while the node is serving, and `withdrawalReason` only while it is a withdrawn stray or waits for an upgrade. */
 export type NodeHealthSource = {
   readonly isStopping: () => boolean;
   status?: (() => NodeStatus) | undefined;

@@ -9,6 +9,7 @@
  * 2. The node passes only when the directory of every member is marked, or when a map of its cluster has a served level,
  *    which proves the same. A marked directory alone is not enough, since the marking may have been interrupted.
  * 3. The members are those of the newest map that any node has shown. A saved map may lack a node, or list a removed one.
+ * 4. The node reports its cluster to the census. If all founding nodes are empty, they would otherwise found a new one.
  */
 import { isServedLevel, lowestServedLevel, type NodeId, pause, RingraftError } from '../../../base/index.js';
 import { NodeCalls } from '../../../protocol/transport/index.js';
@@ -23,6 +24,8 @@ import {
   mapSubject,
   type NodeResponse,
 } from '../../../protocol/wire/index.js';
+import { Census } from '../strays/census.js';
+import { ClusterPrecedence, type StrayOptions } from '../strays/precedence.js';
 import type { WithdrawalDeps } from '../strays/withdrawal.js';
 import { respondWhileStarting, type StartupResponderDeps } from './startup-responder.js';
 import { WaitLogger } from './wait-logger.js';
@@ -31,13 +34,14 @@ const requestIntervalMs = 200;
 /** A previous kvd counts as running for this long after its response, even if another process responds under its name. */
 const previousKvdRetentionMs = 1000;
 
-export type UpgradeBarrierDeps = WithdrawalDeps & StartupResponderDeps;
+export type UpgradeBarrierDeps = WithdrawalDeps & StartupResponderDeps & StrayOptions;
 
 /** Resolves when the node may start its Raft groups with `map`. Rejects with CLOSED if `stopSignal` is aborted. */
 export async function passUpgradeBarrier(deps: UpgradeBarrierDeps, map: ClusterMap): Promise<void> {
   // A directory is marked for a higher level only by a manager that has passed the barrier.
   if (isServedLevel(featureLevelOf(map)) || deps.directory.current > lowestServedLevel) return;
   await new UpgradeBarrier(deps, map).wait();
+  deps.logger.info({}, 'the wait for the upgrade has ended: opening the data');
 }
 
 const membersOf = ({ epoch, nodes }: ClusterMap): MapMembers => ({ epoch, nodes: nodes.map(({ id }) => id) });
@@ -61,8 +65,12 @@ export class UpgradeBarrier {
   }
 
   async wait(): Promise<void> {
-    const { clock, directory, stopSignal, onWithdrawn } = this.deps;
+    const { bus, clock, directory, stopSignal, onWithdrawn } = this.deps;
     const waitLogger = new WaitLogger(this.deps);
+    const census = new Census(bus, clock, this.map.cluster);
+    const precedence = new ClusterPrecedence(census, clock, () => this.map, this.deps);
+    // A founding map proves no cluster, and the other founding nodes may still have to bootstrap.
+    if (this.map.epoch > 0) census.listen(() => ({ ...precedence.ownReport(), awaitsUpgrade: true }));
     const stopResponding = respondWhileStarting(this.deps, this.map.cluster, {
       founding: () => ({ founding: 'established', clusterId: this.clusterId, members: this.members }),
       waitReason: () => this.waitReason,
@@ -82,6 +90,7 @@ export class UpgradeBarrier {
     } finally {
       onWithdrawn?.(undefined);
       stopResponding();
+      census.close();
       this.calls.close();
     }
   }

@@ -32,6 +32,8 @@ export type CensusReport = {
   /** The ids of the clusters that the operator has declared replaced by this node's. */
   readonly replaces?: readonly string[] | undefined;
   readonly isWithdrawn: boolean;
+  /** The node has a map of an established cluster, but does not serve it before it has passed the upgrade barrier. */
+  readonly awaitsUpgrade?: true;
 };
 
 export const clusterIdOrNone = (map: ClusterMap): string => clusterIdOf(map) ?? noClusterId;
@@ -107,7 +109,7 @@ export class Census {
 
 function parseReport(payload: Buffer): CensusReport | undefined {
   try {
-    const { node, clusterId, foundedAtMs, host, replaces, isWithdrawn } = JSON.parse(
+    const { node, clusterId, foundedAtMs, host, replaces, isWithdrawn, awaitsUpgrade } = JSON.parse(
       payload.toString(),
     ) as CensusReport;
     if (typeof node !== 'string' || !isNodeId(node)) return undefined;
@@ -119,6 +121,7 @@ function parseReport(payload: Buffer): CensusReport | undefined {
       host: typeof host === 'string' ? host.slice(0, maxHostLength) : undefined,
       replaces: Array.isArray(replaces) ? replaces : undefined,
       isWithdrawn: isWithdrawn === true,
+      ...(awaitsUpgrade === true && { awaitsUpgrade }),
     };
   } catch {
     return undefined;

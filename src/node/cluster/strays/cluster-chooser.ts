@@ -97,7 +97,7 @@ export class ClusterChooser {
   get hasSeenNoCluster(): boolean {
     const { replaces = [] } = this.deps;
     if (this.hadCandidates || this.candidateClusterIds.length > 0) return false;
-    return replaces.length === 0 || this.rounds >= discoveryRounds;
+    return (replaces.length === 0 && this.census.responseCount > 0) || this.rounds >= discoveryRounds;
   }
 
   /** The number of clusters that have a manager, replaced or not. */
@@ -108,11 +108,11 @@ export class ClusterChooser {
   /** The ids of the established clusters. A running node without a map may only be bootstrapping. */
   private get candidateClusterIds(): readonly string[] {
     const { mapsWithMajority, reports } = this.census;
-    const withdrawnIds = reports.filter(({ isWithdrawn }) => isWithdrawn).map(({ clusterId }) => clusterId);
+    const waitingNodes = reports.filter(({ isWithdrawn, awaitsUpgrade }) => isWithdrawn || awaitsUpgrade);
     const ids = new Set([
       ...mapsWithMajority.map(clusterIdOrNone),
       ...this.maps.values.map(clusterIdOrNone),
-      ...withdrawnIds,
+      ...waitingNodes.map(({ clusterId }) => clusterId),
     ]);
     return [...ids].filter((id) => this.isEligible(id)).sort();
   }

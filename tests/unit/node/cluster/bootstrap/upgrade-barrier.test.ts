@@ -3,7 +3,8 @@
  * this version. Method: starting nodes and scripted running ones share a bus on a virtual clock.
  */
 import test from '#ava';
-import { lowestServedLevel, type NodeId, newestFeatureLevel } from '../../../../../src/base/index.js';
+import { lowestServedLevel, type NodeId, newestFeatureLevel, seededRandom } from '../../../../../src/base/index.js';
+import { decideBootstrap } from '../../../../../src/node/cluster/bootstrap/bootstrap.js';
 import { respondWhileStarting, stateWithoutMap } from '../../../../../src/node/cluster/bootstrap/startup-responder.js';
 import { passUpgradeBarrier } from '../../../../../src/node/cluster/bootstrap/upgrade-barrier.js';
 import { adminSubject, type ClusterMap, mapSubject } from '../../../../../src/protocol/wire/index.js';
@@ -104,6 +105,27 @@ test('a member without a map is marked at the request of the others, once all ru
   const second = site.start(n2);
   await site.clock.advance(1000);
   t.deepEqual([...statesOf(first, second), directory.current], [passed, passed, lowestServedLevel]);
+});
+
+test('an empty node under the name of the only founding node opens the barrier, and founds no cluster', async (t) => {
+  const site = new Site();
+  const { bus, clock } = site;
+  const joinedNodes = [site.start(n2), site.start(n3)];
+  await clock.advance(1010);
+  const bootstrap = decideBootstrap({
+    bus,
+    clock,
+    logger: silentLogger,
+    random: seededRandom(1),
+    nodeId: n1,
+    directory: aDirectory(1),
+    firstStartPhase: 'none',
+    foundingMap: aMap(1, [n1], { epoch: 0 }),
+  });
+  await clock.advance(10_000);
+  t.deepEqual(statesOf(...joinedNodes), [passed, passed]);
+  site.respond(mapSubject('test'), { map: oldMap([n1, n2, n3]) });
+  t.like(await clock.until(bootstrap), { mayBootstrap: false, map: { epoch: 5 } });
 });
 
 test('the members are those of the newest saved map', async (t) => {

@@ -89,7 +89,6 @@ export class LocalMap {
   /** The shard's range on the ring. Throws WRONG_SHARD if there is no such shard. */
   arcOf(id: ShardId): Arc {
     const arc = this.ringIndex.arcs.get(id);
-    // The end of this text must stay: released versions of kvctl match it.
     if (arc === undefined)
       throw new RingraftError('WRONG_SHARD', `the map of cluster ${this.map.cluster} has no shard ${id}`);
     return arc;

@@ -40,6 +40,8 @@ import type { ChangeDraft } from './map/map-keeper.js';
 const pollMs = 2000;
 /** The polling interval otherwise, which only keeps the view of the nodes' levels current. */
 const idlePollMs = 15_000;
+/** The delay after a round that a node has refused, while clients wait for the level. */
+const unservedRetryMs = 100;
 
 export type FeatureLevelUpgraderDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly map: () => ClusterMap;
@@ -106,7 +108,13 @@ export class FeatureLevelUpgrader {
   private onResponse(node: NodeId, { level, prepared }: NodeResponse): void {
     if (this.responses.has(node)) return;
     this.responses.set(node, level === undefined || prepared === undefined ? undefined : { level, prepared });
-    if (this.responses.size === this.queriedNodes.length) this.finishRound();
+    if (this.responses.size < this.queriedNodes.length) return;
+    // A node refuses for a moment while it leaves the upgrade barrier, or fetches the map with the new cluster id.
+    if (!isServedLevel(featureLevelOf(this.deps.map())) && this.responses.values().some((node) => node === undefined)) {
+      this.timer?.cancel();
+      this.timer = this.deps.clock.after(unservedRetryMs, () => this.startRound());
+    }
+    this.finishRound();
   }
 
   /** Evaluates the round, and starts the next one immediately if this one made progress. */

@@ -136,9 +136,7 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   ): Promise<NodeComparisons>;
   /** Leases of a bucket in the shards that the node leads. */
   leases(nodeId: string, bucket: number, timeoutMs?: number): Promise<ListedLeases>;
-  /**
-   * Makes the node describe a bucket of another cluster, as the source for a mirror.
-   */
+  /** Makes the node describe a bucket of another cluster, as the source for a mirror. */
   inspectSource(nodeId: string, source: Mirroring, timeoutMs?: number): Promise<InspectedSource>;
   metrics(nodeId: string, timeoutMs?: number): Promise<string>;
   /** The node's hot keys and slow operations. */

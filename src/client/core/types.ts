@@ -195,14 +195,11 @@ export type ScanItem = {
   readonly siblings?: readonly Buffer[];
   /** The expiry time in milliseconds since 1970; absent if the key has no TTL. */
   readonly expiresAtMs?: number;
-  /**
-   * @internal The expiry times of a leaderless set's members or map's fields, if any has a TTL. Only the direct client's scans
-   * report them, with `withExpiry`.
-   */
+  /** @internal With `withExpiry`: the expiry times of a leaderless set's members or map's fields, if any has a TTL. */
   readonly memberExpiries?: MemberExpiries;
   /** @internal The stored size of the value. Only the scans that measure a bucket report it. */
   readonly valueBytes?: number;
-  /** @internal The lease that the key is attached to, with the revision of its grant. Only the direct client's scans report it. */
+  /** @internal The key's lease, with the revision of its grant. The NATS API reports it only with `withExpiry`. */
   readonly lease?: { readonly name: Buffer; readonly revision: number };
 };
 

@@ -84,7 +84,7 @@ async function inspectSource(
       return (await client.inspectSource(id, mirror, inspectTimeoutMs)).source ?? undefined;
     } catch (error) {
       if (isRingraftError(error, 'TIMEOUT')) return undefined;
-      if (!isRingraftError(error, 'UNREACHABLE') && !isRingraftError(error, 'BAD_REQUEST')) throw error;
+      if (!isRingraftError(error, 'UNREACHABLE')) throw error;
     }
   }
   return undefined;

@@ -18,7 +18,7 @@ export type MergeablePage = {
   readonly since: string;
   readonly isCaughtUp: boolean;
   readonly isReset: boolean;
-  /** The bucket's CRDT type; undefined if the other site does not support buckets that two sites write. */
+  /** The bucket's CRDT type; undefined if the bucket at the other site is not leaderless. */
   readonly merge?: string;
   /** A wall-clock time up to which all the other site's changes are in this page or an earlier one. */
   readonly requestedAtMs: number;

@@ -135,8 +135,7 @@ export const acceptedSettings = {
   mirror: unused,
 };
 
-/** @visibleForTesting */
-export const acceptedAdminOptions = {
+const acceptedAdminOptions = {
   settings: knownOptions(acceptedSettings, 'setting'),
   create: knownOptions({ ...acceptedSettings, ...createOptionKinds }, 'setting'),
   /** An `IndexInfo` can be passed as the options. */

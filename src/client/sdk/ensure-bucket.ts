@@ -40,8 +40,7 @@ const ensureOptionKinds = {
 
 export type EnsureBucketOptions = BucketSettings & OptionsOf<typeof ensureOptionKinds>;
 
-/** @visibleForTesting */
-export const acceptedDeclarationFields = {
+const acceptedDeclarationFields = {
   bucket: knownOptions({ ...acceptedSettings, ...ensureOptionKinds }, 'setting'),
   index: knownOptions({ name: text, on: text, unique: flag }, 'field'),
 };

@@ -179,7 +179,6 @@ export const uniqueValuesOf = (
   }));
 
 export const tooManyElementsMessage = ({ name, on }: { readonly name: string; readonly on: string }): string =>
-  // This text must stay: clients extract the name of the index from it when an error has no field for it.
   `the value has more than ${maxIndexedElements} different elements at ${on}, and unique index ${name} holds at most ${maxIndexedElements} of one key; nothing was changed`;
 
 /** Returns the offset in an index key at which the entry ends and the user key begins. */

@@ -6,12 +6,6 @@ export const minLeaseTtlMs = 1000;
 /** The maximum lease TTL. It bounds how long a crashed client can block other clients before its lease expires. */
 export const maxLeaseTtlMs = 86_400_000;
 
-/**
- * The start of the message of a BUSY error that lasts until a lease of a replaced bucket ends. A client reports it at
- * once, and does not retry. This text must stay: clients compare it.
- */
-export const heldLeaseMessage = 'nothing was written: the bucket was replaced while lease';
-
 export type LeaseReference = {
   readonly name: Buffer;
   /** The revision of the lease's grant. 0: any lease with this name. */

@@ -1,7 +1,7 @@
 /**
  * Chooses the subject of a transaction over several buckets. The client does not know its permissions, so it tries up
- * to three subjects until NATS permits one: `<prefix>.txn`; the subject that names the
- * buckets; and the one that also names key prefixes. It begins with the one that is most likely to be permitted.
+ * to three subjects until NATS permits one: `<prefix>.txn`; the subject that names the buckets; and the one that also
+ * names key prefixes. It begins with the one that is most likely to be permitted.
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { checkScopeSize, formatScope, maxScopeBuckets, type TransactionScope } from '../../../protocol/wire/index.js';

@@ -240,7 +240,6 @@ export const generationOf = ({ recovery }: Pick<ClusterMap, 'recovery'>): number
 export const areLocksSuspended = ({ recovery }: Pick<ClusterMap, 'recovery'>, wallMs: number): boolean =>
   recovery !== undefined && wallMs < recovery.locksHeldUntilMs;
 
-/** This text must stay: clients compare it, to report the error at once instead of retrying. */
 export const locksSuspendedMessage =
   'no lock is granted or renewed after a forced recovery, for 24 hours or until `kvctl cluster recover --release-locks`';
 

@@ -43,7 +43,6 @@ export type DiscoveredNode = {
   readonly cluster: string;
   /** Distinguishes clusters of the same name. */
   readonly clusterId?: string | undefined;
-  readonly node: string;
   /** The first token of the public subjects. */
   readonly prefix: string;
   /** The cluster to which the node leaves the prefix. */
@@ -51,7 +50,7 @@ export type DiscoveredNode = {
 };
 
 type ServiceInfo = {
-  readonly metadata?: { readonly cluster?: unknown; readonly clusterId?: unknown; readonly node?: unknown };
+  readonly metadata?: { readonly cluster?: unknown; readonly clusterId?: unknown };
   readonly endpoints?: readonly { readonly name?: unknown; readonly subject?: unknown }[];
   readonly withheldFor?: unknown;
 };
@@ -66,7 +65,6 @@ export function parseDiscoveredNode(text: string): DiscoveredNode | undefined {
     return {
       cluster,
       ...(typeof metadata?.clusterId === 'string' && { clusterId: metadata.clusterId }),
-      node: String(metadata?.node),
       prefix: getSubject.slice(0, getSubject.indexOf('.')),
       ...(typeof withheldFor === 'string' && { withheldFor }),
     };

@@ -5,7 +5,6 @@ import {
   type ClusterMap,
   ConditionKind,
   decodeLease,
-  heldLeaseMessage,
   type MapBucket,
   type Operation,
   OperationKind,
@@ -54,7 +53,7 @@ export class LeaseRules {
         return errorResult(requestId, 'BUSY', `nothing was written: bucket ${name} was just replaced; retry shortly`);
       for (const orphanedLease of this.store.leasesOf(shardId).orphansWithSameTag(id, key)) {
         if (!isConflicting(orphanedLease)) continue;
-        const message = `${heldLeaseMessage} ${userKeyOf(orphanedLease.name)} was held; wait until that lease ends, or revoke it`;
+        const message = `nothing was written: the bucket was replaced while lease ${userKeyOf(orphanedLease.name)} was held; wait until that lease ends, or revoke it`;
         return { ...errorResult(requestId, 'BUSY', message), reason: RefusalReason.LeaseHeld };
       }
     }

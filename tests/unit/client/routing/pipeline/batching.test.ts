@@ -184,7 +184,7 @@ test('no timer is left when nothing is in flight', async (t) => {
   t.is(clock.pendingTimers, 0);
 });
 
-test('below feature level 16, a long burst of alternating writes and reads does not time out', async (t) => {
+test('a long burst of alternating writes and reads does not time out', async (t) => {
   const { clock, client } = await startFixture({ timeoutMs: 500 });
   const pair = async (_: unknown, at: number): Promise<number> => {
     const [, read] = await Promise.all([client.put('default', 'k', String(at)), client.get('default', 'k')]);

@@ -84,7 +84,8 @@ test('slow lists the slowest first, with what they waited for', async (t) => {
   const client = clientOf();
   const one = { atMs: 1_790_000_000_000, bucketId: 1, key: Buffer.from('a').toString('base64'), shardId: 3 };
   client.trafficOf = (node) => {
-    const slow = node === 'n1' ? [{ ...one, kind: 2, tookMs: 500, waitedMs: 20 }] : [{ ...one, kind: 1, tookMs: 700 }];
+    const steps = { queuedMs: 40, loggedMs: 10, majorityMs: 450 };
+    const slow = node === 'n1' ? [{ ...one, kind: 2, tookMs: 500, steps }] : [{ ...one, kind: 1, tookMs: 700 }];
     return { seconds: 30, keys: [], tags: [], shards: [], slow };
   };
   const { out } = await kvctl(['slow', '-o', 'json'], { client });
@@ -95,5 +96,5 @@ test('slow lists the slowest first, with what they waited for', async (t) => {
   );
   const table = (await kvctl(['slow', '--limit', '3'], { client })).out.toString();
   t.regex(table, /^ +TOOK +WHEN +WHAT +KEY +BUCKET +SHARD +NODE +WHERE THE TIME WENT\n/);
-  t.regex(table, /500 ms .* n1 +20 ms waiting for the log, 480 ms replicating and applying/);
+  t.regex(table, /500 ms .* n1 +40 ms waiting for the log, 450 ms replicating$/m);
 });

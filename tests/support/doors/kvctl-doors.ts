@@ -22,6 +22,7 @@ import {
   type CallOutcome,
   conditions,
   findOps,
+  hasOneKind,
   keyOps,
   type ModelCall,
   type ModelFields,
@@ -55,7 +56,8 @@ export const commandOf = (op: ModelOp): string[] => (commands[op] ?? op).split('
 
 const flags: OptionNames = {
   ...sameNames('purge', 'lease', 'revision', 'consistency', 'available', 'field', 'strict', 'context', 'prefix'),
-  ...sameNames('reverse', 'limit', 'mode', 'evict', 'history', 'ordered', 'announce', 'merge', 'unique'),
+  ...sameNames('reverse', 'limit', 'mode', 'evict', 'history', 'announce', 'merge', 'unique'),
+  ordered: 'kind',
   inBucket: 'bucket',
   markerTtlMs: 'marker-ttl',
   ifAbsent: 'absent',
@@ -130,7 +132,7 @@ const adapterFlags: Readonly<Record<string, readonly string[]>> = {
   scan: ['after-encoding'],
   keys: ['after-encoding'],
   find: ['count', 'rank'],
-  'bucket create': ['description', 'metadata', 'kind'],
+  'bucket create': ['description', 'metadata'],
   'bucket config': ['description', 'metadata'],
   'bucket rm': ['yes'],
   'bucket index': ['drop'],
@@ -186,6 +188,7 @@ const needsHex = (call: ModelCall): boolean =>
 function argumentsOf(call: ModelCall, isHex: boolean): [string[], ModelFields] {
   const fields = spellOptions(call, names(call.op), (value, type, option) => {
     if (type === 'duration' || option === 'markerTtlMs') return `${value}ms`;
+    if (option === 'ordered') return 'ordered';
     return isHex && (option === 'ifValue' || option === 'hasValue') ? hexOf(value) : value;
   });
   const flagArgs = Object.entries(fields)
@@ -333,7 +336,8 @@ export function kvctlDoors(config: string, directory: string, reference: Door): 
       send: withCheckedTypeRefusals(send, reference),
       ignoredOptions: (op) => ignoredOptionsByOp[op] ?? [],
       adapterNames: (op) => adapterFlags[commandOf(op).join(' ')] ?? [],
-      canExpress: (call) => withParts(call).every(hasCommandLineForm) && !hasElseWithoutCondition(call),
+      canExpress: (call) =>
+        hasOneKind(call) && withParts(call).every(hasCommandLineForm) && !hasElseWithoutCondition(call),
       // A size may have a fraction, as in 1.5GiB, and so may a duration in seconds.
       canMistype: (_op, option, value) =>
         isBadAsText(option, value) && !((option.endsWith('Bytes') || option === 'markerTtlMs') && value === 1.5),

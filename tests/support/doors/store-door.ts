@@ -27,6 +27,7 @@ import {
   changesOf,
   conditions,
   findOps,
+  hasOneKind,
   leaseOps,
   type ModelCall,
   type ModelOp,
@@ -74,10 +75,6 @@ const bucketOutcomeOf = ({ kind, ...settings }: BucketInfo): CallOutcome => ({
   ...(kind === 'ordered' && { ordered: true }),
   ...(kind === 'leaderless' && { mode: kind }),
 });
-
-/** No `kind` means only "not ordered", or both ordered and leaderless. */
-const hasOneKind = ({ options: { ordered, mode } }: ModelCall): boolean =>
-  ordered === undefined || (ordered === true && mode !== 'leaderless');
 
 class StoreAdapter {
   constructor(

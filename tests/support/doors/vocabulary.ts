@@ -269,6 +269,10 @@ export const changesOf = <Member>(value: string, encode: (member: string) => Mem
 
 export const withParts = (call: ModelCall): readonly ModelCall[] => [call, ...(call.parts ?? [])];
 
+/** Whether one `kind` can express the settings. None means "not ordered", or both ordered and leaderless. */
+export const hasOneKind = ({ options: { ordered, mode } }: ModelCall): boolean =>
+  ordered === undefined || (ordered === true && mode !== 'leaderless');
+
 /** Changes the call itself or its first part that is an `op`. */
 export function withChangedPart(call: ModelCall, op: ModelOp, change: (focus: ModelCall) => ModelCall): ModelCall {
   if (call.op === op) return change(call);

@@ -3,6 +3,7 @@
  * between two nodes.
  */
 
+import { isRingraftError } from '../../../../base/index.js';
 import { parseNodeId } from '../../../../base/text/index.js';
 import { fetchView, tryFetchView, waitUntil } from '../../../../client/admin/index.js';
 import { marginText, shortfallText } from '../../../../protocol/health/index.js';
@@ -80,7 +81,13 @@ async function waitUntilReady(
     happened: 'no',
     describeUnmet: () => blocker,
     poll: async () => {
-      readiness = await checkReadiness(context, requestedNodes);
+      readiness = await checkReadiness(context, requestedNodes).catch((error: unknown) => {
+        // The level rises by itself once all nodes run this release.
+        if (!isRingraftError(error) || error.fields.featureLevel === undefined) throw error;
+        onBlocked(error.message);
+        return undefined;
+      });
+      if (readiness === undefined) return false;
       const unreadyNode = readiness.nodes.find((node) => !isReady(node));
       if (!readiness.ready)
         onBlocked(unreadyNode === undefined ? clusterLines(readiness).join('; ') : lineOf(unreadyNode));

@@ -67,6 +67,19 @@ test('--wait waits until the node is ready, across a manager failover', async (t
   t.is(polls, 3);
 });
 
+test('--wait waits for the feature level to rise after an upgrade of all nodes', async (t) => {
+  const client = clusterOf(second(), 'down');
+  const { map } = client;
+  let polls = 0;
+  client.map = async (...args) => {
+    const response = await map.apply(client, args);
+    return ++polls < 3 ? { ...response, map: { ...response.map, level: 17 } } : response;
+  };
+  const { code, err } = await ready(client, 'n2', '--wait');
+  t.is(code, 0, err);
+  t.true(polls >= 3);
+});
+
 test('--wait-timeout says what is missing', async (t) => {
   const { code, err } = await ready(clusterOf(second(), 'down'), 'n3', '--wait-timeout', '2s');
   t.is(code, 6);

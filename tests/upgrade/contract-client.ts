@@ -26,7 +26,7 @@ export const contract = {
 const attemptTimeoutMs = 5000;
 const pauseMs = 20;
 
-export type PlainRequest = { subject: string; body?: string | object; headers?: Record<string, string> };
+type PlainRequest = { subject: string; body?: string | object; headers?: Record<string, string> };
 
 /** The response, or undefined if there is none. */
 export async function attempt(nats: NatsConnection, { subject, body = '', headers: fields = {} }: PlainRequest) {

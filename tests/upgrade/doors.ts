@@ -112,10 +112,7 @@ type PlainRequestAttempt = {
   readonly isRetryable: boolean;
 };
 
-export async function requestDoor(
-  url: string,
-  { retries: shouldRetry = true } = {},
-): Promise<LoadDoor & { readonly requester: Requester }> {
+export async function requestDoor(url: string, { retries: shouldRetry = true } = {}): Promise<LoadDoor> {
   const connection = await connect({ servers: [url], name: 'plain requests' });
   const requester = new Requester(connection, loadBucket, shouldRetry);
   return {
@@ -123,7 +120,6 @@ export async function requestDoor(
     // More writers make it likely that a request is in flight during a hand-over.
     writers: shouldRetry ? 1 : 4,
     pauseMs: 100,
-    requester,
     put: async (key, value) => void (await requester.request('put', key, value, randomUUID())),
     get: (key) => requester.request('get', key),
     incr: async (key, requestId = randomUUID()) => Number(await requester.request('incr', key, '', requestId)),

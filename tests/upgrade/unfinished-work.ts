@@ -22,7 +22,7 @@ import { type Build, isAtLeast } from './releases.js';
 import { sendAdminCommand } from './stored-data.js';
 
 /** The signals that end the leader which keeps the uncommitted entries, and its last follower. */
-export type Endings = { readonly leader: NodeJS.Signals; readonly follower: NodeJS.Signals };
+type Endings = { readonly leader: NodeJS.Signals; readonly follower: NodeJS.Signals };
 
 type Site = {
   readonly cluster: TestCluster;

@@ -33,8 +33,6 @@ export type RequestContext = {
   readonly watches: Pick<Watches, 'watch' | 'shardCount'>;
   readonly keepalives: Keepalives;
   readonly rangeReads: RangeReadAdmission;
-  /** Why the bucket has no sessions. A session is never ignored, because its client resends writes. */
-  readonly sessionRefusal: (bucket: string) => RingraftError | undefined;
   readonly cancellations: Cancellations;
   /** Undefined if the client cannot cancel the request. */
   readonly cancelKey: string | undefined;

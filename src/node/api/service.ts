@@ -152,8 +152,6 @@ class KvService implements Service {
   private readonly leaderlessSubjects: LeaderlessSubjects;
   private readonly currentMap: ServiceOptions['map'];
   private readonly atMostOnce: AtMostOnceRequests;
-  private readonly sessionRefusal = (bucket: string) =>
-    this.leaderlessSubjects.buckets.has(bucket) ? leaderlessSessionError(bucket) : undefined;
   private readonly subscriptions: BusSubscription[] = [];
   private readonly newWriterId = writerIdGenerator(() => this.bus.newInbox());
   /** Includes the requests that wait for admission. */
@@ -329,7 +327,6 @@ class KvService implements Service {
       watches: this.watches,
       keepalives: this.keepalives,
       rangeReads: this.rangeReadAdmission,
-      sessionRefusal: this.sessionRefusal,
       cancellations: this.cancellations,
       cancelKey,
       countOperation: this.countOperation,
@@ -393,8 +390,8 @@ class KvService implements Service {
         prepareRequest(endpoint, target, received.form, message, waitedMs, () =>
           findBucketIn(this.currentMap?.(), bucket),
         );
-      const refusal = prepared.hasSession ? this.sessionRefusal(bucket) : undefined;
-      if (refusal !== undefined) throw refusal;
+      // A session is never ignored, because its client resends writes.
+      if (prepared.hasSession && this.leaderlessSubjects.buckets.has(bucket)) throw leaderlessSessionError(bucket);
       if ('parsed' in prepared) {
         // The router sends a put to its shard's leader, and resends it until the leader has committed and applied it.
         const { parsed } = prepared;

@@ -1,3 +1,4 @@
+/** Describes buckets as streams: their configuration, and their state. */
 import { hasBucket, latestMap } from '../../client/admin/index.js';
 import {
   type ClusterMap,

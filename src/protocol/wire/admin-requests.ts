@@ -222,8 +222,10 @@ const adminOperations = {
   recovery,
   /** Returns the node's copy of the cluster map. Release 0.6 probes for strays with `onlyOldReleases`, and must get no map. */
   map: { fields: { onlyOldReleases: optionalFlag } },
-  /** Returns how far a bootstrap node has come with its first start. Sent before a cluster is bootstrapped. */
-  /** With `marksDirectory`, a starting node first marks its data directory for the lowest served level. */
+  /**
+   * Returns how far a node has come with its start. With `marksDirectory`, a starting node first marks its data directory
+   * for the lowest served level.
+   */
   founding: { fields: { marksDirectory: optionalFlag } },
   /**
    * The manager requests the feature levels that the node supports, for a rolling upgrade. With `prepare`, the next

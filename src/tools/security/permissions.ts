@@ -79,7 +79,7 @@ export const nodePermissions = (roots: SubjectRoots): Permissions => ({
     `_kv.${roots.cluster}.>`,
     `${inboxRoot}.>`,
     `${announcementRoot(roots.subjectPrefix)}.>`,
-    // A node asks whether something else answers its public subjects.
+    // A node asks whether something else answers its public subjects. Only release 0.6 asks in the domain.
     discoverySubject,
     ...jetStreamSubjects(roots, 'INFO'),
     // An existing account may have streams, and a node warns of those that cover its subjects. If the account maps

@@ -1,3 +1,9 @@
+/**
+ * The part of the census that spans cluster names: which clusters serve the public subjects of this node. The logins of
+ * two clusters share no internal subject, so it asks by service discovery.
+ *
+ * Invariant: only responses count as evidence. An application may publish a query, but cannot respond to one.
+ */
 import {
   type BusMessage,
   type BusRuntime,

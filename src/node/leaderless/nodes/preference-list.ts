@@ -146,8 +146,8 @@ export class PreferenceList {
   }
 
   /**
-   * The shard of the bootstrap that kept this shard's leaderless data while the map had format 14 or lower, if it was split then.
-   * The half may have moved meanwhile, so that none of its replicas has the data.
+   * The shard of the bootstrap that kept this shard's leaderless data, if a map of format 14 or lower split it. The
+   * half may have moved meanwhile, so that none of its replicas has the data.
    */
   private lateSplitAncestorOf(shardId: ShardId): MapShard | undefined {
     const { lateSplitEpoch: epoch, buckets } = this.maps.current;

@@ -13,7 +13,7 @@ import {
   adminSubject,
   type ClusterMap,
 } from '../../../../src/protocol/wire/index.js';
-import { aMapNode, defaultClusterSettings } from '../../../support/builders/maps.js';
+import { aBucket, aMapNode, defaultClusterSettings } from '../../../support/builders/maps.js';
 import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, n1, n2, n3, n4 } from './fake-system.js';
@@ -144,6 +144,19 @@ test('a stored setting below the served levels holds the cluster at the lowest o
   const fixture = new Fixture({ ...three, level: 16, settings: { ...defaultClusterSettings, level: 16 } });
   await fixture.clock.advance(60_000);
   t.like(fixture.levels.view(fixture.map), { current: 18, heldAt: 18 });
+});
+
+test('the change that gives a cluster a served level resumes its interrupted unique checks, and no later one does', async (t) => {
+  const buckets = [aBucket({ indexes: [{ name: 'email', on: '$.email', id: 1, unique: 'checking' }] })];
+  const checkAfterRaise = async (level: number) => {
+    const fixture = new Fixture({ ...three, level, buckets });
+    await fixture.clock.advance(100);
+    t.is(fixture.map.level, 19);
+    return fixture.map.buckets[0]?.indexes?.[0]?.check;
+  };
+  t.deepEqual(await checkAfterRaise(17), { epoch: three.epoch + 1, keepsEnforcing: true });
+  // At a served level, this state is the verdict of a check that found duplicates.
+  t.is(await checkAfterRaise(18), undefined);
 });
 
 test('a map without an id first rises to the level that gives it one', async (t) => {

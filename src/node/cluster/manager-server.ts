@@ -86,6 +86,7 @@ type RequestOf<Op> = Extract<ManagerRequest, { readonly op: Op }>;
 /** `orderId` identifies a bucket command across its retries. */
 type RequestContext = {
   readonly manager: Manager;
+  readonly featureLevels: FeatureLevelUpgrader;
   readonly uniqueReconciler: UniqueReconciler;
   readonly orderId: string | undefined;
 };
@@ -272,7 +273,7 @@ export class ManagerServer {
     const payload = Buffer.from(JSON.stringify({ ...change, clusterId: clusterIdOf(map) }));
     // Programs subscribe to the plain subject.
     const plainSubjectBus = usesScopedSubjects(map) ? plainBus : undefined;
-    for (const chunk of splitIntoParts(payload, bus.maxPayloadBytes, {})) {
+    for (const chunk of splitIntoParts(payload, bus.maxPayloadBytes)) {
       bus.publish('client', mapChangeSubject(cluster), chunk);
       plainSubjectBus?.publish('client', mapChangeSubject(cluster), chunk);
     }
@@ -294,11 +295,11 @@ export class ManagerServer {
     try {
       const { request, orderId } = parseManagerRequest(payload);
       if (isFromOutside && managerEntryOf(request.op)?.isNodeOnly) throw membersOnlyError(request.op);
-      const { manager, uniqueReconciler } = this;
-      if (manager === undefined || uniqueReconciler === undefined)
+      const { manager, featureLevels, uniqueReconciler } = this;
+      if (manager === undefined || featureLevels === undefined || uniqueReconciler === undefined)
         throw new RingraftError('NOT_LEADER', 'this node is no longer the manager. Retry the command');
       if (!upgradeOperations.has(request.op)) checkServedLevel(manager.map);
-      return await handlerOf(this.handlers, request)(request, { manager, uniqueReconciler, orderId });
+      return await handlerOf(this.handlers, request)(request, { manager, featureLevels, uniqueReconciler, orderId });
     } catch (error) {
       if (isRingraftError(error)) return errorResponse(error);
       this.deps.logger.warn(
@@ -324,12 +325,10 @@ export class ManagerServer {
     );
   }
 
-  private view(manager: Manager): ClusterView {
+  private view({ manager, featureLevels }: RequestContext): ClusterView {
     const { nodeId, nodeWatch, host } = this.deps;
     const view = clusterView(manager, nodeId, nodeWatch);
-    const { featureLevels } = this;
     const problems = [...view.problems, ...host.slowDisks.map((disk) => slowDiskMessage(disk.nodeId, disk))];
-    if (featureLevels === undefined) return { ...view, problems };
     return { ...view, problems, level: featureLevels.view(manager.map) };
   }
 
@@ -379,7 +378,7 @@ export class ManagerServer {
       await this.backupRecord.record(request, this.term);
       return { done: true, epoch: manager.map.epoch };
     },
-    view: (_, { manager }) => ({ view: this.view(manager) }),
+    view: (_, context) => ({ view: this.view(context) }),
     map: async (_, { manager }) => {
       // The caller acts on this map, so confirm that this manager has not been replaced.
       await this.deps.host.systemShard.confirmLeadership(this.term);

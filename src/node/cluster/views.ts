@@ -102,7 +102,7 @@ function problemsOf(map: ClusterMap, nodes: readonly NodeView[]): readonly strin
   return [...problems, ...nodes.flatMap(({ absence }) => absence?.problem ?? [])];
 }
 
-export function clusterView(manager: Manager, node: NodeId, nodeWatch: NodeWatch): ClusterView {
+export function clusterView(manager: Manager, node: NodeId, nodeWatch: NodeWatch): Omit<ClusterView, 'level'> {
   const { map } = manager;
   const placement = placementView(manager, nodeWatch);
   const nodes = nodeViews(map, nodeWatch).map((view) => ({ ...view, ...absenceOf(view, map, nodeWatch) }));

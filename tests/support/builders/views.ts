@@ -1,5 +1,5 @@
 /** Manager responses for tests. The defaults describe a small healthy cluster. */
-import { nodeId, shardId } from '../../../src/base/index.js';
+import { newestFeatureLevel, nodeId, shardId } from '../../../src/base/index.js';
 import type {
   ClusterView,
   ManagerAnswer,
@@ -31,6 +31,7 @@ export const aView = (nodes: readonly NodeView[], fields: Partial<ClusterView> =
   problems: [],
   settings: defaultClusterSettings,
   replication: 3,
+  level: { current: newestFeatureLevel, highest: newestFeatureLevel, heldAt: null, behind: [] },
   load: { windowMs: 30_000, isComplete: false, nodes: [], shards: [] },
   placement: { problems: [], warnings: [], spareBytes: {}, meanShardBytes: 0 },
   ...fields,

@@ -1,4 +1,5 @@
 /** The limits of watches, leases, indexes, leaderless buckets, the cluster and imports. */
+import { newestFeatureLevel } from '../../../src/base/index.js';
 import { until } from '../until.js';
 import { hangTimeoutMs, type PlainRequestArgs } from './node.js';
 import { type LimitCases, type LimitProbe, times } from './probe.js';
@@ -365,7 +366,7 @@ export const featureCases: LimitCases = {
       await p.expectRefusal('BAD_REQUEST', /invalid index name .* up to 63/, () => createIndex(p, name, '$'));
       await p.expectRefusal('BAD_REQUEST', /1 to 63 letters/, () => client.manage({ op: 'createBucket', name }));
       await p.expectRefusal('BAD_REQUEST', /invalid node id .* up to 63/, () =>
-        client.manage({ op: 'join', node: { id: name, zone: 'z', weight: 1 } }),
+        client.manage({ op: 'join', node: { id: name, zone: 'z', weight: 1, level: newestFeatureLevel } }),
       );
     },
   },

@@ -4,7 +4,6 @@
  */
 
 import {
-  firstFeatureLevel,
   isNodeId,
   lowestServedLevel,
   type NodeId,
@@ -92,9 +91,9 @@ export function joinNode(
   if (!isNodeId(node.id)) throw badRequest(`invalid node id ${JSON.stringify(node.id)}: ${nameRuleMessage}`);
   checkName('zone', node.zone);
   checkWeight(node.weight);
-  const [supportedLevel, requiredLevel] = [node.level ?? firstFeatureLevel, Math.max(featureLevelOf(map), minLevel)];
-  if (supportedLevel < requiredLevel) {
-    const message = `cluster ${map.cluster} needs feature level ${requiredLevel}, but this kvd supports only ${supportedLevel}: upgrade kvd`;
+  const requiredLevel = Math.max(featureLevelOf(map), minLevel);
+  if (node.level < requiredLevel) {
+    const message = `cluster ${map.cluster} needs feature level ${requiredLevel}, but this kvd supports only ${node.level}: upgrade kvd`;
     throw new RingraftError('CONFIG', message);
   }
   if (map.nodes.some(({ id }) => id === node.id)) return undefined;

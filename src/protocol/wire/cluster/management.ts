@@ -122,8 +122,7 @@ export type ClusterView = {
   readonly settings: ClusterSettings;
   /** The replication factor. */
   readonly replication: number;
-  /** Absent while the manager is taking over. */
-  readonly level?: LevelView;
+  readonly level: LevelView;
   readonly load: LoadView;
   readonly placement: PlacementView;
 };

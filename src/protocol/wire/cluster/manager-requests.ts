@@ -137,7 +137,7 @@ const isJoiningNode = objectWith({
   host: orAbsent(isText),
   region: orAbsent(isText),
   /** The highest feature level that the node supports. */
-  level: orAbsent(isPositiveInteger),
+  level: isPositiveInteger,
 });
 
 const isMirrorSource: ValueCheck<Mirroring> = objectWith({ from: isText, bucket: isText });

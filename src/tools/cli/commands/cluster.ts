@@ -55,10 +55,9 @@ const settings = defineCommand({
       meaning,
     ]);
     const columns = [{ name: 'SETTING' }, { name: 'VALUE' }, { name: '' }];
-    const levelLine = level === undefined ? '' : `\nfeature level ${levelText(level)}\n`;
     await context.print(
       { cluster: context.cluster, epoch, settings, replication, level },
-      context.table(columns, rows) + levelLine,
+      `${context.table(columns, rows)}\nfeature level ${levelText(level)}\n`,
     );
   },
 });

@@ -81,7 +81,7 @@ export class Fixture {
     return this.changes.map(({ kind }) => kind);
   }
 
-  view(): ClusterView {
+  view(): Omit<ClusterView, 'level'> {
     return clusterView(this.manager, n1, this.watch);
   }
 

@@ -89,7 +89,7 @@ function render(
     `shards    ${formatCount(shards)}, ${leadersText}`,
     `moves     ${movesSummary(view)}`,
     `settings  ${settingsLine(settings)}`,
-    ...(level === undefined ? [] : [`level     ${levelText(level)}`]),
+    `level     ${levelText(level)}`,
     `epoch     ${epoch} (version of the cluster map)`,
   ];
   const unhealthyNodes = nodes.filter((node) => node.condition !== 'up' || !isNodeHealthy(node));

@@ -52,6 +52,7 @@ test('status of a healthy cluster: a few lines, and exit code 0', async (t) => {
     'shards    2, each with a leader',
     /^moves +nothing /,
     'settings  downAfter=1m maxMoves=4 snapshotBytesPerSecond=32MiB leaderZones= rebalance=on',
+    'level     19',
     'epoch     42 (version of the cluster map)',
     '',
   ]);
@@ -80,6 +81,7 @@ test('status with problems describes them, and exits with code 1', async (t) => 
     /^shards +2, each /,
     'moves     1 replica moving, 3 queued',
     'settings  downAfter=1m maxMoves=4 snapshotBytesPerSecond=32MiB leaderZones= rebalance=on',
+    'level     19',
     /^epoch +42 /,
     '',
     'NODE  STATE  CONDITION  ZONE  REPLICAS  LEAVING     HEARD',
@@ -193,7 +195,7 @@ test('settings are shown as `set` takes them', async (t) => {
     .toString()
     .trimEnd()
     .split('\n')
-    .slice(1)
+    .slice(1, -2)
     .map((line) => line.split(/ {2,}/).slice(0, 2).join('='));
   t.deepEqual(values, [
     'downAfter=90s',
@@ -218,7 +220,7 @@ test('settings are shown as `set` takes them', async (t) => {
     'given back they mean the same',
   );
   const json = JSON.parse((await cluster(['settings', '-o', 'json'], client)).out.toString());
-  t.deepEqual(json, { cluster: json.cluster, epoch: 42, settings, replication: 3 });
+  t.deepEqual(json, { cluster: json.cluster, epoch: 42, settings, replication: 3, level: aView([]).level });
 });
 
 const atLevel = (fields: Partial<LevelView>, more: Partial<ClusterView> = {}): ClusterView =>

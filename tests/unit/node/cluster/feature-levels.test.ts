@@ -98,6 +98,16 @@ test('no directory is marked while a node is older, down or still starting, and 
   }
 });
 
+test('a cluster that serves no clients yet rises soon after its last node is ready', async (t) => {
+  const fixture = new Fixture({ ...three, level: 16 });
+  fixture.nodes.set(n2, beginning);
+  await fixture.clock.advance(300);
+  t.is(fixture.map.level, 16);
+  fixture.nodes.set(n2, { level: 19, prepared: 18 });
+  await fixture.clock.advance(200);
+  t.is(fixture.map.level, 19);
+});
+
 test('a node that cannot mark its directory keeps the level down', async (t) => {
   const fixture = new Fixture(three);
   fixture.nodes.set(n3, { level: 19, prepared: 18, canMark: false });

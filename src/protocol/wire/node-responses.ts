@@ -28,7 +28,7 @@ type ResponseFields = {
   readonly level?: number;
   readonly prepared?: number;
   readonly founding?: FoundingState;
-  readonly clusterId?: string;
+  readonly clusterId?: string | null;
   readonly dataFormat?: number;
   readonly members?: MapMembers;
 };
@@ -63,7 +63,7 @@ const fieldChecks: Readonly<Record<keyof ResponseFields, (value: unknown) => boo
   level: isPositiveInteger,
   prepared: isPositiveInteger,
   founding: (state) => state === 'new' || state === 'founding' || state === 'established',
-  clusterId: isText,
+  clusterId: (id) => id === null || isText(id),
   dataFormat: isPositiveInteger,
   members: (members) => isObject(members) && isNonNegativeInteger(members.epoch) && listOf(isText)(members.nodes),
 };
@@ -79,7 +79,7 @@ export function parseNodeResponse(message: { readonly payload: Buffer; readonly 
   if (!isObject(json)) return { problem: 'is not a JSON object' };
   const fields: Record<string, unknown> = {};
   for (const [name, check] of Object.entries(fieldChecks)) {
-    if (json[name] === undefined || json[name] === null) continue;
+    if (json[name] === undefined) continue;
     if (!check(json[name])) return { problem: `has an invalid field ${name}` };
     fields[name] = json[name];
   }

@@ -120,7 +120,7 @@ export class UpgradeBarrier {
   }
 
   private onNodeResponse(node: NodeId, { founding, dataFormat, clusterId, members }: NodeResponse): void {
-    if (clusterId !== undefined && this.clusterId !== undefined && clusterId !== this.clusterId) return;
+    if (typeof clusterId === 'string' && this.clusterId !== undefined && clusterId !== this.clusterId) return;
     if (founding !== undefined && dataFormat === undefined) this.previousKvdHeardMs.set(node, this.deps.clock.nowMs());
     if (dataFormat === undefined) this.formats.delete(node);
     else this.formats.set(node, dataFormat);

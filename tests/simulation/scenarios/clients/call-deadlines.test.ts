@@ -170,15 +170,17 @@ for (const login of ['an administrator', 'an application'] as const) {
         bus.responseGate = (_, forward) => {
           if (world.nowMs < startMs + link.silentFromMs) world.schedule(link.delayMs, forward);
         };
+        let hasEnded = false;
         bus.onPublish = (subject) => {
           const isLate = world.nowMs > startMs + timeoutMs + 1;
-          if (isLate && !cleansUpPattern.test(row) && !backgroundSubjectPattern.test(subject))
+          // An application's call cancels its open attempts on this subject as it ends.
+          const isCancellation = subject.includes('.watch-at.') && !hasEnded;
+          if (isLate && !isCancellation && !cleansUpPattern.test(row) && !backgroundSubjectPattern.test(subject))
             report(`sent ${subject}`);
         };
         const control = new AbortController();
         world.schedule(timeoutMs, () => control.abort());
         const { signal } = control;
-        let hasEnded = false;
         void call({
           store,
           name,

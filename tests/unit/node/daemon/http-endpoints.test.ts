@@ -10,7 +10,7 @@ const shard = (shardId: number, more: object = {}) => ({
 });
 const view = (shards: readonly object[], counters = {}): NodeHealthSource => ({
   isStopping: () => false,
-  status: () => ({ shards, counters, wal: { isFull: false } }) as never,
+  status: () => ({ shards, counters, wal: { isFull: false }, diskSpeed: { isStalled: false } }) as never,
 });
 
 test('a node is ready once it takes part in all of its shards', (t) => {

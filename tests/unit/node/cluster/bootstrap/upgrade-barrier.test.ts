@@ -99,10 +99,11 @@ test('a member without a map is marked at the request of the others, once all ru
   respondWhileStarting({ bus: site.bus, nodeId: n3, directory }, 'test', {
     founding: () => stateWithoutMap(directory),
   });
-  const first = site.start(n1);
+  const map = { ...oldMap([n1, n2, n3]), foundingId: 'a'.repeat(16) };
+  const first = site.start(n1, map);
   await site.clock.advance(5000);
   t.is(directory.current, 1);
-  const second = site.start(n2);
+  const second = site.start(n2, map);
   await site.clock.advance(1000);
   t.deepEqual([...statesOf(first, second), directory.current], [passed, passed, lowestServedLevel]);
 });

@@ -109,6 +109,6 @@ test('a node that has left is stopped permanently, and a silent one makes the su
   await clock.advance(60_000);
   t.deepEqual(since(), ['SIGTERM p3']);
   const page = multiProcessPages(supervisor, 'test')['/readyz']();
-  child('p1').onMessage({ type: 'status', status: { shards: [], counters: {}, wal: {} } as never });
+  child('p1').onMessage({ type: 'status', status: { shards: [], counters: {}, wal: {}, diskSpeed: {} } as never });
   t.deepEqual(await clock.until(page), { status: 503, text: 'p2: it is not serving' });
 });

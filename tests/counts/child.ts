@@ -120,6 +120,15 @@ async function measureTransactions(countMode: 'copies' | 'unoptimized'): Promise
       const engineCosts = engineWriteCostsOf(flushedCounts, countsOf(cluster), 2 * operations);
       costsByName[name] = { ...costs, ...engineCosts, ...copyCosts };
     }
+    if (countMode === 'unoptimized' || clientKind === 'direct') continue;
+    // An application's first transactions go singly while it probes the nodes, which adds turns to the run after them.
+    const workload = applicationWorkloads['application txn'];
+    await runner.run(workload);
+    await cluster.loop.runFor(settleMs);
+    const countsBefore = countsOf(cluster);
+    await runner.run(workload);
+    const turns = costsPerOperation(countsBefore, countsOf(cluster), workload.operations)['turns of the nodes'];
+    Object.assign(costsByName['application txn'] as CostMetrics, { 'turns of the nodes': turns });
   }
   return costsByName;
 }

@@ -301,7 +301,7 @@ export class TestCluster {
   /** Returns what kvctl prints. Throws if it fails. */
   async output(...args: string[]): Promise<string> {
     const { code, stdout, stderr } = await this.kvctl(args);
-    if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: exit code ${code}\n${stderr}`);
+    if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: exit code ${code}\n${stdout}${stderr}`);
     return stdout.toString();
   }
 

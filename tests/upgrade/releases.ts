@@ -35,7 +35,7 @@ export const isAtLeast = ({ level }: Pick<Release, 'level'>, version: Release['v
   level >= releaseOf(version).level;
 
 /** The settings under which every node leads some shards, whatever the load. Before release 0.4 they always did. */
-export const spreadLeaders = (release: Pick<Release, 'level'>): Record<string, unknown> =>
+export const spreadLeaders = (release: Pick<Release, 'level'>): { readonly management?: object } =>
   isAtLeast(release, '0.4') ? { management: { leaders: 'spread' } } : {};
 
 /** A whole build of Ringraft. */

@@ -55,7 +55,9 @@ async function beginSplit(cluster: TestCluster, client: RingraftClient) {
 for (const release of releases.filter((each) => isAtLeast(each, '0.2'))) {
   t.test(`a split that release ${release.version} has begun is finished`, async (t) => {
     const build = await releasedBuild(release);
-    const cluster = await startRelease(t, build, { nodes: 4, shards: 4, settings: spreadLeaders(build) });
+    // A shard cannot be split or compared while it moves.
+    const settings = { management: { ...spreadLeaders(build).management, rebalance: false } };
+    const cluster = await startRelease(t, build, { nodes: 4, shards: 4, settings });
     const client = await connectTo(cluster.nats.url, build);
     t.teardown(() => client.close());
     const writes = new AcknowledgedWrites('default');

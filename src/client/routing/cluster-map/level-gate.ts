@@ -58,6 +58,6 @@ export const keepsLifetimes = (map: ClusterMap): boolean => supports(featureLeve
 /** For a write with the option `keepLifetime`, which a node of release 0.6 would ignore. Throws CONFIG. */
 export function checkKeepsLifetimes(map: ClusterMap): void {
   if (keepsLifetimes(map)) return;
-  const message = `feature level ${levelFor('keptLifetimes')} is needed for keepLifetime, but the cluster has level ${featureLevelOf(map)}; upgrade all its nodes`;
+  const message = `feature level ${levelFor('keptLifetimes')} is needed for keepLifetime, but the cluster has level ${featureLevelOf(map)}; upgrade all its nodes, and run \`kvctl cluster set level=newest\` if the level is held`;
   throw new RingraftError('CONFIG', message);
 }

@@ -125,6 +125,8 @@ export class ClusterChooser {
     const { cluster } = this;
     if (ids.length > 1)
       return `cannot choose between the clusters named ${cluster} (ids ${ids.join(', ')}): stop the nodes of the wrong one, or name it with --replace-cluster`;
+    if (this.census.reports.some(({ awaitsUpgrade, clusterId }) => awaitsUpgrade && clusterId === ids[0]))
+      return `cluster ${cluster} waits for all its nodes to run this release. The logs of the nodes with data name the missing ones`;
     if (this.soleMajorityClusterMap !== undefined)
       return `a replaced cluster named ${cluster} still has a majority: stop its nodes`;
     return `cluster ${cluster} (id ${ids[0]}) has no majority. Start its other nodes, or see \`kvctl cluster recover\`. To bootstrap a new cluster instead, start every founding node with an empty data directory and --replace-cluster ${ids[0]}`;

@@ -14,7 +14,6 @@ import type { SimNode } from '../../world/sim-node.js';
 import { type Scenario, scenario } from '../scenario.js';
 import { scenarioBucket } from '../scenario-client.js';
 
-const level = 2;
 const engineKey = (key: string): Buffer => dataKey(1 as BucketId, ringHash(Buffer.from(key)), Buffer.from(key));
 
 /** Restarts the node with empty caches and with one bit of this value flipped on its disk. */
@@ -39,7 +38,7 @@ async function leadFrom(s: Scenario, node: SimNode, shardId: ShardId = s.shard):
 
 test(
   'a value that the leader cannot read is read from another replica, and the leader gets a new state',
-  scenario({ level }, async (t, s) => {
+  scenario({}, async (t, s) => {
     const node = s.leader();
     await s.put(firstKey(), '');
     await s.fill(30, 100);
@@ -61,7 +60,7 @@ test(
 
 test(
   'concurrent readers all get the value that the leader cannot read',
-  scenario({ level }, async (t, s) => {
+  scenario({}, async (t, s) => {
     const node = s.leader();
     await s.put(firstKey(), '');
     await s.put('a', 'good');
@@ -84,7 +83,7 @@ test(
 
 test(
   'a damaged replica that is still needed votes and acknowledges, does not lead, and reports the damage',
-  scenario({ level }, async (t, s) => {
+  scenario({}, async (t, s) => {
     const node = s.leader();
     const [other, third] = s.followers() as [SimNode, SimNode];
     await s.put(firstKey(), '');
@@ -111,7 +110,7 @@ test(
 );
 
 test('a sole replica serves its good keys, and fails on the damaged one with CORRUPT and "did not happen"', async (t) => {
-  const body = scenario({ level, nodes: 1, seeds: [1] }, async (_, s) => {
+  const body = scenario({ nodes: 1, seeds: [1] }, async (_, s) => {
     const [node] = s.nodes as [SimNode];
     await s.put(firstKey(), '');
     await s.put('a', 'good');
@@ -140,7 +139,7 @@ async function collect(s: Scenario): Promise<number> {
 
 test(
   'a write that needs a damaged value is done by the other replicas, and no node stops',
-  scenario({ level }, async (t, s) => {
+  scenario({}, async (t, s) => {
     const node = s.leader();
     await s.put(firstKey(), '');
     await s.wait(s.client.raw.put(scenarioBucket, 'count', '7'));

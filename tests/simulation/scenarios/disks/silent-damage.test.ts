@@ -19,7 +19,6 @@ import { hasAllVoters } from '../../checkers/convergence.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { type Scenario, scenario } from '../scenario.js';
 
-const level = 5;
 const engineKey = (key: string): Buffer => dataKey(1 as BucketId, ringHash(Buffer.from(key)), Buffer.from(key));
 
 /** Changes the key on this node's disk only. An undefined value removes it. */
@@ -64,7 +63,7 @@ const idOf = (s: Scenario, node: SimNode): number | undefined => s.groupOf(node,
 
 test(
   'identical replicas compare equal under concurrent writes, and nothing is replaced',
-  scenario({ level, shards: 3 }, async (t, s) => {
+  scenario({ shards: 3 }, async (t, s) => {
     const workload = s.startWorkload();
     for (const shardId of s.shardIds) {
       const { difference, missing } = await compared(s, shardId);
@@ -78,7 +77,7 @@ test(
 
 test(
   'a follower with a missing key and a wrong value is found, replaced under load, and equal afterwards',
-  scenario({ level }, async (t, s) => {
+  scenario({}, async (t, s) => {
     await s.fill(30, 100);
     await s.put('a', 'as it was written');
     await s.runFor(1000);
@@ -102,7 +101,7 @@ test(
 
 test(
   'a diverged leader transfers leadership first, and leads again with a new replica',
-  scenario({ level }, async (t, s) => {
+  scenario({}, async (t, s) => {
     await s.put('a', 'good');
     await s.runFor(1000);
     const node = s.leader();
@@ -119,7 +118,7 @@ test(
 
 test(
   'without an agreeing majority nothing is replaced, and the status reports that',
-  scenario({ level }, async (t, s) => {
+  scenario({}, async (t, s) => {
     await s.put('a', 'good');
     await s.runFor(1000);
     const [one, other] = s.followers() as [SimNode, SimNode];
@@ -140,7 +139,7 @@ test(
 
 test(
   'a diverged replica is not replaced while another is down or damaged, and serves no client meanwhile',
-  scenario({ level }, async (t, s) => {
+  scenario({}, async (t, s) => {
     await s.put('a', 'good');
     await s.runFor(1000);
     const [bad, away] = s.followers() as [SimNode, SimNode];

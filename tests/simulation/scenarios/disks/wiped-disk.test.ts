@@ -4,6 +4,7 @@
  * may remember higher ones. The simulation fails if a node logs that its disk is an older copy.
  */
 import test from '#ava';
+import { StartFence } from '../../../../src/node/cluster/start-fence.js';
 import { RollbackDetector } from '../../../../src/node/multiraft/replicas/rollback-detector.js';
 import { undoable } from '../../../support/patching.js';
 import { logLines } from '../../../support/wordings.js';
@@ -43,7 +44,10 @@ test.serial(
   'empty replicas that it creates before it hears from a peer are replaced without an alarm',
   olderDiskScenario({ seeds: [1, 2, 3] }, async (t, s) => {
     const { node } = await wipeAndSetClockBack(s);
-    const undo = undoable([RollbackDetector], () => {
+    const undo = undoable([RollbackDetector, StartFence], () => {
+      // The peers would hold its requests for replicas until they have confirmed its start.
+      StartFence.prototype.receive = (message, handler) =>
+        handler(message.replyTo?.endsWith('.None') ? { ...message, replyTo: undefined } : message);
       RollbackDetector.prototype.onHigherIncarnation = () => {};
     });
     t.teardown(undo);

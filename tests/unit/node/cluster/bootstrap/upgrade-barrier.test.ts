@@ -108,6 +108,25 @@ test('a member without a map is marked at the request of the others, once all ru
   t.deepEqual([...statesOf(first, second), directory.current], [passed, passed, lowestServedLevel]);
 });
 
+test('an empty node beside waiting ones advises neither a forced recovery nor a new cluster', async (t) => {
+  const site = new Site();
+  const { bus, clock } = site;
+  site.start(n2);
+  const warnings: string[] = [];
+  void decideBootstrap({
+    bus,
+    clock,
+    logger: { ...silentLogger, warn: (_, message) => void warnings.push(message) },
+    random: seededRandom(1),
+    nodeId: n1,
+    directory: aDirectory(1),
+    firstStartPhase: 'none',
+    foundingMap: aMap(1, [n1, n2, n3], { epoch: 0 }),
+  });
+  await clock.advance(5000);
+  t.regex(warnings.join('\n'), /^cluster test waits for all its nodes to run this release[^\n]*$/);
+});
+
 test('an empty node under the name of the only founding node opens the barrier, and founds no cluster', async (t) => {
   const site = new Site();
   const { bus, clock } = site;

@@ -120,6 +120,7 @@ const unsupportedOptions: Partial<Record<ModelOp, readonly OptionName[]>> = {
   putMany: [...conditions, 'requestId'],
   deleteMany: [...conditions, 'requestId'],
   count: ['limit'],
+  changeBucket: ['ordered'],
 };
 
 /** Flags with which the adapter picks what a command does. */

@@ -90,10 +90,11 @@ async function join(context: StartupContext, { zone, weight, host, region }: Nod
   // The node may replace a lost member, for which the others wait at the upgrade barrier.
   const stopResponding = respondWhileStarting(context, cluster, {
     founding: () => stateWithoutMap(directory, hasData),
+    waitReason: () => 'this node is still starting, and waits for a manager to admit it',
   });
   try {
     const scope = directory.clusterId ?? (await chooseClusterToJoin(context, cluster));
-    return { map: await joinCluster({ ...context, scope, node }), mayBootstrap: false };
+    return { map: await joinCluster({ ...context, scope, node, onManagerFound: stopResponding }), mayBootstrap: false };
   } finally {
     stopResponding();
   }

@@ -21,8 +21,8 @@ export type StartupResponderDeps = {
 
 export type StartupState = {
   readonly founding: () => FoundingResponse;
-  /** Why other requests are refused. Without it they are ignored, because a running node may have the same name. */
-  readonly waitReason?: () => string;
+  /** Why other requests are refused. */
+  readonly waitReason: () => string;
 };
 
 /** What a node that has no map reports about itself. */
@@ -40,9 +40,9 @@ export function respondWhileStarting(
   { founding, waitReason }: StartupState,
 ): () => void {
   let isOpen = true;
-  const responseTo = async (payload: Buffer): Promise<AdminResponse | undefined> => {
+  const responseTo = async (payload: Buffer): Promise<AdminResponse> => {
     const request = parseAdminRequest(payload);
-    if (request.op !== 'founding') return waitReason && errorResponse(new RingraftError('NO_LEADER', waitReason()));
+    if (request.op !== 'founding') return errorResponse(new RingraftError('NO_LEADER', waitReason()));
     if (request.marksDirectory === true) await directory.raise(lowestServedLevel);
     return { ...founding(), dataFormat: directory.current };
   };
@@ -52,12 +52,11 @@ export function respondWhileStarting(
         errorResponse(isRingraftError(error) ? error : new RingraftError('BUSY', messageOf(error))),
       )
       .then((response) => {
-        if (isOpen && replyTo !== undefined && response !== undefined)
-          bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
+        if (isOpen && replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
       });
   });
   return () => {
+    if (isOpen) subscription.unsubscribe();
     isOpen = false;
-    subscription.unsubscribe();
   };
 }

@@ -6,12 +6,12 @@ import test from '#ava';
 import { isRingraftError, newestFeatureLevel, seededRandom } from '../../../../../src/base/index.js';
 import { type NodeOrigin, resolveStartupMap } from '../../../../../src/node/cluster/index.js';
 import { encodeSavedMap } from '../../../../../src/node/cluster/map/map-subscriber.js';
-import { type ClusterMap, managerSubject, mapSubject } from '../../../../../src/protocol/wire/index.js';
+import { adminSubject, type ClusterMap, managerSubject, mapSubject } from '../../../../../src/protocol/wire/index.js';
 import type { NodeMetadata } from '../../../../../src/storage/state-machine/index.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
-import { aMap, n1, n2, n3 } from '../fake-system.js';
+import { aDirectory, aMap, n1, n2, n3 } from '../fake-system.js';
 
 const mapAt = (level: number): ClusterMap => aMap(2, [n1, n2, n3], { epoch: 5, level });
 const found: NodeOrigin = { type: 'found', map: { ...aMap(2, [n1, n2, n3]), epoch: 0 } };
@@ -54,6 +54,18 @@ test('the directory is marked before the map is saved: joining, found by an empt
   t.deepEqual(await begin(join, 18), ['marked for 18', 'saved']);
   t.deepEqual(await begin(found, 18), ['marked for 18', 'saved']);
   t.deepEqual(await begin(found, 18, true), ['marked for 18']);
+});
+
+test('a node that waits to join refuses a request at once, instead of letting it time out', async (t) => {
+  const clock = new VirtualClock();
+  const bus = new LocalBus(clock);
+  const nodeMetadata = { firstStartStage: async () => 'none', savedMap: async () => undefined } as never;
+  const nameClaim = { acquire: async () => {}, release: () => {} };
+  const deps = { nameClaim, random: seededRandom(1), bus, clock, logger: silentLogger, nodeMetadata };
+  void resolveStartupMap({ ...deps, directoryLevel: aDirectory() }, { cluster: 'test', nodeId: n1, origin: join });
+  await clock.advance(500);
+  const { payload } = await clock.until(bus.request(adminSubject('test', n1), Buffer.from('{"op":"map"}')), 100);
+  t.like(JSON.parse(payload.toString()), { error: { code: 'NO_LEADER' } });
 });
 
 test('a node that does not support the level does not start', async (t) => {

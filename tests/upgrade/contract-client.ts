@@ -41,7 +41,7 @@ export async function attempt(nats: NatsConnection, { subject, body = '', header
   return { text, error: response.error ?? response.results?.[0]?.error };
 }
 
-export type Protection = { readonly session: string } | { readonly requestId: string };
+type Protection = { readonly session: string } | { readonly requestId: string };
 
 /** A write in one form of request. */
 export type WriteForm = (key: string, protection: Protection) => PlainRequest;

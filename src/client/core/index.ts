@@ -71,7 +71,6 @@ export {
   connectKinds,
   findOptions,
   noOptions,
-  optionsOf,
   replicaScanOptions,
   scanOptions,
   validateConnectOptions,

@@ -25,7 +25,6 @@ export {
   type OperationResult,
   type ReadIndexRequest,
   type ReadIndexResponse,
-  type ReplicaFacts,
   type ResultBatch,
   type ScanPair,
   type ScanRequest,

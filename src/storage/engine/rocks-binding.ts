@@ -10,7 +10,7 @@ import { isFileLimitError, isFileNotFound, messageOf, packageRoot } from '../../
 import { withUnpackedBuilds } from './packed-builds.js';
 
 /** The directory that holds `prebuilds`. The `rocksdb` package reads the same environment variable. */
-export const rocksdbDirectory = (): string =>
+const rocksdbDirectory = (): string =>
   process.env.ROCKSDB_PREBUILD ?? withUnpackedBuilds(join(packageRoot(), 'dist', 'rocksdb'));
 
 /** Rejects where the native code does not load. */

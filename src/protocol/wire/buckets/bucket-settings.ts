@@ -15,7 +15,7 @@ import { defaultEvictionPolicy, type EvictionPolicy, type PolicyName, policyName
 import { maxLargeValueBytes } from './value-sizes.js';
 
 const bucketModes = ['consistent', 'available', 'leaderless'] as const;
-export type BucketMode = (typeof bucketModes)[number];
+type BucketMode = (typeof bucketModes)[number];
 
 /**
  * How a leaderless bucket resolves concurrent writes: it keeps siblings, lets the last write win (`newest`), or merges

@@ -2,7 +2,7 @@
 import { type StoredVersion, type StoredVersionList, typedMessages } from '../../proto/index.js';
 import { decode, encode } from '../codecs/message-codec.js';
 
-export { Mark, type StoredVersion } from '../../proto/index.js';
+export { Mark } from '../../proto/index.js';
 
 /**
  * What a version in an ordered bucket keeps of the headers of its write, and whether any version follows

@@ -12,7 +12,7 @@ import { isObject, type JsonRequestFields } from '../request-checks.js';
 
 export type IndexRule = { readonly name: string; readonly on: string; readonly isUnique: boolean };
 
-export type RuleName = Exclude<keyof MapBucketSettings, 'cacheShare' | 'cacheEvict' | 'merging' | 'mirror'>;
+type RuleName = Exclude<keyof MapBucketSettings, 'cacheShare' | 'cacheEvict' | 'merging' | 'mirror'>;
 
 /** The settings and indexes that a promoted mirror takes over. A setting is absent where it has its default. */
 export type BucketRules = Partial<Pick<MapBucketSettings, RuleName>> & { readonly indexes: readonly IndexRule[] };

@@ -98,6 +98,7 @@ test('a member without a map is marked at the request of the others, once all ru
   const directory = aDirectory(1);
   respondWhileStarting({ bus: site.bus, nodeId: n3, directory }, 'test', {
     founding: () => stateWithoutMap(directory),
+    waitReason: () => 'it has no map',
   });
   const map = { ...oldMap([n1, n2, n3]), foundingId: 'a'.repeat(16) };
   const first = site.start(n1, map);

@@ -73,6 +73,8 @@ export const raftPartSubject = (cluster: string, to: NodeId, from: NodeId | '*')
 export const snapshotSubject = (cluster: string, node: NodeId, transferId: string): string =>
   `_kv.${cluster}.snap.${node}.${transferId}`;
 export const adminSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.admin.${node}`;
+/** Where the upgrade barrier finds a node that waits to join. It leaves the admin subject to any running node of its name. */
+export const joiningSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.joining.${node}`;
 /** Failure detection: gossip addressed to one node. */
 export const gossipSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.gossip.${node}`;
 /** Failure detection: broadcasts to all nodes when a node starts or leaves. */

@@ -171,14 +171,14 @@ t.test('kvctl shows which lease holds a lock, and leads there from the likely gu
   const next = bucketAt(1).lock('ls', { holder: 'mailer' });
   const listing = await until('a holder and a waiter are listed', async () => {
     const text = await cluster.output('lease', 'ls');
-    return /^\{ls\}.* waits$/m.test(text) && text;
+    return /^\{ls\}.* waits +mailer$/m.test(text) && text;
   });
   const holder = `${hostname()} (pid ${process.pid})`;
   t.match(
     (await leasesOf('{ls}')).toSorted((a, b) => a.revision - b.revision),
     [{ holder }, { holder: 'mailer' }],
   );
-  await cluster.output('lease', 'revoke', /^(\{ls\}\S+) .* holds$/m.exec(listing)?.[1] ?? '');
+  await cluster.output('lease', 'revoke', /^(\{ls\}\S+) .* holds /m.exec(listing)?.[1] ?? '');
   const second = await next;
   t.ok(second.fencing > held.fencing);
   await second.release();

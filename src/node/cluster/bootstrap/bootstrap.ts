@@ -24,6 +24,7 @@
 import { type NodeId, pause, type Random, RingraftError } from '../../../base/index.js';
 import { type BusRuntime, NodeCalls } from '../../../protocol/transport/index.js';
 import {
+  adminSubject,
   type ClusterMap,
   establishedMapOf,
   type FoundingResponse,
@@ -114,7 +115,7 @@ class ClusterDiscovery {
       this.isForeignResponse(response),
     );
     this.id = new ClusterIdAgreement(foundingMap, nodeId, this.statePoller.responses, random);
-    this.stopResponding = respondWhileStarting(deps, foundingMap.cluster, {
+    this.stopResponding = respondWhileStarting(deps, adminSubject(foundingMap.cluster, nodeId), {
       founding: () => stateWithoutMap(directory, hasData, this.id.reportedId),
       waitReason: () => 'this node is still starting, and waits for the other founding nodes',
     });

@@ -37,8 +37,6 @@ export type JoiningDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly directory?: { readonly clusterId?: string | undefined };
   /** The id of the cluster to join, unless it has none yet. */
   readonly scope?: string | undefined;
-  /** Called whenever a manager has shown a map that the node may join. */
-  readonly onManagerFound?: () => void;
   readonly stopSignal?: AbortSignal;
 };
 
@@ -55,7 +53,6 @@ export async function joinCluster({
   nameClaim,
   directory,
   scope = directory?.clusterId,
-  onManagerFound,
   stopSignal,
 }: JoiningDeps): Promise<ClusterMap> {
   const calls = new NodeCalls({ bus, clock });
@@ -78,7 +75,6 @@ export async function joinCluster({
     else if (!isOwnCluster(map)) return;
     else if (isServedLevel(featureLevelOf(map)) || map.nodes.some(({ id }) => id === node.id)) {
       currentMap = map;
-      onManagerFound?.();
       calls.call(subject, { op: 'join', node }, onJoinResponse, headers);
     } else blocker = notUpgradedMessage;
   };

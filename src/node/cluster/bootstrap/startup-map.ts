@@ -1,6 +1,6 @@
 /** Determines the map that a node starts from: its saved one, the founding map, or that of the cluster it joins. */
 import { type NodeId, newestFeatureLevel, type Random } from '../../../base/index.js';
-import type { ClusterMap } from '../../../protocol/wire/index.js';
+import { type ClusterMap, joiningSubject } from '../../../protocol/wire/index.js';
 import type { NodeMetadata } from '../../../storage/state-machine/index.js';
 import type { DirectoryLevel } from '../../multiraft/index.js';
 import { decodeSavedMap, encodeSavedMap } from '../map/map-subscriber.js';
@@ -88,13 +88,13 @@ async function join(context: StartupContext, { zone, weight, host, region }: Nod
   const location = { ...(host === undefined ? {} : { host }), ...(region === undefined ? {} : { region }) };
   const node = { id, zone, weight, ...location, level: newestFeatureLevel };
   // The node may replace a lost member, for which the others wait at the upgrade barrier.
-  const stopResponding = respondWhileStarting(context, cluster, {
+  const stopResponding = respondWhileStarting(context, joiningSubject(cluster, id), {
     founding: () => stateWithoutMap(directory, hasData),
     waitReason: () => 'this node is still starting, and waits for a manager to admit it',
   });
   try {
     const scope = directory.clusterId ?? (await chooseClusterToJoin(context, cluster));
-    return { map: await joinCluster({ ...context, scope, node, onManagerFound: stopResponding }), mayBootstrap: false };
+    return { map: await joinCluster({ ...context, scope, node }), mayBootstrap: false };
   } finally {
     stopResponding();
   }

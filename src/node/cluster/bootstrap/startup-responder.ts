@@ -1,12 +1,11 @@
 /**
- * Serves a node's admin subject until its Raft groups start. Other starting nodes ask there whether the cluster exists
+ * Responds for a node until its Raft groups start. Other starting nodes ask whether the cluster exists
  * (`bootstrap.ts`), and have the data directory marked (`upgrade-barrier.ts`).
  */
-import { isRingraftError, lowestServedLevel, messageOf, type NodeId, RingraftError } from '../../../base/index.js';
+import { isRingraftError, lowestServedLevel, messageOf, RingraftError } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import {
   type AdminResponse,
-  adminSubject,
   errorResponse,
   type FoundingResponse,
   parseAdminRequest,
@@ -15,7 +14,6 @@ import type { DirectoryLevel } from '../../multiraft/index.js';
 
 export type StartupResponderDeps = {
   readonly bus: Bus;
-  readonly nodeId: NodeId;
   readonly directory: DirectoryLevel;
 };
 
@@ -35,8 +33,8 @@ export const stateWithoutMap = (
 
 /** Returns the function that ends the service. */
 export function respondWhileStarting(
-  { bus, nodeId, directory }: StartupResponderDeps,
-  cluster: string,
+  { bus, directory }: StartupResponderDeps,
+  subject: string,
   { founding, waitReason }: StartupState,
 ): () => void {
   let isOpen = true;
@@ -46,7 +44,7 @@ export function respondWhileStarting(
     if (request.marksDirectory === true) await directory.raise(lowestServedLevel);
     return { ...founding(), dataFormat: directory.current };
   };
-  const subscription = bus.subscribe('client', adminSubject(cluster, nodeId), ({ payload, replyTo }) => {
+  const subscription = bus.subscribe('client', subject, ({ payload, replyTo }) => {
     void responseTo(payload)
       .catch((error: unknown) =>
         errorResponse(isRingraftError(error) ? error : new RingraftError('BUSY', messageOf(error))),
@@ -56,7 +54,7 @@ export function respondWhileStarting(
       });
   });
   return () => {
-    if (isOpen) subscription.unsubscribe();
     isOpen = false;
+    subscription.unsubscribe();
   };
 }

@@ -20,6 +20,7 @@ import {
   establishedMapOf,
   featureLevelOf,
   isForeignMap,
+  joiningSubject,
   type MapMembers,
   mapSubject,
   type NodeResponse,
@@ -71,7 +72,7 @@ export class UpgradeBarrier {
     const precedence = new ClusterPrecedence(census, clock, () => this.map, this.deps);
     // A founding map proves no cluster, and the other founding nodes may still have to bootstrap.
     if (this.map.epoch > 0) census.listen(() => ({ ...precedence.ownReport(), awaitsUpgrade: true }));
-    const stopResponding = respondWhileStarting(this.deps, this.map.cluster, {
+    const stopResponding = respondWhileStarting(this.deps, adminSubject(this.map.cluster, this.deps.nodeId), {
       founding: () => ({ founding: 'established', clusterId: this.clusterId, members: this.members }),
       waitReason: () => this.waitReason,
     });
@@ -112,10 +113,15 @@ export class UpgradeBarrier {
   /** A member that has no map, because it lost its disk or its state, can mark its directory only when it is told to. */
   private poll(marksDirectory: boolean): void {
     const { cluster } = this.map;
-    for (const node of this.members.nodes)
-      this.calls.call(adminSubject(cluster, node), { op: 'founding', marksDirectory }, (response) =>
-        this.onNodeResponse(node, response),
+    const request = { op: 'founding', marksDirectory } as const;
+    for (const node of this.members.nodes) {
+      const onResponse = (response: NodeResponse): void => this.onNodeResponse(node, response);
+      this.calls.call(adminSubject(cluster, node), request, (response) =>
+        response.noResponders
+          ? this.calls.call(joiningSubject(cluster, node), request, onResponse)
+          : onResponse(response),
       );
+    }
     this.calls.call(mapSubject(cluster), undefined, (response) => this.onMapResponse(response));
   }
 

@@ -6,7 +6,13 @@ import test from '#ava';
 import { isRingraftError, newestFeatureLevel, seededRandom } from '../../../../../src/base/index.js';
 import { type NodeOrigin, resolveStartupMap } from '../../../../../src/node/cluster/index.js';
 import { encodeSavedMap } from '../../../../../src/node/cluster/map/map-subscriber.js';
-import { adminSubject, type ClusterMap, managerSubject, mapSubject } from '../../../../../src/protocol/wire/index.js';
+import {
+  adminSubject,
+  type ClusterMap,
+  joiningSubject,
+  managerSubject,
+  mapSubject,
+} from '../../../../../src/protocol/wire/index.js';
 import type { NodeMetadata } from '../../../../../src/storage/state-machine/index.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
@@ -56,7 +62,7 @@ test('the directory is marked before the map is saved: joining, found by an empt
   t.deepEqual(await begin(found, 18, true), ['marked for 18']);
 });
 
-test('a node that waits to join refuses a request at once, instead of letting it time out', async (t) => {
+test('a node that waits to join leaves its admin subject alone, and responds to the upgrade barrier', async (t) => {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   const nodeMetadata = { firstStartStage: async () => 'none', savedMap: async () => undefined } as never;
@@ -64,8 +70,9 @@ test('a node that waits to join refuses a request at once, instead of letting it
   const deps = { nameClaim, random: seededRandom(1), bus, clock, logger: silentLogger, nodeMetadata };
   void resolveStartupMap({ ...deps, directoryLevel: aDirectory() }, { cluster: 'test', nodeId: n1, origin: join });
   await clock.advance(500);
-  const { payload } = await clock.until(bus.request(adminSubject('test', n1), Buffer.from('{"op":"map"}')), 100);
-  t.like(JSON.parse(payload.toString()), { error: { code: 'NO_LEADER' } });
+  const ask = (subject: string) => clock.until(bus.request(subject, Buffer.from('{"op":"founding"}')), 100);
+  t.true((await ask(adminSubject('test', n1))).noResponders);
+  t.like(JSON.parse((await ask(joiningSubject('test', n1))).payload.toString()), { founding: 'new', dataFormat: 1 });
 });
 
 test('a node that does not support the level does not start', async (t) => {

@@ -7,7 +7,7 @@ import { lowestServedLevel, type NodeId, newestFeatureLevel, seededRandom } from
 import { decideBootstrap } from '../../../../../src/node/cluster/bootstrap/bootstrap.js';
 import { respondWhileStarting, stateWithoutMap } from '../../../../../src/node/cluster/bootstrap/startup-responder.js';
 import { passUpgradeBarrier } from '../../../../../src/node/cluster/bootstrap/upgrade-barrier.js';
-import { adminSubject, type ClusterMap, mapSubject } from '../../../../../src/protocol/wire/index.js';
+import { adminSubject, type ClusterMap, joiningSubject, mapSubject } from '../../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
@@ -96,7 +96,7 @@ test('no node passes while a member cannot mark its directory', async (t) => {
 test('a member without a map is marked at the request of the others, once all run this version', async (t) => {
   const site = new Site();
   const directory = aDirectory(1);
-  respondWhileStarting({ bus: site.bus, nodeId: n3, directory }, 'test', {
+  respondWhileStarting({ bus: site.bus, directory }, joiningSubject('test', n3), {
     founding: () => stateWithoutMap(directory),
     waitReason: () => 'it has no map',
   });

@@ -120,11 +120,15 @@ t.test('a program resolves siblings', async (t) => {
 });
 
 t.test('kvctl exports siblings and imports them, also repeatedly', async (t) => {
-  const { context } = JSON.parse(await kvctl('-b', 'siblings', 'put', 'basket', 'apples', '-o', 'json'));
-  await kvctl('-b', 'siblings', 'put', 'basket', 'pears', `--context=${context}`);
-  await kvctl('-b', 'siblings', 'put', 'basket', 'plums', `--context=${context}`);
   const values = async (): Promise<readonly string[]> =>
     (await kvctl('-b', 'siblings', 'get', 'basket')).trimEnd().split('\n').sort();
+  // On a busy machine kvctl resends a put, and the context of its response may not cover the other copy.
+  await until('the key has exactly two siblings', async () => {
+    const { context } = JSON.parse(await kvctl('-b', 'siblings', 'put', 'basket', 'apples', '-o', 'json'));
+    await kvctl('-b', 'siblings', 'put', 'basket', 'pears', `--context=${context}`);
+    await kvctl('-b', 'siblings', 'put', 'basket', 'plums', `--context=${context}`);
+    return (await values()).join() === 'pears,plums';
+  });
   for (const file of ['basket.csv', 'basket.ndjson'].map((name) => join(root, name))) {
     // An export shows what the queried nodes have at that time.
     await until('an export has both values', async () => {

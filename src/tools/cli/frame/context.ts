@@ -378,7 +378,7 @@ export class Context {
       const running = (await this.dependencies.findRunningFounders?.(await this.connectRequest(), founders)) ?? [];
       const missingFounders = founders.filter((id) => !running.includes(id));
       if (running.length === 0 || missingFounders.length === 0) return error;
-      const message = `no node of cluster ${cluster} serves requests yet. Running: ${running.join(', ')}. Not running: ${missingFounders.join(', ')}. A new cluster starts only when all its founding nodes run, and an existing one needs the nodes that have its data, or all nodes during an upgrade. The logs of the running nodes say what they wait for`;
+      const message = `no node of cluster ${cluster} serves requests yet. Running: ${running.join(', ')}. Not running: ${missingFounders.join(', ')}. A new cluster starts only when all its founding nodes run, and an existing one needs the nodes that have its data, or all its nodes during an upgrade`;
       return copyOfError(error, { message, fields: { ...error.fields, missingFounders } });
     } catch (lookupError) {
       if (!isRingraftError(lookupError)) throw lookupError;

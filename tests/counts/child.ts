@@ -121,14 +121,17 @@ async function measureTransactions(countMode: 'copies' | 'unoptimized'): Promise
       costsByName[name] = { ...costs, ...engineCosts, ...copyCosts };
     }
     if (countMode === 'unoptimized' || clientKind === 'direct') continue;
-    // An application's first transactions go singly while it probes the nodes, which adds turns to the run after them.
+    // After a pause, an application's second burst of transactions takes a few more turns than later ones.
     const workload = applicationWorkloads['application txn'];
-    await runner.run(workload);
-    await cluster.loop.runFor(settleMs);
-    const countsBefore = countsOf(cluster);
-    await runner.run(workload);
-    const turns = costsPerOperation(countsBefore, countsOf(cluster), workload.operations)['turns of the nodes'];
-    Object.assign(costsByName['application txn'] as CostMetrics, { 'turns of the nodes': turns });
+    const costs = costsByName['application txn'] as CostMetrics;
+    const metric = 'turns of the nodes';
+    for (let run = 0; run < 4; run++) {
+      const countsBefore = countsOf(cluster);
+      await runner.run(workload);
+      const turns = costsPerOperation(countsBefore, countsOf(cluster), workload.operations)[metric] as number;
+      costs[metric] = Math.min(costs[metric] as number, turns);
+      await cluster.loop.runFor(settleMs);
+    }
   }
   return costsByName;
 }

@@ -154,7 +154,7 @@ export class ClusterFaultInjector {
         this.nodesMissingData.add(targetNode);
         return () => targetNode.start();
       case 'update':
-        return this.upgrade(targetNode, fault);
+        return isMember && cluster.clusterChecks.map !== undefined ? this.upgrade(targetNode, fault) : undefined;
       default:
         return undefined;
     }

@@ -309,7 +309,7 @@ const programs = await bundle(
   'bin',
   {
     entryPoints: {
-      kvd: 'dist/src/node/main.js',
+      kvd: 'dist/src/kvd/main.js',
       'job-reaper': 'dist/src/tools/cli/job-reaper.js',
       'fault-server': 'dist/src/tools/faults/main.js',
       'test-supervisor': 'dist/src/tools/test-supervisor/main.js',

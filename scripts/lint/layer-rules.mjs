@@ -6,9 +6,12 @@ export const areas = {
   raft: ['base'],
   protocol: ['base', 'raft'],
   storage: ['base', 'raft', 'protocol'],
-  client: ['base', 'protocol'],
-  node: ['base', 'raft', 'protocol', 'storage', 'client'],
-  tools: ['base', 'protocol', 'client'],
+  router: ['base', 'protocol', 'client'],
+  client: ['base', 'protocol', 'router'],
+  node: ['base', 'raft', 'protocol', 'storage', 'router', 'client'],
+  gateway: ['base', 'protocol', 'router', 'node', 'client'],
+  kvd: ['base', 'raft', 'protocol', 'storage', 'router', 'client', 'node', 'gateway'],
+  tools: ['base', 'protocol', 'router', 'client'],
 };
 
 /** Module (its folder under src) -> the modules that it may import. */
@@ -39,8 +42,8 @@ export const allowed = {
     'protocol/transport',
     'protocol/wire',
   ],
-  'client/direct': ['base', 'client/core', 'client/routing', 'protocol/transport', 'protocol/wire'],
-  'client/routing': [
+  'client/direct': ['base', 'client/core', 'router', 'protocol/transport', 'protocol/wire'],
+  router: [
     'base',
     'client/core',
     'protocol/health',
@@ -66,10 +69,10 @@ export const allowed = {
   'client/mirror': [
     'base',
     'base/text',
-    'client/admin',
+    'router/admin',
     'client/api',
     'client/core',
-    'client/routing',
+    'router',
     'protocol/ring',
     'protocol/transport',
     'protocol/wire',
@@ -87,7 +90,7 @@ export const allowed = {
   'client/locks': ['base', 'client/api', 'client/core'],
   'client/sdk': [
     'base',
-    'client/admin',
+    'router/admin',
     'client/api',
     'client/core',
     'client/direct',
@@ -97,7 +100,7 @@ export const allowed = {
     'protocol/operations',
     'protocol/transport',
   ],
-  'client/admin': ['base', 'base/text', 'client/core', 'protocol/indexes', 'protocol/wire'],
+  'router/admin': ['base', 'base/text', 'client/core', 'protocol/indexes', 'protocol/wire'],
   'node/leaderless': [
     'base',
     'protocol/ring',
@@ -128,26 +131,25 @@ export const allowed = {
     'protocol/wire',
     'storage/state-machine',
   ],
-  'node/reception': ['base', 'base/text', 'protocol/transport', 'protocol/wire'],
-  'node/api': [
+  'gateway/reception': ['base', 'base/text', 'protocol/transport', 'protocol/wire'],
+  'gateway/api': [
     'base',
     'client/core',
-    'client/routing',
-    'node/multiraft',
-    'node/reception',
+    'router',
+    'gateway/reception',
     'node/watch',
     'protocol/indexes',
     'protocol/operations',
     'protocol/transport',
     'protocol/wire',
   ],
-  'node/jetstream-api': [
+  'gateway/jetstream-api': [
     'base',
-    'client/admin',
+    'router/admin',
     'client/core',
-    'client/routing',
-    'node/api',
-    'node/reception',
+    'router',
+    'gateway/api',
+    'gateway/reception',
     'node/watch',
     'protocol/config',
     'protocol/ring',
@@ -157,9 +159,9 @@ export const allowed = {
   'node/cluster': [
     'base',
     'base/text',
-    'client/admin',
+    'router/admin',
     'client/core',
-    'client/routing',
+    'router',
     'node/multiraft',
     'protocol/indexes',
     'protocol/ring',
@@ -167,10 +169,10 @@ export const allowed = {
     'protocol/wire',
     'storage/state-machine',
   ],
-  'node/daemon': [
+  'kvd/daemon': [
     'base',
     'base/text',
-    'node/api',
+    'gateway/api',
     'node/cluster',
     'node/leaderless',
     'node/multiraft',
@@ -183,7 +185,7 @@ export const allowed = {
     'storage/value-files',
     'storage/wal',
   ],
-  'node/faults': ['base', 'protocol/node-faults', 'storage/wal'],
+  'kvd/faults': ['base', 'protocol/node-faults', 'storage/wal'],
   'tools/faults': ['base', 'base/text', 'protocol/config', 'protocol/node-faults', 'protocol/transport'],
   'tools/load-generator': ['base'],
   'tools/linearizability': ['base'],
@@ -195,7 +197,7 @@ export const allowed = {
     'base',
     'base/text',
     'client/core',
-    'client/routing',
+    'router',
     'protocol/indexes',
     'protocol/ring',
     'protocol/wire',
@@ -204,19 +206,19 @@ export const allowed = {
   'tools/move-in': [
     'base',
     'base/text',
-    'client/admin',
+    'router/admin',
     'client/core',
-    'client/routing',
+    'router',
     'protocol/transport',
     'protocol/wire',
   ],
-  'tools/recovery': ['base', 'client/admin', 'client/core', 'protocol/wire'],
-  'tools/autoscale': ['base', 'base/text', 'client/admin', 'protocol/wire'],
+  'tools/recovery': ['base', 'router/admin', 'client/core', 'protocol/wire'],
+  'tools/autoscale': ['base', 'base/text', 'router/admin', 'protocol/wire'],
   'tools/backup': [
     'base',
-    'client/admin',
+    'router/admin',
     'client/core',
-    'client/routing',
+    'router',
     'protocol/ring',
     'protocol/wire',
     'tools/backup-targets',
@@ -228,7 +230,7 @@ export const allowed = {
   'tools/local-cluster': [
     'base',
     'base/text',
-    'client/admin',
+    'router/admin',
     'client/core',
     'protocol/config',
     'protocol/health',
@@ -240,7 +242,7 @@ export const allowed = {
   ],
   'tools/test-supervisor': [
     'base',
-    'client/admin',
+    'router/admin',
     'client/core',
     'client/direct',
     'client/sdk',
@@ -257,7 +259,7 @@ export const allowed = {
   'tools/console': [
     'base',
     'base/text',
-    'client/admin',
+    'router/admin',
     'client/connection',
     'client/core',
     'client/locks',
@@ -272,7 +274,7 @@ export const allowed = {
   'tools/cli': [
     'base',
     'base/text',
-    'client/admin',
+    'router/admin',
     'client/connection',
     'client/core',
     'client/locks',
@@ -303,7 +305,7 @@ export const allowed = {
   ],
 };
 
-/** A node has a client of its own in `client/routing`, without the queues of a program's client. */
+/** A node has a client of its own in `router`, without the queues of a program's client. */
 const nodeModules = Object.keys(allowed).filter((folder) => !/^(tools\/|client\/(direct|sdk)$)/.test(folder));
 
 /**
@@ -312,7 +314,7 @@ const nodeModules = Object.keys(allowed).filter((folder) => !/^(tools\/|client\/
  */
 export const roots = {
   src: ['base', 'client/core', 'client/direct', 'client/locks', 'client/sdk', 'protocol/transport', 'protocol/wire'],
-  'src/node': nodeModules,
+  'src/kvd': nodeModules,
 };
 
 /** Package -> the only modules that may import it. */
@@ -327,8 +329,8 @@ export const packageUsers = {
   '@smithy/core': ['tools/backup-targets'],
   yargs: ['tools/cli'],
   'string-width': ['tools/terminal'],
-  pino: ['node/daemon'],
-  'pino-pretty': ['node/daemon'],
+  pino: ['kvd/daemon'],
+  'pino-pretty': ['kvd/daemon'],
   '@prometheus-io/client': ['protocol/metrics'],
   zod: ['protocol/config', 'tools/cli'],
   protobufjs: ['protocol/proto'],

@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import test from '#ava';
 import { systemClock } from '../../src/base/index.js';
-import { ActiveFaults, faultyDisk } from '../../src/node/faults/index.js';
+import { ActiveFaults, faultyDisk } from '../../src/kvd/faults/index.js';
 import { type Disk, type DiskFile, nodeDisk } from '../../src/storage/wal/index.js';
 import { MemoryDisk } from '../support/storage/memory-disk.js';
 import { inDirectory } from '../support/temporary-directory.js';

@@ -1,8 +1,8 @@
 /** Goal: a node's subscriptions stay within `max_subscriptions`, and leave room for others. Method: a real nats-server. */
 import test from '#ava';
 import { type Clock, emptyBytes, newestFeatureLevel, nodeId, systemClock } from '../../src/base/index.js';
-import { NodeReception } from '../../src/node/reception/index.js';
-import { encodePresence } from '../../src/node/reception/presence.js';
+import { NodeReception } from '../../src/gateway/reception/index.js';
+import { encodePresence } from '../../src/gateway/reception/presence.js';
 import { connectWire } from '../../src/protocol/transport/index.js';
 import { type ClusterMap, receptionSubject } from '../../src/protocol/wire/index.js';
 import { startNatsServer } from '../support/nats/nats-server.js';

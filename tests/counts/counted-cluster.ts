@@ -15,9 +15,9 @@ import {
 import { connectRequests, findCluster } from '../../src/client/api/index.js';
 import type { KeyClient, RingraftClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
+import { startServices } from '../../src/kvd/services.js';
 import { foundingMap } from '../../src/node/cluster/index.js';
 import { Host, LocalMap } from '../../src/node/multiraft/index.js';
-import { startServices } from '../../src/node/services.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import type { Bus } from '../../src/protocol/transport/index.js';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';

@@ -1,7 +1,7 @@
 /** A program that runs one node several times with `runNode`, and prints each outcome. It never calls `process.exit`. */
 import { isRingraftError } from '../../src/base/index.js';
-import { loadNodeConfig, parseDaemonFlags, planNodeProcesses } from '../../src/node/daemon/index.js';
-import { runNode } from '../../src/node/run-node.js';
+import { loadNodeConfig, parseDaemonFlags, planNodeProcesses } from '../../src/kvd/daemon/index.js';
+import { runNode } from '../../src/kvd/run-node.js';
 
 async function runUntilServing(extraArgs: readonly string[]): Promise<void> {
   const flags = parseDaemonFlags([...process.argv.slice(2), ...extraArgs], {});

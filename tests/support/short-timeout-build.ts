@@ -24,7 +24,7 @@ export function shortTimeoutBuild(overrides: ConstantOverrides): { readonly kvd:
     writeFileSync(path, text);
   }
   return {
-    kvd: join(directory, 'src', 'node', 'main.js'),
+    kvd: join(directory, 'src', 'kvd', 'main.js'),
     remove: () => rmSync(directory, { recursive: true, force: true }),
   };
 }

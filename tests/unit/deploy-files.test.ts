@@ -11,7 +11,7 @@ import { join, resolve } from 'node:path';
 import test from '#ava';
 import { lowestServedLevel } from '../../src/base/index.js';
 import { parseSize } from '../../src/base/text/index.js';
-import { daemonUsage, parseDaemonFlags } from '../../src/node/daemon/index.js';
+import { daemonUsage, parseDaemonFlags } from '../../src/kvd/daemon/index.js';
 import { buildJoiningNodeConfig, loadConfig } from '../../src/protocol/config/index.js';
 import { loadCommands } from '../../src/tools/cli/catalogue.js';
 import { allocatorEnv } from '../../src/tools/local-cluster/index.js';

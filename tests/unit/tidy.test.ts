@@ -30,7 +30,7 @@ test('the check finds violations of the rules', (t) => {
   t.regex(breach('src/node/multiraft/CamelCase.ts', ''), /kebab-case/);
   t.regex(breach('src/node/multiraft/a.ts', '\n'.repeat(801)), /more than 800 lines/);
   t.regex(breach('tests/harness/checker/a.ts', "import { x } from '../../../src/raft/index.js';\n"), /only src\/base/);
-  t.regex(breach('src/tools/cli/a.ts', "import { x } from '../../node/api/index.js';\n"), /imports area node/);
+  t.regex(breach('src/tools/cli/a.ts', "import { x } from '../../node/cluster/index.js';\n"), /imports area node/);
   t.regex(breach('src/unknown/a.ts', ''), /no rule/);
   t.regex(
     breach('src/raft/a.ts', "const x = await import('../storage/wal/index.js');\n"),

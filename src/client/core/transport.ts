@@ -1,5 +1,5 @@
 /**
- * What the core needs of a transport: the direct one (`client/routing`) or the NATS API (`client/api`).
+ * What the core needs of a transport: the direct one (`router`) or the NATS API (`client/api`).
  *
  * A transport's duties:
  * 1. No method throws. Each call is settled by its `deadlineMs`, with a true `happened`. Settling a call may dispatch

@@ -1,13 +1,13 @@
 /** The direct client: the routing layer behind the core's key queues and admission. */
 import type { Bus } from '../../protocol/transport/index.js';
-import { type CallScheduler, type CaptureMode, type ConnectOptions, createOrderedScheduler } from '../core/index.js';
 import {
   CallReporter,
   type ConnectStepRunner,
   connectRouting,
   RoutingClient,
   type RoutingDeps,
-} from '../routing/index.js';
+} from '../../router/index.js';
+import { type CallScheduler, type CaptureMode, type ConnectOptions, createOrderedScheduler } from '../core/index.js';
 
 const defaultMaxInFlight = 8192;
 

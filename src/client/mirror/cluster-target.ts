@@ -11,8 +11,8 @@
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
 import { arcIndexAt, ringHash } from '../../protocol/ring/index.js';
 import { type ClusterMap, generationOf, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
+import { type CopyStep, orderedCallsOf } from '../../router/index.js';
 import type { RingraftClient } from '../core/index.js';
-import { type CopyStep, orderedCallsOf } from '../routing/index.js';
 import {
   type KeyWithRevision,
   type MirroredChange,

@@ -20,7 +20,7 @@ import {
   mirrorsBucket,
   type SourceDescription,
 } from '../../protocol/wire/index.js';
-import { fetchBuckets, fetchMap, type PollContext, runBucketCommand, waitUntil } from '../admin/index.js';
+import { fetchBuckets, fetchMap, type PollContext, runBucketCommand, waitUntil } from '../../router/admin/index.js';
 import type { RingraftClient } from '../core/index.js';
 import { recordJoin, refuseSecondJoin } from './join-records.js';
 import { catchUpCheckIntervalMs } from './remote-bucket.js';

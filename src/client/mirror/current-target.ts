@@ -1,6 +1,6 @@
 /** Runs the steps of an operator's command on a mirror whose shards may be split meanwhile. */
 import type { MapBucket } from '../../protocol/wire/index.js';
-import { fetchMap } from '../admin/index.js';
+import { fetchMap } from '../../router/admin/index.js';
 import { LocalMirrorTarget, ShardLayoutChangedError } from './cluster-target.js';
 import type { MirrorCommandDeps } from './creation.js';
 

@@ -19,8 +19,8 @@ import {
   type VersionPage,
   type WatchedSequence,
 } from '../../protocol/wire/index.js';
+import type { CopyStep, ReplayedVersion } from '../../router/index.js';
 import type { ChangePage, WatchedChange } from '../api/index.js';
-import type { CopyStep, ReplayedVersion } from '../routing/index.js';
 import type { LocalMirrorTarget } from './cluster-target.js';
 import {
   idleCheckpointMs,

@@ -1,6 +1,6 @@
 /** Fetches the state and the replication lag of all mirrors, for kvctl and the console. */
 import { type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
-import { fetchBuckets } from '../admin/index.js';
+import { fetchBuckets } from '../../router/admin/index.js';
 import type { RingraftClient } from '../core/index.js';
 import { fetchMirrorStatus, isMirror, type MirroredBucket, otherSiteProgressKeyOf } from './metadata-keys.js';
 import { decodeOtherSiteProgress, type OtherSiteProgress } from './other-site-tracker.js';

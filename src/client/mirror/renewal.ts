@@ -15,7 +15,7 @@ import {
   parseJsonRecord,
   rulesKeyOf,
 } from '../../protocol/wire/index.js';
-import { fetchBuckets, runBucketCommand } from '../admin/index.js';
+import { fetchBuckets, runBucketCommand } from '../../router/admin/index.js';
 import type { RingraftClient } from '../core/index.js';
 import { commandTimeoutMs, fetchStoredMirrorRules } from './rules.js';
 

@@ -4,7 +4,7 @@
  */
 import { highest, isRingraftError, RingraftError } from '../../base/index.js';
 import { findLiveBucket } from '../../protocol/wire/index.js';
-import { fetchMap, waitUntil } from '../admin/index.js';
+import { fetchMap, waitUntil } from '../../router/admin/index.js';
 import type { MirrorCommandDeps } from './creation.js';
 import { retryOnShardSplit } from './current-target.js';
 import type { MirrorTarget } from './follower.js';

@@ -25,7 +25,7 @@ import {
   rulesKeyOf,
   type StoredMirrorRules,
 } from '../../protocol/wire/index.js';
-import { fetchBuckets, runBucketCommand } from '../admin/index.js';
+import { fetchBuckets, runBucketCommand } from '../../router/admin/index.js';
 import type { RingraftClient } from '../core/index.js';
 
 export const commandTimeoutMs = 10_000;

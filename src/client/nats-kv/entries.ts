@@ -2,7 +2,7 @@
 import { decodeError, type KvCodecs } from './codecs.js';
 import type { KvWatchEntry } from './types.js';
 
-/** An unknown creation time is reported as 1970, as in the JetStream-compatible API (src/node/jetstream-api). */
+/** An unknown creation time is reported as 1970, as in the JetStream-compatible API (src/gateway/jetstream-api). */
 const unknownCreatedMs = 0;
 
 export type StoredKvEntry = {

@@ -28,7 +28,7 @@ import {
   runBucketCommand,
   type ShownBucket,
   toBucketDescription,
-} from '../admin/index.js';
+} from '../../router/admin/index.js';
 import { abortableScanOptions, CallDeadline, type RingraftClient } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import { duration, millisecondsOf } from './options.js';

@@ -17,7 +17,7 @@ import {
   withAdviceIfDenied,
   withUnknownOutcome,
 } from '../../base/index.js';
-import { checkSameSettings, createBucketIfMissing, runBucketCommand } from '../admin/index.js';
+import { checkSameSettings, createBucketIfMissing, runBucketCommand } from '../../router/admin/index.js';
 import type { WatchClient } from '../api/index.js';
 import { CallDeadline, type RingraftClient } from '../core/index.js';
 import {

@@ -3,7 +3,6 @@
  * the host, follows the cluster map, runs failure detection, and runs the manager while it leads the system shard.
  */
 import { type Clock, type NodeId, randomBetween, supports, type Timer } from '../../base/index.js';
-import { connectNodeClient } from '../../client/routing/index.js';
 import {
   type ClusterMap,
   featureLevelOf,
@@ -12,6 +11,7 @@ import {
   managerSubject,
   type ShardReport,
 } from '../../protocol/wire/index.js';
+import { connectNodeClient } from '../../router/index.js';
 import {
   arcOf,
   type DirectoryLevel,

@@ -7,8 +7,8 @@
  * 2. The keys of duplicates stay out of the map. A client that misses them declares the index again.
  */
 import { Backoff, isRingraftError, pauseUnlessAborted, type Runtime } from '../../base/index.js';
-import { abridgeDuplicates, type IndexClient, isAllUnique, UniqueCheck } from '../../client/admin/index.js';
 import { type DuplicateIndexValues, findIndexById, type UniqueCheckState } from '../../protocol/wire/index.js';
+import { abridgeDuplicates, type IndexClient, isAllUnique, UniqueCheck } from '../../router/admin/index.js';
 import { type CheckId, draftCheckStep } from './commands/index-commands.js';
 import type { MapKeeper } from './map/map-keeper.js';
 

@@ -17,8 +17,8 @@ import {
   isRingraftError,
   pauseUnlessAborted,
 } from '../../base/index.js';
-import { findNode } from '../../client/admin/index.js';
 import type { ManagerRequest, NodeView } from '../../protocol/wire/index.js';
+import { findNode } from '../../router/admin/index.js';
 import { type AutoscaleObservation, scaleInBlocker, scalingAdviceFor, upNodes } from './advice.js';
 import {
   type AutoscalePolicy,

@@ -1,7 +1,8 @@
 /** Saves the cluster settings in a backup, and restores them. */
-import { fetchMap, runAdminCommand } from '../../client/admin/index.js';
+
 import type { RingraftClient } from '../../client/core/index.js';
 import type { ClusterSettings } from '../../protocol/wire/index.js';
+import { fetchMap, runAdminCommand } from '../../router/admin/index.js';
 
 const managerTimeoutMs = 10_000;
 

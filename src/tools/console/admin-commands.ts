@@ -1,5 +1,5 @@
 /** The console's admin commands for nodes, shards and buckets. Destructive ones require the user to type the name. */
-import { runAdminCommand, runBucketCommand } from '../../client/admin/index.js';
+import { runAdminCommand, runBucketCommand } from '../../router/admin/index.js';
 import type { ConsoleDeps } from './deps.js';
 import { requireTypedConfirmation } from './fields.js';
 import type { ConsoleCommandFields } from './messages/requests.js';

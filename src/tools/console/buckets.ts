@@ -1,5 +1,6 @@
 /** The console's requests for one bucket: its size, its settings and its indexes. */
 import { RingraftError } from '../../base/index.js';
+import { findLiveBucket } from '../../protocol/wire/index.js';
 import {
   createUniqueIndex,
   fetchBucket,
@@ -7,8 +8,7 @@ import {
   latestMap,
   measureBucket,
   runBucketCommand,
-} from '../../client/admin/index.js';
-import { findLiveBucket } from '../../protocol/wire/index.js';
+} from '../../router/admin/index.js';
 import { indexProgress, surveyNodes } from '../health/index.js';
 import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
 import { invalidFieldError, requireTypedConfirmation } from './fields.js';

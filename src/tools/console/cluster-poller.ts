@@ -3,9 +3,9 @@
  * new page can draw its charts at once.
  */
 import { type Clock, messageOf, type NodeId, pauseUnlessAborted } from '../../base/index.js';
-import { fetchMapHistory, probeKeyPrefix, tryFetchView } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { ClusterMap, ClusterMapAnswer, MapChange } from '../../protocol/wire/index.js';
+import { fetchMapHistory, probeKeyPrefix, tryFetchView } from '../../router/admin/index.js';
 import { confirmAbsences, surveyNodes } from '../health/index.js';
 import { summarizeCluster } from './cluster-summary.js';
 import type { FormatFinding, HotKeysReport } from './deps.js';

@@ -1,9 +1,9 @@
 /** Searches a bucket by substring or by index. A request does a bounded amount of work, and says where to continue. */
 import { keyAfter } from '../../base/index.js';
-import { latestMap } from '../../client/admin/index.js';
 import type { ScanItem } from '../../client/core/index.js';
 import { indexedValues, parseCondition, parseIndexSource } from '../../protocol/indexes/index.js';
 import { findLiveBucket } from '../../protocol/wire/index.js';
+import { latestMap } from '../../router/admin/index.js';
 import { refuseMistypedQuery } from '../index-types/index.js';
 import type { ConsoleDeps } from './deps.js';
 import { keyDisplayName, keyRow, previewOf } from './key-display.js';

@@ -1,9 +1,9 @@
 /** The console's requests for leases, and for the locks, elections and semaphores that are built on them. */
 import { RingraftError } from '../../base/index.js';
 import { pluralize } from '../../base/text/index.js';
-import { fetchLeases } from '../../client/admin/index.js';
 import { leaderKey, lockOfLease, type NamedLock, readQueue } from '../../client/locks/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
+import { fetchLeases } from '../../router/admin/index.js';
 import { fetchHealth } from '../health/index.js';
 import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
 import { requireTypedConfirmation } from './fields.js';

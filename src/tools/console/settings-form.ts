@@ -1,7 +1,6 @@
 /** Derives the console's settings form from the table of bucket settings, and parses what the user enters. Pure. */
 import { formatDuration, isRingraftError } from '../../base/index.js';
 import { formatExactSize } from '../../base/text/index.js';
-import { parseSetting, type ShownBucket, toBucketDescription } from '../../client/admin/index.js';
 import {
   allowsSetting,
   type BucketSetting,
@@ -11,6 +10,7 @@ import {
   policyOf,
   type RequestedBucketSettings,
 } from '../../protocol/wire/index.js';
+import { parseSetting, type ShownBucket, toBucketDescription } from '../../router/admin/index.js';
 import { invalidFieldError } from './fields.js';
 import type { SettingView } from './messages/buckets.js';
 

@@ -22,7 +22,6 @@ import {
   withUnknownOutcome,
 } from '../../base/index.js';
 import type { BatchOperation, PutResult, Settled, WriteOptions } from '../../client/core/index.js';
-import { pagedWritesOf } from '../../client/routing/index.js';
 import {
   type IndexSource,
   isRoundedEntry,
@@ -31,6 +30,7 @@ import {
   uniqueValuesOf,
 } from '../../protocol/indexes/index.js';
 import { enforcesUniqueness, type MapBucket, maxTtlMs } from '../../protocol/wire/index.js';
+import { pagedWritesOf } from '../../router/index.js';
 import { type CrdtKind, CrdtWriter, crdtKinds } from './crdt-writer.js';
 import { rejectsFileTextOf } from './export-text.js';
 import { memberExpiriesNotSupported } from './member-expiries.js';

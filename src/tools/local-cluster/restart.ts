@@ -4,9 +4,9 @@
  */
 
 import { pause, RingraftError } from '../../base/index.js';
-import { fetchView, type PollContext, waitUntil } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { StopBlocker } from '../../protocol/health/index.js';
+import { fetchView, type PollContext, waitUntil } from '../../router/admin/index.js';
 import { areLeadersBalanced, fetchHealth, type NotRejoinedReason, notRejoinedReason } from '../health/index.js';
 import { readMembership } from './membership.js';
 import { memberNodeIds, startNode } from './nodes.js';

@@ -1,7 +1,6 @@
 /** The two buckets of a move, as the copy and the comparison read and write them. Every call is retried while that may help. */
 import { type Clock, hasCode, isRingraftError, pause, RingraftError, unavailableCodes } from '../../base/index.js';
 import type { RingraftClient, Settled } from '../../client/core/index.js';
-import { orderedCallsOf, type VersionTrim } from '../../client/routing/index.js';
 import {
   type JetStreamInfo,
   type JetStreamStream,
@@ -15,6 +14,7 @@ import {
   type MapBucket,
   type VersionPage,
 } from '../../protocol/wire/index.js';
+import { orderedCallsOf, type VersionTrim } from '../../router/index.js';
 import { type SourceVersion, type TranslationSettings, versionOf } from './source-versions.js';
 import { checkNoLocalWrites } from './target-bucket.js';
 

@@ -9,9 +9,9 @@
  */
 import { isRingraftError, RingraftError, withUnknownOutcome } from '../../base/index.js';
 import { pluralize } from '../../base/text/index.js';
-import { latestMap } from '../../client/admin/index.js';
 import type { JetStreamInfo } from '../../protocol/transport/index.js';
 import { KeyChange, type MapBucket } from '../../protocol/wire/index.js';
+import { latestMap } from '../../router/admin/index.js';
 import { VersionComparison, type VersionComparisonDeps, type VersionComparisonResult } from './comparison.js';
 import { type JetStreamVersionPage, MoveBuckets, type MoveBucketsDeps } from './move-buckets.js';
 import { recopyKeys } from './recopy.js';

@@ -1,9 +1,7 @@
 /** Creates the ordered bucket for a JetStream bucket, or checks that an existing one may receive the copy. */
 import { isDeepStrictEqual } from 'node:util';
 import { RingraftError } from '../../base/index.js';
-import { fetchBuckets, runBucketCommand } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
-import { orderedCallsOf } from '../../client/routing/index.js';
 import type { JetStreamInfo } from '../../protocol/transport/index.js';
 import {
   type BucketHead,
@@ -17,6 +15,8 @@ import {
   originOfStream,
   visibleMetadata,
 } from '../../protocol/wire/index.js';
+import { fetchBuckets, runBucketCommand } from '../../router/admin/index.js';
+import { orderedCallsOf } from '../../router/index.js';
 
 type Config = JetStreamInfo['config'];
 

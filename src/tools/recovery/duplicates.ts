@@ -3,9 +3,9 @@
  * write in another shard took it, two keys now have that value.
  */
 import { isRingraftError } from '../../base/index.js';
-import { type DuplicateIndexValues, findDuplicateValues } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
+import { type DuplicateIndexValues, findDuplicateValues } from '../../router/admin/index.js';
 
 /** `problem` is the reason why the index could not be searched. */
 export type UniqueIndexViolation = { readonly bucket: string; readonly index: string } & (

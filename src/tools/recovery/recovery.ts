@@ -11,9 +11,9 @@ import {
   randomId,
   withUnknownOutcome,
 } from '../../base/index.js';
-import { fetchMap, waitUntil } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import { type ClusterMap, generationOf, maxFrozenMs } from '../../protocol/wire/index.js';
+import { fetchMap, waitUntil } from '../../router/admin/index.js';
 import { type RecoveryPlan, RecoveryPlanner } from './plan.js';
 import { RecoveryMapBuilder } from './recovery-map.js';
 import { checkLostNodesDown, findSurvivors, requestFromSurvivor, type SurveyDeps, surveyNode } from './survey.js';

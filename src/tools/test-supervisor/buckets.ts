@@ -4,10 +4,10 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { isRingraftError, RingraftError, systemClock } from '../../base/index.js';
-import { createUniqueIndex, fetchBuckets, runAdminCommand, runBucketCommand } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { StoreAdministration } from '../../client/sdk/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
+import { createUniqueIndex, fetchBuckets, runAdminCommand, runBucketCommand } from '../../router/admin/index.js';
 import type { PlannedBucket } from './messages.js';
 import { timeoutMs } from './poll-until.js';
 

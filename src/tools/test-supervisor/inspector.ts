@@ -1,7 +1,6 @@
 /** Asks the nodes of a test cluster who leads, and whether they are ready for the next test. */
 
 import { type NodeId, RingraftError, systemClock, toStoredKey } from '../../base/index.js';
-import { fetchMap } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import { ClusterHealth } from '../../protocol/health/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
@@ -15,6 +14,7 @@ import {
   findLiveBucket,
   type NodeStatus,
 } from '../../protocol/wire/index.js';
+import { fetchMap } from '../../router/admin/index.js';
 import { clusterName } from './broker.js';
 import type { ShardChoice } from './messages.js';
 

@@ -30,7 +30,7 @@ export const isBrokenBuild = (name: string | undefined): name is BrokenBuild =>
   name !== undefined && Object.hasOwn(brokenBuilds, name);
 
 /** The unbundled kvd. The classes inside the bundle cannot be patched. */
-export const breakableKvdPath = join(packageRoot(), 'dist', 'src', 'node', 'main.js');
+export const breakableKvdPath = join(packageRoot(), 'dist', 'src', 'kvd', 'main.js');
 
 /** The environment variables that make kvd load the named defect. */
 export const brokenBuildEnvironment = (

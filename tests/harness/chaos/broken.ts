@@ -12,7 +12,7 @@ if (!isBrokenBuild(buildName)) {
   process.exit(2);
 }
 if (basename(process.argv[1] ?? '') === 'kvd.js') {
-  process.stderr.write('the bundled kvd cannot be broken so: run dist/src/node/main.js\n');
+  process.stderr.write('the bundled kvd cannot be broken so: run dist/src/kvd/main.js\n');
   process.exit(2);
 }
 const mutantName = brokenBuilds[buildName];

@@ -114,7 +114,7 @@ export function suiteJob(name: string, paths: readonly string[], niceness = 0): 
   };
 }
 
-const largeAreas = ['client', 'node', 'storage', 'tools'];
+const largeAreas = ['client', 'gateway', 'node', 'router', 'storage', 'tools'];
 
 /**
  * The files of one directory of `tests`, or of a large one of `tests/unit`, form a suite. They run the same code, which is then

@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { headers, type KV, type Msg, type NatsConnection } from 'nats';
 import t from '#tap';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
-import { endpoints } from '../../../src/node/api/endpoints.js';
+import { endpoints } from '../../../src/gateway/api/endpoints.js';
 import { loadClientConfig, loadConfig } from '../../../src/protocol/config/index.js';
 import { isConnection } from '../../../src/protocol/transport/connections/nats-dial.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';

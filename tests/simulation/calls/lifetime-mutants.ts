@@ -16,11 +16,11 @@ import { OpenSnapshots } from '../../../src/client/core/scans/open-snapshots.js'
 import { StoreLifetime } from '../../../src/client/core/store-lifetime.js';
 import { KeptLease } from '../../../src/client/locks/index.js';
 import { KeyCallRunner } from '../../../src/client/nats-kv/key-call-runner.js';
-import { LinkBacklog } from '../../../src/client/routing/links/link-backlog.js';
-import { RoutedCall } from '../../../src/client/routing/routed-call.js';
-import { AdmissionController as NodeAdmission } from '../../../src/node/api/admission/admission.js';
-import { Cancellations } from '../../../src/node/api/cancellations.js';
+import { AdmissionController as NodeAdmission } from '../../../src/gateway/api/admission/admission.js';
+import { Cancellations } from '../../../src/gateway/api/cancellations.js';
 import { LeaderlessRequest } from '../../../src/node/watch/leaderless/leaderless-request.js';
+import { LinkBacklog } from '../../../src/router/links/link-backlog.js';
+import { RoutedCall } from '../../../src/router/routed-call.js';
 import { setGetter } from '../../support/patching.js';
 
 export const lifetimeMutants = {

@@ -1,6 +1,7 @@
 /** Mutants that only a broken nats-server or route shows; see `mutants.ts`. */
+
+import { NodeReception } from '../../../src/gateway/reception/index.js';
 import { LanePlacer } from '../../../src/node/cluster/index.js';
-import { NodeReception } from '../../../src/node/reception/index.js';
 import { ClientPlacer } from '../../../src/protocol/transport/lanes/client-placer.js';
 
 /** Only the Raft lane avoids a broken route, and a node counts as reached if its Raft messages arrive. */

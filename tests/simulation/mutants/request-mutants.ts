@@ -1,8 +1,8 @@
 /** Mutants of the records by which a transaction takes effect once; see `mutants.ts`. */
 
 import { emptyBytes, RingraftError } from '../../../src/base/index.js';
-import { RequestRecord } from '../../../src/client/routing/transactions/request-record.js';
 import { gatesBucketId } from '../../../src/protocol/wire/index.js';
+import { RequestRecord } from '../../../src/router/transactions/request-record.js';
 import { EntryDeduplicator } from '../../../src/storage/state-machine/commands/entry-deduplicator.js';
 import { undoable } from '../../support/patching.js';
 

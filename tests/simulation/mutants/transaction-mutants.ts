@@ -1,6 +1,5 @@
 /** Mutants of transactions, some modelled on bugs of other systems; see `mutants.ts`. */
 
-import { UniqueChecks } from '../../../src/client/routing/unique/checks.js';
 import { WriteBarrier } from '../../../src/node/multiraft/backups/write-barrier.js';
 import type { RaftGroup } from '../../../src/node/multiraft/groups/group.js';
 import { ShardWrites } from '../../../src/node/multiraft/operations/writes/shard-writes.js';
@@ -12,6 +11,7 @@ import {
   type OperationOutcome,
   StepKind,
 } from '../../../src/protocol/wire/index.js';
+import { UniqueChecks } from '../../../src/router/unique/checks.js';
 import { Applier } from '../../../src/storage/state-machine/commands/apply.js';
 import { EntryDeduplicator } from '../../../src/storage/state-machine/commands/entry-deduplicator.js';
 import type { Outcome } from '../../../src/storage/state-machine/index.js';

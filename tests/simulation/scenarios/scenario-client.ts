@@ -8,7 +8,7 @@ import type {
   WriteOptions,
 } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
-import { connectNodeClient } from '../../../src/client/routing/index.js';
+import { connectNodeClient } from '../../../src/router/index.js';
 import type { OperationRecord } from '../../../src/tools/linearizability/index.js';
 import type { Network } from '../world/network.js';
 import type { SimNode } from '../world/sim-node.js';

@@ -5,12 +5,12 @@ import { AttemptTracker } from '../../../src/client/api/exchange/attempt-tracker
 import { Exchange } from '../../../src/client/api/exchange/exchange.js';
 import type { PendingRequest } from '../../../src/client/api/exchange/pending-request.js';
 import { AutoBatcher } from '../../../src/client/api/keys/auto-batcher.js';
-import { ManagerMap } from '../../../src/client/routing/cluster-map/manager-map.js';
-import { ConsumerRegistry } from '../../../src/node/jetstream-api/consumers/consumer-registry.js';
-import { OrderedBucketSource } from '../../../src/node/jetstream-api/consumers/ordered-bucket-source.js';
-import { ShardedBucketSource } from '../../../src/node/jetstream-api/consumers/sharded-bucket-source.js';
-import { JetStreamService } from '../../../src/node/jetstream-api/service.js';
-import { QueueSubscriptions } from '../../../src/node/reception/queue-subscriptions.js';
+import { ConsumerRegistry } from '../../../src/gateway/jetstream-api/consumers/consumer-registry.js';
+import { OrderedBucketSource } from '../../../src/gateway/jetstream-api/consumers/ordered-bucket-source.js';
+import { ShardedBucketSource } from '../../../src/gateway/jetstream-api/consumers/sharded-bucket-source.js';
+import { JetStreamService } from '../../../src/gateway/jetstream-api/service.js';
+import { QueueSubscriptions } from '../../../src/gateway/reception/queue-subscriptions.js';
+import { ManagerMap } from '../../../src/router/cluster-map/manager-map.js';
 import { ReceiverState } from '../../../src/storage/state-machine/shards/receiver-state.js';
 import { setReadonly } from '../../support/patching.js';
 

@@ -4,10 +4,8 @@
  */
 
 import { KeptLease } from '../../../src/client/locks/index.js';
-import { RoutingTable } from '../../../src/client/routing/cluster-map/routing-table.js';
-import { Coordinator } from '../../../src/client/routing/transactions/coordinator.js';
+import { ClaimedDirectory } from '../../../src/kvd/daemon/data-directory/identity.js';
 import { FencedBus } from '../../../src/node/cluster/fenced-bus.js';
-import { ClaimedDirectory } from '../../../src/node/daemon/data-directory/identity.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
 import { LocalMap } from '../../../src/node/multiraft/index.js';
 import { MapHistoryCheck } from '../../../src/node/multiraft/map/history-check.js';
@@ -16,6 +14,8 @@ import { LogRetention } from '../../../src/node/multiraft/snapshots/log-retentio
 import { ClusterHealth } from '../../../src/protocol/health/index.js';
 import type { ClusterMapAnswer } from '../../../src/protocol/wire/index.js';
 import { WildcardFilter } from '../../../src/protocol/wire/index.js';
+import { RoutingTable } from '../../../src/router/cluster-map/routing-table.js';
+import { Coordinator } from '../../../src/router/transactions/coordinator.js';
 import { setReadonly } from '../../support/patching.js';
 import { leaderlessSplitMutants } from '../mutants/leaderless-split-mutants.js';
 import { leaseMeetingMutants } from '../mutants/lease-mutants.js';

@@ -12,8 +12,8 @@ import {
 } from '../../../src/base/index.js';
 import type { GetResult, RingraftClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
-import { connectNodeClient } from '../../../src/client/routing/index.js';
 import type { LocalChannel } from '../../../src/protocol/transport/index.js';
+import { connectNodeClient } from '../../../src/router/index.js';
 import type { OperationRecord } from '../../../src/tools/linearizability/index.js';
 import type { SimEndpoint } from '../world/network.js';
 import type { SimProcess } from '../world/sim-process.js';

@@ -6,9 +6,9 @@
 import { isRingraftError, pause, type Random, randomBetween } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
-import type { RoutingClient } from '../../../src/client/routing/client.js';
-import type { SubmitOperation } from '../../../src/client/routing/transactions/steps.js';
 import { decodeTransactionStep, type MapBucket, normalizeBucket, StepKind } from '../../../src/protocol/wire/index.js';
+import type { RoutingClient } from '../../../src/router/client.js';
+import type { SubmitOperation } from '../../../src/router/transactions/steps.js';
 import { type Transfer, TransferLedger } from '../../../src/tools/checker/index.js';
 import { Violation } from '../checkers/raft-checks.js';
 import type { Network } from '../world/network.js';

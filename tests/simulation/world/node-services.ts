@@ -1,7 +1,7 @@
 /** Runs the product's `startServices` on one incarnation of a simulated node. */
 import { RingraftError } from '../../../src/base/index.js';
+import { type ServicePorts, type Services, type ServicesConfig, startServices } from '../../../src/kvd/services.js';
 import type { Host } from '../../../src/node/multiraft/index.js';
-import { type ServicePorts, type Services, type ServicesConfig, startServices } from '../../../src/node/services.js';
 
 export type ServiceSettings = Partial<
   ServicesConfig & Pick<ServicePorts, 'connectRemote' | 'connectLeaf' | 'lanePlacer'>

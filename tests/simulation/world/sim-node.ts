@@ -7,6 +7,7 @@ import {
   messageOf,
   type NodeId,
 } from '../../../src/base/index.js';
+import { type ClaimedDirectory, claimDataDirectory } from '../../../src/kvd/daemon/data-directory/identity.js';
 import {
   ClusterNode,
   type ClusterNodeDeps,
@@ -19,7 +20,6 @@ import {
   type NodeOrigin,
   resolveStartupMap,
 } from '../../../src/node/cluster/index.js';
-import { type ClaimedDirectory, claimDataDirectory } from '../../../src/node/daemon/data-directory/identity.js';
 import {
   type DiskSpace,
   DiskSpaceMonitor,

@@ -9,7 +9,7 @@ const parameterPropertyPattern = /^ {4}(?:public )?readonly (\w+)\??:/gm;
 
 /** With those of its base classes in the same folder of `src`, or in the client's routing layer or core. */
 export function membersOf(folder: string, name: string): readonly string[] {
-  const directories = [folder, 'client/routing', 'client/core'].map((entry) => join(packageRoot(), 'src', entry));
+  const directories = [folder, 'router', 'client/core'].map((entry) => join(packageRoot(), 'src', entry));
   const declaration = new RegExp(`^(?:export )?(?:abstract )?class ${name}\\b(.*)\\n([\\s\\S]*?)^}`, 'm');
   const [, heading = '', body] =
     directories

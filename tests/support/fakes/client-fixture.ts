@@ -2,8 +2,8 @@
 import { nodeId, seededRandom } from '../../../src/base/index.js';
 import type { ConnectOptions } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
-import { connectNodeClient, type RoutingClient } from '../../../src/client/routing/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
+import { connectNodeClient, type RoutingClient } from '../../../src/router/index.js';
 import { VirtualClock } from '../virtual-clock.js';
 import { FakeCluster } from './fake-cluster.js';
 import { LocalBus } from './local-bus.js';

@@ -1,9 +1,9 @@
 /** A service with a real client against fake nodes, and requests as any NATS client would make them. */
 import { nodeId, RingraftError } from '../../../src/base/index.js';
-import type { NodeClient } from '../../../src/client/routing/index.js';
-import { type Service, type ServiceOptions, startService } from '../../../src/node/api/index.js';
+import { type Service, type ServiceOptions, startService } from '../../../src/gateway/api/index.js';
 import type { WatchQuery } from '../../../src/node/watch/index.js';
 import type { BusMessage } from '../../../src/protocol/transport/index.js';
+import type { NodeClient } from '../../../src/router/index.js';
 import { type ClientFixture, type ClientFixtureOptions, startFixture } from './client-fixture.js';
 
 export type ServiceFixture = ClientFixture & {

@@ -135,7 +135,7 @@ export const featureCases: LimitCases = {
     title: 'recent versions stay within 4 MiB for a bucket and 16 MiB for all',
   },
   'keys of one JetStream purge': {
-    file: 'tests/unit/node/jetstream-api/purges.test.ts',
+    file: 'tests/unit/gateway/jetstream-api/purges.test.ts',
     title: 'a purge of too many keys is refused before it removes any',
   },
   'TTL of a lease': {
@@ -308,15 +308,15 @@ export const featureCases: LimitCases = {
     title: 'the labels of all buckets',
   },
   'JetStream consumers of a node': {
-    file: 'tests/unit/node/jetstream-api/consumers/consumer-registry.test.ts',
+    file: 'tests/unit/gateway/jetstream-api/consumers/consumer-registry.test.ts',
     title: '4,096 consumers',
   },
   "keys that a node's JetStream consumers have yet to deliver": {
-    file: 'tests/unit/node/jetstream-api/consumers/listing.test.ts',
+    file: 'tests/unit/gateway/jetstream-api/consumers/listing.test.ts',
     title: 'TOO_LARGE on its own',
   },
   'pages that JetStream consumers are delivering': {
-    file: 'tests/unit/node/jetstream-api/consumers/consumer-registry.test.ts',
+    file: 'tests/unit/gateway/jetstream-api/consumers/consumer-registry.test.ts',
     title: 'a stalled consumer gives way',
   },
   'pinned listings of ordered buckets': {
@@ -324,24 +324,24 @@ export const featureCases: LimitCases = {
     title: 'pins end when there are too many',
   },
   'keys that JetStream consumers remember for a restore': {
-    file: 'tests/unit/node/jetstream-api/consumers/known-keys.test.ts',
+    file: 'tests/unit/gateway/jetstream-api/consumers/known-keys.test.ts',
     title: 'the consumer with the most keys forgets them',
   },
   'configurations of JetStream consumers': {
-    file: 'tests/unit/node/jetstream-api/consumers/consumer-registry.test.ts',
+    file: 'tests/unit/gateway/jetstream-api/consumers/consumer-registry.test.ts',
     title: 'large configurations share a budget',
   },
   'unacknowledged messages of JetStream consumers': {
-    file: 'tests/unit/node/jetstream-api/consumers/acknowledged-source.test.ts',
+    file: 'tests/unit/gateway/jetstream-api/consumers/acknowledged-source.test.ts',
     title: 'share a budget',
   },
   'one batched JetStream get': { file: 'tests/system/jetstream/requests.test.ts', title: 'a batch ends at 4 MiB' },
   'keys that a node counts for the JetStream status of a sharded bucket': {
-    file: 'tests/unit/node/jetstream-api/sharded-bucket-counter.test.ts',
+    file: 'tests/unit/gateway/jetstream-api/sharded-bucket-counter.test.ts',
     title: 'beyond 100,000 keys',
   },
   'waiting pull requests': {
-    file: 'tests/unit/node/jetstream-api/consumers/pull.test.ts',
+    file: 'tests/unit/gateway/jetstream-api/consumers/pull.test.ts',
     title: 'and 16,384 at a node',
   },
   'buckets ever created': {

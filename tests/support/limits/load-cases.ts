@@ -33,7 +33,7 @@ export const loadCases: LimitCases = {
     },
   },
   'bytes of API requests in progress': {
-    file: 'tests/unit/node/api/admission/admission.test.ts',
+    file: 'tests/unit/gateway/api/admission/admission.test.ts',
     title: 'bodies in flight are bounded in bytes',
   },
   'operations that wait for a turn of the event loop': {
@@ -53,11 +53,11 @@ export const loadCases: LimitCases = {
     },
   },
   'wait in the queue': {
-    file: 'tests/unit/node/api/admission/bursts.test.ts',
+    file: 'tests/unit/gateway/api/admission/bursts.test.ts',
     title: 'a request whose timeout passes in the queue',
   },
   'wait under overload': {
-    file: 'tests/unit/node/api/admission/admission-queue.test.ts',
+    file: 'tests/unit/gateway/api/admission/admission-queue.test.ts',
     title: 'under lasting overload',
   },
   'waiting watches': {
@@ -94,7 +94,7 @@ export const loadCases: LimitCases = {
     title: 'too many answers',
   },
   'requests under one pass': {
-    file: 'tests/unit/node/api/at-most-once-requests.test.ts',
+    file: 'tests/unit/gateway/api/at-most-once-requests.test.ts',
     title: 'a pass expires',
   },
   'large responses waiting to be sent': {
@@ -132,7 +132,7 @@ export const loadCases: LimitCases = {
       p.t.ok(Number((await p.node.metrics()).get('cached_bytes')) <= cacheBytes, 'the cache keeps its size');
     },
   },
-  '`engine.cacheBytes`': { file: 'tests/unit/node/daemon/memory/memory-plan.test.ts', title: 'a larger cache is cut' },
+  '`engine.cacheBytes`': { file: 'tests/unit/kvd/daemon/memory/memory-plan.test.ts', title: 'a larger cache is cut' },
   'bookkeeping of the value cache': {
     file: 'tests/unit/storage/state-machine/values/large-caches.test.ts',
     title: 'tiny values do not outgrow',

@@ -67,11 +67,11 @@ export const scanCases: LimitCases = {
     run: (p) => flood(p, 150 * p.documented(4), [p.subject('count')]),
   },
   'time of an API scan or find': {
-    file: 'tests/unit/node/api/admission/range-read-admission.test.ts',
+    file: 'tests/unit/gateway/api/admission/range-read-admission.test.ts',
     title: 'a slow scan ends after two seconds with a place to resume from',
   },
   'time of an API count or rank': {
-    file: 'tests/unit/node/api/admission/range-read-admission.test.ts',
+    file: 'tests/unit/gateway/api/admission/range-read-admission.test.ts',
     title: 'a count ends after 600 s',
   },
   'pages being read': {

@@ -14,9 +14,9 @@ import {
   memoryPlan,
   parseDaemonFlags,
   planNodeProcesses,
-} from '../../../src/node/daemon/index.js';
-import { LogOutput } from '../../../src/node/daemon/log-output.js';
-import { runNode } from '../../../src/node/run-node.js';
+} from '../../../src/kvd/daemon/index.js';
+import { LogOutput } from '../../../src/kvd/daemon/log-output.js';
+import { runNode } from '../../../src/kvd/run-node.js';
 import { takeCrashImage } from './crash-image.js';
 
 export class InProcessNode {

@@ -1,8 +1,8 @@
 /** The state in which a test may begin, or go on after a restart: nothing in the cluster is about to change by itself. */
 
-import { fetchView } from '../../../src/client/admin/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { featureLevelOf } from '../../../src/protocol/wire/index.js';
+import { fetchView } from '../../../src/router/admin/index.js';
 import { areLeadersBalanced, fetchHealth, notRejoinedReason } from '../../../src/tools/health/index.js';
 
 const requestTimeoutMs = 2000;

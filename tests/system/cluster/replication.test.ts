@@ -1,8 +1,8 @@
 /** Goal: the number of replicas changes on a running cluster, and leaders follow the preferred region. Method: kvctl on three real nodes. */
 import t from '#tap';
-import { fetchMap } from '../../../src/client/admin/index.js';
 import { replicaNodesOf } from '../../../src/node/cluster/placement/planning.js';
 import { allShards, isMoving } from '../../../src/protocol/wire/index.js';
+import { fetchMap } from '../../../src/router/admin/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { missingKeys } from '../../support/real-cluster/missing-keys.js';
 import { until } from '../../support/until.js';

@@ -7,10 +7,10 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectToNats } from 'nats';
 import t from '#tap';
-import { orderedCallsOf } from '../../../src/client/routing/index.js';
 import { json, text } from '../../../src/client/sdk/codecs.js';
 import { type Bucket, type BucketSettings, connect, type Watch } from '../../../src/client/sdk/index.js';
 import { Mark } from '../../../src/protocol/wire/index.js';
+import { orderedCallsOf } from '../../../src/router/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 

@@ -1,9 +1,9 @@
 /** Goal: the operations that copy versions into an ordered bucket keep their order, and respect the bucket's limits. */
 import t from '#tap';
-import { runBucketCommand } from '../../../src/client/admin/index.js';
 import type { Settled } from '../../../src/client/core/index.js';
-import { orderedCallsOf, type ReplayedVersion } from '../../../src/client/routing/index.js';
 import { KeyChange, type MapBucket, Mark, type RequestedBucketSettings } from '../../../src/protocol/wire/index.js';
+import { runBucketCommand } from '../../../src/router/admin/index.js';
+import { orderedCallsOf, type ReplayedVersion } from '../../../src/router/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 

@@ -8,7 +8,7 @@ import { Kvm } from '@nats-io/kv';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { connect, consumerOpts, type KV, type Msg } from 'nats';
 import t from '#tap';
-import { pageBytes } from '../../../src/node/jetstream-api/consumers/entries.js';
+import { pageBytes } from '../../../src/gateway/jetstream-api/consumers/entries.js';
 import { readyCluster } from '../../support/cluster.js';
 import { collect } from '../../support/collect.js';
 import { hangGuardMs } from '../../support/hang-guard.js';

@@ -5,9 +5,9 @@
 import { headers } from '@nats-io/transport-node';
 import t from '#tap';
 import { RingraftError, systemClock } from '../../../src/base/index.js';
-import { orderedCallsOf } from '../../../src/client/routing/index.js';
 import { type JetStreamStream, openJetStreamStream } from '../../../src/protocol/transport/index.js';
 import { changeNames } from '../../../src/protocol/wire/index.js';
+import { orderedCallsOf } from '../../../src/router/index.js';
 import { type MoveInProgress, moveIn } from '../../../src/tools/move-in/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { FakeStream } from '../../support/fakes/fake-stream.js';

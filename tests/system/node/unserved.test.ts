@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
-import { reasonsNotReady } from '../../../src/node/daemon/http-endpoints.js';
+import { reasonsNotReady } from '../../../src/kvd/daemon/http-endpoints.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { natsConfigWith, untilStatusSays, userEntry } from '../../support/real-cluster/two-clusters.js';

@@ -2,7 +2,7 @@
  * Decides whether the NATS API client can leave the choice of a node to NATS. A nats-server keeps sending requests to
  * the nodes behind a silent route until it drops that route, which can take minutes. So the client pings all nodes (a
  * roll call), and each responds with a pass: a token that addresses a request to that node
- * (src/node/api/at-most-once-requests.ts). While some nodes do not respond, requests carry the pass of the first node that
+ * (src/gateway/api/at-most-once-requests.ts). While some nodes do not respond, requests carry the pass of the first node that
  * did.
  *
  * A roll call follows a request that timed out. With clustered NATS servers, one also precedes the first write after a

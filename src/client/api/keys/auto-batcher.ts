@@ -5,7 +5,7 @@
  *
  * Invariants:
  * 1. Each call keeps its own deadline, retries and outcome.
- * 2. Single calls share only streamed batches (src/node/api/batches/streamed-batch.ts), in which a slow key delays no other.
+ * 2. Single calls share only streamed batches (src/gateway/api/batches/streamed-batch.ts), in which a slow key delays no other.
  * 3. Batches are streamed only after a probe has shown that they can be (streaming-probe.ts).
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';

@@ -1,6 +1,6 @@
 /**
  * Sends calls on one key so that they take effect in order. They travel in as few messages as the login permits
- * (src/node/api/batches/key-batch.ts), one message at a time.
+ * (src/gateway/api/batches/key-batch.ts), one message at a time.
  *
  * Invariants:
  * 1. A call is sent only if each earlier one is settled or precedes it in the same message.

@@ -1,7 +1,7 @@
 /**
  * The unique indexes of a shard's buckets. They are declared in the log, so that from the same entry on every replica
  * refuses the same writes: those that add a unique value without a uniqueness check. Only other shards know whether
- * another key has the value, so the writer checks with them (`src/client/routing/unique`).
+ * another key has the value, so the writer checks with them (`src/router/unique`).
  */
 import { type BucketId, bytesToMapKey, emptyBytes } from '../../../base/index.js';
 import {

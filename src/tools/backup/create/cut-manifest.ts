@@ -3,9 +3,9 @@
  * has to be copied in full.
  */
 import { highest } from '../../../base/index.js';
-import { fetchMap, type ShownBucket, toBucketDescription } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import { type ClusterMap, generationOf, normalizeBucket } from '../../../protocol/wire/index.js';
+import { fetchMap, type ShownBucket, toBucketDescription } from '../../../router/admin/index.js';
 import { anotherClusterReason, checkSameCluster, identityOf, isAnotherCluster } from '../cluster-identity.js';
 import { formatVersion, fullFormatVersion, isTemporaryBucket, type Manifest } from '../manifest.js';
 import { settingsForBackup } from '../settings.js';

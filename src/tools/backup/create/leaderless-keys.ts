@@ -3,7 +3,7 @@
  * it had when it was read.
  */
 import { hasCode, noResponseCodes, pause, RingraftError } from '../../../base/index.js';
-import type { ShownBucket } from '../../../client/admin/index.js';
+import type { ShownBucket } from '../../../router/admin/index.js';
 import { type CopyingDeps, decodeChunk, type LineStream } from './stream-copier.js';
 
 const requestTimeoutMs = 10_000;

@@ -8,9 +8,9 @@
  */
 
 import { mapConcurrent, RingraftError } from '../../../base/index.js';
-import { type ShownBucket, toBucketDescription } from '../../../client/admin/index.js';
 import type { ScanItem } from '../../../client/core/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
+import { type ShownBucket, toBucketDescription } from '../../../router/admin/index.js';
 import { maxConcurrentReads } from '../../backup-targets/index.js';
 import { Catalog, hasEncryptionMismatch } from '../catalog.js';
 import { checkSameCluster, identityOf } from '../cluster-identity.js';

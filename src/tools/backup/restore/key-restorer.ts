@@ -7,9 +7,9 @@
  */
 import { type Clock, InFlightWindow, isRingraftError, mapConcurrent, RingraftError } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
-import { orderedCallsOf } from '../../../client/routing/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { ClusterMap, MapBucket, RestoredKey } from '../../../protocol/wire/index.js';
+import { orderedCallsOf } from '../../../router/index.js';
 import { ClusterDebtThrottle } from '../../import-export/index.js';
 import type { BackupChain } from '../chain.js';
 import { LatestLines } from '../data-files/latest-lines.js';

@@ -10,13 +10,6 @@
  * 3. The checksum of every file that the restore needs is verified before the cluster is changed.
  */
 import { isRingraftError, messageOf, type Random, RingraftError, randomId } from '../../../base/index.js';
-import {
-  enforceUniqueIndex,
-  fetchBuckets,
-  notUniqueIndexError,
-  runBucketCommand,
-  type ShownBucket,
-} from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import {
   checkNewBucketName,
@@ -26,6 +19,13 @@ import {
   type RequestedBucketSettings,
   storedSettings,
 } from '../../../protocol/wire/index.js';
+import {
+  enforceUniqueIndex,
+  fetchBuckets,
+  notUniqueIndexError,
+  runBucketCommand,
+  type ShownBucket,
+} from '../../../router/admin/index.js';
 import type { BackupChain } from '../chain.js';
 import { countLeasedKeys, latestKeyLines, leaderlessLines, verifyRequiredFiles } from '../data-files/read-lines.js';
 import { type BackupFile, isTemporaryBucket, temporaryBucketName } from '../manifest.js';

@@ -1,10 +1,10 @@
 /** kvctl lease: lists, shows, grants, renews and revokes leases. */
 import { isRingraftError, mapConcurrent, RingraftError, toJsonBytes } from '../../../base/index.js';
 import { formatAge, parseDuration, pluralize, shellQuote } from '../../../base/text/index.js';
-import { fetchLeases } from '../../../client/admin/index.js';
 import type { KeyClient } from '../../../client/core/index.js';
 import { lockOfLease, readQueue } from '../../../client/locks/index.js';
 import { placementBytes } from '../../../protocol/ring/index.js';
+import { fetchLeases } from '../../../router/admin/index.js';
 import { escapeToOneLine, exitCodes } from '../../terminal/index.js';
 import { lookUpBucket } from '../connection/bucket-lookup.js';
 import { operand } from '../frame/arguments.js';

@@ -1,7 +1,6 @@
 /** kvctl mirror: the subcommands that create and change a mirror, and the list of all subcommands in help order. */
 import { formatDuration, RingraftError } from '../../../base/index.js';
 import { formatBytes, formatTime } from '../../../base/text/index.js';
-import { describeDuplicates, fetchBucket } from '../../../client/admin/index.js';
 import {
   caughtUpMessage,
   createMirror,
@@ -14,6 +13,7 @@ import {
   resyncMirror,
 } from '../../../client/mirror/index.js';
 import { type BucketRules, mergeKinds } from '../../../protocol/wire/index.js';
+import { describeDuplicates, fetchBucket } from '../../../router/admin/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import { choice, flag, option } from '../frame/arguments.js';
 import { defineCommand } from '../frame/command.js';

@@ -1,7 +1,7 @@
 /** What data commands need to know about a bucket. An administrator reads the cluster map, and an application asks a node. */
 import { emptyBytes, failoverCodes, hasCode } from '../../../base/index.js';
-import { hasBucket, latestMap } from '../../../client/admin/index.js';
 import { areLocksSuspended, findLiveBucket, type MapBucket } from '../../../protocol/wire/index.js';
+import { hasBucket, latestMap } from '../../../router/admin/index.js';
 import type { Context } from '../frame/context.js';
 
 export type BucketLookup = {

@@ -1,8 +1,8 @@
 /** The bucket of `kvctl check` and `kvctl bench`, whose load must not touch the user's keys. */
 import { randomInt } from 'node:crypto';
 import { isRingraftError } from '../../../base/index.js';
-import { runBucketCommand } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
+import { runBucketCommand } from '../../../router/admin/index.js';
 import type { Context } from '../frame/context.js';
 
 export const removalAdvice = (bucket: string): string => `Remove it with \`kvctl bucket rm ${bucket}\``;

@@ -1,8 +1,8 @@
 /** Fallbacks and advice of commands when shards have lost their majority. */
 import { hasCode, noMajorityCodes, RingraftError } from '../../../base/index.js';
-import { fetchMap } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import { type ClusterMap, withNormalizedBuckets } from '../../../protocol/wire/index.js';
+import { fetchMap } from '../../../router/admin/index.js';
 import type { Context } from '../frame/context.js';
 
 /** Returns whether a read failed because no leader, or no replica, responded. */

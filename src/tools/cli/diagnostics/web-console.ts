@@ -1,6 +1,7 @@
 /** Starts the web console with kvctl's messages for findings and hot keys. */
-import { bucketNameById, fetchTraffic } from '../../../client/admin/index.js';
+
 import type { RingraftClient } from '../../../client/core/index.js';
+import { bucketNameById, fetchTraffic } from '../../../router/admin/index.js';
 import { type ConsoleDeps, type HotKeysReport, startConsole } from '../../console/index.js';
 import { findingText } from './findings.js';
 import { hotSpotAdvice, summarizeTraffic } from './hot-keys.js';

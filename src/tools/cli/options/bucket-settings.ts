@@ -2,7 +2,6 @@
 
 import { formatDuration } from '../../../base/index.js';
 import { formatExactSize } from '../../../base/text/index.js';
-import { parseSetting, type ShownBucket, toBucketDescription } from '../../../client/admin/index.js';
 import {
   type BucketSetting,
   bucketKindOf,
@@ -11,6 +10,7 @@ import {
   type RequestedBucketSettings,
   usesSetting,
 } from '../../../protocol/wire/index.js';
+import { parseSetting, type ShownBucket, toBucketDescription } from '../../../router/admin/index.js';
 import { type Argument, type Arguments, choice, operand, option, optionalFlag } from '../frame/arguments.js';
 import type { Context } from '../frame/context.js';
 

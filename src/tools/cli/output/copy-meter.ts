@@ -5,9 +5,9 @@
  * so far, and the nodes also report how far a running one is. A node that does not respond is left out of that sample.
  */
 import { formatAge, formatBytes } from '../../../base/text/index.js';
-import { remainingMoveCount } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { ClusterView, NodeStatus } from '../../../protocol/wire/index.js';
+import { remainingMoveCount } from '../../../router/admin/index.js';
 import { minCopiedFraction } from '../../health/index.js';
 import type { Context } from '../frame/context.js';
 import { statusesOfLiveNodes } from './move-snapshots.js';

@@ -1,10 +1,10 @@
 /** The steps of the tour. Each step verifies its claim and throws if the check fails. */
 
 import { isRingraftError, mapConcurrent, RingraftError } from '../../../base/index.js';
-import { runAdminCommand } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import { initHash, ringHash } from '../../../protocol/ring/index.js';
 import { type LeadersSetting, leadingNodeOf } from '../../../protocol/wire/index.js';
+import { runAdminCommand } from '../../../router/admin/index.js';
 import { fetchHealth, mapWithLeaders } from '../../health/index.js';
 import { inGroups, storeRecords } from '../../import-export/index.js';
 import { readState, startNode, systemProcesses } from '../../local-cluster/index.js';

@@ -6,7 +6,7 @@
 
 import t from '#tap';
 import { errorCodes, type Random, seededRandom } from '../../../../src/base/index.js';
-import { endpoints } from '../../../../src/node/api/endpoints.js';
+import { endpoints } from '../../../../src/gateway/api/endpoints.js';
 import { headersByField } from '../../../../src/protocol/operations/index.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import { connectNats } from '../../../../src/protocol/transport/index.js';

@@ -4,10 +4,10 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
-import { fetchMap } from '../../../../src/client/admin/index.js';
 import type { Consistency } from '../../../../src/client/core/index.js';
 import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
 import { allShards, type ClusterMap, isMoving } from '../../../../src/protocol/wire/index.js';
+import { fetchMap } from '../../../../src/router/admin/index.js';
 import { readyCluster } from '../../../support/cluster.js';
 import { until } from '../../../support/until.js';
 

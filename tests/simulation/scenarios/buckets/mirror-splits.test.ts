@@ -3,7 +3,6 @@
  * Method: real followers with a scripted source write to a simulated cluster, whose shards are split at chosen moments.
  */
 import test from '#ava';
-import { runBucketCommand } from '../../../../src/client/admin/index.js';
 import { LocalMirrorTarget, ShardLayoutChangedError } from '../../../../src/client/mirror/cluster-target.js';
 import { retryOnShardSplit } from '../../../../src/client/mirror/current-target.js';
 import {
@@ -18,6 +17,7 @@ import { progressKeysOf } from '../../../../src/client/mirror/progress-keys.js';
 import { markAllShardsEnded, readAllShardProgress } from '../../../../src/client/mirror/promotion.js';
 import { requestResync } from '../../../../src/client/mirror/resync.js';
 import { type MapBucket, mirrorsBucket } from '../../../../src/protocol/wire/index.js';
+import { runBucketCommand } from '../../../../src/router/admin/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 
 const oneShard = { shards: 1, seeds: [1] };

@@ -6,7 +6,6 @@
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
 import { inSnapshot, type ScanItem, type ScanOptions } from '../../../../src/client/core/index.js';
-import { snapshotsOf } from '../../../../src/client/routing/index.js';
 import { maxPausedFraction, maxPauseMs } from '../../../../src/node/multiraft/backups/scan-pauses.js';
 import {
   maxSnapshotAgeMs,
@@ -18,6 +17,7 @@ import type { DiskSpaceMonitor } from '../../../../src/node/multiraft/disks/disk
 import type { Host } from '../../../../src/node/multiraft/host.js';
 import { defaultSplitPosition, type MapShard, type ScanSnapshotStep } from '../../../../src/protocol/wire/index.js';
 import type { LedShard } from '../../../../src/protocol/wire/scan-snapshots.js';
+import { snapshotsOf } from '../../../../src/router/index.js';
 import { takeCut } from '../../../../src/tools/backup/create/cut.js';
 import { removePatch, setReadonly } from '../../../support/patching.js';
 import { errorTexts } from '../../../support/wordings.js';

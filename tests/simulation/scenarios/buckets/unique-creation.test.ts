@@ -4,14 +4,14 @@
  */
 import test from '#ava';
 import { shardId } from '../../../../src/base/index.js';
+import type { Host } from '../../../../src/node/multiraft/index.js';
+import { type ClusterMap, defaultSplitPosition } from '../../../../src/protocol/wire/index.js';
 import {
   createUniqueIndex,
   enforceUniqueIndex,
   type IndexClient,
   UniqueCheck,
-} from '../../../../src/client/admin/index.js';
-import type { Host } from '../../../../src/node/multiraft/index.js';
-import { type ClusterMap, defaultSplitPosition } from '../../../../src/protocol/wire/index.js';
+} from '../../../../src/router/admin/index.js';
 import { removePatch } from '../../../support/patching.js';
 import { findsMutant } from '../../mutants/finds-mutant.js';
 import type { SimNode } from '../../world/sim-node.js';

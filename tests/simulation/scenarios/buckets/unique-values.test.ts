@@ -5,9 +5,9 @@
  */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import { createUniqueIndex } from '../../../../src/client/admin/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import type { ManagerRequest } from '../../../../src/protocol/wire/index.js';
+import { createUniqueIndex } from '../../../../src/router/admin/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { ScenarioClient } from '../scenario-client.js';
 

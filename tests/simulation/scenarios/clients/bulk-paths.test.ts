@@ -4,11 +4,11 @@
  */
 
 import test from '#ava';
-import { runBucketCommand } from '../../../../src/client/admin/index.js';
 import { inBulk } from '../../../../src/client/core/index.js';
-import { pagedWritesOf } from '../../../../src/client/routing/index.js';
-import type { PagedWrites } from '../../../../src/client/routing/writes/paged-writes.js';
 import { defaultSplitPosition, type MapShard } from '../../../../src/protocol/wire/index.js';
+import { runBucketCommand } from '../../../../src/router/admin/index.js';
+import { pagedWritesOf } from '../../../../src/router/index.js';
+import type { PagedWrites } from '../../../../src/router/writes/paged-writes.js';
 import { gzip } from '../../../../src/tools/backup/data-files/gzip.js';
 import { createBackup, findChain, restoreBackup } from '../../../../src/tools/backup/index.js';
 import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';

@@ -8,7 +8,7 @@ import { inspect } from 'node:util';
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
 import { pause } from '../../../../src/base/index.js';
-import { findDuplicateValues } from '../../../../src/client/admin/duplicate-values.js';
+import { findDuplicateValues } from '../../../../src/router/admin/duplicate-values.js';
 import { fc } from '../../../support/fast-check.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import {

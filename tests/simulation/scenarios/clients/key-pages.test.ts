@@ -1,10 +1,10 @@
 /** Goal: imports and restores in key pages store what single writes would, also where a page is refused or repeated. */
 
 import test from '#ava';
-import { createUniqueIndex, runBucketCommand } from '../../../../src/client/admin/index.js';
 import { inBulk, type ScanItem } from '../../../../src/client/core/index.js';
-import type { RoutingClient } from '../../../../src/client/routing/client.js';
 import { defaultSplitPosition, KeyChange, type MapShard } from '../../../../src/protocol/wire/index.js';
+import { createUniqueIndex, runBucketCommand } from '../../../../src/router/admin/index.js';
+import type { RoutingClient } from '../../../../src/router/client.js';
 import { type ImportedRecord, storeRecords } from '../../../../src/tools/import-export/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 

@@ -5,15 +5,15 @@
 import test, { type ExecutionContext } from '#ava';
 import { emptyBytes, isRingraftError, type ShardId, toStoredKey } from '../../../../src/base/index.js';
 import { type RingraftClient, writeOperation } from '../../../../src/client/core/index.js';
-import { stampedCallsOf } from '../../../../src/client/routing/index.js';
-import { alwaysFalseComparison, stepOperation } from '../../../../src/client/routing/transactions/steps.js';
-import { fenceOperation } from '../../../../src/node/jetstream-api/ordering/fences.js';
-import { WriteSequencer } from '../../../../src/node/jetstream-api/ordering/write-sequencer.js';
-import type { Fence } from '../../../../src/node/jetstream-api/receiver/tenure.js';
-import { handleWrite } from '../../../../src/node/jetstream-api/writes.js';
-import type { Services } from '../../../../src/node/services.js';
+import { fenceOperation } from '../../../../src/gateway/jetstream-api/ordering/fences.js';
+import { WriteSequencer } from '../../../../src/gateway/jetstream-api/ordering/write-sequencer.js';
+import type { Fence } from '../../../../src/gateway/jetstream-api/receiver/tenure.js';
+import { handleWrite } from '../../../../src/gateway/jetstream-api/writes.js';
+import type { Services } from '../../../../src/kvd/services.js';
 import type { BusHeaders, BusMessage } from '../../../../src/protocol/transport/index.js';
 import { decodeOperationBatch, encodeStamp, OperationKind, StepKind } from '../../../../src/protocol/wire/index.js';
+import { stampedCallsOf } from '../../../../src/router/index.js';
+import { alwaysFalseComparison, stepOperation } from '../../../../src/router/transactions/steps.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 

@@ -4,7 +4,6 @@
  */
 import test from '#ava';
 import { emptyBytes, type ShardId, toStoredKey } from '../../../../src/base/index.js';
-import { stepOperation } from '../../../../src/client/routing/transactions/steps.js';
 import {
   Branch,
   codeNumber,
@@ -22,6 +21,7 @@ import {
   StepKind,
   type TransactionStep,
 } from '../../../../src/protocol/wire/index.js';
+import { stepOperation } from '../../../../src/router/transactions/steps.js';
 import { putOperation } from '../../../support/builders/put-operation.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';

@@ -5,9 +5,9 @@
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
 import type { TransactionRequest } from '../../../../src/client/core/index.js';
-import { UniqueChecks } from '../../../../src/client/routing/unique/checks.js';
 import { reusedIdMessage } from '../../../../src/node/multiraft/operations/results.js';
 import type { ManagerRequest } from '../../../../src/protocol/wire/index.js';
+import { UniqueChecks } from '../../../../src/router/unique/checks.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 
 const options = { shards: 4, seeds: [1] };

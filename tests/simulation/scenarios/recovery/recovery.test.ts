@@ -4,15 +4,15 @@
  */
 import test from '#ava';
 import { isRingraftError, type NodeId, nodeId, orderedPrefix } from '../../../../src/base/index.js';
-import {
-  createUniqueIndex,
-  type DuplicateIndexValues,
-  describeDuplicates,
-} from '../../../../src/client/admin/index.js';
 import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
 import type { Host } from '../../../../src/node/multiraft/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { defaultSplitPosition, generationOf, type MapShard, maxFrozenMs } from '../../../../src/protocol/wire/index.js';
+import {
+  createUniqueIndex,
+  type DuplicateIndexValues,
+  describeDuplicates,
+} from '../../../../src/router/admin/index.js';
 import { findUniqueIndexViolations } from '../../../../src/tools/recovery/index.js';
 import { RecoveryMapBuilder } from '../../../../src/tools/recovery/recovery-map.js';
 import { validatePair } from '../../store/checkers/pairs.js';

@@ -2,9 +2,9 @@
  * Goal: the survivors' data can be salvaged, even if they lag, a split is in progress, or the lost nodes are silent.
  */
 import test from '#ava';
-import { createUniqueIndex, runBucketCommand } from '../../../../src/client/admin/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { defaultSplitPosition, type MapShard } from '../../../../src/protocol/wire/index.js';
+import { createUniqueIndex, runBucketCommand } from '../../../../src/router/admin/index.js';
 import { gzip } from '../../../../src/tools/backup/data-files/gzip.js';
 import { createLevelOneBackup, openChain, restoreBackup } from '../../../../src/tools/backup/index.js';
 import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';

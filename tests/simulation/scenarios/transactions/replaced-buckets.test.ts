@@ -6,12 +6,12 @@
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
 import type { KeyClient, TransactionResult } from '../../../../src/client/core/index.js';
-import { RequestRecord } from '../../../../src/client/routing/transactions/request-record.js';
-import { UniquePlanner } from '../../../../src/client/routing/unique/planner.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { json, type Transacting, text } from '../../../../src/client/sdk/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { decodeOperationBatch, gatesBucketId, type MapShard } from '../../../../src/protocol/wire/index.js';
+import { RequestRecord } from '../../../../src/router/transactions/request-record.js';
+import { UniquePlanner } from '../../../../src/router/unique/planner.js';
 import { undoable } from '../../../support/patching.js';
 import { requestMutants } from '../../mutants/request-mutants.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';

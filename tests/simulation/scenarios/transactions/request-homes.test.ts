@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import type { KeyClient } from '../../../../src/client/core/index.js';
-import { TransactionRunner } from '../../../../src/client/routing/transactions/transaction-runner.js';
 import type { Transacting } from '../../../../src/client/sdk/index.js';
+import { TransactionRunner } from '../../../../src/router/transactions/transaction-runner.js';
 import { undoable } from '../../../support/patching.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import {

@@ -5,8 +5,6 @@
 import test from '#ava';
 import { bucketId } from '../../../../src/base/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
-import { stampedCallsOf } from '../../../../src/client/routing/index.js';
-import { addIdentity, stepOperation } from '../../../../src/client/routing/transactions/steps.js';
 import {
   decodePublicRequest,
   decodePublicResponse,
@@ -16,6 +14,8 @@ import {
   type MapShard,
   StepKind,
 } from '../../../../src/protocol/wire/index.js';
+import { stampedCallsOf } from '../../../../src/router/index.js';
+import { addIdentity, stepOperation } from '../../../../src/router/transactions/steps.js';
 import { requestMutants } from '../../mutants/request-mutants.js';
 import type { SimDelivery } from '../../world/network.js';
 import { clusterBucket } from '../../world/sim-cluster.js';

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { pause, systemClock } from '../../../../src/base/index.js';
-import { maxWatchesForLeaderHint } from '../../../../src/node/api/watch/watch-stream.js';
+import { maxWatchesForLeaderHint } from '../../../../src/gateway/api/watch/watch-stream.js';
 import { maxUnusedFeedResponses } from '../../../../src/node/watch/watch-source.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
 import { cancelHeader, leaderHeader, parseStreamPosition, streamHeader } from '../../../../src/protocol/wire/index.js';

@@ -2,9 +2,9 @@
  * The checks that run after the faults and the load have ended. Each step acts as a client would, within a deadline.
  */
 import { type BucketId, isRingraftError, messageOf, systemBucketId } from '../../../../src/base/index.js';
-import { runBucketCommand } from '../../../../src/client/admin/index.js';
 import { lock } from '../../../../src/client/locks/index.js';
 import { gatesBucketId, leaderlessShards, type MapBucket } from '../../../../src/protocol/wire/index.js';
+import { runBucketCommand } from '../../../../src/router/admin/index.js';
 import { decodeExpiryHintKey, SystemKind } from '../../../../src/storage/state-machine/records/keys.js';
 import { engineDelayMs } from '../../checkers/convergence.js';
 import { Violation } from '../../checkers/raft-checks.js';

@@ -9,7 +9,6 @@
  * 5. An ordered mirror is emptied only after a `resync`, whatever happens to its source or its own shards.
  */
 import { RingraftError } from '../../../../src/base/index.js';
-import { fetchBucket } from '../../../../src/client/admin/index.js';
 import {
   createMirror,
   decodeStatus,
@@ -21,6 +20,7 @@ import {
   resyncMirror,
 } from '../../../../src/client/mirror/index.js';
 import type { MapBucket } from '../../../../src/protocol/wire/index.js';
+import { fetchBucket } from '../../../../src/router/admin/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
 import type { FinalChecks } from '../checkers/final-checks.js';

@@ -8,8 +8,8 @@
  */
 import { isRingraftError } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
-import { orderedCallsOf } from '../../../../src/client/routing/index.js';
 import { KeyChange, type MapBucket, Mark } from '../../../../src/protocol/wire/index.js';
+import { orderedCallsOf } from '../../../../src/router/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
 import { CheckedCall, mayHaveExpired } from '../checkers/reads.js';

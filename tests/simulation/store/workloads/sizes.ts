@@ -4,8 +4,9 @@
  * 1. It counts each key in a version that the key had during the call, and a complete scan misses no key.
  * 2. A value counts with its length, also if it is in a value file. Only older versions add to that.
  */
-import { measureBucket } from '../../../../src/client/admin/index.js';
+
 import type { KeyClient, ScanItem, ScanOptions } from '../../../../src/client/core/index.js';
+import { measureBucket } from '../../../../src/router/admin/index.js';
 import { type CallWindow, type CheckedCall, validateValue } from '../checkers/reads.js';
 import { describeVersion } from '../oracle/oracle.js';
 import type { ClientProgram } from '../program.js';

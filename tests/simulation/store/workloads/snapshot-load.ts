@@ -9,7 +9,7 @@
  */
 import { pause } from '../../../../src/base/index.js';
 import { ignoreFailure, inSnapshot, type ScanItem } from '../../../../src/client/core/index.js';
-import { snapshotsOf } from '../../../../src/client/routing/index.js';
+import { snapshotsOf } from '../../../../src/router/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
 import { validatePair } from '../checkers/pairs.js';

@@ -4,10 +4,10 @@
  */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import { BackupReporter, type BackupReporterDeps } from '../../../../src/client/admin/backup-reporter.js';
 import { BackupRecord } from '../../../../src/node/cluster/backup-record.js';
 import { mapOfRecords } from '../../../../src/node/cluster/map/map-records.js';
 import type { ManagerRequest, MapBucket } from '../../../../src/protocol/wire/index.js';
+import { BackupReporter, type BackupReporterDeps } from '../../../../src/router/admin/backup-reporter.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, FakeSystem, fakeHost, n1, n2, n3 } from './fake-system.js';

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { endpoints } from '../../../../src/node/api/endpoints.js';
+import { endpoints } from '../../../../src/gateway/api/endpoints.js';
 import * as subjects from '../../../../src/protocol/wire/subjects.js';
 import { type Application, grantText, parseApplications, parseGrant } from '../../../../src/tools/security/grants.js';
 import { serverConfigText } from '../../../../src/tools/security/nats-config.js';

@@ -9,10 +9,9 @@ import test from '#ava';
 import { nodeId, RingraftError, systemClock } from '../../../../src/base/index.js';
 import type { ScanOptions } from '../../../../src/client/core/index.js';
 import { scanBounds } from '../../../../src/client/core/scans/scan-bounds.js';
-import type { ForwardedOperation, ForwardedTransaction, NodeClient } from '../../../../src/client/routing/index.js';
-import { endpoints } from '../../../../src/node/api/endpoints.js';
-import { startService } from '../../../../src/node/api/index.js';
-import { startJetStream } from '../../../../src/node/jetstream-api/index.js';
+import { endpoints } from '../../../../src/gateway/api/endpoints.js';
+import { startService } from '../../../../src/gateway/api/index.js';
+import { startJetStream } from '../../../../src/gateway/jetstream-api/index.js';
 import { operationNames, operations } from '../../../../src/protocol/operations/index.js';
 import type { Bus, BusMessage } from '../../../../src/protocol/transport/index.js';
 import { announcementOf } from '../../../../src/protocol/wire/nats-api/announcements.js';
@@ -23,6 +22,7 @@ import {
   raftSubject,
   relaySubject,
 } from '../../../../src/protocol/wire/subjects.js';
+import type { ForwardedOperation, ForwardedTransaction, NodeClient } from '../../../../src/router/index.js';
 import { type Grant, parseGrant } from '../../../../src/tools/security/grants.js';
 import {
   adminPermissions,

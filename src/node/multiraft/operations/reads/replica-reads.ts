@@ -7,7 +7,7 @@
  *    by a transaction that may have committed can be older than what a session has seen.
  * 2. At level `quorum`, `touchedIndex` covers every unapplied entry in this replica's log, committed or not. From a
  *    majority of responses, a client can therefore tell whether it has seen the newest acknowledged write
- *    (docs/internals/consistency.md, "Reads"; src/client/routing/reads/quorum-proof.ts).
+ *    (docs/internals/consistency.md, "Reads"; src/router/reads/quorum-proof.ts).
  * 3. A replica serves no reads while its state is being replaced, or while it is damaged and other replicas can serve
  *    them.
  */

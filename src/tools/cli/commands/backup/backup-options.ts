@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { resolve, sep } from 'node:path';
 import { isRingraftError, messageOf, RingraftError } from '../../../../base/index.js';
-import { BackupReporter } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
+import { BackupReporter } from '../../../../router/admin/index.js';
 import { type BackupChain, keyCountOf, type Manifest, totalBytesOf } from '../../../backup/index.js';
 import { openStorage, parseEncryptionKey, type Storage } from '../../../backup-targets/index.js';
 import { type ProgressReporter, startProgress } from '../../../terminal/index.js';

@@ -1,6 +1,5 @@
 /** kvctl bucket create: creates a bucket, which is a separate key space. */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
-import { createBucketIfMissing, runBucketCommand } from '../../../../client/admin/index.js';
 import { CallDeadline } from '../../../../client/core/index.js';
 import {
   type BucketKind,
@@ -9,6 +8,7 @@ import {
   bucketSettingList,
   type RequestedBucketSettings,
 } from '../../../../protocol/wire/index.js';
+import { createBucketIfMissing, runBucketCommand } from '../../../../router/admin/index.js';
 import { choice, flag } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import { bucketFields, bucketOperand, givenSettings, settingOptions } from '../../options/bucket-settings.js';

@@ -1,8 +1,8 @@
 /** kvctl cluster grow-shards: splits the widest shards until the cluster has the requested number. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseCount, pluralize } from '../../../../base/text/index.js';
-import { fetchMap, runAdminCommand, waitUntil } from '../../../../client/admin/index.js';
 import { type ClusterMap, maxShardCount } from '../../../../protocol/wire/index.js';
+import { fetchMap, runAdminCommand, waitUntil } from '../../../../router/admin/index.js';
 import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
 import { operand, option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';

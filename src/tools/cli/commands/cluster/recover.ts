@@ -1,8 +1,8 @@
 /** kvctl cluster recover: forced recovery from the surviving replicas after a majority is permanently lost. */
 import { isNodeId, isRingraftError, type NodeId, RingraftError, systemRandom } from '../../../../base/index.js';
-import { describeDuplicates, runAdminCommand } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import { type ClusterMap, generationOf } from '../../../../protocol/wire/index.js';
+import { describeDuplicates, runAdminCommand } from '../../../../router/admin/index.js';
 import { checkPostRecoveryState } from '../../../health/index.js';
 import { recordNodeRemoved } from '../../../local-cluster/index.js';
 import {

@@ -2,9 +2,9 @@
 
 import { isRingraftError, RingraftError, type ShardId, systemShardId } from '../../../../base/index.js';
 import { formatAge, formatCount, pluralize } from '../../../../base/text/index.js';
-import { fetchView } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { NodeView } from '../../../../protocol/wire/index.js';
+import { fetchView } from '../../../../router/admin/index.js';
 import {
   fetchConfirmedHealth,
   findingsOf,

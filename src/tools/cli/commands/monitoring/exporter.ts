@@ -1,7 +1,6 @@
 /** kvctl exporter: a Prometheus exporter that serves the metrics of all nodes and of the cluster at one endpoint. */
 
 import { hasCode, noResponseCodes } from '../../../../base/index.js';
-import { tryFetchView } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { ClusterHealth } from '../../../../protocol/health/index.js';
 import {
@@ -12,6 +11,7 @@ import {
   type TextPage,
 } from '../../../../protocol/metrics/index.js';
 import type { ClusterView } from '../../../../protocol/wire/index.js';
+import { tryFetchView } from '../../../../router/admin/index.js';
 import { countClusterProblems, fetchHealth, shardsWithoutLeader } from '../../../health/index.js';
 import { exitCodes, write } from '../../../terminal/index.js';
 import { option } from '../../frame/arguments.js';

@@ -1,9 +1,9 @@
 /** kvctl slow: the slow log. Shows the slowest operations of the last hour, with the time spent in each step. */
 
 import { formatTime } from '../../../../base/text/index.js';
-import { bucketNameById, fetchTraffic, mainStepsOf, slowestOf } from '../../../../client/admin/index.js';
 import { operationNameOf } from '../../../../protocol/operations/index.js';
 import type { SlowOperation } from '../../../../protocol/wire/index.js';
+import { bucketNameById, fetchTraffic, mainStepsOf, slowestOf } from '../../../../router/admin/index.js';
 import { escapeToOneLine } from '../../../terminal/index.js';
 import { option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';

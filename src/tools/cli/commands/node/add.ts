@@ -1,9 +1,9 @@
 /** kvctl node add: starts a new local node, which joins the cluster. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseWeight, parseZone, pluralize } from '../../../../base/text/index.js';
-import { fetchView, findNode, remainingMoveCount, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { NodeView } from '../../../../protocol/wire/index.js';
+import { fetchView, findNode, remainingMoveCount, waitUntil } from '../../../../router/admin/index.js';
 import {
   type LocalNode,
   nodeCrashedError,

@@ -1,8 +1,8 @@
 /** kvctl node decommission: permanently removes a node from the cluster. */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
-import { fetchView, findNode, runAdminCommand, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { ManagerRequest } from '../../../../protocol/wire/index.js';
+import { fetchView, findNode, runAdminCommand, waitUntil } from '../../../../router/admin/index.js';
 import { recordNodeRemoved } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { flag } from '../../frame/arguments.js';

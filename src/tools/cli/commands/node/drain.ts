@@ -1,7 +1,7 @@
 /** kvctl node drain: moves all replicas off a node, so that it can be stopped. */
 import { RingraftError } from '../../../../base/index.js';
-import { fetchView, findNode, runAdminCommand, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
+import { fetchView, findNode, runAdminCommand, waitUntil } from '../../../../router/admin/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';

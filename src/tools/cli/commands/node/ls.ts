@@ -1,7 +1,6 @@
 /** kvctl node ls: one line per node, combining the node's own status with the manager's view, if there is a manager. */
 import { isRingraftError, lowest } from '../../../../base/index.js';
 import { formatAge, formatBytes } from '../../../../base/text/index.js';
-import { findNode, tryFetchView } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import { ClusterHealth } from '../../../../protocol/health/index.js';
 import type {
@@ -12,6 +11,7 @@ import type {
   MapNode,
   NodeCondition,
 } from '../../../../protocol/wire/index.js';
+import { findNode, tryFetchView } from '../../../../router/admin/index.js';
 import {
   checkDiskRollbacks,
   checkNodeHealth,

@@ -5,8 +5,8 @@
 
 import { isRingraftError } from '../../../../base/index.js';
 import { parseNodeId } from '../../../../base/text/index.js';
-import { fetchView, tryFetchView, waitUntil } from '../../../../client/admin/index.js';
 import { marginText, shortfallText } from '../../../../protocol/health/index.js';
+import { fetchView, tryFetchView, waitUntil } from '../../../../router/admin/index.js';
 import { fetchConfirmedHealth, notRejoinedReason } from '../../../health/index.js';
 import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
 import { operands } from '../../frame/arguments.js';

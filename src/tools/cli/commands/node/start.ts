@@ -1,6 +1,6 @@
 /** kvctl node start: starts a stopped node of the local cluster. */
 
-import { waitUntil } from '../../../../client/admin/index.js';
+import { waitUntil } from '../../../../router/admin/index.js';
 import { nodeCrashedError, requireLocalNode, startLocalNode } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { localControlOf, requireLocalCluster } from '../../connection/local-cluster.js';

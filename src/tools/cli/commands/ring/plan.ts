@@ -1,7 +1,6 @@
 /** kvctl ring plan: shows which replicas would move if nodes were added or removed. It changes nothing. */
 import { RingraftError } from '../../../../base/index.js';
 import { formatPercent, pluralize } from '../../../../base/text/index.js';
-import { tryFetchView } from '../../../../client/admin/index.js';
 import {
   type FreeSpace,
   type PlacementNode,
@@ -9,6 +8,7 @@ import {
   planPlacement,
   unlimitedSpace,
 } from '../../../../protocol/ring/index.js';
+import { tryFetchView } from '../../../../router/admin/index.js';
 import type { RingLayout } from '../../../ring-view/index.js';
 import { colorsFor, table } from '../../../terminal/index.js';
 import { flag, listOption, option } from '../../frame/arguments.js';

@@ -2,16 +2,16 @@
 
 import { failoverCodes, hasCode, isNodeId, isRingraftError, RingraftError } from '../../../../base/index.js';
 import { formatTime, parseCount, parseZone } from '../../../../base/text/index.js';
+import { CallDeadline } from '../../../../client/core/index.js';
+import { type Held, lock } from '../../../../client/locks/index.js';
+import { shortfallText } from '../../../../protocol/health/index.js';
 import {
   createBucketIfMissing,
   fetchBucket,
   fetchMap,
   hasBucket,
   runAdminCommand,
-} from '../../../../client/admin/index.js';
-import { CallDeadline } from '../../../../client/core/index.js';
-import { type Held, lock } from '../../../../client/locks/index.js';
-import { shortfallText } from '../../../../protocol/health/index.js';
+} from '../../../../router/admin/index.js';
 import {
   type AutoscaleObservation,
   type AutoscalePolicy,

@@ -1,9 +1,9 @@
 /** Shared code of `cluster advice` and `autoscale`: the target load per node, and polling of the current load. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseCount } from '../../../../base/text/index.js';
-import { fetchMap, fetchView } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import { type ClusterMap, minReportedOpsPerSecond } from '../../../../protocol/wire/index.js';
+import { fetchMap, fetchView } from '../../../../router/admin/index.js';
 import type { AutoscaleObservation, LoadTargets } from '../../../autoscale/index.js';
 import { type Arguments, option } from '../../frame/arguments.js';
 import { countFrom } from '../../options/parsers.js';

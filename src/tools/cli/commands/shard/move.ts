@@ -1,9 +1,9 @@
 /** kvctl shard move: moves a replica from one node to another. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseNodeId } from '../../../../base/text/index.js';
-import { fetchMap, fetchView, runAdminCommand, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import { allShards, type ClusterView, type MoveView } from '../../../../protocol/wire/index.js';
+import { fetchMap, fetchView, runAdminCommand, waitUntil } from '../../../../router/admin/index.js';
 import type { MoveSnapshotProgress } from '../../../health/index.js';
 import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
 import { type Arguments, flag, operand, option } from '../../frame/arguments.js';

@@ -1,8 +1,8 @@
 /** Requests consistency checks of shards, for both Raft and leaderless replicas, and waits for the results. */
 import type { ShardId } from '../../../../base/index.js';
-import { waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { ClusterMap, ShardComparison } from '../../../../protocol/wire/index.js';
+import { waitUntil } from '../../../../router/admin/index.js';
 import {
   type AllComparisons,
   type ComparisonKind,

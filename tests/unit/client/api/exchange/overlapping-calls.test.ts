@@ -8,7 +8,7 @@ import { pause, RingraftError, seededRandom } from '../../../../../src/base/inde
 import { connectRequests } from '../../../../../src/client/api/index.js';
 import { parseError, toRingraftError } from '../../../../../src/client/api/responses.js';
 import { abortSignal, type WriteOptions } from '../../../../../src/client/core/index.js';
-import { errorResponse } from '../../../../../src/node/api/responses/response.js';
+import { errorResponse } from '../../../../../src/gateway/api/responses/response.js';
 import type { Bus } from '../../../../../src/protocol/transport/index.js';
 import { FakeLeaderless } from '../../../../support/fakes/fake-leaderless.js';
 import { startServiceFixture } from '../../../../support/fakes/service-fixture.js';

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { RingraftError, seededRandom } from '../../../../../src/base/index.js';
 import { connectRequests } from '../../../../../src/client/api/index.js';
-import { errorResponse } from '../../../../../src/node/api/responses/response.js';
+import { errorResponse } from '../../../../../src/gateway/api/responses/response.js';
 import { decodePublicResponse, leaderlessSessionError } from '../../../../../src/protocol/wire/index.js';
 import { FakeLeaderless } from '../../../../support/fakes/fake-leaderless.js';
 import type { LocalBus, PublishedMessage } from '../../../../support/fakes/local-bus.js';

@@ -1,11 +1,11 @@
 /** Goal: a node takes no map of another cluster when it starts, joins or hears of a recovery. Method: scripted responders. */
 import test from '#ava';
 import { seededRandom } from '../../../../../src/base/index.js';
+import { claimDataDirectory } from '../../../../../src/kvd/daemon/data-directory/identity.js';
 import { decideBootstrap } from '../../../../../src/node/cluster/bootstrap/bootstrap.js';
 import { markDirectoryForMap } from '../../../../../src/node/cluster/bootstrap/directory-marks.js';
 import { joinCluster } from '../../../../../src/node/cluster/bootstrap/joining.js';
 import { GenerationWatch } from '../../../../../src/node/cluster/recovery/generations.js';
-import { claimDataDirectory } from '../../../../../src/node/daemon/data-directory/identity.js';
 import { LocalMap } from '../../../../../src/node/multiraft/index.js';
 import {
   type ClusterMap,

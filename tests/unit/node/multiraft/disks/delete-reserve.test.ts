@@ -5,7 +5,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from '#ava';
 import { type Clock, systemClock } from '../../../../../src/base/index.js';
-import { segmentSpace } from '../../../../../src/node/daemon/data-directory/disk-space.js';
+import { segmentSpace } from '../../../../../src/kvd/daemon/data-directory/disk-space.js';
 import { DeleteReserve, DiskSpaceMonitor } from '../../../../../src/node/multiraft/index.js';
 import { DiskSpaceWaitingEngine } from '../../../../../src/storage/engine/index.js';
 import { silentLogger } from '../../../../support/silent-logger.js';

@@ -6,10 +6,10 @@
 import { setImmediate } from 'node:timers/promises';
 import test, { type ExecutionContext } from '#ava';
 import { systemClock as clock, emptyBytes, nodeId } from '../../../../../src/base/index.js';
-import { ConsumerMemoryBudget } from '../../../../../src/node/jetstream-api/consumers/budget.js';
-import { ListingStarts } from '../../../../../src/node/jetstream-api/consumers/listing-starts.js';
-import { OrderedBucketSource } from '../../../../../src/node/jetstream-api/consumers/ordered-bucket-source.js';
-import { parseConsumerSettings } from '../../../../../src/node/jetstream-api/consumers/settings.js';
+import { ConsumerMemoryBudget } from '../../../../../src/gateway/jetstream-api/consumers/budget.js';
+import { ListingStarts } from '../../../../../src/gateway/jetstream-api/consumers/listing-starts.js';
+import { OrderedBucketSource } from '../../../../../src/gateway/jetstream-api/consumers/ordered-bucket-source.js';
+import { parseConsumerSettings } from '../../../../../src/gateway/jetstream-api/consumers/settings.js';
 import type { OrderedBucket, WatchResponseEvent } from '../../../../../src/node/watch/index.js';
 import { LeaderResolver } from '../../../../../src/node/watch/leader-resolver.js';
 import { OrderedReads, retainedVersionsQuery } from '../../../../../src/node/watch/ordered/ordered-reads.js';

@@ -1,6 +1,6 @@
 /** Goal: a shard knows exactly how large a value is in a JSON response. Method: comparison with what the NATS API writes. */
 import test from '#ava';
-import { bytesField } from '../../../../../src/node/api/responses/response.js';
+import { bytesField } from '../../../../../src/gateway/api/responses/response.js';
 import { jsonBytesOf } from '../../../../../src/storage/state-machine/transactions/json-bytes.js';
 import { fc } from '../../../../support/fast-check.js';
 

@@ -5,8 +5,8 @@
  */
 import test from '#ava';
 import { sampled } from '../../../../../support/sampled.js';
-import { type Mistake, playRuns } from '../../../../../unit/client/routing/transactions/model/play.js';
-import { mistakes } from '../../../../../unit/client/routing/transactions/model/rules.js';
+import { type Mistake, playRuns } from '../../../../../unit/router/transactions/model/play.js';
+import { mistakes } from '../../../../../unit/router/transactions/model/rules.js';
 
 test('every run has a serial order that explains what clients saw', (t) => {
   t.is(playRuns(1, sampled(3000)), undefined);

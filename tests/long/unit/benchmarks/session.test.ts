@@ -6,11 +6,11 @@
 import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
+import { catalogue, findBestSetting, groupByShardCount } from '../../../harness/benchmarks/index.js';
+import type { BenchmarkPeer } from '../../../harness/benchmarks/peer.js';
+import { ResultCollector } from '../../../harness/benchmarks/results.js';
+import { BenchmarkSession } from '../../../harness/benchmarks/session.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
-import { catalogue, findBestSetting, groupByShardCount } from '../../benchmarks/index.js';
-import type { BenchmarkPeer } from '../../benchmarks/peer.js';
-import { ResultCollector } from '../../benchmarks/results.js';
-import { BenchmarkSession } from '../../benchmarks/session.js';
 
 type Trial = Parameters<typeof findBestSetting>[3];
 

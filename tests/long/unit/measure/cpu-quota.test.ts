@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
-import { type CpuController, CpuQuota, findCpuController } from '../measure/cluster/cpu-quota.js';
+import { type CpuController, CpuQuota, findCpuController } from '../../../harness/measure/cluster/cpu-quota.js';
 
 function controllerWith(t: ExecutionContext, file: string, text: string): CpuController | undefined {
   const mountPoint = mkdtempSync(join(tmpdir(), 'ringraft-cgroup-'));

@@ -2,8 +2,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
+import { inspectOtherBuild } from '../../../harness/benchmarks/ringraft/other-build.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
-import { inspectOtherBuild } from '../../benchmarks/ringraft/other-build.js';
 
 test('--before is refused unless it names a program that prints a version', (t) =>
   inDirectory('other-build', async (directory) => {

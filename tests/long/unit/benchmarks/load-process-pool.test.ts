@@ -1,7 +1,7 @@
 /** Goal: merged slices give the figures of one run of their total length. */
 import test from '#ava';
 import { LatencyHistogram } from '../../../../src/tools/load-generator/index.js';
-import { mergeSlices, type Slice } from '../../benchmarks/load-process-pool.js';
+import { mergeSlices, type Slice } from '../../../harness/benchmarks/load-process-pool.js';
 
 function sliceOf(operations: number, seconds: number, latencyMs: number): Slice {
   const histogram = new LatencyHistogram();

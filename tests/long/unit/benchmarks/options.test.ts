@@ -1,7 +1,7 @@
 /** Goal: the command line selects what is measured, and invalid options are rejected with a hint. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import { type CompareFlags, catalogue, parseCompareFlags, selectWorkloads } from '../../benchmarks/index.js';
+import { type CompareFlags, catalogue, parseCompareFlags, selectWorkloads } from '../../../harness/benchmarks/index.js';
 
 const flags = (...args: string[]): CompareFlags => {
   const parsed = parseCompareFlags(args);

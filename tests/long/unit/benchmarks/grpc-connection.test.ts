@@ -5,7 +5,7 @@
 import { createServer, type Http2Server, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import test, { type ExecutionContext } from '#ava';
-import { GrpcConnection, RequestHeaders } from '../../benchmarks/index.js';
+import { GrpcConnection, RequestHeaders } from '../../../harness/benchmarks/index.js';
 
 const framed = (message: Buffer): Buffer => {
   const prefix = Buffer.alloc(5);

@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
 import { realSystem, waitUntilStopped } from '../../../../src/tools/local-cluster/index.js';
+import { ServerProcesses } from '../../../harness/benchmarks/index.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
-import { ServerProcesses } from '../../benchmarks/index.js';
 
 const given = { GOMAXPROCS: '1', GOMEMLIMIT: '64MiB', ETCD_SNAPSHOT_COUNT: '5', COMPARE_TEST: 'kept' };
 const script = `const names = Object.keys(process.env).filter((name) => /^(GO|ETCD_|MALLOC_|GLIBC_|COMPARE_)/.test(name));

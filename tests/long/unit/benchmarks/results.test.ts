@@ -15,7 +15,7 @@ import {
   ResultCollector,
   replaceGeneratedText,
   selectWorkloads,
-} from '../../benchmarks/index.js';
+} from '../../../harness/benchmarks/index.js';
 
 type Repeat = Parameters<ResultCollector['add']>[2];
 

@@ -5,19 +5,19 @@
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
 import { randomFraction } from '../../../../src/tools/load-generator/index.js';
-import { selectWorkloads } from '../../benchmarks/catalogue.js';
-import type { DriverSetting } from '../../benchmarks/load-process-pool.js';
-import type { PeerName } from '../../benchmarks/peer.js';
-import { type SystemResult, throughputRatioOf } from '../../benchmarks/results.js';
-import { estimateRatio, medianRangeOf, type RatioEstimate } from '../../benchmarks/statistics.js';
-import type { BenchmarkWorkload } from '../../benchmarks/workload.js';
+import { selectWorkloads } from '../../../harness/benchmarks/catalogue.js';
+import type { DriverSetting } from '../../../harness/benchmarks/load-process-pool.js';
+import type { PeerName } from '../../../harness/benchmarks/peer.js';
+import { type SystemResult, throughputRatioOf } from '../../../harness/benchmarks/results.js';
+import { estimateRatio, medianRangeOf, type RatioEstimate } from '../../../harness/benchmarks/statistics.js';
+import type { BenchmarkWorkload } from '../../../harness/benchmarks/workload.js';
 import {
   type ComparisonTimes,
   type Contestant,
   type Turn,
   type TurnRequest,
   WorkloadComparer,
-} from '../../benchmarks/workload-comparer.js';
+} from '../../../harness/benchmarks/workload-comparer.js';
 
 const [put, get] = selectWorkloads(['put@16', 'get@16'], false) as [BenchmarkWorkload, BenchmarkWorkload];
 const times: ComparisonTimes = {

@@ -1,9 +1,9 @@
 /** Goal: a soak passes only if it has shown that the cluster stays level. Method: written-out series of 90 minutes. */
 import test from '#ava';
-import type { SpeedMode } from '../../chaos/limits.js';
-import { formatVerdict } from '../../measure/soak/report.js';
-import type { ProcessSample, SoakRecord, SoakSample } from '../../measure/soak/samples.js';
-import { judge, mebibyte } from '../../measure/soak/verdict.js';
+import type { SpeedMode } from '../../../harness/chaos/limits.js';
+import { formatVerdict } from '../../../harness/measure/soak/report.js';
+import type { ProcessSample, SoakRecord, SoakSample } from '../../../harness/measure/soak/samples.js';
+import { judge, mebibyte } from '../../../harness/measure/soak/verdict.js';
 
 const names = ['n1', 'n2', 'n3', 'client', 'archiver'];
 

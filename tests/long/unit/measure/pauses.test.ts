@@ -1,6 +1,6 @@
 /** Goal: the pauses and shares of `measure paths` are right. Method: written-out histories of a fault from 0 to 1000 ms. */
 import test from '#ava';
-import { outcomeOf, type TimedWrite } from '../../measure/load/pauses.js';
+import { outcomeOf, type TimedWrite } from '../../../harness/measure/load/pauses.js';
 
 const served = (sentMs: number, shard = 0): TimedWrite => ({ shard, sentMs, acknowledgedMs: sentMs + 10 });
 const failed = (sentMs: number, error?: string): TimedWrite => ({ shard: 0, sentMs, acknowledgedMs: Infinity, error });

@@ -1,6 +1,6 @@
 /** Goal: rounds are mirrored and rotated, and a measurement is divided into whole cycles of slices. */
 import test from '#ava';
-import { orderOfRound, planSlices, rotate, sliceSecondsFor } from '../../benchmarks/slices.js';
+import { orderOfRound, planSlices, rotate, sliceSecondsFor } from '../../../harness/benchmarks/slices.js';
 
 test('each system goes first once', (t) => {
   const orders = [0, 1, 2, 3].map((repeat) => rotate(['a', 'b', 'c'], repeat).join(''));

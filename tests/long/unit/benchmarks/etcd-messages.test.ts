@@ -3,7 +3,7 @@
  * kv.proto, and a response captured from etcd 3.4.23.
  */
 import test from '#ava';
-import { etcdMessages } from '../../benchmarks/index.js';
+import { etcdMessages } from '../../../harness/benchmarks/index.js';
 
 const { encodePut, encodePuts, encodeRange, encodeRanges } = etcdMessages;
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');

@@ -3,7 +3,7 @@
  * for another release.
  */
 import test from '#ava';
-import { isAtLeastVersion, sourcesOfRelease } from '../../benchmarks/index.js';
+import { isAtLeastVersion, sourcesOfRelease } from '../../../harness/benchmarks/index.js';
 
 const stanzas = `# a comment
 Types: deb

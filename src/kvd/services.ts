@@ -10,7 +10,6 @@ import {
   type Random,
   retryUntilAvailable,
 } from '../base/index.js';
-import { MirrorSupervisor, type MirrorSupervisorDeps, OtherSiteTracker } from '../client/mirror/index.js';
 import { defaultLimits, type ServiceOptions, startService, warnIfStreamsOverlap } from '../gateway/api/index.js';
 import { type JetStreamApi, startJetStream } from '../gateway/jetstream-api/index.js';
 import { lacksMajority, NodeReception, type Reception } from '../gateway/reception/index.js';
@@ -29,6 +28,8 @@ import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js
 import type { Bus, LeafPort } from '../protocol/transport/index.js';
 import { checkServedLevel } from '../protocol/wire/index.js';
 import { connectNodeClient } from '../router/index.js';
+import { OtherSiteTracker } from '../router/mirror/index.js';
+import { MirrorSupervisor, type MirrorSupervisorDeps } from './mirror/index.js';
 
 export type ServicePorts = {
   readonly bus: Bus;

@@ -1,8 +1,8 @@
 /** The console's read requests for mirrors and slow operations. */
 
-import { fetchMirrors, lagMs, mirrorStateOf, otherSiteLagMs } from '../../client/mirror/index.js';
 import { operationNameOf } from '../../protocol/operations/index.js';
 import { bucketNameById, fetchTraffic, mainStepsOf, slowestOf } from '../../router/admin/index.js';
+import { fetchMirrors, lagMs, mirrorStateOf, otherSiteLagMs } from '../mirror/index.js';
 import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
 import { keyDisplayName } from './key-display.js';
 import type { MirrorSummary, SlowOperationList } from './messages/monitoring.js';

@@ -7,9 +7,10 @@
 import t from '#tap';
 import { systemClock } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
-import { LocalMirrorTarget, markAllShardsEnded } from '../../../src/client/mirror/index.js';
 import { rulesOfBucket } from '../../../src/protocol/wire/index.js';
 import { fetchBucket } from '../../../src/router/admin/index.js';
+import { LocalMirrorTarget } from '../../../src/router/mirror/index.js';
+import { markAllShardsEnded } from '../../../src/tools/mirror/index.js';
 import type { TestCluster } from '../../support/cluster.js';
 import { readyCluster } from '../../support/cluster.js';
 import { SiteLink } from '../../support/nats/site-link.js';

@@ -1,6 +1,7 @@
 /** Mutants of mirrors; see `mutants.ts`. Only a simulation with two clusters can find them. */
-import { LocalMirrorTarget } from '../../../src/client/mirror/cluster-target.js';
-import { MirrorFollower } from '../../../src/client/mirror/follower.js';
+
+import { MirrorFollower } from '../../../src/kvd/mirror/follower.js';
+import { LocalMirrorTarget } from '../../../src/router/mirror/cluster-target.js';
 
 /** A key on a lease is copied without its lease, and is permanent once the mirror is promoted. */
 function keepsLeasedKeys(): void {

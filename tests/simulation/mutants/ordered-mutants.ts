@@ -1,6 +1,6 @@
 /** Mutants of ordered buckets; see `mutants.ts`. The whole-store simulation finds them. */
 import { LockWaiter } from '../../../src/client/locks/lock-queue.js';
-import { OrderedFollower } from '../../../src/client/mirror/ordered-follower.js';
+import { OrderedFollower } from '../../../src/kvd/mirror/ordered-follower.js';
 import { OrderedRequest } from '../../../src/node/watch/ordered/ordered-request.js';
 import { OrderedWriter } from '../../../src/storage/state-machine/commands/writers/ordered-writer.js';
 import { VersionReader } from '../../../src/storage/state-machine/ordered/version-reader.js';

@@ -2,7 +2,7 @@
 
 import { pause, type Random } from '../../../src/base/index.js';
 import { connectRequests, findCluster, WatchClient } from '../../../src/client/api/index.js';
-import type { MirrorSupervisorDeps } from '../../../src/client/mirror/index.js';
+import type { MirrorSupervisorDeps } from '../../../src/kvd/mirror/index.js';
 import type { OrderedReads } from '../../../src/node/watch/index.js';
 import { setReadonly } from '../../support/patching.js';
 import type { Network } from '../world/network.js';

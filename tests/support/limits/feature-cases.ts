@@ -407,7 +407,7 @@ export const featureCases: LimitCases = {
     file: 'tests/unit/tools/backup/damage.test.ts',
     title: 'a chain ends after 30 increments',
   },
-  'chain of mirrors': { file: 'tests/unit/client/mirror/topology.test.ts', title: 'a mirror remembers 16 sources' },
+  'chain of mirrors': { file: 'tests/unit/router/mirror/topology.test.ts', title: 'a mirror remembers 16 sources' },
   'request body of the console': {
     file: 'tests/unit/tools/console/server.test.ts',
     title: 'a body of more than 6 MiB',

@@ -1,19 +1,18 @@
 /** kvctl mirror: the subcommands that create and change a mirror, and the list of all subcommands in help order. */
 import { formatDuration, RingraftError } from '../../../base/index.js';
 import { formatBytes, formatTime } from '../../../base/text/index.js';
+import { type BucketRules, mergeKinds } from '../../../protocol/wire/index.js';
+import { describeDuplicates, fetchBucket } from '../../../router/admin/index.js';
+import { isMirror, type MirroredBucket } from '../../../router/mirror/index.js';
 import {
   caughtUpMessage,
   createMirror,
-  isMirror,
   type MirrorCommandDeps,
-  type MirroredBucket,
   type PromotionResult,
   promoteMirror,
   refuseLeaderlessResync,
   resyncMirror,
-} from '../../../client/mirror/index.js';
-import { type BucketRules, mergeKinds } from '../../../protocol/wire/index.js';
-import { describeDuplicates, fetchBucket } from '../../../router/admin/index.js';
+} from '../../mirror/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import { choice, flag, option } from '../frame/arguments.js';
 import { defineCommand } from '../frame/command.js';

@@ -25,8 +25,8 @@ async function deleteWhileAway(t: Test, splits: boolean): Promise<void> {
   const { kvd, remove } = shortTimeoutBuild({
     'node/leaderless/nodes/hybrid-clock.ts': { maxUpdateAgeMs: 4000, maxSkewMs: 1000 },
     'node/leaderless/anti-entropy/shared-tombstone-collector.ts': { intervalMs: 1000 },
-    'client/mirror/site-tombstone-collector.ts': { collectIntervalMs: 1000 },
-    'client/mirror/site-follower.ts': { maxMergeablePageAgeMs: 3000 },
+    'kvd/mirror/site-tombstone-collector.ts': { collectIntervalMs: 1000 },
+    'kvd/mirror/site-follower.ts': { maxMergeablePageAgeMs: 3000 },
   });
   t.teardown(remove);
   const link = await SiteLink.open();

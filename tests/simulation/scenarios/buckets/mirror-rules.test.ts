@@ -3,13 +3,13 @@
  * Method: followers and promotions are given the rules, in a simulated cluster.
  */
 import test from '#ava';
-import { RuleAdopter } from '../../../../src/client/mirror/rules.js';
 import {
   type BucketRules,
   findLiveBucket,
   type MapBucket,
   mirrorsBucket,
 } from '../../../../src/protocol/wire/index.js';
+import { RuleAdopter } from '../../../../src/router/mirror/rules.js';
 import { createBucket } from '../../workloads/quota-load.js';
 import { clusterScenario } from '../cluster-scenario.js';
 

@@ -3,21 +3,21 @@
  * Method: real followers with a scripted source write to a simulated cluster, whose shards are split at chosen moments.
  */
 import test from '#ava';
-import { LocalMirrorTarget, ShardLayoutChangedError } from '../../../../src/client/mirror/cluster-target.js';
-import { retryOnShardSplit } from '../../../../src/client/mirror/current-target.js';
 import {
-  hasDiverged,
   MirrorDivergedError,
   MirrorEndedError,
   type MirroredPage,
   MirrorFollower,
-} from '../../../../src/client/mirror/follower.js';
-import { noProgress } from '../../../../src/client/mirror/progress.js';
-import { progressKeysOf } from '../../../../src/client/mirror/progress-keys.js';
-import { markAllShardsEnded, readAllShardProgress } from '../../../../src/client/mirror/promotion.js';
-import { requestResync } from '../../../../src/client/mirror/resync.js';
+} from '../../../../src/kvd/mirror/follower.js';
 import { type MapBucket, mirrorsBucket } from '../../../../src/protocol/wire/index.js';
 import { runBucketCommand } from '../../../../src/router/admin/index.js';
+import { LocalMirrorTarget, ShardLayoutChangedError } from '../../../../src/router/mirror/cluster-target.js';
+import { noProgress } from '../../../../src/router/mirror/progress.js';
+import { progressKeysOf } from '../../../../src/router/mirror/progress-keys.js';
+import { hasDiverged } from '../../../../src/router/mirror/target.js';
+import { retryOnShardSplit } from '../../../../src/tools/mirror/current-target.js';
+import { markAllShardsEnded, readAllShardProgress } from '../../../../src/tools/mirror/promotion.js';
+import { requestResync } from '../../../../src/tools/mirror/resync.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 
 const oneShard = { shards: 1, seeds: [1] };

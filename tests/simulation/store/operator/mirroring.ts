@@ -9,18 +9,15 @@
  * 5. An ordered mirror is emptied only after a `resync`, whatever happens to its source or its own shards.
  */
 import { RingraftError } from '../../../../src/base/index.js';
-import {
-  createMirror,
-  decodeStatus,
-  isMirror,
-  type MirrorCommandDeps,
-  type MirroredBucket,
-  type MirrorStatus,
-  promoteMirror,
-  resyncMirror,
-} from '../../../../src/client/mirror/index.js';
 import type { MapBucket } from '../../../../src/protocol/wire/index.js';
 import { fetchBucket } from '../../../../src/router/admin/index.js';
+import { decodeStatus, isMirror, type MirroredBucket, type MirrorStatus } from '../../../../src/router/mirror/index.js';
+import {
+  createMirror,
+  type MirrorCommandDeps,
+  promoteMirror,
+  resyncMirror,
+} from '../../../../src/tools/mirror/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
 import type { FinalChecks } from '../checkers/final-checks.js';

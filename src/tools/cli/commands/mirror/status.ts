@@ -1,13 +1,7 @@
 /** kvctl mirror status: shows the replication lag of each mirror. */
 
 import { formatAge, formatCount } from '../../../../base/text/index.js';
-import {
-  fetchMirrors,
-  lagMs,
-  type MirrorOverview,
-  mirrorStateOf,
-  otherSiteLagMs,
-} from '../../../../client/mirror/index.js';
+import { fetchMirrors, lagMs, type MirrorOverview, mirrorStateOf, otherSiteLagMs } from '../../../mirror/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';

@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { bucketId, nodeId } from '../../../../../../src/base/index.js';
-import { encodeStatus } from '../../../../../../src/client/mirror/status.js';
 import { normalizeBucket } from '../../../../../../src/protocol/wire/index.js';
+import { encodeStatus } from '../../../../../../src/router/mirror/status.js';
 import { aClusterMap } from '../../../../../support/builders/maps.js';
 import { FakeClient, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 

@@ -369,11 +369,11 @@ function obtainStartupMap(
   const { flags, config, nodeId, directoryLevel, bus, clock, logger, stopping: stopSignal } = context;
   const { hasData } = summarizeLog(wal);
   const deps = { bus, clock, logger, nodeMetadata, directoryLevel, hasData, stopSignal, nameClaim: context.nameClaim };
-  const onWithdrawn = (reason: string | undefined): void => {
-    context.healthSource.withdrawalReason = reason;
+  const onNotServing = (reason: string | undefined): void => {
+    context.healthSource.notServingReason = reason;
   };
   const pendingStartState = resolveStartupMap(
-    { ...deps, random: systemRandom, onWithdrawn },
+    { ...deps, random: systemRandom, onNotServing },
     {
       cluster: config.cluster,
       nodeId,

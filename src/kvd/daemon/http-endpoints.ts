@@ -4,11 +4,11 @@ import { notReadyText, selfReportedReasons } from '../../protocol/health/index.j
 import { metricsContentType, metricsText, type TextPage } from '../../protocol/metrics/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
 
-/** `status` is set only while the node is serving, and `withdrawalReason` only while it is a withdrawn stray or waits for an upgrade. */
+/** `status` is set only while the node is serving, and `notServingReason` only while it is a withdrawn stray or waits for an upgrade. */
 export type NodeHealthSource = {
   readonly isStopping: () => boolean;
   status?: (() => NodeStatus) | undefined;
-  withdrawalReason?: string | undefined;
+  notServingReason?: string | undefined;
 };
 
 export const okPage: TextPage = { status: 200, text: 'ok' };
@@ -31,7 +31,7 @@ export const nodePages = (healthSource: NodeHealthSource) => ({
   '/livez': (): TextPage => okPage,
   '/readyz': (): TextPage => {
     if (healthSource.isStopping()) return notReadyPage('the node is stopping');
-    if (healthSource.status === undefined) return notReadyPage(healthSource.withdrawalReason ?? 'the node is starting');
+    if (healthSource.status === undefined) return notReadyPage(healthSource.notServingReason ?? 'the node is starting');
     const reasons = reasonsNotReady(healthSource.status());
     return reasons.length === 0 ? okPage : notReadyPage(reasons.join('\n'));
   },

@@ -66,7 +66,7 @@ export class UpgradeBarrier {
   }
 
   async wait(): Promise<void> {
-    const { bus, clock, directory, stopSignal, onWithdrawn } = this.deps;
+    const { bus, clock, directory, stopSignal, onNotServing } = this.deps;
     const waitLogger = new WaitLogger(this.deps);
     const census = new Census(bus, clock, this.map.cluster);
     const precedence = new ClusterPrecedence(census, clock, () => this.map, this.deps);
@@ -85,11 +85,11 @@ export class UpgradeBarrier {
         mayMark = this.absentNodes.length === 0;
         if (mayMark) await directory.raise(lowestServedLevel);
         if (mayMark && this.unmarkedNodes.length === 0) return;
-        onWithdrawn?.(this.waitReason);
+        onNotServing?.(this.waitReason);
         waitLogger.logIfDue({}, this.waitReason);
       }
     } finally {
-      onWithdrawn?.(undefined);
+      onNotServing?.(undefined);
       stopResponding();
       census.close();
       this.calls.close();

@@ -18,8 +18,8 @@ const logIntervalMs = 60_000;
 
 export type WithdrawalDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly stopSignal?: AbortSignal;
-  /** Receives the reason when the node withdraws, and undefined when it resumes. */
-  readonly onWithdrawn?: (reason: string | undefined) => void;
+  /** Receives the reason when the node withdraws or waits, and undefined when it goes on. */
+  readonly onNotServing?: (reason: string | undefined) => void;
 };
 
 /** How long a cluster may be without a manager before it counts as having no majority. */
@@ -94,9 +94,9 @@ class StrayWithdrawal {
 
   async waitUntilResumable(winner: CensusReport): Promise<void> {
     const { census, precedence } = this;
-    const { logger, onWithdrawn } = this.deps;
+    const { logger, onNotServing } = this.deps;
     const reason = withdrawalMessage(this.map, winner);
-    onWithdrawn?.(reason);
+    onNotServing?.(reason);
     this.census.listen(() => this.precedence.ownReport(true));
     for (let waitedMs = 0; !precedence.mayServeBeside(winner); waitedMs += censusIntervalMs) {
       if (waitedMs % logIntervalMs === 0) logger.error({}, reason);
@@ -104,7 +104,7 @@ class StrayWithdrawal {
       census.queryManagers();
       await this.sleep(censusIntervalMs);
     }
-    onWithdrawn?.(undefined);
+    onNotServing?.(undefined);
     logger.warn({}, 'resuming: the cluster of this node can serve again');
   }
 

@@ -155,12 +155,10 @@ export class OperationServer {
     const message = validateBatch(batch);
     if (message !== undefined) return { code: 'BAD_REQUEST', message };
     const map = this.deps.localMap.current;
-    return (
-      unservedLevelRefusal(map) ??
-      (this.historyCheck.sharesHistory(map, batch.mapEpoch, batch.mapBranches)
-        ? undefined
-        : { code: 'WRONG_SHARD', message: otherHistoryMessage })
-    );
+    const levelRefusal = unservedLevelRefusal(map);
+    if (levelRefusal !== undefined) return levelRefusal;
+    if (this.historyCheck.sharesHistory(map, batch.mapEpoch, batch.mapBranches)) return undefined;
+    return { code: 'WRONG_SHARD', message: otherHistoryMessage };
   }
 
   /**

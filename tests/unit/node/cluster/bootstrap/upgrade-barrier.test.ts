@@ -24,11 +24,19 @@ class Site {
   /** Starts a node of this version. Once it has passed, it responds as a running node. */
   start(nodeId: NodeId, map = oldMap([n1, n2, n3]), directory = aDirectory(oldLevel)) {
     const node = { directory, hasPassed: false, reason: '', done: Promise.resolve() };
-    const onWithdrawn = (reason = ''): void => {
+    const onNotServing = (reason = ''): void => {
       node.reason = reason;
     };
     const { bus, clock } = this;
-    const deps = { bus, clock, logger: silentLogger, nodeId, directory, onWithdrawn, stopSignal: this.stopping.signal };
+    const deps = {
+      bus,
+      clock,
+      logger: silentLogger,
+      nodeId,
+      directory,
+      onNotServing,
+      stopSignal: this.stopping.signal,
+    };
     node.done = passUpgradeBarrier(deps, map).then(() => {
       node.hasPassed = true;
       this.respond(adminSubject('test', nodeId), { founding: 'established', dataFormat: directory.current });

@@ -12,32 +12,7 @@ export {
   isRingraftError,
   RingraftError,
 } from './base/index.js';
-export type {
-  AppendResult,
-  Change,
-  Consistency,
-  DeleteResult,
-  DoneResult,
-  GetResult,
-  HistoryResult,
-  IncrementResult,
-  IndexConditions,
-  IndexedValue,
-  KeptVersion,
-  Key,
-  KeyFacts,
-  MembersResult,
-  Merged,
-  PutResult,
-  ScanItem,
-  Served,
-  Settled,
-  StoreEventMap,
-  StoreState,
-  TouchResult,
-  TransactionOutcome,
-  Where,
-} from './client/core/index.js';
+export type { StoreEventMap, StoreState } from './client/core/index.js';
 export type { Elected, Held, KeptLease } from './client/locks/index.js';
 export type {
   Bucket,
@@ -100,6 +75,30 @@ export type {
   WatchOptions,
 } from './client/sdk/index.js';
 export { bytes, connect, json, PartlyFailedError, text } from './client/sdk/index.js';
+export type {
+  AppendResult,
+  Change,
+  Consistency,
+  DeleteResult,
+  DoneResult,
+  GetResult,
+  HistoryResult,
+  IncrementResult,
+  IndexConditions,
+  IndexedValue,
+  KeptVersion,
+  Key,
+  KeyFacts,
+  MembersResult,
+  Merged,
+  PutResult,
+  ScanItem,
+  Served,
+  Settled,
+  TouchResult,
+  TransactionOutcome,
+  Where,
+} from './protocol/calls/index.js';
 export type {
   NatsClient,
   Secret,

@@ -137,7 +137,7 @@ const schedulerOnly = {
       resolveDir.endsWith('nats-kv') ? { path: 'core', namespace } : undefined,
     );
     onLoad({ filter: /^core$/, namespace }, () => ({
-      contents: ['calls/call', 'calls/scheduler', 'resending/client-sessions', 'resending/resender', 'retry-policy']
+      contents: ['scheduler/scheduler', 'client-sessions']
         .map((name) => `export * from './${name}.js';`)
         .join('\n'),
       resolveDir: join(root, 'dist/src/client/core'),

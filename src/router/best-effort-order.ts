@@ -3,7 +3,7 @@
  * Order then comes from waiting for responses, and yields to the calls' timeouts.
  */
 import { type Clock, takeWhile } from '../base/index.js';
-import type { KeyCall } from '../client/core/index.js';
+import type { KeyCall } from '../protocol/calls/index.js';
 import { type MapBucket, OperationKind } from '../protocol/wire/index.js';
 
 /**

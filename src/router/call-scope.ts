@@ -1,6 +1,6 @@
 /** The operations and waits of a call that takes several steps, so that all of them can be cancelled with the call. */
 import { type Happened, RingraftError } from '../base/index.js';
-import type { Cancellable } from '../client/core/index.js';
+import type { Cancellable } from '../protocol/calls/index.js';
 
 export const cancelledError = (happened: Happened): RingraftError =>
   new RingraftError('CLOSED', 'the call was cancelled', { happened });

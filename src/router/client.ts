@@ -3,23 +3,21 @@
  * administration. A subclass decides when calls are dispatched.
  */
 import { checkedOptions, isRingraftError } from '../base/index.js';
+import type { LifetimeFallback, ManyKeys, RingraftClient } from '../client/core/index.js';
 import type {
   BatchOperation,
   BatchResult,
   CaptureMode,
   ConnectOptions,
-  LifetimeFallback,
-  ManyKeys,
   Method,
   ReadOptions,
-  RingraftClient,
   ScanItem,
   ScanOptions,
   Settled,
   Transport,
   WriteOptions,
-} from '../client/core/index.js';
-import { CallDeadline, checkedTimeoutMs, defaultTimeoutMs } from '../client/core/index.js';
+} from '../protocol/calls/index.js';
+import { CallDeadline, checkedTimeoutMs, defaultTimeoutMs } from '../protocol/calls/index.js';
 import { type ClusterMap, type ClusterMapAnswer, clusterIdOf, type MapBucket } from '../protocol/wire/index.js';
 import { AdministeredClient, type Administration } from './administration/administration.js';
 import type { CallReporter } from './call-reporter.js';

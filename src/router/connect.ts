@@ -1,7 +1,7 @@
 /** Creates the routing layer on a bus and fetches its first cluster map. */
 import { systemClock, systemRandom } from '../base/index.js';
-import type { ConnectOptions } from '../client/core/index.js';
-import { ClosableClock, defaultTimeoutMs, validateConnectOptions } from '../client/core/index.js';
+import type { ConnectOptions } from '../protocol/calls/index.js';
+import { ClosableClock, defaultTimeoutMs, validateConnectOptions } from '../protocol/calls/index.js';
 import { initHash } from '../protocol/ring/index.js';
 import type { Bus } from '../protocol/transport/index.js';
 import { Inbox, rejectWhenClosed } from '../protocol/transport/index.js';

@@ -19,7 +19,7 @@ import {
   type Timer,
   takeWhile,
 } from '../base/index.js';
-import { isBucketGone, type KeyCall } from '../client/core/index.js';
+import { isBucketGone, type KeyCall } from '../protocol/calls/index.js';
 import {
   digestOfValue,
   type MapBucket,

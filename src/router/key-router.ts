@@ -26,7 +26,7 @@ import {
   TimedSemaphore,
   type TraceSource,
   writeOperation,
-} from '../client/core/index.js';
+} from '../protocol/calls/index.js';
 import { ringHash } from '../protocol/ring/index.js';
 import type { BusRuntime } from '../protocol/transport/index.js';
 import {

@@ -5,10 +5,10 @@
  * The NATS API hands its parsed requests to the `execute` methods, which pass them straight to the router.
  */
 import { checkedOptions } from '../base/index.js';
+import type { CallSink } from '../client/core/index.js';
 import {
   BulkOutcomes,
   type Call,
-  type CallSink,
   type Change,
   type ConnectOptions,
   checkTransaction,
@@ -25,7 +25,7 @@ import {
   type TransactionRequest,
   type TransactionResult,
   type WriteOptions,
-} from '../client/core/index.js';
+} from '../protocol/calls/index.js';
 import type { Bus } from '../protocol/transport/index.js';
 import {
   featureLevelOf,

@@ -1,6 +1,6 @@
 /** Builds the components of a `RoutingClient`, in stages. Each stage uses only those before it. */
 import { systemClock } from '../base/index.js';
-import type { ClosableClock, ConnectOptions, Transport } from '../client/core/index.js';
+import type { ClosableClock, ConnectOptions, Transport } from '../protocol/calls/index.js';
 import type { BusRuntime, Inbox } from '../protocol/transport/index.js';
 import { writerIdOfClient } from '../protocol/wire/index.js';
 import { Administration } from './administration/administration.js';

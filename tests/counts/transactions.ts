@@ -2,7 +2,8 @@
  * Runs the workloads of transactions, which have the shape of those in `bench:compare`: no request id, and two keys that
  * no other transaction of the run uses. Requests are prepared beforehand, so that what is allocated is the product's.
  */
-import type { KeyClient, TransactionRequest, TransactionResult } from '../../src/client/core/index.js';
+import type { KeyClient } from '../../src/client/core/index.js';
+import type { TransactionRequest, TransactionResult } from '../../src/protocol/calls/index.js';
 import { ShardKeys } from '../../src/tools/checker/index.js';
 import { bucket, CountedCluster, runUntilSettled } from './counted-cluster.js';
 import { applicationWorkloads, keys, type TransactionWorkload, values } from './workload.js';

@@ -1,5 +1,5 @@
 /** The fixed workloads, and the counts that they produce. */
-import type { GetResult } from '../../src/client/core/index.js';
+import type { GetResult } from '../../src/protocol/calls/index.js';
 import { type Leg, type LegCounts, routeLegs } from './counted-bus.js';
 import type { CountedCluster } from './counted-cluster.js';
 import { bucket } from './counted-cluster.js';

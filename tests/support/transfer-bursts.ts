@@ -8,7 +8,8 @@
  * 3. A request id gives its first outcome to every client, also once the comparison that refused it would hold.
  * 4. The counter that some transfers share has one increment for each of them that was applied.
  */
-import type { KeyClient, TransactionRequest, TransactionWork } from '../../src/client/core/index.js';
+import type { KeyClient } from '../../src/client/core/index.js';
+import type { TransactionRequest, TransactionWork } from '../../src/protocol/calls/index.js';
 
 /** The buckets that the cluster must have. */
 export const transferBuckets = [{ name: 'payers' }, { name: 'payees' }, { name: 'postings', ordered: true }] as const;

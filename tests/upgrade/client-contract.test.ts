@@ -7,7 +7,7 @@
 import { connect } from 'nats';
 import t from '#tap';
 import { newestFeatureLevel, resendableCodes } from '../../src/base/index.js';
-import { maxResendSpanMs } from '../../src/client/core/index.js';
+import { maxResendSpanMs } from '../../src/protocol/calls/index.js';
 import { allShardsLed, TestCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';
 import { attempt, ContractClient, contract, writeForms } from './contract-client.js';

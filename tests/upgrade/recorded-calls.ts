@@ -1,5 +1,7 @@
 /** Calls every method of the TypeScript client as programs do, and records its result or error. */
-import type { BatchOperation, RingraftClient, ScanOptions } from '../../src/client/core/index.js';
+
+import type { RingraftClient } from '../../src/client/core/index.js';
+import type { BatchOperation, ScanOptions } from '../../src/protocol/calls/index.js';
 import { refusalWithoutResend } from '../support/real-cluster/resent-writes.js';
 import { until } from '../support/until.js';
 import { maskKeyResponse, maskState } from './comparison.js';

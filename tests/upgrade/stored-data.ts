@@ -5,7 +5,8 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import type { IncrementResult, RingraftClient, Settled } from '../../src/client/core/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
+import type { IncrementResult, Settled } from '../../src/protocol/calls/index.js';
 import type { ManagerRequest } from '../../src/protocol/wire/index.js';
 import { until } from '../support/until.js';
 import { differencesOf } from './comparison.js';

@@ -3,28 +3,30 @@
  * can serve a request and knows the buckets and their defaults.
  */
 import { checkedOptions, messageOf, RingraftError } from '../../base/index.js';
-import type { Where } from '../../protocol/indexes/index.js';
-import { maxPublicBatchOperations } from '../../protocol/wire/index.js';
 import {
   type BatchOperation,
   type BatchResult,
-  type CallScheduler,
-  CoreClient,
   captureBytes,
-  createOrderedScheduler,
   type FindOptions,
   type FoundItem,
   type Key,
-  type KeyClient,
-  type ManyKeys,
   type Method,
   OpenSnapshots,
   type ReadOptions,
   type ScanItem,
   type ScanOptions,
   type Settled,
-  type StepSource,
   scanOptions,
+} from '../../protocol/calls/index.js';
+import type { Where } from '../../protocol/indexes/index.js';
+import { maxPublicBatchOperations } from '../../protocol/wire/index.js';
+import {
+  type CallScheduler,
+  CoreClient,
+  createOrderedScheduler,
+  type KeyClient,
+  type ManyKeys,
+  type StepSource,
 } from '../core/index.js';
 import { LifetimeSupport } from './keys/lifetime-support.js';
 import { type FindQueryDeps, findCountOrRank, findPages } from './ranges/find.js';

@@ -8,8 +8,8 @@ import {
   systemRandom,
   validateOptions,
 } from '../../base/index.js';
+import { connectKinds, defaultTimeoutMs, type TraceSource } from '../../protocol/calls/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
-import { connectKinds, defaultTimeoutMs, type TraceSource } from '../core/index.js';
 import { RequestsClient } from './client.js';
 import type { ClusterBinding } from './cluster-binding.js';
 

@@ -11,6 +11,7 @@ import {
   errorCodes,
   RingraftError,
 } from '../../base/index.js';
+import { consistencies, levelOf } from '../../protocol/calls/index.js';
 import type { CatalogueEntry } from '../../protocol/operations/index.js';
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
 import {
@@ -30,7 +31,6 @@ import {
   type PublicSingleKeyResponse,
   responseHeaders,
 } from '../../protocol/wire/index.js';
-import { consistencies, levelOf } from '../core/index.js';
 
 /** The error for a malformed response, which leaves the outcome of a write unknown. */
 export const invalidResponseError = (subject: string, reason: string, isWrite: boolean): RingraftError =>

@@ -1,7 +1,7 @@
 /** The `Transport` over the NATS API. Any node can serve a request, and knows the buckets and their defaults. */
 import type { Random } from '../../base/index.js';
+import type { KeyAccess, KeyCall, TransactionCall, Transport } from '../../protocol/calls/index.js';
 import { type OperationResult, orderedHeader } from '../../protocol/wire/index.js';
-import type { KeyAccess, KeyCall, TransactionCall, Transport } from '../core/index.js';
 import { checkBucketName } from './bucket-name.js';
 import { ApiBucketTarget } from './bucket-target.js';
 import { Exchange, type ExchangeDeps } from './exchange/exchange.js';

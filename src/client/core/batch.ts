@@ -1,10 +1,8 @@
 /** Converts a `BatchOperation` to its wire form, and the node's response to a `BatchResult`. */
+
+import type { BatchOperation, BatchResult, Key } from '../../protocol/calls/index.js';
+import { encodeAmount, encodeChanges, methods, toReadMetadata } from '../../protocol/calls/index.js';
 import type { OperationResult } from '../../protocol/wire/index.js';
-import { encodeChanges } from './edits.js';
-import { methods } from './methods.js';
-import { encodeAmount } from './operation-builder.js';
-import { toReadMetadata } from './results.js';
-import type { BatchOperation, BatchResult, Key } from './types.js';
 
 /**
  * The wire value of the operation's argument: value, member, amount or changes. Throws BAD_REQUEST for an invalid

@@ -1,5 +1,24 @@
 /** The interface of the direct client. The options and results of its methods are in `types.ts`. */
 
+import type {
+  BatchOperation,
+  BatchResult,
+  DeleteResult,
+  FindOptions,
+  FoundItem,
+  GetResult,
+  Key,
+  PutResult,
+  ReadOptions,
+  RingRange,
+  ScanItem,
+  ScanOptions,
+  Settled,
+  TransactionOptions,
+  TransactionRequest,
+  TransactionResult,
+  WriteOptions,
+} from '../../protocol/calls/index.js';
 import type { Where } from '../../protocol/indexes/index.js';
 import type {
   BackupAnswer,
@@ -22,23 +41,6 @@ import type {
   TransactionScope,
 } from '../../protocol/wire/index.js';
 import type { KeyMethods } from './key-methods.js';
-import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
-import type {
-  BatchOperation,
-  BatchResult,
-  DeleteResult,
-  FindOptions,
-  FoundItem,
-  GetResult,
-  Key,
-  PutResult,
-  ReadOptions,
-  RingRange,
-  ScanItem,
-  ScanOptions,
-  Settled,
-  WriteOptions,
-} from './types.js';
 
 /**
  * A connection to one cluster. Operations are batched per event loop turn and per node. Every write to a bucket with

@@ -1,40 +1,59 @@
 /** Turns the client's methods into calls: checks their options, captures their arguments, and submits them. */
 import { type Clock, checkedOptions, emptyBytes, type Random, RingraftError } from '../../base/index.js';
+import type {
+  BatchOperation,
+  BatchResult,
+  GetResult,
+  Key,
+  Method,
+  ReadOptions,
+  Settled,
+  TraceSource,
+  TransactionOptions,
+  TransactionRequest,
+  TransactionResult,
+  WriteOptions,
+} from '../../protocol/calls/index.js';
+import {
+  type Abortable,
+  abortSignal,
+  type BulkErrorFinder,
+  BulkOutcomes,
+  type Call,
+  type CallDeadline,
+  type CaptureMode,
+  captureBytes,
+  captureFields,
+  captureTransaction,
+  checkedBulkOptions,
+  checkTimeout,
+  checkTransaction,
+  checkWellFormed,
+  dispatchTo,
+  findUnfitCalls,
+  GetTogetherCall,
+  getTogether,
+  getTogetherOptions,
+  KeyCall,
+  noOptions,
+  type OutcomeCallback,
+  type TogetherReader,
+  TransactionCall,
+  type Transport,
+  toBytes,
+  transactionIdempotencyKey,
+  transactionOptions,
+  unorderedOption,
+  validateBatchFields,
+  writesAnyKey,
+} from '../../protocol/calls/index.js';
 import type { TransactionScope } from '../../protocol/wire/index.js';
 import { wireValueOf } from './batch.js';
-import { type BulkErrorFinder, BulkOutcomes } from './bulk-outcomes.js';
-import { type CallDeadline, checkTimeout } from './call-deadline.js';
-import { BulkBacklog, BulkBacklogs, maxSubmittedInBulk } from './calls/bulk-backlog.js';
-import { type Call, writesAnyKey } from './calls/call.js';
-import { transactionIdempotencyKey } from './calls/repeated-writes.js';
-import { CallScheduler, type SchedulerDeps } from './calls/scheduler.js';
 import { disconnectedError, type FailFast } from './fail-fast.js';
-import { KeyCall, type OutcomeCallback, unorderedOption } from './key-call.js';
 import { batchMethods } from './key-methods.js';
 import { type ManyKeys, ManyMethods } from './many-methods.js';
-import type { Method } from './methods.js';
-import { checkWellFormed, toBytes } from './operation-builder.js';
-import {
-  checkedBulkOptions,
-  getTogetherOptions,
-  noOptions,
-  transactionOptions,
-  validateBatchFields,
-} from './options/accepted-options.js';
-import { type CaptureMode, captureBytes, captureFields, captureTransaction } from './options/capture.js';
-import type { TraceSource } from './trace-source.js';
-import { checkTransaction } from './transactions/fields.js';
-import { getTogether, type TogetherReader } from './transactions/get-together.js';
-import { GetTogetherCall } from './transactions/get-together-call.js';
-import { findUnfitCalls } from './transactions/stand-ins.js';
-import { TransactionCall } from './transactions/transaction-call.js';
-import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
-import { dispatchTo, type Transport } from './transport.js';
-import type { BatchOperation, BatchResult, GetResult, Key, ReadOptions, Settled, WriteOptions } from './types.js';
-
-/** The internal option with which the store passes a call's `signal`. */
-export const abortSignal = Symbol('abortSignal');
-export type Abortable = { readonly [abortSignal]?: AbortSignal | undefined };
+import { BulkBacklog, BulkBacklogs, maxSubmittedInBulk } from './scheduler/bulk-backlog.js';
+import { CallScheduler, type SchedulerDeps } from './scheduler/scheduler.js';
 
 /** Takes a client's calls. */
 export type CallSink = Pick<CallScheduler, 'submit' | 'close' | 'failWaitingCalls'> &

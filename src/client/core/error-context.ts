@@ -16,7 +16,7 @@ import {
   toJsonBytes,
   warnOfError,
 } from '../../base/index.js';
-import { copyIfBytes } from './options/capture.js';
+import { copyIfBytes } from '../../protocol/calls/index.js';
 import type { StoreEvents } from './store-events.js';
 
 export type ErrorContext = {

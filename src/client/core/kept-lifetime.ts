@@ -3,11 +3,11 @@
  * Until an upgrade has raised the feature level, the client comes as close as the options of release 0.6 allow.
  */
 import { isRingraftError } from '../../base/index.js';
+import type { ReadOptions, WriteOptions } from '../../protocol/calls/index.js';
+import { missingLeasePrefixOf } from '../../protocol/calls/index.js';
 import { placementBytes } from '../../protocol/ring/index.js';
 import type { KeyClient } from './client-interface.js';
 import { CoreClient, type LifetimeFallback, type StepSource } from './core-client.js';
-import { missingLeasePrefixOf } from './subject-lease.js';
-import type { ReadOptions, WriteOptions } from './types.js';
 
 export type LifetimeOptions = Pick<WriteOptions, 'keepLifetime' | 'keepTtl' | 'ttlMs' | 'lease' | 'leaseRevision'>;
 

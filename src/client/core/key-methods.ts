@@ -2,13 +2,6 @@
  * The single-key methods, one for each operation in src/protocol/operations. A subclass implements `ask` to run them.
  */
 import { checkedOptions, RingraftError } from '../../base/index.js';
-import { toBatchResult, wireValueOf } from './batch.js';
-import { encodeChanges } from './edits.js';
-import { type Method, methods } from './methods.js';
-import { encodeAmount } from './operation-builder.js';
-import { noOptions, validateBatchFields } from './options/accepted-options.js';
-import { captureBytes } from './options/capture.js';
-import { toLookUpResult } from './results.js';
 import type {
   AppendResult,
   BatchOperation,
@@ -30,7 +23,18 @@ import type {
   ReadOptions,
   TouchResult,
   WriteOptions,
-} from './types.js';
+} from '../../protocol/calls/index.js';
+import {
+  captureBytes,
+  encodeAmount,
+  encodeChanges,
+  type Method,
+  methods,
+  noOptions,
+  toLookUpResult,
+  validateBatchFields,
+} from '../../protocol/calls/index.js';
+import { toBatchResult, wireValueOf } from './batch.js';
 
 const lookUpMethod: Method<LookUpResult> = { ...methods.get, convert: toLookUpResult };
 

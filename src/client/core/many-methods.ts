@@ -1,10 +1,5 @@
 /** The multi-key methods. Each key is a separate operation with its own outcome, and outcomes are in request order. */
 import { bytesToMapKey, optionKinds, RingraftError, refuseExtraOptions } from '../../base/index.js';
-import { KeyMethods } from './key-methods.js';
-import { type Method, methods } from './methods.js';
-import { toBytes } from './operation-builder.js';
-import { checkedBulkOptions, checkedPair, checkList, noOptions } from './options/accepted-options.js';
-import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 import type {
   BatchOperation,
   BatchResult,
@@ -14,8 +9,21 @@ import type {
   PutResult,
   ReadOptions,
   Settled,
+  TransactionOptions,
+  TransactionRequest,
+  TransactionResult,
   WriteOptions,
-} from './types.js';
+} from '../../protocol/calls/index.js';
+import {
+  checkedBulkOptions,
+  checkedPair,
+  checkList,
+  type Method,
+  methods,
+  noOptions,
+  toBytes,
+} from '../../protocol/calls/index.js';
+import { KeyMethods } from './key-methods.js';
 
 /** Keys and values by their position in the call. `keyAt` throws for an invalid entry. */
 export type ManyKeys = {

@@ -3,7 +3,7 @@
  * the clock of everything that belongs to the store.
  */
 import { pauseUnlessAborted, RingraftError } from '../../base/index.js';
-import { ClosableClock } from './closable-clock.js';
+import { ClosableClock } from '../../protocol/calls/index.js';
 import { StoreEvents } from './store-events.js';
 
 /** After this wait, what has not been released is left to expire. */

@@ -1,4 +1,6 @@
 /** The direct client: the routing layer behind the core's key queues and admission. */
+
+import type { CaptureMode, ConnectOptions } from '../../protocol/calls/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {
   CallReporter,
@@ -7,7 +9,7 @@ import {
   RoutingClient,
   type RoutingDeps,
 } from '../../router/index.js';
-import { type CallScheduler, type CaptureMode, type ConnectOptions, createOrderedScheduler } from '../core/index.js';
+import { type CallScheduler, createOrderedScheduler } from '../core/index.js';
 
 const defaultMaxInFlight = 8192;
 

@@ -7,7 +7,8 @@ import {
   refuseExtraOptions,
   withDeadline,
 } from '../../base/index.js';
-import { copyIfBytes, type Key, withErrorContext } from '../core/index.js';
+import { copyIfBytes, type Key } from '../../protocol/calls/index.js';
+import { withErrorContext } from '../core/index.js';
 import type { LockDeps } from './deps.js';
 import { checkHolderName } from './holder-name.js';
 import { KeptLease } from './kept-lease.js';

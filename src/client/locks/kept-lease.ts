@@ -16,17 +16,8 @@ import {
   randomId,
   type Timer,
 } from '../../base/index.js';
-import {
-  type Abortable,
-  abortSignal,
-  addErrorContext,
-  type ErrorContext,
-  type Origin,
-  originKey,
-  type PutResult,
-  reportInBackground,
-  unorderedOption,
-} from '../core/index.js';
+import { type Abortable, abortSignal, type PutResult, unorderedOption } from '../../protocol/calls/index.js';
+import { addErrorContext, type ErrorContext, type Origin, originKey, reportInBackground } from '../core/index.js';
 import { checkBeforeUse } from './checked-signal.js';
 import { type LeaseDeps, linearizable } from './deps.js';
 import { LeaseTerm } from './lease-term.js';

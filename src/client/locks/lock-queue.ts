@@ -17,7 +17,7 @@
  * 3. A waiter watches its predecessor only. The first waiter of a semaphore watches the holders.
  */
 import { isRingraftError, keyAfter, RingraftError, randomId } from '../../base/index.js';
-import { abortableScanOptions, type Key, type ScanItem, type ScanOptions } from '../core/index.js';
+import { abortableScanOptions, type Key, type ScanItem, type ScanOptions } from '../../protocol/calls/index.js';
 import { type LockDeps, linearizable } from './deps.js';
 import { withHolderName } from './holder-name.js';
 import { type KeptLease, type RequiredKey, throwIfKeysMissing } from './kept-lease.js';

@@ -15,7 +15,8 @@ import {
   RingraftError,
   type Timer,
 } from '../../base/index.js';
-import { addAbortListener, markAnswered, removeAbortListener } from '../core/index.js';
+import { addAbortListener, removeAbortListener } from '../../protocol/calls/index.js';
+import { markAnswered } from '../core/index.js';
 
 const backoff = new Backoff(100, 1000);
 /** A request that has had no response for this long is an obstacle. */

@@ -1,7 +1,7 @@
 /** A get, put or delete of one key, with its captured arguments. */
 import { type Happened, isRingraftError, messageOf, RingraftError } from '../../base/index.js';
+import { Call, type CurrentGet, type GetOverlapState, type KeyAccess } from '../../protocol/calls/index.js';
 import { requestHeaders, responseHeaders } from '../../protocol/wire/index.js';
-import { Call, type CurrentGet, type GetOverlapState, type KeyAccess } from '../core/index.js';
 import type { BucketBinding } from './bucket-binding.js';
 import { JetStreamApiError } from './errors.js';
 import { type ApiRequest, defaultTimeoutMs, type KvResponse, timeoutFactor } from './requester.js';

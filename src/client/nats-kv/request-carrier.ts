@@ -12,7 +12,7 @@ import {
   type Resendable,
   Resender,
   reachableForMs,
-} from '../core/index.js';
+} from '../../protocol/calls/index.js';
 import { isNoResponders } from './errors.js';
 
 /** A request without a response for this long may be lost. */

@@ -1,5 +1,7 @@
 /** One scheduler for each NATS connection, so that all its buckets and `Kvm` objects agree on the order of calls. */
-import { CallScheduler, type CallTurn, ClientSessions } from '../core/index.js';
+
+import type { CallTurn } from '../../protocol/calls/index.js';
+import { CallScheduler, ClientSessions } from '../core/index.js';
 import { KeyCallRunner } from './key-call-runner.js';
 import type { KvCall } from './kv-call.js';
 import type { Requester } from './requester.js';

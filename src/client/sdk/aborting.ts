@@ -1,12 +1,7 @@
 /** Cancels calls with an `AbortSignal`. */
 import type { Happened } from '../../base/index.js';
-import {
-  abortedError,
-  addAbortListener,
-  type ErrorContext,
-  removeAbortListener,
-  withErrorContext,
-} from '../core/index.js';
+import { abortedError, addAbortListener, removeAbortListener } from '../../protocol/calls/index.js';
+import { type ErrorContext, withErrorContext } from '../core/index.js';
 
 /** `happened` is what the error reports if the call has started and is not yet answered. */
 export function unlessAborted<T>(

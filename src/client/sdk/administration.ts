@@ -13,6 +13,7 @@ import {
   RingraftError,
   refuseExtraOptions,
 } from '../../base/index.js';
+import { abortableScanOptions, CallDeadline } from '../../protocol/calls/index.js';
 import {
   type BucketKind,
   bucketKindOf,
@@ -29,7 +30,7 @@ import {
   type ShownBucket,
   toBucketDescription,
 } from '../../router/admin/index.js';
-import { abortableScanOptions, CallDeadline, type RingraftClient } from '../core/index.js';
+import type { RingraftClient } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import { duration, millisecondsOf } from './options.js';
 

@@ -8,37 +8,32 @@ import {
   systemClock,
   withUnknownOutcome,
 } from '../../base/index.js';
-import type { Where } from '../../protocol/indexes/index.js';
-import type { WatchClient } from '../api/index.js';
 import type {
   AppendResult,
   Change,
-  ClusterIdentity,
   DeleteResult,
   DoneResult,
   GetResult,
   IncrementResult,
   KeptVersion,
-  KeyClient,
   KeyFacts,
   PutResult,
   TouchResult,
   WriteOptions,
-} from '../core/index.js';
+} from '../../protocol/calls/index.js';
+import { checkedPair, checkList, copyIfBytes, startEagerly, toBytes } from '../../protocol/calls/index.js';
+import type { Where } from '../../protocol/indexes/index.js';
+import type { WatchClient } from '../api/index.js';
+import type { ClusterIdentity, KeyClient } from '../core/index.js';
 import {
   addErrorContext,
-  checkedPair,
-  checkList,
-  copyIfBytes,
   type ErrorContext,
   type FailFast,
   originKey,
   originOf,
   refuseOtherCluster,
   type StoreLifetime,
-  startEagerly,
   startIfConnected,
-  toBytes,
   withErrorContext,
 } from '../core/index.js';
 import {

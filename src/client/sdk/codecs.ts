@@ -10,7 +10,7 @@ import {
   toJsonBytes,
   withPreviousDigits,
 } from '../../base/index.js';
-import { type Change, captureBytes, checkList, type Key } from '../core/index.js';
+import { type Change, captureBytes, checkList, type Key } from '../../protocol/calls/index.js';
 
 export type Codec<Read, Write = Read> = {
   readonly encode: (value: Write) => string | Uint8Array;

@@ -23,6 +23,7 @@ import {
   warnOnce,
   withDeadline,
 } from '../../base/index.js';
+import { CallDeadline, defaultTimeoutMs } from '../../protocol/calls/index.js';
 import type { ClientConfig } from '../../protocol/config/index.js';
 import {
   type Bus,
@@ -36,9 +37,7 @@ import {
 } from '../../protocol/transport/index.js';
 import { type ClusterBinding, connectRequests, findCluster, type RequestsOptions, WatchClient } from '../api/index.js';
 import {
-  CallDeadline,
   type CoreClient,
-  defaultTimeoutMs,
   FailFast,
   type KeyClient,
   type RingraftClient,

@@ -17,9 +17,10 @@ import {
   withAdviceIfDenied,
   withUnknownOutcome,
 } from '../../base/index.js';
+import { CallDeadline } from '../../protocol/calls/index.js';
 import { checkSameSettings, createBucketIfMissing, runBucketCommand } from '../../router/admin/index.js';
 import type { WatchClient } from '../api/index.js';
-import { CallDeadline, type RingraftClient } from '../core/index.js';
+import type { RingraftClient } from '../core/index.js';
 import {
   acceptedSettings,
   type BucketInfo,

@@ -1,5 +1,12 @@
 /** What the methods of a bucket return. */
-import type { GetResult, HistoryResult, KeptVersion, MembersResult, PutResult, ScanItem } from '../core/index.js';
+import type {
+  GetResult,
+  HistoryResult,
+  KeptVersion,
+  MembersResult,
+  PutResult,
+  ScanItem,
+} from '../../protocol/calls/index.js';
 
 /** A key with its value and metadata, and how the read was served. */
 export type Entry<Value, Key = string> = Omit<GetResult, 'value' | 'siblings'> & {

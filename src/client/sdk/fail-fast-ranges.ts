@@ -3,10 +3,9 @@ import {
   abortableScanOptions,
   abortSignalOf,
   addAbortListener,
-  type FailFast,
-  type KeyClient,
   removeAbortListener,
-} from '../core/index.js';
+} from '../../protocol/calls/index.js';
+import type { FailFast, KeyClient } from '../core/index.js';
 
 export type RangeReader = Pick<KeyClient, 'scan' | 'count' | 'find' | 'findCount' | 'findRank'>;
 

@@ -7,13 +7,12 @@ import { createHash } from 'node:crypto';
 import { ConflictError, RingraftError, retryableWithRequestId, withUnknownOutcome } from '../../base/index.js';
 import {
   type CallDeadline,
-  CoreClient,
-  type KeyClient,
   receiptProbe,
   type TransactionRequest,
   type TransactionResult,
   updateReceiptTags,
-} from '../core/index.js';
+} from '../../protocol/calls/index.js';
+import { CoreClient, type KeyClient } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import type { Changed } from './entries.js';
 import { millisecondsOf, type PutOptions, timeoutAndSignalOf } from './options.js';

@@ -21,7 +21,7 @@ import {
   type Random,
   unavailableCodes,
 } from '../../base/index.js';
-import { type CallDeadline, contentionBackoff } from '../core/index.js';
+import { type CallDeadline, contentionBackoff } from '../../protocol/calls/index.js';
 import { unlessAborted } from './aborting.js';
 
 /** However long its queue keeps moving, a call with the default timeout ends after this time. */

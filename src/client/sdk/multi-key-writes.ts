@@ -7,7 +7,8 @@ import {
   retryableWithRequestId,
   shareAcrossCopies,
 } from '../../base/index.js';
-import { abortedError, type ErrorContext, type Settled, withRefusal } from '../core/index.js';
+import { abortedError, type Settled } from '../../protocol/calls/index.js';
+import { type ErrorContext, withRefusal } from '../core/index.js';
 
 /**
  * Some writes of a call failed. `outcomes` has one entry per key, in request order. `code` is that of the first

@@ -18,7 +18,6 @@ import {
   restricting,
   tryParseDuration,
 } from '../../base/index.js';
-import type { OperationName, OptionNameOf } from '../../protocol/operations/index.js';
 import {
   abortableScanOptions,
   abortSignal,
@@ -34,7 +33,8 @@ import {
   sdkWriteFlagKinds,
   toBytes,
   type WriteOptions,
-} from '../core/index.js';
+} from '../../protocol/calls/index.js';
+import type { OperationName, OptionNameOf } from '../../protocol/operations/index.js';
 
 /** A number of milliseconds, or text such as `'90s'`, `'1h30m'` or `'2 days'`. */
 export type Duration = number | string;

@@ -17,14 +17,12 @@ import {
   RingraftError,
   systemClock,
 } from '../../base/index.js';
+import { abortedError, addAbortListener, removeAbortListener } from '../../protocol/calls/index.js';
 import type { ChangeReader, ReadPage, WatchedChange } from '../api/index.js';
 import {
-  abortedError,
-  addAbortListener,
   addErrorContext,
   type ErrorContext,
   type FailFast,
-  removeAbortListener,
   reportInBackground,
   withErrorContext,
 } from '../core/index.js';

@@ -11,12 +11,12 @@ import {
   systemClock,
   systemRandom,
 } from '../../base/index.js';
+import { copyIfBytes } from '../../protocol/calls/index.js';
 import type { WatchClient } from '../api/index.js';
 import type { KeyClient, RingraftClient } from '../core/index.js';
 import {
   addErrorContext,
   type ClusterIdentity,
-  copyIfBytes,
   type FailFast,
   type StoreEventMap,
   type StoreLifetime,

@@ -22,13 +22,15 @@ import {
 } from '../../base/index.js';
 import {
   CallDeadline,
+  receiptProbe,
+  type TransactionRequest,
+  type TransactionResult,
+} from '../../protocol/calls/index.js';
+import {
   type ClusterIdentity,
   CoreClient,
   type ErrorContext,
   type KeyClient,
-  receiptProbe,
-  type TransactionRequest,
-  type TransactionResult,
   withErrorContext,
 } from '../core/index.js';
 import { unlessAborted } from './aborting.js';

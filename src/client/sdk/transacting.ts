@@ -10,16 +10,8 @@ import {
   RingraftError,
   refuseExtraOptions,
 } from '../../base/index.js';
-import type {
-  CallDeadline,
-  ClusterIdentity,
-  ErrorContext,
-  GetResult,
-  KeyClient,
-  LifetimeOptions,
-  TransactionRequest,
-  TransactionWork,
-} from '../core/index.js';
+import type { CallDeadline, GetResult, TransactionRequest, TransactionWork } from '../../protocol/calls/index.js';
+import type { ClusterIdentity, ErrorContext, KeyClient, LifetimeOptions } from '../core/index.js';
 import {
   lifetimeOptionsInTransaction,
   originOf,

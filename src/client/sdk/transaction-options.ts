@@ -11,7 +11,6 @@ import {
   optionsIgnoredBy,
   refusedOption,
 } from '../../base/index.js';
-import { type OptionValues, writeFlagOptions } from '../../protocol/operations/index.js';
 import {
   checkOneCondition,
   comparisonOperators,
@@ -19,7 +18,8 @@ import {
   readLevelOptions,
   sdkWriteFlagKinds,
   singleKeyOptions,
-} from '../core/index.js';
+} from '../../protocol/calls/index.js';
+import { type OptionValues, writeFlagOptions } from '../../protocol/operations/index.js';
 import { callOptionKinds, conditionOptionKinds, millisecondsOf, ttlOptionKinds } from './options.js';
 
 const { number, text, bucketValue, unused } = optionKinds;

@@ -6,8 +6,10 @@ import {
   retryableWithRequestId,
   withUnknownOutcome,
 } from '../../base/index.js';
-import type { KeyClient, TransactionComparison, TransactionOutcome, TransactionWork } from '../core/index.js';
-import { addErrorContext, copyIfBytes, type ErrorContext, type Origin, type originKey } from '../core/index.js';
+import type { TransactionComparison, TransactionOutcome, TransactionWork } from '../../protocol/calls/index.js';
+import { copyIfBytes } from '../../protocol/calls/index.js';
+import type { KeyClient } from '../core/index.js';
+import { addErrorContext, type ErrorContext, type Origin, type originKey } from '../core/index.js';
 import { type Duration, millisecondsOf, timeoutAndSignalOf } from './options.js';
 import {
   acceptedTransactionOptions as known,

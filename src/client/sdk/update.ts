@@ -11,15 +11,12 @@ import {
   RingraftError,
   systemRandom,
 } from '../../base/index.js';
+import { CallDeadline, type GetResult, type LookUpResult, type PutResult } from '../../protocol/calls/index.js';
 import {
-  CallDeadline,
-  type GetResult,
   type KeyClient,
   type LifetimeOptions,
-  type LookUpResult,
   lifetimeOptions,
   lifetimeOptionsInTransaction,
-  type PutResult,
   withLifetimeInquiry,
 } from '../core/index.js';
 import type { Changed, Entry } from './entries.js';

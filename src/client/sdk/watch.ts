@@ -1,5 +1,6 @@
 /** The SDK's watch: a bucket's changes as events, with keys and values in the program's own types. */
 import { RingraftError } from '../../base/index.js';
+import { addAbortListener, removeAbortListener, scanFilter } from '../../protocol/calls/index.js';
 import {
   type ChangePage,
   type ChangeReader,
@@ -9,13 +10,7 @@ import {
   type WatchedKeyRange,
   WatchPosition,
 } from '../api/index.js';
-import {
-  addAbortListener,
-  type ErrorContext,
-  removeAbortListener,
-  scanFilter,
-  withErrorContext,
-} from '../core/index.js';
+import { type ErrorContext, withErrorContext } from '../core/index.js';
 import type { Codecs } from './codecs.js';
 import type { WatchOptions } from './options.js';
 

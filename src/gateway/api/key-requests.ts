@@ -1,6 +1,6 @@
 /** A request with one operation on one key: how it is parsed, and how its result is encoded. */
 import { type Clock, emptyBytes, RingraftError, supports, utf8Bytes } from '../../base/index.js';
-import { noOptions } from '../../client/core/index.js';
+import { noOptions } from '../../protocol/calls/index.js';
 import { keepsLifetimesHeader } from '../../protocol/operations/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {

@@ -10,7 +10,7 @@ import {
   toLeaderlessMetadata,
   toReadMetadata,
   type WriteOptions,
-} from '../../client/core/index.js';
+} from '../../protocol/calls/index.js';
 import {
   type CatalogueEntry,
   type OperationName,

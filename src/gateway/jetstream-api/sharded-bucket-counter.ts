@@ -9,7 +9,8 @@
  * 4. After a count that was slow or found a shard without a leader, requests do not wait for the next one.
  */
 import { type Clock, isRingraftError, withDeadline } from '../../base/index.js';
-import { type RingraftClient, withSizes } from '../../client/core/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
+import { withSizes } from '../../protocol/calls/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 
 export type BucketTotals = { readonly keys: number; readonly bytes: number };

@@ -1,6 +1,6 @@
 /** Translates the headers of a JetStream publish into a write. As in nats-server, an empty value counts as absent. Pure. */
 import { parseMessageTtl } from '../../base/index.js';
-import { shortenRequestId, type WriteOptions } from '../../client/core/index.js';
+import { shortenRequestId, type WriteOptions } from '../../protocol/calls/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import { type MapBucket, Mark, maxTtlMs } from '../../protocol/wire/index.js';
 import { requiredLevelHeader } from './api-level.js';

@@ -1,8 +1,8 @@
 /** Writes from JetStream clients, which publish to the subject of a key. */
 
 import { emptyBytes, RingraftError, withUnknownOutcome } from '../../base/index.js';
-import { writeOperation } from '../../client/core/index.js';
 import { isOrdered } from '../../node/watch/index.js';
+import { writeOperation } from '../../protocol/calls/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import {
   combineFilters,

@@ -3,7 +3,8 @@
  * transferred, and the nodes read no large one. Like every scan, it is not a snapshot.
  */
 import { type Clock, hasCode, unavailableCodes } from '../../base/index.js';
-import { type RingraftClient, type ScanItem, type ScanOptions, timeLeft, withSizes } from '../../client/core/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
+import { type ScanItem, type ScanOptions, timeLeft, withSizes } from '../../protocol/calls/index.js';
 
 export type BucketSize = {
   /** The number of keys that a scan lists. Deleted and expired keys do not count. */

@@ -1,6 +1,7 @@
 /** Finds the keys that share a value in an index, by a scan in index order. */
 
-import { abortableScanOptions, type RingraftClient } from '../../client/core/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
+import { abortableScanOptions } from '../../protocol/calls/index.js';
 import {
   countsForUniqueness,
   isRoundedEntry,

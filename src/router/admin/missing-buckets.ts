@@ -1,7 +1,8 @@
 /** Creates a bucket unless it exists, for programs of which many instances start at once. */
 import { isDeepStrictEqual } from 'node:util';
 import { isRingraftError, RingraftError } from '../../base/index.js';
-import type { CallDeadline, RingraftClient } from '../../client/core/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
+import type { CallDeadline } from '../../protocol/calls/index.js';
 import {
   allowsSetting,
   type BucketKind,

@@ -16,7 +16,8 @@ import {
   systemShardId,
   withUnknownOutcome,
 } from '../../base/index.js';
-import { CallDeadline, CoreClient, checkedTimeoutMs } from '../../client/core/index.js';
+import { CoreClient } from '../../client/core/index.js';
+import { CallDeadline, checkedTimeoutMs } from '../../protocol/calls/index.js';
 import { ClusterHealth, isVoting, type SurveyedNode } from '../../protocol/health/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { type Inbox, isNoResponders } from '../../protocol/transport/index.js';

@@ -8,7 +8,7 @@
  * 3. An admin command is reported as not having happened only if every attempt was refused.
  */
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
-import { abortedError, abortSignalOf, isUnserved } from '../../client/core/index.js';
+import { abortedError, abortSignalOf, isUnserved } from '../../protocol/calls/index.js';
 import { type Inbox, isNoResponders } from '../../protocol/transport/index.js';
 import { type ManagerAnswer, type ManagerRequest, managerEntryOf, managerSubject } from '../../protocol/wire/index.js';
 import { parseResponse } from '../cluster-map/map-source.js';

@@ -13,8 +13,8 @@ import {
   RingraftError,
   withOwnProperties,
 } from '../../base/index.js';
-import type { Method, ReadOptions } from '../../client/core/index.js';
-import { CallDeadline, isBucketGone } from '../../client/core/index.js';
+import type { Method, ReadOptions } from '../../protocol/calls/index.js';
+import { CallDeadline, isBucketGone } from '../../protocol/calls/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 import { lostHistoryError } from '../pipeline/operation-errors.js';
 import { waitForServedLevel } from './level-gate.js';

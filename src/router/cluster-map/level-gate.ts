@@ -14,7 +14,7 @@ import {
   RingraftError,
   supports,
 } from '../../base/index.js';
-import { CallDeadline } from '../../client/core/index.js';
+import { CallDeadline } from '../../protocol/calls/index.js';
 import { type ClusterMap, featureLevelOf } from '../../protocol/wire/index.js';
 import type { MapSource } from './map-source.js';
 import type { RoutingTable } from './routing-table.js';

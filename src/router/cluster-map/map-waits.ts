@@ -7,7 +7,7 @@
  * 3. A lookup that began before a call was made never tells it that there is no bucket.
  */
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
-import { CallDeadline, type KeyCall, type Settled } from '../../client/core/index.js';
+import { CallDeadline, type KeyCall, type Settled } from '../../protocol/calls/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import type { RoutedCall } from '../routed-call.js';
 import { type BucketNames, minMapRefetchAgeMs } from './bucket-names.js';

@@ -6,7 +6,7 @@
  * was executed. Otherwise any of them may have been.
  */
 import { type NodeId, QueueDelayEstimator } from '../../base/index.js';
-import { TimedSemaphore } from '../../client/core/index.js';
+import { TimedSemaphore } from '../../protocol/calls/index.js';
 import { LatencyEstimate } from './latency-estimate.js';
 
 const probeEpoch = 'probe';

@@ -5,7 +5,7 @@
  * Invariant: a node that responds to operations at least every `reachableForMs` is never pinged.
  */
 import { isRingraftError, type NodeId, pause } from '../../base/index.js';
-import { avoidDownNodeMs, reachableForMs, sweepIntervalMs } from '../../client/core/index.js';
+import { avoidDownNodeMs, reachableForMs, sweepIntervalMs } from '../../protocol/calls/index.js';
 import type { BusRuntime } from '../../protocol/transport/index.js';
 import { adminSubject } from '../../protocol/wire/index.js';
 import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';

@@ -13,7 +13,7 @@ import {
   type Settled,
   type WriteOptions,
   writeOperation,
-} from '../../client/core/index.js';
+} from '../../protocol/calls/index.js';
 import {
   Branch,
   ComparedPart,

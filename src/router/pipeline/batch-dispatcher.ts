@@ -6,7 +6,7 @@
  * A lost batch is not reported: its attempts time out.
  */
 import { isRingraftError, pushOrCreate, type RingraftError } from '../../base/index.js';
-import { batchOverheadBytes, operationBytes, SendPacing } from '../../client/core/index.js';
+import { batchOverheadBytes, operationBytes, SendPacing } from '../../protocol/calls/index.js';
 import type { BusRuntime, LocalChannel } from '../../protocol/transport/index.js';
 import {
   decodeResultBatch,

@@ -1,6 +1,6 @@
 /** Routes an operation to the leader of its key's shard. That leader executes a write once, however often it is sent. */
 import type { NodeId, RingraftError, ShardId } from '../../base/index.js';
-import { attemptTimeoutBackoff, attemptTimeoutMsFor } from '../../client/core/index.js';
+import { attemptTimeoutBackoff, attemptTimeoutMsFor } from '../../protocol/calls/index.js';
 import type { LocalChannel } from '../../protocol/transport/index.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import type { NodeLink } from '../links/node-link.js';

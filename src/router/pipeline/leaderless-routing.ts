@@ -3,7 +3,7 @@
  * increment that may have been executed is not resent.
  */
 import type { Clock, NodeId, RingraftError } from '../../base/index.js';
-import { attemptsPerBackoffStep, attemptTimeoutBackoff, maxImmediateRetries } from '../../client/core/index.js';
+import { attemptsPerBackoffStep, attemptTimeoutBackoff, maxImmediateRetries } from '../../protocol/calls/index.js';
 import type { LocalChannel } from '../../protocol/transport/index.js';
 import type { OperationResult } from '../../protocol/wire/index.js';
 import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';

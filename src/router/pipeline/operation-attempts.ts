@@ -7,7 +7,7 @@
  * 2. A link's `outstanding` is the number of attempts on that node that are not yet answered, refused or abandoned.
  */
 import { assert } from '../../base/index.js';
-import { RequestIdTable } from '../../client/core/index.js';
+import { RequestIdTable } from '../../protocol/calls/index.js';
 import { type OperationResult, okCode } from '../../protocol/wire/index.js';
 import type { NodeLink } from '../links/node-link.js';
 import { type LostAttempt, OperationState, type PendingOperation } from './pending-operation.js';

@@ -7,7 +7,7 @@ import {
   type ShardId,
   withoutOutcomeClaim,
 } from '../../base/index.js';
-import { conflictError, mergeInfoOf, toLeaderlessMetadata } from '../../client/core/index.js';
+import { conflictError, mergeInfoOf, toLeaderlessMetadata } from '../../protocol/calls/index.js';
 import { errorCodeOf, type OperationResult, OrderRefusal, RefusalReason } from '../../protocol/wire/index.js';
 import type { PendingOperation, Refusal } from './pending-operation.js';
 

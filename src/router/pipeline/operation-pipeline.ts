@@ -19,7 +19,7 @@ import {
   maxResendSpanMs,
   probeAfterSilenceMs,
   Resender,
-} from '../../client/core/index.js';
+} from '../../protocol/calls/index.js';
 import type { BusMessage, BusRuntime } from '../../protocol/transport/index.js';
 import {
   isStampRefusal,

@@ -3,7 +3,7 @@
  * and one that comes too late leaves another node no time to serve the operation.
  */
 import type { QueueDelayEstimator } from '../../base/index.js';
-import { attemptTimeoutBackoff, defaultTimeoutMs } from '../../client/core/index.js';
+import { attemptTimeoutBackoff, defaultTimeoutMs } from '../../protocol/calls/index.js';
 import type { PendingOperation } from './pending-operation.js';
 
 /** With 'lost', the node responds to other requests. With 'nodeSilent', the attempt is lost and the node may be down. */

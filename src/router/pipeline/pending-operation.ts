@@ -3,7 +3,7 @@
  * shape.
  */
 import type { RingraftError, ShardId } from '../../base/index.js';
-import { OperationState } from '../../client/core/index.js';
+import { OperationState } from '../../protocol/calls/index.js';
 import {
   isEditRepeatable,
   isLoggedRead,

@@ -13,7 +13,7 @@
  *    sessions of its parent. So `ackedBelow` of the shards involved waits for their writes that were unsettled then.
  */
 import { type Random, randomId, type ShardId } from '../../base/index.js';
-import { maxSequenceWindowSize, OpenSequences } from '../../client/core/index.js';
+import { maxSequenceWindowSize, OpenSequences } from '../../protocol/calls/index.js';
 
 /**
  * A client id is 8 random bytes as a latin1 string. It identifies the session in which a client numbers its writes.

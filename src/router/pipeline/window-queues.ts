@@ -1,6 +1,6 @@
 /** The writes that wait because their shard's sequence window is full. Each shard has its own queue. */
 import type { ShardId } from '../../base/index.js';
-import { Fifo, waitingSweepIntervalMs } from '../../client/core/index.js';
+import { Fifo, waitingSweepIntervalMs } from '../../protocol/calls/index.js';
 import { OperationState, type PendingOperation } from './pending-operation.js';
 
 export class WindowQueues {

@@ -7,8 +7,8 @@
  */
 
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
-import type { ReadOptions } from '../../client/core/index.js';
-import { checkQuorumAndStaleness } from '../../client/core/index.js';
+import type { ReadOptions } from '../../protocol/calls/index.js';
+import { checkQuorumAndStaleness } from '../../protocol/calls/index.js';
 import { ConsistencyLevel, type Operation, type OperationResult } from '../../protocol/wire/index.js';
 import type { CallScope } from '../call-scope.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';

@@ -10,8 +10,8 @@
  * 3. There is no timer per read. One sweep runs while any read is live.
  */
 import { lowest, RingraftError } from '../../base/index.js';
-import type { InFlightListItem } from '../../client/core/index.js';
-import { InFlightRequestList, isUnserved, RequestIdTable, sweepIntervalMs } from '../../client/core/index.js';
+import type { InFlightListItem } from '../../protocol/calls/index.js';
+import { InFlightRequestList, isUnserved, RequestIdTable, sweepIntervalMs } from '../../protocol/calls/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   ConsistencyLevel,

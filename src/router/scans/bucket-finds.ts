@@ -1,13 +1,7 @@
 /** Secondary index queries (`find`, `findCount`, `findRank`): scans over all shards in index order. */
 import { asBuffer, emptyBytes, isRingraftError, keyAfter, RingraftError, toStoredKey } from '../../base/index.js';
-import type {
-  CallDeadline,
-  FindOptions,
-  FoundItem,
-  Key,
-  ReadOptions,
-  RingraftClient,
-} from '../../client/core/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
+import type { CallDeadline, FindOptions, FoundItem, Key, ReadOptions } from '../../protocol/calls/index.js';
 import {
   copyCheckedRangeOptions,
   copyIfBytes,
@@ -19,7 +13,7 @@ import {
   startEagerly,
   toBytes,
   toScanItem,
-} from '../../client/core/index.js';
+} from '../../protocol/calls/index.js';
 import {
   entriesOf,
   hasApproximateOperand,

@@ -9,7 +9,8 @@ import {
   toStoredKey,
   userKeyOf,
 } from '../../base/index.js';
-import type { CaptureMode, RingRange, RingraftClient, ScanItem, ScanOptions } from '../../client/core/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
+import type { CaptureMode, RingRange, ScanItem, ScanOptions } from '../../protocol/calls/index.js';
 import {
   abortSignalOf,
   CallDeadline,
@@ -32,7 +33,7 @@ import {
   toStoredBounds,
   unsupportedConsistencyError,
   withSizes,
-} from '../../client/core/index.js';
+} from '../../protocol/calls/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { Inbox } from '../../protocol/transport/index.js';
 import { ConsistencyLevel, type IndexQuery, type MapBucket, type ScanPair } from '../../protocol/wire/index.js';

@@ -4,7 +4,7 @@
  * of the range to return its share.
  */
 import { prefixEnd, userKeyOf } from '../../base/index.js';
-import type { ScanBounds } from '../../client/core/index.js';
+import type { ScanBounds } from '../../protocol/calls/index.js';
 import { ConsistencyLevel, lockPrefixOf, type ScanPair } from '../../protocol/wire/index.js';
 import type { NodeShards } from '../cluster-map/routing-table.js';
 import { type ScanContext, type ScanPart, ScanSource, type SourceItem } from './scan-source.js';

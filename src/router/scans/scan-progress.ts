@@ -3,7 +3,7 @@
  * during which this process did not run is not counted against a node.
  */
 import type { Clock } from '../../base/index.js';
-import { attemptTimeoutBackoff } from '../../client/core/index.js';
+import { attemptTimeoutBackoff } from '../../protocol/calls/index.js';
 
 /** The timeout of a page request. A page is more work than an operation, so it gets more time. */
 const pageTimeoutMs = (timedOutAttempts: number): number => 4 * attemptTimeoutBackoff.delayMs(timedOutAttempts);

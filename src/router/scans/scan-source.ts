@@ -27,7 +27,7 @@ import {
   type ScanHooks,
   scanTimeoutError,
   sweepIntervalMs,
-} from '../../client/core/index.js';
+} from '../../protocol/calls/index.js';
 import { type Inbox, isNoResponders } from '../../protocol/transport/index.js';
 import {
   ConsistencyLevel,

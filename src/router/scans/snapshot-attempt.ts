@@ -6,7 +6,7 @@
  * 2. No node is told to resume before all have captured their shards, and those shards cover the ring exactly once.
  */
 import { type BucketId, hasCode, highest, noResponseCodes, RingraftError } from '../../base/index.js';
-import { scanTimeoutError } from '../../client/core/index.js';
+import { scanTimeoutError } from '../../protocol/calls/index.js';
 import {
   type CapturedShards,
   type ClusterMap,

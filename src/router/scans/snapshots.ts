@@ -11,7 +11,7 @@ import {
   RingraftError,
   randomId,
 } from '../../base/index.js';
-import { OpenSnapshots, renewOrReleaseTimeoutMs } from '../../client/core/index.js';
+import { OpenSnapshots, renewOrReleaseTimeoutMs } from '../../protocol/calls/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import { type MapBucket, nodesOfSnapshot, type ScanSnapshotNotice } from '../../protocol/wire/index.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';

@@ -9,7 +9,7 @@
  *    so a condition in the other branch has no effect, and a repeated request id gets the same CONFLICT.
  */
 import { emptyBytes } from '../../base/index.js';
-import type { WriteCondition } from '../../client/core/index.js';
+import type { WriteCondition } from '../../protocol/calls/index.js';
 import {
   ComparedPart,
   ComparisonOperator,

@@ -20,7 +20,7 @@ import {
   type ShardId,
   type Timer,
 } from '../../base/index.js';
-import { CallDeadline, InFlightList, type InFlightListItem } from '../../client/core/index.js';
+import { CallDeadline, InFlightList, type InFlightListItem } from '../../protocol/calls/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import {
   Branch,

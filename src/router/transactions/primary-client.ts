@@ -3,7 +3,7 @@
  * participants.
  */
 
-import { readOperation } from '../../client/core/index.js';
+import { readOperation } from '../../protocol/calls/index.js';
 import { Branch, type Decision, type KeyLock, OperationKind } from '../../protocol/wire/index.js';
 import type { Coordinator } from './coordinator.js';
 import type { SubmitOperation } from './steps.js';

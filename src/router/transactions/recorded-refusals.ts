@@ -4,7 +4,7 @@
  * fields as JSON in its value.
  */
 import { RingraftError } from '../../base/index.js';
-import type { ResolvedTransaction } from '../../client/core/index.js';
+import type { ResolvedTransaction } from '../../protocol/calls/index.js';
 import {
   codeNumber,
   errorCodeOf,

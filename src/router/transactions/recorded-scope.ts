@@ -4,7 +4,7 @@
  * request whose subject contains both.
  */
 import { RingraftError } from '../../base/index.js';
-import { commonPrefixOf, receiptPosition, referencedKeys, type TransactionCall } from '../../client/core/index.js';
+import { commonPrefixOf, receiptPosition, referencedKeys, type TransactionCall } from '../../protocol/calls/index.js';
 import {
   type OperationOutcome,
   okCode,

@@ -13,7 +13,7 @@
  */
 import { createHash } from 'node:crypto';
 import { type BucketId, emptyBytes, isOrderedKey } from '../../base/index.js';
-import { isBucketGone } from '../../client/core/index.js';
+import { isBucketGone } from '../../protocol/calls/index.js';
 import {
   claimCode,
   gatesBucketId,

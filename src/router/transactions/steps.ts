@@ -1,7 +1,7 @@
 /** Encodes two-phase commit steps as operations, and splits a transaction by shard. */
 import { concatLists, distinctItems, emptyBytes, pushOrCreate, type ShardId, toStoredKey } from '../../base/index.js';
-import type { ResolvedTransaction } from '../../client/core/index.js';
-import { noOptions, writeOperation } from '../../client/core/index.js';
+import type { ResolvedTransaction } from '../../protocol/calls/index.js';
+import { noOptions, writeOperation } from '../../protocol/calls/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import {
   ComparedPart,

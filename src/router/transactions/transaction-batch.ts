@@ -10,7 +10,7 @@
  * 4. Every member has a request identity, because a step that was refused as out of order is sent as a new operation.
  */
 import { type Clock, isRingraftError, type ShardId } from '../../base/index.js';
-import { maxPipelinedTransactions, type TransactionCall } from '../../client/core/index.js';
+import { maxPipelinedTransactions, type TransactionCall } from '../../protocol/calls/index.js';
 import { type KeyName, keyIdOf } from '../../protocol/wire/index.js';
 import { notStartedError, type TransactionExecution } from './execution.js';
 import type { CallOrdering } from './steps.js';

@@ -12,7 +12,7 @@ import {
   InFlightList,
   type InFlightListItem,
   type TransactionCall,
-} from '../../client/core/index.js';
+} from '../../protocol/calls/index.js';
 import { CallScope, cancelledError } from '../call-scope.js';
 import { TransactionExecution } from './execution.js';
 import { ForwardedBatch } from './forwarded-batch.js';

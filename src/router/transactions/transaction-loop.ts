@@ -7,7 +7,7 @@
  * its first response.
  */
 import { assertNever, RingraftError, type Runtime } from '../../base/index.js';
-import { contentionBackoff, isBucketGone, readOperation, type WriteCondition } from '../../client/core/index.js';
+import { contentionBackoff, isBucketGone, readOperation, type WriteCondition } from '../../protocol/calls/index.js';
 import type { KeyName, TransactionStepResponse } from '../../protocol/wire/index.js';
 import type { UniquePlanner } from '../unique/planner.js';
 import { areSameConditions, type FailedCondition, failedConditions, withAssumedConditions } from './conditions.js';

@@ -10,7 +10,7 @@ import {
   supports,
   toStoredKey,
 } from '../../base/index.js';
-import type { TransactionCall, TransactionResult } from '../../client/core/index.js';
+import type { TransactionCall, TransactionResult } from '../../protocol/calls/index.js';
 import {
   type BucketResolver,
   CallDeadline,
@@ -24,7 +24,7 @@ import {
   resolveTransaction,
   sessionOfRequestId,
   transactionResultOf,
-} from '../../client/core/index.js';
+} from '../../protocol/calls/index.js';
 import {
   encodeBucketIds,
   featureLevelOf,

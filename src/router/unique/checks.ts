@@ -10,7 +10,7 @@
  *    that of the key's shard therefore decides that the value is free.
  */
 import { type BucketId, bytesToMapKey, emptyBytes, RingraftError, supports } from '../../base/index.js';
-import { maxItemsPerTransactionList, readOperation } from '../../client/core/index.js';
+import { maxItemsPerTransactionList, readOperation } from '../../protocol/calls/index.js';
 import {
   addsNoElement,
   type IndexedEntries,

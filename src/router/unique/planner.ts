@@ -1,6 +1,6 @@
 /** Adds uniqueness checks to the plan of a transaction, when a shard has demanded them or is likely to. */
 import { type BucketId, type Clock, isRingraftError } from '../../base/index.js';
-import type { ResolvedTransaction } from '../../client/core/index.js';
+import type { ResolvedTransaction } from '../../protocol/calls/index.js';
 import { OperationKind, type TransactionOperation } from '../../protocol/wire/index.js';
 import type { MapSource } from '../cluster-map/map-source.js';
 import type { RefusableTransaction } from '../transactions/recorded-refusals.js';

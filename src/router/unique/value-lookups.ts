@@ -7,7 +7,7 @@
  * 2. An index has at most one batch in flight, unless that batch is overdue.
  */
 import { asBuffer, bytesToMapKey, type Clock, emptyBytes, RingraftError, type Timer } from '../../base/index.js';
-import { readOperation } from '../../client/core/index.js';
+import { readOperation } from '../../protocol/calls/index.js';
 import { rangeOfEntry, userKeyOfIndexKey } from '../../protocol/indexes/index.js';
 import { type BucketIndex, gatesBucketId, type MapBucket, uniqueGateKeyOf } from '../../protocol/wire/index.js';
 import type { BucketScans } from '../scans/bucket-scans.js';

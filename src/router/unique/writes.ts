@@ -4,7 +4,7 @@
  */
 
 import { type Clock, emptyBytes, isRingraftError, RingraftError } from '../../base/index.js';
-import { conflictError } from '../../client/core/index.js';
+import { conflictError } from '../../protocol/calls/index.js';
 import {
   Branch,
   blankResult,

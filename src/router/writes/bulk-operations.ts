@@ -14,7 +14,7 @@ import {
   noOptions,
   type Settled,
   type TraceSource,
-} from '../../client/core/index.js';
+} from '../../protocol/calls/index.js';
 import type { MapBucket, Operation, OperationResult } from '../../protocol/wire/index.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
 

@@ -5,19 +5,19 @@
  * a refused page, are written one by one.
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import {
   checkedRevision,
   checkedTimeoutMs,
   mergeFromSiteOperation,
   noOptions,
   type PutResult,
-  type RingraftClient,
   restoreOperation,
   type Settled,
   toPutResult,
   type WriteOptions,
   writeOperation,
-} from '../../client/core/index.js';
+} from '../../protocol/calls/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {

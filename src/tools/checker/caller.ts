@@ -1,6 +1,7 @@
 /** A named client of the cluster. Its calls never throw: each one is recorded as an operation with an outcome. */
 import { type Clock, isRingraftError, messageOf } from '../../base/index.js';
-import type { KeyClient, LookUpResult, WriteOptions } from '../../client/core/index.js';
+import type { KeyClient } from '../../client/core/index.js';
+import type { LookUpResult, WriteOptions } from '../../protocol/calls/index.js';
 import { checkResponse } from './checkers/responses.js';
 import type {
   HistoryViolation,

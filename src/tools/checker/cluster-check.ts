@@ -8,7 +8,8 @@
  */
 import { type Clock, pauseUnlessAborted, type Random, seededRandom } from '../../base/index.js';
 import { pluralize } from '../../base/text/index.js';
-import type { Consistency, KeyClient } from '../../client/core/index.js';
+import type { KeyClient } from '../../client/core/index.js';
+import type { Consistency } from '../../protocol/calls/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 import { Caller, runTimestampMs } from './caller.js';
 import { type HistoryViolation, isAcknowledged, type RecordedOperation, type WorkloadName } from './operation.js';

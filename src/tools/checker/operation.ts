@@ -9,7 +9,7 @@
  * 3. Several calls with the same request id are one write. `mergeRetries` combines them.
  */
 import { highest, lowest } from '../../base/index.js';
-import type { Consistency } from '../../client/core/index.js';
+import type { Consistency } from '../../protocol/calls/index.js';
 
 export const workloadNames = [
   'register',

@@ -1,6 +1,6 @@
 /** Prepares keys and values for display: detects text, JSON or binary data, and truncates large values. Pure. */
 import { isUtf8 } from 'node:buffer';
-import type { KeptVersion, ScanItem } from '../../client/core/index.js';
+import type { KeptVersion, ScanItem } from '../../protocol/calls/index.js';
 import type { DisplayValue, KeyRow, KeyVersionRow } from './messages/keys.js';
 
 const maxShownBytes = 64 * 1024;

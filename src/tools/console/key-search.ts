@@ -1,6 +1,6 @@
 /** Searches a bucket by substring or by index. A request does a bounded amount of work, and says where to continue. */
 import { keyAfter } from '../../base/index.js';
-import type { ScanItem } from '../../client/core/index.js';
+import type { ScanItem } from '../../protocol/calls/index.js';
 import { indexedValues, parseCondition, parseIndexSource } from '../../protocol/indexes/index.js';
 import { findLiveBucket } from '../../protocol/wire/index.js';
 import { latestMap } from '../../router/admin/index.js';

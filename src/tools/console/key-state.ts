@@ -1,7 +1,7 @@
 /** Describes the state of a key to a page, with the versions to which the page's writes refer. Pure. */
 import { createHash } from 'node:crypto';
 import { fromJsonBytes, type JsonBytes } from '../../base/index.js';
-import type { LookUpResult } from '../../client/core/index.js';
+import type { LookUpResult } from '../../protocol/calls/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import { keyDisplayName, toDisplayValue } from './key-display.js';
 import { type FieldState, type KeyState, missingKeyVersion, type ValueKind, valueKindOf } from './messages/keys.js';

@@ -9,13 +9,8 @@
  */
 import { assertNever, isRingraftError, majorityOf, RingraftError } from '../../base/index.js';
 import { parseDuration } from '../../base/text/index.js';
-import {
-  leaseOptionsOf,
-  type Merged,
-  type ReadOptions,
-  type WriteOptions,
-  withKeptLifetime,
-} from '../../client/core/index.js';
+import { leaseOptionsOf, withKeptLifetime } from '../../client/core/index.js';
+import type { Merged, ReadOptions, WriteOptions } from '../../protocol/calls/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import type { ConsoleDeps } from './deps.js';
 import { requireTypedConfirmation } from './fields.js';

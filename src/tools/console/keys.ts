@@ -1,7 +1,7 @@
 /** The console's read requests: a page of keys, one value, its versions, and a value as a download. */
 import type { ServerResponse } from 'node:http';
 import { keyAfter, RingraftError } from '../../base/index.js';
-import type { LookUpResult } from '../../client/core/index.js';
+import type { LookUpResult } from '../../protocol/calls/index.js';
 import { sendJson } from './bodies.js';
 import type { ConsoleDeps } from './deps.js';
 import { keyDisplayName, keyRow, keyVersionRow } from './key-display.js';

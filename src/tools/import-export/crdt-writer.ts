@@ -10,13 +10,8 @@ import {
   RingraftError,
   type SetExpiries,
 } from '../../base/index.js';
-import {
-  type BatchOperation,
-  type Change,
-  maxEditItems,
-  type Settled,
-  type WriteOptions,
-} from '../../client/core/index.js';
+import type { BatchOperation, Change, Settled, WriteOptions } from '../../protocol/calls/index.js';
+import { maxEditItems } from '../../protocol/wire/index.js';
 import { tryParseJson } from './member-expiries.js';
 import type { ImportClient } from './record.js';
 

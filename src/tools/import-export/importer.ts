@@ -21,7 +21,7 @@ import {
   resultUnlessAborted,
   withUnknownOutcome,
 } from '../../base/index.js';
-import type { BatchOperation, PutResult, Settled, WriteOptions } from '../../client/core/index.js';
+import type { BatchOperation, PutResult, Settled, WriteOptions } from '../../protocol/calls/index.js';
 import {
   type IndexSource,
   isRoundedEntry,

@@ -1,6 +1,6 @@
 /** The records of an import, their source, and what the import needs of a client. */
 import type { MemberExpiries, RingraftError } from '../../base/index.js';
-import type { BatchOperation, Key, ReadOptions, Settled, WriteOptions } from '../../client/core/index.js';
+import type { BatchOperation, Key, ReadOptions, Settled, WriteOptions } from '../../protocol/calls/index.js';
 
 export type ImportedRecord = {
   readonly key: Buffer;

@@ -4,7 +4,7 @@
  * other, and a repeated import leaves the same values.
  */
 import { fromJsonBytes, RingraftError, toJsonBytes } from '../../base/index.js';
-import type { BatchOperation, Settled, WriteOptions } from '../../client/core/index.js';
+import type { BatchOperation, Settled, WriteOptions } from '../../protocol/calls/index.js';
 import type { ImportClient } from './record.js';
 import { errorAtLine } from './record-errors.js';
 

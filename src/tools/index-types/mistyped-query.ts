@@ -3,7 +3,8 @@
  * of a table without `--types`.
  */
 import { RingraftError } from '../../base/index.js';
-import type { FindOptions, KeyClient, ScanItem } from '../../client/core/index.js';
+import type { KeyClient } from '../../client/core/index.js';
+import type { FindOptions, ScanItem } from '../../protocol/calls/index.js';
 import {
   type IndexConditions,
   type IndexSelection,

@@ -1,6 +1,7 @@
 /** The two buckets of a move, as the copy and the comparison read and write them. Every call is retried while that may help. */
 import { type Clock, hasCode, isRingraftError, pause, RingraftError, unavailableCodes } from '../../base/index.js';
-import type { RingraftClient, Settled } from '../../client/core/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
+import type { Settled } from '../../protocol/calls/index.js';
 import {
   type JetStreamInfo,
   type JetStreamStream,

@@ -1,8 +1,8 @@
 /** A running test cluster: its nodes, its faults and its reset. */
 import { RingraftError, systemClock } from '../../base/index.js';
-import { defaultTimeoutMs } from '../../client/core/index.js';
 import { connectClient } from '../../client/direct/index.js';
 import { connect } from '../../client/sdk/index.js';
+import { defaultTimeoutMs } from '../../protocol/calls/index.js';
 import { loadConfig } from '../../protocol/config/index.js';
 import type { Bus, NatsOptions } from '../../protocol/transport/index.js';
 import { kvdPath } from '../local-cluster/index.js';

@@ -15,7 +15,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf, type Random, randomBetween } from '../../../src/base/index.js';
-import type { GetResult, RingraftClient } from '../../../src/client/core/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { GetResult } from '../../../src/protocol/calls/index.js';
 import { valueFor } from './values.js';
 import type { ViolationLog } from './violations.js';
 

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
-import type { CallScheduler } from '../../../src/client/core/calls/scheduler.js';
 import { CoreClient } from '../../../src/client/core/core-client.js';
+import type { CallScheduler } from '../../../src/client/core/scheduler/scheduler.js';
 import type { Store } from '../../../src/client/sdk/store.js';
 import type { CallsContext } from './context.js';
 import { releasedPrefix } from './store-program.js';

@@ -4,14 +4,11 @@ import { DenialTracker } from '../../../src/client/api/exchange/denial-tracker.j
 import { Exchange } from '../../../src/client/api/exchange/exchange.js';
 import { SameKeyBatch as ApiKeyBatch } from '../../../src/client/api/keys/same-key-batch.js';
 import { TransactionBatcher } from '../../../src/client/api/transactions/transaction-batcher.js';
-import { AbandonedWrites } from '../../../src/client/core/calls/abandoned-writes.js';
-import { UncertainRequestTracker } from '../../../src/client/core/calls/repeated-writes.js';
-import { CallScheduler } from '../../../src/client/core/calls/scheduler.js';
+import { ClientSession } from '../../../src/client/core/client-sessions.js';
 import { CoreClient } from '../../../src/client/core/core-client.js';
-import { KeyCall } from '../../../src/client/core/key-call.js';
-import { ClientSession } from '../../../src/client/core/resending/client-sessions.js';
-import { GetTogetherCall } from '../../../src/client/core/transactions/get-together-call.js';
-import { TransactionCall } from '../../../src/client/core/transactions/transaction-call.js';
+import { AbandonedWrites } from '../../../src/client/core/scheduler/abandoned-writes.js';
+import { UncertainRequestTracker } from '../../../src/client/core/scheduler/repeated-writes.js';
+import { CallScheduler } from '../../../src/client/core/scheduler/scheduler.js';
 import { KeyCallRunner } from '../../../src/client/nats-kv/key-call-runner.js';
 import { KvCall } from '../../../src/client/nats-kv/kv-call.js';
 import { text } from '../../../src/client/sdk/codecs.js';
@@ -19,6 +16,9 @@ import { SameKeyOperationChain } from '../../../src/gateway/api/batches/batch-it
 import { BucketSession } from '../../../src/gateway/api/requests/session.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
 import { WriteRefusals } from '../../../src/node/multiraft/operations/writes/write-refusals.js';
+import { KeyCall } from '../../../src/protocol/calls/key-call.js';
+import { GetTogetherCall } from '../../../src/protocol/calls/transactions/get-together-call.js';
+import { TransactionCall } from '../../../src/protocol/calls/transactions/transaction-call.js';
 import { CommandKind } from '../../../src/protocol/wire/index.js';
 import { BestEffortOrder } from '../../../src/router/best-effort-order.js';
 import { DirectKeyBatch } from '../../../src/router/key-batch.js';

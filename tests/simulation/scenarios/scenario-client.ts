@@ -1,13 +1,8 @@
 /** A scenario's client. Its operations are awaited in virtual time and recorded in the checked history. */
 import { isRingraftError, type Random } from '../../../src/base/index.js';
-import type {
-  Consistency,
-  LookUpResult,
-  ReadOptions,
-  RingraftClient,
-  WriteOptions,
-} from '../../../src/client/core/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
+import type { Consistency, LookUpResult, ReadOptions, WriteOptions } from '../../../src/protocol/calls/index.js';
 import { connectNodeClient } from '../../../src/router/index.js';
 import type { OperationRecord } from '../../../src/tools/linearizability/index.js';
 import type { Network } from '../world/network.js';

@@ -10,8 +10,9 @@ import {
   RingraftError,
   randomBetween,
 } from '../../../src/base/index.js';
-import type { GetResult, RingraftClient } from '../../../src/client/core/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
+import type { GetResult } from '../../../src/protocol/calls/index.js';
 import type { LocalChannel } from '../../../src/protocol/transport/index.js';
 import { connectNodeClient } from '../../../src/router/index.js';
 import type { OperationRecord } from '../../../src/tools/linearizability/index.js';

@@ -12,19 +12,19 @@ import {
   RingraftError,
   randomBetween,
 } from '../../../src/base/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
 import type {
   Consistency,
   GetResult,
   Key,
   LookUpResult,
   ReadOptions,
-  RingraftClient,
   TransactionOptions,
   TransactionRequest,
   TransactionResult,
   TransactionWork,
   WriteOptions,
-} from '../../../src/client/core/index.js';
+} from '../../../src/protocol/calls/index.js';
 import { equalArcs } from '../../../src/protocol/ring/index.js';
 import { aBucket, aClusterMap, aMapShard } from '../builders/maps.js';
 

@@ -1,6 +1,6 @@
 /** Shared checks of `edit` for every key client, against real nodes. Buckets and keys are as in `leaderless-checks.ts`. */
 import assert from 'node:assert/strict';
-import type { Change } from '../../../src/client/core/index.js';
+import type { Change } from '../../../src/protocol/calls/index.js';
 import type { LeaderlessCheck } from './leaderless-checks.js';
 
 const binaryMember = Buffer.of(0xff, 0);

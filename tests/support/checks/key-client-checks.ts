@@ -5,7 +5,8 @@
 
 import assert from 'node:assert/strict';
 import { isRingraftError } from '../../../src/base/index.js';
-import type { BatchOperation, KeyClient, Settled } from '../../../src/client/core/index.js';
+import type { KeyClient } from '../../../src/client/core/index.js';
+import type { BatchOperation, Settled } from '../../../src/protocol/calls/index.js';
 import { collect } from '../collect.js';
 
 export type KeyClientCheck = (client: KeyClient, bucket: string, root: string) => Promise<void>;

@@ -4,7 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { isRingraftError } from '../../../src/base/index.js';
-import type { KeyClient, ScanItem } from '../../../src/client/core/index.js';
+import type { KeyClient } from '../../../src/client/core/index.js';
+import type { ScanItem } from '../../../src/protocol/calls/index.js';
 
 export type LeaderlessCheck = (client: KeyClient, root: string) => Promise<void>;
 

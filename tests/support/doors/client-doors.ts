@@ -1,6 +1,7 @@
 /** Adapters for the direct client (`connectClient`): its methods, and operations as data through `batch` and `run`. */
 import { type Random, randomBetween } from '../../../src/base/index.js';
-import type { RingraftClient, Settled } from '../../../src/client/core/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { Settled } from '../../../src/protocol/calls/index.js';
 import { collect } from '../collect.js';
 import {
   bytesOf,

@@ -105,6 +105,7 @@ async function compareOptionDescriptions({ direct, admin }: DoorCluster['doors']
     // `createBucket` accepts what `buckets` returned.
     ['client/sdk', [...namesIn(admin), 'ttlMs', 'mirror', 'description', 'metadata', ...unusedBySdk]],
     ['client/core', namesIn(direct)],
+    ['protocol/calls', namesIn(direct)],
     ['client/nats-kv', splitWords('filter olderMillis seq keep')],
   ] as const;
   const comparisons: SurfaceComparison[] = [];

@@ -1,7 +1,7 @@
 /** A client, a cluster of fake nodes and a bus, all on one virtual clock. */
 import { nodeId, seededRandom } from '../../../src/base/index.js';
-import type { ConnectOptions } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
+import type { ConnectOptions } from '../../../src/protocol/calls/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
 import { connectNodeClient, type RoutingClient } from '../../../src/router/index.js';
 import { VirtualClock } from '../virtual-clock.js';

@@ -2,6 +2,8 @@
 import { PassThrough, Readable } from 'node:stream';
 import { type Clock, RingraftError } from '../../../src/base/index.js';
 import type { ChangePage, JetStreamEntry } from '../../../src/client/connection/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
+import { KeyMethods } from '../../../src/client/core/key-methods.js';
 import type {
   BatchOperation,
   BatchResult,
@@ -11,15 +13,13 @@ import type {
   Key,
   LookUpResult,
   PutResult,
-  RingraftClient,
   ScanItem,
   ScanOptions,
   Settled,
   TransactionRequest,
   TransactionResult,
   WriteOptions,
-} from '../../../src/client/core/index.js';
-import { KeyMethods } from '../../../src/client/core/key-methods.js';
+} from '../../../src/protocol/calls/index.js';
 import type { Where } from '../../../src/protocol/indexes/index.js';
 import type {
   ClusterMapAnswer,

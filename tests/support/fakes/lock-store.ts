@@ -4,8 +4,8 @@
  */
 import { lowerBound, pause, type Random, RingraftError, seededRandom } from '../../../src/base/index.js';
 import type { ChangePage, WatchedChange, WatchedKeyRange } from '../../../src/client/api/index.js';
-import { type ScanItem, type ScanOptions, scanBounds, type WriteOptions } from '../../../src/client/core/index.js';
 import type { LockDeps } from '../../../src/client/locks/index.js';
+import { type ScanItem, type ScanOptions, scanBounds, type WriteOptions } from '../../../src/protocol/calls/index.js';
 import { testSeed } from '../seed.js';
 import { VirtualClock } from '../virtual-clock.js';
 

@@ -3,9 +3,10 @@
  */
 import { type Clock, type RingraftError, seededRandom } from '../../../src/base/index.js';
 import { WatchClient } from '../../../src/client/api/index.js';
-import type { GetResult, Key, KeyClient } from '../../../src/client/core/index.js';
+import type { KeyClient } from '../../../src/client/core/index.js';
 import { Bucket } from '../../../src/client/sdk/bucket.js';
 import { type Codec, text } from '../../../src/client/sdk/codecs.js';
+import type { GetResult, Key } from '../../../src/protocol/calls/index.js';
 import type { BusMessage, BusSubscription } from '../../../src/protocol/transport/index.js';
 import { decodePublicRequest, encodePublicResponse, type ResetReason } from '../../../src/protocol/wire/index.js';
 import { VirtualClock, wallStartMs } from '../virtual-clock.js';

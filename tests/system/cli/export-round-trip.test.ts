@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
-import type { BatchOperation, Change } from '../../../src/client/core/index.js';
+import type { BatchOperation, Change } from '../../../src/protocol/calls/index.js';
 import type { RequestedBucketSettings } from '../../../src/protocol/wire/index.js';
 import { runBucketCommand } from '../../../src/router/admin/index.js';
 import { exportFormats } from '../../../src/tools/import-export/index.js';

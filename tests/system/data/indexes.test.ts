@@ -4,9 +4,9 @@
  */
 import t from '#tap';
 import { connectRequests } from '../../../src/client/api/index.js';
-import type { FindOptions, Where } from '../../../src/client/core/index.js';
 import { json } from '../../../src/client/sdk/codecs.js';
 import { connect } from '../../../src/client/sdk/index.js';
+import type { FindOptions, Where } from '../../../src/protocol/calls/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';

@@ -1,6 +1,6 @@
 /** Goal: the operations that copy versions into an ordered bucket keep their order, and respect the bucket's limits. */
 import t from '#tap';
-import type { Settled } from '../../../src/client/core/index.js';
+import type { Settled } from '../../../src/protocol/calls/index.js';
 import { KeyChange, type MapBucket, Mark, type RequestedBucketSettings } from '../../../src/protocol/wire/index.js';
 import { runBucketCommand } from '../../../src/router/admin/index.js';
 import { orderedCallsOf, type ReplayedVersion } from '../../../src/router/index.js';

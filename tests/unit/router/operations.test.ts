@@ -3,8 +3,8 @@
  */
 import test from '#ava';
 import { bucketId, isRingraftError, type RingraftError } from '../../../src/base/index.js';
-import type { WriteOptions } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
+import type { WriteOptions } from '../../../src/protocol/calls/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
 import { aBucket } from '../../support/builders/maps.js';
 import { rejectionOf, startFixture } from '../../support/fakes/client-fixture.js';

@@ -9,6 +9,7 @@
  *    a later one that its response is not waiting on a slow link.
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { InFlightList, RequestIdTable } from '../../../protocol/calls/index.js';
 import {
   ackedStreamName,
   type BusMessage,
@@ -19,7 +20,6 @@ import {
   trafficOf,
 } from '../../../protocol/transport/index.js';
 import { atMostOnceHeader } from '../../../protocol/wire/index.js';
-import { InFlightList, RequestIdTable } from '../../core/index.js';
 import type { ClusterBinding } from '../cluster-binding.js';
 import type { OutgoingMessage } from './api-call.js';
 import type { RequestAttempt } from './attempt.js';

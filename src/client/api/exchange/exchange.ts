@@ -7,8 +7,6 @@
  *    session or a request id.
  */
 import { isRingraftError, QueueDelayEstimator, RingraftError } from '../../../base/index.js';
-import type { BusRuntime } from '../../../protocol/transport/index.js';
-import { callOrderHeader, formatCallOrder, isSessionRefusal, overloadedHeader } from '../../../protocol/wire/index.js';
 import {
   abortedError,
   addAbortListener,
@@ -20,7 +18,9 @@ import {
   removeAbortListener,
   type TraceSource,
   waitingSweepIntervalMs,
-} from '../../core/index.js';
+} from '../../../protocol/calls/index.js';
+import type { BusRuntime } from '../../../protocol/transport/index.js';
+import { callOrderHeader, formatCallOrder, isSessionRefusal, overloadedHeader } from '../../../protocol/wire/index.js';
 import type { ClusterBinding } from '../cluster-binding.js';
 import { KeyApiCall } from '../keys/key-call.js';
 import { isTransient, nodeTimeoutMs, responseMarginMs } from '../timeouts.js';

@@ -11,17 +11,17 @@ import {
   RingraftError,
   withoutOutcomeClaim,
 } from '../../../base/index.js';
-import { streamCaptureMessage } from '../../../protocol/transport/index.js';
 import {
   attemptTimeoutBackoff,
   type Call,
   type Cancellable,
-  type ClientSession,
   type KeyCall,
   maxResendSpanMs,
   OperationState,
   type Resendable,
-} from '../../core/index.js';
+} from '../../../protocol/calls/index.js';
+import { streamCaptureMessage } from '../../../protocol/transport/index.js';
+import type { ClientSession } from '../../core/index.js';
 import type { KeyApiCall } from '../keys/key-call.js';
 import type { ApiCall } from './api-call.js';
 

@@ -9,9 +9,9 @@
  * pause, unless it has a session: a lost write could not be repeated. A client that gets responses steadily makes no roll calls.
  */
 import { isRingraftError } from '../../../base/index.js';
+import { reachableForMs } from '../../../protocol/calls/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
 import { parseRollCallResponse, passRequestPayload, rollCallSubject } from '../../../protocol/wire/index.js';
-import { reachableForMs } from '../../core/index.js';
 import type { ClusterBinding } from '../cluster-binding.js';
 import type { PendingRequest } from './pending-request.js';
 

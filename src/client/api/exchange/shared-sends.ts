@@ -4,7 +4,7 @@
  * buckets of a client follow one `SendPacing`, as the direct client does.
  */
 import type { Clock } from '../../../base/index.js';
-import { minInFlightToBatch, SendPacing } from '../../core/index.js';
+import { minInFlightToBatch, SendPacing } from '../../../protocol/calls/index.js';
 
 /**
  * With fewer calls in flight, none waits for a later turn. A call in a batch takes as long as the slowest leader does,

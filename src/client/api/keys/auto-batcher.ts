@@ -9,9 +9,9 @@
  * 3. Batches are streamed only after a probe has shown that they can be (streaming-probe.ts).
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { OperationState } from '../../../protocol/calls/index.js';
 import type { BusMessage, BusRuntime } from '../../../protocol/transport/index.js';
 import { encodePublicRequest, isSessionRefusal, streamedHeader } from '../../../protocol/wire/index.js';
-import { OperationState } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import { protobufHeaders } from '../dual-form-call.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';

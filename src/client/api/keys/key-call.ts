@@ -1,5 +1,6 @@
 /** The request for one single-key operation, with a protobuf body or with the key in the subject. */
 
+import type { KeyCall } from '../../../protocol/calls/index.js';
 import { type OperationName, operations } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
@@ -10,7 +11,6 @@ import {
   type PublicSingleKeyRequest,
   type PublicSingleKeyResponse,
 } from '../../../protocol/wire/index.js';
-import type { KeyCall } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import { DualFormCall, isProtobuf, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';

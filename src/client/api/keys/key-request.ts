@@ -2,6 +2,15 @@
 import { isUtf8 } from 'node:buffer';
 import { asBuffer, emptyBytes, RingraftError } from '../../../base/index.js';
 import {
+  checkQuorumAndStaleness,
+  checkReadOptions,
+  checkSize,
+  checkWriteOptions,
+  type Key,
+  type KeyCall,
+  keyBytes,
+} from '../../../protocol/calls/index.js';
+import {
   type ArgumentKind,
   type CatalogueEntry,
   isOptionSet,
@@ -20,15 +29,6 @@ import {
   requestHeaders,
   validateSubjectSuffix,
 } from '../../../protocol/wire/index.js';
-import {
-  checkQuorumAndStaleness,
-  checkReadOptions,
-  checkSize,
-  checkWriteOptions,
-  type Key,
-  type KeyCall,
-  keyBytes,
-} from '../../core/index.js';
 import { encodeChangesBody, toPublicChanges } from './edit-changes.js';
 
 export type SingleKeyRequest = Pick<KeyCall, 'key' | 'value' | 'options' | 'isWrite'> & {

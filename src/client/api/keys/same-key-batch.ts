@@ -9,9 +9,9 @@
  * 4. A read with a sequence of the session is sent only in a form in which the shard remembers its result.
  */
 import { isRingraftError, RingraftError, takeWhile } from '../../../base/index.js';
+import { OperationState } from '../../../protocol/calls/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicRequest, isSessionRefusal, keyBatchHeader } from '../../../protocol/wire/index.js';
-import { OperationState } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import { protobufHeaders } from '../dual-form-call.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';

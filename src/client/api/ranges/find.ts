@@ -1,14 +1,5 @@
 /** Secondary index queries over the NATS API: paged results, counts and the rank of a key. */
 import { asBuffer, emptyBytes, RingraftError, stringifyExactJson } from '../../../base/index.js';
-import { parseWhere, type Where } from '../../../protocol/indexes/index.js';
-import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
-import {
-  countWeight,
-  encodePublicRequest,
-  requestHeaders,
-  responseHeaders,
-  scanWeight,
-} from '../../../protocol/wire/index.js';
 import {
   abortSignalOf,
   copyCheckedRangeOptions,
@@ -20,7 +11,16 @@ import {
   scanLimit,
   startEagerly,
   toScanItem,
-} from '../../core/index.js';
+} from '../../../protocol/calls/index.js';
+import { parseWhere, type Where } from '../../../protocol/indexes/index.js';
+import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
+import {
+  countWeight,
+  encodePublicRequest,
+  requestHeaders,
+  responseHeaders,
+  scanWeight,
+} from '../../../protocol/wire/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import { CancellableRead } from '../cancellation.js';
 import { checkedResponse, DualFormCall, protobufHeaders } from '../dual-form-call.js';

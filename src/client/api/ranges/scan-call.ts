@@ -1,6 +1,7 @@
 /** The request for one page of a scan, with a protobuf body or with the key prefix in the subject. */
 import { isUtf8 } from 'node:buffer';
 import { asBuffer, bytesOfField, emptyBytes, fromJsonBytes, withAdviceIfDenied } from '../../../base/index.js';
+import type { ScanBounds } from '../../../protocol/calls/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
   encodeLease,
@@ -10,7 +11,6 @@ import {
   scanWeight,
   validateSubjectSuffix,
 } from '../../../protocol/wire/index.js';
-import type { ScanBounds } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import { checkedResponse, DualFormCall, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';

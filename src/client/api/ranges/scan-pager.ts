@@ -1,6 +1,5 @@
 /** A paged scan over the NATS API. The next page is prefetched while the current one is consumed. */
 import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
-import type { Bus } from '../../../protocol/transport/index.js';
 import {
   abortSignalOf,
   addAbortListener,
@@ -9,7 +8,6 @@ import {
   checkSnapshotLevel,
   copyCheckedRangeOptions,
   inheritAbortSignal,
-  type KeyClient,
   type OpenSnapshots,
   removeAbortListener,
   renewOrReleaseTimeoutMs,
@@ -24,7 +22,9 @@ import {
   startEagerly,
   timeLeft,
   toScanItem,
-} from '../../core/index.js';
+} from '../../../protocol/calls/index.js';
+import type { Bus } from '../../../protocol/transport/index.js';
+import type { KeyClient } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import { CancellableRead } from '../cancellation.js';
 import type { Exchange } from '../exchange/exchange.js';

@@ -4,8 +4,8 @@
  * login are the only ones that hold for all.
  */
 import { emptyBytes, isRingraftError } from '../../../base/index.js';
+import type { TransactionCall } from '../../../protocol/calls/index.js';
 import { prefixOfTokens, type ScopePart, type TransactionScope } from '../../../protocol/wire/index.js';
-import type { TransactionCall } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import type { ApiCall } from '../exchange/api-call.js';
 import type { Exchange } from '../exchange/exchange.js';

@@ -7,9 +7,9 @@
  * 2. One that may have been executed is resent alone, because the node must then look for its outcome first.
  */
 import { asBuffer, isRingraftError, type RingraftError } from '../../../base/index.js';
+import { OperationState } from '../../../protocol/calls/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicRequest } from '../../../protocol/wire/index.js';
-import { OperationState } from '../../core/index.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { RequestBatcher } from '../exchange/pending-request.js';
 import { StreamingProbe } from '../exchange/streaming-probe.js';

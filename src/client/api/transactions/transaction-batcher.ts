@@ -7,9 +7,10 @@
  * 2. Once a transaction is given up with an unknown outcome, the later ones ask for a fence.
  */
 import { asBuffer, isRingraftError, type RingraftError } from '../../../base/index.js';
+import { maxPipelinedTransactions, OperationState } from '../../../protocol/calls/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicRequest } from '../../../protocol/wire/index.js';
-import { hashTagLabelOf, maxPipelinedTransactions, OperationState } from '../../core/index.js';
+import { hashTagLabelOf } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { RequestBatcher } from '../exchange/pending-request.js';

@@ -4,17 +4,6 @@
  */
 
 import { asBuffer, emptyBytes, isRingraftError, RingraftError } from '../../../base/index.js';
-import { type OptionValues, writeFlagOptions } from '../../../protocol/operations/index.js';
-import type { BusMessage } from '../../../protocol/transport/index.js';
-import {
-  encodePublicRequest,
-  type PublicSingleKeyRequest,
-  parseScope,
-  prefixOfTokens,
-  resentHeader,
-  scopeOfKeys,
-  type TransactionScope,
-} from '../../../protocol/wire/index.js';
 import {
   commonPrefixOf,
   generateRequestId,
@@ -32,7 +21,18 @@ import {
   toBytes,
   transactionOpNames,
   ttlMsOf,
-} from '../../core/index.js';
+} from '../../../protocol/calls/index.js';
+import { type OptionValues, writeFlagOptions } from '../../../protocol/operations/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
+import {
+  encodePublicRequest,
+  type PublicSingleKeyRequest,
+  parseScope,
+  prefixOfTokens,
+  resentHeader,
+  scopeOfKeys,
+  type TransactionScope,
+} from '../../../protocol/wire/index.js';
 import { checkBucketName } from '../bucket-name.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import { DualFormCall, protobufHeaders } from '../dual-form-call.js';

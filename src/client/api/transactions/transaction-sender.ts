@@ -3,8 +3,9 @@
  * batch, and the others may share a streamed one.
  */
 import { isRingraftError, type Random } from '../../../base/index.js';
+import { isIdOfCall, referencedKeys, type TransactionCall } from '../../../protocol/calls/index.js';
 import { bucketNamePattern, scopeOfKeys, type TransactionScope } from '../../../protocol/wire/index.js';
-import { ClientSessions, isIdOfCall, referencedKeys, type TransactionCall } from '../../core/index.js';
+import { ClientSessions } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import type { AutoBatcherDeps } from '../keys/auto-batcher.js';
 import { knowsLoginPrefixes, learnLoginPrefixes } from './login-prefixes.js';

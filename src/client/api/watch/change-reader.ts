@@ -7,7 +7,8 @@
  * 2. For each key, no change is returned that is older than one returned before.
  */
 import { bytesToMapKey, resultUnlessAborted } from '../../../base/index.js';
-import { abortSignal, type KeyClient } from '../../core/index.js';
+import { abortSignal } from '../../../protocol/calls/index.js';
+import type { KeyClient } from '../../core/index.js';
 import type { RequestForms } from '../request-forms.js';
 import { WatchNodeSelector } from './node-selector.js';
 import { Retry, type RetryDeps } from './retry.js';

@@ -19,7 +19,7 @@ import {
   RingraftError,
   type Timer,
 } from '../../../base/index.js';
-import { defaultTimeoutMs } from '../../../client/core/index.js';
+import { defaultTimeoutMs } from '../../../protocol/calls/index.js';
 import { type BusMessage, maxMessagesPerTurn } from '../../../protocol/transport/index.js';
 import { maxTimeoutMs } from '../requests/options.js';
 import { FairQueue, type QueuedFlow, sharedFlow } from './fair-queue.js';

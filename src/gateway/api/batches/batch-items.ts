@@ -1,6 +1,6 @@
 /** The operations of every kind of batch: how they are parsed, and how those on one key are run in order. */
 import { bytesToMapKey, isRingraftError, RingraftError } from '../../../base/index.js';
-import { shortenRequestId } from '../../../client/core/index.js';
+import { shortenRequestId } from '../../../protocol/calls/index.js';
 import { type OperationName, operationNames } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {

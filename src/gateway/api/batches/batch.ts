@@ -13,7 +13,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { isRingraftError, RingraftError } from '../../../base/index.js';
-import { isBucketGone, type Settled } from '../../../client/core/index.js';
+import { isBucketGone, type Settled } from '../../../protocol/calls/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicResponse, type OperationResult } from '../../../protocol/wire/index.js';
 import type { OperationSink } from '../../../router/index.js';

@@ -5,7 +5,8 @@
  * Invariant: the subject permits every write. It is that of the write's operation, or that of a transaction.
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
-import { BulkOutcomes, type Settled, withBucket } from '../../../client/core/index.js';
+import { withBucket } from '../../../client/core/index.js';
+import { BulkOutcomes, type Settled } from '../../../protocol/calls/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
   callOrderHeader,

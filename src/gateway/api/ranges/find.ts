@@ -1,5 +1,5 @@
 /** The `find` endpoint: queries secondary indexes for a page of matches, their count, or the rank of a key. */
-import { type FindOptions, onPassed, timeLeft } from '../../../client/core/index.js';
+import { type FindOptions, onPassed, timeLeft } from '../../../protocol/calls/index.js';
 import { parseWhere, type Where } from '../../../protocol/indexes/index.js';
 import type { RangeReadBudget } from '../admission/range-read-admission.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';

@@ -1,7 +1,7 @@
 /**
  * The snapshot of an API scan or count. Its id names the nodes that have it, so the next request may reach any node.
  */
-import { checkSnapshotLevel, ignoreFailure, inSnapshot, type ScanOptions } from '../../../client/core/index.js';
+import { checkSnapshotLevel, ignoreFailure, inSnapshot, type ScanOptions } from '../../../protocol/calls/index.js';
 import { snapshotsOf } from '../../../router/index.js';
 import type { RangeReadBudget } from '../admission/range-read-admission.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';

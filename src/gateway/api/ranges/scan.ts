@@ -7,7 +7,7 @@ import {
   type ScanOptions,
   timeLeft,
   withSizes,
-} from '../../../client/core/index.js';
+} from '../../../protocol/calls/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { bytesHeader, encodePublicResponse, fitsHeader, sizesHeader } from '../../../protocol/wire/index.js';
 import type { RangeReadBudget } from '../admission/range-read-admission.js';

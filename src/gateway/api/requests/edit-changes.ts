@@ -1,5 +1,5 @@
 /** Parses the changes of an `edit` request. */
-import type { Change } from '../../../client/core/index.js';
+import type { Change } from '../../../protocol/calls/index.js';
 import { checkEditItems } from '../../../protocol/wire/index.js';
 import { badRequest, quoted, type RequestFieldReader, requiredBytes } from './fields.js';
 

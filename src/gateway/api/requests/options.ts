@@ -1,6 +1,6 @@
 /** Parses the options of reads and writes from a request in any form. */
 
-import { type Consistency, consistencies, type ReadOptions, type WriteOptions } from '../../../client/core/index.js';
+import { type Consistency, consistencies, type ReadOptions, type WriteOptions } from '../../../protocol/calls/index.js';
 import type { RequestOption } from '../../../protocol/operations/index.js';
 import { badRequest, quoted, type RequestFieldReader } from './fields.js';
 

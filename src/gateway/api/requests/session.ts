@@ -5,7 +5,7 @@
  * cannot name the session of a node, of a direct client or of another bucket.
  */
 import { createHash } from 'node:crypto';
-import type { SessionPlace } from '../../../client/core/index.js';
+import type { SessionPlace } from '../../../protocol/calls/index.js';
 import { applicationSequenceBase, parseSession, type RequestSession } from '../../../protocol/wire/index.js';
 import type { RequestFieldReader } from './fields.js';
 

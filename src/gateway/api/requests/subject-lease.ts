@@ -1,6 +1,6 @@
 /** Keeps a login for a key prefix off the leases of other logins. */
 import { RingraftError } from '../../../base/index.js';
-import { type Key, missingLeasePrefixOf, toBytes } from '../../../client/core/index.js';
+import { type Key, missingLeasePrefixOf, toBytes } from '../../../protocol/calls/index.js';
 import { quoted } from './fields.js';
 
 /** Throws DENIED. */

@@ -1,7 +1,7 @@
 /** Responses of the NATS API: their fields, and their encoding in each form. */
 import { isUtf8 } from 'node:buffer';
 import { emptyBytes, type JsonBytes, type RingraftError, toJsonBytes } from '../../../base/index.js';
-import type { KeptVersion } from '../../../client/core/index.js';
+import type { KeptVersion } from '../../../protocol/calls/index.js';
 import type { BusHeaders } from '../../../protocol/transport/index.js';
 import {
   contentTypeHeader,

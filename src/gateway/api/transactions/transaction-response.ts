@@ -6,7 +6,7 @@
  * values.
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
-import type { TransactionOutcome, TransactionRequest, TransactionResult } from '../../../client/core/index.js';
+import type { TransactionOutcome, TransactionRequest, TransactionResult } from '../../../protocol/calls/index.js';
 import { encodePublicResponse } from '../../../protocol/wire/index.js';
 import { omitUndefined } from '../requests/options.js';
 import {

@@ -17,7 +17,7 @@ import {
   type TransactionRequest,
   type TransactionWork,
   transactionOpNames,
-} from '../../../client/core/index.js';
+} from '../../../protocol/calls/index.js';
 import { requestOptions } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {

@@ -13,7 +13,7 @@ import {
   type ShardId,
   systemBucketId,
 } from '../../../base/index.js';
-import { writeOperation } from '../../../client/core/index.js';
+import { writeOperation } from '../../../protocol/calls/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   decodeFenceReport,

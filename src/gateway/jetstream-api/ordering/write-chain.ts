@@ -8,7 +8,7 @@
  * 3. A write that has failed is never sent again. Later writes have higher stamps, so it cannot take effect after them.
  * 4. A write of several steps runs alone, and each step that changes a key is stamped.
  */
-import { isBucketGone } from '../../../client/core/index.js';
+import { isBucketGone } from '../../../protocol/calls/index.js';
 import type { MapBucket, Operation, OperationResult, WriteStamp } from '../../../protocol/wire/index.js';
 import { isUniqueCheckMissing, type StampedCalls, type SubmitOperation } from '../../../router/index.js';
 import type { JetStreamRefusal } from '../errors.js';

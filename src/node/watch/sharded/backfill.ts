@@ -8,7 +8,7 @@
  *    an event.
  */
 import { hasCode, isRingraftError, keyAfter, RingraftError, unavailableCodes } from '../../../base/index.js';
-import { onPassed, type ScanItem } from '../../../client/core/index.js';
+import { onPassed, type ScanItem } from '../../../protocol/calls/index.js';
 import { placementBytes, ringHash } from '../../../protocol/ring/index.js';
 import { KeyChange, type ShardChange } from '../../../protocol/wire/index.js';
 import type { ChangeRingEntry } from '../../../storage/state-machine/index.js';

@@ -8,7 +8,7 @@
  */
 
 import { mapConcurrent, RingraftError } from '../../../base/index.js';
-import type { ScanItem } from '../../../client/core/index.js';
+import type { ScanItem } from '../../../protocol/calls/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
 import { type ShownBucket, toBucketDescription } from '../../../router/admin/index.js';
 import { maxConcurrentReads } from '../../backup-targets/index.js';

@@ -1,6 +1,6 @@
 /** The `max_payload` that a restore needs. It sends all versions of a key in one message, whereas a backup can use several. */
 import { type BucketId, highest, orderedPrefixBytes } from '../../../base/index.js';
-import { batchOverheadBytes, operationBytes, restoreOperation } from '../../../client/core/index.js';
+import { batchOverheadBytes, operationBytes, restoreOperation } from '../../../protocol/calls/index.js';
 import { maxOrdinaryValueBytes, maxPayloadNeededForValue } from '../../../protocol/wire/index.js';
 import { type BackupLine, restoredKey } from '../data-files/line-format.js';
 

@@ -9,7 +9,7 @@
  * 4. A key that equals the backup is not written, so a restore that was interrupted can be repeated.
  */
 import { bytesToMapKey, isRingraftError, RingraftError } from '../../../base/index.js';
-import { type GetResult, inBulk, type Settled } from '../../../client/core/index.js';
+import { type GetResult, inBulk, type Settled } from '../../../protocol/calls/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import { DryRunClient, type DryRunTarget, type ImportedRecord, storeOptionsFor } from '../../import-export/index.js';
 import { KeySet } from '../data-files/key-set.js';

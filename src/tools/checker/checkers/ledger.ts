@@ -6,7 +6,7 @@
  *    that it did not.
  * 2. In every snapshot, the total equals the initial total plus the deposits made by then.
  */
-import type { TransactionRequest } from '../../../client/core/index.js';
+import type { TransactionRequest } from '../../../protocol/calls/index.js';
 
 type TransferState = 'open' | 'done' | 'not done';
 

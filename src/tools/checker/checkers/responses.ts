@@ -1,5 +1,5 @@
 /** Checks individual responses, and that a key stays unchanged after its last write. */
-import type { Consistency } from '../../../client/core/index.js';
+import type { Consistency } from '../../../protocol/calls/index.js';
 import { type HistoryViolation, inCallOrder, type RecordedOperation, revisionOf, valueReadBy } from '../operation.js';
 import { abbreviate, describeCall, keyName } from '../operation-text.js';
 

@@ -1,6 +1,6 @@
 /** Reads, puts, deletes and compare-and-swaps on a few hot keys. Each key's history must be linearizable. */
 import { type Random, randomBetween } from '../../../base/index.js';
-import type { Consistency } from '../../../client/core/index.js';
+import type { Consistency } from '../../../protocol/calls/index.js';
 import { checkRegister } from '../checkers/register.js';
 import type { RecordedOperation, SingleKeyCall } from '../operation.js';
 import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';

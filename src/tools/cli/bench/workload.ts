@@ -1,6 +1,7 @@
 /** The benchmark workload: operations on random keys, numbered from `bench/000000000`. */
 import { seededRandom } from '../../../base/index.js';
-import type { Consistency, RingraftClient } from '../../../client/core/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
+import type { Consistency } from '../../../protocol/calls/index.js';
 import { forEachChunk, KeyChooser, type LoadOperation, numberedKey, randomValue } from '../../load-generator/index.js';
 
 export const benchOperations = ['put', 'get', 'mixed'] as const;

@@ -1,6 +1,6 @@
 /** The options that every command takes. */
 import { encodings } from '../../../base/text/index.js';
-import { consistencies } from '../../../client/core/index.js';
+import { consistencies } from '../../../protocol/calls/index.js';
 import { choice, flag, namedArguments, option } from './arguments.js';
 
 const outputFormats = ['table', 'json', 'raw'] as const;

@@ -1,6 +1,6 @@
 /** The output of single-key commands: keys, values, read metadata and missing keys. */
 import { isUtf8 } from 'node:buffer';
-import type { KeyFacts, Served } from '../../../client/core/index.js';
+import type { KeyFacts, Served } from '../../../protocol/calls/index.js';
 import { escapeToOneLine, exitCodes } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 import { warnIfQuorumMissed } from './leaderless-options.js';

@@ -1,7 +1,7 @@
 /** The additional output of key commands for leaderless buckets. */
 import { type JsonBytes, toJsonBytes } from '../../../base/index.js';
 import { pluralize } from '../../../base/text/index.js';
-import type { Merged } from '../../../client/core/index.js';
+import type { Merged } from '../../../protocol/calls/index.js';
 import type { Context } from '../frame/context.js';
 
 /**

@@ -1,6 +1,6 @@
 /** The flags of single-key commands, derived from the table of request options. */
 import { parseCount, parseDuration } from '../../../base/text/index.js';
-import type { ReadOptions, WriteOptions } from '../../../client/core/index.js';
+import type { ReadOptions, WriteOptions } from '../../../protocol/calls/index.js';
 import {
   type CatalogueEntry,
   type OperationName,

@@ -1,6 +1,6 @@
 /** The consistency options of scans. */
 import { RingraftError } from '../../../base/index.js';
-import type { ScanOptions } from '../../../client/core/index.js';
+import type { ScanOptions } from '../../../protocol/calls/index.js';
 import { optionalFlag } from '../frame/arguments.js';
 import type { Context } from '../frame/context.js';
 

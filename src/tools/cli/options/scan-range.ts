@@ -3,7 +3,7 @@
 import { isUtf8 } from 'node:buffer';
 import { keyAfter, RingraftError } from '../../../base/index.js';
 import { decodeText, encodings, shellQuote } from '../../../base/text/index.js';
-import type { ScanOptions } from '../../../client/core/index.js';
+import type { ScanOptions } from '../../../protocol/calls/index.js';
 import { type Arguments, choice, option } from '../frame/arguments.js';
 import type { Context } from '../frame/context.js';
 

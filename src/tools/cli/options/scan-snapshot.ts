@@ -1,5 +1,5 @@
 /** The `--snapshot` option of the commands that scan. */
-import { checkSnapshotLevel, type ScanItem, type ScanOptions } from '../../../client/core/index.js';
+import { checkSnapshotLevel, type ScanItem, type ScanOptions } from '../../../protocol/calls/index.js';
 import { flag } from '../frame/arguments.js';
 import type { Context } from '../frame/context.js';
 import { availableOptionOf } from './scan-consistency.js';

@@ -1,7 +1,7 @@
 /** Requests with several keys: reports the result or error of each key, and returns the highest exit code. */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { shellQuote } from '../../../base/text/index.js';
-import type { Settled } from '../../../client/core/index.js';
+import type { Settled } from '../../../protocol/calls/index.js';
 import { escapeToOneLine, exitCodeOf, exitCodes } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 import { leaderlessRefusalText, unknownOutcomePrefix } from '../frame/failure.js';

@@ -1,7 +1,7 @@
 /** Prints a value as the entire output of a command. */
 
 import { shellQuote } from '../../../base/text/index.js';
-import type { GetResult } from '../../../client/core/index.js';
+import type { GetResult } from '../../../protocol/calls/index.js';
 import { escapeValue } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 import { keyFields, metadataFields, valueFields } from '../options/key-options.js';

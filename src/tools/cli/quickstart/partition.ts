@@ -6,7 +6,8 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { isRingraftError, type NodeId, nodeId, pause, systemClock } from '../../../base/index.js';
 import { formatAge } from '../../../base/text/index.js';
-import type { GetResult, RingraftClient } from '../../../client/core/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
+import type { GetResult } from '../../../protocol/calls/index.js';
 import { runBucketCommand } from '../../../router/admin/index.js';
 import { brokerOf, injectFault, removeFault } from '../../faults/index.js';
 import {

@@ -5,15 +5,8 @@
  */
 import { bytesToMapKey, emptyBytes, isRingraftError, RingraftError } from '../../../base/index.js';
 import { pluralize } from '../../../base/text/index.js';
-import type {
-  BatchOperation,
-  Change,
-  Key,
-  KeyClient,
-  RingRange,
-  Settled,
-  WriteOptions,
-} from '../../../client/core/index.js';
+import type { KeyClient } from '../../../client/core/index.js';
+import type { BatchOperation, Change, Key, RingRange, Settled, WriteOptions } from '../../../protocol/calls/index.js';
 import {
   defaultMaxValueBytes,
   enforcesUniqueness,

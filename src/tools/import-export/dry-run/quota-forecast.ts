@@ -1,7 +1,8 @@
 /** Predicts how an import would fill a bucket's quota. Each shard enforces its own share of the quota. */
 import { RingraftError } from '../../../base/index.js';
 import { formatBytes } from '../../../base/text/index.js';
-import { type KeyClient, type RingRange, withSizes } from '../../../client/core/index.js';
+import type { KeyClient } from '../../../client/core/index.js';
+import { type RingRange, withSizes } from '../../../protocol/calls/index.js';
 import { ringHash, ringSize } from '../../../protocol/ring/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 

@@ -1,8 +1,9 @@
 /** The benchmark client of Ringraft. It uses the TypeScript client as an application would. */
 import { prefixEnd } from '../../../../src/base/index.js';
 import type * as connectionModule from '../../../../src/client/connection/index.js';
-import type { RingraftClient, Settled } from '../../../../src/client/core/index.js';
+import type { RingraftClient } from '../../../../src/client/core/index.js';
 import type * as sdkModule from '../../../../src/client/sdk/index.js';
+import type { Settled } from '../../../../src/protocol/calls/index.js';
 import { type PeerClient, PeerError } from '../peer.js';
 import type { Dataset, ReadLevel } from '../workload.js';
 

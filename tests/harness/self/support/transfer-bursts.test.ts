@@ -1,6 +1,7 @@
 /** Goal: the check of transfers finds each fault that it names. Method: a store in a map, with one fault at a time. */
 import test from '#ava';
-import type { KeyClient, TransactionOptions, TransactionRequest } from '../../../../src/client/core/index.js';
+import type { KeyClient } from '../../../../src/client/core/index.js';
+import type { TransactionOptions, TransactionRequest } from '../../../../src/protocol/calls/index.js';
 import { TransferBursts, transfersPerCycle } from '../../../support/transfer-bursts.js';
 
 type Fault = 'none' | 'forgets ids' | 'applies twice' | 'applies in part' | 'denies what happened';

@@ -4,8 +4,8 @@
  * Method: simulated scenarios (`cluster-scenario.ts`) with a round trip of 40 ms between regions.
  */
 import test from '#ava';
-import type { ReadOptions } from '../../../../src/client/core/index.js';
 import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
+import type { ReadOptions } from '../../../../src/protocol/calls/index.js';
 import { allShards } from '../../../../src/protocol/wire/index.js';
 import { failureDomainWarnings } from '../../../../src/tools/health/failure-domains.js';
 import { type ClusterScenario, clusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';

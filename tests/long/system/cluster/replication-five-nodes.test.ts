@@ -4,8 +4,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
-import type { Consistency } from '../../../../src/client/core/index.js';
 import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
+import type { Consistency } from '../../../../src/protocol/calls/index.js';
 import { allShards, type ClusterMap, isMoving } from '../../../../src/protocol/wire/index.js';
 import { fetchMap } from '../../../../src/router/admin/index.js';
 import { readyCluster } from '../../../support/cluster.js';

@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import type { FindOptions } from '../../../../src/client/core/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
+import type { FindOptions } from '../../../../src/protocol/calls/index.js';
 import { userKeyOfIndexKey } from '../../../../src/protocol/indexes/index.js';
 import { decodeScanRequest, scanSubject } from '../../../../src/protocol/wire/index.js';
 import { clusterScenario } from '../cluster-scenario.js';

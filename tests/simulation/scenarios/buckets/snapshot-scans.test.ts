@@ -5,7 +5,6 @@
 
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import { inSnapshot, type ScanItem, type ScanOptions } from '../../../../src/client/core/index.js';
 import { maxPausedFraction, maxPauseMs } from '../../../../src/node/multiraft/backups/scan-pauses.js';
 import {
   maxSnapshotAgeMs,
@@ -15,6 +14,7 @@ import {
 } from '../../../../src/node/multiraft/backups/scan-snapshots.js';
 import type { DiskSpaceMonitor } from '../../../../src/node/multiraft/disks/disk-space-monitor.js';
 import type { Host } from '../../../../src/node/multiraft/host.js';
+import { inSnapshot, type ScanItem, type ScanOptions } from '../../../../src/protocol/calls/index.js';
 import { defaultSplitPosition, type MapShard, type ScanSnapshotStep } from '../../../../src/protocol/wire/index.js';
 import type { LedShard } from '../../../../src/protocol/wire/scan-snapshots.js';
 import { snapshotsOf } from '../../../../src/router/index.js';

@@ -4,7 +4,7 @@
  */
 
 import test from '#ava';
-import { inBulk } from '../../../../src/client/core/index.js';
+import { inBulk } from '../../../../src/protocol/calls/index.js';
 import { defaultSplitPosition, type MapShard } from '../../../../src/protocol/wire/index.js';
 import { runBucketCommand } from '../../../../src/router/admin/index.js';
 import { pagedWritesOf } from '../../../../src/router/index.js';

@@ -6,8 +6,8 @@
 import { getEventListeners } from 'node:events';
 import test from '#ava';
 import { pause, systemClock } from '../../../../src/base/index.js';
-import { timeLeft } from '../../../../src/client/core/index.js';
 import { bytes } from '../../../../src/client/sdk/index.js';
+import { timeLeft } from '../../../../src/protocol/calls/index.js';
 import { setReadonly } from '../../../support/patching.js';
 import type { ClusterScenario } from '../cluster-scenario.js';
 import { startNodeServices } from '../scenario-service.js';

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { type RingraftError, systemClock } from '../../../../src/base/index.js';
-import { maxSubmittedInBulk } from '../../../../src/client/core/calls/bulk-backlog.js';
+import { maxSubmittedInBulk } from '../../../../src/client/core/scheduler/bulk-backlog.js';
 import { text } from '../../../../src/client/sdk/index.js';
 import { bucketKinds, logins, storeScenario } from '../store-scenario.js';
 

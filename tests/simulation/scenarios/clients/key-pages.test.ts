@@ -1,7 +1,7 @@
 /** Goal: imports and restores in key pages store what single writes would, also where a page is refused or repeated. */
 
 import test from '#ava';
-import { inBulk, type ScanItem } from '../../../../src/client/core/index.js';
+import { inBulk, type ScanItem } from '../../../../src/protocol/calls/index.js';
 import { defaultSplitPosition, KeyChange, type MapShard } from '../../../../src/protocol/wire/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../../../src/router/admin/index.js';
 import type { RoutingClient } from '../../../../src/router/client.js';

@@ -5,7 +5,8 @@
  */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import { type BatchOperation, consistencies, type RingraftClient } from '../../../../src/client/core/index.js';
+import type { RingraftClient } from '../../../../src/client/core/index.js';
+import { type BatchOperation, consistencies } from '../../../../src/protocol/calls/index.js';
 import { type CatalogueEntry, operations } from '../../../../src/protocol/operations/index.js';
 import { scenario } from '../scenario.js';
 import { scenarioBucket as bucket } from '../scenario-client.js';

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
-import { abortSignal, type WriteOptions } from '../../../../src/client/core/index.js';
+import { abortSignal, type WriteOptions } from '../../../../src/protocol/calls/index.js';
 import { type Bus, Inbox } from '../../../../src/protocol/transport/index.js';
 import { contentTypeHeader, encodePublicResponse, keyBatchHeader } from '../../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';

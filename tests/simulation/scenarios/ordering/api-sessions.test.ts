@@ -5,9 +5,9 @@
 import test from '#ava';
 import { QueueDelayEstimator } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
-import { maxSequenceWindowSize } from '../../../../src/client/core/index.js';
-import { withoutOperationLabel } from '../../../../src/client/core/transactions/results.js';
 import { errorOfWrite } from '../../../../src/client/nats-kv/errors.js';
+import { maxSequenceWindowSize } from '../../../../src/protocol/calls/index.js';
+import { withoutOperationLabel } from '../../../../src/protocol/calls/transactions/results.js';
 import { encodePublicResponse } from '../../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { startScenarioService } from '../scenario-service.js';

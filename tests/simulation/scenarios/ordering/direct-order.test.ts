@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import type { RingraftError } from '../../../../src/base/index.js';
-import { abortSignal, type ReadOptions, type WriteOptions } from '../../../../src/client/core/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
+import { abortSignal, type ReadOptions, type WriteOptions } from '../../../../src/protocol/calls/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { decodeOperationBatch, nodeOperationsSubject, type Operation } from '../../../../src/protocol/wire/index.js';
 import { stampedCallsOf } from '../../../../src/router/index.js';

@@ -4,12 +4,13 @@
  */
 import test, { type ExecutionContext } from '#ava';
 import { emptyBytes, isRingraftError, type ShardId, toStoredKey } from '../../../../src/base/index.js';
-import { type RingraftClient, writeOperation } from '../../../../src/client/core/index.js';
+import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { fenceOperation } from '../../../../src/gateway/jetstream-api/ordering/fences.js';
 import { WriteSequencer } from '../../../../src/gateway/jetstream-api/ordering/write-sequencer.js';
 import type { Fence } from '../../../../src/gateway/jetstream-api/receiver/tenure.js';
 import { handleWrite } from '../../../../src/gateway/jetstream-api/writes.js';
 import type { Services } from '../../../../src/kvd/services.js';
+import { writeOperation } from '../../../../src/protocol/calls/index.js';
 import type { BusHeaders, BusMessage } from '../../../../src/protocol/transport/index.js';
 import { decodeOperationBatch, encodeStamp, OperationKind, StepKind } from '../../../../src/protocol/wire/index.js';
 import { stampedCallsOf } from '../../../../src/router/index.js';

@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import type { TransactionRequest } from '../../../../src/client/core/index.js';
 import { reusedIdMessage } from '../../../../src/node/multiraft/operations/results.js';
+import type { TransactionRequest } from '../../../../src/protocol/calls/index.js';
 import type { ManagerRequest } from '../../../../src/protocol/wire/index.js';
 import { UniqueChecks } from '../../../../src/router/unique/checks.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';

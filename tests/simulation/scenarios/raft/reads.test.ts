@@ -3,7 +3,7 @@
  * Method: simulated scenarios. A read that claims to be current is checked with the rest of the history.
  */
 import test from '#ava';
-import type { LookUpResult, ReadOptions } from '../../../../src/client/core/index.js';
+import type { LookUpResult, ReadOptions } from '../../../../src/protocol/calls/index.js';
 import { type Scenario, scenario } from '../scenario.js';
 
 const lookUp = (s: Scenario, key: string, options: ReadOptions): Promise<LookUpResult> =>

@@ -5,9 +5,10 @@
  */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import type { KeyClient, TransactionResult } from '../../../../src/client/core/index.js';
+import type { KeyClient } from '../../../../src/client/core/index.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { json, type Transacting, text } from '../../../../src/client/sdk/index.js';
+import type { TransactionResult } from '../../../../src/protocol/calls/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { decodeOperationBatch, gatesBucketId, type MapShard } from '../../../../src/protocol/wire/index.js';
 import { RequestRecord } from '../../../../src/router/transactions/request-record.js';

@@ -6,8 +6,9 @@
  */
 import test from '#ava';
 import { isRingraftError, pause, randomBetween } from '../../../../src/base/index.js';
-import type { KeyClient, TransactionRequest } from '../../../../src/client/core/index.js';
+import type { KeyClient } from '../../../../src/client/core/index.js';
 import type { Transacting, TransactionCallOptions } from '../../../../src/client/sdk/index.js';
+import type { TransactionRequest } from '../../../../src/protocol/calls/index.js';
 import { defaultSplitPosition, type MapShard } from '../../../../src/protocol/wire/index.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import { startNodeServices } from '../scenario-service.js';

@@ -3,7 +3,8 @@
  * throws a `Violation` unless the watchers are reset for the right reasons and end up with the cluster's data.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { GetResult, RingraftClient } from '../../../../src/client/core/index.js';
+import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { GetResult } from '../../../../src/protocol/calls/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
   findLiveBucket,

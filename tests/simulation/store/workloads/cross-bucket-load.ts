@@ -10,7 +10,7 @@
  * 5. A program that repeats its own transaction with another key first is refused.
  */
 import { isRingraftError, messageOf } from '../../../../src/base/index.js';
-import type { TransactionRequest } from '../../../../src/client/core/index.js';
+import type { TransactionRequest } from '../../../../src/protocol/calls/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { CheckedCall, validateValue } from '../checkers/reads.js';
 import { formatValue } from '../oracle/oracle.js';

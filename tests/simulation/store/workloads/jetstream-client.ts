@@ -1,6 +1,6 @@
 /** The requests of a JetStream KV client, on the simulated network. Like the real clients, it never repeats one. */
 import { type ErrorCode, RingraftError } from '../../../../src/base/index.js';
-import type { WriteOptions } from '../../../../src/client/core/index.js';
+import type { WriteOptions } from '../../../../src/protocol/calls/index.js';
 import type { BusHeaders } from '../../../../src/protocol/transport/index.js';
 import type { SimMessage } from '../../world/network.js';
 import { jetstreamDomain } from '../node-services.js';

@@ -5,7 +5,8 @@
  * 2. A value counts with its length, also if it is in a value file. Only older versions add to that.
  */
 
-import type { KeyClient, ScanItem, ScanOptions } from '../../../../src/client/core/index.js';
+import type { KeyClient } from '../../../../src/client/core/index.js';
+import type { ScanItem, ScanOptions } from '../../../../src/protocol/calls/index.js';
 import { measureBucket } from '../../../../src/router/admin/index.js';
 import { type CallWindow, type CheckedCall, validateValue } from '../checkers/reads.js';
 import { describeVersion } from '../oracle/oracle.js';

@@ -8,7 +8,7 @@
  * 3. TTLs are judged at that moment, however late a key is read.
  */
 import { pause } from '../../../../src/base/index.js';
-import { ignoreFailure, inSnapshot, type ScanItem } from '../../../../src/client/core/index.js';
+import { ignoreFailure, inSnapshot, type ScanItem } from '../../../../src/protocol/calls/index.js';
 import { snapshotsOf } from '../../../../src/router/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';

@@ -11,7 +11,7 @@
  */
 
 import { isRingraftError, messageOf, type RingraftError, supports } from '../../../../src/base/index.js';
-import type { WriteOptions } from '../../../../src/client/core/index.js';
+import type { WriteOptions } from '../../../../src/protocol/calls/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
 import { type CallWindow, CheckedCall, mayHaveExpired } from '../checkers/reads.js';

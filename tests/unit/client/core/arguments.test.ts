@@ -3,9 +3,9 @@
  * Method: a store over a transport that only records its calls.
  */
 import test from '#ava';
-import type { KeyCall } from '../../../../src/client/core/index.js';
 import { bytes } from '../../../../src/client/sdk/codecs.js';
 import { Store } from '../../../../src/client/sdk/store.js';
+import type { KeyCall } from '../../../../src/protocol/calls/index.js';
 import { outcomeOf, ScriptedClient } from './scripted-transport.js';
 
 function open() {

@@ -1,11 +1,7 @@
 /** The client core over a transport that only records its calls, which the test then settles. */
 import { emptyBytes, RingraftError, seededRandom } from '../../../../src/base/index.js';
-import {
-  CoreClient,
-  createOrderedScheduler,
-  KeyCall,
-  type TransactionCall,
-} from '../../../../src/client/core/index.js';
+import { CoreClient, createOrderedScheduler } from '../../../../src/client/core/index.js';
+import { KeyCall, type TransactionCall } from '../../../../src/protocol/calls/index.js';
 import type { OperationResult } from '../../../../src/protocol/wire/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 

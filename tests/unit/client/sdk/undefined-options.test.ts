@@ -1,11 +1,11 @@
 /** Goal: an `undefined` that would widen a call is refused by every client, and any other counts as absent. */
 import test from '#ava';
 import { checkedOptions } from '../../../../src/base/index.js';
-import { findOptions, optionsOf, scanOptions } from '../../../../src/client/core/options/accepted-options.js';
-import { checkTransaction } from '../../../../src/client/core/transactions/fields.js';
 import { knownKvOptions } from '../../../../src/client/nats-kv/options.js';
 import { acceptedOptions } from '../../../../src/client/sdk/options.js';
 import { acceptedTransactionOptions } from '../../../../src/client/sdk/transaction-options.js';
+import { findOptions, optionsOf, scanOptions } from '../../../../src/protocol/calls/options/accepted-options.js';
+import { checkTransaction } from '../../../../src/protocol/calls/transactions/fields.js';
 
 const conditions = ['ifRevision', 'ifValue', 'ifAbsent'];
 const rangeOptions = ['prefix', 'filter', 'gte', 'lt'];

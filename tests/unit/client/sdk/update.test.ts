@@ -1,10 +1,10 @@
 /** Goal: `update` with a request id reports a refusal as the shard gave it. Method: a fake client that records refusals. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import type { TransactionRequest } from '../../../../src/client/core/index.js';
-import { errorOfOutcome } from '../../../../src/client/core/transactions/results.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { text } from '../../../../src/client/sdk/index.js';
+import type { TransactionRequest } from '../../../../src/protocol/calls/index.js';
+import { errorOfOutcome } from '../../../../src/protocol/calls/transactions/results.js';
 import { codeNumber } from '../../../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../../../support/hang-guard.js';
 

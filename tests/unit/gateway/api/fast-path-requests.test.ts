@@ -4,7 +4,7 @@
  * with a header that means nothing, which selects the general path.
  */
 import test from '#ava';
-import { noOptions } from '../../../../src/client/core/index.js';
+import { noOptions } from '../../../../src/protocol/calls/index.js';
 import { ConsistencyLevel, codeNumber, encodeMergeMetadata } from '../../../../src/protocol/wire/index.js';
 import { result } from '../../../support/fakes/fake-cluster.js';
 import { type ServiceFixture, startServiceFixture } from '../../../support/fakes/service-fixture.js';

@@ -3,7 +3,7 @@
  * Method: a service with a real client against fake nodes.
  */
 import test from '#ava';
-import type { ScanOptions } from '../../../../src/client/core/index.js';
+import type { ScanOptions } from '../../../../src/protocol/calls/index.js';
 import { ConsistencyLevel } from '../../../../src/protocol/wire/index.js';
 import { result } from '../../../support/fakes/fake-cluster.js';
 import { startServiceFixture } from '../../../support/fakes/service-fixture.js';

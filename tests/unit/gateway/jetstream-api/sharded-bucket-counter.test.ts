@@ -1,8 +1,8 @@
 /** Goal: the counts of a sharded bucket are fresh while that is cheap, and no request waits long for one. */
 import test from '#ava';
 import { pause, RingraftError } from '../../../../src/base/index.js';
-import type { ScanOptions } from '../../../../src/client/core/index.js';
 import { ShardedBucketCounter } from '../../../../src/gateway/jetstream-api/sharded-bucket-counter.js';
+import type { ScanOptions } from '../../../../src/protocol/calls/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 /** A scan lists the keys that exist at its start, takes `scanMs` for the last one, and then fails if `isDown`. */

@@ -4,7 +4,6 @@
  */
 import test from '#ava';
 import { type BucketId, nodeId, RingraftError, type ShardId } from '../../../../src/base/index.js';
-import type { ScanOptions } from '../../../../src/client/core/index.js';
 import { Watches } from '../../../../src/node/watch/index.js';
 import {
   maxRecordsPerPage,
@@ -19,6 +18,7 @@ import {
   WatcherGroups,
   type WatcherGroupsDeps,
 } from '../../../../src/node/watch/sharded/watcher-groups.js';
+import type { ScanOptions } from '../../../../src/protocol/calls/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
   type ChangeFeedQuery,

@@ -3,7 +3,7 @@
  * functions of write-flags.ts, agrees with it, so that no layer drops an option silently.
  */
 import test from '#ava';
-import { writeOperation } from '../../../../src/client/core/index.js';
+import { writeOperation } from '../../../../src/protocol/calls/index.js';
 import { headersByField, requestOptions, writeFlagOptions } from '../../../../src/protocol/operations/index.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import { copyWriteFlags, hasWriteFlags, OperationKind } from '../../../../src/protocol/wire/index.js';

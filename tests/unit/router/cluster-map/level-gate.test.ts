@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { lowestServedLevel, newestFeatureLevel, seededRandom } from '../../../../src/base/index.js';
-import { abortSignal } from '../../../../src/client/core/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
+import { abortSignal } from '../../../../src/protocol/calls/index.js';
 import { Branch, gatesBucketId } from '../../../../src/protocol/wire/index.js';
 import { rejectionOf, startFixture } from '../../../support/fakes/client-fixture.js';
 

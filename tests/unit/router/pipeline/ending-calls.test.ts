@@ -1,8 +1,8 @@
 /** A call that has ended sends nothing more, holds no timer, and delays no call to another shard. */
 import test from '#ava';
 import { shardId } from '../../../../src/base/index.js';
-import { abortSignal } from '../../../../src/client/core/index.js';
-import { maxSequenceWindowSize } from '../../../../src/client/core/resending/open-sequences.js';
+import { abortSignal } from '../../../../src/protocol/calls/index.js';
+import { maxSequenceWindowSize } from '../../../../src/protocol/calls/resending/open-sequences.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { blankResult, codeNumber, RefusalReason } from '../../../../src/protocol/wire/index.js';
 import { retryReasonOf } from '../../../../src/router/pipeline/operation-errors.js';

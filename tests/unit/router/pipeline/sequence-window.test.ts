@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isRingraftError, type ShardId, shardId } from '../../../../src/base/index.js';
-import { maxSequenceWindowSize } from '../../../../src/client/core/resending/open-sequences.js';
+import { maxSequenceWindowSize } from '../../../../src/protocol/calls/resending/open-sequences.js';
 import { SequenceWindow } from '../../../../src/router/pipeline/sequence-window.js';
 import { startFixture } from '../../../support/fakes/client-fixture.js';
 import { refusal, type ScriptVerdict } from '../../../support/fakes/fake-cluster.js';

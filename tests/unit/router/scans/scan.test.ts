@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isRingraftError, type NodeId } from '../../../../src/base/index.js';
-import { onPassed, type ScanItem, type ScanOptions } from '../../../../src/client/core/index.js';
+import { onPassed, type ScanItem, type ScanOptions } from '../../../../src/protocol/calls/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { type ClientFixture, rejectionOf, startFixture } from '../../../support/fakes/client-fixture.js';
 import { fc } from '../../../support/fast-check.js';

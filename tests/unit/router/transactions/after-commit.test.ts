@@ -5,11 +5,12 @@
 import test from '#ava';
 import { newestFeatureLevel, nodeId, RingraftError, seededRandom, systemClock } from '../../../../src/base/index.js';
 import { connectRequests, type WatchClient } from '../../../../src/client/api/index.js';
-import type { KeyClient, RingraftClient, TransactionRequest } from '../../../../src/client/core/index.js';
+import type { KeyClient, RingraftClient } from '../../../../src/client/core/index.js';
 import { errorOf } from '../../../../src/client/nats-kv/errors.js';
 import { removeAll } from '../../../../src/client/nats-kv/removal.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { json, text } from '../../../../src/client/sdk/index.js';
+import type { TransactionRequest } from '../../../../src/protocol/calls/index.js';
 import { adminSubject, encodeMergeMetadata, type ManagerRequest } from '../../../../src/protocol/wire/index.js';
 import { createUniqueIndex } from '../../../../src/router/admin/index.js';
 import { aBucket } from '../../../support/builders/maps.js';

@@ -1,6 +1,6 @@
 /** Goal: the tree and the searches find every key exactly once, with a bounded amount of work per request. */
 import test from '#ava';
-import type { ScanOptions } from '../../../../src/client/core/index.js';
+import type { ScanOptions } from '../../../../src/protocol/calls/index.js';
 import type { SearchResultPage, TreeEntry, TreePage } from '../../../../src/tools/console/messages/keys.js';
 import { aBucket } from '../../../support/builders/maps.js';
 import type { FakeClient } from '../../../support/fakes/fake-client.js';

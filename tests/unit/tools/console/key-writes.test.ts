@@ -2,7 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import type { Merged, WriteOptions } from '../../../../src/client/core/index.js';
+import type { Merged, WriteOptions } from '../../../../src/protocol/calls/index.js';
 import type { MergeKind } from '../../../../src/protocol/wire/index.js';
 import { fieldOf, type KeyState, type WriteOutcome } from '../../../../src/tools/console/messages/keys.js';
 import { aBucket } from '../../../support/builders/maps.js';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import test from '#ava';
 import { nodeId, RingraftError } from '../../../../src/base/index.js';
-import type { PutResult, Settled } from '../../../../src/client/core/index.js';
+import type { PutResult, Settled } from '../../../../src/protocol/calls/index.js';
 import { DistinctKeyCounter, RowLedger } from '../../../../src/tools/import-export/index.js';
 import { aBucket, aClusterMap } from '../../../support/builders/maps.js';
 import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';

@@ -1,7 +1,7 @@
 /** Goal: the checks around an import take bounded memory and requests. Method: fake clients that count. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import type { ScanItem, ScanOptions } from '../../../../src/client/core/index.js';
+import type { ScanItem, ScanOptions } from '../../../../src/protocol/calls/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { MapBucket } from '../../../../src/protocol/wire/index.js';
 import { warnOfUnsuitablePath } from '../../../../src/tools/cli/commands/listing/index-type-warnings.js';

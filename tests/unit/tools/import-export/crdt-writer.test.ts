@@ -1,7 +1,7 @@
 /** Goal: an import writes a set or a map in one operation. */
 import test from '#ava';
 import { type MemberExpiries, RingraftError } from '../../../../src/base/index.js';
-import type { BatchOperation, BatchResult, Settled } from '../../../../src/client/core/index.js';
+import type { BatchOperation, BatchResult, Settled } from '../../../../src/protocol/calls/index.js';
 import { type CrdtKind, CrdtWriter } from '../../../../src/tools/import-export/crdt-writer.js';
 import { isFormula } from '../../../../src/tools/import-export/formulas.js';
 import { expiriesIn, expiriesText } from '../../../../src/tools/import-export/member-expiries.js';

@@ -1,7 +1,7 @@
 /** Goal: siblings are listed and exported, and are siblings again after an import, however often it is repeated. */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import type { BatchOperation, BatchResult, ScanItem, Settled } from '../../../../src/client/core/index.js';
+import type { BatchOperation, BatchResult, ScanItem, Settled } from '../../../../src/protocol/calls/index.js';
 import type { MergeKind } from '../../../../src/protocol/wire/index.js';
 import { aBucket, aClusterMap } from '../../../support/builders/maps.js';
 import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';

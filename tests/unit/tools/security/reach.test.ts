@@ -7,11 +7,11 @@
 
 import test from '#ava';
 import { nodeId, RingraftError, systemClock } from '../../../../src/base/index.js';
-import type { ScanOptions } from '../../../../src/client/core/index.js';
-import { scanBounds } from '../../../../src/client/core/scans/scan-bounds.js';
 import { endpoints } from '../../../../src/gateway/api/endpoints.js';
 import { startService } from '../../../../src/gateway/api/index.js';
 import { startJetStream } from '../../../../src/gateway/jetstream-api/index.js';
+import type { ScanOptions } from '../../../../src/protocol/calls/index.js';
+import { scanBounds } from '../../../../src/protocol/calls/scans/scan-bounds.js';
 import { operationNames, operations } from '../../../../src/protocol/operations/index.js';
 import type { Bus, BusMessage } from '../../../../src/protocol/transport/index.js';
 import { announcementOf } from '../../../../src/protocol/wire/nats-api/announcements.js';

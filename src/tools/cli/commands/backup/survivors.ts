@@ -20,13 +20,8 @@ import {
   RingraftError,
 } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
-import {
-  commonRingKey,
-  type RingraftClient,
-  type ScanItem,
-  type ScanOptions,
-  scanBounds,
-} from '../../../../client/core/index.js';
+import type { RingraftClient } from '../../../../client/core/index.js';
+import { commonRingKey, type ScanItem, type ScanOptions, scanBounds } from '../../../../protocol/calls/index.js';
 import { ringHash } from '../../../../protocol/ring/index.js';
 import {
   type ClusterMap,

@@ -1,6 +1,6 @@
 /** kvctl bucket create: creates a bucket, which is a separate key space. */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
-import { CallDeadline } from '../../../../client/core/index.js';
+import { CallDeadline } from '../../../../protocol/calls/index.js';
 import {
   type BucketKind,
   bucketKindOf,

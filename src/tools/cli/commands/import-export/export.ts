@@ -1,7 +1,7 @@
 /** kvctl export: writes the keys of a bucket to a file that `kvctl import` can read. */
 import { hasCode, RingraftError } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
-import { checkSnapshotLevel, inBulk, type ScanItem, type ScanOptions } from '../../../../client/core/index.js';
+import { checkSnapshotLevel, inBulk, type ScanItem, type ScanOptions } from '../../../../protocol/calls/index.js';
 import {
   type ExportOptions,
   exportFormats,

@@ -1,7 +1,8 @@
 /** `kvctl del --prefix`: deletes all keys with a prefix. */
 import { withUnknownOutcome } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
-import type { KeyClient, Settled, WriteOptions } from '../../../../client/core/index.js';
+import type { KeyClient } from '../../../../client/core/index.js';
+import type { Settled, WriteOptions } from '../../../../protocol/calls/index.js';
 import { escapeToOneLine, exitCodeOf, exitCodes, startProgress } from '../../../terminal/index.js';
 import { askConfirmation } from '../../frame/confirm.js';
 import type { Context } from '../../frame/context.js';

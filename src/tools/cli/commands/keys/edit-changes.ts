@@ -3,7 +3,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { isRecord, messageOf, RingraftError } from '../../../../base/index.js';
-import type { Change } from '../../../../client/core/index.js';
+import type { Change } from '../../../../protocol/calls/index.js';
 
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 

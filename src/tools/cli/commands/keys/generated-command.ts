@@ -9,7 +9,7 @@ import type {
   ContainsResult,
   DoneResult,
   MembersResult,
-} from '../../../../client/core/index.js';
+} from '../../../../protocol/calls/index.js';
 import { type CatalogueEntry, type OperationName, operations } from '../../../../protocol/operations/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { type Argument, type Arguments, operand, operands, optionalOperand } from '../../frame/arguments.js';

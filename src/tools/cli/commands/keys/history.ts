@@ -2,7 +2,7 @@
 
 import { isRingraftError } from '../../../../base/index.js';
 import { formatTime } from '../../../../base/text/index.js';
-import type { KeptVersion } from '../../../../client/core/index.js';
+import type { KeptVersion } from '../../../../protocol/calls/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { withReadAdvice } from '../../connection/without-majority.js';

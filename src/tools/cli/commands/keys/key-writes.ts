@@ -1,7 +1,8 @@
 /** The steps that all writes of keys share: reading the value, checking the line, and printing the result. */
 import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../../base/index.js';
-import type { KeyClient, PutResult, WriteOptions } from '../../../../client/core/index.js';
+import type { KeyClient } from '../../../../client/core/index.js';
+import type { PutResult, WriteOptions } from '../../../../protocol/calls/index.js';
 import { refuseBucketAsKey } from '../../connection/bucket-hints.js';
 import type { Context } from '../../frame/context.js';
 import { keyFields } from '../../options/key-options.js';

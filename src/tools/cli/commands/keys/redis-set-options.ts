@@ -1,6 +1,6 @@
 /** The words after the value of `put`. With `set`, each option of Redis' SET is honoured, or refused with its alternative. */
 import { RingraftError } from '../../../../base/index.js';
-import type { WriteOptions } from '../../../../client/core/index.js';
+import type { WriteOptions } from '../../../../protocol/calls/index.js';
 import type { Context } from '../../frame/context.js';
 
 type RedisExpiryOption = { readonly unitMs: number; readonly isAbsolute: boolean; readonly unitName: string };

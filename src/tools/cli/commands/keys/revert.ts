@@ -2,7 +2,8 @@
 
 import { RingraftError } from '../../../../base/index.js';
 import { formatShortList, shellQuote } from '../../../../base/text/index.js';
-import { type HistoryResult, withKeptLifetime } from '../../../../client/core/index.js';
+import { withKeptLifetime } from '../../../../client/core/index.js';
+import type { HistoryResult } from '../../../../protocol/calls/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { operand } from '../../frame/arguments.js';

@@ -1,7 +1,8 @@
 /** kvctl find: queries a secondary index. */
 import { hasCode, RingraftError } from '../../../../base/index.js';
 import { shellQuote } from '../../../../base/text/index.js';
-import type { FindOptions, FoundItem, KeyClient } from '../../../../client/core/index.js';
+import type { KeyClient } from '../../../../client/core/index.js';
+import type { FindOptions, FoundItem } from '../../../../protocol/calls/index.js';
 import { type IndexSelection, parseCondition, type Where } from '../../../../protocol/indexes/index.js';
 import { refuseMistypedQuery } from '../../../index-types/index.js';
 import { CoalescingWriter, exitCodes } from '../../../terminal/index.js';

@@ -1,7 +1,7 @@
 /** The shared implementation of `scan` and `keys`: lists keys in order, with or without values. */
 
 import { pluralize } from '../../../../base/text/index.js';
-import type { ScanItem, ScanOptions } from '../../../../client/core/index.js';
+import type { ScanItem, ScanOptions } from '../../../../protocol/calls/index.js';
 import { CoalescingWriter, exitCodes } from '../../../terminal/index.js';
 import { type Arguments, flag, option } from '../../frame/arguments.js';
 import type { Context } from '../../frame/context.js';

@@ -1,5 +1,5 @@
 /** Streaming printers for scan results, one per output format. Except in JSON, each sibling gets its own line. */
-import type { ScanItem } from '../../../../client/core/index.js';
+import type { ScanItem } from '../../../../protocol/calls/index.js';
 import { colorsFor, StreamingJsonArray, StreamingTable } from '../../../terminal/index.js';
 import type { Context } from '../../frame/context.js';
 import type { OutputFormat } from '../../frame/global-options.js';

@@ -2,8 +2,8 @@
 
 import { failoverCodes, hasCode, isNodeId, isRingraftError, RingraftError } from '../../../../base/index.js';
 import { formatTime, parseCount, parseZone } from '../../../../base/text/index.js';
-import { CallDeadline } from '../../../../client/core/index.js';
 import { type Held, lock } from '../../../../client/locks/index.js';
+import { CallDeadline } from '../../../../protocol/calls/index.js';
 import { shortfallText } from '../../../../protocol/health/index.js';
 import {
   createBucketIfMissing,

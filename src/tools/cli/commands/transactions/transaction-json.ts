@@ -25,7 +25,7 @@ import {
   requestFields,
   type TransactionRequest,
   transactionOpNames,
-} from '../../../../client/core/index.js';
+} from '../../../../protocol/calls/index.js';
 import { fieldOfOption } from '../../../../protocol/operations/index.js';
 
 type JsonObject = Readonly<Record<string, unknown>>;

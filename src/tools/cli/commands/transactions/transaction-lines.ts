@@ -11,7 +11,7 @@ import {
   type TransactionComparison,
   type TransactionWork,
   transactionOpNames,
-} from '../../../../client/core/index.js';
+} from '../../../../protocol/calls/index.js';
 import { writeFlagOptions, writeFlagsOf } from '../../../../protocol/operations/index.js';
 import { isWellFormedUnicode } from './transaction-json.js';
 

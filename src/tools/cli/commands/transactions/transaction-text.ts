@@ -6,7 +6,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { bytesToMapKey, encodingFromBom, isRingraftError, RingraftError } from '../../../../base/index.js';
-import { checkTransaction, type TransactionRequest, type TransactionWork } from '../../../../client/core/index.js';
+import { checkTransaction, type TransactionRequest, type TransactionWork } from '../../../../protocol/calls/index.js';
 import { isComparison, parseComparison, parseOperation, type TokenDecoder } from './transaction-lines.js';
 
 type NumberedLine = { readonly number: number; readonly text: string };

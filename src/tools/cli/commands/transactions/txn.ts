@@ -2,7 +2,11 @@
 
 import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../../base/index.js';
-import { type TransactionOutcome, type TransactionResult, transactionOpNames } from '../../../../client/core/index.js';
+import {
+  type TransactionOutcome,
+  type TransactionResult,
+  transactionOpNames,
+} from '../../../../protocol/calls/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { optionalOperand } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';

@@ -5,8 +5,9 @@
 import { createServer } from 'node:net';
 import test, { type ExecutionContext } from '#ava';
 import type { RingraftError } from '../../../../../src/base/index.js';
-import type { BatchOperation, RingraftClient } from '../../../../../src/client/core/index.js';
+import type { RingraftClient } from '../../../../../src/client/core/index.js';
 import { connectClient } from '../../../../../src/client/direct/index.js';
+import type { BatchOperation } from '../../../../../src/protocol/calls/index.js';
 import { connectNats } from '../../../../../src/protocol/transport/index.js';
 import { validateNatsOptions } from '../../../../../src/protocol/transport/nats-options.js';
 import { rejectionOf, startFixture } from '../../../../support/fakes/client-fixture.js';

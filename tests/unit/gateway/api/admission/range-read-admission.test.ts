@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import { pause } from '../../../../../src/base/index.js';
-import { type FindOptions, onPassed, scanTimeoutError } from '../../../../../src/client/core/index.js';
+import { type FindOptions, onPassed, scanTimeoutError } from '../../../../../src/protocol/calls/index.js';
 import { type ServiceFixture, startServiceFixture } from '../../../../support/fakes/service-fixture.js';
 
 type Page = { items: { key: string }[]; more: boolean; resumeAfter?: string };

@@ -1,7 +1,7 @@
 /** Goal: the JSON response of a transaction uses base64 only for values that it could not return as text. */
 import test from '#ava';
-import type { TransactionResult } from '../../../../../src/client/core/index.js';
 import { transactionResponse } from '../../../../../src/gateway/api/transactions/transaction-response.js';
+import type { TransactionResult } from '../../../../../src/protocol/calls/index.js';
 
 const maxPayloadBytes = 20_000;
 const zeros = (bytes: number): Buffer => Buffer.alloc(bytes);

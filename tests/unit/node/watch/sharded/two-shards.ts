@@ -1,6 +1,5 @@
 /** The watches of one node over two shards in memory, whose changes and failures a test controls. */
 import { type BucketId, nodeId, RingraftError, type ShardId } from '../../../../../src/base/index.js';
-import type { ScanItem } from '../../../../../src/client/core/index.js';
 import {
   type EventSink,
   type PageFormat,
@@ -9,6 +8,7 @@ import {
   type WatchResult,
 } from '../../../../../src/node/watch/index.js';
 import type { WatchQuery } from '../../../../../src/node/watch/watch-source.js';
+import type { ScanItem } from '../../../../../src/protocol/calls/index.js';
 import {
   type ChangeFeedQuery,
   type ChangeFeedResponse,

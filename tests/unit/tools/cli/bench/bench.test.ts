@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { bucketId, type Clock, pause, RingraftError } from '../../../../../src/base/index.js';
-import type { Key, WriteOptions } from '../../../../../src/client/core/index.js';
+import type { Key, WriteOptions } from '../../../../../src/protocol/calls/index.js';
 import type { ManagerRequest } from '../../../../../src/protocol/wire/index.js';
 import { aBucket, aClusterMap } from '../../../../support/builders/maps.js';
 import { FakeClient, type FakeRunOptions, fakeServerEnv, kvctl } from '../../../../support/fakes/fake-client.js';

@@ -1,11 +1,11 @@
 /** Goal: a leader refuses every key page that a replica could not apply. Method: one valid page, changed in one way each. */
 import test from '#ava';
 import { bucketId, newestFeatureLevel, orderedPrefix } from '../../../../../../src/base/index.js';
-import { writeOperation } from '../../../../../../src/client/core/operation-builder.js';
 import {
   validatePage,
   validatePageAgainstSettings,
 } from '../../../../../../src/node/multiraft/operations/validation/page-checks.js';
+import { writeOperation } from '../../../../../../src/protocol/calls/operation-builder.js';
 import {
   ConditionKind,
   encodeKeyPage,

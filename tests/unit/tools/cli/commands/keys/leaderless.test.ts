@@ -3,7 +3,7 @@
  * an in-memory client.
  */
 import test from '#ava';
-import type { BatchOperation, BatchResult, GetResult } from '../../../../../../src/client/core/index.js';
+import type { BatchOperation, BatchResult, GetResult } from '../../../../../../src/protocol/calls/index.js';
 import { FakeClient, kvctl } from '../../../../../support/fakes/fake-client.js';
 
 const merged = { context: 'AQx', copies: 2, quorum: 'met' } as const;

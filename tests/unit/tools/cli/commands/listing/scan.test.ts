@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import test from '#ava';
 import { RingraftError } from '../../../../../../src/base/index.js';
-import type { ScanItem } from '../../../../../../src/client/core/index.js';
+import type { ScanItem } from '../../../../../../src/protocol/calls/index.js';
 import { FakeClient, fakeServerEnv, kvctl } from '../../../../../support/fakes/fake-client.js';
 import { fc } from '../../../../../support/fast-check.js';
 

@@ -4,7 +4,7 @@
  */
 import { shellQuote } from '../../src/base/text/index.js';
 import { isCommand, loadCommands } from '../../src/tools/cli/catalogue.js';
-import { locateCommand } from '../../src/tools/cli/frame/command-line.js';
+import { readCommandLine } from '../../src/tools/cli/frame/command-line.js';
 import { kvctl } from '../support/kvctl.js';
 
 /** These commands wait for a signal, or pass their standard streams on to a program. */
@@ -15,8 +15,8 @@ const differsAtTerminalPattern = /^(status|bucket (create|index|rm))$/;
 
 /** Such as `put` or `bucket create`. */
 async function commandOf(args: readonly string[]): Promise<string> {
-  const { nameIndexes, commandIndex } = await locateCommand(args, { isCommand, loadCommands });
-  return (nameIndexes.length > 0 ? nameIndexes : [commandIndex]).map((index) => args[index]).join(' ');
+  const { names, operands } = await readCommandLine(args, { isCommand, loadCommands });
+  return (names.length > 0 ? names : operands.slice(0, 1)).join(' ');
 }
 
 export class InProcessKvctl {

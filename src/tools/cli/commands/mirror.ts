@@ -42,13 +42,10 @@ const create = defineCommand({
     name: bucketOperand,
     from: option('Source cluster: a name from "remotes" in the node configuration, or its NATS URLs', {
       isRequired: true,
-      requiresValue: false,
       selects: true,
     }),
-    source: option('Name of the source bucket, if it differs', { requiresValue: false, selects: true }),
-    merge: choice('To create a leaderless mirror: the merge type of the source bucket', mergeKinds, {
-      requiresValue: true,
-    }),
+    source: option('Name of the source bucket, if it differs', { selects: true }),
+    merge: choice('To create a leaderless mirror: the merge type of the source bucket', mergeKinds),
     ordered: flag('The source bucket is ordered; needed only if it cannot be reached, or does not exist yet'),
   },
   examples: [['kvctl mirror create orders --from paris', 'replicate orders from the cluster paris asynchronously']],

@@ -14,8 +14,8 @@ type ArgumentRules = {
   /** What the help shows as the default, if the command itself chooses one. */
   readonly defaultDescription?: string;
   readonly isRequired?: boolean;
-  /** Whether `--NAME` without a value is a usage error. That is the default, except for a choice. */
-  readonly requiresValue?: boolean;
+  /** `--NAME` without a value is allowed, and gives the option the empty text. */
+  readonly isValueOptional?: boolean;
   /** `--no-NAME` is allowed although the option takes a value, and gives it the text `false`. */
   readonly isNegatable?: boolean;
   /** The `KVCTL_...` variable is ignored, because it may be meant for another command. */
@@ -45,7 +45,7 @@ export type Argument<Value = unknown> = ArgumentRules & {
   readonly kind: 'operand' | 'operands' | 'option' | 'choice' | 'flag';
   readonly describe: string;
   readonly choices?: readonly string[];
-  /** Converts what yargs has parsed, which is undefined if the argument is absent. */
+  /** Converts the value from the line or the environment, which is undefined if the argument is absent. */
   readonly read: (parsed: unknown, label: string) => Value;
 };
 
@@ -87,8 +87,7 @@ export const operands = (describe: string, rules: ArgumentRules = {}): Argument<
   ...rules,
   kind: 'operands',
   describe,
-  // yargs returns `[undefined]` for a list that was not given.
-  read: (parsed) => [parsed].flat().flatMap((item) => (item === undefined ? [] : [String(item)])),
+  read: (parsed = []) => parsed as readonly string[],
 });
 
 /** `--NAME VALUE` */
@@ -101,7 +100,7 @@ export function option<Value = string>(
   rules?: ParsingRules<Value>,
 ): Argument<NoInfer<Value> | undefined>;
 export function option(describe: string, rules: ParsingRules<unknown> = {}): Argument {
-  return textArgument('option', describe, { requiresValue: true, ...rules });
+  return textArgument('option', describe, rules);
 }
 
 /** `--NAME A,B`. The list is empty only if the option is absent. */
@@ -148,8 +147,10 @@ export const envVariableOf = (name: string): string => `KVCTL_${name.replaceAll(
 
 export const isOperand = ({ kind }: Argument): boolean => kind === 'operand' || kind === 'operands';
 
-/** Any other word is data, even if it begins with a dash, as `-5`, `- milk` and `-----BEGIN` do. */
-export const isOption = (word: string): boolean => /^--?[A-Za-z]/.test(word);
+export const needsValue = ({ kind, isValueOptional }: Argument): boolean => kind !== 'flag' && !isValueOptional;
+
+/** Whether the argument takes a value and has no fixed choices. */
+export const isFreeText = ({ kind }: Argument): boolean => kind !== 'flag' && kind !== 'choice';
 
 export type NamedArgument = Argument & { readonly key: string; readonly name: string };
 
@@ -163,20 +164,13 @@ export const namedArguments = (declarations: Declarations = {}): readonly NamedA
 export const spellingsOf = ({ name, alias }: NamedArgument): readonly string[] =>
   alias === undefined ? [name] : [name, alias];
 
-/** Returns the argument that `word` spells, if it takes a value and has no fixed choices. */
-export function findFreeTextArgument(declared: readonly NamedArgument[], word: string): NamedArgument | undefined {
-  const typedName = /^--?([^=]+)$/.exec(word)?.[1] ?? '';
-  const argument = declared.find((candidate) => spellingsOf(candidate).includes(typedName));
-  return argument?.kind === 'flag' || argument?.kind === 'choice' ? undefined : argument;
-}
-
-/** What yargs has parsed, by the names on the command line. Only the frame sees it. */
-export type ParsedWords = Readonly<Record<string, unknown>>;
+/** The values of a line by the names of their arguments, before any parser has run. Only the frame sees them. */
+export type ArgumentValues = Readonly<Record<string, unknown>>;
 
 /** `typedNames` are the names of the value-taking options on the command line. */
 export function readArguments<Declared extends Declarations>(
   declarations: Declared,
-  parsed: ParsedWords,
+  parsed: ArgumentValues,
   typedNames: readonly string[],
 ): Arguments<Declared> {
   const declared = namedArguments(declarations);

@@ -1,11 +1,14 @@
 /**
- * Decides which command a line names. Options may stand before and between the names, and only a command knows which of
- * its options take a value. So the line is read once for each command that it may name, by the declarations of that
- * command, and a reading counts if its first operands are the command's names. yargs gets those names first, and has no
- * choice left.
+ * Decides which command a line names, and has yargs parse the line with the options of that command. Options may stand
+ * before and between the names, and only a command knows which of its options take a value. So in `-b bucket rm orders`
+ * two words may name the command. Such a line is parsed for each, and a reading counts if its operands begin with the names.
  */
-import { inKebabCase, isOption, type NamedArgument, spellingsOf } from './arguments.js';
+import { tryParseSwitch } from '../../../base/text/index.js';
+import { isOperand, type NamedArgument } from './arguments.js';
 import { argumentsOf, type CliCommand, namesOf } from './command.js';
+import { commandMeantBy, isPrefixSwitch } from './foreign-syntax.js';
+import { isBareOption, isOption, type OptionWord, optionWordsOf } from './option-words.js';
+import { type GivenOptions, parseWords } from './yargs.js';
 
 export type CommandCatalogue = {
   /** Whether the word is the name or an alias of a top-level command. */
@@ -14,102 +17,118 @@ export type CommandCatalogue = {
   loadCommands(name: string | undefined): Promise<readonly CliCommand[]>;
 };
 
-type Reading = {
-  /** The command, and its subcommand if it has one. */
+/** A command that the line may name. */
+type Candidate = {
+  /** The command, and its subcommand if it has one. It is empty if the line names no command, or could name two. */
   readonly path: readonly CliCommand[];
-  /** The index of each name on the line. */
-  readonly nameIndexes: readonly number[];
-};
-
-export type LocatedCommand = Reading & {
-  /** The index of the first operand, even if it names no command. It is the length of the line if there is none. */
+  /** The name or alias of each, as typed. */
+  readonly names: readonly string[];
+  /** The index of the first name among the words. */
   readonly commandIndex: number;
+  /** Whether the line could name two commands. */
+  readonly isAmbiguous?: boolean;
 };
 
-/** Returns the argument that an option spells. Of combined short options, only the last can have a value. */
-function declarationOf(declared: readonly NamedArgument[], word: string): NamedArgument | undefined {
-  const name = /^--(?:no-)?([^=]*)/.exec(word)?.[1] ?? (/^-[A-Za-z]*/.exec(word)?.[0].at(-1) as string);
-  return declared.find((argument) =>
-    spellingsOf(argument).some((spelling) => spelling === name || spelling === inKebabCase(name)),
-  );
+export type CommandLine = Candidate & {
+  readonly argv: readonly string[];
+  /** The arguments that the command takes, including the global options. */
+  readonly declared: readonly NamedArgument[];
+  readonly options: readonly OptionWord[];
+  readonly given: GivenOptions;
+  /** The operands between the names and `--`. */
+  readonly operands: readonly string[];
+  /** The operands after `--`. */
+  readonly literalOperands: readonly string[];
+};
+
+type Reading = {
+  readonly line: CommandLine;
+  /** Whether the command can run, and declares every option before its last name. */
+  readonly isPlausible: boolean;
+};
+
+const wordsBeforeSeparator = (argv: readonly string[]): readonly string[] =>
+  argv.includes('--') ? argv.slice(0, argv.indexOf('--')) : argv;
+
+/** yargs takes every value of a switch but `true` for false, so `--dry-run=yes` would really delete. */
+function withBooleanValue({ word, spelling, argument, attachedValue }: OptionWord): string {
+  if (argument?.kind !== 'flag' || attachedValue === undefined) return word;
+  return `${spelling}=${tryParseSwitch(attachedValue) ?? attachedValue}`;
 }
 
-const isBoolean = (word: string | undefined): boolean => word === 'true' || word === 'false';
+/** Returns nothing unless the operands begin with the candidate's names. */
+function readAs(argv: readonly string[], candidate: Candidate): readonly Reading[] {
+  const { path, names } = candidate;
+  const words = wordsBeforeSeparator(argv);
+  const declared = argumentsOf(path.at(-1));
+  const typedOptions = optionWordsOf(declared, words);
+  const rewritten = new Map(typedOptions.map((option) => [option.word, withBooleanValue(option)]));
+  const { given, otherWords } = parseWords(
+    declared,
+    words.map((word) => rewritten.get(word) ?? word),
+  );
+  const isNameAt = (word: string | undefined, depth: number): boolean =>
+    (depth === 0 ? word?.toLowerCase() : word) === names[depth];
+  const beginsWithNames = (list: readonly string[]): boolean => names.every((_, depth) => isNameAt(list[depth], depth));
+  // An unknown option is refused later. For the sake of that message, it has a value unless the next word is a name.
+  const isUnknownValue = (word: string, index: number): boolean =>
+    isBareOption(otherWords[index - 1] ?? '') && !names.some((_, depth) => isNameAt(word, depth));
+  const namesAndOperands = otherWords.filter((word, index) => !isOption(word) && !isUnknownValue(word, index));
+  if (!beginsWithNames(namesAndOperands)) return [];
+  const operands = namesAndOperands.slice(names.length);
+  const literalOperands = argv.slice(words.length + 1);
+  const hasOperand = operands.length + literalOperands.length > 0;
+  const options = typedOptions.filter((option) => !(hasOperand && isPrefixSwitch(option, path)));
+  const line = { ...candidate, argv, declared, options, given, operands, literalOperands };
+  return [{ line, isPlausible: path.at(-1)?.run !== undefined && beginsWithNames(otherWords) }];
+}
 
-/** Whether the word is an option that has no value attached, and is not negated. */
-const isBareOption = (word: string): boolean => /^(--(?!no-)[A-Za-z][^=]*|-[A-Za-z]+)$/.test(word);
+/** A word that follows no option is an operand of every command, so the name at `depth` cannot come after `depth + 1` of them. */
+function possibleNames(words: readonly string[], depth: number): readonly string[] {
+  const isOperandAt = (index: number): boolean =>
+    !isOption(words[index] as string) && !isBareOption(words[index - 1] ?? '');
+  const lastIndex = [...words.keys()].filter(isOperandAt)[depth] ?? words.length;
+  return words.slice(0, lastIndex + 1);
+}
 
-/**
- * Returns the indexes of the words that are neither options nor their values. An unknown option is refused later. For the
- * sake of that message, it is taken to have a value unless the next word is a name.
- */
-export function operandIndexesOf(
+function readingsOf(
   argv: readonly string[],
-  declared: readonly NamedArgument[],
-  isName: (word: string) => boolean = () => false,
-): readonly number[] {
-  const separatorIndex = argv.includes('--') ? argv.indexOf('--') : argv.length;
-  const indexes: number[] = [];
-  for (let index = 0; index < argv.length; index++) {
-    const [word, nextWord = '--'] = [argv[index] as string, argv[index + 1]];
-    if (index > separatorIndex || (index < separatorIndex && !isOption(word))) indexes.push(index);
-    else if (isBareOption(word) && !isOption(nextWord)) {
-      const kind = declarationOf(declared, word)?.kind;
-      if (kind === 'flag' ? isBoolean(nextWord) : kind !== undefined || !isName(nextWord)) index++;
-    }
-  }
-  return indexes;
-}
-
-/** Reads the line as that of the last command of `path`. Returns nothing unless its first operands name that command. */
-function readAs(argv: readonly string[], path: readonly CliCommand[]): readonly Reading[] {
-  const isNameAt = (depth: number, word: string): boolean =>
-    namesOf(path[depth] as CliCommand).includes(depth === 0 ? word.toLowerCase() : word);
-  const isName = (word: string): boolean => path.some((_, depth) => isNameAt(depth, word));
-  const nameIndexes = operandIndexesOf(argv, argumentsOf(path.at(-1)), isName).slice(0, path.length);
-  const isMatch =
-    nameIndexes.length === path.length && nameIndexes.every((index, depth) => isNameAt(depth, argv[index] as string));
-  return isMatch ? [{ path, nameIndexes }] : [];
-}
-
-function readingsOf(argv: readonly string[], command: CliCommand): readonly Reading[] {
-  const readings = (command.subcommands ?? []).flatMap((subcommand) => readAs(argv, [command, subcommand]));
-  return readings.length > 0 ? readings : readAs(argv, [command]);
-}
-
-/** Whether the command can run, and declares every option before its last name. */
-const isPlausible = (argv: readonly string[], { path, nameIndexes }: Reading): boolean =>
-  path.at(-1)?.run !== undefined &&
-  argv
-    .slice(0, nameIndexes.at(-1))
-    .every((word) => !isOption(word) || declarationOf(argumentsOf(path.at(-1)), word) !== undefined);
-
-/** The path is empty if the line names no command, or could name two. Only the commands that it may name are loaded. */
-export async function locateCommand(argv: readonly string[], catalogue: CommandCatalogue): Promise<LocatedCommand> {
-  const isName = (word: string): boolean => catalogue.isCommand(word.toLowerCase());
-  const words = argv.includes('--') ? argv.slice(0, argv.indexOf('--')) : argv;
-  // A word that follows no option is an operand of every command, so the name cannot come after it.
-  const lastIndex = words.findIndex((word, index) => !isOption(word) && !isBareOption(words[index - 1] ?? ''));
-  const names = words.slice(0, lastIndex < 0 ? undefined : lastIndex + 1).filter(isName);
-  const commands = await Promise.all(names.map((name) => catalogue.loadCommands(name.toLowerCase())));
-  const readings = [...new Map(commands.flat().map((command) => [command.name, command])).values()].flatMap((command) =>
-    readingsOf(words, command),
-  );
-  const plausible = readings.filter((reading) => isPlausible(words, reading));
-  // A line without a plausible reading is refused, and the first reading only chooses the message.
-  const reading = plausible.length > 1 ? undefined : (plausible[0] ?? readings[0]);
-  const commandIndex = (reading?.nameIndexes ?? operandIndexesOf(words, argumentsOf(undefined), isName))[0];
-  return { path: [], nameIndexes: [], ...reading, commandIndex: commandIndex ?? argv.length };
-}
-
-/** Moves the names of the command to the front of the line. */
-export function withNamesFirst(argv: readonly string[], { nameIndexes }: Reading): readonly string[] {
-  const isName = (index: number): boolean => nameIndexes.includes(index);
-  const otherWords = argv.flatMap((word, index) => {
-    if (isName(index)) return [];
-    // An option before a name is a switch. It must not take the operand after the name as its value.
-    const nextWord = argv.find((_, nextIndex) => nextIndex > index && !isName(nextIndex));
-    return isName(index + 1) && isBareOption(word) && isBoolean(nextWord) ? `${word}=true` : word;
+  command: CliCommand,
+  name: string,
+  commandIndex: number,
+): readonly Reading[] {
+  const subcommandReadings = [...new Set(possibleNames(wordsBeforeSeparator(argv), 1))].flatMap((word) => {
+    const subcommand = command.subcommands?.find((each) => namesOf(each).includes(word));
+    return subcommand ? readAs(argv, { path: [command, subcommand], names: [name, word], commandIndex }) : [];
   });
-  return [...nameIndexes.map((index) => argv[index] as string), ...otherWords];
+  return subcommandReadings.length > 0
+    ? subcommandReadings
+    : readAs(argv, { path: [command], names: [name], commandIndex });
 }
+
+/** It refuses nothing: see `usage-errors.ts`. Only the commands that the line may name are loaded. */
+export async function readCommandLine(argv: readonly string[], catalogue: CommandCatalogue): Promise<CommandLine> {
+  const words = wordsBeforeSeparator(argv);
+  const indexByName = new Map(possibleNames(words, 0).map((word, index) => [word.toLowerCase(), index]));
+  const readings: Reading[] = [];
+  for (const [name, index] of indexByName) {
+    if (!catalogue.isCommand(name)) continue;
+    const [command] = await catalogue.loadCommands(commandMeantBy(name, words.slice(index + 1)));
+    readings.push(...readingsOf(argv, command as CliCommand, name, index));
+  }
+  const plausible = readings.filter(({ isPlausible }) => isPlausible);
+  const isAmbiguous = plausible.length > 1;
+  // A line without a plausible reading is refused, and the first reading only chooses the message.
+  const reading = isAmbiguous ? undefined : (plausible[0] ?? readings[0]);
+  return (reading ?? (readAs(argv, { path: [], names: [], commandIndex: 0, isAmbiguous })[0] as Reading)).line;
+}
+
+/** The line before `--`, without its options and with the primary names of its command. */
+export const wordsOf = ({ path, operands }: CommandLine): readonly string[] => [
+  ...path.map(({ name }) => name),
+  ...operands,
+];
+
+/** Whether the command's operands are keys, values or other data. */
+export const takesData = ({ path, declared }: CommandLine): boolean =>
+  path[0]?.takesData === true && declared.some(isOperand);

@@ -5,33 +5,28 @@
 
 import { allShards, type ClusterMapAnswer } from '../../../protocol/wire/index.js';
 import type { Io } from '../../terminal/index.js';
-import { findFreeTextArgument, type NamedArgument } from './arguments.js';
+import { isFreeText, readArguments, spellingsOf } from './arguments.js';
 import { type CliCommand, namesOf, operandsOf } from './command.js';
+import { type CommandCatalogue, type CommandLine, readCommandLine } from './command-line.js';
 import { matchCommand } from './command-tree.js';
-import { type CliDependencies, Context, type GlobalArguments } from './context.js';
-import { type Shell, shells } from './yargs.js';
-
-/** The command that prints the completion script. */
-export const completionCommand = 'completion';
+import { type CliDependencies, Context } from './context.js';
+import { UsageError } from './failure.js';
+import { globalOptions } from './global-options.js';
+import { valuesOf } from './values.js';
+import { completeByYargs, completionCommand, completionScriptByYargs, shells } from './yargs.js';
 
 /** The completion script calls kvctl with this option, followed by the line being typed. */
 export const completionOption = '--get-yargs-completions';
 
-/** Removes the shell name from `completion zsh`, because yargs accepts only `completion`. */
-export function extractShellName(argv: readonly string[]): {
-  readonly argv: readonly string[];
-  readonly shell: Shell | undefined;
-} {
-  const [commandName, shellName, ...otherArgs] = argv;
-  const shell = commandName === completionCommand ? shells.find((candidate) => candidate === shellName) : undefined;
-  return { argv: shell === undefined ? argv : [completionCommand, ...otherArgs], shell };
-}
-
 /**
- * Adapts the script that yargs generates. It must set SHELL when it calls kvctl, because yargs would otherwise complete
- * for the login shell.
+ * `kvctl completion [SHELL]` adapts the script that yargs generates. It must set SHELL when it calls kvctl, because yargs
+ * would otherwise complete for the login shell.
  */
-export function adaptCompletionScript(script: string): string {
+export function completionScript(operands: readonly string[]): string {
+  const namedShell = shells.find((candidate) => candidate === operands.join(' '));
+  if (namedShell === undefined && operands.length > 0)
+    throw new UsageError(`invalid shell ${JSON.stringify(operands.join(' '))}: must be one of ${shells.join(', ')}`);
+  const script = completionScriptByYargs(namedShell);
   const invocation = `kvctl ${completionOption}`;
   const shell = script.startsWith('#compdef') ? 'zsh' : script.includes('commandline') ? 'fish' : 'bash';
   const patchedScript = script.replaceAll(invocation, `SHELL=${shell} ${invocation}`);
@@ -76,15 +71,6 @@ const nameKindByArgument: Readonly<Record<string, CompletionNameKind | typeof no
 /** These commands take a new name, so existing names are not offered. */
 const commandsWithNewName = ['bucket create', 'node add'];
 
-export type CompletionLine = {
-  /** The words after `kvctl`. The last one is being typed. */
-  readonly words: readonly string[];
-  /** `words` without the options and their values. */
-  readonly operands: readonly string[];
-  /** The arguments that the line may contain. */
-  readonly declared: readonly NamedArgument[];
-};
-
 /**
  * Returns the command names to offer for `word` in the cases that yargs misses, or undefined to leave completion to
  * yargs.
@@ -100,13 +86,15 @@ function commandCandidates(word: string, commands: readonly CliCommand[]): reado
  * Returns the candidates for the last word, or the kind of names to fetch from the cluster, or undefined to leave
  * completion to yargs.
  */
-export function completionsFor(
-  { words, operands, declared }: CompletionLine,
+function completionsFor(
+  line: CommandLine,
   commands: readonly CliCommand[],
 ): readonly string[] | CompletionNameKind | undefined {
+  const operands = [...line.names, ...line.operands, ...line.literalOperands];
   // Bash splits `--bucket=cities` into three words.
-  const typedWords = words.filter((word) => word !== '=');
-  const option = findFreeTextArgument(declared, typedWords.at(-2) ?? '')?.name;
+  const typedWords = line.argv.filter((word) => word !== '=');
+  const typedName = /^--?([^=]+)$/.exec(typedWords.at(-2) ?? '')?.[1] ?? '';
+  const option = line.declared.filter(isFreeText).find((argument) => spellingsOf(argument).includes(typedName))?.name;
   if (option !== undefined) return nameKindByOption[option] ?? noCandidates;
   if (typedWords.at(-1)?.startsWith('-') === true) return undefined;
   if (operands.length === 2 && operands[0] === completionCommand) return shells;
@@ -119,8 +107,6 @@ export function completionsFor(
   return nameKindByArgument[argument];
 }
 
-export type CompletionNameRequest = { readonly kind: CompletionNameKind; readonly args: GlobalArguments };
-
 /** Completion is interactive, so the cluster gets little time to respond. */
 const completionTimeout = '1s';
 
@@ -128,11 +114,13 @@ const completionTimeout = '1s';
  * Prints the names that the cluster returns. Prints nothing, not even an error, if there is no cluster or it does not
  * respond in time.
  */
-export async function printCompletionNames(
-  { kind, args }: CompletionNameRequest,
+async function printNames(
+  kind: CompletionNameKind,
+  line: CommandLine,
   io: Io,
   dependencies: CliDependencies,
 ): Promise<void> {
+  const args = readArguments(globalOptions, valuesOf(line, io.env), []);
   const context = new Context(io, { ...args, timeout: completionTimeout }, dependencies);
   try {
     const client = await context.connect();
@@ -143,4 +131,21 @@ export async function printCompletionNames(
   } finally {
     await context.close();
   }
+}
+
+/** `argv` is `completionOption`, the program's name, and the line. Its last word is being typed. */
+export async function printCompletions(
+  argv: readonly string[],
+  catalogue: CommandCatalogue,
+  io: Io,
+  dependencies: CliDependencies,
+): Promise<void> {
+  const line = await readCommandLine(argv.slice(2), catalogue);
+  const { path, names, commandIndex } = line;
+  // A word that is being completed may still become the name of another command, so load all commands.
+  const commands = await catalogue.loadCommands(commandIndex === line.argv.length - 1 ? undefined : names[0]);
+  const completions = completionsFor(line, commands);
+  if (typeof completions === 'string') return printNames(completions, line, io, dependencies);
+  const text = completions?.join('\n') ?? completeByYargs(argv, { commands, path, env: io.env });
+  if (text !== '') io.out.write(`${text}\n`);
 }

@@ -55,7 +55,7 @@ import { defaultTimeout, type globalOptions } from './global-options.js';
 export type GlobalArguments = Arguments<typeof globalOptions> & {
   /** The name or alias by which the command was called. */
   readonly invokedAs?: string;
-  /** The operands that can only be data, such as those after `--`. */
+  /** The operands after `--`, which can only be data. */
   readonly literalOperands?: readonly string[];
   /** The value-taking options on the command line, by name and in order, for a message that repeats them. */
   readonly typedOptions?: Readonly<Record<string, unknown>>;

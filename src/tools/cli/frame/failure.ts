@@ -89,7 +89,7 @@ export function reportFailure(error: unknown, io: Io, wantsJson: boolean): numbe
     else io.err.write(`kvctl: ${code}: ${text}${adviceFor(error)}\n`);
     return exitCodeOf(error);
   }
-  if (error instanceof UsageError || (error as Error).name === 'YError') {
+  if (error instanceof UsageError) {
     io.err.write(`kvctl: ${escapeKeepingLines(messageOf(error))}\n`);
     return exitCodes.usage;
   }

@@ -1,48 +1,20 @@
 /**
- * Command lines as users of etcdctl, redis-cli and `nats kv` type them. A line is rewritten only if it would be a usage error
- * as it stands and its meaning is certain. Otherwise the usage error gets a hint.
+ * Command lines as users of etcdctl, redis-cli and `nats kv` type them. Such a line is accepted only if it would
+ * otherwise be a usage error and its meaning is certain. Otherwise the usage error gets a hint.
  */
-import { isOption } from './arguments.js';
-import { argumentsOf } from './command.js';
-import { type LocatedCommand, operandIndexesOf } from './command-line.js';
+import type { CliCommand } from './command.js';
+import { lacksValue, type OptionWord } from './option-words.js';
 
 /** The commands that only read, and take a prefix as their argument. */
-const listingCommands = ['scan', 'ls', 'keys', 'count', 'watch'];
+const listingCommands = ['scan', 'keys', 'count', 'watch'];
 
 /** In etcdctl `--prefix` is a switch that makes the argument a prefix, which it is anyway in the commands that list. */
-function withoutPrefixSwitch(
-  argv: readonly string[],
-  index: number,
-  { path }: LocatedCommand,
-): readonly string[] | undefined {
-  const nextWord = argv[index + 1] ?? '--';
-  const withoutSwitch = argv.toSpliced(index, 1);
-  const hasArgument = operandIndexesOf(withoutSwitch, argumentsOf(path.at(-1))).length > path.length;
-  return (nextWord === '--' || isOption(nextWord)) && hasArgument ? withoutSwitch : undefined;
-}
+export const isPrefixSwitch = (option: OptionWord, [command]: readonly CliCommand[]): boolean =>
+  option.word === '--prefix' && lacksValue(option) && listingCommands.includes(command?.name ?? '');
 
-/** Rewrites one thing in kvctl's own terms, after which the command may be another. Returns undefined if nothing is left. */
-export function translateForeignSyntax(
-  argv: readonly string[],
-  located: LocatedCommand,
-): readonly string[] | undefined {
-  const { commandIndex, path } = located;
-  const [leadingArgs, typedCommand = '', trailingArgs] = [
-    argv.slice(0, commandIndex),
-    argv[commandIndex],
-    argv.slice(commandIndex + 1),
-  ];
-  const commandName = typedCommand.toLowerCase();
-  if (commandName === 'version' && trailingArgs.length === 0) return [...leadingArgs, '--version'];
-  if (commandName === 'help') return [...leadingArgs, ...trailingArgs.slice(0, 2), '--help'];
-  if (path.length === 0) return undefined;
-  const options = trailingArgs.includes('--') ? trailingArgs.slice(0, trailingArgs.indexOf('--')) : trailingArgs;
-  const hasPrefix = options.some((option) => /^--prefix($|=(?!true$|false$))/.test(option));
-  const name = commandName === 'get' && hasPrefix ? 'scan' : commandName;
-  if (name !== typedCommand) return argv.with(commandIndex, name);
-  const hasSwitch = listingCommands.includes(name) && options.includes('--prefix');
-  return hasSwitch ? withoutPrefixSwitch(argv, argv.indexOf('--prefix', commandIndex), located) : undefined;
-}
+/** etcdctl's `get --prefix` is `scan`. */
+export const commandMeantBy = (name: string, laterWords: readonly string[]): string =>
+  name === 'get' && laterWords.some((word) => /^--prefix($|=(?!true$|false$))/.test(word)) ? 'scan' : name;
 
 const serverHint = 'To name a server, use --server nats://HOST:PORT';
 const loginHint = 'The login and the certificates are in the file that --config names';

@@ -28,7 +28,7 @@ export const globalOptions = {
   stateDir: option('State directory of the local cluster [default: .ringraft]'),
 };
 
-/** yargs declares and handles these itself. */
+/** yargs has its own descriptions of these. */
 const builtInOptions = {
   version: flag('', { ignoresEnvironment: true }),
   help: flag('', { alias: 'h', ignoresEnvironment: true }),

@@ -2,14 +2,13 @@
  * The layout of help: a first screen, the list of all commands in groups, and the help of one command. yargs lays out the
  * arguments. It would wrap an example, which then cannot be pasted, so everything below the arguments is added here.
  */
+import type { Io } from '../../terminal/index.js';
 import { type CliCommand, shortDescription, usageOf } from './command.js';
-import { commonOptions } from './global-options.js';
-import type { Argv } from './yargs.js';
+import { matchCommand } from './command-tree.js';
+import type { HelpRequest } from './help-requests.js';
+import { layOutHelp } from './yargs.js';
 
 export type HelpGroup = { readonly title: string; readonly names: readonly string[] };
-
-/** The line that asks for the list of all commands. */
-export const fullHelpWords = 'help all';
 
 const firstDayNames = ['up', 'status', 'put', 'get', 'del', 'scan', 'watch', 'import', 'bucket', 'ui', 'logs', 'down'];
 
@@ -29,14 +28,14 @@ export function firstScreen(commands: readonly CliCommand[], groups: readonly He
   return [
     `Usage: kvctl <command> [options]\n${twoColumns(describedRows)}`,
     twoColumns(groupRows),
-    `More: kvctl <command> --help, or kvctl ${fullHelpWords} (commands and global options)`,
+    'More: kvctl <command> --help, or kvctl help all (commands and global options)',
   ].join('\n\n');
 }
 
 const commandsTitle = '\nCommands:\n';
 
 /** Regroups the list of commands in the help that yargs has laid out. Commands of no group come last. */
-export function withGroupedCommands(help: string, groups: readonly HelpGroup[]): string {
+function withGroupedCommands(help: string, groups: readonly HelpGroup[]): string {
   const start = help.indexOf(commandsTitle);
   if (start < 0) return help;
   const end = help.indexOf('\n\n', start + 1);
@@ -52,17 +51,11 @@ export function withGroupedCommands(help: string, groups: readonly HelpGroup[]):
 }
 
 const briefGlobalOptions = [
-  `Global Options: (see kvctl ${fullHelpWords})`,
+  'Global Options: (see kvctl help all)',
   '  -b, --bucket   -o, --output   -t, --timeout   --consistency',
   '  -s, --server   -c, --config   --cluster       --state-dir',
   '  -h, --help     --version      --key-encoding  --value-encoding',
 ].join('\n');
-
-/** Leaves the global options out of the list of a command's options. `withExamples` names them instead. */
-export function withoutGlobalOptions(parser: Argv): Argv {
-  for (const { name } of commonOptions) parser.hide(name);
-  return parser;
-}
 
 /** Breaks a line between words. It continues at its indentation or, in a list of terms, below the term's description. */
 function wrapLine(line: string, width: number): string {
@@ -77,7 +70,7 @@ function wrapLine(line: string, width: number): string {
 }
 
 /** Completes the help that yargs has laid out for a command. */
-export function withExamples(help: string, { examples = [], epilogue }: CliCommand, width: number): string {
+function withExamples(help: string, { examples = [], epilogue }: CliCommand, width: number): string {
   const wrap = (text: string): string => (width === 0 ? text : text.replace(/.+/g, (line) => wrapLine(line, width)));
   const exampleLines = examples.map(([commandLine, effect]) => `  ${commandLine}\n${wrap(`      ${effect}`)}`);
   return [
@@ -86,4 +79,28 @@ export function withExamples(help: string, { examples = [], epilogue }: CliComma
     ...(epilogue === undefined ? [] : [wrap(epilogue)]),
     briefGlobalOptions,
   ].join('\n\n');
+}
+
+const maxWidth = 100;
+
+const title = 'kvctl - the command-line client for Ringraft\n\nUsage: $0 <command> [options]';
+
+const exitCodesText =
+  'Options can also be set as environment variables: KVCTL_<OPTION>.\n' +
+  'Exit codes: 0 success, 1 error, 2 usage error, 3 not found, 4 conflict, 5 no leader or quorum, ' +
+  '6 timeout (outcome unknown), 7 permission denied, 8 partial export, backup or check.';
+
+export async function helpText(
+  { wants, words }: HelpRequest,
+  commands: readonly CliCommand[],
+  groups: readonly HelpGroup[],
+  { out, env }: Io,
+): Promise<string> {
+  const { path } = matchCommand(words, commands);
+  const command = path.at(-1);
+  if (command === undefined && wants === 'help') return firstScreen(commands, groups);
+  // A terminal of unknown size has 0 columns, and wraps the lines itself.
+  const width = Math.min(maxWidth, out.columns ?? maxWidth);
+  const help = await layOutHelp({ commands, path, env }, width, title, exitCodesText);
+  return command === undefined ? withGroupedCommands(help, groups) : withExamples(help, command, width);
 }

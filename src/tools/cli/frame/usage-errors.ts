@@ -1,12 +1,10 @@
-/**
- * Rewrites the usage errors of yargs, which identifies them only by their text. yargs lists an unknown option letter by
- * letter and in two spellings, and often reports a consequence of it instead. Our messages quote what the user typed.
- */
+/** Refuses a line that does not fit the declarations of its command. A message quotes what the user typed. */
 import { closestName } from '../../../base/index.js';
-import { shellQuote } from '../../../base/text/index.js';
-import { isOperand, type NamedArgument, spellingsOf } from './arguments.js';
-import { type CliCommand, usageOf } from './command.js';
-import { operandAdvice } from './failure.js';
+import { parseSwitch, shellQuote } from '../../../base/text/index.js';
+import { type ArgumentValues, envVariableOf, isOperand, spellingsOf } from './arguments.js';
+import { usageOf } from './command.js';
+import type { CommandLine } from './command-line.js';
+import { operandAdvice, UsageError } from './failure.js';
 import {
   hintForExtraArgument,
   hintForInvalidChoice,
@@ -14,80 +12,93 @@ import {
   hintForMissingValue,
   hintForOption,
 } from './foreign-syntax.js';
-import { isSwitch } from './switches.js';
+import { lacksValue } from './option-words.js';
+import { wordsOfOperand } from './values.js';
 
-export type FailedCommandLine = {
-  /** The arguments that the line may contain. */
-  readonly declared: readonly NamedArgument[];
-  /** The line as yargs has parsed it. */
-  readonly maskedArgv: readonly string[];
-  /** The command and subcommands that the line names. */
-  readonly path: readonly CliCommand[];
-};
+/** Such as `bucket create`. */
+const commandOf = ({ path }: CommandLine): string => path.map(({ name }) => name).join(' ');
 
-const commandNamesOf = (path: readonly CliCommand[]): string[] => path.map(({ name }) => name);
+const helpCommandOf = ({ path }: CommandLine): string => ['kvctl', ...path.map(({ name }) => name), '--help'].join(' ');
 
-const helpCommandOf = (path: readonly CliCommand[]): string => ['kvctl', ...commandNamesOf(path), '--help'].join(' ');
+const usageLineOf = ({ path }: CommandLine): string =>
+  ['Usage: kvctl', ...path.slice(0, -1).map(({ name }) => name), ...path.slice(-1).map(usageOf)].join(' ');
 
-const usageLineOf = (path: readonly CliCommand[]): string =>
-  ['Usage: kvctl', ...commandNamesOf(path.slice(0, -1)), ...path.slice(-1).map(usageOf)].join(' ');
-
-const withDashes = (name: string): string => (name.length === 1 ? `-${name}` : `--${name}`);
-
-/** Returns the first option on the line that the command does not declare, as typed but without `=VALUE`. */
-function undeclaredOption({ declared, maskedArgv }: FailedCommandLine): string | undefined {
-  const names = declared.flatMap(spellingsOf);
-  const normalize = (name: string): string => name.replaceAll('-', '').toLowerCase();
-  const longNames = names.flatMap((name) => [name, `no${name}`]).map(normalize);
-  const isUndeclared = (word: string): boolean => {
-    const longName = /^--([^=]+)/.exec(word)?.[1];
-    if (longName !== undefined) return !longNames.includes(normalize(longName));
-    // Short options can be combined, and only the last one can have a value.
-    const letters = [...(/^-([A-Za-z]+)/.exec(word)?.[1] ?? '')];
-    return !letters.every((letter, index) =>
-      index < letters.length - 1 ? isSwitch(declared, `-${letter}`) : names.includes(letter),
-    );
-  };
-  return maskedArgv.find(isUndeclared)?.split('=', 1)[0];
-}
-
-function unknownOptionMessage(option: string, { declared, path }: FailedCommandLine): string {
+export function refuseUnknownOption(line: CommandLine): void {
+  const { declared, options } = line;
+  const option = options.find(({ argument }) => argument === undefined)?.spelling;
+  if (option === undefined) return;
   const optionNames = declared.filter((argument) => !isOperand(argument)).flatMap(spellingsOf);
-  const longNames = optionNames.filter((name) => name.length > 1);
-  const suggestion = option.length > 2 ? closestName(option.replace(/^-+/, ''), longNames) : undefined;
+  // A word with one dash, such as `-hello`, is more likely data than a mistyped long option.
+  const longNames = optionNames.filter((name) => name.length > 1 && (option.startsWith('--') || option === `-${name}`));
+  const suggestion = closestName(option.replace(/^-+/, ''), longNames);
   const advice =
-    hintForOption(option, commandNamesOf(path).join(' ')) ??
+    hintForOption(option, commandOf(line)) ??
     (suggestion === undefined ? undefined : `Did you mean --${suggestion}?`) ??
     (declared.some(isOperand)
-      ? `${operandAdvice}; otherwise see ${helpCommandOf(path)}`
-      : `See ${helpCommandOf(path)}`);
-  return `unknown option ${shellQuote(option)}. ${advice}`;
+      ? `${operandAdvice}; otherwise see ${helpCommandOf(line)}`
+      : `See ${helpCommandOf(line)}`);
+  throw new UsageError(`unknown option ${shellQuote(option)}. ${advice}`);
 }
 
-/** Returns the message for a usage error that yargs has reported as `message`. */
-export function usageErrorMessage(message: string, line: FailedCommandLine): string {
-  const { path } = line;
-  const command = commandNamesOf(path).join(' ');
-  const option = undeclaredOption(line);
-  if (option !== undefined) return unknownOptionMessage(option, line);
-  const [, extraArguments] = /^Unknown arguments?: (.*)/s.exec(message) ?? [];
-  if (extraArguments !== undefined)
-    return `unexpected argument: ${extraArguments}. ${hintForExtraArgument(command) ?? usageLineOf(path)}`;
-  if (message.startsWith('Not enough non-option arguments')) {
-    return [`missing argument. ${usageLineOf(path)}`, ...hintForMissingArgument(command)].join('. ');
+function checkOperands(line: CommandLine): void {
+  const declared = line.declared.filter(isOperand);
+  if (declared.some((operand) => operand.isRequired && wordsOfOperand(line, operand).length === 0))
+    throw new UsageError(
+      [`missing argument. ${usageLineOf(line)}`, ...hintForMissingArgument(commandOf(line))].join('. '),
+    );
+  const extraWords = [...line.operands, ...line.literalOperands].slice(declared.length);
+  if (extraWords.length > 0 && declared.at(-1)?.kind !== 'operands') {
+    const text = extraWords.map((word) => (word.trim() ? word : `"${word}"`)).join(', ');
+    throw new UsageError(`unexpected argument: ${text}. ${hintForExtraArgument(commandOf(line)) ?? usageLineOf(line)}`);
   }
-  const [, optionWithoutValue] = /^Not enough arguments following: (.*)/.exec(message) ?? [];
-  if (optionWithoutValue !== undefined)
-    return `${withDashes(optionWithoutValue)} requires a value${hintForMissingValue(optionWithoutValue, command)}`;
-  const [, name, invalidValue = '', choices = ''] = /Argument: (\S+), Given: (.*), Choices: (.*)/.exec(message) ?? [];
-  if (name !== undefined) {
-    const hint = hintForInvalidChoice(name, invalidValue.replaceAll('"', ''));
-    return `invalid ${withDashes(name)} ${invalidValue}: must be one of ${choices.replaceAll('"', '')}${hint}`;
+}
+
+function checkOptionWords(line: CommandLine): void {
+  for (const option of line.options) {
+    const { argument, spelling, isNegated, attachedValue, nextWord } = option;
+    if (argument === undefined) continue;
+    const { name, kind, isNegatable } = argument;
+    if (kind === 'flag') {
+      if (attachedValue !== undefined) parseSwitch(attachedValue, spelling);
+    } else if (isNegated && !isNegatable) {
+      // yargs sets the option to `false`, which would become a request id, a key or a path.
+      throw new UsageError(`unknown option --no-${name}: --${name} requires a value, and cannot be negated`);
+    } else if (lacksValue(option)) {
+      throw new UsageError(`--${name} requires a value${hintForMissingValue(name, commandOf(line))}`);
+    } else if (isOperand(argument) && wordsOfOperand(line, argument).length > 0) {
+      throw new UsageError(
+        `unknown option --${name}. Pass ${JSON.stringify(attachedValue ?? nextWord)} as an argument`,
+      );
+    }
   }
-  const [, firstOption, secondOption = ''] = /^Arguments (\S+) and (\S+) are mutually exclusive/.exec(message) ?? [];
-  if (firstOption !== undefined)
-    return `${withDashes(firstOption)} cannot be combined with ${withDashes(secondOption)}`;
-  const [, requiredOptions] = /^Missing required arguments?: (.*)/.exec(message) ?? [];
-  if (requiredOptions === undefined) return message;
-  return `${command} requires ${requiredOptions.split(', ').map(withDashes).join(' and ')}. See ${helpCommandOf(path)}`;
+}
+
+/** These checks apply to the values from environment variables too. */
+function checkValues(line: CommandLine, values: ArgumentValues): void {
+  const { declared, path } = line;
+  const missing = declared.filter(({ name, isRequired }) => isRequired && values[name] === undefined);
+  if (missing.length > 0) {
+    const names = missing.map(({ name }) => `--${name}`).join(' and ');
+    throw new UsageError(`${commandOf(line)} requires ${names}. See ${helpCommandOf(line)}`);
+  }
+  for (const { name, kind, choices } of declared) {
+    const value = values[name];
+    if (typeof value !== 'string') continue;
+    if (kind === 'flag') parseSwitch(value, envVariableOf(name));
+    if (choices?.includes(value) === false) {
+      const hint = hintForInvalidChoice(name, value);
+      throw new UsageError(`invalid --${name} ${JSON.stringify(value)}: must be one of ${choices.join(', ')}${hint}`);
+    }
+  }
+  const [first, second] = (path.at(-1)?.conflicts ?? []).flatMap((conflictingKey) =>
+    declared.filter(({ key, name }) => key === conflictingKey && values[name] !== undefined),
+  );
+  if (first && second) throw new UsageError(`--${first.name} cannot be combined with --${second.name}`);
+}
+
+/** Throws a UsageError, or BAD_REQUEST for the value of a switch that means neither on nor off. */
+export function checkUsage(line: CommandLine, values: ArgumentValues): void {
+  checkOptionWords(line);
+  checkOperands(line);
+  checkValues(line, values);
 }

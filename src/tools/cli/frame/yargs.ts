@@ -1,93 +1,148 @@
-/** Tells yargs about the declared commands and arguments. The only file that imports yargs. */
+/**
+ * The only file that imports yargs, which parses a line, lays out the help and completes words. kvctl itself hands the
+ * operands to a command, because yargs would parse them again as options and drop those after `--`.
+ */
 import yargs, { type Argv } from 'yargs';
-import { tryParseSwitch } from '../../../base/text/index.js';
 import type { Io } from '../../terminal/index.js';
-import { envVariableOf, isOperand, type NamedArgument, namedArguments } from './arguments.js';
-import { argumentsOf, type CliCommand } from './command.js';
-import { commonOptions } from './global-options.js';
-
-export type { Argv } from 'yargs';
+import { isOperand, type NamedArgument, namedArguments, needsValue } from './arguments.js';
+import { type CliCommand, shortDescription, usageOf } from './command.js';
+import { commonOptions, globalOptions } from './global-options.js';
+import { defaultOf } from './values.js';
 
 export const shells = ['bash', 'zsh', 'fish'] as const;
 
 export type Shell = (typeof shells)[number];
 
-type YargsInternals = { getInternalMethods(): { getUsageInstance(): { cacheHelpMessage(): void } } };
+/** The command that prints the completion script. */
+export const completionCommand = 'completion';
 
-/**
- * yargs lays out a command's help whenever it runs the command, in case the command fails later. kvctl shows no help on a failure, and
- * the layout takes longer than most commands.
- */
-function withoutHelpCache(parser: Argv): Argv {
-  (parser as unknown as YargsInternals).getInternalMethods().getUsageInstance().cacheHelpMessage = () => {};
-  return parser;
+/** All values of each option on the line, by its name. */
+export type GivenOptions = Readonly<Record<string, readonly (string | boolean)[]>>;
+
+/** Keys and values stay text. yargs' errors are ignored, because `usage-errors.ts` names each mistake as it was typed. */
+const createYargs = (words: readonly string[], configuration = {}): Argv =>
+  yargs(words)
+    .parserConfiguration({
+      'parse-numbers': false,
+      'parse-positional-numbers': false,
+      'dot-notation': false,
+      ...configuration,
+    })
+    .locale('en')
+    .fail(() => {});
+
+const syntaxOf = (argument: NamedArgument) =>
+  ({
+    type: argument.kind === 'flag' ? 'boolean' : 'string',
+    alias: argument.alias,
+    requiresArg: needsValue(argument),
+  }) as const;
+
+/** `otherWords` are the operands and the unknown options, in their order. So text such as `- milk` is an operand. */
+export function parseWords(
+  declared: readonly NamedArgument[],
+  words: readonly string[],
+): { readonly given: GivenOptions; readonly otherWords: readonly string[] } {
+  const parsed: Record<string, unknown> = createYargs(words, { 'unknown-options-as-args': true })
+    .help(false)
+    .version(false)
+    .options(Object.fromEntries(declared.map((argument) => [argument.name, syntaxOf(argument)])))
+    .parseSync();
+  const given = Object.fromEntries(declared.map(({ name }) => [name, [parsed[name] ?? []].flat()]));
+  return { given: given as GivenOptions, otherWords: parsed._ as string[] };
 }
 
-/**
- * Creates the parser. yargs reads SHELL during construction to choose the completion script and format, so SHELL is
- * overridden meanwhile.
- */
-export function createYargs(argv: readonly string[], shell: Shell | undefined): Argv {
-  const { SHELL } = process.env;
-  if (shell !== undefined) process.env.SHELL = shell;
-  try {
-    return withoutHelpCache(yargs(argv)).parserConfiguration(parserConfiguration);
-  } finally {
-    if (SHELL === undefined) delete process.env.SHELL;
-    else process.env.SHELL = SHELL;
-  }
-}
-
-/** Keys and values are never parsed as numbers. If an option is repeated, the last value wins. */
-const parserConfiguration = {
-  'parse-numbers': false,
-  'parse-positional-numbers': false,
-  'duplicate-arguments-array': false,
-  'dot-notation': false,
-};
-
-/** `isInherited` tells whether the subcommands take the option too. */
-export function declareArgument(parser: Argv, argument: NamedArgument, isInherited: boolean): Argv {
-  const { name, kind, describe, alias, choices, defaultDescription } = argument;
-  if (kind === 'operand') return parser.positional(name, { type: 'string', describe });
-  if (kind === 'operands') {
-    // yargs passes each operand as a repetition of an option, and would keep only the last one.
-    parser.parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true });
-    // Without `default`, the help would show an empty list as the default.
-    return parser.positional(name, { type: 'string', describe, default: undefined });
-  }
+function describeArgument(parser: Argv, argument: NamedArgument, env: Io['env'], isInherited: boolean): Argv {
+  const { name, kind, describe, choices, defaultDescription, isRequired } = argument;
+  // Without `default`, the help would show an empty list as the default.
+  if (isOperand(argument))
+    return parser.positional(name, { type: 'string', describe, ...(kind === 'operands' && { default: undefined }) });
+  const defaultValue = defaultOf(argument, env);
   return parser.option(name, {
-    ...(kind === 'choice' ? { choices } : { type: kind === 'flag' ? 'boolean' : 'string' }),
-    ...(argument.default !== undefined && { default: argument.default }),
+    ...syntaxOf(argument),
+    ...(kind === 'choice' && { type: undefined, choices }),
+    ...(defaultValue !== undefined && { default: defaultValue }),
     describe,
-    alias,
     defaultDescription,
-    demandOption: argument.isRequired,
-    requiresArg: argument.requiresValue,
+    demandOption: isRequired,
     global: isInherited,
   });
 }
 
-/** Declares a command's own arguments. */
-export function declareCommand(parser: Argv, { args, conflicts, subcommands }: CliCommand): Argv {
-  const declared = namedArguments(args).filter(({ name }) => !commonOptions.some((common) => common.name === name));
-  for (const argument of declared) declareArgument(parser, argument, subcommands === undefined);
-  const [first, second] = (conflicts ?? []).map((conflicting) => declared.find(({ key }) => key === conflicting)?.name);
-  if (first !== undefined && second !== undefined) parser.conflicts(first, second);
-  return parser;
+export type CommandList = {
+  /** The command that the line names, or all commands. */
+  readonly commands: readonly CliCommand[];
+  /** The command and subcommand that the line names. Only these are described in full. */
+  readonly path: readonly CliCommand[];
+  readonly env: Io['env'];
+};
+
+/** Tells yargs about the commands, which it then can describe and complete. */
+function withCommands(
+  words: readonly string[],
+  { commands, path, env }: CommandList,
+  hiddenNames: readonly string[],
+): Argv {
+  const enter = (parser: Argv, { args, subcommands }: CliCommand): void => {
+    for (const argument of namedArguments(args)) {
+      if (!commonOptions.some(({ name }) => name === argument.name))
+        describeArgument(parser, argument, env, subcommands === undefined);
+    }
+    for (const name of hiddenNames) parser.hide(name);
+    subcommands?.reduce(addCommand, parser);
+  };
+  const addCommand = (parser: Argv, command: CliCommand): Argv =>
+    parser.command(
+      [usageOf(command), ...(command.aliases ?? [])],
+      path.includes(command) ? command.describe : shortDescription(command.describe),
+      (subParser) => enter(subParser, command),
+    );
+  const root = namedArguments(globalOptions).reduce(
+    (parser, option) => describeArgument(parser, option, {}, true),
+    createYargs(words).scriptName('kvctl'),
+  );
+  return commands
+    .reduce(addCommand, root)
+    .completion(completionCommand, 'Print a completion script for bash, zsh or fish')
+    .version('')
+    .help()
+    .alias('help', 'h');
 }
 
-/**
- * Takes option defaults from environment variables, such as `key-encoding` from KVCTL_KEY_ENCODING. Only the running
- * command's options are read. yargs' own `env` treats every variable with the prefix as an option, and so would reject
- * variables meant for other commands.
- */
-export function applyEnvironmentDefaults(parser: Argv, command: CliCommand, env: Io['env']): Argv {
-  for (const argument of argumentsOf(command)) {
-    const { kind, name, ignoresEnvironment } = argument;
-    const text = env[envVariableOf(name)];
-    if (!text || ignoresEnvironment || isOperand(argument)) continue;
-    parser.default(name, kind === 'flag' ? (tryParseSwitch(text) ?? text) : text);
+/** Returns the help of the last command of `path`, or the list of all commands. A command's help lacks the global options. */
+export function layOutHelp(list: CommandList, width: number, title: string, epilogue: string): Promise<string> {
+  const namesOf = (named: readonly { readonly name: string }[]): string[] => named.map(({ name }) => name);
+  return (
+    withCommands(namesOf(list.path), list, namesOf(commonOptions))
+      // Every value is parsed as a string, but to the user it is a number, a duration or a name.
+      .updateStrings({ string: 'value', boolean: 'flag' })
+      .usage(title)
+      .epilogue(epilogue)
+      .wrap(width)
+      .getHelp()
+  );
+}
+
+function outputOf(parser: Argv, words: readonly string[]): string {
+  let output = '';
+  parser.parseSync(words, {}, (_error, _args, printed) => {
+    output = printed;
+  });
+  return output;
+}
+
+/** `argv` is the line with which the completion script has called kvctl. */
+export const completeByYargs = (argv: readonly string[], list: CommandList): string =>
+  outputOf(withCommands(argv, list, []), argv);
+
+/** yargs reads SHELL during construction to choose the script, so SHELL is overridden meanwhile. */
+export function completionScriptByYargs(shell: Shell | undefined): string {
+  const { SHELL } = process.env;
+  if (shell !== undefined) process.env.SHELL = shell;
+  try {
+    return outputOf(createYargs([]).scriptName('kvctl').completion(completionCommand), [completionCommand]);
+  } finally {
+    if (SHELL === undefined) delete process.env.SHELL;
+    else process.env.SHELL = SHELL;
   }
-  return parser;
 }

@@ -28,12 +28,12 @@ function optionOf(setting: BucketSetting): Argument {
   // The variable of an uncommon setting means something else, or nothing, to other commands and buckets.
   const rules = { name, alias, ignoresEnvironment: !isBasic };
   if (kind === 'boolean') return optionalFlag(help, rules);
-  if (kind === 'choice') return choice(help, words, { ...rules, requiresValue: true });
+  if (kind === 'choice') return choice(help, words, rules);
   // Given without a value, a switch means `on` and a policy means `auto`.
   const impliedValue = kind === 'switch' ? 'on' : kind === 'policy' ? 'auto' : '';
   return option(help, {
     ...rules,
-    requiresValue: impliedValue === '',
+    isValueOptional: impliedValue !== '',
     isNegatable: kind === 'switch',
     parse: (text, label) => parseSetting(setting, text || impliedValue, label),
   });

@@ -16,7 +16,7 @@ export const rangeOptions = {
 
 export const pagingOptions = {
   after: option('Continue after this key, the last of the previous page (with --reverse: before it)'),
-  afterEncoding: choice('Encoding of --after [default: --key-encoding]', encodings, { requiresValue: true }),
+  afterEncoding: choice('Encoding of --after [default: --key-encoding]', encodings),
 };
 
 type KeyPaging = Partial<Pick<Arguments<typeof pagingOptions>, 'after' | 'afterEncoding'>> & {

@@ -49,7 +49,7 @@ export const create = defineCommand({
     kind: choice(
       'sharded spreads the keys over all shards; ordered keeps them in one, with one sequence of revisions; leaderless accepts writes on both sides of a partition. Cannot be changed later',
       bucketKinds,
-      { defaultDescription: '"sharded"', requiresValue: true, ignoresEnvironment: true },
+      { defaultDescription: '"sharded"', ignoresEnvironment: true },
     ),
     ...settingOptions,
     ifMissing: flag('Succeed if the bucket exists and has the given settings; other settings are not compared'),

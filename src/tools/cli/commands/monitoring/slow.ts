@@ -51,6 +51,6 @@ async function run(context: Context, { limit }: { readonly limit: number }): Pro
 export const slow = defineCommand({
   name: 'slow',
   describe: 'Show the slowest operations of the last hour: with the time spent in each step',
-  args: { limit: option('Maximum number of results', { default: '20', requiresValue: false, parse: countFrom(0) }) },
+  args: { limit: option('Maximum number of results', { default: '20', parse: countFrom(0) }) },
   run,
 });

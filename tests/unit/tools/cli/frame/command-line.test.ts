@@ -275,6 +275,7 @@ test('a switch before a command does not take its name as a value', async (t) =>
     ['-b bucket rm orders', 'del', { keys: ['orders'], bucket: ['bucket'] }],
     ['-n5 KEYS', 'keys', { limit: ['5'] }],
     ['-r get a --prefix', 'scan', { PREFIX: ['a'], reverse: [true] }],
+    ['init --removeApp a --removeApp=b', 'init', { 'remove-app': ['a,b'] }],
     ['node set n1 --host -5 --host b', 'node set', { node: ['n1'], host: ['-5,b'] }],
   ] as const) {
     t.like(await record(line.split(' ')), { code: 0, calls: [{ id, values }] }, line);

@@ -19,7 +19,11 @@ const texts = [
   '-> there',
   '-- a comment',
   '-é',
-  '--get-yargs-completions',
+  '007',
+  '1e3',
+  'true',
+  'a=b',
+  '"quoted"',
 ];
 
 test('text that cannot be an option is a key or a value', async (t) => {
@@ -31,6 +35,14 @@ test('text that cannot be an option is a key or a value', async (t) => {
     t.is(String((await kvctl(['count', '--prefix', text], { client })).out), '1\n');
     t.is((await kvctl(['del', '-b', 'default', text], { client })).code, 0, text);
     t.is(client.entries.size, 0, text);
+  }
+});
+
+test('every word after -- is data', async (t) => {
+  for (const text of [...texts, '--', '-h', '--ttl', '---ttl', '--get-yargs-completions']) {
+    const client = new FakeClient();
+    t.is((await kvctl(['put', '--', text, text], { client })).code, 0, text);
+    t.is(client.valueOf(text)?.toString(), text);
   }
 });
 
@@ -72,6 +84,13 @@ test('a line that may mean something else fails, and says what to type', async (
     ['put k --help', /nothing was done, because --help was read as an option/],
     ['put k --version', /nothing was done, because --version/],
     ['del help', /nothing was done, because help was read as a request/],
+    ['-b default del help', /nothing was done, because help was read as a request/],
+    ['del a ---purge', /unknown option ---purge\. Did you mean --purge\?/],
+    ['del a -py', /unknown option -py\./],
+    ['del --prefix a -y5', /unknown option -y5\./],
+    ['put k --get-yargs-completions', /unknown option --get-yargs-completions\./],
+    ['put k --value', /^kvctl: --value requires a value\n$/],
+    ['put k v --key-encoding', /^kvctl: --key-encoding requires a value\n$/],
     ['bucket create help', /nothing was done/],
     ['get k --version', /nothing was done, because --version/],
     ['exporter --port 9100', /unknown option --port\. (Did you mean|See kvctl exporter)/],

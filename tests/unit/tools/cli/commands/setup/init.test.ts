@@ -9,9 +9,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
 import { loadClientConfig, loadConfig } from '../../../../../../src/protocol/config/index.js';
-import { loadCommands } from '../../../../../../src/tools/cli/catalogue.js';
-import { argumentsOf } from '../../../../../../src/tools/cli/frame/command.js';
-import { maskOperands } from '../../../../../../src/tools/cli/frame/operands.js';
 import { isOverlapping } from '../../../../../../src/tools/security/subject-matching.js';
 import { type FakeRunResult, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 
@@ -175,12 +172,6 @@ test("changes for an existing NATS keep the other keys and the operator's edits"
   t.false((await init('--remove-app', 'web')).needsRestart);
   t.deepEqual([existsSync(path('app-web.nk')), read('ringraft-users.conf').includes('app-web')], [false, false]);
   t.true((await init('--rotate-key', 'node')).needsRestart);
-});
-
-test('a repeatable option keeps all its values in camel case too', async (t) => {
-  const [init] = await loadCommands('init');
-  const argv = ['init', '--removeApp', 'a', '--removeApp=b'];
-  t.deepEqual(maskOperands(argv, argumentsOf(init), argv.length).visible, ['init', '--remove-app=a,b']);
 });
 
 test('init writes ping settings and max_payload for nats-server, and keeps an existing server configuration', async (t) => {

@@ -1,5 +1,5 @@
 /** The kvd process: its flags, signals and exit code. */
-import { isRingraftError, messageOf, nodeVersionProblem, RingraftError } from '../base/index.js';
+import { isRingraftError, messageOf } from '../base/index.js';
 import type { PageHandlers } from '../protocol/metrics/index.js';
 import { LoginReloader } from '../protocol/transport/index.js';
 import {
@@ -23,8 +23,6 @@ import {
 import { logFailure, memoryPlanOf, runNode, serveHttpEndpoints } from './run-node.js';
 
 async function run(): Promise<void> {
-  const versionProblem = nodeVersionProblem();
-  if (versionProblem !== undefined) throw new RingraftError('CONFIG', versionProblem);
   const flags = parseDaemonFlags(process.argv.slice(2), process.env);
   if (flags === 'help') {
     process.stdout.write(daemonUsage);

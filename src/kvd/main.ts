@@ -17,5 +17,12 @@ process.on('exit', () => {
   for (const descriptor of terminalDescriptors) if (!isatty(descriptor)) closeSync(descriptor);
 });
 
+// This comes first, because an unsupported version of Node.js cannot even link the other modules.
+const versionProblem = (await import('../base/index.js')).nodeVersionProblem();
+if (versionProblem !== undefined) {
+  process.stderr.write(`kvd: CONFIG: ${versionProblem}\n`);
+  process.exit(2);
+}
+
 const { runKvd } = await import('./kvd.js');
 runKvd();

@@ -13,7 +13,10 @@ const directory = join(packageRoot(), 'dist', 'bin');
 const s3Directory = join(packageRoot(), 'dist', 's3');
 /** These packages load files from their own directory: a native build, or the code of a worker thread. */
 const packages = ['pino', 'snappy'];
-const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
+const { version, engines } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as {
+  version: string;
+  engines: { node: string };
+};
 
 type Imports = { readonly eager: readonly string[]; readonly late: readonly string[] };
 
@@ -137,9 +140,11 @@ test('require and import share one copy of the library, and an uncaught error pr
 });
 
 test('on an older Node.js, kvctl and kvd refuse to start, and the library warns', (t) => {
-  const pretendOld = "--import=data:text/javascript,Object.defineProperty(process.versions,'node',{value:'24.1.0'})";
+  const pretendOld = "--import=data:text/javascript,Object.defineProperty(process.versions,'node',{value:'26.9.0'})";
   const run = (...args: string[]) => spawnSync(process.execPath, [pretendOld, ...args], { encoding: 'utf8' });
-  const problem = /Ringraft requires Node\.js 26 or newer, and this is 24\.1\.0/;
+  const problem = new RegExp(
+    `Ringraft requires Node.js ${engines.node.slice('>='.length)} or newer, and this is 26.9.0`,
+  );
   for (const program of ['kvctl.js', 'kvd.js']) {
     const { status, stderr } = run(join(directory, program), '--version');
     t.is(status, 2, program);

@@ -161,8 +161,7 @@ export class BatchWriter {
 
   /** Adds the bytes written since the last call to the record's checksum. */
   private updateCrc(): void {
-    // Node's crc32 returns 0 for empty input, whatever the initial value is.
-    if (this.offset > this.crcStart) this.crc = crc32(this.buffer.subarray(this.crcStart, this.offset), this.crc);
+    this.crc = crc32(this.buffer.subarray(this.crcStart, this.offset), this.crc);
     this.crcStart = this.offset;
   }
 

@@ -64,7 +64,7 @@ export class SnapshotParser {
       offset = end;
     }
     // One call covers all these records, because a call costs more than the checksum of a small pair.
-    if (offset > 0) this.crc = crc32(bytes.subarray(0, offset), this.crc);
+    this.crc = crc32(bytes.subarray(0, offset), this.crc);
     const remainder = bytes.subarray(offset);
     this.chunks = remainder.length === 0 ? [] : [remainder];
     this.bufferedBytes = remainder.length;

@@ -199,7 +199,7 @@ class IteratorSnapshotSource implements SnapshotSource {
     let offset = header.copy(chunk);
     for (const pair of pairs) offset = writePair(chunk, offset, pair);
     this.pairs += pairs.length;
-    if (offset > 0) this.crc = crc32(chunk.subarray(0, offset), this.crc);
+    this.crc = crc32(chunk.subarray(0, offset), this.crc);
     this.progress = this.progressAt?.(pairs.at(-1)?.[0] ?? emptyBytes) ?? this.progress;
     if (!this.isFinished) return chunk;
     chunk[offset] = trailerTag;

@@ -82,8 +82,7 @@ test('hard states and entries of any size read back as they were written', async
 
 test('an entry with empty data, followed by nothing or by more, reads back', (t) => {
   for (const texts of [[''], ['a', ''], ['', 'a'], ['', '', '']]) {
-    // For a view of a zero-length ArrayBuffer, zlib's crc32 returns 0 whatever the initial value. Other empty buffers
-    // work.
+    // zlib treats a buffer without memory as a request for the initial checksum, unless Node.js guards against that.
     const noMemory = Buffer.from(new ArrayBuffer(0));
     for (const empty of [Buffer.alloc(0), noMemory]) {
       const entries = entriesOf(1, texts).map((entry) => (entry.data.length > 0 ? entry : { ...entry, data: empty }));

@@ -4,7 +4,6 @@
  */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { builtinModules } from 'node:module';
 import test from '#ava';
 import {
   heapGrowthPercent,
@@ -106,11 +105,9 @@ const freeBuffers = `
   gauge.collectAll();
   return fullBytes - gauge.residentBytes() + buffers.length;`;
 const { header } = process.report.getReport() as { header: { glibcVersionRuntime?: string } };
-const canTrim = header.glibcVersionRuntime !== undefined && builtinModules.includes('node:ffi');
-const testWithTrim = canTrim ? test : test.skip;
+const testWithTrim = header.glibcVersionRuntime === undefined ? test.skip : test;
 
-testWithTrim("the gauge's collections return the memory that glibc keeps, and work without FFI", (t) => {
+testWithTrim("the gauge's collections return the memory that glibc keeps", (t) => {
   const returnedMebibytes = mebibytesFrom(freeBuffers, []);
   t.true(returnedMebibytes > 24, `${returnedMebibytes} of 32 MiB`);
-  t.true(mebibytesFrom(freeBuffers, ['--no-experimental-ffi']) < 8);
 });

@@ -354,7 +354,7 @@ export const packageUsers = {
   'express-session': ['client/express-session'],
   'level-rocksdb': ['storage/engine'],
   'classic-level': ['storage/engine'],
-  snappy: ['storage/value-files'],
+  snappy: ['storage/engine'],
   '@aws-sdk/client-s3': ['tools/backup-targets'],
   '@aws-sdk/credential-provider-node': ['tools/backup-targets'],
   '@smithy/core': ['tools/backup-targets'],

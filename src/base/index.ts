@@ -1,5 +1,6 @@
 /** Assertions, errors and identifiers; interfaces for the clock and for randomness. */
 export * from './assert.js';
+export * from './byte-cursor.js';
 export * from './bytes.js';
 export * from './clock.js';
 export { findDuplicateField } from './duplicate-field.js';

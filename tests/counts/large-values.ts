@@ -4,7 +4,7 @@
  */
 import { seededRandom } from '../../src/base/index.js';
 import { valueRules } from '../../src/storage/state-machine/index.js';
-import { decompressOnly, defaultValueLimits, ValueSeparatingEngine } from '../../src/storage/value-files/index.js';
+import { defaultValueLimits, ValueSeparatingEngine } from '../../src/storage/value-files/index.js';
 import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 import { forEachChunk, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
 import { silentLogger } from '../support/silent-logger.js';
@@ -55,7 +55,6 @@ export async function largeValueCosts(): Promise<Record<string, CostMetrics>> {
         disk: memoryDisk(),
         directory: '/values',
         logger: silentLogger,
-        compression: decompressOnly,
         // This cluster stays at the first feature level.
         rules: { ...valueRules, hasChecksum: () => true },
         limits: { ...defaultValueLimits, maxFileBytes },

@@ -9,7 +9,6 @@
  * Use `test.serial`: simulations replace methods of the product while they run.
  */
 import type { ExecutionContext } from 'ava';
-import { loadCompression } from '../../src/storage/value-files/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { sampled } from '../support/sampled.js';
 import { testSeed } from '../support/seed.js';
@@ -83,10 +82,9 @@ export function simulationSample(flags: readonly string[], sample: SeedSample<Se
 export const valueSample = (sample: SeedSample<ValueRun>): TestBody =>
   sampleTest(sample, async (t, seed, runsTwice) => {
     const command = `npm run sim:values -- --from ${seed} --seeds 1`;
-    const compression = await loadCompression();
-    const result = await runValueSeed(seed, compression);
+    const result = await runValueSeed(seed);
     t.is(result.failure, undefined, command);
-    if (runsTwice) t.deepEqual(await runValueSeed(seed, compression), result, `two runs differ: ${command}`);
+    if (runsTwice) t.deepEqual(await runValueSeed(seed), result, `two runs differ: ${command}`);
     return result;
   });
 

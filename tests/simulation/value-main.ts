@@ -2,7 +2,6 @@
 import { parseArgs } from 'node:util';
 import { messageOf } from '../../src/base/index.js';
 import { parseCount } from '../../src/base/text/index.js';
-import { loadCompression } from '../../src/storage/value-files/index.js';
 import { startProgress } from '../../src/tools/terminal/index.js';
 import { runValueSeed, zeroValueCounts } from './value-simulation.js';
 
@@ -22,12 +21,11 @@ async function main(): Promise<boolean> {
   });
   if (values.help === true) return process.stdout.write(usage);
   const [seeds, from] = [parseCount(values.seeds, '--seeds', 1), parseCount(values.from, '--from', 0)];
-  const compression = await loadCompression();
   const sums = { ...zeroValueCounts };
   const progress = startProgress({ err: process.stderr }, 'simulating', seeds, 'seeds');
   let failures = 0;
   for (let seed = from; seed < from + seeds; seed++) {
-    const { failure, counts } = await runValueSeed(seed, compression);
+    const { failure, counts } = await runValueSeed(seed);
     progress.advance(1);
     for (const name of Object.keys(sums) as (keyof typeof sums)[]) sums[name] += counts[name];
     if (failure === undefined) continue;

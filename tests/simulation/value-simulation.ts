@@ -9,8 +9,9 @@
 import { crc32 } from 'node:zlib';
 import { isDiskFullError, messageOf, pause } from '../../src/base/index.js';
 import type { Engine, EnginePair } from '../../src/storage/engine/index.js';
+import { compress } from '../../src/storage/engine/index.js';
 import { decodePointer } from '../../src/storage/value-files/format.js';
-import { type Compression, type ValueLimits, ValueSeparatingEngine } from '../../src/storage/value-files/index.js';
+import { type ValueLimits, ValueSeparatingEngine } from '../../src/storage/value-files/index.js';
 import { getManyFromTree } from '../../src/storage/value-files/tree-reads.js';
 import { silentLogger } from '../support/silent-logger.js';
 import { memoryEngine } from '../support/storage/memory-engine.js';
@@ -61,10 +62,7 @@ class ValueSimulation {
   private isIdlePhase = false;
   private activeTasks = 0;
 
-  constructor(
-    private readonly world: SimWorld,
-    private readonly compression: Compression,
-  ) {
+  constructor(private readonly world: SimWorld) {
     this.disk = new ValueDisk(world, (delayMs, action) => this.process?.schedule(delayMs, action));
     const fileBytes = world.pick([1000, 4000]);
     this.limits = {
@@ -112,7 +110,7 @@ class ValueSimulation {
   }
 
   private boot(): void {
-    const { world, tree, disk, limits, compression } = this;
+    const { world, tree, disk, limits } = this;
     const process = new SimProcess('node', world, { rate: 1, wallOffsetMs: 0 });
     this.process = process;
     const environment = {
@@ -126,7 +124,6 @@ class ValueSimulation {
       tree,
       disk,
       limits,
-      compression,
       rules,
       directory: valueDirectory,
       ...environment,
@@ -201,7 +198,7 @@ class ValueSimulation {
     value.writeUInt32BE(checksumOf(key, value), value.length - 4);
     const copy = Buffer.from(value);
     this.storedForms.push([copy, copy]);
-    if (isText) this.storedForms.push([copy, this.compression.compress?.(copy) ?? copy]);
+    if (isText) this.storedForms.push([copy, compress(copy)]);
     return value;
   }
 
@@ -307,8 +304,8 @@ class ValueSimulation {
   }
 }
 
-export async function runValueSeed(seed: number, compression: Compression): Promise<ValueRun> {
-  const simulation = new ValueSimulation(new SimWorld(seed), compression);
+export async function runValueSeed(seed: number): Promise<ValueRun> {
+  const simulation = new ValueSimulation(new SimWorld(seed));
   const failure = await simulation.run().then(() => undefined, failureOf);
   const { torn, removed } = simulation.disk.counts;
   return { failure, counts: { ...simulation.counts, torn, removed } };

@@ -2,10 +2,10 @@
 export { type ScheduledShard, ScrubSchedule, scrubDelays } from './anti-entropy/scrub-schedule.js';
 export type { SharedTombstoneCollector, SiteDots } from './anti-entropy/shared-tombstone-collector.js';
 export { lateWriteResult } from './coordinator/coordinated-request.js';
-export { ByteReader, ByteWriter } from './crdt/bytes.js';
 export { encodeObject } from './crdt/crdt-object.js';
 export { memberExpiries } from './crdt/member-expiries.js';
 export { readViewOf } from './crdt/read-view.js';
+export { recordReaderOf } from './crdt/record-reader.js';
 export {
   emptyVector,
   joinVectors,

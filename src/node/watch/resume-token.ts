@@ -15,7 +15,7 @@
  * followed by its own format.
  */
 import { crc32 } from 'node:zlib';
-import { highest, RingraftError } from '../../base/index.js';
+import { ByteReader, ByteWriter, highest, RingraftError } from '../../base/index.js';
 import type { KeySelection } from './prefix-index.js';
 
 const tokenVersion = 1;
@@ -129,34 +129,10 @@ export const hasIdentity = (token: string): boolean => splitToken(token).identit
 export const selectionHashOf = (cluster: string, { prefix, isExact, filter }: KeySelection): number =>
   crc32(prefix, crc32(`${cluster}${filter === undefined ? '' : ` ${filter.text} `}${isExact ? '=' : '*'}`));
 
-class TokenWriter {
-  private readonly bytes: number[] = [];
+const tokenWriter = new ByteWriter();
 
-  varint(value: number): void {
-    let remaining = value;
-    while (remaining > 127) {
-      this.bytes.push((remaining % 128) | 128);
-      remaining = Math.floor(remaining / 128);
-    }
-    this.bytes.push(remaining);
-  }
-
-  vector(values: Revisions): void {
-    for (const value of values) this.varint(value);
-  }
-
-  u32(value: number): void {
-    this.bytes.push(value >>> 24, (value >>> 16) & 255, (value >>> 8) & 255, value & 255);
-  }
-
-  lengthPrefixed(chunk: Buffer): void {
-    this.varint(chunk.length);
-    for (const byte of chunk) this.bytes.push(byte);
-  }
-
-  get text(): string {
-    return Buffer.from(this.bytes).toString('base64url');
-  }
+function writeVector(writer: ByteWriter, values: Revisions): void {
+  for (const value of values) writer.varint(value);
 }
 
 export function encodeToken(position: ResumePosition): string {
@@ -171,7 +147,7 @@ export function encodeToken(position: ResumePosition): string {
     identity,
     failoverNumbers,
   } = position;
-  const writer = new TokenWriter();
+  const writer = tokenWriter.reset();
   writer.varint(tokenVersion);
   writer.varint(
     (isCaughtUpSent ? TokenFlag.isCaughtUpSent : 0) |
@@ -184,17 +160,20 @@ export function encodeToken(position: ResumePosition): string {
   writer.varint(bucketId);
   writer.varint(selection);
   writer.varint(since.length);
-  writer.vector(since);
+  writeVector(writer, since);
   if (ahead !== undefined)
-    writer.vector(ahead.map((revision, shardIndex) => Math.max(0, revision - (since[shardIndex] as number))));
+    writeVector(
+      writer,
+      ahead.map((revision, shardIndex) => Math.max(0, revision - (since[shardIndex] as number))),
+    );
   if (backfillProgress !== undefined) {
-    writer.vector(backfillProgress.targets);
+    writeVector(writer, backfillProgress.targets);
     writer.varint(backfillProgress.removals === undefined ? 0 : backfillProgress.removals.shard + 1);
     writer.varint(backfillProgress.removals?.revision ?? 0);
     if (backfillProgress.lastKey !== undefined) writer.lengthPrefixed(backfillProgress.lastKey);
   }
   for (const failoverNumber of failoverNumbers ?? []) writer.u32(failoverNumber);
-  return withIdentity(identity, writer.text);
+  return withIdentity(identity, writer.view().toString('base64url'));
 }
 
 /** A token that would be longer than `maxLength` omits its failover numbers. */
@@ -209,43 +188,9 @@ const invalidTokenError = (problem: string): RingraftError =>
     `invalid resume token: ${problem}; use the token of an earlier watch, or start without one`,
   );
 
-class TokenReader {
-  private offset = 0;
+const tokenReaderOf = (text: string): ByteReader => new ByteReader(Buffer.from(text, 'base64url'), invalidTokenError);
 
-  constructor(private readonly bytes: Buffer) {}
-
-  varint(): number {
-    let value = 0;
-    for (let factor = 1; factor <= Number.MAX_SAFE_INTEGER; factor *= 128) {
-      const byte = this.bytes[this.offset++];
-      if (byte === undefined) throw invalidTokenError('it is truncated');
-      value += (byte & 127) * factor;
-      if (byte < 128 && Number.isSafeInteger(value)) return value;
-    }
-    throw invalidTokenError('a number in it is too large');
-  }
-
-  vector(length: number): Revisions {
-    return Array.from({ length }, () => this.varint());
-  }
-
-  u32(): number {
-    if (this.bytes.length - this.offset < 4) throw invalidTokenError('it is truncated');
-    this.offset += 4;
-    return this.bytes.readUInt32BE(this.offset - 4);
-  }
-
-  lengthPrefixed(): Buffer {
-    const length = this.varint();
-    if (length > this.bytes.length - this.offset) throw invalidTokenError('it is truncated');
-    this.offset += length;
-    return this.bytes.subarray(this.offset - length, this.offset);
-  }
-
-  finish(): void {
-    if (this.offset < this.bytes.length) throw invalidTokenError('it has trailing bytes');
-  }
-}
+const readVector = (reader: ByteReader, length: number): Revisions => Array.from({ length }, () => reader.varint());
 
 /** The fields that the tokens of both kinds of bucket begin with. */
 export type TokenHead = {
@@ -257,9 +202,15 @@ export type TokenHead = {
 /** Returns undefined if the text is not a token. */
 export function parseTokenHead(token: string): TokenHead | undefined {
   const { identity, tokenBody } = splitToken(token);
-  const reader = new TokenReader(Buffer.from(tokenBody.slice(0, identityLength), 'base64url'));
+  const reader = tokenReaderOf(tokenBody.slice(0, identityLength));
   try {
-    const [formatVersion, , bucketId, , shards] = reader.vector(5) as readonly [number, number, number, number, number];
+    const [formatVersion, , bucketId, , shards] = readVector(reader, 5) as readonly [
+      number,
+      number,
+      number,
+      number,
+      number,
+    ];
     return formatVersion === tokenVersion || formatVersion === leaderlessTokenVersion
       ? { identity, bucketId, shards }
       : undefined;
@@ -275,7 +226,7 @@ export function decodeToken(text: string): ResumePosition | undefined {
   if (parsePlainRevision(text) !== undefined)
     throw invalidTokenError('only a watch of an ordered bucket can resume from a revision');
   const { identity, tokenBody } = splitToken(text);
-  const reader = new TokenReader(Buffer.from(tokenBody, 'base64url'));
+  const reader = tokenReaderOf(tokenBody);
   const formatVersion = reader.varint();
   if (formatVersion === leaderlessTokenVersion) return undefined;
   if (formatVersion !== tokenVersion)
@@ -285,16 +236,16 @@ export function decodeToken(text: string): ResumePosition | undefined {
   const selection = reader.varint();
   const shards = reader.varint();
   if (shards > maxShards) throw invalidTokenError('it lists too many shards');
-  const since = reader.vector(shards);
+  const since = readVector(reader, shards);
   const hasFlag = (flag: number): boolean => (flags & flag) !== 0;
   const ahead = hasFlag(TokenFlag.hasAhead)
-    ? reader.vector(shards).map((delta, shardIndex) => (since[shardIndex] as number) + delta)
+    ? readVector(reader, shards).map((delta, shardIndex) => (since[shardIndex] as number) + delta)
     : undefined;
   const backfillProgress = hasFlag(TokenFlag.isReading)
     ? readBackfillProgress(reader, shards, hasFlag(TokenFlag.hasLast))
     : undefined;
   const failoverNumbers = hasFlag(TokenFlag.hasNumbers) ? since.map(() => reader.u32()) : undefined;
-  reader.finish();
+  if (reader.hasMore) throw invalidTokenError('it has trailing bytes');
   const lineage = { ...(identity && { identity }), ...(failoverNumbers && { failoverNumbers }) };
   const unsentFlag = hasFlag(TokenFlag.isAheadUnsent) && { isAheadUnsent: true };
   return {
@@ -309,8 +260,8 @@ export function decodeToken(text: string): ResumePosition | undefined {
   };
 }
 
-function readBackfillProgress(reader: TokenReader, shards: number, hasLast: boolean): BackfillProgress {
-  const targets = reader.vector(shards);
+function readBackfillProgress(reader: ByteReader, shards: number, hasLast: boolean): BackfillProgress {
+  const targets = readVector(reader, shards);
   const shard = reader.varint() - 1;
   const revision = reader.varint();
   const removals = shard < 0 ? undefined : { shard, revision };

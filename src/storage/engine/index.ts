@@ -6,6 +6,6 @@ export * from './deletion-sampler.js';
 export * from './engine.js';
 export { accessAdvice, isEngineDamage } from './engine-errors.js';
 export { NamespacedEngine } from './namespaced-engine.js';
-export { decompress } from './snappy.js';
+export { compress, declaredLength, decompress } from './snappy.js';
 export * from './table-checks.js';
 export { DiskSpaceWaitingEngine, type SpaceLender } from './waiting-engine.js';

@@ -10,14 +10,16 @@
  * a type. Numbers are little-endian.
  */
 import { type FileHandle, open } from 'node:fs/promises';
-import { crc32c } from './crc32c.js';
-import { decompress } from './snappy.js';
+import { crc32c } from 'node:zlib';
+import { ByteReader } from '../../base/index.js';
+import { declaredLength, decompress } from './snappy.js';
 
 const levelDbMagic = 0xdb4775248b80fb57n;
 const rocksMagic = 0x88e241b785f4cff7n;
 const levelDbFooterBytes = 48;
 const rocksFooterBytes = 53;
 const crc32cType = 1;
+const snappyBlockType = 1;
 /** From this format version on, an entry of RocksDB's index omits the length of its value. */
 const versionWithShortIndex = 4;
 const blockTrailerBytes = 5;
@@ -30,38 +32,47 @@ type BlockHandle = { readonly offset: number; readonly bytes: number };
 
 export type StoredKey = { readonly userKey: Buffer; readonly sequence: bigint; readonly type: number };
 
-/** Reads consecutive varints. `next` returns NaN where there is no valid one. */
-class VarintReader {
-  constructor(
-    private readonly bytes: Buffer,
-    public offset: number,
-  ) {}
+class MalformedTableError extends Error {}
 
-  next(): number {
-    let value = 0;
-    for (let scale = 1; scale < 2 ** 53; scale *= 128) {
-      const byte = this.bytes[this.offset++];
-      if (byte === undefined) break;
-      value += (byte & 0x7f) * scale;
-      if (byte < 0x80) return value;
-    }
-    return Number.NaN;
+/** Returns undefined if `read` meets the end of the bytes, or an invalid number. */
+function tryParse<T>(bytes: Buffer, read: (reader: ByteReader) => T): T | undefined {
+  try {
+    return read(new ByteReader(bytes, (problem) => new MalformedTableError(problem)));
+  } catch (error) {
+    if (error instanceof MalformedTableError) return undefined;
+    throw error;
   }
 }
 
-/** Returns the key of the first entry of a block. A prefix of the block is enough. */
-function firstKeyOf(block: Buffer): StoredKey | undefined {
-  const varints = new VarintReader(block, 0);
-  const [sharedPrefixBytes, keyBytes] = [varints.next(), varints.next()];
-  varints.next();
-  const end = varints.offset + keyBytes;
-  if (sharedPrefixBytes !== 0 || !(keyBytes > keySuffixBytes) || end > block.length) return undefined;
-  const suffix = block.readBigUInt64LE(end - keySuffixBytes);
-  return {
-    userKey: block.subarray(varints.offset, end - keySuffixBytes),
-    sequence: suffix >> 8n,
-    type: Number(suffix & 0xffn),
-  };
+const readBlockHandle = (reader: ByteReader): BlockHandle => ({ offset: reader.varint(), bytes: reader.varint() });
+
+/** Reads the key of the first entry of a block. A prefix of the block is enough. */
+function readFirstKey(reader: ByteReader): StoredKey | undefined {
+  const [sharedPrefixBytes, keyBytes] = [reader.varint(), reader.varint(), reader.varint()];
+  if (sharedPrefixBytes !== 0 || keyBytes <= keySuffixBytes) return undefined;
+  const userKey = reader.raw(keyBytes - keySuffixBytes);
+  const suffix = reader.raw(keySuffixBytes).readBigUInt64LE();
+  return { userKey, sequence: suffix >> 8n, type: Number(suffix & 0xffn) };
+}
+
+async function readHead(file: FileHandle, maxBytes: number): Promise<Buffer> {
+  const { buffer, bytesRead } = await file.read(Buffer.alloc(maxBytes), 0, maxBytes, 0);
+  return buffer.subarray(0, bytesRead);
+}
+
+/**
+ * Decompresses the first block, which ends at the first trailer whose checksum matches. The index has its length too,
+ * but reading the index of every table would slow down the start of a large node.
+ */
+function decompressFirstBlock(head: Buffer): Buffer | undefined {
+  let crc = 0;
+  for (let start = 0; ;) {
+    const end = head.indexOf(snappyBlockType, start);
+    if (end < 0 || end + blockTrailerBytes > head.length) return undefined;
+    crc = crc32c(head.subarray(start, end + 1), crc);
+    if (maskCrc(crc) === head.readUInt32LE(end + 1)) return decompress(head.subarray(0, end));
+    start = end + 1;
+  }
 }
 
 /**
@@ -71,13 +82,13 @@ function firstKeyOf(block: Buffer): StoredKey | undefined {
 export async function firstKeyIn(path: string): Promise<StoredKey | undefined> {
   const file = await open(path, 'r');
   try {
-    const head = Buffer.alloc(firstKeyReadBytes);
-    const { bytesRead } = await file.read(head, 0, firstKeyReadBytes, 0);
-    const bytes = head.subarray(0, bytesRead);
-    // An uncompressed block begins with 0, the shared prefix length of its first key. A compressed block begins with
-    // its length.
-    const block = bytes[0] === 0 ? bytes : decompress(bytes, firstKeyReadBytes);
-    return block === undefined ? undefined : firstKeyOf(block);
+    const head = await readHead(file, firstKeyReadBytes);
+    // An uncompressed block begins with 0, the shared prefix length of its first key.
+    if (head[0] === 0) return tryParse(head, readFirstKey);
+    // The engines compress a block only if that makes it shorter.
+    const maxBlockBytes = Math.min(declaredLength(head) + blockTrailerBytes, (await file.stat()).size);
+    const block = decompressFirstBlock(maxBlockBytes > head.length ? await readHead(file, maxBlockBytes) : head);
+    return block && tryParse(block, readFirstKey);
   } finally {
     await file.close();
   }
@@ -103,8 +114,8 @@ async function findGaps(table: TableReader, blocks: readonly BlockHandle[]): Pro
   let lastIntactKey: Buffer | undefined;
   let isInGap = false;
   for (const block of blocks) {
-    const bytes = await table.read(block, firstKeyReadBytes);
-    const firstKey = bytes === undefined ? undefined : firstKeyOf(bytes)?.userKey;
+    const bytes = await table.read(block);
+    const firstKey = bytes && tryParse(bytes, readFirstKey)?.userKey;
     if (firstKey === undefined) {
       isInGap = true;
       continue;
@@ -136,25 +147,23 @@ class TableReader {
     const isRocks = magic === rocksMagic;
     if (!isRocks && magic !== levelDbMagic) return undefined;
     if (isRocks && footer[0] !== crc32cType) return undefined;
-    const varints = new VarintReader(footer, isRocks ? 1 : rocksFooterBytes - levelDbFooterBytes);
-    varints.next();
-    varints.next();
-    const index = await this.read({ offset: varints.next(), bytes: varints.next() });
+    const indexHandle = tryParse(footer.subarray(isRocks ? 1 : -levelDbFooterBytes), (reader) => {
+      readBlockHandle(reader);
+      return readBlockHandle(reader);
+    });
+    const index = indexHandle && (await this.read(indexHandle));
     const hasShortIndex = isRocks && footer.readUInt32LE(rocksFooterBytes - 12) >= versionWithShortIndex;
-    return index === undefined ? undefined : parseIndexBlock(index, hasShortIndex);
+    return index && tryParse(index, (reader) => readIndexBlock(reader, hasShortIndex));
   }
 
-  /**
-   * Returns the entries of a block, of which at most `maxBytes` bytes are decompressed. Undefined if the block fails its
-   * checksum.
-   */
-  async read({ offset, bytes }: BlockHandle, maxBytes?: number): Promise<Buffer | undefined> {
-    if (!(offset + bytes + blockTrailerBytes <= this.sizeBytes)) return undefined;
+  /** Returns the entries of a block. Undefined if the block fails its checksum. */
+  async read({ offset, bytes }: BlockHandle): Promise<Buffer | undefined> {
+    if (offset + bytes + blockTrailerBytes > this.sizeBytes) return undefined;
     const block = await this.bytesAt(offset, bytes + blockTrailerBytes);
     if (block.length < bytes + blockTrailerBytes) return undefined;
     if (maskCrc(crc32c(block.subarray(0, bytes + 1))) !== block.readUInt32LE(bytes + 1)) return undefined;
     const entries = block.subarray(0, bytes);
-    return block[bytes] === 0 ? entries : decompress(entries, maxBytes);
+    return block[bytes] === 0 ? entries : decompress(entries);
   }
 
   private async bytesAt(offset: number, length: number): Promise<Buffer> {
@@ -171,19 +180,18 @@ class TableReader {
 /** The engines mask stored checksums, because the checksummed bytes may themselves contain checksums. */
 const maskCrc = (crc: number): number => (((crc >>> 15) | (crc << 17)) + 0xa282ead8) >>> 0;
 
-/** Parses an index block. Each entry stores its full key and the location of one data block. */
-function parseIndexBlock(index: Buffer, hasShortIndex: boolean): readonly BlockHandle[] | undefined {
+/** Reads an index block. Each entry stores its full key and the location of one data block. */
+function readIndexBlock(reader: ByteReader, hasShortIndex: boolean): readonly BlockHandle[] | undefined {
+  const index = reader.bytes;
   if (index.length < 4) return undefined;
   const end = index.length - 4 - 4 * index.readUInt32LE(index.length - 4);
   const blocks: BlockHandle[] = [];
-  const varints = new VarintReader(index, 0);
-  while (varints.offset < end) {
-    const [sharedPrefixBytes, keyBytes] = [varints.next(), varints.next()];
-    if (!hasShortIndex) varints.next();
-    varints.offset += keyBytes;
-    const block = { offset: varints.next(), bytes: varints.next() };
-    if (sharedPrefixBytes !== 0 || !(block.offset + block.bytes >= 0)) return undefined;
-    blocks.push(block);
+  while (reader.offset < end) {
+    const [sharedPrefixBytes, keyBytes] = [reader.varint(), reader.varint()];
+    if (sharedPrefixBytes !== 0) return undefined;
+    if (!hasShortIndex) reader.varint();
+    reader.raw(keyBytes);
+    blocks.push(readBlockHandle(reader));
   }
   return blocks;
 }

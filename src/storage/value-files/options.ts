@@ -2,7 +2,6 @@
 import type { Runtime } from '../../base/index.js';
 import type { Engine, EngineRange, SpaceLender } from '../engine/index.js';
 import type { Disk } from '../wal/index.js';
-import type { Compression } from './compression.js';
 
 /** What the engine's user guarantees about its keys and values. */
 type ValueRules = {
@@ -64,7 +63,6 @@ export type ValueFileDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly directory: string;
   readonly rules: ValueRules;
   readonly limits: ValueLimits;
-  readonly compression: Compression;
   /** How many files the process may have open, if that is known. */
   readonly maxDescriptors?: number | undefined;
   /** While this returns false, all values are written to the tree, where older versions can read them. */

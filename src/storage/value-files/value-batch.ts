@@ -1,8 +1,9 @@
 /** A batch that collects large values for a value file, and passes everything else to a batch of the tree. */
 import { bytesToMapKey } from '../../base/index.js';
 import type { EngineBatch } from '../engine/index.js';
+import { compress } from '../engine/index.js';
 import { type BlockPool, type ChunkValue, ValueChunk } from './chunk.js';
-import { looksIncompressible } from './compression.js';
+import { looksIncompressible } from './compressibility.js';
 import { checksumOf } from './format.js';
 import type { ValueFileDeps } from './options.js';
 import type { SeparationThreshold } from './threshold.js';
@@ -69,12 +70,12 @@ export class ValueBatch implements EngineBatch {
 
   /** Returns false if the value should stay in the tree. */
   private tryPutSeparated(key: Buffer, value: Buffer): boolean {
-    const { rules, limits, compression, maySeparate } = this.deps;
+    const { rules, limits, maySeparate } = this.deps;
     if (!rules.hasChecksum(value) || !maySeparate()) return false;
     let storedBytes = value;
     if (!looksIncompressible(value)) {
-      if (value.length < limits.minCompressibleBytes || compression.compress === undefined) return false;
-      const compressed = compression.compress(value);
+      if (value.length < limits.minCompressibleBytes) return false;
+      const compressed = compress(value);
       if (compressed.length <= maxCompressedShare * value.length) storedBytes = compressed;
     }
     this.chunk ??= new ValueChunk(this.pool);

@@ -6,7 +6,7 @@
  */
 import { isFileNotFound, messageOf } from '../../base/index.js';
 import type { EngineCallback, EngineIterator, EnginePair, EngineRange, SkipLargeValues } from '../engine/index.js';
-import { declaredLength } from './compression.js';
+import { declaredLength, decompress } from '../engine/index.js';
 import type { ValueFileTable } from './file-table.js';
 import { checksumOf, decodePointer, type ValuePointer, valueFileName } from './format.js';
 import type { OpenFiles } from './open-files.js';
@@ -65,7 +65,7 @@ export class ValuePointerResolver {
     if (storedBytes.length < bytes) return undefined;
     const uncompressedBytes = isCompressed ? Math.min(declaredLength(storedBytes), maxValueBytes) : bytes;
     if (uncompressedBytes > maxBytes) return uncompressedBytes;
-    const value = isCompressed ? this.deps.compression.decompress(storedBytes) : storedBytes;
+    const value = isCompressed ? decompress(storedBytes) : storedBytes;
     return value !== undefined && value.length >= 4 && checksumOf(value) === checksum ? value : undefined;
   }
 

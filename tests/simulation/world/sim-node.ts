@@ -37,7 +37,7 @@ import {
   type StateMachineOptions,
   valueRules,
 } from '../../../src/storage/state-machine/index.js';
-import { loadCompression, type ValueLimits, ValueSeparatingEngine } from '../../../src/storage/value-files/index.js';
+import { type ValueLimits, ValueSeparatingEngine } from '../../../src/storage/value-files/index.js';
 import { openWal, type Wal } from '../../../src/storage/wal/index.js';
 import type { IndexChecker } from '../checkers/index-checker.js';
 import { type RaftChecks, Violation } from '../checkers/raft-checks.js';
@@ -101,8 +101,6 @@ const incarnationEpochSeconds = 1_577_836_800;
 
 /** So small that shards are flushed separately, as large ones are, and seldom with all applied entries. */
 const pendingLimits = { maxShardBytes: 2048, bytes: 6144, maxAddedKeys: 30, ageMs: 250, recordsPerTurn: 3 };
-
-const compression = await loadCompression();
 
 /** Whether the error is an injected disk failure, the only allowed reason for a node to stop. */
 const isInjectedFailure = (error: unknown): boolean => {
@@ -332,7 +330,6 @@ export class SimNode {
       logger: this.logger(),
       rules: valueRules,
       limits,
-      compression,
       maySeparate: () => isServedLevel(this.machine.markedLevel),
       hasSpaceFor: (bytes) => diskSpace.hasSpaceToCopy(bytes),
       isLowOnSpace: () => diskSpace.state !== 'roomy',

@@ -2,8 +2,9 @@
  * The simulated disk for value files. Files only grow. A crash keeps any sectors of a write in flight, and any file
  * length up to its end.
  */
+
+import { decompress } from '../../../src/storage/engine/index.js';
 import { decodePointer, valueFileName } from '../../../src/storage/value-files/format.js';
-import { decompressOnly } from '../../../src/storage/value-files/index.js';
 import type { Disk, DiskFile } from '../../../src/storage/wal/index.js';
 import type { SimWorld } from './world.js';
 
@@ -70,7 +71,7 @@ export class ValueDisk implements Disk {
     const inode = pointer && this.inodes.get(`${valueDirectory}/${valueFileName(pointer.file)}`);
     if (pointer === undefined || inode === undefined) return stored;
     const bytes = inode.bytes.subarray(pointer.offset, pointer.offset + pointer.bytes);
-    return pointer.isCompressed ? (decompressOnly.decompress(bytes) ?? stored) : bytes;
+    return pointer.isCompressed ? (decompress(bytes) ?? stored) : bytes;
   }
 
   makeDirectory(): Promise<void> {

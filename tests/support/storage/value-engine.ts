@@ -4,7 +4,6 @@ import { systemClock } from '../../../src/base/index.js';
 import { openEngine } from '../../../src/storage/engine/index.js';
 import {
   defaultValueLimits,
-  loadCompression,
   type ValueFileDeps,
   ValueSeparatingEngine,
 } from '../../../src/storage/value-files/index.js';
@@ -12,7 +11,6 @@ import { nodeDisk } from '../../../src/storage/wal/index.js';
 import { silentLogger } from '../silent-logger.js';
 import { fullKeyRange } from './engine-calls.js';
 
-const compression = await loadCompression();
 const recordTag = 0x76;
 
 export const valueEngine = (directory: string, deps: Partial<ValueFileDeps> = {}): ValueSeparatingEngine =>
@@ -24,7 +22,6 @@ export const valueEngine = (directory: string, deps: Partial<ValueFileDeps> = {}
     logger: silentLogger,
     rules: { ranges: [fullKeyRange], isInRanges: (key) => key[0] !== recordTag, hasChecksum: () => true },
     limits: defaultValueLimits,
-    compression,
     maySeparate: () => true,
     hasSpaceFor: () => true,
     isLowOnSpace: () => false,

@@ -8,7 +8,7 @@ import { isServedLevel, type Runtime } from '../../../base/index.js';
 import type { DiskSpaceMonitor } from '../../../node/multiraft/index.js';
 import type { Engine } from '../../../storage/engine/index.js';
 import { valueRules } from '../../../storage/state-machine/index.js';
-import { defaultValueLimits, loadCompression, ValueSeparatingEngine } from '../../../storage/value-files/index.js';
+import { defaultValueLimits, ValueSeparatingEngine } from '../../../storage/value-files/index.js';
 import type { Disk } from '../../../storage/wal/index.js';
 
 export type ValueFilesDeps = Pick<Runtime, 'clock' | 'logger'> & {
@@ -28,12 +28,6 @@ export async function withValueFiles(
   { clock, logger, disk, diskSpace, directoryLevel }: ValueFilesDeps,
   treeAt: (path: string) => Engine,
 ): Promise<(path: string) => Engine> {
-  const compression = await loadCompression();
-  if (compression.compress === undefined)
-    logger.warn(
-      {},
-      'cannot load Snappy: large compressible values stay in the storage engine instead of value files. No action is required',
-    );
   const maxDescriptors = await descriptorLimit();
   return (path) =>
     new ValueSeparatingEngine({
@@ -42,7 +36,6 @@ export async function withValueFiles(
       clock,
       logger,
       disk,
-      compression,
       maxDescriptors,
       rules: valueRules,
       limits: defaultValueLimits,

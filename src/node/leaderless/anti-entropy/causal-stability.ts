@@ -7,9 +7,8 @@
  * sender may have lost since.
  */
 
-import type { NodeId, ShardId } from '../../../base/index.js';
+import type { ByteReader, ByteWriter, NodeId, ShardId } from '../../../base/index.js';
 import type { LeaderlessContext } from '../context.js';
-import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import { maxSkewMs, maxUpdateAgeMs } from '../nodes/hybrid-clock.js';
 import { PeerRequest } from '../nodes/peers.js';

@@ -12,9 +12,15 @@
  * 3. Clocks are exchanged only between nodes with the same layout, and are forgotten when the layout changes.
  */
 
-import { type NodeId, randomBetween, type ShardId, type Timer } from '../../../base/index.js';
+import {
+  type ByteReader,
+  type ByteWriter,
+  type NodeId,
+  randomBetween,
+  type ShardId,
+  type Timer,
+} from '../../../base/index.js';
 import type { LeaderlessContext } from '../context.js';
-import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import { PeerRequest, type RequestOrigin } from '../nodes/peers.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';

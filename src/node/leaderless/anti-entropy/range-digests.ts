@@ -7,7 +7,10 @@
 
 import {
   type BucketId,
+  type ByteReader,
+  type ByteWriter,
   emptyBytes,
+  hashBytes,
   isRingraftError,
   type NodeId,
   type ShardId,
@@ -16,7 +19,6 @@ import {
 import { ringHash } from '../../../protocol/ring/index.js';
 import { isUnreadable, type ShardRangeQuery } from '../../../storage/state-machine/index.js';
 import type { LeaderlessContext } from '../context.js';
-import { type ByteReader, type ByteWriter, hashBytes } from '../crdt/bytes.js';
 import { decodeObject } from '../crdt/crdt-object.js';
 import { beforeAnyExpiryMs } from '../crdt/expiry.js';
 import { PeerRequest } from '../nodes/peers.js';

@@ -9,11 +9,11 @@
  *    range is in its log.
  */
 
-import { type BucketId, emptyBytes, type NodeId, pause, type ShardId } from '../../../base/index.js';
+import { type BucketId, type ByteReader, emptyBytes, type NodeId, pause, type ShardId } from '../../../base/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { LeaderlessContext } from '../context.js';
-import { ByteReader } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
+import { recordReaderOf } from '../crdt/record-reader.js';
 import { type LeaderlessPeers, type PeerFailure, PeerRequest } from '../nodes/peers.js';
 import type { ObjectKey } from '../replicas/object-key.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
@@ -106,7 +106,7 @@ export class SyncClient {
       const encoded = response.lengthPrefixed();
       this.counters.copyBytesReceived += encoded.length;
       if (encoded.length > 0) {
-        const updateBatch = readUpdateBatch(new ByteReader(encoded));
+        const updateBatch = readUpdateBatch(recordReaderOf(encoded));
         this.counters.eventsCaughtUp += updateBatch.items.reduce((sum, { dots }) => sum + dots.length / 2, 0);
         await new Promise<void>((resolve) => replica.applyUpdateBatch(updateBatch, encoded, resolve));
         await this.throttle(encoded.length);
@@ -257,7 +257,7 @@ export class SyncClient {
     const updateBatches = shards.map(() => {
       const encoded = response.lengthPrefixed();
       this.counters.copyBytesReceived += encoded.length;
-      return readUpdateBatch(new ByteReader(encoded));
+      return readUpdateBatch(recordReaderOf(encoded));
     });
     await Promise.all(replicas.map((replica) => replica.lock()));
     try {

@@ -3,9 +3,15 @@
  * that a peer lacks.
  */
 
-import { type BucketId, emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
+import {
+  type BucketId,
+  type ByteReader,
+  type ByteWriter,
+  emptyBytes,
+  type NodeId,
+  type ShardId,
+} from '../../../base/index.js';
 import type { LeaderlessContext } from '../context.js';
-import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CrdtObject, decodeObject } from '../crdt/crdt-object.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import { PeerRequest } from '../nodes/peers.js';

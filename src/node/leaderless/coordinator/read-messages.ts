@@ -6,10 +6,9 @@
  *
  * Invariant: an outline is never `isDurable`, so read repair never writes it to a replica.
  */
-import { emptyBytes } from '../../../base/index.js';
+import { type ByteReader, type ByteWriter, emptyBytes } from '../../../base/index.js';
 import { hash64 } from '../../../protocol/ring/index.js';
 import { minLargeValueBytes } from '../../../storage/state-machine/index.js';
-import { ByteReader, type ByteWriter } from '../crdt/bytes.js';
 import {
   type CrdtObject,
   decodeStored,
@@ -18,6 +17,7 @@ import {
   readObject,
   writeObject,
 } from '../crdt/crdt-object.js';
+import { recordReaderOf } from '../crdt/record-reader.js';
 import { readVersionVector, type VersionVector, writeVersionVector } from '../crdt/version-vector.js';
 import type { ObjectKey } from '../replicas/object-key.js';
 
@@ -44,7 +44,7 @@ const versionBytes = 1;
 
 /** Replicas with the same entries may keep different contexts, so the digest excludes the context. */
 function contextAndDigestOf(encoded: Buffer): { readonly context: VersionVector; readonly digest: bigint } {
-  const reader = new ByteReader(encoded, versionBytes);
+  const reader = recordReaderOf(encoded, versionBytes);
   const context = readVersionVector(reader);
   return { context, digest: hash64(encoded.subarray(reader.offset)) };
 }

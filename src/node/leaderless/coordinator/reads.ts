@@ -11,7 +11,7 @@
  * 3. A read is judged by the placement with which it began. A node that has fenced that placement off does not count.
  */
 
-import { emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
+import { type ByteReader, type ByteWriter, emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
 import {
   ConsistencyLevel,
   type LeaderlessPlacement,
@@ -20,7 +20,6 @@ import {
   type OperationResult,
 } from '../../../protocol/wire/index.js';
 import type { LeaderlessContext } from '../context.js';
-import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CausalContext, contextOf, contextOfEntries, encodeCausalContext } from '../crdt/causal-context.js';
 import { type CrdtObject, decodeStored, emptyObject, hasSameEntries, mergeObjects } from '../crdt/crdt-object.js';
 import { validateOperation } from '../crdt/operation-rules.js';

@@ -1,6 +1,6 @@
 /** The receiving side of replication and read repair: stores a peer's update batches, and responds once they are durable. */
 import type { LeaderlessContext } from '../context.js';
-import { ByteReader } from '../crdt/bytes.js';
+import { recordReaderOf } from '../crdt/record-reader.js';
 import { maxUpdateAgeMs } from '../nodes/hybrid-clock.js';
 import { notStoredCode, PeerRequest, type PeerRequestHandler } from '../nodes/peers.js';
 import type { Urgency } from '../replicas/journal.js';
@@ -60,7 +60,7 @@ export class UpdateReceiver {
     };
     while (reader.hasMore) {
       const encoded = reader.lengthPrefixed();
-      const updateBatch = readUpdateBatch(new ByteReader(encoded));
+      const updateBatch = readUpdateBatch(recordReaderOf(encoded));
       for (const { object } of updateBatch.items) {
         for (const { timeUs } of object?.entries ?? []) if (timeUs > 0) hybridClock.observe(timeUs);
       }

@@ -6,11 +6,11 @@
  * the same actor.
  */
 import { crc32 } from 'node:zlib';
-import { RingraftError } from '../../../base/index.js';
-import { ByteReader, ByteWriter } from './bytes.js';
+import { ByteWriter, RingraftError } from '../../../base/index.js';
 import type { CrdtObject } from './crdt-object.js';
 import { blankEntry, type CrdtEntry, EntryKind } from './entry.js';
 import { NodeClock } from './node-clock.js';
+import { recordReaderOf } from './record-reader.js';
 import { joinVectors, type VersionVector } from './version-vector.js';
 
 export type CausalContext = {
@@ -145,7 +145,7 @@ export function decodeCausalContext(bytes: Buffer, key: ContextKey): CausalConte
       'invalid causal context for this key; read the key, and pass the context of that response unchanged',
     );
   }
-  const reader = new ByteReader(bytes, checksumBytes);
+  const reader = recordReaderOf(bytes, checksumBytes);
   const newestUs = reader.varint();
   const dots = NodeClock.read(reader);
   const counts: CrdtEntry[] = [];

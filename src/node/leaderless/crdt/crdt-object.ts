@@ -17,10 +17,10 @@
  *    tombstone by one that deletes more. Otherwise one replica would have dropped the lesser entry while another kept
  *    it.
  */
-import { emptyBytes } from '../../../base/index.js';
-import { ByteReader, ByteWriter } from './bytes.js';
+import { type ByteReader, ByteWriter, emptyBytes } from '../../../base/index.js';
 import { countForTombstone, isCountTombstone, obsoleteEntryOf } from './counts.js';
 import { areCompeting, type CrdtEntry, compareEntries, EntryKind, supersedes } from './entry.js';
+import { recordReaderOf } from './record-reader.js';
 import {
   covers,
   emptyVector,
@@ -231,7 +231,7 @@ export function encodeObject(object: CrdtObject): Buffer {
 
 /** Throws CORRUPT. */
 export function decodeObject(bytes: Buffer): CrdtObject {
-  const reader = new ByteReader(bytes);
+  const reader = recordReaderOf(bytes);
   const object = readObject(reader);
   if (reader.hasMore) reader.throwCorrupt('it has trailing bytes');
   return object;
@@ -258,7 +258,7 @@ export function decodeStored(stored: Buffer | undefined): CrdtObject {
 
 /** Reads the number of entries without decoding them. Throws CORRUPT. */
 export function entryCountOf(encoded: Buffer): number {
-  const reader = new ByteReader(encoded, 1);
+  const reader = recordReaderOf(encoded, 1);
   for (let actors = reader.varint(); actors > 0; actors--) {
     reader.uint53();
     reader.varint();

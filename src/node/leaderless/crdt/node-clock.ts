@@ -4,8 +4,7 @@
  *
  * Invariant: the ranges are sorted, and neither overlap nor touch.
  */
-import { assert } from '../../../base/index.js';
-import type { ByteReader, ByteWriter } from './bytes.js';
+import { assert, type ByteReader, type ByteWriter } from '../../../base/index.js';
 import { emptyVector, type VersionVector } from './version-vector.js';
 
 /** A flat list of ranges: first, last, first, last, and so on. */

@@ -8,8 +8,7 @@
  * A version vector is immutable once it has been passed on. The empty one is shared.
  */
 
-import type { Random } from '../../../base/index.js';
-import type { ByteReader, ByteWriter } from './bytes.js';
+import type { ByteReader, ByteWriter, Random } from '../../../base/index.js';
 
 export type VersionVector = ReadonlyMap<number, number>;
 

@@ -5,8 +5,7 @@
  * Invariant: only a response with a short round trip counts as a reading. A delayed message would make its sender's
  * clock seem behind.
  */
-import type { Logger, NodeId, Timer } from '../../../base/index.js';
-import type { ByteReader } from '../crdt/bytes.js';
+import type { ByteReader, Logger, NodeId, Timer } from '../../../base/index.js';
 import { type ClusterTime, clockToleranceMs } from './cluster-time.js';
 import { type LeaderlessPeers, PeerRequest } from './peers.js';
 import type { PreferenceList } from './preference-list.js';

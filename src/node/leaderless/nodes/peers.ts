@@ -16,10 +16,10 @@
  *    node that is known to have split at other positions.
  */
 import { crc32 } from 'node:zlib';
-import type { NodeId, Timer } from '../../../base/index.js';
+import { type ByteReader, ByteWriter, type NodeId, type Timer } from '../../../base/index.js';
 import type { BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import { fragmentMessage, leaderlessSubject, PartCollector, peerReserveBytes } from '../../../protocol/wire/index.js';
-import { ByteReader, ByteWriter } from '../crdt/bytes.js';
+import { recordReaderOf } from '../crdt/record-reader.js';
 import type { LeaderlessLayout } from '../replicas/shard-layout.js';
 import { InFlight } from './in-flight.js';
 import type { PlacementFence } from './placement-fence.js';
@@ -419,5 +419,5 @@ const checksumPlaceholder = Buffer.alloc(checksumBytes);
 function verifyChecksum(payload: Buffer): ByteReader | undefined {
   const end = payload.length - checksumBytes;
   if (end < 0 || crc32(payload.subarray(0, end)) !== payload.readUInt32BE(end)) return undefined;
-  return new ByteReader(payload.subarray(0, end));
+  return recordReaderOf(payload.subarray(0, end));
 }

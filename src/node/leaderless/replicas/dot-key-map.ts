@@ -5,8 +5,8 @@
  * Dots accumulate in an open chunk in memory. Each engine batch closes that chunk and stores it as a numbered record
  * (docs/internals/data-format.md). The oldest stored chunks are evicted from memory.
  */
-import type { BucketId } from '../../../base/index.js';
-import { ByteReader, ByteWriter } from '../crdt/bytes.js';
+import { type BucketId, ByteWriter } from '../../../base/index.js';
+import { recordReaderOf } from '../crdt/record-reader.js';
 import type { ObjectKey } from './object-key.js';
 
 type VisitDot = (actor: number, counter: number, key: ObjectKey) => void;
@@ -33,7 +33,7 @@ export class DotChunk {
 
   /** The keys are views of the chunk's buffer. */
   forEach(visit: VisitDot): void {
-    const reader = new ByteReader(this.writer.view());
+    const reader = recordReaderOf(this.writer.view());
     while (reader.hasMore) {
       const [actor, counter] = [reader.uint53(), reader.varint()];
       visit(actor, counter, { bucketId: reader.varint() as BucketId, key: reader.lengthPrefixed() });
@@ -43,7 +43,7 @@ export class DotChunk {
   areAllKnown(isKnown: IsKnownToAll): boolean {
     // Fast path: if any dot is unknown to a replica, it is nearly always one of the latest.
     for (const [actor, counter] of this.lastCounterByActor) if (!isKnown(actor, counter)) return false;
-    const reader = new ByteReader(this.writer.view());
+    const reader = recordReaderOf(this.writer.view());
     while (reader.hasMore) {
       if (!isKnown(reader.uint53(), reader.varint())) return false;
       reader.varint();
@@ -59,7 +59,7 @@ export class DotChunk {
   }
 
   static decode(bytes: Buffer): DotChunk {
-    const reader = new ByteReader(bytes);
+    const reader = recordReaderOf(bytes);
     const chunk = new DotChunk();
     for (let remaining = reader.itemCount(minDotBytes); remaining > 0; remaining--) {
       const [actor, counter] = [reader.uint53(), reader.varint()];

@@ -5,7 +5,7 @@
  * Invariant: the summary may cover more dots than the objects refer to, never fewer. An incomplete summary counts as
  * covering every dot.
  */
-import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
+import type { ByteReader, ByteWriter } from '../../../base/index.js';
 import type { CrdtObject } from '../crdt/crdt-object.js';
 import {
   covers,

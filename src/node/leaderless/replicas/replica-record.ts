@@ -1,7 +1,7 @@
 /** The metadata record of a replica, which is stored with every engine batch (docs/internals/data-format.md). */
-import { assert } from '../../../base/index.js';
-import { ByteReader, ByteWriter } from '../crdt/bytes.js';
+import { assert, ByteWriter } from '../../../base/index.js';
 import { NodeClock } from '../crdt/node-clock.js';
+import { recordReaderOf } from '../crdt/record-reader.js';
 import { DotReferences } from './dot-references.js';
 
 export type ReplicaRecord = {
@@ -32,7 +32,7 @@ export function encodeReplicaRecord({ isComplete, isDamaged, clock, dotReference
 }
 
 export function decodeReplicaRecord(bytes: Buffer): ReplicaRecord {
-  const reader = new ByteReader(bytes);
+  const reader = recordReaderOf(bytes);
   assert(reader.u8() === format, 'the record of a replica has a known format');
   const flags = reader.u8();
   const clock = NodeClock.read(reader);

@@ -9,7 +9,7 @@
  * 2. The arcs are stored with the data, and do not depend on the map. Only the replicas of a shard come from the map.
  */
 import { crc32 } from 'node:zlib';
-import type { ShardId } from '../../../base/index.js';
+import { ByteWriter, type ShardId } from '../../../base/index.js';
 import { arcIndexAt, ringSize } from '../../../protocol/ring/index.js';
 import {
   type ClusterMap,
@@ -19,7 +19,7 @@ import {
   type MapBucket,
   type MapShard,
 } from '../../../protocol/wire/index.js';
-import { ByteReader, ByteWriter } from '../crdt/bytes.js';
+import { recordReaderOf } from '../crdt/record-reader.js';
 
 /** This node's copy of the cluster map. */
 export type LeaderlessMapSource = { readonly current: ClusterMap; bucket(id: MapBucket['id']): MapBucket | undefined };
@@ -38,7 +38,7 @@ export function encodeChildShards(childShards: ChildShards): Buffer {
 }
 
 export function decodeChildShards(bytes: Buffer): ChildShards {
-  const reader = new ByteReader(bytes);
+  const reader = recordReaderOf(bytes);
   const childShards: ChildShards[number][] = [];
   while (reader.hasMore) childShards.push({ id: reader.varint() as ShardId, arcStart: reader.varint() });
   return childShards;

@@ -15,11 +15,11 @@ import {
   replicaEventsKey,
   replicaStateKey,
 } from '../../../storage/state-machine/index.js';
-import { ByteReader } from '../crdt/bytes.js';
 import { type CrdtObject, cacheIfLarge, decodeStored, encodeObject } from '../crdt/crdt-object.js';
 import type { CrdtEntry } from '../crdt/entry.js';
 import { beforeAnyExpiryMs, lastExpiryMs, nextExpiryMs } from '../crdt/expiry.js';
 import type { NodeClock } from '../crdt/node-clock.js';
+import { recordReaderOf } from '../crdt/record-reader.js';
 import { newActor } from '../crdt/version-vector.js';
 import { DotChunk, DotKeyMap, type IsKnownToAll } from './dot-key-map.js';
 import type { Journal, Urgency } from './journal.js';
@@ -382,7 +382,7 @@ export class StoredReplica {
     const bytes = data.subarray(1);
     switch (data[0]) {
       case updateBatchFormat:
-        await this.replayBatch(readUpdateBatch(new ByteReader(data)), []);
+        await this.replayBatch(readUpdateBatch(recordReaderOf(data)), []);
         break;
       case logEntryKinds.fullSyncRange: {
         const { updateBatch, localOnlyKeys } = decodeSyncRange(bytes);

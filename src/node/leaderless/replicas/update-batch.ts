@@ -2,9 +2,9 @@
  * An update batch carries objects from one replica of a shard to the other replicas. The same encoding is used on the
  * wire and in the log (docs/internals/data-format.md). Applying a batch twice, or late, is harmless.
  */
-import { type BucketId, RingraftError, type ShardId } from '../../../base/index.js';
-import { ByteReader, ByteWriter } from '../crdt/bytes.js';
+import { type BucketId, type ByteReader, ByteWriter, RingraftError, type ShardId } from '../../../base/index.js';
 import { type CrdtObject, encodeObject, readObject, writeObject } from '../crdt/crdt-object.js';
+import { recordReaderOf } from '../crdt/record-reader.js';
 import { readVersionVector, type VersionVector, writeVersionVector } from '../crdt/version-vector.js';
 import type { ObjectKey } from './object-key.js';
 
@@ -126,8 +126,8 @@ export function decodeSyncRange(bytes: Buffer): {
   readonly updateBatch: UpdateBatch;
   readonly localOnlyKeys: readonly ObjectKey[];
 } {
-  const reader = new ByteReader(bytes);
-  const updateBatch = readUpdateBatch(new ByteReader(reader.lengthPrefixed()));
+  const reader = recordReaderOf(bytes);
+  const updateBatch = readUpdateBatch(recordReaderOf(reader.lengthPrefixed()));
   const localOnlyKeys: ObjectKey[] = [];
   for (let remaining = reader.itemCount(2); remaining > 0; remaining--) {
     localOnlyKeys.push({ bucketId: reader.varint() as BucketId, key: reader.lengthPrefixed() });

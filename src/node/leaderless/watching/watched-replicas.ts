@@ -11,6 +11,8 @@
 import {
   append,
   type BucketId,
+  type ByteReader,
+  type ByteWriter,
   emptyBytes,
   keyAfter,
   type NodeId,
@@ -21,7 +23,6 @@ import { WildcardFilter } from '../../../protocol/wire/index.js';
 import { PageBudget } from '../../../storage/state-machine/index.js';
 import { scanKeyRange } from '../anti-entropy/key-ranges.js';
 import type { LeaderlessContext } from '../context.js';
-import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CrdtObject, decodeObject, encodeObject } from '../crdt/crdt-object.js';
 import { readVersionVector, type VersionVector, writeVersionVector } from '../crdt/version-vector.js';
 import { PeerRequest } from '../nodes/peers.js';

@@ -1,9 +1,8 @@
 /** The resume token of a leaderless bucket, after its identity (`resume-token.ts`). */
-import { type BucketId, emptyBytes, RingraftError, type ShardId } from '../../../base/index.js';
+import { type BucketId, ByteWriter, emptyBytes, RingraftError, type ShardId } from '../../../base/index.js';
 import {
-  ByteReader,
-  ByteWriter,
   readVersionVector,
+  recordReaderOf,
   type SiteDots,
   type VersionVector,
   writeVersionVector,
@@ -27,7 +26,7 @@ export type LeaderlessToken = {
 
 /** Returns undefined for a token of another version. Throws CORRUPT. */
 export function readToken(bytes: Buffer): LeaderlessToken | undefined {
-  const reader = new ByteReader(bytes);
+  const reader = recordReaderOf(bytes);
   if (reader.u8() !== leaderlessTokenVersion) return undefined;
   const flags = reader.u8();
   const bucketId = reader.varint();

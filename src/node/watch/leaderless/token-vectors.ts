@@ -4,14 +4,9 @@
  *
  *   vector = 0:u8 context | 1:u8 context of the actors that differ, with 0 for an actor that is gone
  */
-import {
-  type ByteReader,
-  type ByteWriter,
-  emptyVector,
-  readVersionVector,
-  type VersionVector,
-  writeVersionVector,
-} from '../../leaderless/index.js';
+
+import type { ByteReader, ByteWriter } from '../../../base/index.js';
+import { emptyVector, readVersionVector, type VersionVector, writeVersionVector } from '../../leaderless/index.js';
 
 export function writeVectors(writer: ByteWriter, vectors: readonly VersionVector[]): void {
   let previous = emptyVector;

@@ -1,13 +1,11 @@
 /** Goal: value files pass a larger sample of seeds, and their mutants fail it. Method: `value-simulation.ts`. */
 import test from '#ava';
-import { loadCompression } from '../../../../src/storage/value-files/index.js';
 import { assertNotStale } from '../../../simulation/mutants/search/stale-mutant.js';
 import { valueMutants } from '../../../simulation/mutants/value-mutants.js';
 import { seedTimeoutMs, valueSample } from '../../../simulation/samples.js';
 import { runValueSeed, zeroValueCounts } from '../../../simulation/value-simulation.js';
 import { maxSeeds } from '../seed-limit.js';
 
-const compression = await loadCompression();
 const counted = Object.keys(zeroValueCounts) as (keyof typeof zeroValueCounts)[];
 
 test.serial(
@@ -24,7 +22,7 @@ for (const [name, switchOn] of Object.entries(valueMutants)) {
     t.teardown(switchOn());
     for (let seed = 1; seed <= maxSeeds; seed++) {
       t.timeout(seedTimeoutMs);
-      const { failure } = await runValueSeed(seed, compression);
+      const { failure } = await runValueSeed(seed);
       if (failure === undefined) continue;
       assertNotStale(name, seed, failure);
       t.log(`seed ${seed}: ${failure.message}`);

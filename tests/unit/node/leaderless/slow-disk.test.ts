@@ -1,11 +1,11 @@
 /** Goal: under a memory limit, no leaderless write piles up behind a slow disk. Method: fake replicas and peers. */
 import test from '#ava';
-import { nodeId, shardId } from '../../../../src/base/index.js';
+import { ByteWriter, nodeId, shardId } from '../../../../src/base/index.js';
 import { SyncClient } from '../../../../src/node/leaderless/anti-entropy/sync-client.js';
 import { LargeObjectAdmission } from '../../../../src/node/leaderless/coordinator/large-objects.js';
 import { UpdateReceiver } from '../../../../src/node/leaderless/coordinator/update-receiver.js';
-import { ByteReader, ByteWriter } from '../../../../src/node/leaderless/crdt/bytes.js';
 import { NodeClock } from '../../../../src/node/leaderless/crdt/node-clock.js';
+import { recordReaderOf } from '../../../../src/node/leaderless/crdt/record-reader.js';
 import { emptyVector } from '../../../../src/node/leaderless/crdt/version-vector.js';
 import { PeerRequest, type PeerRequestHandler } from '../../../../src/node/leaderless/nodes/peers.js';
 import { encodeUpdateBatch } from '../../../../src/node/leaderless/replicas/update-batch.js';
@@ -34,7 +34,7 @@ function receive(request: PeerRequest, hasMemory: boolean): readonly string[] {
   writer.uint53(0);
   writer.lengthPrefixed(encodeUpdateBatch({ shardId: shardId(1), seenDots: emptyVector, items: [] }));
   const origin = { shardCount: 1, refuse: () => events.push('refused') };
-  handlers.get(request)?.(nodeId('n2'), new ByteReader(writer.finish()), () => events.push('acknowledged'), origin);
+  handlers.get(request)?.(nodeId('n2'), recordReaderOf(writer.finish()), () => events.push('acknowledged'), origin);
   return events;
 }
 

@@ -109,6 +109,23 @@ for (const type of engineTypes) {
       }
     }));
 
+  for (const noiseBytes of [10, 20_000]) {
+    test(`${type}: a swap or a flipped bit is found in a compressed first block with ${noiseBytes} bytes of noise`, (t) =>
+      inDirectory('tables', async (directory) => {
+        const value = `${noise('', noiseBytes)}${'x'.repeat(100_000)}`;
+        for (const key of ['da', 'db', 'dc'])
+          await withEngine(type, directory, (engine) => writeChanges(engine, [[key, value]]));
+        t.deepEqual(await withEngine(type, directory, findTableProblems), []);
+        const tables = tablesIn(directory);
+        const [one, other] = sameTwice(tables.map((path) => statSync(path).size));
+        swapTables(tables[one] as string, tables[other] as string);
+        corruptFile(tables[one] as string, 1000);
+        const problems = (await withEngine(type, directory, findTableProblems)).join('\n');
+        t.regex(problems, /has the contents of a different file/);
+        t.regex(problems, /is unreadable/);
+      }));
+  }
+
   test(`${type}: a flipped bit, or zeros over whole blocks, are located between the surrounding keys`, (t) =>
     inDirectory('tables', async (directory) => {
       await fill(type, directory, 'a', () => 1000);

@@ -9,11 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import test from '#ava';
 import { type Clock, systemClock } from '../../../../src/base/index.js';
 import { type Engine, openEngine } from '../../../../src/storage/engine/index.js';
-import {
-  decompressOnly,
-  defaultValueLimits,
-  type ValueSeparatingEngine,
-} from '../../../../src/storage/value-files/index.js';
+import { defaultValueLimits, type ValueSeparatingEngine } from '../../../../src/storage/value-files/index.js';
 import { testSeed } from '../../../support/seed.js';
 import {
   drainIterator,
@@ -79,18 +75,10 @@ test('incompressible values are separated from 512 bytes on, and text from 4 KiB
   t.is(await apartBytes(randomBytes(6000).toString('base64')), 8000 + headBytes);
 });
 
-test('values stay in the LSM tree below the feature level, without a checksum, and without a compressor', async (t) => {
+test('values stay in the LSM tree below the feature level, and without a checksum', async (t) => {
   t.is(await apartBytes(noise(5000), { maySeparate: () => false }), 0);
   t.is(await apartBytes(noise(5000), { rules: { ranges: [], isInRanges: () => true, hasChecksum: () => false } }), 0);
-  t.is(await apartBytes(json(5000), { compression: decompressOnly }), 0);
 });
-
-test('compressed values are readable on a machine without the library', (t) =>
-  inDirectory('values', async (directory) => {
-    await opened(valueEngine(directory), (engine) => writeChanges(engine, [['d', json(100_000)]]));
-    const read = await opened(valueEngine(directory, { compression: decompressOnly }), (one) => getValues(one, ['d']));
-    t.deepEqual(read, [json(100_000)]);
-  }));
 
 test('values that an earlier version left in the tree are read, and move when they are written again', (t) =>
   inDirectory('values', async (directory) => {

@@ -4,8 +4,13 @@
  * and corrupted.
  */
 import test, { type ExecutionContext } from '#ava';
-import { type BucketId, type ErrorCode, isRingraftError, type ShardId } from '../../../../../src/base/index.js';
-import { ByteReader, ByteWriter } from '../../../../../src/node/leaderless/crdt/bytes.js';
+import {
+  type BucketId,
+  ByteWriter,
+  type ErrorCode,
+  isRingraftError,
+  type ShardId,
+} from '../../../../../src/base/index.js';
 import {
   contextOf,
   decodeCausalContext,
@@ -19,6 +24,7 @@ import {
   mergeObjects,
 } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
 import { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js';
+import { recordReaderOf } from '../../../../../src/node/leaderless/crdt/record-reader.js';
 import {
   emptyVector,
   joinVectors,
@@ -161,7 +167,7 @@ test('update batches, clocks and response contexts round-trip, and truncated one
         ],
       };
       const bytes = encodeUpdateBatch(parcel);
-      const read = (from: Buffer): UpdateBatch => readUpdateBatch(new ByteReader(from));
+      const read = (from: Buffer): UpdateBatch => readUpdateBatch(recordReaderOf(from));
       t.deepEqual(encodeUpdateBatch(read(bytes)), bytes);
       checkDamage(t, bytes, 'CORRUPT', read, change);
 
@@ -169,8 +175,8 @@ test('update batches, clocks and response contexts round-trip, and truncated one
       const writer = new ByteWriter();
       told.dots.write(writer);
       const clock = writer.finish();
-      t.true(NodeClock.read(new ByteReader(clock)).includes(told.dots));
-      checkDamage(t, clock, 'CORRUPT', (from) => NodeClock.read(new ByteReader(from)), change);
+      t.true(NodeClock.read(recordReaderOf(clock)).includes(told.dots));
+      checkDamage(t, clock, 'CORRUPT', (from) => NodeClock.read(recordReaderOf(from)), change);
 
       const context = encodeCausalContext(told, key);
       t.deepEqual(encodeCausalContext(decodeCausalContext(context, key), key), context);
@@ -190,7 +196,7 @@ test('many dots of one actor take two bytes each in an update batch, whatever co
       seenDots: emptyVector,
       items: [{ key, dots, object: undefined }],
     });
-    t.deepEqual(readUpdateBatch(new ByteReader(bytes)).items[0]?.dots, dots);
+    t.deepEqual(readUpdateBatch(recordReaderOf(bytes)).items[0]?.dots, dots);
     return bytes.length;
   };
   const [actor, other] = [2 ** 53 - 1, 5];
@@ -201,8 +207,8 @@ test('many dots of one actor take two bytes each in an update batch, whatever co
 test('the work of decoding is bounded by the size of the input', async (t) => {
   const readers = [
     decodeObject,
-    (from: Buffer) => readUpdateBatch(new ByteReader(from)),
-    (from: Buffer) => NodeClock.read(new ByteReader(from)),
+    (from: Buffer) => readUpdateBatch(recordReaderOf(from)),
+    (from: Buffer) => NodeClock.read(recordReaderOf(from)),
   ];
   await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (some) => {

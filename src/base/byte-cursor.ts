@@ -1,8 +1,8 @@
 /**
- * The binary encoding of leaderless records and messages. The writer appends to one growing buffer, and the reader
- * returns views of its input.
+ * Cursors for binary formats with varints: seven bits per byte, the lowest first. The writer appends to one growing
+ * buffer, and the reader returns views of its input.
  */
-import { emptyBytes, RingraftError } from '../../../base/index.js';
+import { emptyBytes } from './bytes.js';
 
 const twoTo28 = 2 ** 28;
 /** An actor id has 53 bits, and so has a time in microseconds. */
@@ -68,6 +68,11 @@ export class ByteWriter {
     this.position = bytes.writeUInt32BE(value % 0x1_0000_0000, this.position + 3);
   }
 
+  u32(value: number): void {
+    this.reserve(4);
+    this.position = this.bytes.writeUInt32BE(value >>> 0, this.position);
+  }
+
   double(value: number): void {
     this.reserve(8);
     this.position = this.bytes.writeDoubleBE(value, this.position);
@@ -110,10 +115,11 @@ export class ByteWriter {
   }
 }
 
-/** Throws CORRUPT for truncated input and for numbers that are out of range. */
+/** Throws the error that `errorOf` returns for truncated input, and for numbers that are out of range. */
 export class ByteReader {
   constructor(
     readonly bytes: Buffer,
+    private readonly errorOf: (problem: string) => Error,
     private position = 0,
   ) {}
 
@@ -141,12 +147,12 @@ export class ByteReader {
   }
 
   private throwTruncated(): never {
-    throw new RingraftError('CORRUPT', 'corrupt record of a leaderless bucket: it is truncated');
+    throw this.errorOf('it is truncated');
   }
 
-  /** Throws CORRUPT, for a decoder that has read an invalid value. */
+  /** For a decoder that has read an invalid value. */
   throwCorrupt(reason: string): never {
-    throw new RingraftError('CORRUPT', `corrupt record of a leaderless bucket: ${reason}`);
+    throw this.errorOf(reason);
   }
 
   u8(): number {
@@ -183,6 +189,10 @@ export class ByteReader {
     return high * 0x1_0000_0000 + bytes.readUInt32BE(position + 3);
   }
 
+  u32(): number {
+    return this.raw(4).readUInt32BE();
+  }
+
   double(): number {
     if (this.position + 8 > this.bytes.length) this.throwTruncated();
     const value = this.bytes.readDoubleBE(this.position);
@@ -199,7 +209,11 @@ export class ByteReader {
   /** Reads length-prefixed bytes, as a view of the input. */
   lengthPrefixed(): Buffer {
     const length = this.varint();
-    if (length === 0) return emptyBytes;
+    return length === 0 ? emptyBytes : this.raw(length);
+  }
+
+  /** Reads `length` bytes, as a view of the input. */
+  raw(length: number): Buffer {
     const start = this.position;
     if (start + length > this.bytes.length) this.throwTruncated();
     this.position = start + length;

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { KV } from '@nats-io/kv';
 import test from '#ava';
 import { connectNats, type JetStreamEntry, readJetStreamBucket } from '../../src/protocol/transport/index.js';
-import { BrokerRequester } from '../harness/benchmarks/jetstream/broker-requester.js';
+import { BrokerRequester } from '../harness/benchmarks/shared/broker-requester.js';
 import { startNatsServer } from '../support/nats/nats-server.js';
 import { createKv, jetStreamConfig, startSource } from '../support/real-cluster/move-in.js';
 

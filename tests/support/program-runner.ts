@@ -21,7 +21,8 @@ export function runAndExit({ run, usageOf }: ProgramRun): void {
     process.on(signal, () => stopping.abort(new RunStoppedError()));
   }
   run(stopping.signal).then(
-    (code) => process.exit(code),
+    // Standard output may be a pipe that is still being read.
+    (code) => process.stdout.write('', () => process.exit(code)),
     (error: unknown) => {
       const usage = usageOf(error);
       const isStopped = error instanceof RunStoppedError;

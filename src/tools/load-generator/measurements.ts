@@ -7,8 +7,9 @@
  * 3. A response after the end counts for latency, but not for throughput, and belongs to no second.
  * 4. Latencies cover only successful operations.
  */
+import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import type { Happened } from '../../base/index.js';
-import { type HistogramCounts, LatencyHistogram, type LatencyMs } from './latency-histogram.js';
+import { type LatencyMs, latencyMsOf, mergeHistograms, recordLatency } from './latency-histogram.js';
 
 const secondMs = 1000;
 const secondsPerMinute = 60;
@@ -41,12 +42,13 @@ export class Measurements {
   unknown = 0;
   /** Operations that succeeded before the end. Throughput is computed from these. */
   okBeforeEnd = 0;
-  private readonly latenciesFromDue = new LatencyHistogram();
-  private readonly latenciesFromSend = new LatencyHistogram();
-  private readonly firstMinuteLatencies = new LatencyHistogram();
+  private readonly latenciesFromSend = createHistogram();
+  /** The other histograms count from the due time. This one also gets the responses that arrive after the end. */
+  private currentSecondLatencies = createHistogram();
+  private readonly pastSecondLatencies = createHistogram();
   /** One histogram per second, for up to the last minute. */
-  private readonly recentSecondHistograms: LatencyHistogram[] = [];
-  private currentSecondLatencies = new LatencyHistogram();
+  private readonly recentSecondHistograms: RecordableHistogram[] = [];
+  private firstMinute: LatencyMs | undefined;
   private currentOk = 0;
   private currentFailed = 0;
   private isClosed = false;
@@ -60,15 +62,12 @@ export class Measurements {
   recordSuccess({ dueMs, sentMs, finishedMs }: OperationTimes, operations = 1): void {
     if (!this.isMeasured(finishedMs)) return;
     this.closeElapsedSeconds(finishedMs);
-    const micros = (finishedMs - dueMs) * 1000;
     this.ok += operations;
-    this.latenciesFromDue.record(micros);
-    this.latenciesFromSend.record((finishedMs - sentMs) * 1000);
+    recordLatency(this.currentSecondLatencies, finishedMs - dueMs);
+    recordLatency(this.latenciesFromSend, finishedMs - sentMs);
     if (this.isClosed) return;
     this.okBeforeEnd += operations;
     this.currentOk += operations;
-    this.currentSecondLatencies.record(micros);
-    if (this.intervals.length < secondsPerMinute) this.firstMinuteLatencies.record(micros);
   }
 
   recordFailure({ code, happened }: OperationFailure, finishedMs: number): void {
@@ -111,7 +110,7 @@ export class Measurements {
 
   /** Closes the current second, and reuses the histogram that is now more than a minute old. */
   private endSecond(): void {
-    const { p50, p99, p999 } = this.currentSecondLatencies.latencyMs();
+    const { p50, p99, p999 } = latencyMsOf(this.currentSecondLatencies);
     this.intervals.push({
       second: this.intervals.length + 1,
       perSecond: this.currentOk,
@@ -120,10 +119,12 @@ export class Measurements {
       p99Ms: p99,
       p999Ms: p999,
     });
+    this.pastSecondLatencies.add(this.currentSecondLatencies);
+    if (this.intervals.length === secondsPerMinute) this.firstMinute = latencyMsOf(this.pastSecondLatencies);
     this.recentSecondHistograms.push(this.currentSecondLatencies);
     this.currentSecondLatencies =
       (this.recentSecondHistograms.length > secondsPerMinute ? this.recentSecondHistograms.shift() : undefined) ??
-      new LatencyHistogram();
+      createHistogram();
     this.currentSecondLatencies.reset();
     this.currentOk = 0;
     this.currentFailed = 0;
@@ -141,24 +142,22 @@ export class Measurements {
 
   /** Latencies measured from the time each operation was due. */
   latencyMs(): LatencyMs {
-    return this.latenciesFromDue.latencyMs();
+    return latencyMsOf(this.latencyHistogram());
   }
 
   /** The histogram behind `latencyMs`, for merging with those of other processes. */
-  latencyCounts(): HistogramCounts {
-    return this.latenciesFromDue.toCounts();
+  latencyHistogram(): RecordableHistogram {
+    return mergeHistograms([this.pastSecondLatencies, this.currentSecondLatencies]);
   }
 
   /** Latencies measured from the time each operation was sent. */
   sentLatencyMs(): LatencyMs {
-    return this.latenciesFromSend.latencyMs();
+    return latencyMsOf(this.latenciesFromSend);
   }
 
   /** Returns undefined if the run was shorter than two minutes. */
   firstAndLastMinute(): Minutes | undefined {
-    if (this.intervals.length < 2 * secondsPerMinute) return undefined;
-    const lastMinute = new LatencyHistogram();
-    for (const latencies of this.recentSecondHistograms) lastMinute.add(latencies.toCounts());
-    return { first: this.firstMinuteLatencies.latencyMs(), last: lastMinute.latencyMs() };
+    if (this.firstMinute === undefined || this.intervals.length < 2 * secondsPerMinute) return undefined;
+    return { first: this.firstMinute, last: latencyMsOf(mergeHistograms(this.recentSecondHistograms)) };
   }
 }

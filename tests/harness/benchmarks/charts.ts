@@ -3,6 +3,7 @@ import { lowest } from '../../../src/base/index.js';
 import { chartWidth, layoutOf, type PlacedPanel, panelHeight } from './chart-panels.js';
 import type { PeerName } from './peer.js';
 import type { BenchmarkComparison, ComparisonMeta, SystemResult } from './results.js';
+import { renderChart } from './shared/pages.js';
 
 const barWidth = 36;
 
@@ -80,10 +81,8 @@ export async function drawChart(
 ): Promise<string | undefined> {
   const { panels, headings, height } = layoutOf(workloads);
   if (panels.length === 0) return undefined;
-  const echarts = await import('echarts');
   const metricOf = metricAccessor(metric);
   const systems = meta.systems.filter(({ name }) => workloads.some(({ results }) => results[name] !== undefined));
-  const chart = echarts.init(null, null, { renderer: 'svg', ssr: true, width: chartWidth, height });
   const chartTitle =
     metric === 'throughput' ? 'Operations a second (more is better)' : 'p99 of latency, ms (less is better)';
   const titleAt = (text: string, left: number, top: number, fontSize: number) => ({
@@ -93,9 +92,7 @@ export async function drawChart(
     textStyle: { fontSize },
   });
   const axisMins = panels.map((panel) => axisMinOf(valuesOf(panel, metricOf)));
-  chart.setOption({
-    animation: false,
-    backgroundColor: '#ffffff',
+  return renderChart(chartWidth, height, {
     title: [
       titleAt(chartTitle, 40, 12, 18),
       ...headings.map(({ title, top }) => titleAt(title, 40, top, 16)),
@@ -123,8 +120,5 @@ export async function drawChart(
       axisLabel: { fontSize: 11, formatter: formatCompact },
     })),
     series: panels.flatMap((panel, index) => barsOf(panel, index, systems, metricOf)),
-  } as unknown as Parameters<typeof chart.setOption>[0]);
-  const svg = chart.renderToSVGString();
-  chart.dispose();
-  return `${svg}\n`;
+  });
 }

@@ -1,12 +1,11 @@
 /**
  * Generates the benchmark results in docs/internals/benchmark-report.md, and their extracts in docs/performance.md and
- * the README. Only the text between two markers is generated.
+ * the README.
  */
-import { highest, RingraftError } from '../../../src/base/index.js';
+import { highest } from '../../../src/base/index.js';
 import { formatCount } from '../../../src/base/text/index.js';
 import type { ChartMetric } from './charts.js';
 import { filterSystems, groupByGuarantee, hasWeakerGuarantees, isStaleRead } from './guarantees.js';
-import { busyMachineWarning } from './machine.js';
 import { basePeerOf, etcdPeerFor, type PeerName } from './peer.js';
 import { formatRatio, ratioExplanation } from './ratio-table.js';
 import { describeRepeats, formatMs, notesOf } from './report.js';
@@ -17,19 +16,9 @@ import {
   throughputRatioOf,
   type WorkloadResult,
 } from './results.js';
-import { medianRangeOf } from './statistics.js';
-
-const endMarker = '<!-- end of figures -->';
-
-/** Returns the page with the text between the markers of that command replaced. */
-export function replaceGeneratedText(page: string, generatedText: string, command = 'bench:compare -- --docs'): string {
-  const beginMarker = `<!-- figures: written by ${command} -->`;
-  const from = page.indexOf(beginMarker);
-  const to = page.indexOf(endMarker, from);
-  if (from < 0 || to < from)
-    throw new RingraftError('BAD_REQUEST', `the page has no place for figures (${beginMarker})`);
-  return `${page.slice(0, from + beginMarker.length)}\n\n${generatedText.trim()}\n\n${page.slice(to)}`;
-}
+import { busyMachineWarning, describeMachine } from './shared/machine.js';
+import { markdownTable } from './shared/pages.js';
+import { medianRangeOf } from './shared/statistics.js';
 
 export function formatBenchmarksPage(
   { meta, workloads }: BenchmarkComparison,
@@ -68,16 +57,6 @@ const moveToEnd = <Item>(items: readonly Item[], isLast: (item: Item) => boolean
   ...items.filter((item) => !isLast(item)),
   ...items.filter(isLast),
 ];
-
-export const describeMachine = ({
-  processor,
-  cores,
-  memoryGb,
-  system,
-  disk,
-  node,
-}: ComparisonMeta['machine']): string =>
-  `${processor}, ${cores} cores, ${memoryGb} GB, ${system}, ${disk}, Node ${node}`;
 
 function formatSetup(meta: ComparisonMeta): string {
   const { machine, command, systems, shards, otherLoad } = meta;
@@ -129,13 +108,6 @@ function tableOf(
   });
   return markdownTable(['workload', ...headers], rows);
 }
-
-export const markdownTable = (headers: readonly string[], rows: readonly (readonly string[])[]): string =>
-  [
-    `| ${headers.join(' | ')} |`,
-    `|${headers.map((_, index) => (index === 0 ? '---|' : '--:|')).join('')}`,
-    ...rows.map((cells) => `| ${cells.join(' | ')} |`),
-  ].join('\n');
 
 const formatThroughputCell: CellFormatter = (workload, result) => {
   const [min, max] = result.range.perSecond;

@@ -100,7 +100,7 @@ async function runLightLoad(
 function countsOf(measurements: Measurements): Pick<LoadCounts, 'operations' | 'seconds' | 'latencies' | 'errors'> {
   const { okBeforeEnd: operations, errors } = measurements;
   const seconds = measurements.measuredSeconds(systemClock.nowMs());
-  return { operations, seconds, latencies: measurements.latencyCounts(), errors };
+  return { operations, seconds, latencies: measurements.latencyHistogram().export(), errors };
 }
 
 /**

@@ -6,9 +6,9 @@ import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { messageOf, RingraftError, systemClock } from '../../../src/base/index.js';
 import { type DriverSetting, LoadProcessPool, type Slice } from './load-process-pool.js';
-import { flushDirtyPages } from './machine.js';
 import type { BenchmarkPeer, PeerTarget } from './peer.js';
 import { isRunning, residentMegabytes, totalCpuSeconds, waitUntilQuiet } from './server-processes.js';
+import { flushDirtyPages } from './shared/machine.js';
 import type { BenchmarkWorkload, Dataset } from './workload.js';
 import type { Contestant, Turn, TurnRequest } from './workload-comparer.js';
 

@@ -1,12 +1,13 @@
 /** The parent's handle on the load processes of one cluster. It combines their results and their CPU cost. */
 import { type ChildProcess, fork } from 'node:child_process';
+import { importHistogram } from 'node:perf_hooks';
 import { fileURLToPath } from 'node:url';
 import { highest, RingraftError } from '../../../src/base/index.js';
-import { type HistogramCounts, LatencyHistogram } from '../../../src/tools/load-generator/index.js';
+import { latencyMsOf, mergeHistograms } from '../../../src/tools/load-generator/index.js';
 import type { LoadCommand, LoadCounts, LoadProcessReport, RunJob } from './load-protocol.js';
 import { PeerError, type PeerTarget } from './peer.js';
 import { type ServerProcess, totalCpuSeconds } from './server-processes.js';
-import { sumOf } from './statistics.js';
+import { sumByName, sumOf } from './shared/statistics.js';
 import { type BenchmarkWorkload, type Dataset, kindsOf } from './workload.js';
 
 const programPath = fileURLToPath(new URL('./load-process.js', import.meta.url));
@@ -31,7 +32,7 @@ export type RunMeasurement = {
 };
 
 /** A measurement that can be merged with others. */
-export type Slice = RunMeasurement & { readonly seconds: number; readonly latencies: readonly HistogramCounts[] };
+export type Slice = RunMeasurement & { readonly seconds: number; readonly latencies: readonly Uint8Array[] };
 
 /** One load process. It executes one command at a time. */
 class LoadProcess {
@@ -42,6 +43,7 @@ class LoadProcess {
   constructor() {
     this.child = fork(programPath, [], {
       execArgv: ['--enable-source-maps'],
+      serialization: 'advanced',
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     });
     this.child.on('message', (report: LoadProcessReport) => this.onMessage(report));
@@ -236,18 +238,14 @@ export function mergeSlices(slices: readonly Slice[]): RunMeasurement {
   };
 }
 
-function percentilesOf(latencies: readonly HistogramCounts[]): Pick<RunMeasurement, 'p50Ms' | 'p99Ms' | 'p999Ms'> {
-  const histogram = new LatencyHistogram();
-  for (const counts of latencies) histogram.add(counts);
-  const msAt = (percentile: number): number => histogram.percentile(percentile) / 1000;
-  return { p50Ms: msAt(50), p99Ms: msAt(99), p999Ms: msAt(99.9) };
+function percentilesOf(latencies: readonly Uint8Array[]): Pick<RunMeasurement, 'p50Ms' | 'p99Ms' | 'p999Ms'> {
+  const { p50, p99, p999 } = latencyMsOf(mergeHistograms(latencies.map((bytes) => importHistogram(bytes))));
+  return { p50Ms: p50, p99Ms: p99, p999Ms: p999 };
 }
 
 type Failures = Pick<RunMeasurement, 'errors' | 'missed'>;
 
 function failuresOf(parts: readonly Failures[]): Failures {
-  const errors: Record<string, number> = {};
-  for (const [code, count] of parts.flatMap((part) => Object.entries(part.errors)))
-    errors[code] = (errors[code] ?? 0) + count;
+  const errors = sumByName(parts.flatMap((part) => Object.entries(part.errors)));
   return { errors, missed: sumOf(parts.map(({ missed }) => missed)) };
 }

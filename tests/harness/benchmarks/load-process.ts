@@ -2,11 +2,7 @@
  * A load process executes its parent's commands one at a time. It is a separate process so that the client's CPU time
  * can be measured apart from the servers'. It exits when its parent does.
  */
-import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
-import { messageOf, RingraftError } from '../../../src/base/index.js';
-import * as ownConnection from '../../../src/client/connection/index.js';
-import * as ownSdk from '../../../src/client/sdk/index.js';
+import { messageOf, packageRoot, RingraftError } from '../../../src/base/index.js';
 import { connectWire } from '../../../src/protocol/transport/index.js';
 import { connectBare } from './bare/client.js';
 import { connectEtcd } from './etcd/client.js';
@@ -17,6 +13,7 @@ import { basePeerOf, type PeerClient, type PeerTarget } from './peer.js';
 import { connectApplication } from './ringraft/application-client.js';
 import { connectRingraft } from './ringraft/client.js';
 import { connectPlain } from './ringraft/plain-client.js';
+import { importFrom } from './shared/build-clients.js';
 import { hotKey } from './workload.js';
 
 const progressIntervalKeys = 10_000;
@@ -28,22 +25,20 @@ const connectBucket = async (url: string, usesNatsJs: boolean): Promise<BucketCa
   usesNatsJs ? (await import('./jetstream/nats-js.js')).connectNatsJs(url) : rawBucketCalls(await connectBus(url));
 
 async function connectTo(target: PeerTarget): Promise<PeerClient> {
-  const { peer: name, servers, configFile, authorityPem, clientDirectory, usesNatsJs = false } = target;
-  const clientModule = async <Module>(folder: string, own: Module): Promise<Module> =>
-    clientDirectory === undefined ? own : import(pathToFileURL(join(clientDirectory, folder, 'index.js')).href);
+  const { peer: name, servers, configFile, authorityPem, buildRoot = packageRoot(), usesNatsJs = false } = target;
   const peer = basePeerOf(name);
   switch (peer) {
     case 'plain':
       return connectPlain(servers, connectBus);
     case 'application':
-      return connectApplication(servers, configFile as string, await clientModule('sdk', ownSdk));
+      return connectApplication(servers, configFile as string, await importFrom(buildRoot, 'client/sdk'));
     case 'bare':
       return connectBare(servers, connectBus);
     case 'ringraft':
       return connectRingraft(
         servers,
-        await clientModule('connection', ownConnection),
-        await clientModule('sdk', ownSdk),
+        await importFrom(buildRoot, 'client/connection'),
+        await importFrom(buildRoot, 'client/sdk'),
       );
     case 'etcd':
       return connectEtcd(servers, authorityPem);

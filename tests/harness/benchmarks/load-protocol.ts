@@ -1,7 +1,14 @@
 /** The messages between the benchmark and its load processes, sent over Node's IPC channel. */
-import type { HistogramCounts } from '../../../src/tools/load-generator/index.js';
 import type { PeerTarget } from './peer.js';
 import type { BenchmarkWorkload, Dataset } from './workload.js';
+
+// Node has these, but @types/node does not declare them.
+declare module 'node:perf_hooks' {
+  interface Histogram {
+    export(): Uint8Array;
+  }
+  function importHistogram(bytes: Uint8Array): RecordableHistogram;
+}
 
 export type RunJob = {
   readonly workload: BenchmarkWorkload;
@@ -27,7 +34,8 @@ export type LoadCounts = {
   /** The number of operations. A batch counts once per key. */
   readonly operations: number;
   readonly seconds: number;
-  readonly latencies: HistogramCounts;
+  /** An exported histogram. */
+  readonly latencies: Uint8Array;
   /** The number of failed operations, by error code. */
   readonly errors: Readonly<Record<string, number>>;
   /** The number of reads that did not find a key that had been written. */

@@ -4,24 +4,17 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { isRingraftError, messageOf, packageRoot, RingraftError, systemClock } from '../../../src/base/index.js';
+import { packageRoot } from '../../../src/base/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { colorsFor, exitCodes, json } from '../../../src/tools/terminal/index.js';
-import { hasProcFiles } from '../../support/real-cluster/process-stats.js';
+import { RunStoppedError, unlessStopped } from '../../support/program-runner.js';
 import { BarePeer } from './bare/peer.js';
 import { type ChartMetric, drawChart } from './charts.js';
-import {
-  formatBenchmarksPage,
-  formatPerformanceSummary,
-  formatReadmeTable,
-  replaceGeneratedText,
-} from './docs-page.js';
+import { formatBenchmarksPage, formatPerformanceSummary, formatReadmeTable } from './docs-page.js';
 import { EtcdPeer } from './etcd/peer.js';
 import { installPackage } from './install.js';
-import type { ConnectBus } from './jetstream/client.js';
 import { JetStreamPeer } from './jetstream/peer.js';
-import { busyMachineWarning, currentLoadAverage, machineInfoOf } from './machine.js';
-import { type CompareFlags, compareUsage, parseCompareFlags } from './options.js';
+import { type CompareFlags, parseCompareFlags } from './options.js';
 import { type BenchmarkPeer, otherBuildPeers, type PeerName } from './peer.js';
 import { formatTables } from './report.js';
 import { type BenchmarkComparison, type ComparisonMeta, parseComparison, ResultCollector } from './results.js';
@@ -30,19 +23,14 @@ import { inspectOtherBuild, type OtherBuild } from './ringraft/other-build.js';
 import { RingraftPeer } from './ringraft/peer.js';
 import { debianPackageOf, findServerPrograms, type ServerPrograms } from './server-programs.js';
 import { BenchmarkSession } from './session.js';
+import { log, runCommand } from './shared/command.js';
+import { busyMachineWarning, currentLoadAverage, machineInfoOf, requireProcFiles } from './shared/machine.js';
+import { replaceGeneratedText } from './shared/pages.js';
 import { planSlices } from './slices.js';
 
 const docsDirectory = join(packageRoot(), 'docs');
 const readmePath = join(packageRoot(), 'README.md');
 const chartMetrics: readonly ChartMetric[] = ['throughput', 'latency'];
-
-/** A signal interrupted the run. */
-class InterruptedError extends Error {}
-
-const startedMs = systemClock.nowMs();
-const log = (text: string): void => {
-  process.stderr.write(`${((systemClock.nowMs() - startedMs) / 1000).toFixed(1).padStart(7)} s  ${text}\n`);
-};
 
 function newPeer(
   name: PeerName,
@@ -53,7 +41,7 @@ function newPeer(
   const { brokers, tunesBrokers, usesNatsJs } = flags;
   const other = name in otherBuildPeers ? otherBuild : undefined;
   const setup = { brokers, tunesBrokers, natsServer: programs['nats-server'], otherBuild: other };
-  const connectBus: ConnectBus = (url) => connectNats({ servers: [url], name: 'compare' }, ['client']);
+  const connectBus = (url: string) => connectNats({ servers: [url], name: 'compare' }, ['client']);
   switch (name) {
     case 'plain':
     case 'application':
@@ -112,7 +100,7 @@ function availablePeers(flags: CompareFlags): {
 }
 
 async function measure(flags: CompareFlags, stopSignal: AbortSignal): Promise<BenchmarkComparison> {
-  if (!hasProcFiles()) throw new RingraftError('BAD_REQUEST', 'CPU time is read from /proc, which this system lacks');
+  requireProcFiles();
   const otherLoad = currentLoadAverage();
   const { peers, skipped } = availablePeers(flags);
   const { directory: requestedDirectory, keep, workloads, repeats, seconds, shards } = flags;
@@ -137,13 +125,10 @@ async function measure(flags: CompareFlags, stopSignal: AbortSignal): Promise<Be
   if (busyWarning !== undefined) log(busyWarning);
   const collector = new ResultCollector();
   const session = new BenchmarkSession({ ...flags, peers, directory, log }, collector);
-  const interrupted = new Promise<never>((_, reject) => {
-    stopSignal.addEventListener('abort', () => reject(new InterruptedError()));
-  });
   try {
-    await Promise.race([session.run(), interrupted]);
+    await unlessStopped(stopSignal, () => session.run());
   } catch (error) {
-    if (!(error instanceof InterruptedError)) throw error;
+    if (!(error instanceof RunStoppedError)) throw error;
     log('stopping');
   } finally {
     await session.stop();
@@ -172,26 +157,18 @@ async function writeDocs(comparison: BenchmarkComparison): Promise<void> {
   }
 }
 
-async function main(): Promise<number> {
+async function main(stopSignal: AbortSignal): Promise<number> {
   const flags = parseCompareFlags(process.argv.slice(2));
-  if (flags === undefined) {
-    process.stdout.write(compareUsage);
-    return exitCodes.ok;
-  }
   if (flags.list) {
     for (const { name, description } of flags.workloads) process.stdout.write(`${name.padEnd(22)}${description}\n`);
     return exitCodes.ok;
   }
-  const abortController = new AbortController();
-  for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(name, () => abortController.abort());
   const comparison =
-    flags.from === undefined
-      ? await measure(flags, abortController.signal)
-      : parseComparison(readFileSync(flags.from, 'utf8'));
+    flags.from === undefined ? await measure(flags, stopSignal) : parseComparison(readFileSync(flags.from, 'utf8'));
   process.stdout.write(
     flags.json ? json(comparison) : formatTables(comparison, colorsFor(process.stdout, process.env)),
   );
-  if (abortController.signal.aborted) return exitCodes.interrupted;
+  if (stopSignal.aborted) return exitCodes.interrupted;
   if (flags.docs) await writeDocs(comparison);
   return isComplete(comparison) ? exitCodes.ok : exitCodes.error;
 }
@@ -203,16 +180,4 @@ const isComplete = ({ meta, workloads }: BenchmarkComparison): boolean =>
   (meta.systems.every(({ name }) => name !== 'before') ||
     workloads.some(({ results }) => results.before !== undefined));
 
-/** Exits after standard output is flushed, because it may be a pipe that is still being read. */
-function exitAfterFlush(code: number): void {
-  process.exitCode = code;
-  process.stdout.write('', () => process.exit(code));
-}
-
-main().then(exitAfterFlush, (error: unknown) => {
-  const isOperatingError = isRingraftError(error);
-  log(isOperatingError ? `${error.code}: ${messageOf(error)}` : String((error as Error).stack));
-  const isUsageError = isRingraftError(error, 'BAD_REQUEST');
-  if (isUsageError) log('npm run bench:compare -- --help shows how it is used');
-  exitAfterFlush(isUsageError ? exitCodes.usage : exitCodes.error);
-});
+runCommand(main);

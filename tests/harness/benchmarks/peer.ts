@@ -60,8 +60,8 @@ export type PeerTarget = {
   readonly configFile?: string;
   /** The certificate of the authority that has signed those of etcd's members, if they have TLS. */
   readonly authorityPem?: string;
-  /** The directory with the compiled clients of another build, if those are to be used. */
-  readonly clientDirectory?: string;
+  /** The checkout of another build, if its clients are to be used. */
+  readonly buildRoot?: string;
   /** Whether a JetStream client is nats.js itself. */
   readonly usesNatsJs?: boolean;
 };

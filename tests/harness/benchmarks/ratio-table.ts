@@ -1,8 +1,8 @@
 /** The throughput of each way to use Ringraft, as a multiple of the same way in another build, and of the other systems. */
 import { type Colors, table } from '../../../src/tools/terminal/index.js';
 import { etcdPeerFor, type PeerName } from './peer.js';
+import type { RatioEstimate } from './ratio-estimate.js';
 import { type BenchmarkComparison, otherBuildPeerOf, throughputRatioOf } from './results.js';
-import type { RatioEstimate } from './statistics.js';
 
 const otherSystems: readonly PeerName[] = ['etcd', 'jetstream-sync', 'jetstream'];
 

@@ -4,10 +4,11 @@ import { formatCount } from '../../../src/base/text/index.js';
 import { type Colors, table } from '../../../src/tools/terminal/index.js';
 import { maxClientUtilization } from './driver-setting.js';
 import { groupByGuarantee } from './guarantees.js';
-import { busyMachineWarning } from './machine.js';
+import type { RatioEstimate } from './ratio-estimate.js';
 import { formatRatio, ratioExplanation, ratioTableOf } from './ratio-table.js';
 import type { BenchmarkComparison, ComparisonMeta, SystemResult, WorkloadResult } from './results.js';
-import { medianRangeOf, type RatioEstimate, roundSignificant } from './statistics.js';
+import { busyMachineWarning } from './shared/machine.js';
+import { medianRangeOf, roundSignificant } from './shared/statistics.js';
 
 const columns = [
   'WORKLOAD',

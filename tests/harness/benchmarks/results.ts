@@ -3,17 +3,10 @@
  */
 
 import type { RunMeasurement } from './load-process-pool.js';
-import type { MachineInfo } from './machine.js';
 import { basePeerOf, otherBuildPeers, type PeerName } from './peer.js';
-import {
-  estimateRatio,
-  type MedianRange,
-  medianRangeOf,
-  type PairedSlices,
-  type RatioEstimate,
-  ratioOf,
-  roundSignificant,
-} from './statistics.js';
+import { estimateRatio, type PairedSlices, type RatioEstimate } from './ratio-estimate.js';
+import type { MachineInfo } from './shared/machine.js';
+import { type MedianRange, medianRangeOf, ratioOf, roundSignificant, sumOf } from './shared/statistics.js';
 import type { BenchmarkWorkload } from './workload.js';
 
 type SystemInfo = {
@@ -159,7 +152,7 @@ function summarizeRepeats(repeats: readonly RepeatResult[], remark: string | und
     medianRange((repeat) => repeat.p50Ms),
     medianRange((repeat) => repeat.p99Ms),
   ];
-  const total = (counts: Readonly<Record<string, number>>): number => Object.values(counts).reduce((a, b) => a + b, 0);
+  const total = (counts: Readonly<Record<string, number>>): number => sumOf(Object.values(counts));
   return {
     perSecond: roundSignificant(perSecond.median),
     p50Ms: roundSignificant(p50.median),

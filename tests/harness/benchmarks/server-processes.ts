@@ -1,6 +1,6 @@
 /** Starts, monitors and stops a cluster's processes by pid. */
 
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pause, RingraftError, systemClock } from '../../../src/base/index.js';
 import {
@@ -11,9 +11,12 @@ import {
   waitUntilStopped,
 } from '../../../src/tools/local-cluster/index.js';
 import { cpuSeconds, residentBytes, threadCpuSeconds } from '../../support/real-cluster/process-stats.js';
+import { clusterBlocks, freePorts, serverName } from './shared/mesh-configs.js';
 
 /** The data is discarded, so there is no need to wait for a slow shutdown. */
 const stopTimeoutMs = 2000;
+const readyTimeoutMs = 40_000;
+const readyPollMs = 100;
 
 export type ServerProcess = LocalProcess & { readonly name: string };
 
@@ -87,11 +90,33 @@ export class ServerProcesses {
     this.servers.push({ name, ...child });
   }
 
-  /**
-   * Throws if the servers were stopped, or if one exited by itself. In that case the error includes the tail of its
-   * log.
-   */
-  assertRunning(): void {
+  /** Starts nats-servers that form a mesh, and returns their URLs. `configOf` adds to the configuration of each. */
+  async startNatsServers(program: string, count: number, configOf = (_name: string) => ''): Promise<readonly string[]> {
+    const blocks = count === 1 ? [''] : await clusterBlocks(count);
+    return (await freePorts(count)).map((port, index) => {
+      const name = serverName(index);
+      const path = join(this.directory, `${name}.conf`);
+      writeFileSync(path, `server_name: "${name}"\nlisten: "127.0.0.1:${port}"\n${blocks[index]}${configOf(name)}\n`);
+      this.start(name, program, ['-c', path]);
+      return `nats://127.0.0.1:${port}`;
+    });
+  }
+
+  /** Repeats `probe` until it resolves. Fails at once if the servers are stopped, or if one exits. */
+  async waitUntilServing(probe: () => Promise<unknown>): Promise<void> {
+    const deadlineMs = systemClock.nowMs() + readyTimeoutMs;
+    for (;;) {
+      this.assertRunning();
+      try {
+        return void (await probe());
+      } catch (error) {
+        if (systemClock.nowMs() > deadlineMs) throw error;
+      }
+      await pause(systemClock, readyPollMs);
+    }
+  }
+
+  private assertRunning(): void {
     this.assertOpen();
     const deadServer = this.servers.find((server) => !isRunning(server));
     if (deadServer === undefined) return;
@@ -117,5 +142,23 @@ export class ServerProcesses {
 
   private logPathOf(name: string): string {
     return join(this.directory, `${name}.log`);
+  }
+}
+
+/** The part of a `BenchmarkPeer` that owns the `ServerProcesses` of its current cluster. */
+export abstract class ProcessPeer {
+  private processes: ServerProcesses | undefined;
+
+  protected newProcesses(directory: string): ServerProcesses {
+    this.processes = new ServerProcesses(directory);
+    return this.processes;
+  }
+
+  servers(): readonly ServerProcess[] {
+    return this.processes?.all ?? [];
+  }
+
+  async stop(): Promise<void> {
+    await this.processes?.stop();
   }
 }

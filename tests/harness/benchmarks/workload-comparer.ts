@@ -12,8 +12,8 @@ import { findBestSetting, type Trial } from './driver-setting.js';
 import { type DriverSetting, mergeSlices, type RunMeasurement, type Slice } from './load-process-pool.js';
 import { type BenchmarkPeer, basePeerOf } from './peer.js';
 import type { RepeatResult } from './results.js';
+import { ratioOf, roundSignificant, sumOf } from './shared/statistics.js';
 import { leadInShare, orderOfRound, planSlices, type SlicePlan, sliceSecondsFor } from './slices.js';
-import { ratioOf, roundSignificant, sumOf } from './statistics.js';
 import { type BenchmarkWorkload, type Dataset, isLoadWorkload } from './workload.js';
 
 export type ComparisonTimes = {

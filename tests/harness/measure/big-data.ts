@@ -10,9 +10,9 @@ import { formatBytes, formatCount } from '../../../src/base/text/index.js';
 import { availableMemoryVariable } from '../../../src/protocol/config/index.js';
 import { allocatorEnv } from '../../../src/tools/local-cluster/processes.js';
 import { type Build, lastRelease, presentBuild, releasedBuild } from '../../upgrade/releases.js';
+import { requireProcFiles } from '../benchmarks/shared/machine.js';
+import type { OptionValues } from '../benchmarks/shared/options.js';
 import { VersionedDataSet } from './load/data-set.js';
-import type { OptionValues } from './runner/options.js';
-import { requireCpuTime } from './runner/options.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
@@ -80,7 +80,7 @@ async function measureBuilds(context: MeasurementContext<Options>, rootDirectory
 
 async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
   const { options, violations } = context;
-  requireCpuTime();
+  requireProcFiles();
   const rootDirectory = mkdtempSync(join(tmpdir(), 'ringraft-big-data-'));
   const { present, old } = await measureBuilds(context, rootDirectory).finally(() =>
     rmSync(rootDirectory, { recursive: true, force: true }),

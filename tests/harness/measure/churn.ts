@@ -7,6 +7,7 @@ import { randomInt } from 'node:crypto';
 import { seededRandom } from '../../../src/base/index.js';
 import { formatCount } from '../../../src/base/text/quantities.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
+import { formatMs, formatSeconds } from '../benchmarks/shared/statistics.js';
 import { ChurnNodes } from './cluster/churn-nodes.js';
 import { loadsOf, loadsTable, setSettings, waitUntilPlaced } from './cluster/placement.js';
 import { ChurnHistory } from './load/churn-history.js';
@@ -17,7 +18,6 @@ import {
   type MeasurementResult,
   runProgram,
 } from './runner/program.js';
-import { formatMs, formatSeconds } from './runner/statistics.js';
 
 const progressIntervalMs = 10_000;
 const timeoutMs = 10_000;

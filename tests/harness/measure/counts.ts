@@ -7,9 +7,10 @@ import { json } from '../../../src/tools/terminal/json.js';
 import { table } from '../../../src/tools/terminal/table.js';
 import { budgetOverrunsOf } from '../../counts/budget.js';
 import { type ChildResult, type CostMetrics, countAll, countLargeValueCopies } from '../../counts/run-child.js';
-import { runAndExit, unlessStopped } from '../../support/program-runner.js';
-import { MeasureUsageError, parseMeasureOptions } from './runner/options.js';
-import { roundTo } from './runner/statistics.js';
+import { unlessStopped } from '../../support/program-runner.js';
+import { runCommand } from '../benchmarks/shared/command.js';
+import { parseOptions } from '../benchmarks/shared/options.js';
+import { roundTo } from '../benchmarks/shared/statistics.js';
 
 const summary = 'messages, syncs, bytes, copies, timers and memory of an operation; nothing is timed';
 
@@ -36,7 +37,7 @@ function formatReport(
 }
 
 async function run(stopSignal: AbortSignal): Promise<number> {
-  const options = parseMeasureOptions('counts', summary, {}, process.argv.slice(2));
+  const options = parseOptions('measure -- counts', summary, {});
   const counts = await unlessStopped(stopSignal, countAll);
   const large = await unlessStopped(stopSignal, countLargeValueCopies);
   const excess = budgetOverrunsOf(counts);
@@ -46,4 +47,4 @@ async function run(stopSignal: AbortSignal): Promise<number> {
   return excess.length === 0 ? 0 : 1;
 }
 
-runAndExit({ run, usageOf: (error) => (error instanceof MeasureUsageError ? error.message : undefined) });
+runCommand(run);

@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { formatBytes, formatCount } from '../../../src/base/text/index.js';
+import { formatSeconds } from '../benchmarks/shared/statistics.js';
 import { loadsOf, loadsTable } from './cluster/placement.js';
 import { VersionedDataSet } from './load/data-set.js';
 import { measurePeakRate, SteadyLoad } from './load/steady-load.js';
@@ -14,7 +15,6 @@ import {
   runProgram,
   withProgress,
 } from './runner/program.js';
-import { formatSeconds } from './runner/statistics.js';
 import { type ClusterEvent, clusterEvents, type EventFigures, type EventOptions } from './scenarios/cluster-events.js';
 
 async function measure(event: ClusterEvent, context: MeasurementContext<EventOptions>): Promise<MeasurementResult> {

@@ -6,6 +6,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemShardId } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
+import {
+  formatMs,
+  formatSeconds,
+  type PercentileSummary,
+  roundTo,
+  summaryOf,
+} from '../benchmarks/shared/statistics.js';
 import { type ClusterSurvey, NotYet, preferredLeaderOf, termsOf } from './cluster/measured-cluster.js';
 import { logDelayMs, type NodeLogs } from './cluster/node-logs.js';
 import { FailoverWriter, type WriteTotals } from './load/failover-writer.js';
@@ -18,7 +25,6 @@ import {
   type ReportSection,
   runProgram,
 } from './runner/program.js';
-import { formatMs, formatSeconds, type PercentileSummary, roundTo, summaryOf } from './runner/statistics.js';
 
 /** A killed leader should be replaced within this time. */
 const targetMs = 300;

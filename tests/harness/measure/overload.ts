@@ -8,11 +8,12 @@ import { highest } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { connect } from '../../../src/client/sdk/index.js';
 import { peakResidentBytes } from '../../support/real-cluster/process-stats.js';
+import type { OptionValues } from '../benchmarks/shared/options.js';
+import { formatErrors } from '../benchmarks/shared/statistics.js';
 import { buildRootOf, kvdIn } from './cluster/builds.js';
 import { CpuQuota, requireCpuController } from './cluster/cpu-quota.js';
 import { connectLoad, leaderlessBucket, loadDoors, loadKinds, type OfferedLoad } from './load/offered-load.js';
 import { orderedBucket } from './load/request-outcomes.js';
-import type { OptionValues } from './runner/options.js';
 import {
   bucket,
   type MeasurementContext,
@@ -20,7 +21,6 @@ import {
   operationTimeoutMs,
   runProgram,
 } from './runner/program.js';
-import { formatErrors } from './runner/statistics.js';
 
 const optionSpecs = {
   build: { text: 'this', description: 'this, 0.6, or the directory of a built checkout' },

@@ -16,15 +16,15 @@ import { leadingNodeOf } from '../../../src/protocol/wire/index.js';
 import { resolveShardChoice } from '../../../src/tools/test-supervisor/inspector.js';
 import { ProxiedMesh, type ServerName, serverNames } from '../../support/nats/proxied-mesh.js';
 import { checkSettled } from '../../support/real-cluster/settled.js';
+import { type OptionValues, usageError } from '../benchmarks/shared/options.js';
+import { formatErrors, formatSeconds, summaryOf } from '../benchmarks/shared/statistics.js';
 import { buildRootOf, kvdIn } from './cluster/builds.js';
 import { NotYet } from './cluster/measured-cluster.js';
 import { type Door, DoorLoad, doors, listedDoors, writeTimeoutMs } from './load/door-load.js';
 import { shardTagsOf } from './load/keys.js';
 import { outcomeOf, sentIn, successShareOf, type TimeWindow } from './load/pauses.js';
 import { orderedBucket } from './load/request-outcomes.js';
-import { MeasureUsageError, type OptionValues } from './runner/options.js';
 import { bucket, type MeasurementContext, type MeasurementResult, runProgram } from './runner/program.js';
-import { formatErrors, formatSeconds, summaryOf } from './runner/statistics.js';
 import { describeTarget, type PathFault, pathFaults, withFault } from './scenarios/path-faults.js';
 
 const faultNames = Object.keys(pathFaults);
@@ -61,7 +61,7 @@ const minRecoveredShare = 0.85;
 function faultsOf({ faults }: Options): readonly string[] {
   return faults.split(',').flatMap((word) => {
     const names = faultNames.filter((name) => name === word || pathFaults[name]?.part === word);
-    if (names.length === 0) throw new MeasureUsageError(`--faults ${word}: must be one of ${faultNames.join(', ')}`);
+    if (names.length === 0) throw usageError(`--faults ${word}: must be one of ${faultNames.join(', ')}`);
     return names;
   });
 }

@@ -11,11 +11,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf, packageRoot } from '../../../src/base/index.js';
 import { formatCount } from '../../../src/base/text/index.js';
 import { brokerEnv } from '../../../src/tools/local-cluster/processes.js';
-import { describeMachine, replaceGeneratedText } from '../benchmarks/docs-page.js';
-import { machineInfoOf } from '../benchmarks/machine.js';
 import { findServerPrograms } from '../benchmarks/server-programs.js';
+import { describeMachine, machineInfoOf } from '../benchmarks/shared/machine.js';
+import { type OptionValues, usageError } from '../benchmarks/shared/options.js';
+import { replaceGeneratedText } from '../benchmarks/shared/pages.js';
 import { requireCpuController } from './cluster/cpu-quota.js';
-import { MeasureUsageError, type OptionValues } from './runner/options.js';
 import { type MeasurementContext, type MeasurementResult, runProgram } from './runner/program.js';
 import { ClusterLoad, valueBytes } from './scale-out/load.js';
 import { drawThroughputChart, formatManualTable, formatSection } from './scale-out/report.js';
@@ -64,7 +64,7 @@ type LoadedCluster = { readonly cluster: SizedCluster; readonly load: ClusterLoa
 
 function chosen<Name extends string>(option: string, text: string, names: readonly Name[]): readonly Name[] {
   const unknown = text.split(',').find((name) => !names.includes(name as Name));
-  if (unknown !== undefined) throw new MeasureUsageError(`--${option} ${unknown}: ${names.join(' or ')}`);
+  if (unknown !== undefined) throw usageError(`--${option} ${unknown}: ${names.join(' or ')}`);
   return names.filter((name) => text.split(',').includes(name));
 }
 

@@ -10,11 +10,11 @@ import { join, resolve } from 'node:path';
 import { messageOf, pauseUnlessAborted, systemClock } from '../../../src/base/index.js';
 import { readState } from '../../../src/tools/local-cluster/index.js';
 import { json } from '../../../src/tools/terminal/index.js';
-import { runAndExit } from '../../support/program-runner.js';
-import { hasProcFiles } from '../../support/real-cluster/process-stats.js';
+import { runCommand } from '../benchmarks/shared/command.js';
+import { requireProcFiles } from '../benchmarks/shared/machine.js';
+import { type OptionValues, parseOptions, usageError } from '../benchmarks/shared/options.js';
 import { applicationLogin, ChaosCluster } from '../chaos/cluster.js';
 import { limitsOf, type SpeedMode, speedModes } from '../chaos/limits.js';
-import { MeasureUsageError, type OptionValues, parseMeasureOptions } from './runner/options.js';
 import { Archive } from './soak/archive.js';
 import { formatSample, formatVerdict, totalsOf } from './soak/report.js';
 import { Rounds } from './soak/rounds.js';
@@ -155,20 +155,19 @@ class SoakRun {
 function prepareDirectory(path: string): string {
   if (path === '') return mkdtempSync(join(tmpdir(), 'ringraft-soak-'));
   mkdirSync(path, { recursive: true });
-  if (readdirSync(path).length > 0) throw new MeasureUsageError(`--dir ${path}: the directory must be empty`);
+  if (readdirSync(path).length > 0) throw usageError(`--dir ${path}: the directory must be empty`);
   return resolve(path);
 }
 
 async function main(stop: AbortSignal): Promise<number> {
   const summary = 'memory, disk, open files and p99 must stay level under load and faults';
-  const options = parseMeasureOptions('soak', summary, optionSpecs, process.argv.slice(2));
+  const options = parseOptions('measure -- soak', summary, optionSpecs);
   const isNewRun = options.judge === '';
-  if (isNewRun && !hasProcFiles())
-    throw new MeasureUsageError('open files are read from /proc, which this system does not have');
+  if (isNewRun) requireProcFiles();
   const directory = isNewRun ? prepareDirectory(options.dir) : options.judge;
   if (isNewRun) await new SoakRun(options, directory, stop).run();
   else if (!existsSync(join(directory, 'samples.ndjson')))
-    throw new MeasureUsageError(`--judge ${directory}: samples.ndjson not found`);
+    throw usageError(`--judge ${directory}: samples.ndjson not found`);
   const records = readRecords(directory);
   const verdict = judge(records, options.speed as SpeedMode);
   const report = { program: 'soak', directory, ...totalsOf(records), ...verdict };
@@ -180,4 +179,4 @@ async function main(stop: AbortSignal): Promise<number> {
   return hasPassed ? 0 : 1;
 }
 
-runAndExit({ run: main, usageOf: (error) => (error instanceof MeasureUsageError ? error.message : undefined) });
+runCommand(main);

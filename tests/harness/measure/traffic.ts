@@ -8,9 +8,10 @@ import { table } from '../../../src/tools/terminal/table.js';
 import { countTraffic, situations, trafficRoles } from '../../simulation/traffic/count-traffic.js';
 import type { Count } from '../../simulation/traffic/counting-mesh.js';
 import { excessiveGrowthOf, type SizedTraffic } from '../../simulation/traffic/growth.js';
-import { runAndExit, unlessStopped } from '../../support/program-runner.js';
-import { MeasureUsageError, parseMeasureOptions } from './runner/options.js';
-import { roundTo } from './runner/statistics.js';
+import { unlessStopped } from '../../support/program-runner.js';
+import { runCommand } from '../benchmarks/shared/command.js';
+import { parseOptions, usageError } from '../benchmarks/shared/options.js';
+import { roundTo } from '../benchmarks/shared/statistics.js';
 
 const summary = 'messages and bytes of the busiest node, the manager and the busiest nats-server, by simulation';
 
@@ -49,10 +50,10 @@ function formatReport(sizes: readonly SizedTraffic[], kindCount: number, excess:
 }
 
 async function run(stopSignal: AbortSignal): Promise<number> {
-  const options = parseMeasureOptions('traffic', summary, optionSpecs, process.argv.slice(2));
+  const options = parseOptions('measure -- traffic', summary, optionSpecs);
   const only = options.only === 'all' ? situations : options.only.split(',');
   const unknown = only.find((name) => !situations.some((situation) => situation === name));
-  if (unknown !== undefined) throw new MeasureUsageError(`--only ${unknown}: ${situations.join(', ')} or all`);
+  if (unknown !== undefined) throw usageError(`--only ${unknown}: ${situations.join(', ')} or all`);
   const sizes: SizedTraffic[] = [];
   for (const nodes of options.nodes.toSorted((a, b) => a - b))
     sizes.push({ nodes, traffic: await unlessStopped(stopSignal, () => countTraffic({ ...options, nodes, only })) });
@@ -65,4 +66,4 @@ async function run(stopSignal: AbortSignal): Promise<number> {
   return excess.length === 0 ? 0 : 1;
 }
 
-runAndExit({ run, usageOf: (error) => (error instanceof MeasureUsageError ? error.message : undefined) });
+runCommand(run);

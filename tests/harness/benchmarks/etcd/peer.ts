@@ -1,19 +1,17 @@
 /** Runs etcd on this machine: three members on loopback, as shipped. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { pause, systemClock } from '../../../../src/base/index.js';
-import { freePorts } from '../../../../src/tools/local-cluster/index.js';
 import { createAuthority, issueServerCertificate } from '../../../../src/tools/security/certificates.js';
 import type { BenchmarkPeer, PeerStartOptions, PeerTarget } from '../peer.js';
 import { applicationUnsupportedReason } from '../ringraft/single-keys.js';
-import { type ServerProcess, ServerProcesses } from '../server-processes.js';
+import { ProcessPeer } from '../server-processes.js';
 import type { ServerProgram } from '../server-programs.js';
+import { freePorts } from '../shared/mesh-configs.js';
 import { type BenchmarkWorkload, kindsOf } from '../workload.js';
 import { connectEtcd } from './client.js';
 
 const memberCount = 3;
 const host = '127.0.0.1';
-const pollMs = 100;
 /** etcd would reach its default quota of 2 GB within minutes, because it keeps every version until it is compacted. */
 const quotaBytes = 16 * 2 ** 30;
 
@@ -39,16 +37,16 @@ async function writeCertificates(directory: string) {
   return { authorityPem: authority.certificatePem, settings };
 }
 
-export class EtcdPeer implements BenchmarkPeer {
+export class EtcdPeer extends ProcessPeer implements BenchmarkPeer {
   readonly title: string;
   readonly deployment: string;
   readonly client = 'its gRPC protocol over a connection to each member, HTTP/2 frames written by hand';
-  private processes: ServerProcesses | undefined;
 
   constructor(
     private readonly program: ServerProgram | undefined,
     readonly name: 'etcd' | 'etcd-tls' = 'etcd',
   ) {
+    super();
     this.title = name === 'etcd' ? 'etcd' : 'etcd, TLS';
     const tlsText = name === 'etcd' ? '' : ', and TLS to clients and to each other';
     this.deployment = `three members with default settings but a larger quota${tlsText}; a write is acknowledged when a majority has synced it to disk`;
@@ -72,8 +70,7 @@ export class EtcdPeer implements BenchmarkPeer {
   }
 
   async start({ directory }: PeerStartOptions): Promise<PeerTarget> {
-    const processes = new ServerProcesses(join(directory, 'logs'));
-    this.processes = processes;
+    const processes = this.newProcesses(directory);
     const ports = await freePorts(2 * memberCount);
     const tls = this.name === 'etcd' ? undefined : await writeCertificates(directory);
     const urlOf = (index: number): string => `${tls === undefined ? 'http' : 'https'}://${host}:${ports[index]}`;
@@ -97,38 +94,16 @@ export class EtcdPeer implements BenchmarkPeer {
       processes.start(nameOf(index), this.program?.path ?? 'etcd', args);
     }
     const servers = memberIndexes.map((index) => `${host}:${ports[index]}`);
-    const target = { peer: this.name, servers, ...(tls && { authorityPem: tls.authorityPem }) };
-    await this.waitUntilServing(processes, target);
-    return target;
-  }
-
-  /** Waits until every member accepts a connection and a linearizable read succeeds. */
-  private async waitUntilServing(processes: ServerProcesses, { servers, authorityPem }: PeerTarget): Promise<void> {
-    const deadlineMs = performance.now() + 30_000;
-    for (;;) {
-      processes.assertRunning();
+    // Every member must accept a connection, and a linearizable read must succeed.
+    await processes.waitUntilServing(async () => {
+      const client = await connectEtcd(servers, tls?.authorityPem);
       try {
-        const client = await connectEtcd(servers, authorityPem);
-        try {
-          await client.useRoute('leader');
-          await client.get('ready', 'linearizable');
-          return;
-        } finally {
-          await client.close();
-        }
-      } catch (error) {
-        if (performance.now() > deadlineMs) throw error;
+        await client.useRoute('leader');
+        await client.get('ready', 'linearizable');
+      } finally {
+        await client.close();
       }
-      await pause(systemClock, pollMs);
-    }
-  }
-
-  servers(): readonly ServerProcess[] {
-    return this.processes?.all ?? [];
-  }
-
-  async stop(): Promise<void> {
-    await this.processes?.stop();
-    this.processes = undefined;
+    });
+    return { peer: this.name, servers, ...(tls && { authorityPem: tls.authorityPem }) };
   }
 }

@@ -1,7 +1,7 @@
 /** A JetStream KV bucket: a stream with one subject per key, configured as `js.views.kv` of nats.js does it. */
 import { asBuffer } from '../../../../src/base/index.js';
 import { PeerError } from '../peer.js';
-import type { BrokerRequester } from './broker-requester.js';
+import type { BrokerRequester } from '../shared/broker-requester.js';
 
 export const bucket = 'compare';
 export const stream = `KV_${bucket}`;

@@ -6,8 +6,9 @@ import { pause, RingraftError, systemClock } from '../../../../src/base/index.js
 import type { Bus } from '../../../../src/protocol/transport/index.js';
 import { forEachChunk } from '../../../../src/tools/load-generator/index.js';
 import { type PeerClient, PeerError } from '../peer.js';
+import { BrokerRequester } from '../shared/broker-requester.js';
+import { serverName } from '../shared/mesh-configs.js';
 import { type BenchmarkWorkload, type Dataset, kindsOf, type ReadLevel } from '../workload.js';
-import { BrokerRequester } from './broker-requester.js';
 import { bucketLeader, createWatch, directGetSubject, getFromLeader, subjectOf } from './bucket.js';
 
 /** `spread` is round robin over all servers. `leader` uses only the server that leads the stream. */
@@ -16,11 +17,6 @@ const leaderTimeoutMs = 10_000;
 const pollMs = 100;
 const watchConcurrency = 32;
 const emptyPayload = Buffer.alloc(0);
-
-export type ConnectBus = (url: string) => Promise<Bus>;
-
-/** Servers are named nats-1, nats-2... in the order of their URLs. */
-export const serverName = (index: number): string => `nats-${index + 1}`;
 
 /** How the load processes reach a bucket: with the messages of a JetStream client, or with nats.js itself. */
 export const describeJetStreamClient = (usesNatsJs: boolean): string =>

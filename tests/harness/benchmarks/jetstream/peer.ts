@@ -2,33 +2,26 @@
  * Runs NATS JetStream on this machine: a cluster of three nats-servers, and a file-backed KV bucket with three
  * replicas.
  */
-import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { pause, systemClock } from '../../../../src/base/index.js';
-import { freePorts } from '../../../../src/tools/local-cluster/index.js';
 import type { BenchmarkPeer, PeerName, PeerStartOptions, PeerTarget } from '../peer.js';
-import { type ServerProcess, ServerProcesses } from '../server-processes.js';
+import { ProcessPeer } from '../server-processes.js';
 import { isAtLeastVersion, type ServerProgram } from '../server-programs.js';
+import { BrokerRequester, type ConnectBus } from '../shared/broker-requester.js';
 import { type BenchmarkWorkload, kindsOf } from '../workload.js';
-import { BrokerRequester } from './broker-requester.js';
 import { bucketLeader, createBucket } from './bucket.js';
-import { type ConnectBus, describeJetStreamClient, jetStreamUnsupportedReason, serverName } from './client.js';
+import { describeJetStreamClient, jetStreamUnsupportedReason } from './client.js';
 
-const host = '127.0.0.1';
 const serverCount = 3;
-const readyTimeoutMs = 40_000;
 /** Servers may not respond at all before they have elected a leader. */
 const responseTimeoutMs = 2000;
-const pollMs = 200;
 /** The first version in which `sync_interval: always` also syncs each replica's log. */
 const minSyncVersion = '2.10.23';
 
-export class JetStreamPeer implements BenchmarkPeer {
+export class JetStreamPeer extends ProcessPeer implements BenchmarkPeer {
   readonly name: PeerName;
   readonly title: string;
   readonly deployment: string;
   readonly client: string;
-  private processes: ServerProcesses | undefined;
 
   constructor(
     private readonly connectBus: ConnectBus,
@@ -36,6 +29,7 @@ export class JetStreamPeer implements BenchmarkPeer {
     private readonly program: ServerProgram | undefined,
     private readonly usesNatsJs: boolean,
   ) {
+    super();
     this.client = describeJetStreamClient(usesNatsJs);
     this.name = syncsAlways ? 'jetstream-sync' : 'jetstream';
     this.title = syncsAlways ? 'JetStream KV, sync always' : 'JetStream KV as shipped';
@@ -66,63 +60,15 @@ export class JetStreamPeer implements BenchmarkPeer {
       : 'reads are direct gets, which may be stale';
   }
 
+  /** The cluster serves once the bucket exists, with a leader and two replicas that have caught up. */
   async start({ directory }: PeerStartOptions): Promise<PeerTarget> {
-    const processes = new ServerProcesses(join(directory, 'logs'));
-    this.processes = processes;
-    const ports = await freePorts(2 * serverCount);
-    const serverIndexes = Array.from({ length: serverCount }, (_, index) => index);
-    const routes = serverIndexes.map((index) => `"nats://${host}:${ports[serverCount + index]}"`).join(', ');
-    const syncSetting = this.syncsAlways ? '  sync_interval: always\n' : '';
-    for (const index of serverIndexes) {
-      const path = join(directory, `${serverName(index)}.conf`);
-      const configText = `server_name: "${serverName(index)}"
-listen: "${host}:${ports[index]}"
-jetstream {
-  store_dir: "${join(directory, serverName(index))}"
-${syncSetting}}
-cluster {
-  name: "compare"
-  listen: "${host}:${ports[serverCount + index]}"
-  routes: [${routes}]
-}
-`;
-      writeFileSync(path, configText);
-      processes.start(serverName(index), this.program?.path ?? 'nats-server', ['-c', path]);
-    }
-    const urls = serverIndexes.map((index) => `nats://${host}:${ports[index]}`);
-    await this.waitUntilServing(processes, urls[0] as string);
+    const processes = this.newProcesses(directory);
+    const syncSetting = this.syncsAlways ? ', sync_interval: always' : '';
+    const configOf = (name: string): string => `jetstream { store_dir: "${join(directory, name)}"${syncSetting} }`;
+    const urls = await processes.startNatsServers(this.program?.path ?? 'nats-server', serverCount, configOf);
+    await using requester = new BrokerRequester(await this.connectBus(urls[0] as string), responseTimeoutMs);
+    await processes.waitUntilServing(() => createBucket(requester));
+    await processes.waitUntilServing(() => bucketLeader(requester));
     return { peer: this.name, servers: urls, usesNatsJs: this.usesNatsJs };
-  }
-
-  /** Waits until the bucket exists, with a leader and two replicas that have caught up. */
-  private async waitUntilServing(processes: ServerProcesses, url: string): Promise<void> {
-    const requester = new BrokerRequester(await this.connectBus(url), responseTimeoutMs);
-    const deadlineMs = performance.now() + readyTimeoutMs;
-    let isCreated = false;
-    try {
-      for (;;) {
-        processes.assertRunning();
-        try {
-          if (!isCreated) await createBucket(requester);
-          isCreated = true;
-          await bucketLeader(requester);
-          return;
-        } catch (error) {
-          if (performance.now() > deadlineMs) throw error;
-        }
-        await pause(systemClock, pollMs);
-      }
-    } finally {
-      await requester.close();
-    }
-  }
-
-  servers(): readonly ServerProcess[] {
-    return this.processes?.all ?? [];
-  }
-
-  async stop(): Promise<void> {
-    await this.processes?.stop();
-    this.processes = undefined;
   }
 }

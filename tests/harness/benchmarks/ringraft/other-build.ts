@@ -2,7 +2,8 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { RingraftError } from '../../../../src/base/index.js';
+import { modulePathIn } from '../shared/build-clients.js';
+import { usageError } from '../shared/options.js';
 
 export type OtherBuild = {
   /** The path of its kvd. */
@@ -13,19 +14,16 @@ export type OtherBuild = {
 
 /** Asks a kvd for its version. Throws BAD_REQUEST if the file is missing or does not print one. */
 export function inspectOtherBuild(kvd: string): OtherBuild {
-  if (!existsSync(kvd)) throw new RingraftError('BAD_REQUEST', `--before: there is no ${kvd}`);
+  if (!existsSync(kvd)) throw usageError(`--before: there is no ${kvd}`);
   const { stdout, stderr, status, signal } = spawnSync(process.execPath, [kvd, '--version'], { encoding: 'utf8' });
   const version = /^\d+\.\d+\.\d+\S*$/.exec(stdout.trim())?.[0];
   if (version !== undefined) return { kvd, version };
   const exitReason = signal ?? `exit code ${status}`;
-  throw new RingraftError(
-    'BAD_REQUEST',
-    `--before: ${kvd} --version prints no version (${exitReason})\n${stderr}`.trim(),
-  );
+  throw usageError(`--before: ${kvd} --version prints no version (${exitReason})\n${stderr}`.trim());
 }
 
-/** The build's compiled clients. Undefined for a package, which has only the bundles. */
-export function clientDirectoryOf({ kvd }: OtherBuild): string | undefined {
-  const directory = join(dirname(kvd), '..', 'src', 'client');
-  return existsSync(join(directory, 'sdk', 'index.js')) ? directory : undefined;
+/** The checkout that has the build's compiled clients. Undefined for a package, which has only the bundles. */
+export function checkoutOf({ kvd }: OtherBuild): string | undefined {
+  const root = join(dirname(kvd), '..', '..');
+  return existsSync(modulePathIn(root, 'client/sdk')) ? root : undefined;
 }

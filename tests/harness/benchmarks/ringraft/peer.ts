@@ -34,7 +34,7 @@ import type { ServerProgram } from '../server-programs.js';
 import type { BenchmarkWorkload } from '../workload.js';
 import { bucketName, clusterName } from './client.js';
 import { findDistantServer } from './distant-server.js';
-import { clientDirectoryOf, type OtherBuild } from './other-build.js';
+import { checkoutOf, type OtherBuild } from './other-build.js';
 import { applicationUnsupportedReason, singleKeyUnsupportedReason } from './single-keys.js';
 import { waitForSingleReceiver } from './single-receiver.js';
 
@@ -45,7 +45,7 @@ export type RingraftSetup = {
   readonly brokers: number;
   readonly tunesBrokers: boolean;
   readonly natsServer: ServerProgram | undefined;
-  /** Another build to run. The client comes from this build, unless `clientDirectoryOf` finds its own. */
+  /** Another build to run. The client comes from this build, unless `checkoutOf` finds its own. */
   readonly otherBuild: OtherBuild | undefined;
 };
 
@@ -129,7 +129,7 @@ export class RingraftPeer implements BenchmarkPeer {
   readonly client: string;
   private readonly brokers: number;
   private readonly isSecured: boolean;
-  private readonly clientDirectory: string | undefined;
+  private readonly buildRoot: string | undefined;
   private state: LocalState | undefined;
   private readonly caveats = new Set<string>();
   private directory: string | undefined;
@@ -142,8 +142,8 @@ export class RingraftPeer implements BenchmarkPeer {
     const { brokers, natsServer, tunesBrokers, otherBuild } = setup;
     ({ title: this.title, client: this.client } = peerDescriptions[name]);
     this.isSecured = basePeerOf(name) === 'application';
-    this.clientDirectory = otherBuild && clientDirectoryOf(otherBuild);
-    if (name === 'before' && this.clientDirectory === undefined) this.client = 'the direct client of this build';
+    this.buildRoot = otherBuild && checkoutOf(otherBuild);
+    if (name === 'before' && this.buildRoot === undefined) this.client = 'the direct client of this build';
     // A secured local cluster has one nats-server.
     this.brokers = this.isSecured ? 1 : brokers;
     const version = natsServer?.version ?? '';
@@ -154,7 +154,7 @@ export class RingraftPeer implements BenchmarkPeer {
   }
 
   unavailableReason(): string | undefined {
-    if (this.name === 'before-application' && this.clientDirectory === undefined) return 'needs a built checkout';
+    if (this.name === 'before-application' && this.buildRoot === undefined) return 'needs a built checkout';
     return this.setup.natsServer === undefined ? 'nats-server is not installed' : undefined;
   }
 
@@ -182,7 +182,7 @@ export class RingraftPeer implements BenchmarkPeer {
 
   async start({ directory, shards }: PeerStartOptions): Promise<PeerTarget> {
     const { otherBuild } = this.setup;
-    const { isSecured, clientDirectory } = this;
+    const { isSecured, buildRoot } = this;
     const hasLeafLinks = !(this.name in noLeafPeers);
     const config = {
       cluster: clusterName,
@@ -223,7 +223,7 @@ export class RingraftPeer implements BenchmarkPeer {
     const configFile = secureDirectory && join(secureDirectory, configFileOf(applicationUser(applicationName)));
     const isDirect = basePeerOf(this.name) === 'ringraft';
     const servers = isDirect && this.brokers > 1 ? [await findDistantServer(state, connectTo)] : serverUrlsOf(state);
-    return { peer: this.name, servers, ...(configFile && { configFile }), ...(clientDirectory && { clientDirectory }) };
+    return { peer: this.name, servers, ...(configFile && { configFile }), ...(buildRoot && { buildRoot }) };
   }
 
   servers(): readonly ServerProcess[] {

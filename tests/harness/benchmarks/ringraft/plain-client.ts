@@ -4,9 +4,8 @@
  */
 import { emptyBytes } from '../../../../src/base/index.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
-import { BrokerRequester } from '../jetstream/broker-requester.js';
-import type { ConnectBus } from '../jetstream/client.js';
 import { type PeerClient, PeerError } from '../peer.js';
+import { type ConnectBus, connectRoundRobin } from '../shared/broker-requester.js';
 import { bucketName } from './client.js';
 import { singleKeyClient } from './single-keys.js';
 
@@ -16,22 +15,21 @@ function throwIfServiceError(message: BusMessage): BusMessage {
   return message;
 }
 
-/** The requests go round robin over one connection to each server. */
-export async function connectPlain(urls: readonly string[], connectBus: ConnectBus): Promise<PeerClient> {
-  const servers = (await Promise.all(urls.map(connectBus))).map((bus) => new BrokerRequester(bus));
-  let serverIndex = 0;
-  const request = (subject: string, payload: Buffer): Promise<BusMessage> => {
-    serverIndex = (serverIndex + 1) % servers.length;
-    return (servers[serverIndex] as BrokerRequester).request(subject, payload);
-  };
+export async function connectPlain(
+  urls: readonly string[],
+  connectBus: ConnectBus,
+  bucket = bucketName,
+  timeoutMs?: number,
+): Promise<PeerClient> {
+  const { request, close } = await connectRoundRobin(urls, connectBus, timeoutMs);
   return singleKeyClient('spread', {
-    put: async (key, value) => void throwIfServiceError(await request(`kv.put.${bucketName}.${key}`, value)),
+    put: async (key, value) => void throwIfServiceError(await request(`kv.put.${bucket}.${key}`, value)),
     get: async (key) => {
-      const response = await request(`kv.get.${bucketName}.${key}`, emptyBytes);
+      const response = await request(`kv.get.${bucket}.${key}`, emptyBytes);
       return response.headers?.['Nats-Service-Error-Code'] === '404'
         ? undefined
         : throwIfServiceError(response).payload;
     },
-    close: async () => void (await Promise.all(servers.map((server) => server.close()))),
+    close,
   });
 }

@@ -1,7 +1,7 @@
 /** Limits the CPU time of a process, as a container runtime does. It needs root, and the `cpu` controller of cgroups v1 or v2. */
 import { accessSync, constants, existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { MeasureUsageError } from '../runner/options.js';
+import { usageError } from '../../benchmarks/shared/options.js';
 
 /** The default period of 100 ms would pause a node for longer than a heartbeat interval. */
 const minPeriodMicros = 10_000;
@@ -30,7 +30,7 @@ export function findCpuController(mountPoint = '/sys/fs/cgroup'): CpuController 
 export function requireCpuController(): CpuController {
   const controller = findCpuController();
   if (controller !== undefined) return controller;
-  throw new MeasureUsageError(
+  throw usageError(
     'a CPU quota requires root and the cpu controller of cgroups; with v2, /sys/fs/cgroup/cgroup.subtree_control must list it',
   );
 }

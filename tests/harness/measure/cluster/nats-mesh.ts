@@ -1,7 +1,6 @@
 /** A full mesh of nats-servers on loopback, one for each node, and their message counts. */
-import { randomInt } from 'node:crypto';
-import { createServer } from 'node:net';
 import { type NatsServer, startNatsServer } from '../../../support/nats/nats-server.js';
+import { clusterBlocks, freePorts } from '../../benchmarks/shared/mesh-configs.js';
 import { type MeasuredCluster, NotYet } from './measured-cluster.js';
 
 export type MeshConfig = { readonly text: string; readonly monitorPort: number };
@@ -15,31 +14,11 @@ async function fetchMonitorPage<Page>({ monitorPort }: MeshServer, page: string)
   return (await (await fetch(`http://127.0.0.1:${monitorPort}/${page}`)).json()) as Page;
 }
 
-/** Below the ports that the kernel assigns. The routes of a large mesh would take one of those before its server listens. */
-let nextPort = randomInt(10_000, 30_000);
-
-const canListen = (port: number): Promise<boolean> =>
-  new Promise((resolve) => {
-    const server = createServer().once('error', () => resolve(false));
-    server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)));
-  });
-
-export async function meshPorts(count: number): Promise<readonly number[]> {
-  const ports: number[] = [];
-  while (ports.length < count) {
-    const port = nextPort++;
-    if (await canListen(port)) ports.push(port);
-  }
-  return ports;
-}
-
 export async function meshConfigs(count: number): Promise<readonly MeshConfig[]> {
-  const ports = await meshPorts(2 * count);
-  const routes = JSON.stringify(ports.slice(0, count).map((port) => `nats://127.0.0.1:${port}`));
-  return ports.slice(count).map((monitorPort, index) => ({
+  const blocks = await clusterBlocks(count, 'no_advertise: true');
+  return (await freePorts(count)).map((monitorPort, index) => ({
     monitorPort,
-    text: `http: "127.0.0.1:${monitorPort}"
-cluster { name: mesh, listen: "127.0.0.1:${ports[index]}", no_advertise: true, routes: ${routes} }`,
+    text: `http: "127.0.0.1:${monitorPort}"\n${blocks[index]}`,
   }));
 }
 

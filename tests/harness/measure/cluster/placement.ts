@@ -2,8 +2,8 @@
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { fairShares } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, ClusterSettings, ClusterView, MapChange } from '../../../../src/protocol/wire/index.js';
+import { roundTo } from '../../benchmarks/shared/statistics.js';
 import type { ViolationLog } from '../../crash/violations.js';
-import { roundTo } from '../runner/statistics.js';
 import { type ClusterSurvey, type MeasuredCluster, NotYet } from './measured-cluster.js';
 
 const manageTimeoutMs = 30_000;

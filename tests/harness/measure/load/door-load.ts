@@ -6,11 +6,9 @@ import { jetstream } from '@nats-io/jetstream';
 import { Kvm, KvWatchInclude } from '@nats-io/kv';
 import { connect, type NatsConnection } from '@nats-io/transport-node';
 import { messageOf } from '../../../../src/base/index.js';
-import type * as Api from '../../../../src/client/api/index.js';
-import type * as Direct from '../../../../src/client/direct/index.js';
-import type * as Transport from '../../../../src/protocol/transport/index.js';
-import { BrokerRequester } from '../../benchmarks/jetstream/broker-requester.js';
-import { importFrom } from '../cluster/builds.js';
+import type { Bus } from '../../../../src/protocol/transport/index.js';
+import { BrokerRequester } from '../../benchmarks/shared/broker-requester.js';
+import { connectBusOf, connectClientOf } from '../../benchmarks/shared/build-clients.js';
 import { bucket } from '../runner/program.js';
 import type { TimedWrite } from './pauses.js';
 import { errorIn, failureOf, orderedBucket, type RequestKind } from './request-outcomes.js';
@@ -25,6 +23,7 @@ export type Door = (typeof doors | typeof listedDoors)[number];
 export const writeTimeoutMs = 5000;
 
 const value = Buffer.from('value');
+const timing = { timeoutMs: writeTimeoutMs };
 
 type DoorWrite = TimedWrite & { readonly door: Door; readonly server: string; readonly key: string };
 
@@ -56,14 +55,9 @@ class Watcher {
 
 /** The TypeScript clients are those of the build in `root`. A write resolves with its error code, if it has one. */
 async function connectDoors(root: string, url: string) {
-  const { connectNats } = await importFrom<typeof Transport>(root, 'protocol/transport');
-  const { connectRequests } = await importFrom<typeof Api>(root, 'client/api');
-  const { connectClient } = await importFrom<typeof Direct>(root, 'client/direct');
-  const newBus = () => connectNats({ servers: [url], name: 'load' }, ['client']);
-  const requester = new BrokerRequester(await newBus(), writeTimeoutMs);
-  const applicationBus = await newBus();
-  const application = connectRequests(applicationBus, { prefix: 'kv', timeoutMs: writeTimeoutMs });
-  const direct = await connectClient(await newBus(), { cluster: 'test', timeoutMs: writeTimeoutMs, ownsBus: true });
+  const requester = new BrokerRequester(await connectBusOf(root, [url]), writeTimeoutMs);
+  const application = await connectClientOf(root, 'application', await connectBusOf(root, [url]), timing);
+  const direct = await connectClientOf(root, 'direct', await connectBusOf(root, [url]), timing);
   const watchConnection = await connect({ servers: url, maxReconnectAttempts: -1, reconnectTimeWait: 200 });
   const request = (kind: RequestKind, subject: string) =>
     requester.request(subject, value).then((response) => errorIn(kind, response), failureOf);
@@ -76,8 +70,7 @@ async function connectDoors(root: string, url: string) {
       'TS direct': (key: string) => direct.put(bucket, key, value).then(() => undefined),
     },
     async close(): Promise<void> {
-      await application.close();
-      await Promise.all([requester, applicationBus, direct, watchConnection].map((client) => client.close()));
+      await Promise.all([requester, application, direct, watchConnection].map((client) => client.close()));
     },
   };
 }
@@ -85,17 +78,13 @@ type DoorClients = Awaited<ReturnType<typeof connectDoors>>;
 
 /** A client chooses its first server by chance, so it connects until it is at `homeUrl`. */
 async function connectListed(root: string, urls: readonly string[], homeUrl: string) {
-  const { connectNats } = await importFrom<typeof Transport>(root, 'protocol/transport');
-  const { connectRequests } = await importFrom<typeof Api>(root, 'client/api');
-  const { connectClient } = await importFrom<typeof Direct>(root, 'client/direct');
-  const homeBus = await connectNats({ servers: [homeUrl], name: 'load' }, ['client']);
-  const newBus = async (): Promise<Transport.Bus> => {
-    const bus = await connectNats({ servers: urls, name: 'load' }, ['client']);
+  const homeBus = await connectBusOf(root, [homeUrl]);
+  const newBus = async (): Promise<Bus> => {
+    const bus = await connectBusOf(root, urls);
     return bus.serverOf?.('client') === homeBus.serverOf?.('client') ? bus : bus.close().then(newBus);
   };
-  const options = { timeoutMs: writeTimeoutMs, ownsBus: true };
-  const application = connectRequests(await newBus(), { ...options, prefix: 'kv' });
-  const direct = await connectClient(await newBus(), { ...options, cluster: 'test' });
+  const application = await connectClientOf(root, 'application', await newBus(), timing);
+  const direct = await connectClientOf(root, 'direct', await newBus(), timing);
   await Promise.all([homeBus.close(), application.put(bucket, 'first', value), direct.put(bucket, 'first', value)]);
   return [application, direct];
 }

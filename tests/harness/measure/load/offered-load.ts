@@ -1,13 +1,11 @@
 /** Requests of one kind at one door, in a closed loop or at a fixed rate. Only the TypeScript clients retry. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { emptyBytes } from '../../../../src/base/index.js';
-import type * as Api from '../../../../src/client/api/index.js';
-import type * as Direct from '../../../../src/client/direct/index.js';
-import type * as Transport from '../../../../src/protocol/transport/index.js';
-import { BrokerRequester } from '../../benchmarks/jetstream/broker-requester.js';
-import { importFrom } from '../cluster/builds.js';
-import { MeasureUsageError } from '../runner/options.js';
+import { BrokerRequester } from '../../benchmarks/shared/broker-requester.js';
+import { connectBusOf, connectClientOf } from '../../benchmarks/shared/build-clients.js';
+import { usageError } from '../../benchmarks/shared/options.js';
 import { bucket } from '../runner/program.js';
+import { runClosedLoop } from './closed-loop.js';
 import { writeTimeoutMs as timeoutMs } from './door-load.js';
 import { errorIn, failureOf, orderedBucket } from './request-outcomes.js';
 
@@ -27,7 +25,7 @@ const randomKey = (): string => `k${Math.floor(Math.random() * keyCount)}`;
 function sendRequests(requester: BrokerRequester, door: string, kind: string): Send {
   const send = (subject: string, body: Buffer) => requester.request(subject, body);
   if (door === 'jetstream') {
-    if (kind !== 'put') throw new MeasureUsageError('--door jetstream requires --kind put');
+    if (kind !== 'put') throw usageError('--door jetstream requires --kind put');
     return () =>
       send(`$KV.${orderedBucket}.${randomKey()}`, value).then((ack) => errorIn('JetStream put', ack), failureOf);
   }
@@ -47,24 +45,12 @@ function sendRequests(requester: BrokerRequester, door: string, kind: string): S
 
 /** The TypeScript clients are those of the build in `root`. */
 export async function connectLoad(root: string, url: string, door: string, kind: string): Promise<OfferedLoad> {
-  const { connectNats } = await importFrom<typeof Transport>(root, 'protocol/transport');
-  const bus = await connectNats({ servers: [url], name: 'load' }, ['client']);
+  const bus = await connectBusOf(root, [url]);
   if (door === 'plain' || door === 'jetstream') {
     const requester = new BrokerRequester(bus, timeoutMs);
     return new OfferedLoad(sendRequests(requester, door, kind), () => requester.close());
   }
-  const client =
-    door === 'direct'
-      ? await (await importFrom<typeof Direct>(root, 'client/direct')).connectClient(bus, {
-          cluster: 'test',
-          timeoutMs,
-          ownsBus: true,
-        })
-      : (await importFrom<typeof Api>(root, 'client/api')).connectRequests(bus, {
-          prefix: 'kv',
-          timeoutMs,
-          ownsBus: true,
-        });
+  const client = await connectClientOf(root, door === 'direct' ? door : 'application', bus, { timeoutMs });
   const call = (): Promise<unknown> => {
     if (kind === 'get') return client.get(bucket, randomKey());
     if (kind !== 'transaction') return client.put(kind === 'put' ? bucket : leaderlessBucket, randomKey(), value);
@@ -87,11 +73,13 @@ export class OfferedLoad {
     readonly close: () => Promise<void>,
   ) {}
 
-  private async sendOne(): Promise<void> {
+  /** Resolves with 1 if the request was served, and otherwise with 0. */
+  private async sendOne(): Promise<number> {
     const sentMs = performance.now();
     const code = (await this.send()) ?? (performance.now() - sentMs > timeoutMs ? 'NO_RESPONSE' : undefined);
     if (code === undefined) this.served++;
     else this.failures[code] = (this.failures[code] ?? 0) + 1;
+    return code === undefined ? 1 : 0;
   }
 
   /** The failures since the last call, by code. */
@@ -103,12 +91,8 @@ export class OfferedLoad {
 
   /** Returns the requests served a second. */
   async runClosedLoop(seconds: number): Promise<number> {
-    const [startMs, servedBefore] = [performance.now(), this.served];
-    const loop = async (): Promise<void> => {
-      while (performance.now() < startMs + 1000 * seconds) await this.sendOne();
-    };
-    await Promise.all(Array.from({ length: closedLoopInFlight }, loop));
-    return (1000 * (this.served - servedBefore)) / (performance.now() - startMs);
+    const [perSecond] = await runClosedLoop(seconds, closedLoopInFlight, () => this.sendOne());
+    return perSecond;
   }
 
   /** Sends at this rate whatever the responses. Returns the requests served a second. */

@@ -3,19 +3,20 @@
  * in which an operation starts when it is due. A closed loop would hide an outage (coordinated omission).
  */
 
-import { monitorEventLoopDelay } from 'node:perf_hooks';
+import { createHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { isRingraftError, messageOf, systemClock, systemRandom } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
-import type { OperationFailure } from '../../../../src/tools/load-generator/index.js';
 import {
   KeyChooser,
-  LatencyHistogram,
-  type LoadOperation,
   LoadRun,
+  latencyMsOf,
+  type OperationFailure,
+  recordLatency,
 } from '../../../../src/tools/load-generator/index.js';
+import { formatMs, roundTo, sumOf } from '../../benchmarks/shared/statistics.js';
 import type { ViolationLog } from '../../crash/violations.js';
 import { operationTimeoutMs } from '../runner/program.js';
-import { formatMs, roundTo } from '../runner/statistics.js';
+import { runClosedLoop } from './closed-loop.js';
 import type { VersionedDataSet } from './data-set.js';
 
 /** With more operations in flight than this the cluster is overloaded, and due operations wait. */
@@ -28,9 +29,9 @@ const maxShownFailures = 5;
 
 /** One phase of the run. An operation belongs to the phase in which it started. */
 export class LoadPhase {
-  readonly puts = new LatencyHistogram();
-  readonly gets = new LatencyHistogram();
-  readonly all = new LatencyHistogram();
+  readonly puts = createHistogram();
+  readonly gets = createHistogram();
+  readonly all = createHistogram();
   /** Failed operations by code. */
   readonly failures: Record<string, number> = {};
   /** Operations that were due by the end of the phase but had not started, because too many were in flight. */
@@ -55,21 +56,22 @@ export class LoadPhase {
   }
 
   get failed(): number {
-    return Object.values(this.failures).reduce((sum, count) => sum + count, 0);
+    return sumOf(Object.values(this.failures));
   }
 
   get stats() {
-    const toMs = (us: number): number => (this.all.count === 0 ? Number.NaN : roundTo(us / 1000, 2));
+    const toMs = (ms: number): number => (this.all.count === 0 ? Number.NaN : roundTo(ms, 2));
+    const { p50, p99, max } = latencyMsOf(this.all);
     return {
       phase: this.name,
       seconds: roundTo(this.seconds),
       operations: this.all.count,
       perSecond: Math.round(this.all.count / this.seconds),
-      p50Ms: toMs(this.all.percentile(50)),
-      p99Ms: toMs(this.all.percentile(99)),
-      maxMs: toMs(this.all.percentile(100)),
-      putP99Ms: toMs(this.puts.percentile(99)),
-      getP99Ms: toMs(this.gets.percentile(99)),
+      p50Ms: toMs(p50),
+      p99Ms: toMs(p99),
+      maxMs: toMs(max),
+      putP99Ms: toMs(latencyMsOf(this.puts).p99),
+      getP99Ms: toMs(latencyMsOf(this.gets).p99),
       ownDelayMaxMs: roundTo(this.eventLoopDelay.max / 1e6, 1),
       failures: this.failures,
       withheld: this.withheld,
@@ -107,7 +109,7 @@ export class SteadyLoad {
   private run: LoadRun | undefined;
   private loadTask: Promise<void> | undefined;
   private reportedFailures = 0;
-  private recentLatencies = new LatencyHistogram();
+  private recentLatencies = createHistogram();
 
   constructor(
     client: RingraftClient,
@@ -142,9 +144,10 @@ export class SteadyLoad {
   /** Summarizes the operations that ended since the last call. */
   takeRecentSummary(): string {
     const { recentLatencies } = this;
-    this.recentLatencies = new LatencyHistogram();
+    this.recentLatencies = createHistogram();
     if (recentLatencies.count === 0) return 'no operation';
-    return `p50 ${formatMs(recentLatencies.percentile(50) / 1000)}, p99 ${formatMs(recentLatencies.percentile(99) / 1000)}`;
+    const { p50, p99 } = latencyMsOf(recentLatencies);
+    return `p50 ${formatMs(p50)}, p99 ${formatMs(p99)}`;
   }
 
   get failed(): number {
@@ -176,10 +179,9 @@ export class SteadyLoad {
       this.recordFailure(phase, isPut, error);
       throw error;
     }
-    const micros = (performance.now() - startedMs) * 1000;
-    phase.all.record(micros);
-    phase[isPut ? 'puts' : 'gets'].record(micros);
-    this.recentLatencies.record(micros);
+    const ms = performance.now() - startedMs;
+    for (const histogram of [phase.all, isPut ? phase.puts : phase.gets, this.recentLatencies])
+      recordLatency(histogram, ms);
     return 1;
   }
 
@@ -236,21 +238,10 @@ export async function measurePeakRate(
   violations: ViolationLog,
 ): Promise<number> {
   const traffic = new TrafficGenerator(client, data, violations);
-  const runOperation: LoadOperation = async () => {
-    await traffic.next().completion;
-    return 1;
-  };
-  const load = new LoadRun({
-    clock: systemClock,
-    intensity: { type: 'closed', concurrency: Math.min(probeConcurrency, data.keys) },
-    runOperation,
-    classifyError: () => undefined,
-    warmupSeconds: 0,
-    seconds: probeSeconds,
-    responseTimeoutMs,
-  });
-  await load.run();
-  return Math.round(load.measurements.perSecond(systemClock.nowMs()));
+  const [perSecond] = await runClosedLoop(probeSeconds, Math.min(probeConcurrency, data.keys), () =>
+    traffic.next().completion.then(() => 1),
+  );
+  return Math.round(perSecond);
 }
 
 /** In a measurement every error counts as a failed operation, because the load must continue whatever happens. */

@@ -3,16 +3,19 @@
  * standard error, sets the exit code, and cleans up.
  */
 
-import { arch, cpus, platform } from 'node:os';
+import { tmpdir } from 'node:os';
 import { colorsFor } from '../../../../src/tools/terminal/colors.js';
 import { json } from '../../../../src/tools/terminal/json.js';
 import { startProgress } from '../../../../src/tools/terminal/progress.js';
 import { table } from '../../../../src/tools/terminal/table.js';
 import { TestCluster, type TestClusterOptions } from '../../../support/cluster.js';
-import { runAndExit, unlessStopped } from '../../../support/program-runner.js';
+import { unlessStopped } from '../../../support/program-runner.js';
+import { log, runCommand } from '../../benchmarks/shared/command.js';
+import { machineInfoOf } from '../../benchmarks/shared/machine.js';
+import { type OptionSpecs, type OptionValues, parseOptions } from '../../benchmarks/shared/options.js';
+import { sumByName } from '../../benchmarks/shared/statistics.js';
 import { ViolationLog } from '../../crash/violations.js';
 import { MeasuredCluster } from '../cluster/measured-cluster.js';
-import { MeasureUsageError, type OptionSpecs, type OptionValues, parseMeasureOptions } from './options.js';
 
 export const bucket = 'default';
 /** Long enough that a busy machine is no error. */
@@ -59,15 +62,10 @@ async function run<Specs extends OptionSpecs>(
     json: asJson,
     keep,
     ...programOptions
-  } = parseMeasureOptions(program.name, program.summary, program.optionSpecs, process.argv.slice(2));
+  } = parseOptions(`measure -- ${program.name}`, program.summary, program.optionSpecs);
   const options = programOptions as unknown as OptionValues<Specs>;
-  const startedMs = performance.now();
-  const log = (text: string): void => {
-    const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);
-    process.stderr.write(`${seconds.padStart(7)} s  ${text}\n`);
-  };
   const violations = new ViolationLog(log);
-  const clusters = new RunClusters(violations, keep, log);
+  const clusters = new RunClusters(violations, keep);
   stopSignal.addEventListener('abort', () => clusters.abandon());
   try {
     const measuredCluster = await clusters.nextCluster(program.clusterOptionsOf(options));
@@ -80,8 +78,8 @@ async function run<Specs extends OptionSpecs>(
       addCluster: (clusterOptions: TestClusterOptions) => clusters.addCluster(clusterOptions),
     };
     const { sections, stats } = await unlessStopped(stopSignal, () => program.measure(context));
-    const warnings = Object.fromEntries(clusters.warningsSoFar());
-    const machine = { cpus: cpus().length, model: cpus()[0]?.model ?? '', system: `${platform()} ${arch()}` };
+    const warnings = clusters.warningsSoFar();
+    const machine = machineInfoOf(tmpdir());
     const violationSummary = { count: violations.count, kept: violations.kept };
     const report = { program: program.name, options, machine, ...stats, warnings, violations: violationSummary };
     process.stdout.write(asJson ? json(report) : formatReport(sections, warnings, violations));
@@ -93,14 +91,13 @@ async function run<Specs extends OptionSpecs>(
 
 /** The clusters of a run, and the warnings of their nodes. */
 class RunClusters {
-  private readonly warnings = new Map<string, number>();
+  private readonly allWarnings: ReadonlyMap<string, number>[] = [];
   private readonly current: MeasuredCluster[] = [];
   private isAbandoned = false;
 
   constructor(
     private readonly violations: ViolationLog,
     private readonly keep: boolean,
-    private readonly log: (text: string) => void,
   ) {}
 
   async nextCluster(options: TestClusterOptions): Promise<MeasuredCluster> {
@@ -111,6 +108,7 @@ class RunClusters {
   async addCluster(options: TestClusterOptions): Promise<MeasuredCluster> {
     const measuredCluster = new MeasuredCluster(await TestCluster.create({ nodes: 3, ...options }), this.violations);
     this.current.push(measuredCluster);
+    this.allWarnings.push(measuredCluster.logs.warnings);
     if (this.isAbandoned) measuredCluster.abandon();
     return measuredCluster;
   }
@@ -129,21 +127,14 @@ class RunClusters {
 
   private async stop(measuredCluster: MeasuredCluster): Promise<void> {
     measuredCluster.abandon();
-    this.log(this.keep ? `keeping ${measuredCluster.cluster.directory}` : 'cleaning up');
+    log(this.keep ? `keeping ${measuredCluster.cluster.directory}` : 'cleaning up');
     await measuredCluster.cluster.stop(this.keep);
-    addCounts(this.warnings, measuredCluster.logs.warnings);
   }
 
   /** The number of warnings of all nodes, by message. */
-  warningsSoFar(): ReadonlyMap<string, number> {
-    const warnings = new Map(this.warnings);
-    for (const { logs } of this.current) addCounts(warnings, logs.warnings);
-    return warnings;
+  warningsSoFar(): Record<string, number> {
+    return sumByName(this.allWarnings.flatMap((warnings) => [...warnings]));
   }
-}
-
-function addCounts(sums: Map<string, number>, counts: ReadonlyMap<string, number>): void {
-  for (const [message, count] of counts) sums.set(message, (sums.get(message) ?? 0) + count);
 }
 
 function formatReport(
@@ -168,10 +159,7 @@ function formatReport(
 
 /** Runs the program and then exits the process. */
 export function runProgram<Specs extends OptionSpecs>(program: MeasurementProgram<Specs>): void {
-  runAndExit({
-    run: (stopSignal) => run(program, stopSignal),
-    usageOf: (error) => (error instanceof MeasureUsageError ? error.message : undefined),
-  });
+  runCommand((stopSignal) => run(program, stopSignal));
 }
 
 /** Runs long work over keys, and shows its progress on standard error. Returns the elapsed seconds. */

@@ -3,9 +3,9 @@ import { setImmediate } from 'node:timers/promises';
 import { emptyBytes, messageOf, systemRandom } from '../../../../src/base/index.js';
 import { connectWire } from '../../../../src/protocol/transport/index.js';
 import { forEachChunk, KeyChooser, numberedKey } from '../../../../src/tools/load-generator/index.js';
-import { BrokerRequester } from '../../benchmarks/jetstream/broker-requester.js';
+import { connectPlain } from '../../benchmarks/ringraft/plain-client.js';
+import { connectBusOf, connectClientOf } from '../../benchmarks/shared/build-clients.js';
 import type { ViolationLog } from '../../crash/violations.js';
-import { importFrom } from '../cluster/builds.js';
 import { bucket, operationTimeoutMs } from '../runner/program.js';
 import type { ClientKind, Row } from './rows.js';
 import type { SizedCluster } from './sized-cluster.js';
@@ -13,47 +13,21 @@ import type { SizedCluster } from './sized-cluster.js';
 export const valueBytes = 256;
 const value = Buffer.alloc(valueBytes, 'v');
 
-type TransportModule = typeof import('../../../../src/protocol/transport/index.js');
-type ApiModule = typeof import('../../../../src/client/api/index.js');
-type DirectModule = typeof import('../../../../src/client/direct/index.js');
-
 type LoadClient = {
-  get(key: string): Promise<Uint8Array | undefined>;
-  put(key: string): Promise<unknown>;
+  get(key: string, level: 'linearizable'): Promise<Uint8Array | undefined>;
+  put(key: string, value: Buffer): Promise<unknown>;
   close(): Promise<void>;
 };
 
-async function connectPlain(url: string): Promise<LoadClient> {
-  const bus = await connectWire({ servers: [url], name: 'plain' }, ['client']);
-  const requester = new BrokerRequester(bus, operationTimeoutMs);
-  const request = async (subject: string, body: Buffer): Promise<Uint8Array> => {
-    const { headers, payload } = await requester.request(subject, body);
-    const error = headers?.['Nats-Service-Error'];
-    if (error !== undefined) throw new Error(error);
-    return payload;
-  };
-  return {
-    get: (key) => request(`kv.get.${bucket}.${key}`, emptyBytes),
-    put: (key) => request(`kv.put.${bucket}.${key}`, value),
-    close: () => requester.close(),
-  };
-}
+const connectBus = (url: string) => connectWire({ servers: [url], name: 'plain' }, ['client']);
 
-/** With an application's login the TypeScript client uses only the public subjects. The direct client sends to leaders. */
 async function connectTypeScript(
   { buildRoot, clock }: SizedCluster,
   url: string,
   kind: 'application' | 'direct',
 ): Promise<LoadClient> {
-  const { connectNats } = await importFrom<TransportModule>(buildRoot, 'protocol/transport');
-  const { connectRequests } = await importFrom<ApiModule>(buildRoot, 'client/api');
-  const { connectClient } = await importFrom<DirectModule>(buildRoot, 'client/direct');
-  const bus = await connectNats({ servers: [url], name: kind }, ['client']);
-  const options = { timeoutMs: operationTimeoutMs, ownsBus: true, clock };
-  const client =
-    kind === 'direct'
-      ? await connectClient(bus, { ...options, cluster: 'test' })
-      : connectRequests(bus, { ...options, prefix: 'kv' });
+  const bus = await connectBusOf(buildRoot, [url]);
+  const client = await connectClientOf(buildRoot, kind, bus, { timeoutMs: operationTimeoutMs, clock });
   return {
     get: async (key) => (await client.get(bucket, key))?.value,
     put: (key) => client.put(bucket, key, value),
@@ -88,7 +62,7 @@ export class ClusterLoad {
     violations: ViolationLog,
   ): Promise<ClusterLoad> {
     const urls = cluster.servers.flatMap(({ url }) => new Array<string>(options.connections).fill(url));
-    const plain = await Promise.all(urls.map(connectPlain));
+    const plain = await Promise.all(urls.map((url) => connectPlain([url], connectBus, bucket, operationTimeoutMs)));
     const connectIfUsed = (kind: 'application' | 'direct'): Promise<LoadClient[]> =>
       Promise.all(
         rows.some(({ client }) => client === kind) ? urls.map((url) => connectTypeScript(cluster, url, kind)) : [],
@@ -133,8 +107,9 @@ export class ClusterLoad {
   private async request(client: LoadClient, isPut: boolean, record: number): Promise<void> {
     const key = numberedKey('data', record);
     try {
-      if (isPut) await client.put(key);
-      else if (!value.equals((await client.get(key)) ?? emptyBytes)) this.violations.add(`${key} has another value`);
+      if (isPut) await client.put(key, value);
+      else if (!value.equals((await client.get(key, 'linearizable')) ?? emptyBytes))
+        this.violations.add(`${key} has another value`);
     } catch (error) {
       this.violations.add(`${isPut ? 'put' : 'get'} ${key}: ${messageOf(error)}`);
       // A call that fails at once would otherwise leave the timers no turn.

@@ -1,9 +1,9 @@
 /** Presents the results of the scale-out measurement: for the terminal, and as the table and chart of the manual. */
 import { highest, lowest } from '../../../../src/base/index.js';
 import { formatCount } from '../../../../src/base/text/index.js';
-import { markdownTable } from '../../benchmarks/docs-page.js';
+import { markdownTable, renderChart } from '../../benchmarks/shared/pages.js';
+import { roundTo } from '../../benchmarks/shared/statistics.js';
 import type { ReportSection } from '../runner/program.js';
-import { roundTo } from '../runner/statistics.js';
 import { type Cell, growthOf, perOperation, type Row, type RowResult, rateOf, totalOf } from './rows.js';
 
 const clientLabels = { plain: 'plain requests', application: 'application', direct: 'direct client' };
@@ -67,23 +67,14 @@ export function formatManualTable(results: readonly RowResult[]): string {
 }
 
 /** Returns an SVG document with a panel for each workload. The cells are those of one build. */
-export async function drawThroughputChart(results: readonly RowResult[]): Promise<string> {
+export function drawThroughputChart(results: readonly RowResult[]): Promise<string> {
   const groups = [...new Set(results.map(({ workload }) => workload))].map((workload) => ({
     title: workloadLabels[workload],
     results: results.filter((row) => row.workload === workload),
   }));
   const sizes = results[0]?.cells.map(({ nodes }) => nodes) ?? [];
-  const echarts = await import('echarts');
-  const chart = echarts.init(null, null, {
-    renderer: 'svg',
-    ssr: true,
-    width: groups.length * panelWidth,
-    height: 460,
-  });
   const leftOf = (panel: number): number => panel * panelWidth + 70;
-  chart.setOption({
-    animation: false,
-    backgroundColor: '#ffffff',
+  return renderChart(groups.length * panelWidth, 460, {
     title: [
       { text: 'Operations a second, measured with the equivalent of one core for each node', left: 20, top: 12 },
       ...groups.map(({ title }, panel) => ({
@@ -116,8 +107,5 @@ export async function drawThroughputChart(results: readonly RowResult[]): Promis
         data: row.cells.map(({ nodes, slices }) => [nodes, Math.round(rateOf(slices))]),
       })),
     ),
-  } as Parameters<typeof chart.setOption>[0]);
-  const svg = chart.renderToSVGString();
-  chart.dispose();
-  return `${svg}\n`;
+  });
 }

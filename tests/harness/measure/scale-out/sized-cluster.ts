@@ -8,10 +8,12 @@ import { join } from 'node:path';
 import { leafPortConfig } from '../../../../src/tools/local-cluster/broker-cluster.js';
 import { allocatorEnv } from '../../../../src/tools/local-cluster/processes.js';
 import { threadCpuSeconds } from '../../../support/real-cluster/process-stats.js';
+import { freePorts } from '../../benchmarks/shared/mesh-configs.js';
+import { sumOf } from '../../benchmarks/shared/statistics.js';
 import { buildRootOf, kvdIn } from '../cluster/builds.js';
 import { CpuQuota, requireCpuController } from '../cluster/cpu-quota.js';
 import type { MeasuredCluster } from '../cluster/measured-cluster.js';
-import { type MeshServer, meshConfigs, meshPorts, messageCountsOf, withMesh } from '../cluster/nats-mesh.js';
+import { type MeshServer, meshConfigs, messageCountsOf, withMesh } from '../cluster/nats-mesh.js';
 import { type MeasurementContext, operationTimeoutMs } from '../runner/program.js';
 import type { Usage } from './rows.js';
 import { SlowClock } from './slow-clock.js';
@@ -26,9 +28,6 @@ export type ClusterShape = {
   readonly nodes: number;
   readonly shards: number;
 };
-
-const sumOf = <Item>(items: readonly Item[], figureOf: (item: Item) => number): number =>
-  items.reduce((sum, item) => sum + figureOf(item), 0);
 
 /** Node.js starts a thread for delayed tasks, and then V8's four workers. Up to Node.js 22 they have no names. */
 const v8ThreadsOf = (pid: number): string[] =>
@@ -79,7 +78,7 @@ export class SizedCluster {
   /** The number of leaderships that have begun so far, and of warnings. */
   get disturbanceCount(): number {
     const { leaderships, warnings } = this.measuredCluster.logs;
-    return leaderships.length + sumOf([...warnings.values()], (count) => count);
+    return leaderships.length + sumOf([...warnings.values()]);
   }
 
   /** With `hasQuota`, each node gets the share of a core that makes up one core by its clock. */
@@ -102,10 +101,10 @@ export class SizedCluster {
     return {
       seconds: this.clock.nowMs() / 1000,
       operations: operationCount(),
-      nodeSeconds: sumOf(this.pids, (pid) => threadCpuSeconds(pid)),
-      v8Seconds: sumOf(this.pids, (pid) => threadCpuSeconds(pid, v8ThreadsOf(pid))),
-      serverSeconds: sumOf(this.servers, ({ pid }) => threadCpuSeconds(pid)),
-      nodeMessages: sumOf(connections, ({ name, messages }) => (isOfNode(name) ? messages : 0)),
+      nodeSeconds: sumOf(this.pids.map((pid) => threadCpuSeconds(pid))),
+      v8Seconds: sumOf(this.pids.map((pid) => threadCpuSeconds(pid, v8ThreadsOf(pid)))),
+      serverSeconds: sumOf(this.servers.map(({ pid }) => threadCpuSeconds(pid))),
+      nodeMessages: sumOf(connections.map(({ name, messages }) => (isOfNode(name) ? messages : 0))),
     };
   }
 }
@@ -132,7 +131,7 @@ async function withStartedClusters<Result>(
   const { build, nodes, shards } = shape;
   const buildRoot = await buildRootOf(build);
   const configs = await meshConfigs(nodes);
-  const leafPorts = (await meshPorts(nodes)).map((port) => leafPortConfig(port));
+  const leafPorts = (await freePorts(nodes)).map((port) => leafPortConfig(port));
   const leafConfigs = configs.map((config, index) => ({
     ...config,
     text: `${config.text}\n${leafPorts[index]?.text}`,

@@ -7,13 +7,13 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import type { Build } from '../../../upgrade/releases.js';
+import { formatMs, formatSeconds } from '../../benchmarks/shared/statistics.js';
 import { measureCommand, waitUntilIdle } from '../cluster/commands.js';
 import { engineLogGrowth } from '../cluster/disk-use.js';
 import { sendNodeCommand, waitUntilPlaced } from '../cluster/placement.js';
 import type { VersionedDataSet } from '../load/data-set.js';
 import { SteadyLoad } from '../load/steady-load.js';
 import type { MeasurementContext, ReportSection } from '../runner/program.js';
-import { formatMs, formatSeconds } from '../runner/statistics.js';
 
 export type BackgroundOptions = {
   readonly value: number;

@@ -1,5 +1,4 @@
 /** The loading, gets and scans of `big-data` on three members of etcd, with as many of the keys as etcd accepts. */
-import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { messageOf, seededRandom } from '../../../../src/base/index.js';
 import { forEachChunk, numberedKey, randomValue } from '../../../../src/tools/load-generator/index.js';
@@ -8,6 +7,7 @@ import { connectEtcd } from '../../benchmarks/etcd/client.js';
 import { EtcdPeer } from '../../benchmarks/etcd/peer.js';
 import type { PeerClient } from '../../benchmarks/peer.js';
 import { findServerPrograms } from '../../benchmarks/server-programs.js';
+import { sumOf } from '../../benchmarks/shared/statistics.js';
 import type { Dataset } from '../../benchmarks/workload.js';
 import type { MeasurementContext } from '../runner/program.js';
 import {
@@ -25,24 +25,11 @@ const keysPerBatch = 100;
 const batchesInFlight = 16;
 
 /** Writes the keys in [`first`, `end`). */
-async function loadEtcd(
-  client: PeerClient,
-  first: number,
-  end: number,
-  value: Buffer,
-  onDone?: (keys: number) => void,
-): Promise<void> {
-  await forEachChunk(
-    { count: end - first, chunkSize: keysPerBatch, concurrency: batchesInFlight },
-    async (from, to) => {
-      await client.putMany(
-        Array.from({ length: to - from }, (_, index) => numberedKey('data', first + from + index)),
-        value,
-      );
-      onDone?.(to - from);
-    },
-  );
-}
+const loadEtcd = (client: PeerClient, first: number, end: number, value: Buffer): Promise<void> =>
+  forEachChunk({ count: end - first, chunkSize: keysPerBatch, concurrency: batchesInFlight }, (from, to) => {
+    const keys = Array.from({ length: to - from }, (_, index) => numberedKey('data', first + from + index));
+    return client.putMany(keys, value);
+  });
 
 /** Returns undefined if etcd is neither installed nor obtainable. */
 export async function runEtcdScenario({
@@ -54,14 +41,11 @@ export async function runEtcdScenario({
   const program = findServerPrograms(['etcd'], true, log).etcd;
   if (program === undefined) return undefined;
   const directory = join(measuredCluster.cluster.directory, 'etcd');
-  mkdirSync(join(directory, 'logs'), { recursive: true });
   const peer = new EtcdPeer(program);
   measuredCluster.abortSignal.addEventListener('abort', () => void peer.stop());
   try {
     const client = await connectEtcd((await peer.start({ directory, shards: 0 })).servers);
     const pids = peer.servers().map(({ pid }) => pid);
-    const sumOverMembers = (metricOf: (pid: number) => number): number =>
-      pids.reduce((total, pid) => total + metricOf(pid), 0);
     const value = randomValue(options.value, seededRandom(1));
     const stats: BigDataStats = {};
     await loadInTenths(options.keys, (from, to) => loadEtcd(client, from, to, value), stats, log).catch((error) => {
@@ -69,7 +53,7 @@ export async function runEtcdScenario({
       log(`etcd takes no more keys: ${messageOf(error)}`);
     });
     const keys = stats.keys ?? 0;
-    stats.loadMicros = (1e6 * sumOverMembers(cpuSeconds)) / keys;
+    stats.loadMicros = (1e6 * sumOf(pids.map(cpuSeconds))) / keys;
     const randomKey = (): string => numberedKey('data', randomKeyNumber(keys));
     [stats.gets, stats.getsP99] = await measureRate(options.seconds, getsInFlight, async () => {
       if ((await client.get(randomKey(), 'linearizable')) === undefined) violations.add('etcd lacks a key');
@@ -79,7 +63,7 @@ export async function runEtcdScenario({
       if (foundCount !== scannedKeys) violations.add(`a scan of etcd has ${foundCount} keys`);
     });
     stats.amplification =
-      sumOverMembers(diskBytesWritten) / (pids.length * keys * (randomKey().length + options.value));
+      sumOf(pids.map(diskBytesWritten)) / (pids.length * keys * (randomKey().length + options.value));
     stats.peakBytes = Math.max(...pids.map(peakResidentBytes));
     await client.close();
     return stats;

@@ -6,14 +6,15 @@ import { numberedKey } from '../../../../src/tools/load-generator/index.js';
 import type { TestClusterOptions } from '../../../support/cluster.js';
 import { cpuSeconds, diskBytesWritten, peakResidentBytes } from '../../../support/real-cluster/process-stats.js';
 import type { Build } from '../../../upgrade/releases.js';
+import { formatSeconds, sumOf } from '../../benchmarks/shared/statistics.js';
 import { measureCommand, startSettled, waitUntilIdle } from '../cluster/commands.js';
 import { DiskUseMeter } from '../cluster/disk-use.js';
 import type { MeasuredCluster } from '../cluster/measured-cluster.js';
 import { restartOne } from '../cluster/restart-timing.js';
+import { runClosedLoop } from '../load/closed-loop.js';
 import type { VersionedDataSet } from '../load/data-set.js';
 import { shardTagsOf } from '../load/keys.js';
 import { bucket, type MeasurementContext, operationTimeoutMs } from '../runner/program.js';
-import { formatSeconds, summaryOf } from '../runner/statistics.js';
 import { type BackgroundCost, type BackgroundOptions, measureBackgroundWork } from './background-work.js';
 
 export type BigDataOptions = BackgroundOptions & { readonly keys: number; readonly restore: number };
@@ -55,26 +56,8 @@ const loadSteps = 10;
 const maxWaitMs = 4 * 3_600_000;
 
 /** Operations per second, and their p99 latency. */
-export async function measureRate(
-  seconds: number,
-  inFlight: number,
-  operation: () => Promise<void>,
-): Promise<readonly [perSecond: number, p99Ms: number]> {
-  const latenciesMs: number[] = [];
-  const startedMs = performance.now();
-  const runWorker = async (): Promise<void> => {
-    for (
-      let operationStartMs = performance.now();
-      operationStartMs < startedMs + 1000 * seconds;
-      operationStartMs = performance.now()
-    ) {
-      await operation();
-      latenciesMs.push(performance.now() - operationStartMs);
-    }
-  };
-  await Promise.all(Array.from({ length: inFlight }, runWorker));
-  return [(1000 * latenciesMs.length) / (performance.now() - startedMs), summaryOf(latenciesMs).p99];
-}
+export const measureRate = (seconds: number, inFlight: number, operation: () => Promise<void>) =>
+  runClosedLoop(seconds, inFlight, () => operation().then(() => 1));
 
 /** Divides the key numbers into ten ranges. */
 export const tenthsOf = (keys: number): readonly (readonly [from: number, to: number])[] =>
@@ -128,8 +111,6 @@ type BigDataRun = BigDataScenario & {
 
 const perNode = (measuredCluster: MeasuredCluster, metricOf: (pid: number) => number): number[] =>
   measuredCluster.nodeIds.map((id) => metricOf(measuredCluster.pidOf(id)));
-
-const sumOf = (numbers: readonly number[]): number => numbers.reduce((total, value) => total + value, 0);
 
 const storedBytesOf = ({ keys, value }: BigDataOptions): number => keys * (numberedKey('data', 0).length + value);
 

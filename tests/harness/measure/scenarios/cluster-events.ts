@@ -4,6 +4,8 @@ import { highest } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import type { ClusterView } from '../../../../src/protocol/wire/index.js';
 import type { TestClusterOptions } from '../../../support/cluster.js';
+import type { OptionSpecs } from '../../benchmarks/shared/options.js';
+import { roundTo } from '../../benchmarks/shared/statistics.js';
 import { type ClusterSurvey, NotYet } from '../cluster/measured-cluster.js';
 import {
   changesSince,
@@ -15,9 +17,7 @@ import {
   waitUntilPlaced,
 } from '../cluster/placement.js';
 import type { SteadyLoad } from '../load/steady-load.js';
-import type { OptionSpecs } from '../runner/options.js';
 import type { MeasurementContext } from '../runner/program.js';
-import { roundTo } from '../runner/statistics.js';
 
 const specs = {
   keys: { default: 100_000, min: 1, description: 'number of keys to load' },

@@ -1,6 +1,6 @@
 /** The text that a soak run prints: a line for each sample, and the verdict. */
 import { colorsFor, table } from '../../../../src/tools/terminal/index.js';
-import { formatErrors, formatMs } from '../runner/statistics.js';
+import { formatErrors, formatMs } from '../../benchmarks/shared/statistics.js';
 import type { ProcessSample, SoakRecord, SoakSample } from './samples.js';
 import { formatWindow, mebibyte, nodeNames, type SoakVerdict, totalOutcomesOf } from './verdict.js';
 

@@ -7,8 +7,8 @@ import { highest, lowest, type ShardId, systemShardId } from '../../../../src/ba
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { dataPathOf } from '../../../../src/tools/local-cluster/paths.js';
 import { residentBytes } from '../../../support/real-cluster/process-stats.js';
+import { summaryOf } from '../../benchmarks/shared/statistics.js';
 import { bytesOnDisk } from '../cluster/disk-use.js';
-import { summaryOf } from '../runner/statistics.js';
 import type { ApplicationsReport } from './applications.js';
 import type { Archive } from './archive.js';
 import { emptyOutcomes, type ProcessSample, type SoakSample } from './samples.js';

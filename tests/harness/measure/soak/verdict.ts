@@ -4,8 +4,8 @@
  */
 import { highest, lowest } from '../../../../src/base/index.js';
 import { defaultSessionLimits } from '../../../../src/storage/state-machine/sessions/sessions.js';
+import { formatErrors, summaryOf } from '../../benchmarks/shared/statistics.js';
 import type { SpeedMode } from '../../chaos/limits.js';
-import { formatErrors, summaryOf } from '../runner/statistics.js';
 import { emptyOutcomes, type Outcomes, type ProcessSample, type SoakRecord, type SoakSample } from './samples.js';
 
 export const nodeNames = ['n1', 'n2', 'n3'];

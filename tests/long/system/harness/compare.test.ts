@@ -83,3 +83,9 @@ t.test('invalid arguments are refused before anything starts', async (t) => {
   t.equal(code, 2);
   t.match(stderr, /there is no workload nothing@1/);
 });
+
+t.test('--help lists the options with their defaults', async (t) => {
+  const { code, stdout } = await runProgram(programPath, ['--help']);
+  t.equal(code, 0);
+  t.match(stdout.toString(), /\n {2}--repeats N +each with new clusters.* \(3\)\n/);
+});

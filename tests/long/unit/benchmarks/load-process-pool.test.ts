@@ -1,15 +1,15 @@
 /** Goal: merged slices give the figures of one run of their total length. */
+import { createHistogram } from 'node:perf_hooks';
 import test from '#ava';
-import { LatencyHistogram } from '../../../../src/tools/load-generator/index.js';
 import { mergeSlices, type Slice } from '../../../harness/benchmarks/load-process-pool.js';
 
 function sliceOf(operations: number, seconds: number, latencyMs: number): Slice {
-  const histogram = new LatencyHistogram();
+  const histogram = createHistogram();
   for (let index = 0; index < operations; index++) histogram.record(latencyMs * 1000);
   return {
     perSecond: operations / seconds,
     seconds,
-    latencies: [histogram.toCounts()],
+    latencies: [histogram.export()],
     ...{ p50Ms: latencyMs, p99Ms: latencyMs, p999Ms: latencyMs, errors: { TIMEOUT: 1 }, missed: 2 },
     ...{ clientCores: 0.5, clientBusy: 0.5, serverCores: seconds, setting: { route: 'spread', processes: 1 } },
   };

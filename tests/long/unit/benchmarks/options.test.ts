@@ -1,13 +1,9 @@
 /** Goal: the command line selects what is measured, and invalid options are rejected with a hint. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import { type CompareFlags, catalogue, parseCompareFlags, selectWorkloads } from '../../../harness/benchmarks/index.js';
+import { catalogue, parseCompareFlags, selectWorkloads } from '../../../harness/benchmarks/index.js';
 
-const flags = (...args: string[]): CompareFlags => {
-  const parsed = parseCompareFlags(args);
-  if (parsed === undefined) throw new Error('only help was asked for');
-  return parsed;
-};
+const flags = (...args: string[]) => parseCompareFlags(args);
 const names = (only?: string): string[] =>
   (only === undefined ? flags() : flags('--only', only)).workloads.map(({ name }) => name);
 
@@ -145,7 +141,6 @@ test('invalid options are rejected', (t) => {
     const error = t.throws(() => flags(...args), { instanceOf: RingraftError, message }, args.join(' '));
     t.is(error?.code, 'BAD_REQUEST');
   }
-  t.is(parseCompareFlags(['--help']), undefined);
 });
 
 test('every workload of the catalogue is found by its own name', (t) => {

@@ -1,7 +1,7 @@
 /** Goal: medians and ratios are computed correctly. */
 import test from '#ava';
 import { medianRangeOf, ratioOf } from '../../../harness/benchmarks/index.js';
-import { estimateRatio, type PairedSlices } from '../../../harness/benchmarks/statistics.js';
+import { estimateRatio, type PairedSlices } from '../../../harness/benchmarks/ratio-estimate.js';
 
 test('the median is the middle value', (t) => {
   t.deepEqual(medianRangeOf([3, 1, 2]), { median: 2, min: 1, max: 3 });

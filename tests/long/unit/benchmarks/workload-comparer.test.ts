@@ -8,8 +8,9 @@ import { randomFraction } from '../../../../src/tools/load-generator/index.js';
 import { selectWorkloads } from '../../../harness/benchmarks/catalogue.js';
 import type { DriverSetting } from '../../../harness/benchmarks/load-process-pool.js';
 import type { PeerName } from '../../../harness/benchmarks/peer.js';
+import { estimateRatio, type RatioEstimate } from '../../../harness/benchmarks/ratio-estimate.js';
 import { type SystemResult, throughputRatioOf } from '../../../harness/benchmarks/results.js';
-import { estimateRatio, medianRangeOf, type RatioEstimate } from '../../../harness/benchmarks/statistics.js';
+import { medianRangeOf } from '../../../harness/benchmarks/shared/statistics.js';
 import type { BenchmarkWorkload } from '../../../harness/benchmarks/workload.js';
 import {
   type ComparisonTimes,

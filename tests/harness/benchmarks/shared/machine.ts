@@ -1,6 +1,8 @@
 /** Describes the machine that the benchmark runs on. */
 import { execFileSync } from 'node:child_process';
 import { cpus, loadavg, release, totalmem, type } from 'node:os';
+import { hasProcFiles } from '../../../support/real-cluster/process-stats.js';
+import { usageError } from './options.js';
 
 export type MachineInfo = {
   readonly processor: string;
@@ -31,6 +33,13 @@ export const machineInfoOf = (directory: string): MachineInfo => ({
   disk: diskOf(directory),
   node: process.version,
 });
+
+export const describeMachine = ({ processor, cores, memoryGb, system, disk, node }: MachineInfo): string =>
+  `${processor}, ${cores} cores, ${memoryGb} GB, ${system}, ${disk}, Node ${node}`;
+
+export function requireProcFiles(): void {
+  if (!hasProcFiles()) throw usageError('processes are measured through /proc, which this system does not have');
+}
 
 /** The one-minute load average. Read before the benchmark starts anything, it measures unrelated work. */
 export const currentLoadAverage = (): number => Number((loadavg()[0] ?? 0).toFixed(1));

@@ -74,4 +74,27 @@ export class BrokerRequester {
     this.pendingRequests.clear();
     await this.bus.close();
   }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}
+
+export type ConnectBus = (url: string) => Promise<Bus>;
+
+/** The requests go round robin over one connection to each server. */
+export async function connectRoundRobin(
+  urls: readonly string[],
+  connectBus: ConnectBus,
+  timeoutMs?: number,
+): Promise<Pick<BrokerRequester, 'request' | 'close'>> {
+  const servers = (await Promise.all(urls.map(connectBus))).map((bus) => new BrokerRequester(bus, timeoutMs));
+  let serverIndex = 0;
+  return {
+    request(subject, payload) {
+      serverIndex = (serverIndex + 1) % servers.length;
+      return (servers[serverIndex] as BrokerRequester).request(subject, payload);
+    },
+    close: async () => void (await Promise.all(servers.map((server) => server.close()))),
+  };
 }

@@ -1,5 +1,5 @@
 /** Parsing and formatting of human-readable quantities and names. */
-export { decodeText, type Encoding, encodings } from './encodings.js';
+export { decodeText, type Encoding, encodings, tryDecodeText } from './encodings.js';
 export { formatList, formatShortList } from './lists.js';
 export { parseNodeId, parseWeight, parseZone } from './nodes.js';
 export {

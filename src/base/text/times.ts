@@ -2,20 +2,21 @@
 import { RingraftError } from '../index.js';
 
 const minuteMs = 60_000;
-const dayMs = 86_400_000;
 
-/** How far the local clock is ahead of UTC at that moment. */
-const localOffsetMs = (timeMs: number): number => -new Date(timeMs).getTimezoneOffset() * minuteMs;
+/** For a fixed offset in the form of POSIX, such as TZ=JST-9, Temporal reports UTC, and only Date knows the offset. */
+const localZone = (): string =>
+  Temporal.Now.timeZoneId().replace(/^UTC$/, () => new Date().toTimeString().slice(12, 17));
 
-/**
- * Returns the instants at which the local clock reads `clockReadingMs`, a clock reading that is encoded as if it were UTC. A
- * reading that daylight saving time skips has no instant, and one that it repeats has two.
- */
-function instantsOfLocalTime(clockReadingMs: number): readonly number[] {
-  const offsets = new Set([clockReadingMs - dayMs, clockReadingMs + dayMs].map(localOffsetMs));
-  return [...offsets]
-    .map((offset) => clockReadingMs - offset)
-    .filter((timeMs) => timeMs + localOffsetMs(timeMs) === clockReadingMs);
+const timeIn = (zone: string, timeMs: number): Temporal.ZonedDateTime =>
+  Temporal.Instant.fromEpochMilliseconds(timeMs).toZonedDateTimeISO(zone);
+
+/** Returns undefined for a reading of the local clock that daylight saving time skips or repeats. */
+function localTimeMs(clockReading: Temporal.PlainDateTime): number | undefined {
+  try {
+    return clockReading.toZonedDateTime(localZone(), { disambiguation: 'reject' }).epochMilliseconds;
+  } catch {
+    return undefined;
+  }
 }
 
 /**
@@ -23,12 +24,10 @@ function instantsOfLocalTime(clockReadingMs: number): readonly number[] {
  * offset is appended: ` +0200`.
  */
 export function formatTime(wallMs: number): string {
-  const timeMs = Math.floor(wallMs);
-  const offsetMs = localOffsetMs(timeMs);
-  const localTimeText = new Date(timeMs + offsetMs).toISOString().slice(0, 19).replace('T', ' ');
-  if (instantsOfLocalTime(timeMs + offsetMs).length === 1) return localTimeText;
-  const offset = new Date(Math.abs(offsetMs)).toISOString().slice(11, 16).replace(':', '');
-  return `${localTimeText} ${offsetMs < 0 ? '-' : '+'}${offset}`;
+  const time = timeIn(localZone(), Math.floor(wallMs));
+  const clockReading = time.toPlainDateTime();
+  const text = clockReading.toString({ smallestUnit: 'second' }).replace('T', ' ');
+  return localTimeMs(clockReading) === undefined ? `${text} ${time.offset.replace(':', '')}` : text;
 }
 
 /** A date, `T` or a space, hours and minutes, and optionally seconds with a fraction, and a zone. */
@@ -85,11 +84,15 @@ export function parseTime(text: string, label: string): number {
   if (zone !== '' || !separator.startsWith(' '))
     throw invalidTimeError(': end it with Z, or with an offset such as +0100');
 
-  const [timeMs, secondInstantMs] = instantsOfLocalTime(clockReadingMs);
-  if (timeMs === undefined) throw invalidTimeError(': the local clock skips that time');
-  if (secondInstantMs !== undefined)
-    throw invalidTimeError(': the local clock shows that time twice, so add an offset such as +0100');
-  return timeMs;
+  const clockReading = timeIn('UTC', clockReadingMs).toPlainDateTime();
+  const timeMs = localTimeMs(clockReading);
+  if (timeMs !== undefined) return timeMs;
+  const isSkipped = !clockReading.equals(clockReading.toZonedDateTime(localZone()));
+  throw invalidTimeError(
+    isSkipped
+      ? ': the local clock skips that time'
+      : ': the local clock shows that time twice, so add an offset such as +0100',
+  );
 }
 
 /**

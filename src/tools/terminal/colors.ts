@@ -1,16 +1,20 @@
-/** Terminal colours. This is the only file that imports picocolors. */
-import picocolors from 'picocolors';
+/** Terminal colours. */
+import { styleText } from 'node:util';
 import { isGuarded, markTrusted } from './guard.js';
 import type { Io } from './io.js';
 
-export type Colors = ReturnType<typeof picocolors.createColors>;
-type Style = Colors['bold'];
+const styleNames = ['bold', 'dim', 'red', 'green', 'yellow', 'blue', 'magenta', 'cyan'] as const;
+
+type StyleName = (typeof styleNames)[number];
+type Style = (text: string | number) => string;
+
+export type Colors = Readonly<Record<StyleName, Style>>;
 
 /**
- * Wraps a style so that its escape sequences pass the stream's guard. The style resumes after a nested style has ended.
+ * Returns a style whose escape sequences pass the stream's guard. The style resumes after a nested style has ended.
  */
-function trustedStyle(stream: object, style: Style): Style {
-  const [open = '', close = ''] = style(' ')
+function trustedStyle(stream: object, name: StyleName): Style {
+  const [open = '', close = ''] = styleText(name, ' ', { validateStream: false })
     .split(' ')
     .map((sequence) => markTrusted(stream, sequence));
   return (text) => open + String(text).replaceAll(close, close + open) + close;
@@ -18,9 +22,8 @@ function trustedStyle(stream: object, style: Style): Style {
 
 /** Enables colours only if the stream is a capable terminal and NO_COLOR is not set. */
 export function colorsFor(stream: { readonly isTTY?: boolean }, env: Io['env']): Colors {
-  const colors = picocolors.createColors(stream.isTTY === true && !env.NO_COLOR && env.TERM !== 'dumb');
-  if (!colors.isColorSupported || !isGuarded(stream)) return colors;
-  const { isColorSupported: _, ...styles } = colors;
-  const entries = Object.entries(styles).map(([name, style]) => [name, trustedStyle(stream, style)]);
-  return { ...colors, ...Object.fromEntries(entries) };
+  const isEnabled = stream.isTTY === true && !env.NO_COLOR && env.TERM !== 'dumb';
+  return Object.fromEntries(
+    styleNames.map((name) => [name, isEnabled ? trustedStyle(stream, name) : String]),
+  ) as Colors;
 }

@@ -1,4 +1,5 @@
 /** The fields of every request that a page sends. The server's checks and the types on both sides come from these descriptions. */
+
 import {
   type ExactOptionsOf,
   isRecord,
@@ -9,6 +10,7 @@ import {
   optionKind,
   optionKinds,
 } from '../../../base/index.js';
+import { tryDecodeText } from '../../../base/text/index.js';
 import { type BucketSettingName, bucketSettingList } from '../../../protocol/wire/index.js';
 import type { BucketSummary } from './keys.js';
 
@@ -20,18 +22,15 @@ export type RequestDescription = {
 const textKind = (description: string, accepts: (text: string) => boolean): OptionKind<string> =>
   optionKind(description, (value) => typeof value === 'string' && accepts(value));
 
-/** Node's decoders skip invalid characters, so validate by decoding and encoding again. */
-const isEncoded = (text: string, encoding: 'base64' | 'base64url'): boolean => {
-  const canonical = Buffer.from(text, encoding).toString(encoding);
-  return text === canonical || text === canonical.replace(/={1,2}$/, '');
-};
-
 /** A lone surrogate would be stored as U+FFFD. */
 const text = textKind('well-formed text', (value) => !/\p{Surrogate}/u.test(value));
 const name = textKind('non-empty text', (value) => value !== '' && text.accepts(value));
-const base64 = textKind('base64', (value) => isEncoded(value, 'base64'));
+const base64 = textKind('base64', (value) => tryDecodeText(value, 'base64') !== undefined);
 /** The bytes of a key, encoded like `KeyRow.id`. */
-const keyIdKind = textKind('a key in base64url', (value) => value !== '' && isEncoded(value, 'base64url'));
+const keyIdKind = textKind(
+  'a key in base64url',
+  (value) => value !== '' && tryDecodeText(value, 'base64url') !== undefined,
+);
 const digitsKind = textKind('a non-negative integer', (value) => /^\d+$/.test(value) && Number.isSafeInteger(+value));
 const separators = textKind('one or more of the characters / . :', (value) => /^[/.:]+$/.test(value));
 const integer = optionKind<number>('an integer', Number.isSafeInteger);

@@ -71,6 +71,13 @@ test('a time with a space and no zone is local, unless daylight saving skips or 
   });
 });
 
+test('a zone in the form of POSIX is the local zone', (t) => {
+  inZone('JST-9', () => {
+    t.is(formatTime(morning), '2026-12-18 19:15:00');
+    t.is(read('2026-12-18 19:15'), morning);
+  });
+});
+
 test('every time that kvctl prints is read back, and as an upper bound includes the moment it was printed for', async (t) => {
   const clocksGoBack = {
     UTC: morning,

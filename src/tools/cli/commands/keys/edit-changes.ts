@@ -3,14 +3,14 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { isRecord, messageOf, RingraftError } from '../../../../base/index.js';
+import { tryDecodeText } from '../../../../base/text/index.js';
 import type { Change } from '../../../../protocol/calls/index.js';
 
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
 function fromBase64(text: unknown, label: string): Buffer {
-  const bytes = Buffer.from(String(text), 'base64');
-  const unpadded = (base64: string): string => base64.replace(/={1,2}$/, '');
-  if (typeof text === 'string' && unpadded(bytes.toString('base64')) === unpadded(text)) return bytes;
+  const bytes = typeof text === 'string' ? tryDecodeText(text, 'base64') : undefined;
+  if (bytes !== undefined) return bytes;
   throw badRequest(`${label} is not valid base64`);
 }
 

@@ -4,13 +4,13 @@
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import picocolors from 'picocolors';
 import test from '#ava';
 import { nodeId, shardId } from '../../../../../src/base/index.js';
 import { foundingMap } from '../../../../../src/node/cluster/index.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import { drawRing } from '../../../../../src/tools/ring-view/draw.js';
 import type { RingLayout } from '../../../../../src/tools/ring-view/layout.js';
+import { colorsFor } from '../../../../../src/tools/terminal/index.js';
 import { defaultClusterSettings, defaultRaftTimings } from '../../../../support/builders/maps.js';
 import { aView, fakeManager, threeNodes } from '../../../../support/builders/views.js';
 import { FakeClient, type FakeRunResult, kvctl } from '../../../../support/fakes/fake-client.js';
@@ -80,7 +80,7 @@ test('ring -o json has nodes and shards, whatever the other options', async (t) 
   );
 });
 
-const colors = picocolors.createColors(false);
+const colors = colorsFor({}, {});
 
 /** Shard i on nodes i, i + 1, ...; the first leads. */
 const layout = (shards: number, nodeCount: number, replication: number): RingLayout => {

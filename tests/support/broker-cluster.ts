@@ -10,12 +10,12 @@ import {
   type FaultControl,
   type FaultPlan,
   type FaultServerConfig,
-  type NetnsPlan,
-  type NetnsServerConfig,
-  netnsExecPrefix,
   type ProbeResult,
   type ProxyServerConfig,
 } from '../../src/tools/faults/index.js';
+import { netnsExecPrefix } from '../harness/netns/netns.js';
+import type { NetnsPlan } from '../harness/netns/netns-plan.js';
+import { type NetnsServerConfig, netnsServerPath } from '../harness/netns/network.js';
 import { freePort } from './free-port.js';
 import { findNatsBinary } from './nats/nats-server.js';
 import { TestProcess } from './test-process.js';
@@ -23,7 +23,7 @@ import { until } from './until.js';
 
 export const nodes = ['n1', 'n2', 'n3'];
 const probeTimeoutMs = 400;
-const serverPath = fileURLToPath(new URL('../../bin/fault-server.js', import.meta.url));
+const proxyServerPath = fileURLToPath(new URL('../../bin/fault-server.js', import.meta.url));
 
 export async function durationMsOf(work: () => Promise<unknown>): Promise<number> {
   const startedMs = performance.now();
@@ -68,7 +68,6 @@ export class BrokerCluster<Config extends FaultServerConfig> {
     const port = (kind: number, at: number): number => ports[kind * 3 + at] as number;
     const directory = mkdtempSync(join(tmpdir(), 'ringraft-links-'));
     const config: ProxyServerConfig = {
-      backEnd: 'proxy',
       controlSocket: join(directory, 'faults.sock'),
       hosts: nodes.map((node, at) => ({ node, address: '127.0.0.1', clientPort: port(0, at) })),
       pairs: pairs.map(([from, to], at) => ({
@@ -79,7 +78,7 @@ export class BrokerCluster<Config extends FaultServerConfig> {
       })),
       nodes: nodes.map((node, at) => ({ node, listenPort: port(3, at), targetPort: port(0, at) })),
     };
-    const cluster = await BrokerCluster.startFaultServer(directory, config, ports.slice(12));
+    const cluster = await BrokerCluster.startFaultServer(proxyServerPath, directory, config, ports.slice(12));
     nodes.forEach((node, at) => {
       const outgoingPairs = config.pairs.filter(({ from }) => from === brokerOf(node));
       cluster.startBroker(
@@ -96,13 +95,12 @@ export class BrokerCluster<Config extends FaultServerConfig> {
     const [clientPort, routePort, monitorPort] = [4222, 6222, 8222];
     const directory = mkdtempSync(join(tmpdir(), 'ringraft-netns-'));
     const config: NetnsServerConfig = {
-      backEnd: 'netns',
       controlSocket: join(directory, 'faults.sock'),
       hosts: netns.hosts.map(({ node, address }) => ({ node, address, clientPort })),
       netns,
     };
     const ports = nodes.map(() => monitorPort);
-    const cluster = await BrokerCluster.startFaultServer(directory, config, ports);
+    const cluster = await BrokerCluster.startFaultServer(netnsServerPath, directory, config, ports);
     nodes.forEach((node, at) => {
       const laterRoutes = netns.hosts.slice(at + 1).map(({ address }) => `${address}:${routePort}`);
       cluster.startBroker(at, routePort, laterRoutes, netnsExecPrefix(netns, node));
@@ -111,6 +109,7 @@ export class BrokerCluster<Config extends FaultServerConfig> {
   }
 
   private static async startFaultServer<C extends FaultServerConfig>(
+    serverPath: string,
     directory: string,
     config: C,
     monitorPorts: readonly number[],

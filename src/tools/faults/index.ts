@@ -4,9 +4,6 @@ export { connectFaultControl } from './control-client.js';
 export type { FaultProcesses, FaultTarget, ProcessRunState } from './fault-target.js';
 export { healAll, type Injection, injectFault, nodesOf, removeFault } from './injection.js';
 export { Ledger, type LedgerEntry } from './ledger.js';
-export { runCommand } from './netns/command-runner.js';
-export { addressOf, netnsExecPrefix, planFreeNetns, setUpNetns, tearDownNetns } from './netns/netns.js';
-export type { NetnsPlan } from './netns/netns-plan.js';
 export * from './plan.js';
 export { linkEffectsOf } from './plan.js';
 export { LinkProxy } from './proxy/link-proxy.js';
@@ -14,7 +11,6 @@ export { ShapedLink } from './proxy/shaped-link.js';
 export type {
   FaultHost,
   FaultServerConfig,
-  NetnsServerConfig,
   ProxyServerConfig,
 } from './server-config.js';
 export { unshaped } from './shaping.js';

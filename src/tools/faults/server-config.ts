@@ -1,7 +1,6 @@
 /** The configuration of the fault server: a JSON file that the supervisor writes. */
 import { messageOf, RingraftError, readTextFile } from '../../base/index.js';
 import { JsonFieldReader } from './json-field-reader.js';
-import type { NetnsPlan } from './netns/netns-plan.js';
 import type { ProxiedPair } from './proxy/proxy-back-end.js';
 
 /** A node, and the direct address of its broker, which the prober uses. */
@@ -18,7 +17,8 @@ type ProberLogin = {
   readonly inboxPrefix: string;
 };
 
-type CommonConfig = {
+/** What the server needs with any back end. */
+export type FaultServerConfig = {
   /** Set if the brokers are secured. */
   readonly login?: ProberLogin;
   readonly controlSocket: string;
@@ -29,15 +29,10 @@ type CommonConfig = {
 /** A proxy between a node and one port of its broker. The node connects to `listenPort`. */
 type ProxiedNode = { readonly node: string; readonly listenPort: number; readonly targetPort: number };
 
-export type ProxyServerConfig = CommonConfig & {
-  readonly backEnd: 'proxy';
+export type ProxyServerConfig = FaultServerConfig & {
   readonly pairs: readonly ProxiedPair[];
   readonly nodes: readonly ProxiedNode[];
 };
-
-export type NetnsServerConfig = CommonConfig & { readonly backEnd: 'netns'; readonly netns: NetnsPlan };
-
-export type FaultServerConfig = ProxyServerConfig | NetnsServerConfig;
 
 const readHost = (reader: JsonFieldReader): FaultHost => ({
   node: reader.field('node').text(),
@@ -68,37 +63,19 @@ const readNode = (reader: JsonFieldReader): ProxiedNode => ({
   ...readPorts(reader),
 });
 
-const readNetns = (reader: JsonFieldReader): NetnsPlan => ({
-  id: reader.field('id').text(),
-  router: reader.field('router').text(),
-  subnet: reader.field('subnet').text(),
-  rootDevice: reader.field('rootDevice').text(),
-  rootAddress: reader.field('rootAddress').text(),
-  gatewayAddress: reader.field('gatewayAddress').text(),
-  hosts: reader.field('hosts').items((hostReader) => ({
-    node: hostReader.field('node').text(),
-    namespace: hostReader.field('namespace').text(),
-    device: hostReader.field('device').text(),
-    address: hostReader.field('address').text(),
-    gatewayAddress: hostReader.field('gatewayAddress').text(),
-  })),
-});
-
 /** Throws CONFIG if the configuration is invalid. */
-export function parseFaultServerConfig(value: unknown): FaultServerConfig {
+export function parseFaultServerConfig(value: unknown): ProxyServerConfig {
   const reader = new JsonFieldReader(value, 'config', 'CONFIG');
-  const commonConfig: CommonConfig = {
+  return {
     controlSocket: reader.field('controlSocket').text(),
     hosts: reader.field('hosts').items(readHost),
     ...reader.field('login').optional((login) => ({ login: readLogin(login) })),
+    pairs: reader.field('pairs').items(readPair),
+    nodes: reader.field('nodes').items(readNode),
   };
-  const backEnd = reader.field('backEnd').oneOf(['proxy', 'netns']);
-  if (backEnd === 'netns') return { ...commonConfig, backEnd, netns: readNetns(reader.field('netns')) };
-  const pairs = reader.field('pairs').items(readPair);
-  return { ...commonConfig, backEnd, pairs, nodes: reader.field('nodes').items(readNode) };
 }
 
-export function readFaultServerConfig(path: string): FaultServerConfig {
+export function readFaultServerConfig(path: string): ProxyServerConfig {
   let value: unknown;
   try {
     value = JSON.parse(readTextFile(path));

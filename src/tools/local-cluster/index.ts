@@ -42,8 +42,6 @@ export {
   waitUntilLeadersBalanced,
 } from './restart.js';
 export {
-  type Backend,
-  backends,
   type LocalNode,
   type LocalState,
   readState,
@@ -60,3 +58,4 @@ export {
   stateDirectoryName,
 } from './state-search.js';
 export { killLocalCluster, type StartOptions, startLocalCluster, stopLocalCluster } from './supervisor.js';
+export { type PlanNetwork, planProxyNetwork } from './topology.js';

@@ -5,7 +5,6 @@
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { RingraftError } from '../../base/index.js';
-import type { NetnsPlan } from '../faults/index.js';
 import { commandLineFor } from './advice.js';
 import type { LocalProcess } from './process-info.js';
 import { withStateLock } from './state-lock.js';
@@ -27,7 +26,6 @@ export type LocalBroker = LocalProcess & {
 
 /** A topology with one nats-server per node, connected by links that faults can be injected into. */
 export type LocalTopology = {
-  readonly backend: Backend;
   /**
    * The process that injects the link faults. It also runs the proxies, so proxied links close when it exits. Undefined
    * if it is not started yet.
@@ -41,13 +39,7 @@ export type LocalTopology = {
   readonly nodeLeafUrls?: Readonly<Record<string, string>>;
   /** The command prefix that starts a program on each host. It is empty without namespaces. */
   readonly prefixes: Readonly<Record<string, readonly string[]>>;
-  /** The network namespaces, with the `netns` back end. */
-  readonly netns: NetnsPlan | undefined;
 };
-
-export const backends = ['proxy', 'netns'] as const;
-
-export type Backend = (typeof backends)[number];
 
 export type LocalState = {
   readonly cluster: string;

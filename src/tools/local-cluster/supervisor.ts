@@ -21,16 +21,8 @@ import { effectiveConfigPathOf, makePrivateDirectory, writePrivateFile } from '.
 import { isPaused } from './process-info.js';
 import { type LocalSystem, realSystem, waitUntilStopped } from './processes.js';
 import { planSingleBroker } from './single-broker.js';
-import {
-  type Backend,
-  changeState,
-  createState,
-  type LocalState,
-  readState,
-  removeState,
-  serverUrlsText,
-} from './state.js';
-import { planTopology, startFaultServer, tearDownTopology, waitForFaultServer } from './topology.js';
+import { changeState, createState, type LocalState, readState, removeState, serverUrlsText } from './state.js';
+import { type PlanNetwork, planTopology, startFaultServer, tearDownTopology, waitForFaultServer } from './topology.js';
 
 const stopTimeoutMs = 20_000;
 
@@ -54,8 +46,8 @@ export type StartOptions = {
   readonly source?: string;
   /** The directory written by `kvctl init --secure`. It contains the configuration file. */
   readonly secureDirectory?: string | undefined;
-  /** If set, each node gets its own broker, and this back end shapes the links. Otherwise the nodes share `brokers`. */
-  readonly backend?: Backend | undefined;
+  /** If set, each node gets its own broker, and this plans the links between them. Otherwise the nodes share `brokers`. */
+  readonly planNetwork?: PlanNetwork | undefined;
   /** The number of shared brokers, 1 by default. Several form a NATS cluster on free ports. */
   readonly brokers?: number | undefined;
   /** If false, the nodes do not use the leafnode ports of shared brokers. */
@@ -141,13 +133,13 @@ export async function startLocalCluster(
   const { secureDirectory, preferredPorts } = options;
   const natsServer = findNatsServer(env);
   const plan =
-    options.backend === undefined
+    options.planNetwork === undefined
       ? { brokers: await planSharedBrokers(options, natsServer, providedConfig), topology: undefined }
       : await planTopology(
           stateDirectory,
           nodeIdsToStart(options),
           natsServer,
-          options.backend,
+          options.planNetwork,
           secureDirectory,
           preferredPorts,
         );
@@ -165,10 +157,10 @@ export async function startLocalCluster(
     settings: [],
     startedAtMs: Date.now(),
   };
-  // The topology is recorded before it is created, so that its leftovers can be found after a crash.
+  // The state is recorded before any process starts, so that the leftovers can be found after a crash.
   createState(stateDirectory, state);
   if (plan.topology !== undefined) {
-    const topology = await startFaultServer(stateDirectory, plan.topology, system);
+    const topology = startFaultServer(stateDirectory, plan.topology, system);
     changeState(stateDirectory, (currentState) => ({ ...currentState, topology }));
     await waitForFaultServer(stateDirectory, topology, system);
   }

@@ -1,7 +1,6 @@
 /**
  * The topology for fault injection: one nats-server per node, connected by links that can be disturbed, so that one
- * machine behaves like a network of several. The links run through proxies in the fault server, a separate process, or
- * through network namespaces that it controls.
+ * machine behaves like a network of several. The links run through proxies in the fault server, a separate process.
  */
 import { randomUUID } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -13,21 +12,16 @@ import {
   postponesRoutePings,
   RingraftError,
   readTextFile,
-  systemRandom,
 } from '../../base/index.js';
 import { loadConfig } from '../../protocol/config/index.js';
 import { largePayloadBytes } from '../../protocol/wire/index.js';
 import {
-  addressOf,
   brokerConfig,
   brokerOf,
   connectFaultControl,
   type FaultHost,
   type FaultServerConfig,
-  netnsExecPrefix,
-  planFreeNetns,
-  setUpNetns,
-  tearDownNetns,
+  type ProxyServerConfig,
 } from '../faults/index.js';
 import { fileNames, leafBlockAt } from '../security/index.js';
 import type { PreferredPorts } from './address.js';
@@ -36,7 +30,7 @@ import { natsServerVersion } from './nats-server.js';
 import { logPathOf, logTail, writePrivateFile } from './paths.js';
 import { choosePorts } from './ports.js';
 import { type LocalSystem, startCommand, waitUntilStopped } from './processes.js';
-import type { Backend, LocalState, LocalTopology } from './state.js';
+import type { LocalState, LocalTopology } from './state.js';
 
 const listenTimeoutMs = 10_000;
 const stopTimeoutMs = 5000;
@@ -53,10 +47,8 @@ const faultServerName = 'faults';
 const writeDeadlineMs = 1000;
 /** A subscriber with more pending bytes is dropped too. The limit is twice the maximum message size. */
 const maxPendingBytes = 2 * largePayloadBytes;
-/** In separate namespaces, all hosts can use the same ports. */
-const netnsPorts = { clientPort: 4222, routePort: 6222, leafPort: 7422 } as const;
 
-const faultServerPath = join(packageRoot(), 'dist', 'bin', 'fault-server.js');
+const proxyServerPath = join(packageRoot(), 'dist', 'bin', 'fault-server.js');
 
 export type TopologyPlan = {
   readonly brokers: readonly BrokerPlan[];
@@ -74,14 +66,25 @@ type Host = FaultHost & {
   readonly prefix: readonly string[];
 };
 
-type NetworkLayout = { readonly hosts: readonly Host[]; readonly config: FaultServerConfig };
+type NetworkLayout = {
+  readonly hosts: readonly Host[];
+  readonly faultServerPath: string;
+  readonly config: FaultServerConfig;
+};
+
+/** Chooses the hosts' addresses and the fault server that shapes their links. The tests have one for network namespaces. */
+export type PlanNetwork = (
+  nodes: readonly string[],
+  controlSocket: string,
+  preferred: PreferredPorts | undefined,
+) => Promise<NetworkLayout>;
 
 /** Chooses the ports and writes the configuration files. It starts nothing. */
 export async function planTopology(
   stateDirectory: string,
   nodes: readonly string[],
   natsServer: string,
-  backend: Backend,
+  planNetwork: PlanNetwork,
   secureDirectory?: string,
   preferred?: PreferredPorts,
 ): Promise<TopologyPlan> {
@@ -89,10 +92,7 @@ export async function planTopology(
   mkdirSync(directory, { recursive: true });
   // The name is short, because a socket path is limited to about 100 characters and the user chooses the directory.
   const controlSocket = join(directory, 'faults.sock');
-  const { hosts, config } =
-    backend === 'proxy'
-      ? await planProxyNetwork(nodes, controlSocket, preferred)
-      : await planNetnsNetwork(nodes, controlSocket);
+  const { hosts, config, faultServerPath } = await planNetwork(nodes, controlSocket, preferred);
   const configPath = join(directory, 'faults.json');
   const login = secureDirectory && nodeLoginIn(secureDirectory);
   writeFileSync(configPath, `${JSON.stringify({ ...config, login }, null, 2)}\n`);
@@ -125,14 +125,12 @@ export async function planTopology(
     return { name, url: `${scheme}://${address}:${clientPort}`, command, leafUrl: leaf.url };
   });
   const topology: LocalTopology = {
-    backend,
     faultServer: undefined,
     command: [process.execPath, faultServerPath, configPath],
     socketPath: controlSocket,
     nodeUrls: Object.fromEntries(hosts.map(({ node, nodeUrl }) => [node, nodeUrl])),
     nodeLeafUrls: Object.fromEntries(hosts.map(({ node, nodeLeafUrl }) => [node, nodeLeafUrl])),
     prefixes: Object.fromEntries(hosts.map(({ node, prefix }) => [node, prefix])),
-    netns: config.backEnd === 'netns' ? config.netns : undefined,
   };
   return { brokers, topology };
 }
@@ -156,7 +154,7 @@ function securedBrokerConfig(
 }
 
 /** Plans a proxy for every pair of brokers, and between every node and each port of its broker. */
-async function planProxyNetwork(
+export async function planProxyNetwork(
   nodes: readonly string[],
   controlSocket: string,
   preferred: PreferredPorts | undefined,
@@ -192,36 +190,19 @@ async function planProxyNetwork(
     nodeLeafUrl: `nats://${loopback}:${leafLinks[index]?.listenPort}`,
     prefix: [],
   }));
-  return {
-    hosts,
-    config: { backEnd: 'proxy', controlSocket, hosts: hostAddresses, pairs, nodes: [...links, ...leafLinks] },
-  };
-}
-
-/** Plans a network namespace for every host. */
-async function planNetnsNetwork(nodes: readonly string[], controlSocket: string): Promise<NetworkLayout> {
-  const netns = await planFreeNetns(nodes, systemRandom);
-  const hostAddresses = nodes.map((node) => ({ node, address: addressOf(netns, node), ...netnsPorts }));
-  const hosts = hostAddresses.map((hostAddress, index) => ({
-    ...hostAddress,
-    routes: hostAddresses.slice(index + 1).map(({ address, routePort }) => `${address}:${routePort}`),
-    nodeUrl: `nats://${hostAddress.address}:${hostAddress.clientPort}`,
-    nodeLeafUrl: `nats://${hostAddress.address}:${hostAddress.leafPort}`,
-    prefix: netnsExecPrefix(netns, hostAddress.node),
-  }));
-  return { hosts, config: { backEnd: 'netns', controlSocket, hosts: hostAddresses, netns } };
+  const config: ProxyServerConfig = { controlSocket, hosts: hostAddresses, pairs, nodes: [...links, ...leafLinks] };
+  return { hosts, config, faultServerPath: proxyServerPath };
 }
 
 /**
  * Call this before starting the brokers, whose routes depend on it. It does not wait for the server; `waitForFaultServer`
  * does.
  */
-export async function startFaultServer(
+export function startFaultServer(
   stateDirectory: string,
   topology: LocalTopology,
   { processes }: LocalSystem,
-): Promise<LocalTopology> {
-  if (topology.netns !== undefined) await setUpNetns(topology.netns);
+): LocalTopology {
   const serverProcess = startCommand(processes, topology.command, logPathOf(stateDirectory, faultServerName));
   return { ...topology, faultServer: serverProcess };
 }
@@ -249,13 +230,11 @@ export async function waitForFaultServer(
   }
 }
 
-/** Stops the fault server and removes the namespaces. Call it after all other processes have ended. */
+/** Stops the fault server. Call it after all other processes have ended. */
 export async function tearDownTopology({ topology }: LocalState, system: LocalSystem): Promise<void> {
-  if (topology === undefined) return;
-  const { faultServer, netns } = topology;
+  const faultServer = topology?.faultServer;
   if (faultServer !== undefined && system.processes.signal(faultServer, 'SIGTERM')) {
     if (!(await waitUntilStopped(system, [faultServer], stopTimeoutMs)))
       system.processes.signal(faultServer, 'SIGKILL');
   }
-  if (netns !== undefined) await tearDownNetns(netns);
 }

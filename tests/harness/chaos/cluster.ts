@@ -2,7 +2,7 @@
 
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { nodeId, RingraftError } from '../../../src/base/index.js';
+import { nodeId, RingraftError, systemRandom } from '../../../src/base/index.js';
 import {
   type ChangesConnection,
   type ConnectRequest,
@@ -14,10 +14,10 @@ import { loadConfig } from '../../../src/protocol/config/index.js';
 import type { LeadersSetting } from '../../../src/protocol/wire/index.js';
 import { brokerOf, type FaultTarget, SmallDisk } from '../../../src/tools/faults/index.js';
 import {
-  type Backend,
   freePorts,
   type LocalState,
   localFaultTarget,
+  planProxyNetwork,
   realSystem,
   startLocalCluster,
   stopLocalCluster,
@@ -31,11 +31,19 @@ import {
   type UserName,
 } from '../../../src/tools/security/index.js';
 import { transferBuckets } from '../../support/transfer-bursts.js';
+import { planFreeNetns, setUpNetns, tearDownNetns } from '../netns/netns.js';
+import type { NetnsPlan } from '../netns/netns-plan.js';
+import { netnsNetwork } from '../netns/network.js';
 import { orderedHistoryDepth } from './checkers/index.js';
 import { connectJetStream, type JetStreamConnection } from './jetstream/index.js';
 import { type LeaderlessBucketName, mergeKindByBucket } from './leaderless/index.js';
 import { ContenderThread, lockBucketTtlMs } from './locking/index.js';
 import type { StartContender } from './workloads/index.js';
+
+/** What shapes the links: proxies, or network namespaces, which need root. */
+export const backends = ['proxy', 'netns'] as const;
+
+export type Backend = (typeof backends)[number];
 
 export type ChaosClusterOptions = {
   readonly directory: string;
@@ -119,6 +127,7 @@ export class ChaosCluster {
     private readonly state: LocalState,
     readonly stateDirectory: string,
     private readonly disks: ReadonlyMap<string, SmallDisk>,
+    private readonly netns: NetnsPlan | undefined,
   ) {
     this.faultTarget = { ...localFaultTarget(stateDirectory, state, realSystem), disks };
   }
@@ -166,15 +175,20 @@ export class ChaosCluster {
     else await writeLogins(secureDirectory, config);
     const stateDirectory = join(directory, 'cluster');
     rmSync(join(stateDirectory, 'data'), { recursive: true, force: true });
+    const nodeIds = config.nodes.map(({ id }) => id);
+    const netns = backend === 'netns' ? await planFreeNetns(nodeIds, systemRandom) : undefined;
     const disks = options.hasRealDisks ? mountDisks(stateDirectory, config.nodes) : new Map<string, SmallDisk>();
     try {
-      const startOptions = { configPath, stateDirectory, secureDirectory, port: 0, fresh: false, backend };
+      if (netns !== undefined) await setUpNetns(netns);
+      const planNetwork = netns === undefined ? planProxyNetwork : netnsNetwork(netns);
+      const startOptions = { configPath, stateDirectory, secureDirectory, port: 0, fresh: false, planNetwork };
       const state = await startLocalCluster(startOptions, process.env, realSystem);
-      const cluster = new ChaosCluster(state, stateDirectory, disks);
+      const cluster = new ChaosCluster(state, stateDirectory, disks, netns);
       await waitUntilReady(stateDirectory, state, (_, timeoutMs) => cluster.connect(undefined, timeoutMs), realSystem);
       return cluster;
     } catch (error) {
       await stopLocalCluster(stateDirectory, realSystem);
+      if (netns !== undefined) await tearDownNetns(netns);
       for (const disk of disks.values()) disk.unmount();
       throw error;
     }
@@ -247,6 +261,7 @@ export class ChaosCluster {
   async stop(): Promise<void> {
     await this.closeApplications();
     await stopLocalCluster(this.stateDirectory, realSystem);
+    if (this.netns !== undefined) await tearDownNetns(this.netns);
     // The nodes' data is kept as evidence in case of a violation.
     for (const disk of this.disks.values()) disk.unmountAndKeep();
   }

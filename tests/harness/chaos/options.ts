@@ -6,7 +6,7 @@ import { parseCount, parseDuration } from '../../../src/base/text/index.js';
 import { type LeadersSetting, leadersSettings } from '../../../src/protocol/wire/index.js';
 import { type WorkloadName, workloadNames } from '../../../src/tools/checker/index.js';
 import { type FaultKind, faultKinds } from '../../../src/tools/faults/index.js';
-import { type Backend, backends } from '../../../src/tools/local-cluster/index.js';
+import { type Backend, backends } from './cluster.js';
 import { type LeaderlessBucketName, leaderlessBucketNames } from './leaderless/index.js';
 import { type SpeedMode, speedModes } from './limits.js';
 

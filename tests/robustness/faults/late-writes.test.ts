@@ -14,6 +14,7 @@ import {
   killLocalCluster,
   type LocalState,
   localFaultTarget,
+  planProxyNetwork,
   realSystem,
   serverUrlsOf,
   startLocalCluster,
@@ -31,7 +32,14 @@ const withCluster = (work: (stateDirectory: string, state: LocalState) => Promis
   inDirectory('late', async (stateDirectory) => {
     const configPath = join(stateDirectory, 'some.config.json');
     writeFileSync(configPath, JSON.stringify({ cluster: 'late', nodes: ['n1', 'n2', 'n3'].map((id) => ({ id })) }));
-    const options = { configPath, stateDirectory, port: 0, shards: 4, fresh: true, backend: 'proxy' } as const;
+    const options = {
+      configPath,
+      stateDirectory,
+      port: 0,
+      shards: 4,
+      fresh: true,
+      planNetwork: planProxyNetwork,
+    } as const;
     try {
       await work(stateDirectory, await startLocalCluster(options, process.env));
     } finally {

@@ -12,6 +12,7 @@ import { connectFaultControl } from '../../../src/tools/faults/index.js';
 import {
   killLocalCluster,
   kvdPath,
+  planProxyNetwork,
   realSystem,
   recordAdded,
   type StartOptions,
@@ -70,7 +71,7 @@ for (const brokers of [1, 3]) {
 }
 
 t.test('a fault between a node and its own nats-server hits its leaf link', async (t) => {
-  const { state, leafUrlsOf, problemOf } = await startBrokers(t, { backend: 'proxy' });
+  const { state, leafUrlsOf, problemOf } = await startBrokers(t, { planNetwork: planProxyNetwork });
   t.equal(leafUrlsOf('n2').length, 1);
   t.equal(await problemOf(leafUrlsOf('n2')), undefined);
   const control = connectFaultControl(state.topology?.socketPath ?? '');

@@ -14,6 +14,7 @@ import {
   killLocalCluster,
   type LocalState,
   localFaultTarget,
+  planProxyNetwork,
   realSystem,
   startLocalCluster,
   waitUntilReady,
@@ -84,7 +85,7 @@ async function startSecondCluster(demo: PartitionDemo): Promise<LocalState | und
   const startedMs = performance.now();
   try {
     // This call is not raced against the interrupt, because processes started after the cleanup would leak.
-    const state = await startLocalCluster({ ...options, backend: 'proxy' }, io.env);
+    const state = await startLocalCluster({ ...options, planNetwork: planProxyNetwork }, io.env);
     await Promise.race([waitUntilReady(directory, state, connect), interrupted]);
     const elapsedText = formatAge(performance.now() - startedMs);
     printLine(`  a second cluster, with one nats-server for each node: n1, n2, n3 (${elapsedText})`);

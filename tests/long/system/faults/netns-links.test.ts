@@ -5,18 +5,10 @@
 import t from '#tap';
 import { systemRandom } from '../../../../src/base/index.js';
 import { connectNats } from '../../../../src/protocol/transport/index.js';
-import {
-  flaky,
-  type NetnsPlan,
-  oneWay,
-  planFreeNetns,
-  runCommand,
-  setUpNetns,
-  slowConsumer,
-  split,
-  tearDownNetns,
-  throttle,
-} from '../../../../src/tools/faults/index.js';
+import { flaky, oneWay, slowConsumer, split, throttle } from '../../../../src/tools/faults/index.js';
+import { runCommand } from '../../../harness/netns/command-runner.js';
+import { planFreeNetns, setUpNetns, tearDownNetns } from '../../../harness/netns/netns.js';
+import type { NetnsPlan } from '../../../harness/netns/netns-plan.js';
 import {
   BrokerCluster,
   durationMsOf,

@@ -2,34 +2,23 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { isRingraftError, seededRandom } from '../../../../src/base/index.js';
-import { brokerConfig, type FaultServerConfig } from '../../../../src/tools/faults/index.js';
-import { planNetns } from '../../../../src/tools/faults/netns/netns-plan.js';
+import { isRingraftError } from '../../../../src/base/index.js';
+import { brokerConfig, type ProxyServerConfig } from '../../../../src/tools/faults/index.js';
 import { parseFaultServerConfig, readFaultServerConfig } from '../../../../src/tools/faults/server-config.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
-const common = {
+const proxy: ProxyServerConfig = {
   controlSocket: '/tmp/x.sock',
   hosts: [{ node: 'n1', address: '127.0.0.1', clientPort: 4222, leafPort: 7422 }],
+  pairs: [{ from: 'nats-n1', to: 'nats-n2', listenPort: 1, targetPort: 2 }],
+  nodes: [{ node: 'n1', listenPort: 3, targetPort: 4222 }],
 };
 
-const configs: readonly FaultServerConfig[] = [
-  {
-    ...common,
-    backEnd: 'proxy',
-    pairs: [{ from: 'nats-n1', to: 'nats-n2', listenPort: 1, targetPort: 2 }],
-    nodes: [{ node: 'n1', listenPort: 3, targetPort: 4222 }],
-  },
-  { ...common, backEnd: 'netns', netns: planNetns(['n1', 'n2'], [], seededRandom(1)) },
-];
-
-test('both kinds read back as they were written', async (t) => {
+test('a configuration reads back as it was written', async (t) => {
   await inDirectory('faults', async (directory) => {
     const path = join(directory, 'faults.json');
-    for (const config of configs) {
-      writeFileSync(path, JSON.stringify(config));
-      t.deepEqual(readFaultServerConfig(path), config);
-    }
+    writeFileSync(path, JSON.stringify(proxy));
+    t.deepEqual(readFaultServerConfig(path), proxy);
     t.true(
       isRingraftError(
         t.throws(() => readFaultServerConfig(join(directory, 'none'))),
@@ -40,13 +29,10 @@ test('both kinds read back as they were written', async (t) => {
 });
 
 test('an invalid field is named by its path', (t) => {
-  const [proxy] = configs;
   const wrong: readonly (readonly [object, RegExp])[] = [
-    [{ ...proxy, backEnd: 'magic' }, /config\.backEnd: must be proxy or netns/],
     [{ ...proxy, hosts: [{ node: 'n1', address: 'a', clientPort: 70_000 }] }, /config\.hosts\[0\]\.clientPort/],
     [{ ...proxy, pairs: undefined }, /config\.pairs: .*array/],
     [{ ...proxy, nodes: [{}] }, /config\.nodes\[0\]\.node: .*string/],
-    [{ ...common, backEnd: 'netns' }, /config\.netns: .*object/],
   ];
   for (const [value, message] of wrong) {
     const error = t.throws(() => parseFaultServerConfig(value), { message });

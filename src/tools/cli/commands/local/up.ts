@@ -8,9 +8,7 @@ import { isRingraftError, messageOf, pause, RingraftError } from '../../../../ba
 import { parseCount, pluralize } from '../../../../base/text/index.js';
 import { loadConfig } from '../../../../protocol/config/index.js';
 import {
-  type Backend,
   type BootstrappedCluster,
-  backends,
   type Connect,
   checkConfigMatchesCluster,
   checkShardAndNodeCounts,
@@ -22,6 +20,7 @@ import {
   type LocalProcess,
   type LocalState,
   lastSecureDirectory,
+  planProxyNetwork,
   prepareStateDirectory,
   readAddress,
   readBootstrappedCluster,
@@ -72,7 +71,6 @@ type UpOptions = SecurityRequest & {
   readonly shards: number | undefined;
   readonly fresh: boolean;
   readonly topology: (typeof topologies)[number] | undefined;
-  readonly backend: Backend | undefined;
   /** The port that a new cluster tries first, or 0. */
   readonly firstPort: number;
 };
@@ -85,11 +83,6 @@ function parseUpOptions(context: Context, args: UpArgs): Omit<UpOptions, 'defaul
       '--secure cannot be combined with --config, because the directory has its own configuration',
     );
   }
-  const { topology, backend } = args;
-  if (topology !== 'clustered' && backend === 'netns') {
-    throw new RingraftError('BAD_REQUEST', '--backend requires --topology clustered');
-  }
-  if (backend === 'netns' && secure) throw netnsSecurityError();
   return {
     port: args.port,
     firstPort: defaultPortOf(context),
@@ -98,14 +91,9 @@ function parseUpOptions(context: Context, args: UpArgs): Omit<UpOptions, 'defaul
     fresh: args.fresh,
     config: context.args.config === undefined ? undefined : context.configPath,
     secure,
-    topology,
-    backend,
+    topology: args.topology,
   };
 }
-
-/** The server's certificate does not cover the addresses of the namespaces. */
-const netnsSecurityError = (): RingraftError =>
-  new RingraftError('BAD_REQUEST', '--backend netns cannot run a secured cluster. Use --backend proxy');
 
 function refuseExistingNats(directory: string): void {
   if (!existsSync(join(directory, fileNames.accountUsers)) || existsSync(join(directory, fileNames.server))) return;
@@ -153,7 +141,7 @@ function checkMatchesRunning(
       `a local cluster is already running ${detail}. Stop it first with \`kvctl down\``,
     );
   };
-  const { port, secure, topology, backend = 'proxy', fresh, config } = requested;
+  const { port, secure, topology, fresh, config } = requested;
   if (secure !== undefined && (state.secureDirectory ?? false) !== secure) {
     throwConflict(
       state.secureDirectory === undefined ? 'without security' : `with the keys in ${state.secureDirectory}`,
@@ -163,12 +151,9 @@ function checkMatchesRunning(
   if (port !== undefined && port !== 0 && state.brokers.every(({ url }) => Number(new URL(url).port) !== port)) {
     throwConflict(`at ${serverUrlsText(state)}`);
   }
-  const runningBackend = state.topology?.backend;
-  if (topology !== undefined && runningBackend !== (topology === 'clustered' ? backend : undefined)) {
-    throwConflict(
-      runningBackend === undefined ? 'with one nats-server' : `with a nats-server for each node (${runningBackend})`,
-    );
-  }
+  const isClustered = state.topology !== undefined;
+  if (topology !== undefined && isClustered !== (topology === 'clustered'))
+    throwConflict(isClustered ? 'with a nats-server for each node' : 'with one nats-server');
   if (bootstrapped === undefined) return;
   checkShardAndNodeCounts(bootstrapped, requested);
   if (config !== undefined) checkConfigMatchesCluster(bootstrapped, config, config === state.source);
@@ -249,9 +234,8 @@ function startOptions(
   bootstrapped: BootstrappedCluster | undefined,
   requested: UpOptions,
 ): StartOptions {
-  const { topology, backend = 'proxy', port = 0, nodes, shards, config, defaultConfig } = requested;
+  const { topology, port = 0, nodes, shards, config, defaultConfig } = requested;
   const secureDirectory = chooseSecureDirectory(context, requested, bootstrapped?.source);
-  if (backend === 'netns' && secureDirectory !== undefined) throw netnsSecurityError();
   const isSecured = secureDirectory !== undefined;
   if (isSecured) refuseExistingNats(secureDirectory);
   const source =
@@ -271,7 +255,7 @@ function startOptions(
     shards,
     fresh: requested.fresh,
     isBootstrapped: bootstrapped !== undefined,
-    backend: topology === 'clustered' ? backend : undefined,
+    planNetwork: topology === 'clustered' ? planProxyNetwork : undefined,
     addedSettings: isSecured ? undefined : localJetStreamSettings(loadConfig(configPath)),
   };
 }
@@ -378,9 +362,6 @@ const upArgs = {
   ),
   topology: choice('One shared nats-server, or one per node so that `kvctl fault` can partition them', topologies, {
     defaultDescription: '"single"',
-  }),
-  backend: choice('How partitions are injected: proxies, or network namespaces (needs root)', backends, {
-    defaultDescription: '"proxy"',
   }),
   installNats: flag('Install nats-server first if it is missing (apt, brew)'),
   fresh: flag('Delete the data of the previous cluster first'),

@@ -1,5 +1,5 @@
 /** Creates and removes the network namespaces of a cluster. Requires root on Linux. */
-import { isRingraftError, type Random, RingraftError } from '../../../base/index.js';
+import { isRingraftError, type Random, RingraftError } from '../../../src/base/index.js';
 import { type CommandRunner, mustRun, runCommand } from './command-runner.js';
 import { type NetnsHost, type NetnsPlan, planNetns } from './netns-plan.js';
 

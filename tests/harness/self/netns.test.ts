@@ -3,26 +3,15 @@
  * Method: the commands are recorded instead of run.
  */
 import test from '#ava';
-import { isRingraftError, seededRandom } from '../../../../../src/base/index.js';
-import {
-  addressOf,
-  flaky,
-  type LinkFault,
-  netnsExecPrefix,
-  oneWay,
-  planFreeNetns,
-  setUpNetns,
-  slowConsumer,
-  split,
-  tearDownNetns,
-  throttle,
-} from '../../../../../src/tools/faults/index.js';
-import type { LinkBackEnd } from '../../../../../src/tools/faults/link-back-end.js';
-import type { CommandResult, CommandRunner } from '../../../../../src/tools/faults/netns/command-runner.js';
-import { openNetnsBackEnd } from '../../../../../src/tools/faults/netns/netns-back-end.js';
-import { type NetnsPlan, planNetns, subnetsOverlap } from '../../../../../src/tools/faults/netns/netns-plan.js';
-import { shapeOf } from '../../../../../src/tools/faults/shaping.js';
-import { fc } from '../../../../support/fast-check.js';
+import { isRingraftError, seededRandom } from '../../../src/base/index.js';
+import { flaky, type LinkFault, oneWay, slowConsumer, split, throttle } from '../../../src/tools/faults/index.js';
+import type { LinkBackEnd } from '../../../src/tools/faults/link-back-end.js';
+import { shapeOf } from '../../../src/tools/faults/shaping.js';
+import { fc } from '../../support/fast-check.js';
+import type { CommandResult, CommandRunner } from '../netns/command-runner.js';
+import { addressOf, netnsExecPrefix, planFreeNetns, setUpNetns, tearDownNetns } from '../netns/netns.js';
+import { openNetnsBackEnd } from '../netns/netns-back-end.js';
+import { type NetnsPlan, planNetns, subnetsOverlap } from '../netns/netns-plan.js';
 
 const hostNames = ['n1', 'n2'];
 

@@ -1,5 +1,5 @@
 /** Translates link shapes into input for iptables-restore and `tc -batch`. Pure. */
-import type { LinkShape } from '../shaping.js';
+import type { LinkShape } from '../../../src/tools/faults/shaping.js';
 
 /** One direction between two hosts, as the router sees it. */
 export type RoutedLink = {

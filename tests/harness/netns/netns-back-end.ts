@@ -4,9 +4,9 @@
  * Invariant: a namespace's rules are replaced as a whole, so a partition takes effect atomically. Queues take effect
  * one interface at a time, so only those that change are touched.
  */
-import { RingraftError } from '../../../base/index.js';
-import type { LinkBackEnd, ShapedLinkState } from '../link-back-end.js';
-import { brokerOf, type Link, type LinkEffect, type LinkFault } from '../types.js';
+import { RingraftError } from '../../../src/base/index.js';
+import type { LinkBackEnd, ShapedLinkState } from '../../../src/tools/faults/link-back-end.js';
+import { brokerOf, type Link, type LinkEffect, type LinkFault } from '../../../src/tools/faults/types.js';
 import { type CommandRunner, mustRun } from './command-runner.js';
 import { findIptablesRestore, netnsHost } from './netns.js';
 import type { NetnsHost, NetnsPlan } from './netns-plan.js';

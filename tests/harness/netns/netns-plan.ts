@@ -5,7 +5,7 @@
  *
  * The caller records the plan before anything is created, so that the leftovers of a crashed run can be removed.
  */
-import { type Random, RingraftError, randomBetween } from '../../../base/index.js';
+import { type Random, RingraftError, randomBetween } from '../../../src/base/index.js';
 
 export type NetnsHost = {
   readonly node: string;

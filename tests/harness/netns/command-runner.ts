@@ -1,6 +1,6 @@
 /** Runs system commands behind an interface, so that tests can see what would be run. */
 import { spawn } from 'node:child_process';
-import { RingraftError } from '../../../base/index.js';
+import { RingraftError } from '../../../src/base/index.js';
 
 export type CommandResult = { readonly code: number; readonly stdout: string; readonly stderr: string };
 

@@ -1,6 +1,6 @@
 /** Terminal colours. */
 import { styleText } from 'node:util';
-import { isGuarded, markTrusted } from './guard.js';
+import { markTrusted } from './guard.js';
 import type { Io } from './io.js';
 
 const styleNames = ['bold', 'dim', 'red', 'green', 'yellow', 'blue', 'magenta', 'cyan'] as const;

@@ -2,6 +2,8 @@
  * The declarations of operands and options, and the typed values that a command gets for them. A declaration is the only
  * place that describes an argument: the help, the environment variable and the checks of the line are derived from it.
  */
+import { tryParseSwitch } from '../../../base/text/index.js';
+import type { Io } from '../../terminal/index.js';
 
 /** Throws for an invalid text. `label` is the argument as a message names it, such as `--limit`. */
 export type ArgumentParser<Value> = (text: string, label: string) => Value;
@@ -160,6 +162,16 @@ export const namedArguments = (declarations: Declarations = {}): readonly NamedA
     key,
     name: argument.name ?? (isOperand(argument) ? key : inKebabCase(key)),
   }));
+
+/**
+ * Only the variables of the running command's options are read. yargs' own `env` treats every variable with the prefix as
+ * an option, and so would reject those meant for other commands. The invalid value of a switch stays a string.
+ */
+export function defaultOf(argument: NamedArgument, env: Io['env']): string | boolean | undefined {
+  const text = env[envVariableOf(argument.name)];
+  if (!text || argument.ignoresEnvironment || isOperand(argument)) return argument.default;
+  return argument.kind === 'flag' ? (tryParseSwitch(text) ?? text) : text;
+}
 
 export const spellingsOf = ({ name, alias }: NamedArgument): readonly string[] =>
   alias === undefined ? [name] : [name, alias];

@@ -110,11 +110,11 @@ function readingsOf(
 export async function readCommandLine(argv: readonly string[], catalogue: CommandCatalogue): Promise<CommandLine> {
   const words = wordsBeforeSeparator(argv);
   const indexByName = new Map(possibleNames(words, 0).map((word, index) => [word.toLowerCase(), index]));
-  const readings: Reading[] = [];
+  let readings: readonly Reading[] = [];
   for (const [name, index] of indexByName) {
     if (!catalogue.isCommand(name)) continue;
     const [command] = await catalogue.loadCommands(commandMeantBy(name, words.slice(index + 1)));
-    readings.push(...readingsOf(argv, command as CliCommand, name, index));
+    readings = readings.concat(readingsOf(argv, command as CliCommand, name, index));
   }
   const plausible = readings.filter(({ isPlausible }) => isPlausible);
   const isAmbiguous = plausible.length > 1;

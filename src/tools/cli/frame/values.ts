@@ -1,18 +1,7 @@
 /** The value of each argument: from the line, otherwise from its environment variable, otherwise its default. */
-import { tryParseSwitch } from '../../../base/text/index.js';
 import type { Io } from '../../terminal/index.js';
-import { type ArgumentValues, envVariableOf, isOperand, type NamedArgument } from './arguments.js';
+import { type ArgumentValues, defaultOf, isOperand, type NamedArgument } from './arguments.js';
 import type { CommandLine } from './command-line.js';
-
-/**
- * Only the variables of the running command's options are read. yargs' own `env` treats every variable with the prefix as
- * an option, and so would reject those meant for other commands. The invalid value of a switch stays a string.
- */
-export function defaultOf(argument: NamedArgument, env: Io['env']): string | boolean | undefined {
-  const text = env[envVariableOf(argument.name)];
-  if (!text || argument.ignoresEnvironment || isOperand(argument)) return argument.default;
-  return argument.kind === 'flag' ? (tryParseSwitch(text) ?? text) : text;
-}
 
 /** The operands that the line has in the place of this one. */
 export function wordsOfOperand(

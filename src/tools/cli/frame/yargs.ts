@@ -4,10 +4,9 @@
  */
 import yargs, { type Argv } from 'yargs';
 import type { Io } from '../../terminal/index.js';
-import { isOperand, type NamedArgument, namedArguments, needsValue } from './arguments.js';
+import { defaultOf, isOperand, type NamedArgument, namedArguments, needsValue } from './arguments.js';
 import { type CliCommand, shortDescription, usageOf } from './command.js';
 import { commonOptions, globalOptions } from './global-options.js';
-import { defaultOf } from './values.js';
 
 export const shells = ['bash', 'zsh', 'fish'] as const;
 

@@ -393,6 +393,7 @@ const scriptedMutants = [
   'begins-beside-other-cluster',
   'requests-name-no-cluster',
   'overload-taken-for-burst',
+  'close-skips-clean-up',
 ] as const satisfies readonly MutantName[];
 
 export type SeededMutantName = Exclude<MutantName, (typeof scriptedMutants)[number]>;

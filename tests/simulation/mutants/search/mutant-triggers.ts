@@ -199,7 +199,6 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'aborted-operation-sent': callsTrigger('direct', 'faults', ['sent late'], 'kill'),
   'aborted-request-sent': callsTrigger('limited', 'episodes', ['sent late']),
   'ended-watch-kept': callsTrigger('direct', 'healthy', ['leftover']),
-  'close-skips-clean-up': callsTrigger('direct', 'healthy', ['leftover']),
   'lease-outlives-close': callsTrigger('application', 'healthy', ['leftover', 'hang']),
   'timers-outlive-close': callsTrigger('direct', 'healthy', ['leftover']),
   'stalled-calls-keep-slots': callsTrigger('limited', 'shard-down', ['starvation']),

@@ -1,7 +1,9 @@
 /** Goal: how the wait for a lock ends, and what the store reports meanwhile. Method: a simulated node whose responses are late or lost. */
 import test from '#ava';
 import { openGate } from '../../calls/client-process.js';
-import { storeScenario } from '../store-scenario.js';
+import { findsMutant } from '../../mutants/finds-mutant.js';
+import { SimProcess } from '../../world/sim-process.js';
+import { openStore, storeScenario } from '../store-scenario.js';
 
 test.serial(
   'a free lock is acquired with a short wait although a step is slow',
@@ -46,4 +48,23 @@ test.serial(
     await s.wait(waiter);
     t.deepEqual(codes, ['LEASE_OVER']);
   }),
+);
+
+const revokesLeaseGrantedDuringClose = storeScenario({}, async (t, s, { store, bus }) => {
+  const other = await openStore(s, new SimProcess('other', s.world, { rate: 1, wallOffsetMs: 0 }), undefined);
+  await s.wait(store.bucket('sharded').put('{a}/key', 'value'));
+  bus.responseGate = (_, forward) => s.world.schedule(100, forward);
+  const grant = t.throwsAsync(store.bucket('sharded').lease('{a}/lease', { ttl: '1h' }), { code: 'CLOSED' });
+  await s.runFor(50);
+  await s.wait(store.close());
+  await grant;
+  await t.notThrowsAsync(s.wait(other.store.bucket('sharded').lease('{a}/lease')), 'the name is free');
+  await s.wait(other.store.close());
+});
+
+test.serial('a store that closes during a grant revokes the lease', revokesLeaseGrantedDuringClose);
+
+test.serial(
+  'with the mutant close-skips-clean-up, that lease stays',
+  findsMutant('close-skips-clean-up', /^the name is free/, revokesLeaseGrantedDuringClose),
 );

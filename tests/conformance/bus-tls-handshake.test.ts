@@ -52,7 +52,7 @@ for (const offer of [1, 'true']) {
   });
 }
 
-testDialling('plain text after the greeting is discarded when TLS begins', async (t, { connectBus }) => {
+testDialling('plain text between the greeting and TLS is discarded or refused', async (t, { connectBus, dial }) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-tls-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
   const authority = await createAuthority('test', Date.now());
@@ -64,7 +64,14 @@ testDialling('plain text after the greeting is discarded when TLS begins', async
     socket.write(`${greeting({ tls_required: true })}PONG\r\nMSG forged 1 4\r\n`);
     answerPings(new TLSSocket(socket, { isServer: true, cert, key }));
   });
-  const bus = await connectBus({ ...login, servers: [url], tls: { caFile }, connectTimeoutMs: 60_000 }, ['client']);
+  const options = { ...login, servers: [url], tls: { caFile }, connectTimeoutMs: 60_000 };
+  if (dial === dialLibrary) {
+    const settings = { lane: 'client', timeoutMs: 60_000, signal: new AbortController().signal } as const;
+    const attempt = await dial(serverAt(url), options, settings);
+    t.regex(isConnection(attempt) ? 'connected' : attempt.messageTemplate, /^cannot trust .* plain text/);
+    return;
+  }
+  const bus = await connectBus(options, ['client']);
   t.teardown(() => bus.close());
   const subjects: string[] = [];
   bus.subscribe('client', 'mine', ({ subject }) => subjects.push(subject));

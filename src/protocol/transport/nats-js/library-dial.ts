@@ -6,7 +6,7 @@
  * that socket from Node.js, to observe and to close it. It never writes to it.
  */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
-import { createConnection, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import { nextTick, systemClock } from '../../../base/index.js';
 import {
   type Connection,
@@ -21,9 +21,7 @@ import {
   DialTimeout,
   explainDialFailure,
   malformedLoginRefusal,
-  noServerMessage,
   noTlsRefusal,
-  unreachableRefusal,
   untrustedRefusal,
   withRejectionFlag,
   wrongServerRefusal,
@@ -33,7 +31,6 @@ import {
   type DialAttempt,
   type DialTarget,
   dialAddresses,
-  isConnection,
   tlsOptionsOf,
   withCurrentLogin,
 } from '../connections/nats-dial.js';
@@ -50,15 +47,8 @@ class LibraryDialAttempt implements DialProgress {
   hasReceivedInfo = false;
   isEncrypted = false;
   lastError: string | undefined;
-  /** The package cannot connect safely, or not at all, as when a proxy ends TLS and the greeting does not mention it. */
-  needsWireFallback = false;
   private socket: Socket | undefined;
   private greeting = '';
-  /**
-   * TLS protects all that follows the greeting. The package does not ensure that: it stays in plain text if
-   * `tls_available` is merely truthy, and parses whatever arrived with the greeting as if TLS had protected it.
-   */
-  private isTlsGuaranteed = false;
   /** Set if this side has ended the attempt. */
   private refusal: DialRefusal | undefined;
 
@@ -67,16 +57,11 @@ class LibraryDialAttempt implements DialProgress {
     private readonly target: DialTarget,
   ) {}
 
-  /** The server offers TLS to an attempt without TLS options, so the package would verify it as "localhost". */
-  get isMissingTlsOptions(): boolean {
-    return this.isEncrypted && !this.target.requiresTls;
-  }
-
   async run(): Promise<DialAttempt<LibraryConnection>> {
-    const { abortSignal, options, settings } = this.target;
+    const { abortSignal, settings } = this.target;
     abortSignal.addEventListener('abort', () => this.closeSocket());
     try {
-      const client = await (options.tls?.handshakeFirst === true ? this.connectTlsFirst() : this.connect());
+      const client = await this.connect();
       const connection = new LibraryConnection(client, this.nats.headers, this.socket, this.isEncrypted, false);
       void connection.closed.then(() => client.close());
       if (settings.acceptsServer?.(connection.info as ServerInfo) !== false) return connection;
@@ -119,21 +104,13 @@ class LibraryDialAttempt implements DialProgress {
     }
   }
 
-  /** The package passes its TLS options on to Node.js, which accepts a socket among them. */
-  private async connectTlsFirst(): Promise<NatsConnection> {
-    const socket = createConnection({ host: this.target.address, port: this.target.server.port, noDelay: true });
-    this.socket = socket;
-    await new Promise((resolve, reject) => socket.on('connect', resolve).on('error', reject).on('close', reject));
-    this.hasConnected = true;
-    this.isEncrypted = true;
-    this.isTlsGuaranteed = true;
-    return this.nats.connect(this.connectOptions({ handshakeFirst: true, socket }));
-  }
-
   private observeSocket(socket: Socket): void {
     this.socket = socket;
     socket.once('connect', () => {
       this.hasConnected = true;
+      // The package takes TLS options only together with the requirement of TLS. If the server alone asks for TLS,
+      // Node.js verifies the certificate against this field, or else against "localhost".
+      Object.assign(socket, { _host: this.target.server.certificateName });
       // The package removes all listeners now, and again after the greeting.
       nextTick(() => socket.on('data', (bytes: Buffer) => this.onGreeting(bytes)));
     });
@@ -152,18 +129,17 @@ class LibraryDialAttempt implements DialProgress {
     if (info === undefined) return;
     this.hasReceivedInfo = true;
     this.isEncrypted = info.tls_required === true || info.tls_available === true;
-    this.isTlsGuaranteed = this.isEncrypted && this.greeting.indexOf('\r\n') === this.greeting.length - 2;
     // A server at its connection limit hangs up at once, and the package reports only its failed write.
     this.lastError = error && unquoteServerError(error);
   }
 
-  private connectOptions(extraTlsOptions?: object): ConnectionOptions {
+  private connectOptions(): ConnectionOptions {
     const { address, server, options, settings } = this.target;
     return {
       servers: `${address.includes(':') ? `[${address}]` : address}:${server.port}`,
       name: `${options.name} (${settings.lane})`,
       authenticator: (nonce) => this.credentials(nonce),
-      ...(this.target.requiresTls && { tls: { ...this.tlsOptions(), ...extraTlsOptions } }),
+      ...(this.target.requiresTls && { tls: this.tlsOptions() }),
       // The package would query DNS directly, and miss the hosts file.
       resolve: false,
       reconnect: false,
@@ -183,13 +159,20 @@ class LibraryDialAttempt implements DialProgress {
     }
   }
 
+  /**
+   * TLS must protect all that follows the greeting. The package does not ensure that: it stays in plain text if
+   * `tls_available` is merely truthy, and parses whatever arrived with the greeting as if TLS had protected it.
+   */
+  private plainTextRefusal(): DialRefusal | undefined {
+    if (!this.isEncrypted) return this.target.requiresTls ? noTlsRefusal : undefined;
+    const isGreetingAlone = this.greeting.indexOf('\r\n') === this.greeting.length - 2;
+    return isGreetingAlone ? undefined : untrustedRefusal(new Error('it sent plain text after its greeting'));
+  }
+
   private credentials(nonce: string | undefined): Auth {
     this.hasReceivedInfo = true;
-    if (this.isMissingTlsOptions) throw new Error("the server's name is not verified");
-    if (this.target.requiresTls && !this.isTlsGuaranteed) {
-      this.needsWireFallback = true;
-      throw new Error('cannot verify that the connection is encrypted');
-    }
+    this.refusal ??= this.plainTextRefusal();
+    if (this.refusal !== undefined) throw new Error(this.refusal.messageTemplate);
     try {
       return this.target.login(nonce) as Auth;
     } catch (cause) {
@@ -206,7 +189,6 @@ class LibraryDialAttempt implements DialProgress {
       return explainDialFailure(this, 'code' in error ? error : new NotNatsError(error.message));
     switch (error.code) {
       case ErrorCode.ServerOptionNotAvailable:
-        this.needsWireFallback = this.isEncrypted;
         return noTlsRefusal;
       case ErrorCode.Tls:
         return untrustedRefusal(error.chainedError ?? error);
@@ -222,25 +204,16 @@ class LibraryDialAttempt implements DialProgress {
   }
 }
 
-async function openWithoutPackage(target: DialTarget): Promise<DialAttempt<Connection>> {
-  const { openWire } = await import('../wire-client/wire-dial.js');
-  return target.abortSignal.aborted
-    ? unreachableRefusal(noServerMessage)
-    : openWire(target, target.options.tls?.handshakeFirst === true);
-}
-
-async function openConnection(nats: NatsPackage, target: DialTarget): Promise<DialAttempt<Connection>> {
-  // The package parses the address as a URL, which cannot have an IPv6 zone.
-  if (target.address.includes('%')) return openWithoutPackage(target);
-  const attempt = new LibraryDialAttempt(nats, target);
-  const outcome = await attempt.run();
-  if (isConnection(outcome)) return outcome;
-  // The package takes TLS options only together with the requirement of TLS.
-  if (attempt.isMissingTlsOptions) return openConnection(nats, { ...target, requiresTls: true });
-  return attempt.needsWireFallback ? openWithoutPackage(target) : outcome;
-}
-
-export const dialLibrary: Dial<Connection> = async (server, options, settings) => {
+/**
+ * A client's dial. Two settings need Ringraft's own code instead of the package. With `handshakeFirst`, a proxy may end
+ * TLS, and the package refuses a greeting that does not mention TLS. And it cannot parse an IPv6 address with a zone.
+ */
+export const dialLibrary: Dial<Connection> = async (server, baseOptions, settings) => {
+  const options = withCurrentLogin(baseOptions);
+  if (options.tls?.handshakeFirst === true || server.host.includes('%')) {
+    const { dialWire } = await import('../wire-client/wire-dial.js');
+    return dialWire(server, baseOptions, settings);
+  }
   const nats = await import('../nats-package.js');
-  return dialAddresses(server, withCurrentLogin(options), settings, (target) => openConnection(nats, target));
+  return dialAddresses(server, options, settings, (target) => new LibraryDialAttempt(nats, target).run());
 };

@@ -55,14 +55,16 @@ export function checkedInteger(fields: RequestFieldReader, name: string, value: 
 /** NaN unless the text is a decimal integer. */
 export const integerIn = (text: string): number => (/^-?\d{1,16}$/.test(text) ? Number(text) : Number.NaN);
 
-const base64Pattern = /^[A-Za-z0-9+/]*={0,2}$/;
-
 /** Padding is optional. */
 export function fromBase64(text: string, label: string): Buffer {
-  const remainder = text.replace(/=+$/, '').length % 4;
-  const hasValidLength = text.endsWith('=') ? text.length % 4 === 0 : remainder !== 1;
-  if (!hasValidLength || !base64Pattern.test(text)) throw badRequest(`${label} is not valid base64`);
-  return Buffer.from(text, 'base64');
+  // For short text, the pool of buffers is much faster than `Uint8Array.fromBase64`.
+  const bytes = Buffer.allocUnsafe(text.length);
+  try {
+    // The decoder would skip white space, which is invalid here.
+    return bytes.subarray(0, bytes.setFromBase64(text.replace(/\s/, '!')).written);
+  } catch {
+    throw badRequest(`${label} is not valid base64`);
+  }
 }
 
 export function parsedJson(text: string, label: string, parse = parseExactJson): unknown {

@@ -57,8 +57,7 @@ function perSecondWeightOf({ atMs, periodMs }: ReceivedReport, endMs: number): n
 
 function addShardRates(shards: Map<ShardId, ShardRates>, report: LoadReport, weight: number): void {
   for (const { shardId, reads, writes, hottestPosition, hottestOperations } of report.shards) {
-    const rates = shards.get(shardId) ?? { reads: 0, writes: 0, byPosition: new Map() };
-    shards.set(shardId, rates);
+    const rates = shards.getOrInsert(shardId, { reads: 0, writes: 0, byPosition: new Map() });
     rates.reads += weight * reads;
     rates.writes += weight * writes;
     rates.byPosition.set(hottestPosition, (rates.byPosition.get(hottestPosition) ?? 0) + weight * hottestOperations);

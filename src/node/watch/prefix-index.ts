@@ -35,12 +35,7 @@ export class PrefixIndex<Watch> {
 
   private getOrCreateWatchMap({ prefix, isExact }: KeySelection): WatchesByKey<Watch> {
     if (isExact) return this.watchesByExactKey;
-    let map = this.watchesByPrefixLength.get(prefix.length);
-    if (map === undefined) {
-      map = new Map();
-      this.watchesByPrefixLength.set(prefix.length, map);
-    }
-    return map;
+    return this.watchesByPrefixLength.getOrInsertComputed(prefix.length, () => new Map());
   }
 
   /** The watches with exactly this prefix or key. */

@@ -71,6 +71,10 @@ export class NodeCalls {
     for (const { timer } of this.callsByRequest.values()) timer.cancel();
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
   private newReplySubject(onMessage: MessageHandler): string {
     this.subscription ??= this.deps.bus.subscribe(
       this.lane,

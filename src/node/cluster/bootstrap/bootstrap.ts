@@ -72,17 +72,13 @@ export type BootstrapDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
 export async function decideBootstrap(deps: BootstrapDeps): Promise<BootstrapResult> {
   const { firstStartPhase, foundingMap } = deps;
   if (firstStartPhase !== 'none') return { map: substituteMap(deps), mayBootstrap: firstStartPhase === 'begun' };
-  const discovery = new ClusterDiscovery(deps);
-  try {
-    const result = await discovery.run();
-    const shardCountError = result.mayBootstrap
-      ? validateShardCount(foundingMap.shards.length, deps.bus.maxPayloadBytes)
-      : undefined;
-    if (shardCountError === undefined) return result;
-    throw new RingraftError('CONFIG', `${shardCountError.message}, or configure fewer shards`);
-  } finally {
-    discovery.close();
-  }
+  using discovery = new ClusterDiscovery(deps);
+  const result = await discovery.run();
+  const shardCountError = result.mayBootstrap
+    ? validateShardCount(foundingMap.shards.length, deps.bus.maxPayloadBytes)
+    : undefined;
+  if (shardCountError === undefined) return result;
+  throw new RingraftError('CONFIG', `${shardCountError.message}, or configure fewer shards`);
 }
 
 const withFoundingId = (map: ClusterMap, foundingId: string | undefined): ClusterMap =>
@@ -121,7 +117,7 @@ class ClusterDiscovery {
     });
   }
 
-  close(): void {
+  [Symbol.dispose](): void {
     this.clusterChooser.close();
     this.calls.close();
     this.stopResponding();
@@ -218,23 +214,16 @@ export async function awaitAllFounders({
   foundingMap,
   shouldContinue,
 }: AwaitFoundersDeps): Promise<boolean> {
-  const calls = new NodeCalls({ bus, clock });
+  using calls = new NodeCalls({ bus, clock });
   const statePoller = new FoundingStatePoller(calls, foundingMap, nodeId);
   const waitLogger = new WaitLogger({ clock, logger });
-  try {
-    while (shouldContinue()) {
-      // `established` counts too: a node reports it as soon as it has any record, and an earlier bootstrap may have
-      // been interrupted between records.
-      if (statePoller.allMatch((state) => state !== 'new')) return true;
-      waitLogger.logIfDue(
-        statePoller.heard,
-        'waiting for every founding node to start before bootstrapping the cluster',
-      );
-      statePoller.poll();
-      await pause(clock, requestIntervalMs);
-    }
-    return false;
-  } finally {
-    calls.close();
+  while (shouldContinue()) {
+    // `established` counts too: a node reports it as soon as it has any record, and an earlier bootstrap may have
+    // been interrupted between records.
+    if (statePoller.allMatch((state) => state !== 'new')) return true;
+    waitLogger.logIfDue(statePoller.heard, 'waiting for every founding node to start before bootstrapping the cluster');
+    statePoller.poll();
+    await pause(clock, requestIntervalMs);
   }
+  return false;
 }

@@ -55,7 +55,7 @@ export async function joinCluster({
   scope = directory?.clusterId,
   stopSignal,
 }: JoiningDeps): Promise<ClusterMap> {
-  const calls = new NodeCalls({ bus, clock });
+  using calls = new NodeCalls({ bus, clock });
   let outcome: ClusterMap | RingraftError | undefined;
   const ownClusterId = directory?.clusterId;
   const subject = subjectInScope(managerSubject(cluster), scope);
@@ -79,27 +79,23 @@ export async function joinCluster({
     } else blocker = notUpgradedMessage;
   };
   const startedMs = clock.nowMs();
-  try {
-    for (let nextLogMs = startedMs + firstLogDelayMs; outcome === undefined;) {
-      // The manager defers a name until gossip declares its node dead. If that node still runs, waiting is pointless.
-      if (currentMap !== undefined) {
-        await nameClaim.acquire(currentMap);
-        nameClaim.release();
-      }
-      calls.call(subject, { op: 'map' }, onMapResponse, headers);
-      await pause(clock, requestIntervalMs);
-      if (stopSignal?.aborted === true)
-        throw new RingraftError('CLOSED', 'stopped before the node had joined the cluster');
-      if (outcome === undefined && clock.nowMs() >= nextLogMs) {
-        nextLogMs += logIntervalMs;
-        logger[waitLogLevel(clock.nowMs() - startedMs)](
-          { cluster, obstacle: blocker },
-          'not admitted to the cluster yet: retrying',
-        );
-      }
+  for (let nextLogMs = startedMs + firstLogDelayMs; outcome === undefined;) {
+    // The manager defers a name until gossip declares its node dead. If that node still runs, waiting is pointless.
+    if (currentMap !== undefined) {
+      await nameClaim.acquire(currentMap);
+      nameClaim.release();
     }
-  } finally {
-    calls.close();
+    calls.call(subject, { op: 'map' }, onMapResponse, headers);
+    await pause(clock, requestIntervalMs);
+    if (stopSignal?.aborted === true)
+      throw new RingraftError('CLOSED', 'stopped before the node had joined the cluster');
+    if (outcome === undefined && clock.nowMs() >= nextLogMs) {
+      nextLogMs += logIntervalMs;
+      logger[waitLogLevel(clock.nowMs() - startedMs)](
+        { cluster, obstacle: blocker },
+        'not admitted to the cluster yet: retrying',
+      );
+    }
   }
   if (isRingraftError(outcome)) throw outcome;
   return outcome;

@@ -46,11 +46,8 @@ type ProbedServer = {
   readonly pathsTo: WeakMap<ProbedServer, Path>;
 };
 
-function pathOf(from: ProbedServer, to: ProbedServer): Path {
-  const path = from.pathsTo.get(to) ?? { state: 'untested', streak: 0, arrivedRound: 0 };
-  from.pathsTo.set(to, path);
-  return path;
-}
+const pathOf = (from: ProbedServer, to: ProbedServer): Path =>
+  from.pathsTo.getOrInsert(to, { state: 'untested', streak: 0, arrivedRound: 0 });
 
 const isBroken = (from: ProbedServer, to: ProbedServer): boolean => pathOf(from, to).state === 'broken';
 const isFailing = (from: ProbedServer, to: ProbedServer): boolean =>

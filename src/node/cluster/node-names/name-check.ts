@@ -43,23 +43,18 @@ export class NameCheck {
   /** Resolves if the name is free. Rejects with LOCKED if it is not, and with CLOSED if `stopping` is aborted. */
   async run(sendClaim: () => void): Promise<void> {
     const { bus, clock, cluster, nodeId, stopping } = this.deps;
-    const calls = new NodeCalls(this.deps);
-    try {
-      while (this.winningRival === undefined && !this.isNameFree) {
-        if (this.elapsedMs < minNoResponders * tickMs || this.elapsedMs % probeIntervalMs === 0) {
-          sendClaim();
-          calls.call(adminSubject(cluster, nodeId), { op: 'founding' }, (response) => this.onAdminResponse(response));
-        }
-        await new Promise<void>((resolve) => {
-          this.wake = resolve;
-          clock.after(tickMs, resolve);
-        });
-        if (stopping?.aborted === true)
-          throw new RingraftError('CLOSED', 'stopped while checking the name of the node');
-        if (bus.isConnected('client')) this.elapsedMs += tickMs;
+    using calls = new NodeCalls(this.deps);
+    while (this.winningRival === undefined && !this.isNameFree) {
+      if (this.elapsedMs < minNoResponders * tickMs || this.elapsedMs % probeIntervalMs === 0) {
+        sendClaim();
+        calls.call(adminSubject(cluster, nodeId), { op: 'founding' }, (response) => this.onAdminResponse(response));
       }
-    } finally {
-      calls.close();
+      await new Promise<void>((resolve) => {
+        this.wake = resolve;
+        clock.after(tickMs, resolve);
+      });
+      if (stopping?.aborted === true) throw new RingraftError('CLOSED', 'stopped while checking the name of the node');
+      if (bus.isConnected('client')) this.elapsedMs += tickMs;
     }
     if (this.winningRival === undefined) return;
     const rivalDescription = describeProcess(this.winningRival, this.self);

@@ -79,7 +79,7 @@ export class MoveTargets implements FreeSpace {
   }
 
   recordArriving(shardId: ShardId, node: NodeId): void {
-    this.arrivals.set(node, (this.arrivals.get(node) ?? new Map()).set(shardId, this.deps.clock.nowMs()));
+    this.arrivals.getOrInsert(node, new Map()).set(shardId, this.deps.clock.nowMs());
   }
 
   /**

@@ -168,7 +168,7 @@ export class ClockExchange {
           const peerShards = new Set(this.receiveClocks(node, response));
           for (const { shardId } of replicas) {
             if (peerShards.has(shardId) || !preferenceList.formerHoldersOf(shardId).includes(node)) continue;
-            this.emptyFormerHolders.set(shardId, (this.emptyFormerHolders.get(shardId) ?? new Set<NodeId>()).add(node));
+            this.emptyFormerHolders.getOrInsert(shardId, new Set()).add(node);
           }
         },
         timeoutMs,
@@ -177,12 +177,7 @@ export class ClockExchange {
   }
 
   private sentClocksOf(node: NodeId): Map<ShardId, SentClock> {
-    let sentClocks = this.sentClocks.get(node);
-    if (sentClocks === undefined) {
-      sentClocks = new Map();
-      this.sentClocks.set(node, sentClocks);
-    }
-    return sentClocks;
+    return this.sentClocks.getOrInsertComputed(node, () => new Map());
   }
 
   private writeClocks(writer: ByteWriter, clocks: readonly { shardId: ShardId; clock: NodeClock }[]): void {
@@ -246,11 +241,7 @@ export class ClockExchange {
     const wallMs = reader.uint53();
     hybridClock.recordPeerTime(node, wallMs);
     clockPoll.onPeerTime(node, wallMs);
-    let clocksByShard = this.peerClocks.get(node);
-    if (clocksByShard === undefined) {
-      clocksByShard = new Map();
-      this.peerClocks.set(node, clocksByShard);
-    }
+    const clocksByShard = this.peerClocks.getOrInsertComputed(node, () => new Map());
     const shards: ShardId[] = [];
     for (let remaining = reader.itemCount(2); remaining > 0; remaining--) {
       const shardId = reader.varint() as ShardId;

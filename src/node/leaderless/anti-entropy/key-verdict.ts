@@ -36,8 +36,7 @@ function groupByContent(targetEntry: CrdtEntry, views: readonly KeyReplicaView[]
     const entry = storedEntry !== undefined && isTimeInvariant(storedEntry, nowMs) ? storedEntry : undefined;
     if (entry === undefined && !covers(dotsSeenBy(view), targetEntry.actor, targetEntry.number)) continue;
     const text = entry && encodeObject({ entries: [entry], context: emptyVector }).toString('latin1');
-    const content = text ?? droppedMarker;
-    viewsByContent.set(content, [...(viewsByContent.get(content) ?? []), view]);
+    viewsByContent.getOrInsert(text ?? droppedMarker, []).push(view);
   }
   return viewsByContent;
 }

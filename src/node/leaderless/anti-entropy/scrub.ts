@@ -279,8 +279,7 @@ const arcOf = ({ key }: ObjectKey): readonly [start: number, end: number] => [ri
 function groupNodesByContent(views: readonly KeyReplicaView[], nowMs: number): readonly (readonly NodeId[])[] {
   const sides = new Map<bigint, NodeId[]>();
   for (const { node, object } of [...views].sort((a, b) => (a.node < b.node ? -1 : 1))) {
-    const hash = hashOfObject(emptyBytes, object, nowMs);
-    sides.set(hash, [...(sides.get(hash) ?? []), node]);
+    sides.getOrInsert(hashOfObject(emptyBytes, object, nowMs), []).push(node);
   }
   return [...sides.values()].sort((a, b) => b.length - a.length);
 }

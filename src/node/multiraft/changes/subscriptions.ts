@@ -206,7 +206,7 @@ export class Subscriptions {
       };
       this.shards.set(shardId, shard);
       const { subscriptionsByBucket } = shard;
-      subscriptionsByBucket.set(bucketId, (subscriptionsByBucket.get(bucketId) ?? new Set()).add(subscription));
+      subscriptionsByBucket.getOrInsert(bucketId, new Set()).add(subscription);
     }
     return true;
   }

@@ -361,11 +361,7 @@ export class RaftPeers {
 
   private receivePart(message: BusMessage): void {
     const { subject } = message;
-    let collector = this.partCollectors.get(subject);
-    if (collector === undefined) {
-      collector = new PartCollector();
-      this.partCollectors.set(subject, collector);
-    }
+    const collector = this.partCollectors.getOrInsertComputed(subject, () => new PartCollector());
     const payload = collector.add(message.payload);
     if (payload !== undefined) this.receive({ ...message, payload });
   }

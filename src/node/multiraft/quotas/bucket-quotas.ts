@@ -100,10 +100,7 @@ export class BucketQuotas {
     if (enforcer?.tally !== tally || enforcer.term !== raft.currentTerm) {
       enforcer?.stopTracking();
       enforcer = new ShardQuotaEnforcer(this.deps, group, tally, bucket);
-      this.enforcersByGroup.set(
-        group,
-        (this.enforcersByGroup.get(group) ?? new Map<BucketId, ShardQuotaEnforcer>()).set(bucket.id, enforcer),
-      );
+      this.enforcersByGroup.getOrInsert(group, new Map()).set(bucket.id, enforcer);
     }
     enforcer.updateSettings(bucket, this.evictionMemoryBytes);
     return enforcer;

@@ -81,9 +81,10 @@ export class LeaderlessWatches implements WatchSource<LeaderlessBucket> {
     use: (listener: KeyChangeListener) => Promise<T>,
   ): Promise<T> {
     const { clock } = this.deps;
-    const listeners =
-      this.listenersByBucket.get(bucket.id) ?? new Waiters<KeyChangeListener>(clock, (due) => due.notify());
-    this.listenersByBucket.set(bucket.id, listeners);
+    const listeners = this.listenersByBucket.getOrInsertComputed(
+      bucket.id,
+      () => new Waiters(clock, (due) => due.notify()),
+    );
     const listener = new KeyChangeListener(clock, listeners, selection);
     try {
       return await use(listener);

@@ -157,12 +157,7 @@ export class ShardedWatches implements WatchSource {
   }
 
   private getOrStartBucketWatch(bucket: MapBucket): WatchRequestDeps {
-    let deps = this.requestDepsByBucket.get(bucket.id);
-    if (deps === undefined) {
-      deps = this.startBucketWatch(bucket);
-      this.requestDepsByBucket.set(bucket.id, deps);
-    }
-    return deps;
+    return this.requestDepsByBucket.getOrInsertComputed(bucket.id, () => this.startBucketWatch(bucket));
   }
 
   private startBucketWatch(bucket: MapBucket): WatchRequestDeps {

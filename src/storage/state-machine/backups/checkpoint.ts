@@ -476,10 +476,7 @@ const keyNameOf = (key: Buffer): KeyName => ({ bucketId: bucketOfDataKey(key), k
 function rangesByBucket(keys: readonly Buffer[]): ReadonlyMap<BucketId, readonly ScanRange[]> {
   const byBucket = new Map<BucketId, ScanRange[]>();
   for (const key of keys) {
-    const id = bucketOfDataKey(key);
-    const ranges = byBucket.get(id) ?? [];
-    byBucket.set(id, ranges);
-    ranges.push({ gte: key, lt: keyAfter(key), isOneKey: true });
+    byBucket.getOrInsert(bucketOfDataKey(key), []).push({ gte: key, lt: keyAfter(key), isOneKey: true });
   }
   return byBucket;
 }

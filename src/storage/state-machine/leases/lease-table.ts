@@ -283,7 +283,7 @@ export class LeaseTable implements Iterable<ShardLease> {
 
   private addOrphan(lease: ShardLease): void {
     const tag = tagOf(lease.bucketId, lease.name);
-    this.orphans.set(tag, (this.orphans.get(tag) ?? new Set<ShardLease>()).add(lease));
+    this.orphans.getOrInsert(tag, new Set()).add(lease);
     this.unmigratedLeases.delete(lease);
   }
 

@@ -61,7 +61,7 @@ export const systemClock: Clock = {
 };
 
 /** Resolves after at least `delayMs`. */
-export const pause = (clock: Clock, delayMs: number): Promise<void> =>
+export const pause = (clock: Pick<Clock, 'after'>, delayMs: number): Promise<void> =>
   new Promise((resolve) => clock.after(delayMs, resolve));
 
 /** The result of `work`, or `timeoutResult` if there is none within `timeoutMs`. The outcome of `work` is then ignored. */
@@ -73,7 +73,7 @@ export function withDeadline<T>(clock: Clock, timeoutMs: number, work: Promise<T
 }
 
 /** Resolves after at least `delayMs`, or as soon as the signal is aborted. */
-export function pauseUnlessAborted(clock: Clock, delayMs: number, signal: AbortSignal): Promise<void> {
+export function pauseUnlessAborted(clock: Pick<Clock, 'after'>, delayMs: number, signal: AbortSignal): Promise<void> {
   if (signal.aborted) return Promise.resolve();
   return new Promise((resolve) => {
     const finish = (): void => {

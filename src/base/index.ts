@@ -39,6 +39,7 @@ export {
   OverloadDetector,
   sustainableLoad,
 } from './pacing/flow-control.js';
+export { pollUntil } from './pacing/poll.js';
 export { QueueDelayEstimator } from './pacing/queue-delay.js';
 export { retryUntilAvailable } from './pacing/retry.js';
 export { RetryPacer } from './pacing/retry-pacer.js';

@@ -6,7 +6,7 @@ import {
   type Happened,
   hasCode,
   isRingraftError,
-  pauseUnlessAborted,
+  pollUntil,
   RingraftError,
   resultUnlessAborted,
   withUnknownOutcome,
@@ -39,22 +39,16 @@ export type PollContext = {
 /**
  * Polls until the condition holds. Returns false if the signal was aborted, and rejects with TIMEOUT after the timeout.
  */
-export async function waitUntil({ clock, signal }: PollContext, spec: PollSpec): Promise<boolean> {
-  const {
-    describeUnmet,
+export function waitUntil({ clock, signal }: PollContext, spec: PollSpec): Promise<boolean> {
+  if (signal.aborted) return Promise.resolve(false);
+  const { describeUnmet, timeoutMs, progressMark, poll, onTransientError, happened = 'unknown' } = spec;
+  return pollUntil(() => resultUnlessAborted(poll(), signal), {
+    clock,
+    signal,
+    intervalMs: spec.pollIntervalMs ?? defaultPollIntervalMs,
     timeoutMs,
     progressMark,
-    poll,
-    onTransientError,
-    pollIntervalMs = defaultPollIntervalMs,
-    happened = 'unknown',
-  } = spec;
-  let startedMs = clock.nowMs();
-  let lastMark = progressMark?.();
-  while (!signal.aborted) {
-    try {
-      if ((await resultUnlessAborted(poll(), signal)) === true) return true;
-    } catch (error) {
+    onError(error) {
       if (!hasCode(error, failoverCodes)) {
         // A CONFLICT from `poll` already says what became of the command.
         throw happened === 'no' || isRingraftError(error, 'CONFLICT')
@@ -64,14 +58,10 @@ export async function waitUntil({ clock, signal }: PollContext, spec: PollSpec):
       onTransientError(
         error.code === 'NO_LEADER' ? 'waiting for a manager to be elected' : `waiting for a response (${error.code})`,
       );
-    }
-    const mark = progressMark?.();
-    if (mark !== lastMark) [startedMs, lastMark] = [clock.nowMs(), mark];
-    if (timeoutMs !== undefined && clock.nowMs() - startedMs >= timeoutMs) {
-      const message = `timed out after ${formatDuration(timeoutMs)}: ${describeUnmet()}`;
-      throw new RingraftError('TIMEOUT', message, { happened });
-    }
-    await pauseUnlessAborted(clock, pollIntervalMs, signal);
-  }
-  return false;
+    },
+    timeoutError: () =>
+      new RingraftError('TIMEOUT', `timed out after ${formatDuration(timeoutMs ?? 0)}: ${describeUnmet()}`, {
+        happened,
+      }),
+  });
 }

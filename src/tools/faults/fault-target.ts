@@ -1,5 +1,6 @@
 /** The interface that fault injection needs from a local cluster. */
 
+import type { Clock } from '../../base/index.js';
 import type { ActiveFaultsReport, NodeFaults } from '../../protocol/node-faults/index.js';
 import type { Ledger } from './ledger.js';
 import type { SmallDisk } from './small-disk.js';
@@ -37,6 +38,5 @@ export type FaultTarget = {
    */
   disconnectCountsOf(nodeId: string): { readonly slow: number; readonly stale: number; readonly givenUp: number };
   readonly ledger: Ledger;
-  nowMs(): number;
-  pause(ms: number): Promise<void>;
+  readonly clock: Pick<Clock, 'nowMs' | 'after'>;
 };

@@ -6,7 +6,7 @@
  *    after a crash finds it.
  * 2. With `requiresEvidence`, a fault whose effect cannot be observed is undone and reported as an error.
  */
-import { assertNever, messageOf, RingraftError } from '../../base/index.js';
+import { assertNever, messageOf, pollUntil, RingraftError } from '../../base/index.js';
 import { pluralize } from '../../base/text/index.js';
 import { mergeNodeFaults, type NodeFaults } from '../../protocol/node-faults/index.js';
 import type { FaultTarget } from './fault-target.js';
@@ -53,7 +53,8 @@ export async function injectFault(
   const entry = target.ledger.add(spec);
   try {
     await applyFault(target, entry);
-    const evidence = await pollForEvidence(target, evidenceCheck, evidenceTimeoutMs, signal);
+    const polling = { clock: target.clock, intervalMs: pollMs, timeoutMs: evidenceTimeoutMs, signal };
+    const evidence = (await pollUntil(evidenceCheck, polling)) || undefined;
     if (evidence === undefined && requiresEvidence) throw noEvidenceError(description);
     return { id: entry.id, spec, description, evidence };
   } catch (error) {
@@ -210,20 +211,6 @@ function nodeFaultsOf(spec: FaultSpec): readonly NodeFaults[] {
 /** A check that is polled until it returns evidence of the fault. */
 type EvidenceCheck = () => Promise<string | undefined> | string | undefined;
 
-async function pollForEvidence(
-  target: FaultTarget,
-  checkEvidence: EvidenceCheck,
-  timeoutMs: number,
-  signal?: AbortSignal,
-): Promise<string | undefined> {
-  const deadlineMs = target.nowMs() + timeoutMs;
-  for (;;) {
-    const evidence = await checkEvidence();
-    if (evidence !== undefined || target.nowMs() >= deadlineMs || signal?.aborted === true) return evidence;
-    await target.pause(pollMs);
-  }
-}
-
 const noEvidenceError = (description: string): RingraftError =>
   new RingraftError(
     'TIMEOUT',
@@ -232,9 +219,8 @@ const noEvidenceError = (description: string): RingraftError =>
   );
 
 async function waitForExit(target: FaultTarget, endpoint: FaultEndpoint): Promise<void> {
-  const checkEvidence = (): string | undefined =>
-    target.processes.runStateOf(endpoint) === 'ended' ? 'ended' : undefined;
-  if ((await pollForEvidence(target, checkEvidence, exitTimeoutMs)) === undefined)
+  const hasEnded = (): boolean => target.processes.runStateOf(endpoint) === 'ended';
+  if (!(await pollUntil(hasEnded, { clock: target.clock, intervalMs: pollMs, timeoutMs: exitTimeoutMs })))
     throw noEvidenceError(`stopping ${endpoint}`);
 }
 
@@ -355,7 +341,7 @@ async function resetCheck(target: FaultTarget, nodes: readonly [string, string])
 
 async function slowConsumerCheck(target: FaultTarget, node: string): Promise<EvidenceCheck> {
   const dropsBefore = target.disconnectCountsOf(node);
-  const startedMs = target.nowMs();
+  const startedMs = target.clock.nowMs();
   return () => {
     const { slow, stale, givenUp } = target.disconnectCountsOf(node);
     if (slow > dropsBefore.slow)
@@ -363,7 +349,7 @@ async function slowConsumerCheck(target: FaultTarget, node: string): Promise<Evi
     if (stale > dropsBefore.stale) return `${brokerOf(node)} dropped a connection of ${node} that stopped responding`;
     // If traffic is too low to fill the buffers, the node disconnects before the broker drops it. That counts as
     // evidence only after `slowConsumerGraceMs`.
-    const isInGracePeriod = target.nowMs() - startedMs < slowConsumerGraceMs;
+    const isInGracePeriod = target.clock.nowMs() - startedMs < slowConsumerGraceMs;
     return isInGracePeriod || givenUp === dropsBefore.givenUp
       ? undefined
       : `${node} received nothing from ${brokerOf(node)} and disconnected`;

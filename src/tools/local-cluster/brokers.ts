@@ -1,7 +1,7 @@
 /** Starts the nats-servers of a local cluster, and waits until they accept connections. */
 import { mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { pause, RingraftError } from '../../base/index.js';
+import { pause, pollUntil, RingraftError } from '../../base/index.js';
 import type { BrokerPlan } from './broker-cluster.js';
 import { logPathOf, logTail } from './paths.js';
 import { acceptsConnections } from './ports.js';
@@ -51,13 +51,10 @@ export async function waitUntilOwnsPort(
   { processes, clock }: LocalSystem,
 ): Promise<boolean> {
   const directory = portsDirectoryOf(stateDirectory, broker.name);
-  const deadlineMs = clock.nowMs() + acceptTimeoutMs;
+  const hasOutcome = (): boolean => !processes.isRunning(broker) || readdirSync(directory).length > 0;
+  await pollUntil(hasOutcome, { clock, intervalMs: acceptPollMs, timeoutMs: acceptTimeoutMs });
   // A server that is too slow to write the file, but still runs at the deadline, has its port too.
-  while (processes.isRunning(broker)) {
-    if (clock.nowMs() > deadlineMs || readdirSync(directory).length > 0) return true;
-    await pause(clock, acceptPollMs);
-  }
-  return false;
+  return processes.isRunning(broker);
 }
 
 /** Rejects with UNREACHABLE and the end of the broker's log if it does not listen in time. */

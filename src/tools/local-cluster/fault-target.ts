@@ -1,7 +1,6 @@
 /** Implements the interface for fault injection (`FaultTarget`) on the local cluster. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { pause } from '../../base/index.js';
 import { readActiveFaultsReport, writeNodeFaults } from '../../protocol/node-faults/index.js';
 import {
   brokerOf,
@@ -95,7 +94,6 @@ export function localFaultTarget(stateDirectory: string, state: LocalState, syst
     readNodeFaultReport: (id) => readActiveFaultsReport(faultFileOf(stateDirectory, id)),
     disconnectCountsOf: (id) => disconnectCountsOf(stateDirectory, id),
     ledger: ledgerOf(stateDirectory),
-    nowMs: () => system.clock.nowMs(),
-    pause: (ms) => pause(system.clock, ms),
+    clock: system.clock,
   };
 }

@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { type Clock, messageOf, pause, RingraftError, systemClock } from '../../base/index.js';
+import { type Clock, messageOf, pollUntil, RingraftError, systemClock } from '../../base/index.js';
 import { availableMemoryVariable } from '../../protocol/config/index.js';
 import { isRunning, type LocalProcess, processOf } from './process-info.js';
 
@@ -102,15 +102,11 @@ export const realSystem: LocalSystem = { processes: systemProcesses, clock: syst
 const pollMs = 20;
 
 /** Returns false if a process is still running after the timeout. */
-export async function waitUntilStopped(
+export function waitUntilStopped(
   { processes, clock }: LocalSystem,
   targets: readonly LocalProcess[],
   timeoutMs: number,
 ): Promise<boolean> {
-  const deadlineMs = clock.nowMs() + timeoutMs;
-  while (targets.some((target) => processes.isRunning(target))) {
-    if (clock.nowMs() >= deadlineMs) return false;
-    await pause(clock, pollMs);
-  }
-  return true;
+  const areStopped = (): boolean => !targets.some((target) => processes.isRunning(target));
+  return pollUntil(areStopped, { clock, intervalMs: pollMs, timeoutMs });
 }

@@ -18,7 +18,7 @@ import {
 } from '../security/index.js';
 import type { ClusterProcesses } from './cluster-processes.js';
 import type { ClusterPlan, StartedCluster } from './messages.js';
-import { pollUntil } from './poll-until.js';
+import { waitFor } from './wait-for.js';
 
 export const brokerName = 'nats-server';
 export const clusterName = 'main';
@@ -75,7 +75,7 @@ export async function startBroker(plan: ClusterPlan, children: ClusterProcesses)
   const portFor = async (kind: 'client' | 'leafnode'): Promise<number> => {
     const listeningPattern = new RegExp(`Listening for ${kind} connections on \\S+:(\\d+)\\s`);
     const findPortInLog = async () => listeningPattern.exec(readFileSync(children.logPathOf(brokerName), 'utf8'))?.[1];
-    return Number(await pollUntil(`${brokerName} to listen`, findPortInLog, () => children.checkRunning(brokerName)));
+    return Number(await waitFor(`${brokerName} to listen`, findPortInLog, () => children.checkRunning(brokerName)));
   };
   const [port, leafPort] = [await portFor('client'), await portFor('leafnode')];
 

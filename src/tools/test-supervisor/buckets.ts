@@ -9,7 +9,7 @@ import type { StoreAdministration } from '../../client/sdk/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import { createUniqueIndex, fetchBuckets, runAdminCommand, runBucketCommand } from '../../router/admin/index.js';
 import type { PlannedBucket } from './messages.js';
-import { timeoutMs } from './poll-until.js';
+import { timeoutMs } from './wait-for.js';
 
 /** Waits for all, so that no command is still in flight after a failure. */
 async function awaitAll(commands: readonly Promise<unknown>[]): Promise<void> {

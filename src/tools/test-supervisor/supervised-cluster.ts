@@ -12,7 +12,7 @@ import type { ClusterProcesses } from './cluster-processes.js';
 import { Inspector } from './inspector.js';
 import type { ClusterPlan, ShardChoice, SupervisorCalls } from './messages.js';
 import { PartitionableLink } from './partitionable-link.js';
-import { pollUntil, timeoutMs } from './poll-until.js';
+import { timeoutMs, waitFor } from './wait-for.js';
 
 type Processes = {
   readonly plan: ClusterPlan;
@@ -63,7 +63,7 @@ export class SupervisedCluster implements Omit<SupervisorCalls, 'start'> {
     const { nats } = loadConfig(broker.adminConfig);
     const bus = await connectBus({ ...nats, name: 'test supervisor', connectTimeoutMs: timeoutMs });
     const check = (): void => checkRunning(processes, plan.nodes);
-    const client = await pollUntil('a node', () => connectClient(bus, { cluster: clusterName }), check);
+    const client = await waitFor('a node', () => connectClient(bus, { cluster: clusterName }), check);
     const { admin } = await connect({ config: broker.adminConfig, timeout: timeoutMs });
     const buckets = new PlannedBuckets(client, admin, plan.buckets);
     const cluster = new SupervisedCluster(processes, { buckets, inspector: new Inspector(bus, client) });
@@ -77,7 +77,7 @@ export class SupervisedCluster implements Omit<SupervisorCalls, 'start'> {
   }
 
   leaderOf(choice: ShardChoice | undefined): Promise<string> {
-    return pollUntil('a leader', () => this.clients.inspector.leaderOf(choice, this.reachableNodes));
+    return waitFor('a leader', () => this.clients.inspector.leaderOf(choice, this.reachableNodes));
   }
 
   async killLeader(choice: ShardChoice | undefined): Promise<string> {
@@ -98,7 +98,7 @@ export class SupervisedCluster implements Omit<SupervisorCalls, 'start'> {
     if (this.areAllNodesReachable) await this.waitUntilReady();
     else if (!linkOf(processes, node).isPartitioned) {
       const check = (): void => checkRunning(processes, [node]);
-      await pollUntil(`node ${node}`, () => this.clients.inspector.statuses([node]), check);
+      await waitFor(`node ${node}`, () => this.clients.inspector.statuses([node]), check);
     }
   }
 
@@ -142,15 +142,14 @@ export class SupervisedCluster implements Omit<SupervisorCalls, 'start'> {
    */
   private async waitForInFlightRequests(): Promise<void> {
     const deadlineMs = systemClock.nowMs() + defaultTimeoutMs;
-    const isDrained = async (node: string): Promise<true | undefined> =>
-      (await this.clients.inspector.isIdle(node)) || systemClock.nowMs() > deadlineMs || undefined;
-    await Promise.all(this.processes.plan.nodes.map((node) => pollUntil(`node ${node}`, () => isDrained(node))));
+    const isDrained = async (node: string): Promise<boolean> =>
+      (await this.clients.inspector.isIdle(node)) || systemClock.nowMs() > deadlineMs;
+    await Promise.all(this.processes.plan.nodes.map((node) => waitFor(`node ${node}`, () => isDrained(node))));
   }
 
   private async waitUntilReady(): Promise<void> {
     const { nodes } = this.processes.plan;
-    const checkReady = async (): Promise<true | undefined> =>
-      (await this.clients.inspector.isReady(nodes)) || undefined;
-    await pollUntil('all nodes to be ready', checkReady, () => checkRunning(this.processes, nodes));
+    const checkReady = (): Promise<boolean> => this.clients.inspector.isReady(nodes);
+    await waitFor('all nodes to be ready', checkReady, () => checkRunning(this.processes, nodes));
   }
 }

@@ -2,7 +2,7 @@
  * The nemesis draws faults from a seed and injects them one at a time while the clients work. A fault counts only once
  * it has been observed to be active. A fault that cannot be observed is reported.
  */
-import { isRingraftError, messageOf, type Random, randomBetween } from '../../../src/base/index.js';
+import { isRingraftError, messageOf, pause, type Random, randomBetween } from '../../../src/base/index.js';
 import {
   describeFault,
   type FaultKind,
@@ -100,7 +100,7 @@ export class Nemesis {
 
   private async inject(spec: FaultSpec, listener: FaultListener): Promise<Injection | undefined> {
     const { faultTarget, signal } = this.ports;
-    const readyDeadlineMs = faultTarget.nowMs() + this.options.readyTimeoutMs;
+    const readyDeadlineMs = faultTarget.clock.nowMs() + this.options.readyTimeoutMs;
     for (; !signal.aborted; await this.pause(readyPauseMs)) {
       try {
         return await injectFault(faultTarget, spec, {
@@ -109,7 +109,7 @@ export class Nemesis {
           signal,
         });
       } catch (error) {
-        if (isRingraftError(error, 'CONFLICT') && faultTarget.nowMs() < readyDeadlineMs) continue;
+        if (isRingraftError(error, 'CONFLICT') && faultTarget.clock.nowMs() < readyDeadlineMs) continue;
         if (isRingraftError(error, 'BAD_REQUEST')) listener.onSkipped(messageOf(error));
         else if (!signal.aborted) listener.onFailed(messageOf(error));
         break;
@@ -121,9 +121,9 @@ export class Nemesis {
   /** Returns early if the run is aborted. */
   private async pause(ms: number): Promise<void> {
     const { faultTarget, signal } = this.ports;
-    const deadlineMs = faultTarget.nowMs() + ms;
-    while (!signal.aborted && faultTarget.nowMs() < deadlineMs) {
-      await faultTarget.pause(Math.min(50, Math.max(1, deadlineMs - faultTarget.nowMs())));
+    const deadlineMs = faultTarget.clock.nowMs() + ms;
+    while (!signal.aborted && faultTarget.clock.nowMs() < deadlineMs) {
+      await pause(faultTarget.clock, Math.min(50, Math.max(1, deadlineMs - faultTarget.clock.nowMs())));
     }
   }
 }

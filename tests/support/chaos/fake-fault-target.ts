@@ -100,4 +100,11 @@ export class FakeFaultTarget implements FaultTarget {
   pause = async (ms: number): Promise<void> => {
     this.timeMs += ms;
   };
+  readonly clock: FaultTarget['clock'] = {
+    nowMs: this.nowMs,
+    after: (delayMs, action) => {
+      void this.pause(delayMs).then(action);
+      return { cancel() {} };
+    },
+  };
 }

@@ -32,8 +32,8 @@ export function subscriptionCheck(bus: Bus): () => boolean {
   };
 }
 
-/** Resolves with false if the connection ends or the time is up first. */
-async function pollUntil(
+/** Resolves with false if the connection ends or the time is up first. It counts polls, so that a stalled process does not give up. */
+async function waitForMessages(
   { connection }: LeafQueues,
   bus: Bus,
   isDone: () => boolean,
@@ -60,7 +60,7 @@ async function roundTrip(queues: LeafQueues, bus: Bus): Promise<boolean> {
   };
   queues.add(testSubscription);
   const publish = (): void => bus.publish('client', testSubscription.subject, emptyBytes);
-  const hasArrived = await pollUntil(queues, bus, () => receivedMessages.length > 0, publish);
+  const hasArrived = await waitForMessages(queues, bus, () => receivedMessages.length > 0, publish);
   queues.remove(testSubscription);
   return hasArrived;
 }
@@ -89,7 +89,9 @@ export async function testStandby(
     if (!isBehindOwnServer) return undefined;
     for (let sentCount = 0; sentCount < precedenceTestMessages; sentCount++)
       bus.publish('client', testSubscription.subject, emptyBytes);
-    if (!(await pollUntil(queues, bus, () => counts.clientSubscription + counts.standby >= precedenceTestMessages)))
+    if (
+      !(await waitForMessages(queues, bus, () => counts.clientSubscription + counts.standby >= precedenceTestMessages))
+    )
       return lostMessageProblem;
     return counts.standby === 0 ? undefined : `nats-server ${info.version} does not prefer clients to leaf connections`;
   } finally {

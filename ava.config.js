@@ -2,22 +2,24 @@
 // the unit tests in suites, whose files share a process. The runner of `npm test` starts ava once for each of its suites.
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
-import { bootstrap } from './scripts/bootstrap.mjs';
+import { bootstrap, stageFor } from './scripts/bootstrap.mjs';
+
+// ava does not tell its configuration which files the command line names.
+const valued = (short) => ({ type: 'string', short });
+const options = { match: valued('m'), concurrency: valued('c'), timeout: valued('T') };
+const namedFiles = parseArgs({ options, strict: false }).positionals;
 
 const isStartedByRunner = process.env.TEST_SUITE !== undefined;
 if (!isStartedByRunner) {
-  await bootstrap({ natsServer: true, withTests: true });
+  await bootstrap({
+    stage: stageFor(namedFiles.length > 0 ? namedFiles : ['unit']),
+    natsServer: true,
+    withTests: true,
+  });
   const { replaceEnvironment, testEnvironment } = await import('./dist/tests/harness/runner/environment.js');
   replaceEnvironment(testEnvironment(process.env));
 }
 const { nodeFlags } = await import('./dist/tests/harness/runner/node-flags.js');
-
-/** ava does not tell its configuration whether the command line names files. */
-function namesFiles() {
-  const valued = (short) => ({ type: 'string', short });
-  const options = { match: valued('m'), concurrency: valued('c'), timeout: valued('T') };
-  return parseArgs({ options, strict: false }).positionals.length > 0;
-}
 
 /** ava starts a process for each file, so each suite gets a file that loads its tests. */
 async function writeUnitSuites() {
@@ -38,7 +40,7 @@ const inSuites = (files) => ({ files, nodeArguments: [...nodeFlags, '--condition
 
 async function selection() {
   if (isStartedByRunner) return inSuites(['dist/tests/harness/runner/ava-suite.js']);
-  if (!namesFiles()) return inSuites(await writeUnitSuites());
+  if (namedFiles.length === 0) return inSuites(await writeUnitSuites());
   return {
     files: ['tests/**/*.test.ts', 'tests/harness/runner/samples/*.ts'],
     nodeArguments: [...nodeFlags, '--conditions=ava'],

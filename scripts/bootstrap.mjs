@@ -5,7 +5,7 @@ import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { constants } from 'node:os';
-import { dirname, join } from 'node:path';
+import { dirname, join, relative, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 
@@ -40,9 +40,9 @@ async function runQuietly(what, command, args) {
   const child = spawn(command, args, { cwd: root, stdio: ['ignore', 'pipe', 'pipe'] });
   const output = [];
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => output.push(chunk));
-  const failure = await new Promise((resolve) => {
-    child.on('error', (error) => resolve(error.message));
-    child.on('close', (code, signal) => resolve(code === 0 ? undefined : (signal ?? `exit code ${code}`)));
+  const failure = await new Promise((done) => {
+    child.on('error', (error) => done(error.message));
+    child.on('close', (code, signal) => done(code === 0 ? undefined : (signal ?? `exit code ${code}`)));
   });
   if (failure === undefined) return;
   process.stderr.write(Buffer.concat(output));
@@ -152,9 +152,8 @@ function dependencies() {
 function* filesIn(directory, pattern) {
   for (const entry of readdirSync(join(root, directory), { withFileTypes: true })) {
     const path = join(directory, entry.name);
-    if (entry.isDirectory()) {
-      if (entry.name !== 'generated') yield* filesIn(path, pattern);
-    } else if (pattern.test(entry.name)) yield path;
+    if (entry.isDirectory()) yield* filesIn(path, pattern);
+    else if (pattern.test(entry.name)) yield path;
   }
 }
 
@@ -167,64 +166,124 @@ function versionsOf(paths) {
   return Object.fromEntries([...paths].sort().map((path) => [path, versionOf(path)]));
 }
 
-/** The build does not check types: `npm run lint` does. */
-function product() {
-  const dist = join(root, 'dist');
-  const stamp = join(dist, '.stamp');
-  const sources = filesIn('src', /\.(tsx?|proto|css|html|svg)$/);
-  const toolchain = ['scripts/bootstrap.mjs', ...filesIn('scripts/build', /\.(mjs|json)$/), 'tsconfig.json'];
-  const hash = hashOf(versionsOf([...sources, ...toolchain, 'package-lock.json']));
-  if (readStamp(stamp) === hash) return undefined;
+/** Hashes these files, and those on which every step of the build depends. */
+const hashOfInputs = (...paths) =>
+  hashOf(versionsOf([...paths, 'scripts/bootstrap.mjs', 'tsconfig.json', 'package-lock.json']));
+
+const buildScripts = (pattern) => filesIn('scripts/build', pattern);
+const runNode = (what, ...args) => runQuietly(what, process.execPath, args);
+const remove = (path) => rmSync(join(root, path), { recursive: true, force: true });
+
+/** A step whose stamp holds the hash of its inputs. An interrupted step leaves no stamp. */
+function stamped(stamp, hash, work) {
+  if (readStamp(join(root, stamp)) === hash) return undefined;
   return async () => {
-    // The output of a deleted source could otherwise still be run.
-    for (const name of existsSync(dist) ? readdirSync(dist) : []) {
-      if (name !== 'tests') rmSync(join(dist, name), { recursive: true });
-    }
-    const node = (what, ...args) => runQuietly(what, process.execPath, args);
-    const compile = (what, config) => node(what, 'node_modules/typescript/bin/tsc', '-p', config, '--noCheck');
-    await node('Compiling messages', 'scripts/build/build-proto.mjs');
-    await compile('Compiling', 'scripts/build/tsconfig.build.json');
-    await compile('Compiling pages', 'scripts/build/tsconfig.pages.json');
-    await node('Bundling', 'scripts/build/bundle.mjs');
-    await compile('Writing types', 'scripts/build/tsconfig.types.json');
-    await node('Gathering types', 'scripts/build/declarations.mjs');
-    writeFileSync(stamp, hash);
+    remove(stamp);
+    await work();
+    mkdirSync(dirname(join(root, stamp)), { recursive: true });
+    writeFileSync(join(root, stamp), hash);
   };
 }
 
-/** Each file of `tests` is compiled by itself, and only if it has changed. */
-function tests() {
-  const stamp = join(root, 'dist', 'tests', '.stamp');
-  const toolchain = hashOf(versionsOf(['scripts/bootstrap.mjs', 'tsconfig.json', 'package-lock.json']));
-  const files = versionsOf(filesIn('tests', /(?<!\.d)\.ts$/));
+function messages() {
+  const hash = hashOfInputs(...filesIn('src/protocol/proto', /\.proto$/), ...buildScripts(/proto|^generate-/));
+  return stamped('src/protocol/proto/generated/.stamp', hash, () =>
+    runNode('Generating messages', 'scripts/build/build-proto.mjs'),
+  );
+}
+
+function nativeBuilds() {
+  const hash = hashOfInputs(...buildScripts(/^(native-builds|hide-regex-symbols)\./));
+  return stamped('dist/.native', hash, () => runNode('Copying native code', 'scripts/build/native-builds.mjs'));
+}
+
+/** Compiles each file of `src` or `tests` by itself, and only if it has changed. `npm run lint` checks the types. */
+function compiled(tree) {
+  const stamp = join(root, 'dist', tree, '.compiled');
+  const toolchain = hashOfInputs();
+  const files = versionsOf(filesIn(tree, /(?<!\.d)\.tsx?$|^messages\.js$/));
   const current = JSON.stringify({ toolchain, files });
   if (readStamp(stamp) === current) return undefined;
   return async () => {
     const previous = JSON.parse(readStamp(stamp) || '{}');
-    const compiled = previous.toolchain === toolchain ? previous.files : undefined;
+    const done = previous.toolchain === toolchain ? previous.files : undefined;
     // An interrupted step leaves no stamp, and the next one starts from nothing.
-    rmSync(compiled === undefined ? dirname(stamp) : stamp, { recursive: true, force: true });
-    for (const removed of Object.keys(compiled ?? {}).filter((path) => !(path in files))) {
-      for (const ending of ['js', 'js.map'])
-        rmSync(join(root, 'dist', removed.replace(/ts$/, ending)), { force: true });
+    rmSync(done === undefined ? dirname(stamp) : stamp, { recursive: true, force: true });
+    for (const removed of Object.keys(done ?? {}).filter((path) => !(path in files))) {
+      for (const ending of ['.js', '.js.map']) remove(join('dist', removed.replace(/\.\w+$/, ending)));
     }
-    say('Compiling tests ...');
+    say(`Compiling ${tree} ...`);
     const { build, stop } = await import('esbuild');
-    const entryPoints = Object.keys(files).filter((path) => files[path] !== compiled?.[path]);
     await build({
       absWorkingDir: root,
-      entryPoints,
+      entryPoints: Object.keys(files).filter((path) => files[path] !== done?.[path]),
       outbase: '.',
       outdir: 'dist',
       platform: 'node',
       target: 'node26',
+      jsx: 'automatic',
+      jsxImportSource: 'preact',
       sourcemap: true,
       sourcesContent: false,
       logLevel: 'error',
-    }).catch(() => fail('Compiling tests failed'));
+    }).catch(() => fail(`Compiling ${tree} failed`));
     await stop();
     writeFileSync(stamp, current);
   };
+}
+
+/** The stamp of the compiled code stands for all of its sources. */
+const hashOfBundleInputs = () =>
+  hashOfInputs(
+    'dist/src/.compiled',
+    'package.json',
+    ...filesIn('src', /\.(css|html|svg|d\.ts)$/),
+    ...buildScripts(/./),
+  );
+
+/** Removes outdated bundles and types, so that a test cannot use them, even if they are not built again. */
+function withoutStaleBundles() {
+  if (readStamp(join(root, 'dist', '.bundled')) === hashOfBundleInputs()) return undefined;
+  const kept = ['src', 'tests', 'rocksdb', 'leveldb', '.native'];
+  const stale = readdirSync(join(root, 'dist')).filter((name) => !kept.includes(name));
+  if (stale.length === 0) return undefined;
+  // The stamps go first.
+  return () => {
+    for (const name of stale.sort()) remove(join('dist', name));
+  };
+}
+
+const bundled = () =>
+  stamped('dist/.bundled', hashOfBundleInputs(), () => runNode('Bundling', 'scripts/build/bundle.mjs'));
+
+const types = () =>
+  stamped('dist/.types', hashOfBundleInputs(), async () => {
+    const config = 'scripts/build/tsconfig.types.json';
+    await runNode('Writing types', 'node_modules/typescript/bin/tsc', '-p', config, '--noCheck');
+    await runNode('Gathering types', 'scripts/build/declarations.mjs');
+  });
+
+const compileSteps = [messages, nativeBuilds, () => compiled('src'), withoutStaleBundles];
+
+/** The stages of the build. Each includes the one before it. */
+const stages = {
+  compiled: compileSteps,
+  bundled: [...compileSteps, bundled],
+  types: [...compileSteps, bundled, types],
+};
+
+/** The stage that the tests of these directories or files need. They are relative to the checkout or to `tests`. */
+export function stageFor(targets) {
+  const tiers = targets.map(
+    (target) =>
+      relative(root, resolve(root, target))
+        .replace(/^(dist\/)?tests\//, '')
+        .split('/')[0],
+  );
+  const areAllIn = (...names) => tiers.length > 0 && tiers.every((tier) => names.includes(tier));
+  const unbundled = ['unit', 'simulation', 'counts'];
+  if (areAllIn(...unbundled)) return 'compiled';
+  return areAllIn(...unbundled, 'conformance', 'system') ? 'bundled' : 'types';
 }
 
 /** As `kvctl up --install-nats` does. */
@@ -279,17 +338,23 @@ export async function prepare({ needsBuild = false } = {}) {
     say('Not built, because the development dependencies are missing. `npm run build` installs them and builds.');
     return;
   }
-  await runSteps([product]);
+  await runSteps(stages.types);
   // npm has just installed them, and the build has shown that they are complete.
   writeFileSync(dependenciesStamp, dependenciesHash());
 }
 
-/** Sets up the product, and where asked nats-server and the tests. `showsProgress` repeats a slow step's line. */
-export async function bootstrap({ natsServer = false, showsProgress = false, withTests = false } = {}) {
+/** Builds the product up to `stage`, and where asked sets up nats-server and the tests. `showsProgress` repeats a slow step's line. */
+export async function bootstrap({
+  stage = 'types',
+  natsServer = false,
+  showsProgress = false,
+  withTests = false,
+} = {}) {
   checkNode();
   if (showsProgress) heartbeat = setInterval(repeatCurrent, maxSilenceMs);
   try {
-    await runSteps([dependencies, product, ...(withTests ? [tests] : []), ...(natsServer ? [server] : [])]);
+    const tests = withTests ? [() => compiled('tests')] : [];
+    await runSteps([dependencies, ...stages[stage], ...tests, ...(natsServer ? [server] : [])]);
   } finally {
     clearInterval(heartbeat);
     heartbeat = undefined;

@@ -7,9 +7,9 @@
 // so stack traces stay readable. There are no source maps, which would cost memory and time in every node.
 import { chmodSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { build, transform, transformSync } from 'esbuild';
+import { build } from 'esbuild';
 import { licencesOf, packagesIn, sbomOf } from './bundled-packages.mjs';
-import { copyNativeBuilds, nativeLibraries } from './native-builds.mjs';
+import { nativeLibraries } from './native-builds.mjs';
 import { restoreConstants } from './restore-constants.mjs';
 
 const root = join(import.meta.dirname, '..', '..');
@@ -17,7 +17,7 @@ const root = join(import.meta.dirname, '..', '..');
 /** Lines stay short, because Node prints the whole line of an uncaught error. */
 const compact = { minifyWhitespace: true, lineLimit: 160 };
 /** The library keeps its lines and names, because programs leave its errors uncaught. */
-const readable = { minifyWhitespace: false, minifySyntax: true, lineLimit: 0 };
+const readable = { minifyWhitespace: false, lineLimit: 0 };
 
 /**
  * Marks our modules as free of side effects, so that a bundle includes only the names that it imports from an index.js.
@@ -57,35 +57,6 @@ const s3Sdk = {
   },
 };
 
-/** OpenTelemetry's unused host detector is tree-shaken, but each of its dynamic imports would still become a chunk. */
-const openTelemetry = {
-  name: 'opentelemetry',
-  setup({ onResolve }) {
-    onResolve({ filter: /^\.\/getMachineId-/ }, ({ path }) => ({ path, external: true }));
-  },
-};
-
-/** The parts of `nats` that would only slow down every start: JetStream, services, signing, DNS and polyfills. */
-const unusedInNats = /\/jetstream\/|^\.\/(service|serviceclient|bench|typedsub)$|^(nkeys\.js|dns|stream\/web|util)$/;
-
-/** `nats` is CommonJS, and a program that is bundled as an ES module has no `require`. So Node's modules are imported. */
-const natsPackage = {
-  name: 'nats-package',
-  setup({ onResolve, onLoad }) {
-    const replace = (path, importer) =>
-      /node_modules[\\/]nats[\\/]/.test(importer) ? { path, namespace: 'nats-import' } : undefined;
-    onResolve({ filter: unusedInNats }, ({ importer }) => replace('unused', importer));
-    onResolve({ filter: /^(crypto|fs|net|path|tls)$/ }, ({ path, importer }) => replace(path, importer));
-    onLoad({ filter: /./, namespace: 'nats-import' }, ({ path }) => ({
-      contents: path === 'unused' ? '' : `export * from 'node:${path}';`,
-    }));
-    // This test for a polyfill makes Node.js load its web streams.
-    onLoad({ filter: /nats[\\/]lib[\\/]src[\\/]mod\.js$/ }, ({ path }) => ({
-      contents: readFileSync(path, 'utf8').replace('typeof globalThis.ReadableStream', '"function"'),
-    }));
-  },
-};
-
 /** string-width builds large Unicode tables when it is evaluated, and most commands never measure a text. */
 const lazyStringWidth = {
   name: 'lazy-string-width',
@@ -98,16 +69,6 @@ const lazyStringWidth = {
     onLoad({ filter: /./, namespace }, ({ path }) => ({
       contents: "let width; export default (...args) => (width ??= require('string-width').default)(...args);",
       resolveDir: dirname(importers[path]),
-    }));
-  },
-};
-
-/** Only the registry is used. The package's index also loads every collector, and opens a channel between threads. */
-const registryOnly = {
-  name: 'registry-only',
-  setup({ onLoad }) {
-    onLoad({ filter: /@prometheus-io[\\/]client[\\/]index\.js$/ }, () => ({
-      contents: "exports.Registry = require('./lib/registry');",
     }));
   },
 };
@@ -158,16 +119,7 @@ const passedPeer = {
   },
 };
 
-const plugins = [
-  s3Sdk,
-  openTelemetry,
-  registryOnly,
-  natsPackage,
-  schedulerOnly,
-  declarations,
-  bindings,
-  sharedSettings,
-];
+const plugins = [s3Sdk, schedulerOnly, declarations, bindings, sharedSettings];
 
 const defaults = {
   absWorkingDir: root,
@@ -214,35 +166,6 @@ async function bundle(name, ...builds) {
   }
   recordPackages(name, { outputs });
   return target;
-}
-
-/** Minifies a chunk that is almost entirely library code. */
-async function compactChunk(bundled, chunk) {
-  const parts = join(bundled, 'parts');
-  const path = join(
-    parts,
-    readdirSync(parts).find((name) => name.startsWith(`${chunk}-`)),
-  );
-  const { code } = await transform(readFileSync(path, 'utf8'), { minify: true, ...compact });
-  writeFileSync(path, code);
-}
-
-/** Makes readable code smaller. A line of a template literal stays as it is: only there does a comment survive minifying. */
-async function indentWithTabs(path) {
-  const code = readFileSync(path, 'utf8');
-  const indentation = /^(?: {2})+/gm;
-  const marked = code.replaceAll(indentation, (_, offset) => `// at ${offset}\n`);
-  const { code: minified } = await transform(marked, { minifyWhitespace: true });
-  const textOffsets = new Set(Array.from(minified.matchAll(/^\/\/ at (\d+)$/gm), ([, offset]) => Number(offset)));
-  const indent = (spaces, offset) => (textOffsets.has(offset) ? spaces : '\t'.repeat(spaces.length / 2));
-  writeFileSync(path, code.replaceAll(indentation, indent));
-}
-
-/** Only our own code needs to stay readable. esbuild begins the code of each file with a comment that has its path. */
-function compactPackages(path) {
-  const packageCode = /^\/\/ node_modules\/.*?(?=^\/\/ dist\/)/gms;
-  const compacted = (code) => transformSync(code, compact).code;
-  writeFileSync(path, readFileSync(path, 'utf8').replaceAll(packageCode, compacted));
 }
 
 /**
@@ -317,8 +240,9 @@ const programs = await bundle(
     // `restoreConstants` needs a line for each declaration, and compacts the code afterwards.
     minifyWhitespace: false,
     lineLimit: 0,
-    // These packages load files next to their own: a native build or a worker thread's script.
-    external: ['pino', 'snappy'],
+    // These packages load files next to their own: a native build or a worker thread's script. OpenTelemetry's unused
+    // host detector is tree-shaken, but each of its dynamic imports would still become a chunk that nothing loads.
+    external: ['pino', 'snappy', './getMachineId-*'],
     // Bundled CommonJS libraries need `require` for Node's built-in modules.
     banner: {
       js: "import { createRequire as requireIn } from 'node:module'; const require = requireIn(import.meta.url);",
@@ -344,9 +268,6 @@ await Promise.all(
 );
 escapeToAscii(join(programs, 'parts', 'kvctl.cjs'));
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
-for (const chunk of ['opentelemetry', 'certificates', 'level-rocksdb', 'classic-level'])
-  await compactChunk(programs, chunk);
-// The library has no banner: a program may bundle it as CommonJS, where `import.meta` is empty.
 const libraryEntries = {
   index: 'dist/src/index.js',
   'express-session': 'dist/src/client/express-session/index.js',
@@ -358,17 +279,12 @@ const library = await bundle('lib', {
   entryPoints: libraryEntries,
   external: [peerPackage],
   inject: ['dist/src/base/real-timers.js'],
+  // Bundled CommonJS libraries require Node's built-in modules. `createRequire` cannot serve them here, because a program
+  // may bundle the library as CommonJS, where `import.meta` is empty.
+  banner: { js: 'const require = process.getBuiltinModule;' },
   ...readable,
 });
-for (const bundled of [programs, library]) await compactChunk(bundled, 'nats-package');
-// This comes first, because its tree shaking needs the annotations that compacting removes.
 await addCommonJs(library, Object.keys(libraryEntries));
-// The parser of configuration files is mostly zod.
-await compactChunk(library, 'config');
-for (const name of readdirSync(library, { recursive: true }).filter((name) => name.endsWith('.js'))) {
-  await indentWithTabs(join(library, name));
-  compactPackages(join(library, name));
-}
 // The SDK's ES modules, unlike its CommonJS files, allow unused operations to be tree-shaken. Only its browser code
 // imports bowser. The bundle has none of our names, so it is minified.
 await bundle('s3', {
@@ -378,6 +294,5 @@ await bundle('s3', {
   mainFields: ['module', 'main'],
   minify: true,
 });
-await copyNativeBuilds(root);
 await bundlePages();
 writeSboms();

@@ -114,11 +114,9 @@ function withTypeOnlyExports(text, values) {
 const withoutHiddenMembers = (text) =>
   text.replaceAll(/^(?: {4}\/\*\*(?:(?!\*\/)[\s\S])*\*\/\n)? {4}(?:private|protected) .*;\n/gm, '');
 
-/** Tabs make the declarations a tenth smaller, which counts in the client package. */
 function writeDeclarations(name, text) {
-  const indented = text.replaceAll(/^(?: {4})+/gm, (spaces) => '\t'.repeat(spaces.length / 4));
   // The compiler looks for Node's types only where it is told to.
-  writeFileSync(join(target, `${name}.d.cts`), `/// <reference types="node" />\n${indented}`);
+  writeFileSync(join(target, `${name}.d.cts`), `/// <reference types="node" />\n${text}`);
   writeFileSync(join(target, `${name}.d.ts`), `export * from './${name}.cjs';\n`);
 }
 

@@ -53,10 +53,12 @@ async function compress(path) {
   rmSync(path);
 }
 
-export async function copyNativeBuilds(root) {
+if (import.meta.main) {
+  const root = join(import.meta.dirname, '..', '..');
   for (const [name, { source, plain, licences }] of Object.entries(engines)) {
     const [from, to] = [join(root, 'node_modules', source), join(root, 'dist', name)];
     const prebuilds = join(to, 'prebuilds');
+    rmSync(to, { recursive: true, force: true });
     cpSync(join(from, 'prebuilds'), prebuilds, { recursive: true });
     if (name === 'rocksdb') hideRegexSymbols(prebuilds);
     const rare = readdirSync(prebuilds, { recursive: true }).filter(

@@ -40,15 +40,16 @@ const setUp = (variables: object = {}) => run(process.execPath, ['scripts/bootst
 
 for (const name of await readdir(join(packageRoot(), 'scripts', 'build'))) write(`scripts/build/${name}`, '');
 write('tsconfig.json', '{}');
-for (const path of ['scripts/bootstrap.mjs', 'scripts/prepare.mjs', 'scripts/build/shipped-links.mjs'])
+for (const path of ['bootstrap', 'prepare', 'run', 'build/shipped-links'].map((name) => `scripts/${name}.mjs`))
   write(path, readFileSync(join(packageRoot(), path), 'utf8'));
 write('tools/typescript/package.json', '{"name":"typescript","version":"1.0.0"}');
-write('tools/typescript/bin/tsc', "require('node:fs').mkdirSync('dist', { recursive: true });");
+write('tools/typescript/bin/tsc', '');
+write('src/protocol/proto/kv.proto', '');
 write('tools/esbuild/package.json', '{"name":"esbuild","version":"1.0.0","type":"module","main":"index.js"}');
 write('tools/esbuild/index.js', `export * from '${import.meta.resolve('esbuild')}';`);
 write(
   'package.json',
-  '{"files":[],"devDependencies":{"typescript":"file:tools/typescript","esbuild":"file:tools/esbuild"}}',
+  '{"type":"module","files":[],"devDependencies":{"typescript":"file:tools/typescript","esbuild":"file:tools/esbuild"}}',
 );
 for (const path of ['src/index.ts', 'tests/one.ts', 'tests/two.ts']) write(path, 'export const value: number = 1;');
 run('npm', ['install', '--package-lock-only', '--no-audit']);
@@ -69,6 +70,32 @@ t.test('a change of a test does not rebuild the product, and a removed test leav
   t.notOk(existsSync(join(checkout, 'dist', 'tests', 'two.js')));
   write('src/index.ts', 'export const value: number = 2;');
   t.match(setUp(), { status: 0, stderr: /Bundling.*Gathering types \.\.\.\n$/s });
+});
+
+t.test('unit tests and simulations need only compiled code, and find no outdated bundle', async (t) => {
+  for (const path of ['simulation/main', 'harness/runner/main']) write(`tests/${path}.ts`, '');
+  // This stands for nats-server.
+  write('src/tools/local-cluster/nats-server.ts', "export const natsServerPath = () => 'nats-server';");
+  const stepsOf = (...args: string[]) =>
+    run(process.execPath, ['scripts/run.mjs', ...args]).stderr.match(/.+(?= \.\.\.)/g);
+  const stepsOfTests = (...targets: string[]) => stepsOf('harness/runner/main', ...targets);
+  t.match(setUp(), { status: 0 });
+  write('dist/bin/kvd.js', '');
+  t.equal(stepsOfTests('unit'), null);
+  t.ok(existsSync(join(checkout, 'dist', 'bin')));
+
+  write('src/index.ts', 'export const value: number = 4;');
+  t.same(stepsOfTests('--no-skips', 'tests/unit/a.test.ts', 'simulation'), ['Compiling src']);
+  t.match(readFileSync(join(checkout, 'dist', 'src', 'index.js'), 'utf8'), 'value = 4');
+  t.notOk(existsSync(join(checkout, 'dist', 'bin')));
+  t.equal(stepsOf('simulation/main'), null);
+  t.same(stepsOfTests('unit', 'system/data'), ['Bundling']);
+  t.same(stepsOfTests(), ['Writing types', 'Gathering types']);
+
+  write('src/page.css', '');
+  t.same(stepsOfTests('packaging'), ['Bundling', 'Writing types', 'Gathering types']);
+  write('src/protocol/proto/kv.proto', 'syntax = "proto3";');
+  t.same(stepsOfTests('unit'), ['Generating messages']);
 });
 
 t.test('building the product does not build its tests', async (t) => {

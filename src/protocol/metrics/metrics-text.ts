@@ -1,5 +1,7 @@
 /** Renders node metrics in the Prometheus text format. This is the only file that imports Prometheus's client library. */
-import { type Metric, Registry } from '@prometheus-io/client';
+import type { Metric } from '@prometheus-io/client';
+// The package's index also loads every collector, and opens a channel between threads.
+import Registry from '@prometheus-io/client/lib/registry.js';
 import { type LatencySnapshot, latencyBoundsMs } from '../../base/index.js';
 import type { NodeStatus } from '../wire/index.js';
 import { collectNodeMetrics, upMetricHelp } from './node-metrics.js';

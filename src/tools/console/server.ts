@@ -64,8 +64,7 @@ async function listen(server: ReturnType<typeof createServer>, port: number): Pr
 }
 
 /** Port 0 selects any free port. */
-export async function startConsole(deps: ConsoleDeps, port: number): Promise<RunningConsole> {
-  const pages = readPageFiles();
+export async function startConsole(deps: ConsoleDeps, port: number, pages = readPageFiles()): Promise<RunningConsole> {
   const token = randomBytes(24).toString('base64url');
   const poller = new ClusterPoller(deps);
   const closeController = new AbortController();

@@ -1,6 +1,6 @@
 /**
  * `npm test [-- [--no-skips] TARGET ...]`: runs the tests in these directories or files of `tests`; docs/internals/testing.md has the tiers.
- * Prints a line for each file with its duration and CPU time, then the costliest files, what failed or was skipped, and `N passed, M failed`.
+ * Prints a line for each file with its duration and CPU time, then the costliest files, the totals by tier, what failed or was skipped, and `N passed, M failed`.
  * Exit codes: 0 all passed; 1 a test failed, none ran, or one was skipped despite `--no-skips`; 2 usage.
  */
 import { testSeed } from '../../support/seed.js';
@@ -16,6 +16,10 @@ const print = (text: string): void => void process.stdout.write(`${text}\n`);
 const sourceOf = (path: string): string => path.replace(/^dist\/(.*)\.js$/, '$1.ts');
 const secondsOf = (ms: number): string => `${(ms / 1000).toFixed(1).padStart(6)} s`;
 
+type Summed = 'passed' | 'failed' | 'expectedFailures' | 'durationMs' | 'cpuMs';
+const sumOf = (files: readonly FileOutcome[], field: Summed): number =>
+  files.reduce((sum, file) => sum + file[field], 0);
+
 const notesOf = (expectedFailures: number, skipCount: number): readonly string[] => [
   ...(expectedFailures > 0 ? [`${expectedFailures} failed as expected`] : []),
   ...(skipCount > 0 ? [`${skipCount} skipped`] : []),
@@ -25,6 +29,23 @@ function lineOf({ path, passed, failed, expectedFailures, skips, durationMs, cpu
   const verdict = failed > 0 ? 'FAIL' : passed + expectedFailures > 0 ? 'ok  ' : skips.length > 0 ? 'skip' : 'none';
   const notes = notesOf(expectedFailures, skips.length).map((note) => ` (${note})`);
   return `${verdict} ${secondsOf(durationMs)} ${secondsOf(cpuMs)} CPU  ${sourceOf(path)}${notes.join('')}`;
+}
+
+/** Files run at the same time, so the durations of the tiers add up to more than the run took. */
+function tierLinesOf(files: readonly FileOutcome[]): readonly string[] {
+  const tiers = Map.groupBy(files, ({ path }) => path.replace(/^dist\/tests\//, '').split('/')[0]);
+  return [...tiers]
+    .map(([tier, own]) => ({
+      tier,
+      count: own.length,
+      durationMs: sumOf(own, 'durationMs'),
+      cpuMs: sumOf(own, 'cpuMs'),
+    }))
+    .sort((a, b) => b.cpuMs - a.cpuMs)
+    .map(
+      ({ tier, count, durationMs, cpuMs }) =>
+        `     ${secondsOf(durationMs)} ${secondsOf(cpuMs)} CPU  ${tier} (${count} ${count === 1 ? 'file' : 'files'})`,
+    );
 }
 
 const withPrinting = (job: TestJob) => async (): Promise<JobOutcome> => {
@@ -58,10 +79,10 @@ async function main(targets: readonly string[], allowsSkips: boolean): Promise<n
   stopIdleWorkers();
 
   const files = outcomes.flatMap((outcome) => outcome.files);
-  const total = (field: 'passed' | 'failed' | 'expectedFailures' | 'cpuMs'): number =>
-    files.reduce((sum, file) => sum + file[field], 0);
+  const total = (field: Summed): number => sumOf(files, field);
   print('\nFiles with the most CPU time:');
   for (const file of files.toSorted((a, b) => b.cpuMs - a.cpuMs).slice(0, maxListedFiles)) print(lineOf(file));
+  print(['\nTime by tier, summed over its files:', ...tierLinesOf(files)].join('\n'));
   // Failures are repeated, because the end of a long log is often all that is kept.
   if (outcomes.length > 1) for (const { report } of outcomes) process.stdout.write(report);
   const skips = files.flatMap((file) => file.skips.map((skip) => `  ${sourceOf(file.path)}: ${skip}`));

@@ -101,6 +101,7 @@ t.test('the metrics and kvctl status say what the memory of a node is made of', 
 
 t.test('the console serves its page, and shows a healthy cluster', async (t) => {
   t.match(await (await fetch(ui.url)).text(), '<title>Ringraft');
+  t.equal((await fetch(`${ui.url}console.js`)).headers.get('content-type'), 'text/javascript; charset=utf-8');
   const look = await untilEvent<PollResult>('looks', 'look', (seen) => seen.cluster?.health === 'healthy');
   t.match(look.cluster?.sentence, /^Healthy: 3 nodes .* 2 shards .* 1 node failure\.$/);
   const packed = /packed on n\d, successor n\d \(leaders=auto: /;

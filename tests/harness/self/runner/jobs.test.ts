@@ -78,6 +78,7 @@ test('with --no-skips a skipped test fails the run, and is named with what it la
   const [lenient, strict] = await Promise.all([run(), run('--no-skips')]);
   t.deepEqual([lenient.code, strict.code], [0, 1]);
   t.regex(String(strict.stdout), /skips\.test\.ts: in Go: needs go\n/);
+  t.regex(String(strict.stdout), /^Time by tier.*\n +[\d.]+ s +[\d.]+ s CPU {2}\S+ \(1 file\)$/m);
 });
 
 test('the long tier has a fixed seed, and allows no skips', (t) => {

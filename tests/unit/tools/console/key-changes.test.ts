@@ -43,7 +43,7 @@ async function told(
     changes,
     fetchHotKeys: async () => ({ keys: [], advice: [] }),
   };
-  const console = await startConsole(deps, 0);
+  const console = await startConsole(deps, 0, new Map());
   try {
     const text = await (await fetch(`${console.url}changes?bucket=default&${query}`)).text();
     return [...text.matchAll(/^event: (\w+)\ndata: (.+)$/gm)].map(([, event = '', data = '']) => ({

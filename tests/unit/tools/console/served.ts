@@ -25,7 +25,7 @@ export async function served(t: ExecutionContext, buckets: readonly MapBucket[] 
     changes: async function* () {},
     fetchHotKeys: async () => ({ keys: [], advice: [] }),
   };
-  const { url, close } = await startConsole({ client, clock, timeoutMs: 1000, ...others }, 0);
+  const { url, close } = await startConsole({ client, clock, timeoutMs: 1000, ...others }, 0, new Map());
   t.teardown(close);
   /** Rejects with an error that has the fields of the console's error response. */
   const responseOf = async <Answer>(response: Response): Promise<Answer> => {

@@ -34,6 +34,7 @@ test.before(async () => {
       fetchHotKeys: async () => ({ keys: [], advice: [] }),
     },
     0,
+    new Map([['', { type: 'text/html', bytes: Buffer.from('<title>Ringraft</title>') }]]),
   );
 });
 test.after.always(() => console.close());
@@ -64,7 +65,7 @@ test.serial('pages come with a strict content security policy, and are not serve
   t.regex(await page.text(), /<title>Ringraft/);
   t.regex(page.headers.get('content-security-policy') ?? '', /default-src 'none'; script-src 'self';/);
   t.is(page.headers.get('referrer-policy'), 'no-referrer');
-  t.is((await get('console.js')).headers.get('content-type'), 'text/javascript; charset=utf-8');
+  t.is(page.headers.get('content-type'), 'text/html');
   t.is((await get('../')).status, 403);
   t.is((await fetch(console.url.slice(0, -1))).url, console.url);
   t.is((await get('toString')).status, 404);

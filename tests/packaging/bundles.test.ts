@@ -136,7 +136,7 @@ test('both programs run through a symlink in another directory', (t) => {
 test('require and import share one copy of the library, and an uncaught error prints one statement of it', (t) => {
   const program = `import('ringraft').then(({ text }) => text === require('ringraft').text && text.encode(1))`;
   const { stderr } = spawnSync(process.execPath, ['-e', program], { cwd: packageRoot(), encoding: 'utf8' });
-  t.regex(stderr, /^\t+throw new RingraftError\("BAD_REQUEST", .*\);$/m);
+  t.regex(stderr, /^ +throw new RingraftError\("BAD_REQUEST", .*\);$/m);
 });
 
 test('on an older Node.js, kvctl and kvd refuse to start, and the library warns', (t) => {

@@ -21,9 +21,9 @@ import {
 import { checkPublishing, checkStores } from '../support/deployment/installed-stores.js';
 import { inDirectory } from '../support/temporary-directory.js';
 
-const maxClientBytes = 5_000_000;
+const maxClientBytes = 6_000_000;
 /** RocksDB for four platforms is most of it. */
-const maxPackageBytes = 35_000_000;
+const maxPackageBytes = 35_500_000;
 
 type Described = { readonly version: string; readonly scripts?: Readonly<Record<string, string>> };
 

@@ -6,8 +6,8 @@ import { execFileSync } from 'node:child_process';
 import { chmodSync, cpSync, existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { packageRoot } from '../../../../src/base/index.js';
-import { inDirectory } from '../../../support/temporary-directory.js';
+import { packageRoot } from '../../src/base/index.js';
+import { inDirectory } from '../support/temporary-directory.js';
 
 class Installation {
   readonly cache: string;

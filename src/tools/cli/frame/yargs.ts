@@ -42,13 +42,15 @@ export function parseWords(
   declared: readonly NamedArgument[],
   words: readonly string[],
 ): { readonly given: GivenOptions; readonly otherWords: readonly string[] } {
-  const parsed: Record<string, unknown> = createYargs(words, { 'unknown-options-as-args': true })
+  const parsed = createYargs(words, { 'unknown-options-as-args': true })
     .help(false)
     .version(false)
     .options(Object.fromEntries(declared.map((argument) => [argument.name, syntaxOf(argument)])))
     .parseSync();
-  const given = Object.fromEntries(declared.map(({ name }) => [name, [parsed[name] ?? []].flat()]));
-  return { given: given as GivenOptions, otherWords: parsed._ as string[] };
+  const given = Object.fromEntries(
+    declared.map(({ name }) => [name, [(parsed[name] ?? []) as string | boolean].flat()]),
+  );
+  return { given, otherWords: parsed._ as string[] };
 }
 
 function describeArgument(parser: Argv, argument: NamedArgument, env: Io['env'], isInherited: boolean): Argv {

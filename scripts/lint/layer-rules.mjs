@@ -6,10 +6,10 @@ export const areas = {
   raft: ['base'],
   protocol: ['base', 'raft'],
   storage: ['base', 'raft', 'protocol'],
-  router: ['base', 'protocol', 'client'],
+  router: ['base', 'protocol'],
   client: ['base', 'protocol', 'router'],
-  node: ['base', 'raft', 'protocol', 'storage', 'router', 'client'],
-  gateway: ['base', 'protocol', 'router', 'node', 'client'],
+  node: ['base', 'raft', 'protocol', 'storage', 'router'],
+  gateway: ['base', 'protocol', 'router', 'node'],
   kvd: ['base', 'raft', 'protocol', 'storage', 'router', 'client', 'node', 'gateway'],
   tools: ['base', 'protocol', 'router', 'client'],
 };
@@ -45,7 +45,6 @@ export const allowed = {
   'client/direct': ['base', 'client/core', 'router', 'protocol/calls', 'protocol/transport'],
   router: [
     'base',
-    'client/core',
     'protocol/calls',
     'protocol/health',
     'protocol/indexes',
@@ -80,7 +79,7 @@ export const allowed = {
   'client/locks': ['base', 'client/api', 'client/core', 'protocol/calls'],
   'client/sdk': [
     'base',
-    'router/admin',
+    'router/admin-tasks',
     'client/api',
     'client/core',
     'client/direct',
@@ -91,8 +90,8 @@ export const allowed = {
     'protocol/operations',
     'protocol/transport',
   ],
-  'router/admin': ['base', 'base/text', 'client/core', 'protocol/calls', 'protocol/indexes', 'protocol/wire'],
-  'router/mirror': ['base', 'client/core', 'protocol/ring', 'protocol/wire', 'router', 'router/admin'],
+  'router/admin-tasks': ['base', 'base/text', 'protocol/calls', 'protocol/indexes', 'protocol/wire', 'router'],
+  'router/mirror': ['base', 'protocol/calls', 'protocol/ring', 'protocol/wire', 'router', 'router/admin-tasks'],
   'node/leaderless': [
     'base',
     'protocol/ring',
@@ -116,18 +115,17 @@ export const allowed = {
   ],
   'node/watch': [
     'base',
-    'client/core',
     'node/leaderless',
     'protocol/calls',
     'protocol/ring',
     'protocol/transport',
     'protocol/wire',
+    'router',
     'storage/state-machine',
   ],
   'gateway/reception': ['base', 'base/text', 'protocol/transport', 'protocol/wire'],
   'gateway/api': [
     'base',
-    'client/core',
     'router',
     'gateway/reception',
     'node/watch',
@@ -139,8 +137,7 @@ export const allowed = {
   ],
   'gateway/jetstream-api': [
     'base',
-    'router/admin',
-    'client/core',
+    'router/admin-tasks',
     'router',
     'gateway/api',
     'gateway/reception',
@@ -154,7 +151,7 @@ export const allowed = {
   'node/cluster': [
     'base',
     'base/text',
-    'router/admin',
+    'router/admin-tasks',
     'router',
     'node/multiraft',
     'protocol/indexes',
@@ -170,6 +167,7 @@ export const allowed = {
     'node/cluster',
     'node/leaderless',
     'node/multiraft',
+    'protocol/calls',
     'protocol/config',
     'protocol/health',
     'protocol/metrics',
@@ -183,11 +181,11 @@ export const allowed = {
     'base',
     'base/text',
     'client/api',
-    'client/core',
+    'protocol/calls',
     'protocol/ring',
     'protocol/wire',
     'router',
-    'router/admin',
+    'router/admin-tasks',
     'router/mirror',
   ],
   'kvd/faults': ['base', 'protocol/node-faults', 'storage/wal'],
@@ -220,35 +218,35 @@ export const allowed = {
   'tools/move-in': [
     'base',
     'base/text',
-    'router/admin',
-    'client/core',
+    'router/admin-tasks',
     'router',
+    'client/direct',
     'protocol/calls',
     'protocol/transport',
     'protocol/wire',
   ],
-  'tools/mirror': ['base', 'base/text', 'client/core', 'protocol/wire', 'router/admin', 'router/mirror'],
-  'tools/recovery': ['base', 'router/admin', 'client/core', 'protocol/wire'],
-  'tools/autoscale': ['base', 'base/text', 'router/admin', 'protocol/wire'],
+  'tools/mirror': ['base', 'base/text', 'client/direct', 'protocol/wire', 'router/admin-tasks', 'router/mirror'],
+  'tools/recovery': ['base', 'router/admin-tasks', 'protocol/calls', 'protocol/wire'],
+  'tools/autoscale': ['base', 'base/text', 'router/admin-tasks', 'protocol/wire'],
   'tools/backup': [
     'base',
-    'router/admin',
-    'client/core',
-    'router',
+    'router/admin-tasks',
+    'client/direct',
     'protocol/calls',
     'protocol/ring',
     'protocol/wire',
     'tools/backup-targets',
     'tools/import-export',
   ],
-  'tools/health': ['base', 'base/text', 'client/core', 'protocol/health', 'protocol/ring', 'protocol/wire'],
+  'tools/health': ['base', 'base/text', 'protocol/calls', 'protocol/health', 'protocol/ring', 'protocol/wire'],
   'tools/index-types': ['base', 'client/core', 'protocol/calls', 'protocol/indexes'],
   'tools/ring-view': ['base', 'base/text', 'protocol/config', 'protocol/ring', 'protocol/wire', 'tools/terminal'],
   'tools/local-cluster': [
     'base',
     'base/text',
-    'router/admin',
-    'client/core',
+    'router/admin-tasks',
+    'client/direct',
+    'protocol/calls',
     'protocol/config',
     'protocol/health',
     'protocol/node-faults',
@@ -259,8 +257,7 @@ export const allowed = {
   ],
   'tools/test-supervisor': [
     'base',
-    'router/admin',
-    'client/core',
+    'router/admin-tasks',
     'client/direct',
     'client/sdk',
     'protocol/calls',
@@ -277,9 +274,10 @@ export const allowed = {
   'tools/console': [
     'base',
     'base/text',
-    'router/admin',
+    'router/admin-tasks',
     'client/connection',
     'client/core',
+    'client/direct',
     'client/locks',
     'router/mirror',
     'protocol/calls',
@@ -294,9 +292,10 @@ export const allowed = {
   'tools/cli': [
     'base',
     'base/text',
-    'router/admin',
+    'router/admin-tasks',
     'client/connection',
     'client/core',
+    'client/direct',
     'client/locks',
     'router/mirror',
     'protocol/calls',
@@ -327,7 +326,7 @@ export const allowed = {
   ],
 };
 
-/** A node has a client of its own in `router`, without the queues of a program's client. */
+/** A node has a router of its own, without the queues of a program's client. */
 const nodeModules = Object.keys(allowed).filter((folder) => !/^(tools\/|client\/(direct|sdk)$)/.test(folder));
 
 /**
@@ -335,16 +334,7 @@ const nodeModules = Object.keys(allowed).filter((folder) => !/^(tools\/|client\/
  * modules that they may import.
  */
 export const roots = {
-  src: [
-    'base',
-    'client/core',
-    'client/direct',
-    'client/locks',
-    'client/sdk',
-    'protocol/calls',
-    'protocol/transport',
-    'protocol/wire',
-  ],
+  src: ['base', 'client/core', 'client/locks', 'client/sdk', 'protocol/calls', 'protocol/transport', 'protocol/wire'],
   'src/kvd': nodeModules,
 };
 

@@ -36,7 +36,7 @@ import {
   OpenLeafPortMonitor,
 } from '../protocol/transport/index.js';
 import { announcementRoot, discoverySubject, isAnnouncement } from '../protocol/wire/index.js';
-import { connectNodeClient } from '../router/index.js';
+import { connectRouter } from '../router/index.js';
 import type { DiskSpaceWaitingEngine } from '../storage/engine/index.js';
 import {
   LeaderlessStore,
@@ -171,7 +171,7 @@ export async function serve(
   const node = await startNode({ ...connectedContext, tracer }, resources, storage, origin, startState);
   clusterBus = node.bus;
   let services: Services | undefined;
-  stopSteps.push(() => services?.client.close());
+  stopSteps.push(() => services?.router.close());
   stopSteps.push(() => node.stop());
   const { host } = node;
   const memoryStatusSource = manageMemory(processContext, resources, storage, host);
@@ -348,7 +348,7 @@ function siblingOf(
 ): SiblingMembership | undefined {
   const { first, flags, config, directoryLevel, clock, logger, stopping } = context;
   const clusterId = async () => directoryLevel.clusterId ?? readClusterId(firstNodeDirectory(flags, config));
-  const connect = () => connectNodeClient(bus(), { cluster: config.cluster, clock });
+  const connect = () => connectRouter(bus(), { cluster: config.cluster, clock });
   return first === undefined
     ? undefined
     : new SiblingMembership({ clock, logger, stopping, connect, clusterId, nodeMetadata }, context);

@@ -27,7 +27,7 @@ import {
 import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
 import type { Bus, LeafPort } from '../protocol/transport/index.js';
 import { checkServedLevel } from '../protocol/wire/index.js';
-import { connectNodeClient } from '../router/index.js';
+import { connectRouter, type Router } from '../router/index.js';
 import { OtherSiteTracker } from '../router/mirror/index.js';
 import { MirrorSupervisor, type MirrorSupervisorDeps } from './mirror/index.js';
 
@@ -62,11 +62,9 @@ export type ServicesConfig = Pick<ClusterConfig, 'cluster' | 'subjectPrefix'> &
     readonly ownClient?: { readonly timeoutMs: number };
   };
 
-type InProcessClient = Awaited<ReturnType<typeof connectNodeClient>>;
-
 export type Services = {
   /** The caller closes it after the host has stopped, because the host's transactions use it until then. */
-  readonly client: InProcessClient;
+  readonly router: Router;
   readonly watches: Watches;
   readonly mirrors: MirrorSupervisor;
   readonly gate: SubjectGate;
@@ -76,7 +74,7 @@ export type Services = {
 
 type ServicesContext = ServicePorts & {
   readonly host: Host;
-  readonly client: InProcessClient;
+  readonly router: Router;
   readonly config: ServicesConfig;
   readonly gate: SubjectGate;
 };
@@ -93,9 +91,9 @@ export async function startServices(
   const { lanePlacer, bus } = ports;
   lanePlacer?.joinCluster({ bus, map: () => host.localMap.current });
   if (lanePlacer !== undefined) host.statusSources.push(lanePlacer);
-  const client = await connectOwnClient(host, ports, config);
-  if (client === undefined) return undefined;
-  host.transactionClient = client.homeDoor;
+  const router = await connectOwnRouter(host, ports, config);
+  if (router === undefined) return undefined;
+  host.transactionClient = router.primaryClient;
   const gate = new SubjectGate({
     ...ports,
     timers: host.coarseTimers,
@@ -109,7 +107,7 @@ export async function startServices(
   host.muteAnnouncementsWhile(() => gate.withheldFor(config.subjectPrefix) !== undefined);
   await gate.decide(ports.stopping);
   host.statusSources.push(gate);
-  const context = { ...ports, host, client, config, gate };
+  const context = { ...ports, host, router, config, gate };
   const watches = startWatches(context);
   const leaf = ports.connectLeaf?.();
   if (leaf?.lane !== undefined) lanePlacer?.addLane('leaf', leaf.lane);
@@ -130,7 +128,7 @@ export async function startServices(
   };
   const mirrors = startMirrors(context, watches);
   return {
-    client,
+    router,
     watches,
     mirrors,
     gate,
@@ -146,11 +144,11 @@ export async function startServices(
 }
 
 /**
- * Connects the in-process client that serves the public API. It reaches the shards led here without NATS. The Raft
+ * Connects the router that serves the public API. It reaches the shards led here without NATS. The Raft
  * groups are already running, so a node that starts in a network partition serves its peers as soon as they are
  * reachable. Resolves with undefined if the node must stop or restart first.
  */
-function connectOwnClient(
+function connectOwnRouter(
   { localChannel, localMap }: Host,
   { bus, clock, random, logger, stopping, restarting = stopping }: ServicePorts,
   config: ServicesConfig,
@@ -158,7 +156,7 @@ function connectOwnClient(
   const options = { ...config.ownClient, cluster: config.cluster, clock, random, door: localChannel };
   const connect = async () => {
     checkServedLevel(localMap.current);
-    return connectNodeClient(bus, options);
+    return connectRouter(bus, options);
   };
   return retryUntilAvailable(connect, {
     clock,
@@ -170,7 +168,7 @@ function connectOwnClient(
   });
 }
 
-function startWatches({ config: { cluster, nodeId, watchCache }, bus, clock, host, client }: ServicesContext): Watches {
+function startWatches({ config: { cluster, nodeId, watchCache }, bus, clock, host, router }: ServicesContext): Watches {
   const watches = new Watches({
     ...watchCache,
     bus,
@@ -180,8 +178,8 @@ function startWatches({ config: { cluster, nodeId, watchCache }, bus, clock, hos
     localSource: host.changeServer,
     map: host.shardLocations,
     replicas: host.watchedReplicas,
-    otherSites: new OtherSiteTracker({ clock: host.clusterClock, client }),
-    client,
+    otherSites: new OtherSiteTracker({ clock: host.clusterClock, client: router }),
+    router,
   });
   return watches;
 }
@@ -210,9 +208,9 @@ function createReception(context: ServicesContext, leaf: LeafPort | undefined): 
 
 /** Starts the NATS API and, if it is configured, the JetStream-compatible API. Each begins when the gate lets it. */
 function startApis(context: ServicesContext, watches: Watches, reception: Reception, leaf: LeafPort | undefined) {
-  const { config, bus, clock, logger, host, client, tracer, gate } = context;
+  const { config, bus, clock, logger, host, router, tracer, gate } = context;
   const { cluster, nodeId, version, admission } = config;
-  const service = startService(bus, client, {
+  const service = startService(bus, router, {
     prefix: config.subjectPrefix,
     cluster,
     version,
@@ -239,7 +237,7 @@ function startApis(context: ServicesContext, watches: Watches, reception: Recept
   });
   let jetStream: JetStreamApi | undefined;
   const beginJetStream = (): void => {
-    jetStream = startJetStream(bus, client, {
+    jetStream = startJetStream(bus, router, {
       domain,
       isDefault,
       onOtherCluster: (otherCluster) => gate.reportDefaultSubjectsLeftTo(otherCluster),
@@ -261,7 +259,7 @@ function startApis(context: ServicesContext, watches: Watches, reception: Recept
 }
 
 function startMirrors(context: ServicesContext, { ordered }: Watches): MirrorSupervisor {
-  const { clock, random, logger, host, client, connectRemote } = context;
+  const { clock, random, logger, host, router, connectRemote } = context;
   const { nodeId } = context.config;
   const mirrors = new MirrorSupervisor({
     clock,
@@ -269,7 +267,7 @@ function startMirrors(context: ServicesContext, { ordered }: Watches): MirrorSup
     random,
     logger,
     nodeId,
-    client,
+    client: router,
     connect: connectRemote,
     map: () => host.localMap.current,
     leadsAt: (position) => host.shardLocations.leaderOf(host.shardLocations.shardAt(position)) === nodeId,

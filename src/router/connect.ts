@@ -10,6 +10,7 @@ import { ManagerMap } from './cluster-map/manager-map.js';
 import { MapSource } from './cluster-map/map-source.js';
 import { RoutingTable } from './cluster-map/routing-table.js';
 import { ServingCluster } from './cluster-map/serving-cluster.js';
+import { Router } from './router.js';
 import type { RoutingDeps } from './wiring.js';
 
 const maxScopedMapAgeMs = 1000;
@@ -76,3 +77,7 @@ export async function connectRouting<Client>(
     throw error;
   }
 }
+
+/** Connects the router of a node. */
+export const connectRouter = (bus: Bus, options: ConnectOptions): Promise<Router> =>
+  connectRouting(bus, options, (deps) => new Router(deps, options));

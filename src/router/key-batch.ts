@@ -30,7 +30,7 @@ import {
 } from '../protocol/wire/index.js';
 import { BestEffortOrder, isWrite } from './best-effort-order.js';
 import type { MapWaits } from './cluster-map/map-waits.js';
-import { hasOrder, type KeyRouter, turnIntoLoggedRead } from './key-router.js';
+import { hasOrder, type KeyCalls, turnIntoLoggedRead } from './key-calls.js';
 import { OperationChain } from './pipeline/operation-chain.js';
 import type { OperationPipeline } from './pipeline/operation-pipeline.js';
 import type { PendingOperation } from './pipeline/pending-operation.js';
@@ -49,7 +49,7 @@ const stoppedError = new RingraftError(
 
 export type KeyBatchDeps = {
   readonly clock: Clock;
-  readonly router: KeyRouter;
+  readonly keyCalls: KeyCalls;
   readonly mapWaits: MapWaits;
   readonly pipeline: OperationPipeline;
 };
@@ -65,17 +65,17 @@ const expectedValueAfter = ({ method, value }: KeyCall, sendsReadsThroughLog: bo
 
 class KeyBatchCall extends RoutedCall {
   state: 'waiting' | 'chained' | 'alone' | 'ended' = 'waiting';
-  /** A refusal in a chain, which the router handles when it is this call's turn. */
+  /** A refusal in a chain, which `KeyCalls` handles when it is this call's turn. */
   refusal: RingraftError | undefined = undefined;
   /** Applies only while it is chained. */
   expectedValue: ExpectedValue | undefined = undefined;
 
   constructor(
     private readonly batch: DirectKeyBatch,
-    router: KeyRouter,
+    keyCalls: KeyCalls,
     call: KeyCall,
   ) {
-    super(router, call);
+    super(keyCalls, call);
   }
 
   override succeed(pending: PendingOperation, result: OperationResult): void {
@@ -146,7 +146,7 @@ export class DirectKeyBatch {
     calls: readonly KeyCall[],
   ) {
     this.bestEffortOrder = new BestEffortOrder(deps.clock, this);
-    this.batchCalls = calls.map((call) => new KeyBatchCall(this, deps.router, call));
+    this.batchCalls = calls.map((call) => new KeyBatchCall(this, deps.keyCalls, call));
     // One fence serves consecutive writes that need one.
     let isFenced = false;
     for (const member of this.batchCalls) {
@@ -241,8 +241,8 @@ export class DirectKeyBatch {
     const { refusal } = member;
     member.refusal = undefined;
     this.setState(member, 'alone');
-    if (refusal === undefined) this.deps.router.start(member);
-    else this.deps.router.onFailure(member, refusal);
+    if (refusal === undefined) this.deps.keyCalls.start(member);
+    else this.deps.keyCalls.onFailure(member, refusal);
   }
 
   private startLinkedRound(firstMember: KeyBatchCall, bucket: MapBucket): void {
@@ -264,9 +264,9 @@ export class DirectKeyBatch {
 
   /** Sends the candidates up to the first one that cannot be part of a chain. Returns whether there were any. */
   startChain(candidates: readonly KeyBatchCall[], bucket: MapBucket, isLinked: boolean): boolean {
-    const { pipeline, router } = this.deps;
+    const { pipeline, keyCalls } = this.deps;
     const chain = new OperationChain(isLinked, (head, onFenced) =>
-      router.fence(head.sink as KeyBatchCall, head, onFenced),
+      keyCalls.fence(head.sink as KeyBatchCall, head, onFenced),
     );
     let expectedBytes = 0;
     let write: KeyCall | undefined;
@@ -297,25 +297,25 @@ export class DirectKeyBatch {
     bucket: MapBucket,
     isLinked: boolean,
   ): PendingOperation | undefined {
-    const { router } = this.deps;
+    const { keyCalls } = this.deps;
     const { call, needsFence, refusal, expectedValue } = member;
     const goesThroughLog = call.isWrite
       ? !call.method.isOfLease
       : (this.sendsReadsThroughLog || expectedValue !== undefined) && canReadThroughLog(call);
     if (!goesThroughLog || refusal !== undefined || (isLinked && (needsFence || !hasOrder(call)))) return undefined;
     try {
-      const operation = router.operationOf(call, bucket);
+      const operation = keyCalls.operationOf(call, bucket);
       if (!call.isWrite) turnIntoLoggedRead(operation, call, bucket);
       if (expectedValue !== undefined) operation.expectedValue = expectedValue.digest;
-      router.addCallOrder(operation, call);
-      return router.prepare(operation, call, member, false);
+      keyCalls.addCallOrder(operation, call);
+      return keyCalls.prepare(operation, call, member, false);
     } catch {
-      // The call gets a round of its own, in which the router handles the error.
+      // The call gets a round of its own, in which `KeyCalls` handles the error.
       return undefined;
     }
   }
 
-  /** The pipeline and the router watch the deadlines of running calls. */
+  /** The pipeline and `KeyCalls` watch the deadlines of running calls. */
   private scheduleDeadlineCheck(): void {
     const { clock } = this.deps;
     const waitingMembers = this.batchCalls.filter(({ state }) => state === 'waiting');

@@ -5,7 +5,7 @@ import { type MapBucket, type OperationResult, OrderRefusal } from '../protocol/
 import { CallScope } from './call-scope.js';
 import type { OutcomeSink, PendingOperation } from './pipeline/pending-operation.js';
 
-export type CallRouter = {
+export type RoutedCallOwner = {
   onFailure(routedCall: RoutedCall, error: Error): void;
   cancel(pending: PendingOperation): Happened;
 };
@@ -25,7 +25,7 @@ export class RoutedCall implements OutcomeSink, Cancellable {
   private lazyScope: CallScope | undefined = undefined;
 
   constructor(
-    private readonly router: CallRouter,
+    private readonly keyCalls: RoutedCallOwner,
     readonly call: KeyCall,
   ) {
     call.transportHandle = this;
@@ -52,7 +52,7 @@ export class RoutedCall implements OutcomeSink, Cancellable {
   }
 
   fail(_pending: PendingOperation, error: RingraftError): void {
-    this.router.onFailure(this, error);
+    this.keyCalls.onFailure(this, error);
   }
 
   resolve(result: OperationResult): void {
@@ -64,7 +64,7 @@ export class RoutedCall implements OutcomeSink, Cancellable {
   }
 
   cancel(): Happened {
-    const happened = this.pending === undefined ? 'no' : this.router.cancel(this.pending);
+    const happened = this.pending === undefined ? 'no' : this.keyCalls.cancel(this.pending);
     return this.scope.cancel() === 'no' ? happened : 'unknown';
   }
 }

@@ -1,8 +1,9 @@
 /**
- * Closes a client. It first lets its transactions release their locks in other shards. Otherwise the next operation on
+ * Closes a router. It first lets its transactions release their locks in other shards. Otherwise the next operation on
  * those keys would wait for half a second.
  */
-import { type Clock, messageOf, pauseUnlessAborted, RingraftError } from '../base/index.js';
+import { type Clock, pauseUnlessAborted, RingraftError } from '../base/index.js';
+import { closeBus } from '../protocol/calls/index.js';
 import type { Bus } from '../protocol/transport/index.js';
 import type { Coordinator } from './transactions/coordinator.js';
 
@@ -12,7 +13,7 @@ const maxLockReleaseWaitMs = 300;
 export type ShutdownDeps = {
   readonly clock: Clock;
   readonly pendingReleases: () => Coordinator['pendingLockReleases'];
-  /** Fails the calls that wait, and the running transactions. */
+  /** Fails the running transactions. */
   readonly cancel: () => void;
   /** Fails the operations in flight and accepts no new ones. */
   readonly stop: () => void;
@@ -57,14 +58,6 @@ export class Shutdown {
   private async shutDown(): Promise<void> {
     const { stop, bus } = this.deps;
     stop();
-    try {
-      await bus?.close();
-    } catch (cause) {
-      throw new RingraftError(
-        'UNREACHABLE',
-        `the connection did not close cleanly: ${messageOf(cause)}; the client is closed anyway, and no action is needed`,
-        { cause },
-      );
-    }
+    if (bus !== undefined) await closeBus(bus);
   }
 }

@@ -1,16 +1,15 @@
-/** Builds the components of a `RoutingClient`, in stages. Each stage uses only those before it. */
+/** Builds the components of a `Router`, in stages. Each stage uses only those before it. */
 import { systemClock } from '../base/index.js';
-import type { ClosableClock, ConnectOptions, Transport } from '../protocol/calls/index.js';
+import type { ClosableClock, ConnectOptions } from '../protocol/calls/index.js';
 import type { BusRuntime, Inbox } from '../protocol/transport/index.js';
 import { writerIdOfClient } from '../protocol/wire/index.js';
-import { Administration } from './administration/administration.js';
+import { AdminRequests } from './admin-requests/admin-requests.js';
 import { BucketNames } from './cluster-map/bucket-names.js';
 import type { ManagerMap } from './cluster-map/manager-map.js';
 import type { MapSource } from './cluster-map/map-source.js';
 import { MapWaits } from './cluster-map/map-waits.js';
 import type { RoutingTable } from './cluster-map/routing-table.js';
-import { DirectKeyBatch } from './key-batch.js';
-import { KeyRouter } from './key-router.js';
+import { KeyCalls } from './key-calls.js';
 import { LinkBacklog } from './links/link-backlog.js';
 import { NodeReachability } from './links/node-reachability.js';
 import { OrderedCalls } from './ordered-buckets/ordered-calls.js';
@@ -21,14 +20,13 @@ import { ReplicaReads, replicaTokenPrefix } from './reads/replica-reads.js';
 import { SeenIndexes } from './reads/seen-indexes.js';
 import { BucketScans, type BucketScansDeps } from './scans/bucket-scans.js';
 import { Snapshots } from './scans/snapshots.js';
-import { chainShardOf, type SubmitOperation } from './transactions/steps.js';
-import type { TransactionCalls } from './transactions/transaction-calls.js';
+import type { SubmitOperation } from './transactions/steps.js';
 import type { UniqueWrites } from './unique/writes.js';
 import { BulkOperations, type BulkOperationsDeps } from './writes/bulk-operations.js';
 import { OldValueWrites } from './writes/old-value-writes.js';
 import { createRestoreMethods, PagedWrites } from './writes/paged-writes.js';
 
-/** What `connectRouting` creates before the client itself. */
+/** What `connectRouting` creates before the router itself. */
 export type RoutingDeps = Pick<BusRuntime, 'bus' | 'random'> & {
   readonly inbox: Inbox;
   readonly maps: MapSource;
@@ -38,20 +36,23 @@ export type RoutingDeps = Pick<BusRuntime, 'bus' | 'random'> & {
   readonly clock: ClosableClock;
 };
 
-/** What every stage is given. The functions reach into the client, and must not be called before it is complete. */
+/** What every stage is given. The functions reach into the router, and must not be called before it is complete. */
 export type WiringContext = {
   readonly deps: RoutingDeps;
   readonly options: ConnectOptions;
   readonly timeoutMs: number;
+  /** Throws CLOSED once the router is closed. */
   readonly checkOpen: () => void;
+  /** Like `checkOpen`, for the start of a call. It throws as soon as the router's client begins to close. */
+  readonly checkAccepting: () => void;
   readonly isClosed: () => boolean;
   readonly onMapDoubted: () => void;
   readonly onMapOutdated: () => void;
   readonly uniqueWrites: () => UniqueWrites;
 };
 
-type Senders = ReturnType<typeof buildSenders>;
-type KeyCallComponents = ReturnType<typeof buildKeyCallComponents>;
+export type Senders = ReturnType<typeof buildSenders>;
+export type KeyCallComponents = ReturnType<typeof buildKeyCallComponents>;
 
 /** The components that send requests to nodes, and what they know of buckets and links. */
 export function buildSenders({
@@ -59,6 +60,7 @@ export function buildSenders({
   options,
   timeoutMs,
   checkOpen,
+  checkAccepting,
   onMapDoubted: onMapMaybeStale,
   onMapOutdated,
 }: WiringContext) {
@@ -81,7 +83,7 @@ export function buildSenders({
     reachability,
     nearestFor: ({ operation }, route) => replicaReads.nearestFor(operation, route),
   });
-  const administration = new Administration(cluster, inbox, clock, maps, clientId);
+  const admin = new AdminRequests({ ...deps, cluster, clientId, timeoutMs, checkOpen: checkAccepting });
   const replicaReads = new ReplicaReads({ ...senderDeps, replySubject: (token) => inbox.subjectOf(token) });
   return {
     buckets,
@@ -92,7 +94,7 @@ export function buildSenders({
     reachability,
     backlog,
     pipeline,
-    administration,
+    admin,
     replicaReads,
   };
 }
@@ -103,9 +105,9 @@ export function buildKeyCallComponents(context: WiringContext, senders: Senders)
   const { routes, clock } = deps;
   const { buckets, oldValues, pipeline, replicaReads, writer } = senders;
   const submitToLeader: SubmitOperation = (operation, timeoutMs, scope) =>
-    router.submitStep(operation, timeoutMs, scope);
+    keyCalls.submitStep(operation, timeoutMs, scope);
   const mapWaits = new MapWaits({ ...deps, buckets, isClosed });
-  const router: KeyRouter = new KeyRouter({
+  const keyCalls: KeyCalls = new KeyCalls({
     ...deps,
     mapWaits,
     pipeline,
@@ -116,7 +118,7 @@ export function buildKeyCallComponents(context: WiringContext, senders: Senders)
     uniqueWrites,
     checkOpen,
   });
-  return { buckets, pipeline, submitToLeader, mapWaits, router };
+  return { buckets, pipeline, submitToLeader, mapWaits, keyCalls };
 }
 
 /** The writes of many keys at once, for imports, restores and mirrors. */
@@ -134,34 +136,28 @@ export function buildBulkWrites(
 }
 
 export function buildScans(
-  { deps, options: { cluster }, timeoutMs, onMapDoubted }: WiringContext,
-  { administration, backlog, buckets, reachability }: Senders,
-  client: Pick<BucketScansDeps, 'capture' | 'checkOpen' | 'reporter'>,
+  { deps, options: { cluster }, timeoutMs, onMapDoubted, checkAccepting: checkOpen }: WiringContext,
+  { admin, backlog, buckets, reachability }: Senders,
+  client: Pick<BucketScansDeps, 'capture' | 'reporter'>,
 ) {
   const onPageRefused = (): void => {
     onMapDoubted();
     void deps.bus.placer?.review();
   };
   const scanDeps = { ...deps, buckets, onMapDoubted: onPageRefused };
-  const snapshots = new Snapshots({ ...scanDeps, ask: (...args) => administration.scanSnapshot(...args) });
-  const scans = new BucketScans({ ...scanDeps, ...client, backlog, cluster, timeoutMs, reachability, snapshots });
+  const snapshots = new Snapshots({ ...scanDeps, ask: (...args) => admin.scanSnapshot(...args) });
+  const scans = new BucketScans({
+    ...scanDeps,
+    ...client,
+    checkOpen,
+    backlog,
+    cluster,
+    timeoutMs,
+    reachability,
+    snapshots,
+  });
   return { snapshots, scans };
 }
-
-/** The routing layer as the core of the client sees it. */
-export const createTransport = (
-  { bus, clock, routes }: RoutingDeps,
-  { router, mapWaits, pipeline }: KeyCallComponents,
-  transactionCalls: TransactionCalls,
-): Transport => ({
-  send: (call) => router.send(call),
-  sendInOrder: (calls) => new DirectKeyBatch({ clock, router, mapWaits, pipeline }, calls).startRound(),
-  transact: (calls) => transactionCalls.run(calls),
-  shardLabelOf: (bucket, key) => chainShardOf(routes, bucket, key),
-  isOrdered: async ({ bucket }) => Boolean(routes.bucket(bucket)?.ordered),
-  flush: () => pipeline.waitUntilSent().then(() => bus.flush('client')),
-  isConnected: () => bus.isConnected('client'),
-});
 
 /** Passes responses and reconnections on to the senders. */
 export function listenForResults({ deps, isClosed }: WiringContext, { pipeline, replicaReads }: Senders): void {

@@ -13,8 +13,8 @@ import {
   seededRandom,
 } from '../../src/base/index.js';
 import { connectRequests, findCluster } from '../../src/client/api/index.js';
-import type { KeyClient, RingraftClient } from '../../src/client/core/index.js';
-import { connectClient } from '../../src/client/direct/index.js';
+import type { KeyClient } from '../../src/client/core/index.js';
+import { connectClient, type DirectClient } from '../../src/client/direct/index.js';
 import { startServices } from '../../src/kvd/services.js';
 import { foundingMap } from '../../src/node/cluster/index.js';
 import { Host, LocalMap } from '../../src/node/multiraft/index.js';
@@ -82,7 +82,7 @@ export class CountedCluster {
     readonly loop: EventLoop,
     readonly network: CountedNetwork,
     readonly nodes: readonly CountedNode[],
-    readonly client: RingraftClient,
+    readonly client: DirectClient,
     readonly clientClock: ClockCounts,
   ) {}
 

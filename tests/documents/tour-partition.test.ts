@@ -6,7 +6,7 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { connect } from '../../src/client/connection/index.js';
-import type { RingraftClient } from '../../src/client/core/index.js';
+import type { DirectClient } from '../../src/client/direct/index.js';
 import type { GetResult } from '../../src/protocol/calls/index.js';
 import { type PartitionDemo, runPartitionDemo } from '../../src/tools/cli/quickstart/partition.js';
 import { isRunning, type LocalState, readState, serverUrlsOf } from '../../src/tools/local-cluster/index.js';
@@ -20,7 +20,7 @@ type Ground = {
 };
 
 /** A read that follows one with siblings returns an earlier result, as if another replica had not responded in time. */
-function missSiblingsInTurn(client: RingraftClient): void {
+function missSiblingsInTurn(client: DirectClient): void {
   const get = client.get.bind(client);
   const results: (GetResult | undefined)[] = [];
   client.get = async (bucket, key, options) => {

@@ -221,7 +221,7 @@ export class ClusterSimulation implements Simulation {
 
   private sendCommand(request: ManagerRequest): void {
     if (!this.isConnected) return;
-    this.administrator.raw.manage(request, commandTimeoutMs).catch(() => {});
+    this.administrator.raw.admin.manage(request, commandTimeoutMs).catch(() => {});
   }
 
   private createUniqueIndex(): void {

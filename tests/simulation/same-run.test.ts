@@ -17,7 +17,7 @@ test('the memory use of the process does not affect the messages between nodes',
   for (const rss of amounts) {
     process.memoryUsage = Object.assign(() => ({ ...memoryUsage(), rss }), { rss: () => rss });
     await scenario({ seeds: [1] }, async (_, s) => {
-      const { memory } = await s.wait(s.client.raw.nodeStatus('n1'));
+      const { memory } = await s.wait(s.client.raw.admin.nodeStatus('n1'));
       t.true(memory.residentBytes > 0);
       digests.add(s.world.digest);
     })(t);

@@ -7,8 +7,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { RingraftClient } from '../../src/client/core/index.js';
-import { connectClient } from '../../src/client/direct/index.js';
+import { connectClient, type DirectClient } from '../../src/client/direct/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import type { ClusterMapAnswer } from '../../src/protocol/wire/index.js';
@@ -94,7 +93,7 @@ export class TestCluster {
   private readonly processes = new Map<string, NodeProcess>();
   /** The zones of the nodes that joined without a configuration file. */
   private readonly joinedZones = new Map<string, string>();
-  private readonly clients: RingraftClient[] = [];
+  private readonly clients: DirectClient[] = [];
   /** The kvd with which nodes are started from now on. Undefined means this build's. */
   kvd: string | undefined;
 
@@ -219,12 +218,12 @@ export class TestCluster {
     return this.nodeOf(id).signal(signal);
   }
 
-  private async connect(name: string, timeoutMs: number): Promise<RingraftClient> {
+  private async connect(name: string, timeoutMs: number): Promise<DirectClient> {
     const bus = await connectNats({ servers: [this.nats.url], name }, ['client']);
     return connectClient(bus, { cluster: this.name, timeoutMs, ownsBus: true });
   }
 
-  async client(timeoutMs = this.options.timeoutMs ?? defaultTimeoutMs): Promise<RingraftClient> {
+  async client(timeoutMs = this.options.timeoutMs ?? defaultTimeoutMs): Promise<DirectClient> {
     const client = await this.connect('test', timeoutMs);
     this.clients.push(client);
     return client;
@@ -256,7 +255,7 @@ export class TestCluster {
   }
 
   /** Each probe has a new client, which knows nothing from before a restart. */
-  private async probe<T>(check: (client: RingraftClient) => Promise<T>): Promise<T> {
+  private async probe<T>(check: (client: DirectClient) => Promise<T>): Promise<T> {
     const client = await this.connect('probe', 2000);
     return check(client).finally(() => client.close());
   }

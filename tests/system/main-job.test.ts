@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import { isRingraftError } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/core/index.js';
+import type { DirectClient } from '../../src/client/direct/index.js';
 import { allShardsLed, TestCluster } from '../support/cluster.js';
 import { missingKeys } from '../support/real-cluster/missing-keys.js';
 import { until } from '../support/until.js';
@@ -13,7 +13,7 @@ import { until } from '../support/until.js';
 type Journal = { readonly acknowledged: Map<string, string>; failed: number; running: boolean };
 
 /** Writes numbered keys as fast as the responses arrive, `width` at a time, until stopped. */
-function keepWriting(client: RingraftClient, prefix: string, width = 16): { journal: Journal; done: Promise<void> } {
+function keepWriting(client: DirectClient, prefix: string, width = 16): { journal: Journal; done: Promise<void> } {
   const journal: Journal = { acknowledged: new Map(), failed: 0, running: true };
   let next = 0;
   const writer = async (): Promise<void> => {
@@ -82,7 +82,7 @@ t.test('operations respond as documented', async (t) => {
 t.test('a scan returns the keys of all shards in order', async (t) => {
   const keys = Array.from({ length: 500 }, (_, at) => `scan/${String(at).padStart(4, '0')}`);
   await client.putMany('default', [...keys.map((key) => [key, `v${key}`] as const), ['other/1', 'x'] as const]);
-  const read = async (options: Parameters<RingraftClient['scan']>[1]): Promise<readonly string[]> => {
+  const read = async (options: Parameters<DirectClient['scan']>[1]): Promise<readonly string[]> => {
     const found: string[] = [];
     for await (const item of client.scan('default', options)) found.push(item.key.toString());
     return found;
@@ -109,7 +109,7 @@ t.test('SIGKILL of a node under load loses no acknowledged write', async (t) => 
   t.same(await missingKeys(client, journal.acknowledged), []);
 
   cluster.startNode(String(victim));
-  await client.manage({ op: 'settings', set: { leaders: 'spread' } });
+  await client.admin.manage({ op: 'settings', set: { leaders: 'spread' } });
   await cluster.untilLed((response) => allShardsLed(response) && response.leaders.includes(victim as never));
   t.same(await missingKeys(client, journal.acknowledged), [], 'and all is there once it is back and leads again');
 });

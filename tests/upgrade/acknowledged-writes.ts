@@ -1,5 +1,6 @@
 /** Writes whose results depend on the rules by which a log entry is applied, and a record of what was acknowledged. */
-import type { RingraftClient } from '../../src/client/core/index.js';
+
+import type { DirectClient } from '../../src/client/direct/index.js';
 import { until } from '../support/until.js';
 
 type Stored = { readonly value: string; readonly revision: number } | undefined;
@@ -14,7 +15,7 @@ export class AcknowledgedWrites {
   }
 
   /** Returns the revision. */
-  async put(client: RingraftClient, key: string, value: string, options: object = {}): Promise<number> {
+  async put(client: DirectClient, key: string, value: string, options: object = {}): Promise<number> {
     const { revision } = await client.put(this.bucket, key, value, options);
     this.expected.set(key, { value, revision });
     return revision;
@@ -24,7 +25,7 @@ export class AcknowledgedWrites {
    * Deletes and expiries take revisions in some releases and not in others. A replica that applied them by another rule
    * would refuse the compare-and-swaps that follow them.
    */
-  async writeEveryKind(client: RingraftClient, prefix: string): Promise<void> {
+  async writeEveryKind(client: DirectClient, prefix: string): Promise<void> {
     const { bucket, expected } = this;
     const writeGroup = async (tag: string): Promise<void> => {
       await client.put(bucket, `${tag}/expired`, 'goes', { ttlMs: 100 });
@@ -49,7 +50,7 @@ export class AcknowledgedWrites {
   }
 
   /** The keys that do not have the value and the revision that were acknowledged. */
-  async differences(client: RingraftClient): Promise<readonly string[]> {
+  async differences(client: DirectClient): Promise<readonly string[]> {
     const differences = await Promise.all(
       [...this.expected].map(async ([key, expected]) => {
         const entry = await client.get(this.bucket, key);

@@ -55,7 +55,7 @@ async function writeImage(t: Test, origin: (typeof origins)[number]): Promise<Im
   }
   // A case may keep only one node, which must then have every write.
   await until('every replica has applied every entry', async () => {
-    const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
+    const statuses = await Promise.all(cluster.nodeIds.map((id) => client.admin.nodeStatus(id)));
     const replicas = statuses.flatMap(({ shards }) => shards);
     return replicas.every((a) => replicas.every((b) => a.shardId !== b.shardId || a.appliedIndex === b.lastIndex));
   });

@@ -27,9 +27,10 @@ t.test(`a majority of a lost cluster of release ${lastRelease.version} returns`,
   const oldClient = await cluster.client();
   await untilLevel(cluster, oldClient, level);
   await oldClient.put('default', 'owner', 'old');
-  await oldClient.manage({ op: 'removeBucket', name: 'other' });
-  for (let maxMoves = 11; maxMoves < 30; maxMoves++) await oldClient.manage({ op: 'settings', set: { maxMoves } });
-  await oldClient.manage({ op: 'settings', set: { downAfterMs: 1000 } });
+  await oldClient.admin.manage({ op: 'removeBucket', name: 'other' });
+  for (let maxMoves = 11; maxMoves < 30; maxMoves++)
+    await oldClient.admin.manage({ op: 'settings', set: { maxMoves } });
+  await oldClient.admin.manage({ op: 'settings', set: { downAfterMs: 1000 } });
   await Promise.all(cluster.nodeIds.map((id) => cluster.signal(id, 'SIGKILL')));
   const lost = join(cluster.directory, 'lost');
   renameSync(join(cluster.directory, 'data'), lost);
@@ -42,7 +43,7 @@ t.test(`a majority of a lost cluster of release ${lastRelease.version} returns`,
   for (const bucket of buckets) await client.put(bucket, 'owner', 'new');
   const facts = async () => ({
     lineage: (await client.map()).map.lineage,
-    incarnations: await Promise.all(cluster.nodeIds.map(async (id) => (await client.nodeStatus(id)).incarnation)),
+    incarnations: await Promise.all(cluster.nodeIds.map(async (id) => (await client.admin.nodeStatus(id)).incarnation)),
   });
   const before = await facts();
 

@@ -5,7 +5,7 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, headers, type MsgHdrs, type NatsConnection } from 'nats';
-import type { RingraftClient } from '../../src/client/core/index.js';
+import type { DirectClient } from '../../src/client/direct/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { runKvctl } from './programs.js';
 import { type Build, importModule } from './releases.js';
@@ -35,11 +35,14 @@ export const loadBucket = 'load';
 /**
  * The client stays connected throughout, so its sessions are in the shards' state before the first node is replaced.
  */
-export async function connectTo(url: string, build: Build): Promise<RingraftClient> {
+export async function connectTo(url: string, build: Build): Promise<DirectClient> {
   const { connectNats } = await importModule(build, 'transport');
   const { connectClient } = await importModule(build, 'client');
   const bus = await connectNats({ servers: [url], name: `${build.name} client` }, ['client']);
-  return connectClient(bus, { cluster: 'test', timeoutMs: operationTimeoutMs, ownsBus: true });
+  const client = await connectClient(bus, { cluster: 'test', timeoutMs: operationTimeoutMs, ownsBus: true });
+  // The client of a release up to 0.6 has the methods of `admin` itself.
+  client.admin ??= client;
+  return client;
 }
 
 export async function clientDoor(url: string, build: Build): Promise<LoadDoor> {

@@ -5,16 +5,16 @@
 import { renameSync, rmSync } from 'node:fs';
 import type { Test } from 'tap';
 import { newestFeatureLevel } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/core/index.js';
+import type { DirectClient } from '../../src/client/direct/index.js';
 import { featureLevelOf } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { identityIn } from './directories.js';
 import type { Build } from './releases.js';
 import { until, untilHealthy } from './replacement.js';
 
-const currentLevel = async (client: RingraftClient): Promise<number> => featureLevelOf((await client.map()).map);
+const currentLevel = async (client: DirectClient): Promise<number> => featureLevelOf((await client.map()).map);
 
-export const untilLevel = (cluster: TestCluster, client: RingraftClient, expectedLevel: number): Promise<void> =>
+export const untilLevel = (cluster: TestCluster, client: DirectClient, expectedLevel: number): Promise<void> =>
   until(`the feature level is ${expectedLevel}`, cluster, async () => {
     const level = await currentLevel(client);
     return level === expectedLevel ? undefined : `it is ${level}`;
@@ -27,7 +27,7 @@ export async function checkReleaseIsRefused(
   t: Test,
   cluster: TestCluster,
   { released, present }: Builds,
-  client: RingraftClient,
+  client: DirectClient,
 ): Promise<void> {
   const directory = cluster.dataDirectoryOf('n3');
   t.equal(identityIn(directory).formatVersion, newestFeatureLevel);

@@ -4,7 +4,7 @@
  * Method: two nodes with one replica of each shard, so that the node of the original shard ends up with nothing of the half.
  */
 import t from '#tap';
-import type { RingraftClient } from '../../src/client/core/index.js';
+import type { DirectClient } from '../../src/client/direct/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import { collect } from '../support/collect.js';
 import { until } from '../support/until.js';
@@ -15,7 +15,7 @@ import { releasedBuild, releaseOf } from './releases.js';
 const keys = Array.from({ length: 60 }, (_, at) => `key-${10 + at}`);
 const isUpper = (key: string): boolean => ringHash(Buffer.from(key)) >= 2 ** 31;
 
-const scanned = async (client: RingraftClient, options = {}): Promise<readonly string[]> =>
+const scanned = async (client: DirectClient, options = {}): Promise<readonly string[]> =>
   (await collect(client.scan('carts', options))).map(({ key, value }) => `${key} ${String(value).trimEnd()}`);
 
 t.test('a half that release 0.2 moved gets its leaderless keys', async (t) => {
@@ -40,7 +40,10 @@ t.test('a half that release 0.2 moved gets its leaderless keys', async (t) => {
   await cluster.untilSettled();
   const client = await cluster.client();
   t.strictSame(await scanned(client), before, 'a scan has every key');
-  await until('the half is handed off', async () => (await client.nodeStatus(home)).counters.leaderlessCopies === 1);
+  await until(
+    'the half is handed off',
+    async () => (await client.admin.nodeStatus(home)).counters.leaderlessCopies === 1,
+  );
   t.strictSame(await scanned(client), before, 'also after the handoff');
   const values = await Promise.all(
     keys.map(async (key) => (await client.get('carts', key))?.value.toString().trimEnd()),

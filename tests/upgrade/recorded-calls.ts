@@ -1,6 +1,6 @@
 /** Calls every method of the TypeScript client as programs do, and records its result or error. */
 
-import type { RingraftClient } from '../../src/client/core/index.js';
+import type { DirectClient } from '../../src/client/direct/index.js';
 import type { BatchOperation, ScanOptions } from '../../src/protocol/calls/index.js';
 import { refusalWithoutResend } from '../support/real-cluster/resent-writes.js';
 import { until } from '../support/until.js';
@@ -20,7 +20,7 @@ async function throwRefusal(write: () => Promise<unknown>): Promise<void> {
   if (failure !== undefined) throw failure;
 }
 
-export async function recordCalls(client: RingraftClient, recording: Recording, bucket: string): Promise<void> {
+export async function recordCalls(client: DirectClient, recording: Recording, bucket: string): Promise<void> {
   let callCount = 0;
   const call = async <T>(
     description: string,
@@ -90,10 +90,10 @@ export async function recordCalls(client: RingraftClient, recording: Recording, 
   await call('deleteMany', () => client.deleteMany(bucket, ['a', 'b', 'nothing']));
   await call('delete', () => client.delete(bucket, 'k'));
   await call('map', () => client.map(), maskState);
-  await call('nodeStatus', () => client.nodeStatus('n3'), maskState);
-  await call('nodeStatus of a shard', () => client.nodeStatus('n3', undefined, 2), maskState);
-  await call('nodeStatus of nobody', () => client.nodeStatus('n9'));
-  await call('transferLeader of no shard', () => client.transferLeader(99, 'n1', 60_000));
-  await call('rebuildReplica of no shard', () => client.rebuildReplica(99, 'n1', 60_000));
-  await call('manage', () => client.manage({ op: 'view' }), maskState);
+  await call('nodeStatus', () => client.admin.nodeStatus('n3'), maskState);
+  await call('nodeStatus of a shard', () => client.admin.nodeStatus('n3', undefined, 2), maskState);
+  await call('nodeStatus of nobody', () => client.admin.nodeStatus('n9'));
+  await call('transferLeader of no shard', () => client.admin.transferLeader(99, 'n1', 60_000));
+  await call('rebuildReplica of no shard', () => client.admin.rebuildReplica(99, 'n1', 60_000));
+  await call('manage', () => client.admin.manage({ op: 'view' }), maskState);
 }

@@ -1,6 +1,6 @@
 /** Plain requests and kvctl commands for history, indexes, leases, transactions, and leaderless and ordered buckets. */
 import type { NatsConnection } from 'nats';
-import type { RingraftClient } from '../../src/client/core/index.js';
+import type { DirectClient } from '../../src/client/direct/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { headingOf, jsonIn, maskKeyResponse, maskState } from './comparison.js';
 import { runKvctl } from './programs.js';
@@ -11,7 +11,7 @@ import { sendAdminCommand } from './stored-data.js';
 
 type FeatureRecordingDeps = {
   readonly cluster: TestCluster;
-  readonly client: RingraftClient;
+  readonly client: DirectClient;
   readonly connection: NatsConnection;
   readonly build: Build;
 };

@@ -18,7 +18,7 @@ for (const release of releases.filter((each) => isAtLeast(each, '0.3'))) {
     const { client, kvctl, close } = await connectPrograms(t, cluster, released);
     await client.put('default', 'greeting', 'hello');
     await until('the survivor has applied every entry', async () => {
-      const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
+      const statuses = await Promise.all(cluster.nodeIds.map((id) => client.admin.nodeStatus(id)));
       const replicas = statuses.flatMap(({ shards }) => shards);
       return replicas.every((a) => replicas.every((b) => a.shardId !== b.shardId || a.appliedIndex === b.lastIndex));
     });

@@ -3,7 +3,7 @@
  * directory and configuration, then the next one once `kvctl cluster status` reports a healthy cluster.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RingraftClient } from '../../src/client/core/index.js';
+import type { DirectClient } from '../../src/client/direct/index.js';
 import { leadingNodeOf, type NodeStatus } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { runKvctl } from './programs.js';
@@ -54,11 +54,11 @@ const replicaOn = ({ shards }: NodeStatus, shardId: number) => shards.find((shar
  * Returns a shard that `leader` leads, after a transfer if necessary. It picks one that prefers this node, because
  * leadership returns to the preferred node after a while.
  */
-async function shardLedBy(client: RingraftClient, leader: string): Promise<number> {
+async function shardLedBy(client: DirectClient, leader: string): Promise<number> {
   const { map } = await client.map();
   const shard = map.shards.find(({ replicas }) => replicas[0]?.nodeId === leader);
   if (shard === undefined) throw new Error(`no shard is at home on ${leader}`);
-  await client.transferLeader(shard.id, leader, stepTimeoutMs);
+  await client.admin.transferLeader(shard.id, leader, stepTimeoutMs);
   return shard.id;
 }
 
@@ -70,7 +70,7 @@ const maxCopyAttempts = 4;
  * Makes `to` rebuild its replica of a shard that `from` leads, so that a snapshot goes from one to the other. A node whose
  * disk is slow for a moment gives up its leaderships, and another node then sends the snapshot. So this may take several attempts.
  */
-export async function copyReplica(cluster: TestCluster, client: RingraftClient, route: SnapshotRoute): Promise<void> {
+export async function copyReplica(cluster: TestCluster, client: DirectClient, route: SnapshotRoute): Promise<void> {
   for (let attempt = 0; attempt < maxCopyAttempts; attempt++) {
     if (await tryCopy(cluster, client, route)) return;
     await cluster.untilSettled();
@@ -79,13 +79,13 @@ export async function copyReplica(cluster: TestCluster, client: RingraftClient, 
 }
 
 /** Returns false if the snapshot came from a later leader. */
-async function tryCopy(cluster: TestCluster, client: RingraftClient, { from, to }: SnapshotRoute): Promise<boolean> {
+async function tryCopy(cluster: TestCluster, client: DirectClient, { from, to }: SnapshotRoute): Promise<boolean> {
   const shardId = await shardLedBy(client, from);
-  const statuses = () => Promise.all([client.nodeStatus(from), client.nodeStatus(to)]);
+  const statuses = () => Promise.all([client.admin.nodeStatus(from), client.admin.nodeStatus(to)]);
   const [senderBefore, receiverBefore] = await statuses();
   const [senderReplica, oldReplica] = [replicaOn(senderBefore, shardId), replicaOn(receiverBefore, shardId)];
   let isSent = false;
-  await client.rebuildReplica(shardId, to, stepTimeoutMs);
+  await client.admin.rebuildReplica(shardId, to, stepTimeoutMs);
   await until(`${to} has a new replica of shard ${shardId} from ${from}`, cluster, async () => {
     const [sender, receiver] = await statuses();
     const replica = replicaOn(receiver, shardId);
@@ -101,16 +101,16 @@ async function tryCopy(cluster: TestCluster, client: RingraftClient, { from, to 
 }
 
 /** Transfers the leadership of a shard to the other node and back. */
-export async function passLeadership(client: RingraftClient, firstNode: string, secondNode: string): Promise<void> {
+export async function passLeadership(client: DirectClient, firstNode: string, secondNode: string): Promise<void> {
   const shardId = await shardLedBy(client, firstNode);
-  await client.transferLeader(shardId, secondNode, stepTimeoutMs);
-  await client.transferLeader(shardId, firstNode, stepTimeoutMs);
+  await client.admin.transferLeader(shardId, secondNode, stepTimeoutMs);
+  await client.admin.transferLeader(shardId, firstNode, stepTimeoutMs);
 }
 
 /** Waits until every node has trimmed its log, so that older data exists only in snapshots. */
-export const untilTrimmed = (cluster: TestCluster, client: RingraftClient): Promise<void> =>
+export const untilTrimmed = (cluster: TestCluster, client: DirectClient): Promise<void> =>
   until('every log is trimmed', cluster, async () => {
-    const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
+    const statuses = await Promise.all(cluster.nodeIds.map((id) => client.admin.nodeStatus(id)));
     const untrimmedNodes = statuses
       .filter(({ counters }) => (counters.logTrims ?? 0) === 0)
       .map(({ nodeId }) => nodeId);
@@ -118,11 +118,11 @@ export const untilTrimmed = (cluster: TestCluster, client: RingraftClient): Prom
   });
 
 /** Waits until all nodes but the leading one are standbys, and returns that node. */
-export async function untilOneReceiver(cluster: TestCluster, client: RingraftClient): Promise<string> {
+export async function untilOneReceiver(cluster: TestCluster, client: DirectClient): Promise<string> {
   let leadingNode: string | undefined;
   await until('only the leading node receives', cluster, async () => {
     leadingNode = leadingNodeOf((await client.map()).map);
-    const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
+    const statuses = await Promise.all(cluster.nodeIds.map((id) => client.admin.nodeStatus(id)));
     const isDone = statuses.every(
       ({ nodeId, reception }) => reception?.role === (nodeId === leadingNode ? 'receiver' : 'standby'),
     );

@@ -1,6 +1,6 @@
 /** A cluster that an operator takes from the last release to this build and back, by the advice of docs/operations.md. */
 import type { Test } from 'tap';
-import type { RingraftClient } from '../../src/client/core/index.js';
+import type { DirectClient } from '../../src/client/direct/index.js';
 import type { LevelView } from '../../src/protocol/wire/index.js';
 import { allShardsLed, TestCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';
@@ -12,7 +12,7 @@ import { type Build, spreadLeaders } from './releases.js';
 import { bootstrapBuckets } from './stored-data.js';
 
 /** A delete removes only the values that its node has seen, and a put that was sent twice has left one on two nodes. */
-const deleteLeaderless = (client: RingraftClient, bucket: string, key: string): Promise<true> =>
+const deleteLeaderless = (client: DirectClient, bucket: string, key: string): Promise<true> =>
   until(`no replica has ${key}`, async () => {
     await client.delete(bucket, key);
     return (await client.get(bucket, key, { readQuorum: 3, strict: true })) === undefined;
@@ -25,7 +25,7 @@ export class UpgradeSite {
 
   private constructor(
     readonly cluster: TestCluster,
-    readonly client: RingraftClient,
+    readonly client: DirectClient,
   ) {}
 
   static async start(t: Test, released: Build): Promise<UpgradeSite> {
@@ -77,7 +77,7 @@ export class UpgradeSite {
    */
   levelView(olderNodes: readonly string[] = []): Promise<LevelView> {
     return until('the manager knows the level of every node', async () => {
-      const response = await this.client.manage({ op: 'view' });
+      const response = await this.client.admin.manage({ op: 'view' });
       const view = 'view' in response ? response.view.level : undefined;
       const isKnown = view?.behind.every(({ node, level }) => olderNodes.includes(node) && level !== null);
       return isKnown && view?.behind.length === olderNodes.length && view;
@@ -88,7 +88,7 @@ export class UpgradeSite {
     return this.cluster.nodeIds.map((id) => identityIn(this.cluster.dataDirectoryOf(id)).formatVersion);
   }
 
-  private async withClient<T>(build: Build, use: (client: RingraftClient) => Promise<T>): Promise<T> {
+  private async withClient<T>(build: Build, use: (client: DirectClient) => Promise<T>): Promise<T> {
     const client = await connectTo(this.cluster.nats.url, build);
     return use(client).finally(() => client.close());
   }

@@ -5,7 +5,7 @@
  */
 import { connect } from 'nats';
 import t from '#tap';
-import type { RingraftClient } from '../../src/client/core/index.js';
+import type { DirectClient } from '../../src/client/direct/index.js';
 import { decodeScanRequest } from '../../src/protocol/wire/index.js';
 import { readyCluster } from '../support/cluster.js';
 import { collect } from '../support/collect.js';
@@ -30,7 +30,7 @@ t.test(`the client of release ${lastRelease.version} scans a leaderless bucket w
   nats.subscribe('_kv.test.scan.*', {
     callback: (_, { data }) => void shardCounts.push(decodeScanRequest(Buffer.from(data)).shardCount ?? 0),
   });
-  async function connectClient(): Promise<RingraftClient> {
+  async function connectClient(): Promise<DirectClient> {
     const client = await connectTo(cluster.nats.url, build);
     t.teardown(() => client.close());
     await client.get('carts', 'key-100');
@@ -57,7 +57,10 @@ t.test(`the client of release ${lastRelease.version} scans a leaderless bucket w
   await checkStale('a scan with both halves on one node', async () => keysOf(await collect(early.scan('carts'))), keys);
   const home = (await writer.map()).map.shards[0]?.replicas[0]?.nodeId as string;
   await cluster.output('shard', 'move', '2', '--from', home, '--to', home === 'n1' ? 'n2' : 'n1', '--wait');
-  await until('the half is handed off', async () => (await writer.nodeStatus(home)).counters.leaderlessCopies === 1);
+  await until(
+    'the half is handed off',
+    async () => (await writer.admin.nodeStatus(home)).counters.leaderlessCopies === 1,
+  );
   await checkStale('a scan after the move', async () => keysOf(await collect(forward.scan('carts'))), keys);
   const scanBackward = async () => keysOf(await collect(backward.scan('carts', { reverse: true })));
   await checkStale('a scan in reverse', scanBackward, keys.toReversed());

@@ -5,7 +5,7 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import type { RingraftClient } from '../../src/client/core/index.js';
+import type { DirectClient } from '../../src/client/direct/index.js';
 import type { IncrementResult, Settled } from '../../src/protocol/calls/index.js';
 import type { ManagerRequest } from '../../src/protocol/wire/index.js';
 import { until } from '../support/until.js';
@@ -66,10 +66,10 @@ function resultOf<T>(settled: Settled<T> | undefined): T {
  * Sends an admin command to the manager, and throws if it is refused. While the system shard changes its leader, as it
  * does soon after bootstrap, the response is BUSY: nothing has happened, and the command is retried.
  */
-export async function sendAdminCommand(client: RingraftClient, request: ManagerRequest): Promise<void> {
+export async function sendAdminCommand(client: DirectClient, request: ManagerRequest): Promise<void> {
   for (let triesLeft = maxCommandAttempts; ; triesLeft--) {
     try {
-      await client.manage(request);
+      await client.admin.manage(request);
       return;
     } catch (error) {
       const { code } = error as { code?: string };
@@ -81,7 +81,7 @@ export async function sendAdminCommand(client: RingraftClient, request: ManagerR
   }
 }
 
-async function storeKeys(client: RingraftClient): Promise<void> {
+async function storeKeys(client: DirectClient): Promise<void> {
   const bytes = Buffer.from(Array.from({ length: 256 }, (_, at) => at));
   await client.put('default', bytes, bytes);
   await client.put('default', Buffer.from([0]), 'the least key');
@@ -103,7 +103,7 @@ async function storeKeys(client: RingraftClient): Promise<void> {
   }
 }
 
-async function storeTtlKeys(client: RingraftClient): Promise<void> {
+async function storeTtlKeys(client: DirectClient): Promise<void> {
   await client.put('default', 'ttl/long', 'stays', { ttlMs: 86_400_000 });
   await client.put('default', 'ttl/touched', 'stays', { ttlMs: shortTtlMs });
   await client.touch('default', 'ttl/touched', undefined);
@@ -111,7 +111,7 @@ async function storeTtlKeys(client: RingraftClient): Promise<void> {
   for (let at = 0; at < 20; at++) await client.put('default', `ttl/short/${at}`, 'goes', { ttlMs: shortTtlMs });
 }
 
-async function storeIdempotentWrites(client: RingraftClient): Promise<readonly IdempotentIncrement[]> {
+async function storeIdempotentWrites(client: DirectClient): Promise<readonly IdempotentIncrement[]> {
   const idempotentWrites: IdempotentIncrement[] = [];
   for (let at = 0; at < 40; at++) {
     const [key, by, requestId] = [`once/${at % 10}`, at + 1, `stored ${at}`];
@@ -121,7 +121,7 @@ async function storeIdempotentWrites(client: RingraftClient): Promise<readonly I
 }
 
 /** Fills a cluster that has the bootstrap buckets. */
-export async function storeData(client: RingraftClient): Promise<StoredData> {
+export async function storeData(client: DirectClient): Promise<StoredData> {
   for (const request of createdBuckets) await sendAdminCommand(client, request);
   await sendAdminCommand(client, { op: 'configureBucket', name: 'small', maxValueBytes: 2048 });
   const idOfReused = async () =>
@@ -142,8 +142,8 @@ export async function storeData(client: RingraftClient): Promise<StoredData> {
   return { idempotentWrites, ...(await readStoredData(client)) };
 }
 
-async function readStoredData(client: RingraftClient): Promise<Omit<StoredData, 'idempotentWrites'>> {
-  const answer = await client.manage({ op: 'view' });
+async function readStoredData(client: DirectClient): Promise<Omit<StoredData, 'idempotentWrites'>> {
+  const answer = await client.admin.manage({ op: 'view' });
   const { map } = await client.map();
   return {
     contents: await contentsOf(client),
@@ -153,7 +153,7 @@ async function readStoredData(client: RingraftClient): Promise<Omit<StoredData, 
   };
 }
 
-async function contentsOf(client: RingraftClient): Promise<StoredContents> {
+async function contentsOf(client: DirectClient): Promise<StoredContents> {
   const contents = new Map<string, StoredItem>();
   for (const bucket of readBuckets) {
     const keys: Buffer[] = [];
@@ -175,7 +175,7 @@ async function contentsOf(client: RingraftClient): Promise<StoredContents> {
 }
 
 /** The differences from what was stored. Empty if there are none. */
-export async function storedDataDifferences(client: RingraftClient, stored: StoredData): Promise<readonly string[]> {
+export async function storedDataDifferences(client: DirectClient, stored: StoredData): Promise<readonly string[]> {
   const lastExpiryMs = Math.max(
     ...[...stored.contents].map(([key, item]) => (hasShortTtl(key) ? (item.expiresAtMs ?? 0) : 0)),
   );

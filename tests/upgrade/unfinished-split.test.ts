@@ -4,7 +4,7 @@
  * split's entry stays uncommitted in the log of the shard's preferred leader, which normally commits it after the upgrade.
  */
 import t from '#tap';
-import type { RingraftClient } from '../../src/client/core/index.js';
+import type { DirectClient } from '../../src/client/direct/index.js';
 import { defaultSplitPosition, type MapShard } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { collect } from '../support/collect.js';
@@ -21,18 +21,18 @@ const leaderlessKeys = Array.from({ length: 40 }, (_, at) => `key-${10 + at}`);
 
 const nodesOf = ({ replicas }: MapShard): readonly string[] => replicas.map(({ nodeId }) => nodeId);
 
-const isSplitting = async (client: RingraftClient): Promise<boolean> =>
+const isSplitting = async (client: DirectClient): Promise<boolean> =>
   (await client.map()).map.shards.some((shard) => shard.isSplitting);
 
 /** One of the followers that this pauses has no replica of the system shard. */
-async function beginSplit(cluster: TestCluster, client: RingraftClient) {
+async function beginSplit(cluster: TestCluster, client: DirectClient) {
   for (;;) {
     const { map } = await client.map();
     const isInSystem = (id: string): boolean => nodesOf(map.system).includes(id);
     const shard = map.shards.find((each) => !nodesOf(each).slice(1).every(isInSystem)) as MapShard;
     const [leader = '', ...followers] = nodesOf(shard);
-    await client.transferLeader(shard.id, leader, operationTimeoutMs);
-    await client.transferLeader(map.system.id, leader, operationTimeoutMs);
+    await client.admin.transferLeader(shard.id, leader, operationTimeoutMs);
+    await client.admin.transferLeader(map.system.id, leader, operationTimeoutMs);
     const signalFollowers = (signal: NodeJS.Signals): void => {
       for (const id of followers) cluster.nodeOf(id).child.kill(signal);
     };

@@ -9,7 +9,7 @@ import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import type { ShardId } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/core/index.js';
+import type { DirectClient } from '../../src/client/direct/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import { SystemKind } from '../../src/storage/state-machine/records/keys.js';
 import type { TestCluster } from '../support/cluster.js';
@@ -27,7 +27,7 @@ type Endings = { readonly leader: NodeJS.Signals; readonly follower: NodeJS.Sign
 type Site = {
   readonly cluster: TestCluster;
   readonly build: Build;
-  readonly client: RingraftClient;
+  readonly client: DirectClient;
   readonly writes: AcknowledgedWrites;
 };
 
@@ -36,17 +36,17 @@ const [ballastTag, tailTag] = ['{ballast}', '{tail}'];
 const minSnapshotBytesPerSecond = 65_536;
 const tailWriteIntervalMs = 20;
 
-async function shardOf(client: RingraftClient, key: string): Promise<ShardId> {
+async function shardOf(client: DirectClient, key: string): Promise<ShardId> {
   const position = ringHash(Buffer.from(key));
   const { shards } = (await client.map()).map;
   return shards.find(({ arcStart, arcEnd }) => arcStart <= position && position < arcEnd)?.id as ShardId;
 }
 
-export const replicaOf = async (client: RingraftClient, node: string, shard: ShardId) =>
-  (await client.nodeStatus(node)).shards.find(({ shardId }) => shardId === shard);
+export const replicaOf = async (client: DirectClient, node: string, shard: ShardId) =>
+  (await client.admin.nodeStatus(node)).shards.find(({ shardId }) => shardId === shard);
 
 /** Makes one shard so large that its snapshot takes most of a minute at the lowest rate. */
-export async function storeBallast(client: RingraftClient): Promise<void> {
+export async function storeBallast(client: DirectClient): Promise<void> {
   for (let at = 0; at < 6; at++) await client.put(loadBucket, `${ballastTag}/${at}`, randomBytes(512 * 1024));
 }
 
@@ -65,7 +65,7 @@ async function killDuringSnapshot(t: Test, { cluster, build, client }: Site): Pr
       return settings.snapshotBytesPerSecond === minSnapshotBytesPerSecond;
     });
   }
-  await client.rebuildReplica(shard, laggingNode, operationTimeoutMs);
+  await client.admin.rebuildReplica(shard, laggingNode, operationTimeoutMs);
   const isStaged = () => hasFileWith(directory, 'staging/*', '"shardId"');
   const isPreloaded = isAtLeast(build, '0.3');
   await until('a part of the snapshot has arrived', () =>
@@ -124,7 +124,7 @@ export async function endAmidWork(
   t: Test,
   { cluster, build, client }: Omit<Site, 'writes'>,
   endings: Endings,
-): Promise<(reader: RingraftClient) => Promise<void>> {
+): Promise<(reader: DirectClient) => Promise<void>> {
   const writes = new AcknowledgedWrites(loadBucket);
   const site = { cluster, build, client, writes };
   const tailShard = await shardOf(client, tailTag);
@@ -159,7 +159,7 @@ export async function endAmidWork(
 
   return async (reader) => {
     t.strictSame(await writes.differences(reader), [], 'every acknowledged write is there, with its revision');
-    for (const [shard] of replayedShards) await reader.transferLeader(shard, laggingNode, operationTimeoutMs);
+    for (const [shard] of replayedShards) await reader.admin.transferLeader(shard, laggingNode, operationTimeoutMs);
     t.strictSame(await writes.differences(reader), [], `also on ${laggingNode}, which has only now applied them`);
     t.equal(await reader.count(loadBucket, { prefix: Buffer.from(ballastTag) }), 6);
   };

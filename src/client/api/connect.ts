@@ -1,4 +1,7 @@
-/** Creates a NATS API client on a bus. */
+/**
+ * Creates a client that uses only the public subjects of the NATS API. It needs no cluster map, because any node can serve
+ * a request and knows the buckets and their defaults.
+ */
 import {
   type Clock,
   knownOptions,
@@ -10,11 +13,18 @@ import {
 } from '../../base/index.js';
 import { connectKinds, defaultTimeoutMs, type TraceSource } from '../../protocol/calls/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
-import { RequestsClient } from './client.js';
+import { maxPublicBatchOperations } from '../../protocol/wire/index.js';
+import { Client, createOrderedScheduler } from '../core/index.js';
 import type { ClusterBinding } from './cluster-binding.js';
+import { ApiRanges } from './ranges/ranges.js';
+import { ApiTransport } from './transport.js';
 
 /** A client on a network gains nothing from more. */
 const defaultMaxInFlight = 256;
+/** Three full batches keep a node busy. */
+const maxBulkBatches = 3;
+/** A full batch counts as this many calls of `maxInFlight`. */
+const inFlightSlotsPerBatch = 100;
 
 const requestsOptions = knownOptions({
   ...connectKinds,
@@ -43,19 +53,30 @@ export type RequestsOptions = {
  * Creates a client that needs only an application's permissions, on a bus that has the `client` lane. It sends nothing
  * until it is used. Throws BAD_REQUEST for invalid options. Without a `binding`, any cluster on the prefix may serve it.
  */
-export function connectRequests(bus: Bus, options: RequestsOptions, binding?: ClusterBinding): RequestsClient {
+export function connectRequests(bus: Bus, options: RequestsOptions, binding?: ClusterBinding): Client {
   const optionError = validateOptions(options, requestsOptions);
   if (optionError !== undefined) throw optionError;
   if (options.prefix === undefined) throw new RingraftError('BAD_REQUEST', 'the option prefix is required');
-  return new RequestsClient({
-    bus,
-    binding,
-    prefix: options.prefix,
-    clock: options.clock ?? systemClock,
-    random: options.random ?? systemRandom,
-    maxInFlight: options.maxInFlight ?? defaultMaxInFlight,
-    traceparent: options.traceparent,
-    timeoutMs: options.timeoutMs ?? defaultTimeoutMs,
-    ownsBus: options.ownsBus ?? false,
+  const { prefix, traceparent } = options;
+  const clock = options.clock ?? systemClock;
+  const random = options.random ?? systemRandom;
+  const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
+  const maxInFlight = options.maxInFlight ?? defaultMaxInFlight;
+  const ownsBus = options.ownsBus ?? false;
+  const transport = new ApiTransport({ bus, binding, prefix, clock, random, maxInFlight, traceparent, ownsBus });
+  const scheduler = createOrderedScheduler(transport, clock, random, {
+    maxInFlight,
+    maxBulkInFlight:
+      maxPublicBatchOperations * Math.min(maxBulkBatches, Math.ceil(maxInFlight / inFlightSlotsPerBatch)),
+    onOverload: () => transport.exchange.reportOverload(),
   });
+  const ranges = new ApiRanges(transport, {
+    bus,
+    clock,
+    timeoutMs,
+    client: { get: (...args) => client.get(...args) },
+    checkOpen: () => client.intake.checkOpen(),
+  });
+  const client: Client = new Client(transport, scheduler, ranges, { timeoutMs, traceparent, capture: 'all' });
+  return client;
 }

@@ -1,6 +1,15 @@
 /** The `Transport` over the NATS API. Any node can serve a request, and knows the buckets and their defaults. */
 import type { Random } from '../../base/index.js';
-import type { KeyAccess, KeyCall, TransactionCall, Transport } from '../../protocol/calls/index.js';
+import {
+  type ClientTransport,
+  closeBus,
+  type KeyAccess,
+  type KeyCall,
+  type LifetimeFallback,
+  OpenSnapshots,
+  type StepSource,
+  type TransactionCall,
+} from '../../protocol/calls/index.js';
 import { type OperationResult, orderedHeader } from '../../protocol/wire/index.js';
 import { checkBucketName } from './bucket-name.js';
 import { ApiBucketTarget } from './bucket-target.js';
@@ -10,12 +19,13 @@ import { DownlinkMeasurements, ReadWindow } from './exchange/request-windows.js'
 import { AutoBatcher, type AutoBatcherDeps } from './keys/auto-batcher.js';
 import { bucketTraitsCall } from './keys/bucket-traits.js';
 import { KeyApiCall } from './keys/key-call.js';
+import { LifetimeSupport } from './keys/lifetime-support.js';
 import { SameKeyBatch } from './keys/same-key-batch.js';
 import { RequestForms } from './request-forms.js';
 import { shardLabelOf } from './transactions/transaction-batcher.js';
 import { TransactionSender } from './transactions/transaction-sender.js';
 
-export type ApiTransportDeps = Omit<ExchangeDeps, 'onConnected'>;
+type ApiTransportDeps = Omit<ExchangeDeps, 'onConnected'> & { readonly ownsBus: boolean };
 
 /** Callers may pass any number of bucket names. */
 const maxCachedBatchers = 1000;
@@ -44,8 +54,11 @@ function joinSession(requests: readonly PendingKeyRequest[]): void {
   });
 }
 
-export class ApiTransport implements Transport {
+export class ApiTransport implements ClientTransport {
   readonly exchange: Exchange;
+  readonly snapshots: OpenSnapshots;
+  private readonly lifetimeSupport: LifetimeSupport;
+  private readonly ownsBus: boolean;
   private readonly deps: AutoBatcherDeps;
   private readonly prefix: string;
   private readonly random: Random;
@@ -61,6 +74,9 @@ export class ApiTransport implements Transport {
     this.prefix = deps.prefix;
     this.random = deps.random;
     this.transactionSender = new TransactionSender(this.deps, deps.random, (bucket) => this.targetOf(bucket));
+    this.snapshots = new OpenSnapshots(deps.clock);
+    this.lifetimeSupport = new LifetimeSupport(this.deps);
+    this.ownsBus = deps.ownsBus;
   }
 
   send(call: KeyCall): void {
@@ -85,7 +101,7 @@ export class ApiTransport implements Transport {
     }
   }
 
-  transact(calls: readonly TransactionCall[]): void {
+  sendTransactions(calls: readonly TransactionCall[]): void {
     this.transactionSender.send(calls);
   }
 
@@ -116,6 +132,20 @@ export class ApiTransport implements Transport {
 
   isConnected(): boolean {
     return this.deps.bus.isConnected('client');
+  }
+
+  get maxPayloadBytes(): number {
+    return this.deps.bus.maxPayloadBytes;
+  }
+
+  lifetimeFallback(bucket: string, key: Buffer, steps: StepSource): Promise<LifetimeFallback | undefined> | undefined {
+    return this.lifetimeSupport.fallbackOf(this.targetOf(bucket), key, steps);
+  }
+
+  async close(): Promise<void> {
+    this.snapshots.releaseAll();
+    this.exchange.close();
+    if (this.ownsBus) await closeBus(this.deps.bus);
   }
 
   /** Throws NOT_FOUND for an invalid bucket name. */

@@ -36,8 +36,8 @@ import {
   WatchClient,
   type WatchedKeyRange,
 } from '../api/index.js';
-import type { KeyClient, RingraftClient } from '../core/index.js';
-import { connectClient } from '../direct/index.js';
+import type { KeyClient } from '../core/index.js';
+import { connectClient, type DirectClient } from '../direct/index.js';
 
 export type ConnectRequest = {
   /** The login and other NATS settings; undefined for the defaults. */
@@ -74,7 +74,7 @@ export const openJetStream = (
   address: StreamAddress,
 ): Promise<JetStreamStream> => openJetStreamStream(natsOptions(request), address, request.timeoutMs);
 
-export async function connect(request: ConnectRequest): Promise<RingraftClient> {
+export async function connect(request: ConnectRequest): Promise<DirectClient> {
   const { cluster, timeoutMs, node } = request;
   await initHash();
   const bus = await connectNats(natsOptions(request), ['client']);

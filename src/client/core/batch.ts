@@ -1,6 +1,6 @@
 /** Converts a `BatchOperation` to its wire form, and the node's response to a `BatchResult`. */
 
-import type { BatchOperation, BatchResult, Key } from '../../protocol/calls/index.js';
+import type { BatchOperation, BatchResult, Key, Method } from '../../protocol/calls/index.js';
 import { encodeAmount, encodeChanges, methods, toReadMetadata } from '../../protocol/calls/index.js';
 import type { OperationResult } from '../../protocol/wire/index.js';
 
@@ -21,9 +21,16 @@ export function wireValueOf(operation: BatchOperation): Key {
   return takes === 'member' ? member : value;
 }
 
-export function toBatchResult(op: BatchOperation['op'], result: OperationResult): BatchResult {
+function toBatchResult(op: BatchOperation['op'], result: OperationResult): BatchResult {
   const { isRead, convert } = methods[op];
   return (
     isRead ? { op, result: convert(result), served: toReadMetadata(result) } : { op, result: convert(result) }
   ) as BatchResult;
 }
+
+export const batchMethods = Object.fromEntries(
+  Object.entries<Method<unknown>>(methods).map(([op, method]) => [
+    op,
+    { ...method, convert: (result) => toBatchResult(op as BatchOperation['op'], result) } satisfies Method<BatchResult>,
+  ]),
+) as { readonly [Name in BatchOperation['op']]: Method<BatchResult> };

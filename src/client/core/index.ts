@@ -1,13 +1,7 @@
 /** What both of a program's clients share: the client class, its scheduler, and the lifetime of a store. */
 
-export type { KeyClient, RingraftClient } from './client-interface.js';
+export { Client, type KeyClient } from './client.js';
 export { type ClientSession, ClientSessions } from './client-sessions.js';
-export type { LifetimeFallback, StepSource } from './core-client.js';
-export {
-  type CallSink,
-  CoreClient,
-  createOrderedScheduler,
-} from './core-client.js';
 export {
   addErrorContext,
   type ErrorContext,
@@ -25,11 +19,10 @@ export {
   withKeptLifetime,
   withLifetimeInquiry,
 } from './kept-lifetime.js';
-export type { ManyKeys } from './many-methods.js';
 export { type ClusterIdentity, type Origin, originKey, originOf, refuseOtherCluster } from './origin.js';
+export { createOrderedScheduler } from './scheduler/create.js';
 export { LinkWindowEstimator, minWindowBytes } from './scheduler/link-estimate.js';
 export { hashTagLabelOf } from './scheduler/mixed-batches.js';
 export { CallScheduler } from './scheduler/scheduler.js';
 export type { StoreEventMap, StoreState } from './store-events.js';
 export { StoreLifetime } from './store-lifetime.js';
-export { withBucket } from './with-bucket.js';

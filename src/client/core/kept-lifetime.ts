@@ -3,11 +3,10 @@
  * Until an upgrade has raised the feature level, the client comes as close as the options of release 0.6 allow.
  */
 import { isRingraftError } from '../../base/index.js';
-import type { ReadOptions, WriteOptions } from '../../protocol/calls/index.js';
+import type { LifetimeFallback, ReadOptions, StepSource, WriteOptions } from '../../protocol/calls/index.js';
 import { missingLeasePrefixOf } from '../../protocol/calls/index.js';
 import { placementBytes } from '../../protocol/ring/index.js';
-import type { KeyClient } from './client-interface.js';
-import { CoreClient, type LifetimeFallback, type StepSource } from './core-client.js';
+import type { KeyClient } from './client.js';
 
 export type LifetimeOptions = Pick<WriteOptions, 'keepLifetime' | 'keepTtl' | 'ttlMs' | 'lease' | 'leaseRevision'>;
 
@@ -58,22 +57,22 @@ export async function leaseOptionsOf(
 /** Asks what the cluster supports while a key is read, so that a client's first write waits for no further round trip. */
 export function withLifetimeInquiry<Result>(
   read: () => Promise<Result>,
-  client: object,
+  client: Pick<KeyClient, 'lifetimeFallback'>,
   { bucket, key }: Pick<ReadKey, 'bucket' | 'key'>,
   steps: StepSource,
 ): Promise<Result> {
   // After a failure the write asks again, and reports the error.
-  const inquiry = CoreClient.lifetimeFallbackOf(client, bucket, key, steps)?.catch(() => undefined);
+  const inquiry = client.lifetimeFallback(bucket, key, steps)?.catch(() => undefined);
   return inquiry === undefined ? read() : Promise.all([read(), inquiry]).then(([result]) => result);
 }
 
 /** For a put in a transaction, which cannot name a lease. Hot path: it returns no promise once the cluster is known. */
 export function lifetimeOptionsInTransaction(
-  client: object,
+  client: Pick<KeyClient, 'lifetimeFallback'>,
   read: ReadKey,
   steps: StepSource,
 ): LifetimeOptions | Promise<LifetimeOptions> {
-  const pendingFallback = CoreClient.lifetimeFallbackOf(client, read.bucket, read.key, steps);
+  const pendingFallback = client.lifetimeFallback(read.bucket, read.key, steps);
   return (
     pendingFallback?.then((fallback) => (fallback ? ttlOptionsOf(read, fallback, false) : keepLifetime)) ?? keepLifetime
   );
@@ -81,11 +80,11 @@ export function lifetimeOptionsInTransaction(
 
 /** For a single put. Hot path: it returns no promise once the cluster is known. */
 export function lifetimeOptions(
-  client: Pick<KeyClient, 'scan'>,
+  client: Pick<KeyClient, 'scan' | 'lifetimeFallback'>,
   read: ReadKey,
   steps: StepSource,
 ): LifetimeOptions | Promise<LifetimeOptions> {
-  const pendingOptions = CoreClient.lifetimeFallbackOf(client, read.bucket, read.key, steps)?.then(async (fallback) => {
+  const pendingOptions = client.lifetimeFallback(read.bucket, read.key, steps)?.then(async (fallback) => {
     if (fallback === undefined) return keepLifetime;
     const hasHashTag = placementBytes(read.key).length < read.key.length;
     const mayBeLeased = fallback.canKeepTtl && (fallback.isOrdered || hasHashTag);
@@ -97,7 +96,7 @@ export function lifetimeOptions(
 
 /** Like `lifetimeOptions`, for a put whose caller has not read the key. Returns `options` with those added. */
 export async function withKeptLifetime(
-  client: Pick<KeyClient, 'exists' | 'scan'>,
+  client: Pick<KeyClient, 'exists' | 'scan' | 'lifetimeFallback'>,
   bucket: string,
   key: Buffer,
   options: WriteOptions & { readonly timeoutMs: number },

@@ -1,41 +1,44 @@
-/** The direct client: the routing layer behind the core's key queues and admission. */
-
-import type { CaptureMode, ConnectOptions } from '../../protocol/calls/index.js';
+/** The direct client: a client whose transport is a router in the program's own process. */
+import type { CaptureMode, ClusterClient, ConnectOptions } from '../../protocol/calls/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {
   CallReporter,
   type ConnectStepRunner,
   connectRouting,
-  RoutingClient,
+  Router,
+  type RouterParts,
   type RoutingDeps,
 } from '../../router/index.js';
-import { type CallScheduler, createOrderedScheduler } from '../core/index.js';
+import { Client, createOrderedScheduler, type KeyClient } from '../core/index.js';
 
 const defaultMaxInFlight = 8192;
 
-export class Client extends RoutingClient {
-  /** @internal */
-  protected readonly calls: CallScheduler;
-  private closePromise: Promise<void> | undefined;
+/** The parts of its router that a direct client offers as its own. */
+type OfferedParts = ClusterClient & Pick<RouterParts, 'ordered' | 'paged' | 'scanReplicas' | 'restoreMany'>;
 
-  /** @internal */
-  constructor(deps: RoutingDeps, options: ConnectOptions, capture: CaptureMode) {
-    const reporter = new CallReporter(deps);
-    super(deps, options, capture, reporter);
-    const maxInFlight = options.maxInFlight ?? defaultMaxInFlight;
-    this.calls = createOrderedScheduler(this.transport, deps.clock, deps.random, {
-      maxInFlight,
-      maxBulkInFlight: maxInFlight,
-      writer: this.writer,
-      onError: reporter.onError,
-    });
-  }
+/** All that a program with an administrator's login can do. */
+export type DirectClient = KeyClient & OfferedParts;
 
-  override close(): Promise<void> {
-    this.beginClose();
-    this.closePromise ??= this.calls.waitForUnsentWrites()?.then(() => super.close()) ?? super.close();
-    return this.closePromise;
-  }
+/** A direct client with access to its router, which is its `transport`. */
+export type RoutedClient = Client<Router> & OfferedParts;
+
+export function withRouterParts(client: Client<Router>): RoutedClient {
+  const { admin, bucketNamed, map, latestMap, ordered, paged, scanReplicas, restoreMany } = client.transport;
+  return Object.assign(client, { admin, bucketNamed, map, latestMap, ordered, paged, scanReplicas, restoreMany });
+}
+
+function createClient(deps: RoutingDeps, options: ConnectOptions, capture: CaptureMode): RoutedClient {
+  const reporter = new CallReporter(deps);
+  const router = new Router(deps, options, { capture, reporter, intake: () => client.intake });
+  const maxInFlight = options.maxInFlight ?? defaultMaxInFlight;
+  const scheduler = createOrderedScheduler(router, deps.clock, deps.random, {
+    maxInFlight,
+    maxBulkInFlight: maxInFlight,
+    writer: router.writer,
+    onError: reporter.onError,
+  });
+  const client: Client<Router> = new Client(router, scheduler, router, router.settings);
+  return withRouterParts(client);
 }
 
 /**
@@ -45,10 +48,13 @@ export class Client extends RoutingClient {
  *
  * The client does not copy keys, values or the bounds of a scan, so do not modify their bytes until the call has ended.
  */
-export function connectClient(bus: Bus, options: ConnectOptions): Promise<Client> {
-  return connectRouting(bus, options, (deps) => new Client(deps, options, 'allButBytes'));
+export function connectClient(bus: Bus, options: ConnectOptions): Promise<RoutedClient> {
+  return connectRouting(bus, options, (deps) => createClient(deps, options, 'allButBytes'));
 }
 
 /** Like `connectClient`, for a store, whose calls copy all their arguments. */
-export const connectCopyingClient = (bus: Bus, options: ConnectOptions, runStep: ConnectStepRunner): Promise<Client> =>
-  connectRouting(bus, options, (deps) => new Client(deps, options, 'all'), runStep);
+export const connectCopyingClient = (
+  bus: Bus,
+  options: ConnectOptions,
+  runStep: ConnectStepRunner,
+): Promise<RoutedClient> => connectRouting(bus, options, (deps) => createClient(deps, options, 'all'), runStep);

@@ -1,4 +1,2 @@
 /** The client of programs that may reach the nodes' internal subjects. */
-
-export type { Client } from './client.js';
-export { connectClient, connectCopyingClient } from './client.js';
+export { connectClient, connectCopyingClient, type DirectClient, type RoutedClient } from './client.js';

@@ -13,7 +13,7 @@ import {
   RingraftError,
   refuseExtraOptions,
 } from '../../base/index.js';
-import { abortableScanOptions, CallDeadline } from '../../protocol/calls/index.js';
+import { type Admin, abortableScanOptions, CallDeadline, type ClusterClient } from '../../protocol/calls/index.js';
 import {
   type BucketKind,
   bucketKindOf,
@@ -29,8 +29,7 @@ import {
   runBucketCommand,
   type ShownBucket,
   toBucketDescription,
-} from '../../router/admin/index.js';
-import type { RingraftClient } from '../core/index.js';
+} from '../../router/admin-tasks/index.js';
 import { unlessAborted } from './aborting.js';
 import { duration, millisecondsOf } from './options.js';
 
@@ -161,24 +160,24 @@ export class StoreAdministration {
   /** The metrics of one node, in the text format of Prometheus. */
   readonly metrics: (nodeId: string, timeoutMs?: number) => Promise<string>;
   /** @internal */
-  readonly transferLeader: RingraftClient['transferLeader'];
+  readonly transferLeader: Admin['transferLeader'];
   /** @internal */
-  readonly rebuildReplica: RingraftClient['rebuildReplica'];
+  readonly rebuildReplica: Admin['rebuildReplica'];
   /** @internal */
-  readonly manage: RingraftClient['manage'];
+  readonly manage: Admin['manage'];
 
   /** @internal */
   constructor(
-    private readonly client: RingraftClient,
+    private readonly client: ClusterClient & IndexClient,
     private readonly timeoutMs: number,
     private readonly clock: Clock,
   ) {
-    this.map = client.map.bind(client);
-    this.nodeStatus = client.nodeStatus.bind(client);
-    this.transferLeader = client.transferLeader.bind(client);
-    this.rebuildReplica = client.rebuildReplica.bind(client);
-    this.metrics = client.metrics.bind(client);
-    this.manage = client.manage.bind(client);
+    this.map = client.map;
+    this.nodeStatus = client.admin.nodeStatus.bind(client.admin);
+    this.transferLeader = client.admin.transferLeader.bind(client.admin);
+    this.rebuildReplica = client.admin.rebuildReplica.bind(client.admin);
+    this.metrics = client.admin.metrics.bind(client.admin);
+    this.manage = client.admin.manage.bind(client.admin);
   }
 
   async buckets(...extraArgs: []): Promise<BucketInfo[]> {
@@ -253,13 +252,15 @@ export class StoreAdministration {
 }
 
 /** The calls that create an index. None sends a request after the signal is aborted. */
-function abortableClient(client: RingraftClient, signal: AbortSignal): IndexClient {
+function abortableClient(client: IndexClient, signal: AbortSignal): IndexClient {
   const hooks: object = abortableScanOptions(signal);
   return {
-    manage: (request, timeoutMs) => client.manage({ ...request, ...hooks }, timeoutMs),
+    admin: {
+      manage: (request, timeoutMs) => client.admin.manage({ ...request, ...hooks }, timeoutMs),
+      nodeStatus: (...args) => unlessAborted(signal, 'no', () => client.admin.nodeStatus(...args)),
+    },
     find: (bucket, where, options) => client.find(bucket, where, { ...options, ...hooks }),
     get: (bucket, key, options) => client.get(bucket, key, { ...options, ...hooks }),
-    nodeStatus: (...args) => unlessAborted(signal, 'no', () => client.nodeStatus(...args)),
     bucketNamed: (name) => unlessAborted(signal, 'no', () => client.bucketNamed(name)),
   };
 }

@@ -36,15 +36,8 @@ import {
   rejectWhenClosed,
 } from '../../protocol/transport/index.js';
 import { type ClusterBinding, connectRequests, findCluster, type RequestsOptions, WatchClient } from '../api/index.js';
-import {
-  type CoreClient,
-  FailFast,
-  type KeyClient,
-  type RingraftClient,
-  reportInBackground,
-  StoreLifetime,
-} from '../core/index.js';
-import { type Client, connectCopyingClient } from '../direct/index.js';
+import { type Client, FailFast, reportInBackground, StoreLifetime } from '../core/index.js';
+import { connectCopyingClient, type DirectClient, type RoutedClient } from '../direct/index.js';
 import { duration, millisecondsOf } from './options.js';
 import { Store } from './store.js';
 import { serversOfUrls, splitUrls } from './urls.js';
@@ -293,7 +286,7 @@ export async function connectStoreAt(
   const common = { cluster, timeoutMs, hasDefaultTimeout, lifetime, failFast };
   const client = await directClientIfPermitted(bus, { cluster, timeoutMs, ...clientOptions }, runStep);
   if (client !== undefined) {
-    const clusterId = () => client.clusterId;
+    const clusterId = () => client.transport.clusterId;
     const bind = async () => discovered ?? discover();
     return createStore(bus, { ...common, clusterId, keyClient: client, client }, bind);
   }
@@ -312,7 +305,9 @@ function checkServes(binding: ClusterBinding): ClusterBinding {
 }
 
 /** Returns undefined if NATS does not let this user reach nodes directly. */
-async function directClientIfPermitted(...args: Parameters<typeof connectCopyingClient>): Promise<Client | undefined> {
+async function directClientIfPermitted(
+  ...args: Parameters<typeof connectCopyingClient>
+): Promise<RoutedClient | undefined> {
   try {
     return await connectCopyingClient(...args);
   } catch (error) {
@@ -325,8 +320,8 @@ type StoreConnection = {
   readonly lifetime: StoreLifetime;
   readonly cluster: string;
   readonly clusterId: () => string | undefined;
-  readonly keyClient: KeyClient & CoreClient;
-  readonly client: RingraftClient | undefined;
+  readonly keyClient: Client;
+  readonly client: DirectClient | undefined;
   readonly timeoutMs: number;
   readonly hasDefaultTimeout: boolean;
   readonly failFast: FailFast | undefined;

@@ -18,9 +18,9 @@ import {
   withUnknownOutcome,
 } from '../../base/index.js';
 import { CallDeadline } from '../../protocol/calls/index.js';
-import { checkSameSettings, createBucketIfMissing, runBucketCommand } from '../../router/admin/index.js';
+import { checkSameSettings, createBucketIfMissing, runBucketCommand } from '../../router/admin-tasks/index.js';
 import type { WatchClient } from '../api/index.js';
-import type { RingraftClient } from '../core/index.js';
+import type { DirectClient } from '../direct/index.js';
 import {
   acceptedSettings,
   type BucketInfo,
@@ -48,7 +48,7 @@ const acceptedDeclarationFields = {
 
 export type EnsureDeps = {
   /** Undefined for an application's login. */
-  readonly client: RingraftClient | undefined;
+  readonly client: DirectClient | undefined;
   readonly watcher: Pick<WatchClient, 'describe'>;
   readonly timeoutMs: number;
   readonly clock: Clock;
@@ -78,7 +78,7 @@ function checkedIndex(index: IndexInfo): IndexInfo {
 }
 
 async function createMissing(
-  client: RingraftClient,
+  client: DirectClient,
   { timeoutMs, clock }: EnsureDeps,
   { name, settings, kind, indexes }: BucketDeclaration,
 ) {

@@ -12,7 +12,7 @@ import {
   type TransactionResult,
   updateReceiptTags,
 } from '../../protocol/calls/index.js';
-import { CoreClient, type KeyClient } from '../core/index.js';
+import type { KeyClient } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import type { Changed } from './entries.js';
 import { millisecondsOf, type PutOptions, timeoutAndSignalOf } from './options.js';
@@ -33,7 +33,7 @@ export class IdempotentUpdate<Read, Write, Key> {
   private readonly keyBytes: Buffer;
 
   constructor(
-    private readonly client: Pick<KeyClient, 'get' | 'exists' | 'transact'>,
+    private readonly client: Pick<KeyClient, 'get' | 'exists' | 'transact' | 'errorForRepeatedRequest'>,
     private readonly coding: Coding<Read, Write, Key>,
     private readonly key: Key,
     private readonly requestId: string,
@@ -44,10 +44,7 @@ export class IdempotentUpdate<Read, Write, Key> {
 
   /** Makes an error account for an earlier call with this request id. */
   errorOf(error: unknown): unknown {
-    return retryableWithRequestId(
-      CoreClient.errorForRepeatedRequest(this.client, this.requestId, error),
-      this.requestId,
-    );
+    return retryableWithRequestId(this.client.errorForRepeatedRequest(this.requestId, error), this.requestId);
   }
 
   /** Returns the result of the attempt that committed, which may be an earlier one. Rejects with CONFLICT as a put does. */

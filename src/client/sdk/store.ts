@@ -13,7 +13,7 @@ import {
 } from '../../base/index.js';
 import { copyIfBytes } from '../../protocol/calls/index.js';
 import type { WatchClient } from '../api/index.js';
-import type { KeyClient, RingraftClient } from '../core/index.js';
+import type { KeyClient } from '../core/index.js';
 import {
   addErrorContext,
   type ClusterIdentity,
@@ -23,6 +23,7 @@ import {
   type StoreState,
   startIfConnected,
 } from '../core/index.js';
+import type { DirectClient } from '../direct/index.js';
 import { adminRequiredError, type BucketInfo, StoreAdministration } from './administration.js';
 import { Bucket } from './bucket.js';
 import { bytes, type Codec, json, text } from './codecs.js';
@@ -36,7 +37,7 @@ export type StoreDeps = {
   readonly clusterId?: () => string | undefined;
   readonly keyClient: KeyClient;
   /** The same client as `keys`, if this user has an administrator's permissions. */
-  readonly client: RingraftClient | undefined;
+  readonly client: DirectClient | undefined;
   readonly watcher: WatchClient;
   readonly timeoutMs: number;
   /** Whether the program has set no timeout. */

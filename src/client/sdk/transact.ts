@@ -26,13 +26,7 @@ import {
   type TransactionRequest,
   type TransactionResult,
 } from '../../protocol/calls/index.js';
-import {
-  type ClusterIdentity,
-  CoreClient,
-  type ErrorContext,
-  type KeyClient,
-  withErrorContext,
-} from '../core/index.js';
+import { type ClusterIdentity, type ErrorContext, type KeyClient, withErrorContext } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import { type BucketAndKey, type KeyClaim, KeyTurn } from './key-turns.js';
 import { millisecondsOf, timeoutAndSignalOf } from './options.js';
@@ -40,7 +34,7 @@ import { ReadWriteSet, Transacting } from './transacting.js';
 import { acceptedTransactionOptions, type TransactionCallOptions } from './transaction-options.js';
 
 export type TransactDeps = Pick<Runtime, 'clock' | 'random'> & {
-  readonly keyClient: Pick<KeyClient, 'get' | 'transact'>;
+  readonly keyClient: Pick<KeyClient, 'get' | 'transact' | 'lifetimeFallback' | 'errorForRepeatedRequest'>;
   readonly clusterIdentity?: ClusterIdentity;
   readonly timeoutMs: number;
   /** Whether the program has set no timeout for its store. */
@@ -68,7 +62,7 @@ export async function transact<T>(
   const validOptions = checkedOptions(options, acceptedTransactionOptions.transact);
   const { requestId } = validOptions;
   const outcome = await new TransactCall(deps, userFunction, validOptions).runUntilSettled().catch((error: unknown) => {
-    throw CoreClient.errorForRepeatedRequest(deps.keyClient, requestId, error);
+    throw deps.keyClient.errorForRepeatedRequest(requestId, error);
   });
   if ('error' in outcome) throw outcome.error;
   return outcome.result;

@@ -57,7 +57,7 @@ export class ReadWriteSet {
   private readonly writesByKey = new Map<string, BufferedWrite>();
 
   constructor(
-    private readonly client: Pick<KeyClient, 'get'>,
+    private readonly client: Pick<KeyClient, 'get' | 'lifetimeFallback'>,
     private readonly deadline: CallDeadline,
     readonly events: ErrorContext['events'],
   ) {}

@@ -27,7 +27,7 @@ import { mayBeRefusedBeforeShard } from './transact.js';
 
 /** The bucket's operations on the key that is updated. */
 export type UpdateDeps<Read, Write, Key> = {
-  readonly client: Pick<KeyClient, 'scan'>;
+  readonly client: Pick<KeyClient, 'scan' | 'lifetimeFallback'>;
   readonly target: BucketAndKey;
   readonly timeoutMs: number;
   readonly hasDefaultTimeout: boolean;

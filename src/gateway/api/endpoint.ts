@@ -3,7 +3,7 @@ import type { Clock, RingraftError } from '../../base/index.js';
 import type { ResponseSink, Watches } from '../../node/watch/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import type { MapBucket, PublicRequestName } from '../../protocol/wire/index.js';
-import type { NodeClient } from '../../router/index.js';
+import type { RouterParts } from '../../router/index.js';
 import type { RangeReadAdmission } from './admission/range-read-admission.js';
 import type { Cancellations } from './cancellations.js';
 import type { ParsedOperation } from './operations.js';
@@ -23,7 +23,7 @@ export type LongPollHandle = ResponseSink<EncodedResponse> & {
 
 /** The dependencies for executing a request. */
 export type RequestContext = {
-  readonly client: NodeClient;
+  readonly router: RouterParts;
   readonly clock: Clock;
   readonly maxPayloadBytes: number;
   /** Changes the request's weight in admission control. It must not be called after the response. */

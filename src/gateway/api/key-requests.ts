@@ -86,11 +86,11 @@ export function prepareKeyRequest(
   const describesBucket = operation.name === 'exists' && form === 'raw';
   if (marking === undefined && !describesBucket && !operation.returnsOldValue) return prepared;
   const run = async (context: RequestContext): Promise<EncodedResponse> => {
-    const { client, clock, maxPayloadBytes } = context;
+    const { router, clock, maxPayloadBytes } = context;
     if (operation.returnsOldValue)
       parsed.options.maxOldValueBytes = maxOldValueBytesIn(freeBytesOf(parsed, maxPayloadBytes), form);
     const result = await new Promise<OperationResult>((onResult, onError) =>
-      client.execute(bucket, parsed, { onResult, onError }),
+      router.forwarded.execute(bucket, parsed, { onResult, onError }),
     );
     const response = encodeKeyResult(parsed, result, form, clock, maxPayloadBytes);
     if (response instanceof RingraftError) throw response;
@@ -104,15 +104,15 @@ export function prepareKeyRequest(
 }
 
 async function withBucketTraits(
-  { client }: RequestContext,
+  { router }: RequestContext,
   bucket: string,
   { payload, headers }: EncodedResponse,
 ): Promise<EncodedResponse> {
-  const { ordered, merging } = await client.bucketNamed(bucket);
+  const { ordered, merging } = await router.bucketNamed(bucket);
   const traitHeaders = {
     ...(ordered && { [orderedHeader]: 'true' }),
     ...(merging === undefined && { [keepsOrderHeader]: 'true', [sessionsHeader]: 'true' }),
-    ...(supports(client.featureLevel, 'keptLifetimes') && { [keepsLifetimesHeader]: 'true' }),
+    ...(supports(router.featureLevel, 'keptLifetimes') && { [keepsLifetimesHeader]: 'true' }),
   };
   return { payload, headers: { ...headers, ...traitHeaders } };
 }

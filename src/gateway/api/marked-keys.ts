@@ -4,7 +4,7 @@
  */
 
 import { emptyBytes, RingraftError } from '../../base/index.js';
-import { withBucket } from '../../client/core/index.js';
+import { withBucket } from '../../protocol/calls/index.js';
 import { fieldOfOption } from '../../protocol/operations/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
@@ -20,7 +20,7 @@ import {
   type Version,
   writeTimesHeader,
 } from '../../protocol/wire/index.js';
-import { type ForwardedOperation, orderedCallsOf } from '../../router/index.js';
+import type { ForwardedOperation } from '../../router/index.js';
 import type { RequestContext } from './endpoint.js';
 import type { ParsedOperation } from './operations.js';
 import { badRequest, type RequestFieldReader } from './requests/fields.js';
@@ -76,11 +76,11 @@ export function parseMarkerOptions(
 }
 
 async function visibleVersion(
-  { client, clock }: RequestContext,
+  { router, clock }: RequestContext,
   bucket: MapBucket,
   { key, options: { revision, timeoutMs } }: ParsedOperation,
 ): Promise<Version | undefined> {
-  const orderedCalls = orderedCallsOf(client);
+  const orderedCalls = router.ordered;
   const lastVersion = await orderedCalls.lastVersion(bucket, key, timeoutMs);
   if (lastVersion === undefined || lastVersion.mark === Mark.Hidden) return undefined;
   if (revision === undefined || revision === lastVersion.revision) return lastVersion;
@@ -114,12 +114,12 @@ async function readValueOrMarker(
  * watchers of the bucket, and the caller may have the permission for this key only.
  */
 async function dropVersions(
-  { client }: RequestContext,
+  { router }: RequestContext,
   bucket: MapBucket,
   { key, options: { timeoutMs } }: ParsedOperation,
   below: number,
 ): Promise<number> {
-  const orderedCalls = orderedCallsOf(client);
+  const orderedCalls = router.ordered;
   const lastVersion = await orderedCalls.lastVersion(bucket, key, timeoutMs);
   if (lastVersion === undefined) return 0;
   const { kind, revision } = lastVersion;
@@ -156,7 +156,7 @@ async function writeOrDropVersions(
     return { payload: Buffer.from(String(count)), headers: {} };
   }
   const { revision } = await new Promise<OperationResult>((onResult, onError) =>
-    context.client.execute(bucket.name, toVersionWrite(bucket, request, marking), { onResult, onError }),
+    context.router.forwarded.execute(bucket.name, toVersionWrite(bucket, request, marking), { onResult, onError }),
   );
   return { payload: emptyBytes, headers: { [responseHeaders.revision]: String(revision) } };
 }
@@ -169,7 +169,7 @@ export async function runMarkerAwareRequest(
   marking: MarkerOptions,
   runUnordered: (context: RequestContext) => Promise<EncodedResponse>,
 ): Promise<EncodedResponse> {
-  const response = await withBucket(context.client, bucketName, async (bucket) => {
+  const response = await withBucket(context.router, bucketName, async (bucket) => {
     if (bucket.ordered === true)
       return (request.operation.isRead ? readValueOrMarker : writeOrDropVersions)(context, bucket, request, marking);
     if (marking.dropBelow !== undefined)

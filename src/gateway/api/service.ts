@@ -36,7 +36,7 @@ import {
   parseTraceParent,
   queueGroup,
 } from '../../protocol/wire/index.js';
-import type { NodeClient } from '../../router/index.js';
+import type { RouterParts } from '../../router/index.js';
 import { alwaysSubscribedReception, type Reception } from '../reception/index.js';
 import {
   type AdmissionLimits,
@@ -120,9 +120,9 @@ export type Service = {
   readonly rangeReadAdmission: Pick<RangeReadAdmission, 'counters'>;
 };
 
-/** Starts serving as soon as `gate` allows. The caller owns the bus and the client, and closes them after `stop`. */
-export function startService(bus: Bus, client: NodeClient, options: ServiceOptions): Service {
-  return new KvService(bus, client, options);
+/** Starts serving as soon as `gate` allows. The caller owns the bus and the router, and closes them after `stop`. */
+export function startService(bus: Bus, router: RouterParts, options: ServiceOptions): Service {
+  return new KvService(bus, router, options);
 }
 
 /** An endpoint, with its handler for admission control. */
@@ -165,7 +165,7 @@ class KvService implements Service {
 
   constructor(
     private readonly bus: Bus,
-    private readonly client: NodeClient,
+    private readonly router: RouterParts,
     options: ServiceOptions,
   ) {
     const { prefix, cluster, nodeId, reception = alwaysSubscribedReception(bus) } = options;
@@ -176,7 +176,7 @@ class KvService implements Service {
       ...options,
       clock: this.clock,
       limits: options.limits,
-      isShardDown: () => client.waitsForLeader,
+      isShardDown: () => router.waitsForLeader,
     });
     this.rangeReadAdmission = new RangeReadAdmission(
       this.clock,
@@ -319,7 +319,7 @@ class KvService implements Service {
     cancelKey: string | undefined,
   ): RequestContext {
     return {
-      client: this.client,
+      router: this.router,
       clock: this.clock,
       maxPayloadBytes: this.bus.maxPayloadBytes,
       addWeight: (weight) => ticket.raiseWeight(ticket.weight + weight),
@@ -396,7 +396,7 @@ class KvService implements Service {
         // The router sends a put to its shard's leader, and resends it until the leader has committed and applied it.
         const { parsed } = prepared;
         const onResult = (result: OperationResult): void => this.sendResult(received, ticket, parsed, result);
-        this.client.execute(bucket, parsed, { onResult, onError });
+        this.router.forwarded.execute(bucket, parsed, { onResult, onError });
         return;
       }
       ticket.raiseWeight(prepared.weight);

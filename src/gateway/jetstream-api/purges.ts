@@ -15,7 +15,7 @@ import {
   storedEchoedSettings,
   validateSubjectSuffix,
 } from '../../protocol/wire/index.js';
-import { orderedCallsOf, prefixedTrimOperation, type VersionTrim } from '../../router/index.js';
+import { prefixedTrimOperation, type VersionTrim } from '../../router/index.js';
 import { badRequest, type JetStreamRefusal, streamNotFound, unsupported } from './errors.js';
 import { narrowSelectionOf, pagesWithoutValues } from './messages.js';
 import { bucketNameOfStream, type JetStreamWriteDeps, keyOf, withBucket } from './streams.js';
@@ -56,14 +56,14 @@ async function listKeyRevisions(
 }
 
 async function executeTrims(
-  { client }: JetStreamWriteDeps,
+  { router }: JetStreamWriteDeps,
   bucket: OrderedBucket,
   trims: readonly VersionTrim[],
 ): Promise<number> {
   let count = 0;
   // A node's client starts the timeouts of all its calls at once.
   for (let offset = 0; offset < trims.length; offset += maxTrimsInFlight) {
-    for (const outcome of await orderedCallsOf(client).trim(bucket, trims.slice(offset, offset + maxTrimsInFlight))) {
+    for (const outcome of await router.ordered.trim(bucket, trims.slice(offset, offset + maxTrimsInFlight))) {
       if (!outcome.ok) throw trims.length === 1 ? outcome.error : withUnknownOutcome(outcome.error);
       count += outcome.result;
     }
@@ -126,7 +126,7 @@ export async function purgeStream(
   const pattern = subject === '>' ? subject : typeof subject === 'string' ? keyOf(subject, name) : undefined;
   if (pattern === undefined || validateSubjectSuffix(pattern) !== undefined || /(?:^|\.)>\./.test(pattern))
     return badRequest(`a filter must be a valid subject that begins with $KV.${name}.`);
-  return withBucket(deps.client, name, async (bucket) => {
+  return withBucket(deps.router, name, async (bucket) => {
     if (!isOrdered(bucket)) {
       const alternative = `to delete existing keys, use kvctl -b ${name} del --prefix PREFIX`;
       return unsupported(

@@ -1,7 +1,7 @@
 /** Gets for JetStream clients, which request the last message of a subject, or a message by its sequence or time. */
 import { isRingraftError, RingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
 import { isOrdered, type OrderedBucket } from '../../node/watch/index.js';
+import type { Keys } from '../../protocol/calls/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import {
   combineFilters,
@@ -13,7 +13,6 @@ import {
   type OrderedKeyVersion,
   type Version,
 } from '../../protocol/wire/index.js';
-import { orderedCallsOf } from '../../router/index.js';
 import { badRequest, type JetStreamRefusal, messageNotFound, streamNotFound, unsupported } from './errors.js';
 import { MessageSearch } from './message-search.js';
 import { hasLineBreak, headersOf, valueTooLargeMessage } from './messages.js';
@@ -116,7 +115,7 @@ export async function withStreamBucket<T>(
 ): Promise<T | JetStreamRefusal> {
   const name = bucketNameOfStream(stream);
   if (name === undefined) return streamNotFound;
-  return withBucket(deps.client, name, async (bucket) =>
+  return withBucket(deps.router, name, async (bucket) =>
     bucket.merging === undefined ? read(bucket) : leaderlessRefusal(operation, bucket),
   );
 }
@@ -139,20 +138,20 @@ export async function findMessage(
     if (query.start_time !== undefined) return unsupported(operation, 'start_time requires an ordered bucket');
     if (subject === undefined) return unsupported(operation, getBySequenceRefusalText);
     if (hasWildcards(subject)) return wildcardRefusal;
-    return getShardedValue(deps.client, bucket.name, keyOf(subject, bucket.name), query.seq);
+    return getShardedValue(deps.router, bucket.name, keyOf(subject, bucket.name), query.seq);
   });
 }
 
 async function getShardedValue(
-  client: RingraftClient,
+  router: Pick<Keys, 'get'>,
   name: string,
   key: string | undefined,
   revision: number | undefined,
 ): Promise<FoundMessage | JetStreamRefusal> {
   if (key === undefined) return messageNotFound;
   const entry = await (revision === undefined
-    ? client.get(name, key)
-    : client.get(name, key, { revision }).catch(ignoreNotFound));
+    ? router.get(name, key)
+    : router.get(name, key, { revision }).catch(ignoreNotFound));
   return entry === undefined
     ? messageNotFound
     : { subject: subjectOf(name, key), revision: entry.revision, value: entry.value };
@@ -192,7 +191,7 @@ async function lastMessage(
 ): Promise<FoundMessage | JetStreamRefusal> {
   const key = keyOf(subject, bucket.name);
   // A wildcard may be part of a key that a client wrote with its validation turned off.
-  const exactMatch = key ? await orderedCallsOf(deps.client).lastVersion(bucket, key) : undefined;
+  const exactMatch = key ? await deps.router.ordered.lastVersion(bucket, key) : undefined;
   if (exactMatch !== undefined && exactMatch.mark !== Mark.Hidden) return messageOf(bucket, key as string, exactMatch);
   // NATS lets a user with a permission for one token (`*`) publish to `>`.
   if (isInSubject && subject.split('.').includes('>'))

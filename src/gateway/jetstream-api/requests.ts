@@ -5,7 +5,6 @@ import { isOrdered } from '../../node/watch/index.js';
 import { flowControlPrefix, flowControlVerb } from '../../protocol/config/index.js';
 import { type BusMessage, overlapsSubject } from '../../protocol/transport/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
-import { latestMap } from '../../router/admin/index.js';
 import { apiVersion, requiresHigherLevel } from './api-level.js';
 import { getBatch } from './batch-gets.js';
 import type { ConsumerRegistry } from './consumers/consumer-registry.js';
@@ -84,7 +83,7 @@ function streamListPageOf(map: ClusterMap, body: RequestBody, limit: number): St
 
 /** As in JetStream, a stream whose state cannot be read now is named in `missing`. */
 async function listStreams(deps: JetStreamHandlerDeps, body: RequestBody): Promise<object> {
-  const map = await latestMap(deps.client);
+  const map = await deps.router.latestMap();
   const page = streamListPageOf(map, body, maxStreamsListed);
   const missing: string[] = [];
   const describe = (bucket: MapBucket) =>
@@ -97,8 +96,8 @@ async function listStreams(deps: JetStreamHandlerDeps, body: RequestBody): Promi
   return { ...page, streams, ...(missing.length > 0 && { missing }) };
 }
 
-async function listStreamNames({ client }: JetStreamHandlerDeps, body: RequestBody): Promise<StreamListPage<string>> {
-  const page = streamListPageOf(await latestMap(client), body, maxNames);
+async function listStreamNames({ router }: JetStreamHandlerDeps, body: RequestBody): Promise<StreamListPage<string>> {
+  const page = streamListPageOf(await router.latestMap(), body, maxNames);
   return { ...page, streams: page.streams.map(({ name }) => streamNameOf(name)) };
 }
 
@@ -136,7 +135,7 @@ async function accountInfo(deps: JetStreamHandlerDeps): Promise<object> {
     max_bytes_required: false,
   };
   const usage = { memory: 0, storage: 0, reserved_memory: 0, reserved_storage: 0 };
-  const streams = streamBucketsIn(await latestMap(deps.client)).length;
+  const streams = streamBucketsIn(await deps.router.latestMap()).length;
   return { ...usage, streams, consumers: 0, domain, limits, api: { level: apiVersion, total: 0, errors: 0 } };
 }
 
@@ -166,10 +165,10 @@ function unsupportedRefusal(operation: string): JetStreamRefusal {
 
 const consumerHandler =
   (verb: Parameters<ConsumerRegistry['executeCommand']>[0]): Handler =>
-  async ({ consumers, client }, subjectSuffix) => {
+  async ({ consumers, router }, subjectSuffix) => {
     const response = await consumers.executeCommand(verb, subjectSuffix);
     // This rejects if the stream is missing too, which nats-server reports first.
-    if (response === consumerNotFound && verb !== 'FLOW') await client.bucketNamed(bucketIn(subjectSuffix));
+    if (response === consumerNotFound && verb !== 'FLOW') await router.bucketNamed(bucketIn(subjectSuffix));
     return response;
   };
 

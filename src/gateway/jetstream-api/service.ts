@@ -12,10 +12,10 @@
  *    `$JS.API.>` and `$KV.>` under one prefix sends each write to both.
  */
 import { isRingraftError, type Logger, type RingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
 import { flowControlPrefix, flowControlVerb, jetStreamApiPrefix } from '../../protocol/config/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { queueGroup, type UnservedApi } from '../../protocol/wire/index.js';
+import type { RouterParts } from '../../router/index.js';
 import {
   type AdmissionTicket,
   type AdmittedRequestHandler,
@@ -71,9 +71,9 @@ export type JetStreamApi = {
   stop(): Promise<void>;
 };
 
-/** Starts serving at once. The caller owns the bus and the client, and closes them after `stop`. */
-export const startJetStream = (bus: Bus, client: RingraftClient, options: JetStreamOptions): JetStreamApi =>
-  new JetStreamService(bus, client, options);
+/** Starts serving at once. The caller owns the bus and the router, and closes them after `stop`. */
+export const startJetStream = (bus: Bus, router: RouterParts, options: JetStreamOptions): JetStreamApi =>
+  new JetStreamService(bus, router, options);
 
 /** The subjects of a domain, or the default ones. */
 type ApiRoute = {
@@ -130,25 +130,25 @@ export class JetStreamService implements JetStreamApi {
   private stopping: Promise<void> | undefined;
   private onIdle: () => void = () => {};
 
-  constructor(bus: Bus, client: RingraftClient, options: JetStreamOptions) {
+  constructor(bus: Bus, router: RouterParts, options: JetStreamOptions) {
     const { domain, isDefault, onOtherCluster, managesBuckets = false, responder, logger, delivery } = options;
     const canReplyTo = (subject: string): boolean => responder.isReplyAllowed(subject);
     const consumers = new ConsumerRegistry({
       ...delivery,
       bus,
-      client,
+      router,
       logger,
       canReplyTo,
       nodeId: options.node?.nodeId,
     });
     this.consumers = consumers;
     this.responder = responder;
-    const writeSequencer = new WriteSequencer(client);
+    const writeSequencer = new WriteSequencer(router);
     const { clock, watches } = delivery;
-    const bucketCounter = new ShardedBucketCounter(client, clock);
+    const bucketCounter = new ShardedBucketCounter(router, clock);
     const routeFor = (domain: string | undefined): ApiRoute =>
       this.routeOf({
-        client,
+        router,
         domain,
         consumers,
         writeSequencer,

@@ -9,8 +9,7 @@
  * 4. After a count that was slow or found a shard without a leader, requests do not wait for the next one.
  */
 import { type Clock, isRingraftError, withDeadline } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
-import { withSizes } from '../../protocol/calls/index.js';
+import { type Ranges, withSizes } from '../../protocol/calls/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 
 export type BucketTotals = { readonly keys: number; readonly bytes: number };
@@ -43,7 +42,7 @@ export class ShardedBucketCounter {
   private readonly countStateByBucket = new Map<number, BucketCountState>();
 
   constructor(
-    private readonly client: Pick<RingraftClient, 'scan'>,
+    private readonly router: Pick<Ranges, 'scan'>,
     private readonly clock: Clock,
   ) {}
 
@@ -104,7 +103,7 @@ export class ShardedBucketCounter {
     };
     const options = { keysOnly: true, consistency: 'linearizable', available: true, [withSizes]: true } as const;
     try {
-      for await (const { key, valueBytes = 0 } of this.client.scan(name, { ...options, onLevel })) {
+      for await (const { key, valueBytes = 0 } of this.router.scan(name, { ...options, onLevel })) {
         totals.keys++;
         totals.bytes += key.length + valueBytes;
       }

@@ -19,7 +19,7 @@ import {
   storedEchoedSettings,
   visibleMetadata,
 } from '../../protocol/wire/index.js';
-import { hasBucket, latestMap, runBucketCommand } from '../../router/admin/index.js';
+import { hasBucket, runBucketCommand } from '../../router/admin-tasks/index.js';
 import {
   configMismatch,
   type JetStreamRefusal,
@@ -71,7 +71,7 @@ export async function configureStream(
   const planFor = (map: ClusterMap) => planStream(deps, operation, name, config, map);
   const isMalformed = 'error' in parseStreamSettings({ ...config, description: null, metadata: null });
   for (let attempt = 0; attempt < maxAttempts; attempt++) {
-    const map = await latestMap(deps.client, (nodeMap) => isMalformed || !('error' in planFor(nodeMap)));
+    const map = await deps.router.latestMap((nodeMap) => isMalformed || !('error' in planFor(nodeMap)));
     const plan = planFor(map);
     if ('error' in plan) return plan;
     if ('unchangedBucket' in plan) return streamInfoOf(plan.unchangedBucket, map, deps);
@@ -82,7 +82,7 @@ export async function configureStream(
     let isConfigured = false;
     try {
       const { bucket } = await runBucketCommand(
-        deps.client,
+        deps.router,
         { op, name, ...settingsFor(config, requested, existingBucket, map) },
         managerTimeoutMs,
       );
@@ -104,9 +104,9 @@ export async function configureStream(
 const changedTtlReason = (name: string): string =>
   `cannot change max_age, because the keys of bucket ${name} would keep their expiry times; run kvctl bucket config ${name} --ttl DURATION to change the TTL of later writes only`;
 
-async function hasKeys({ client }: JetStreamDeps, name: string): Promise<boolean> {
+async function hasKeys({ router }: JetStreamDeps, name: string): Promise<boolean> {
   const options = { limit: 1, keysOnly: true, consistency: 'linearizable', timeoutMs: managerTimeoutMs } as const;
-  for await (const _ of client.scan(name, options)) return true;
+  for await (const _ of router.scan(name, options)) return true;
   return false;
 }
 
@@ -167,7 +167,7 @@ function confirmUnchanged(
 }
 
 export async function deleteStream(
-  { client, managesBuckets }: JetStreamDeps,
+  { router, managesBuckets }: JetStreamDeps,
   stream: string,
 ): Promise<object | JetStreamRefusal> {
   const name = bucketNameOfStream(stream);
@@ -178,9 +178,9 @@ export async function deleteStream(
     );
   }
   if (name === undefined) return streamNotFound;
-  const bucket = findLiveBucket((await latestMap(client, hasBucket(name))).buckets, name);
+  const bucket = findLiveBucket((await router.latestMap(hasBucket(name))).buckets, name);
   if (bucket === undefined) return streamNotFound;
   if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.DELETE', bucket);
-  await runBucketCommand(client, { op: 'removeBucket', name: bucket.name }, managerTimeoutMs);
+  await runBucketCommand(router, { op: 'removeBucket', name: bucket.name }, managerTimeoutMs);
   return { success: true };
 }

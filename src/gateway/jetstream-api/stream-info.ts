@@ -8,7 +8,7 @@ import {
   storedEchoedSettings,
   visibleMetadata,
 } from '../../protocol/wire/index.js';
-import { hasBucket, latestMap } from '../../router/admin/index.js';
+import { hasBucket } from '../../router/admin-tasks/index.js';
 import { withLevels } from './api-level.js';
 import { badRequest, type JetStreamRefusal, streamNotFound } from './errors.js';
 import { allKeysSelection, pagesWithoutValues, visibleMessagesIn } from './messages.js';
@@ -129,8 +129,8 @@ export async function handleStreamInfo(
 ): Promise<StreamInfo | JetStreamRefusal> {
   const name = bucketNameOfStream(stream);
   if (name === undefined) return streamNotFound;
-  const map = await latestMap(deps.client, hasBucket(name));
-  return withBucket(deps.client, name, async (bucket) => {
+  const map = await deps.router.latestMap(hasBucket(name));
+  return withBucket(deps.router, name, async (bucket) => {
     if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.INFO', bucket);
     const info = await streamInfoOf(bucket, map, deps);
     const { num_subjects: keys, num_deleted: gaps }: StreamState = info.state;

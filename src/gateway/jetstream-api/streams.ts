@@ -1,10 +1,11 @@
 /** Presents buckets to JetStream clients as streams whose subjects are the keys. */
 
 import type { Clock } from '../../base/index.js';
-import { type RingraftClient, withBucket as withCachedBucket } from '../../client/core/index.js';
 import type { OrderedReads } from '../../node/watch/index.js';
+import { withBucket as withCachedBucket } from '../../protocol/calls/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
+import type { RouterParts } from '../../router/index.js';
 import { isUnsupported, type JetStreamRefusal, unsupported } from './errors.js';
 import type { ShardedBucketCounter } from './sharded-bucket-counter.js';
 
@@ -51,7 +52,7 @@ export const leaderlessRefusal = (operation: string, { name }: MapBucket): JetSt
   );
 
 export type JetStreamDeps = {
-  readonly client: RingraftClient;
+  readonly router: RouterParts;
   readonly orderedReads: Pick<OrderedReads, 'read'>;
   readonly bucketCounter: Pick<ShardedBucketCounter, 'totalsOf'>;
   readonly clock: Clock;
@@ -61,21 +62,21 @@ export type JetStreamDeps = {
 };
 
 /** All that writes and purges need. */
-export type JetStreamWriteDeps = Pick<JetStreamDeps, 'client' | 'orderedReads'>;
+export type JetStreamWriteDeps = Pick<JetStreamDeps, 'router' | 'orderedReads'>;
 
 /**
  * Calls `action` with the bucket of this name. A refusal for the bucket's kind reaches no shard that could report the bucket
  * as removed, so `action` is called again if the name has another bucket by now.
  */
 export const withBucket = <T>(
-  client: RingraftClient,
+  router: Pick<RouterParts, 'bucketNamed' | 'latestMap'>,
   name: string,
   action: (bucket: MapBucket) => Promise<T>,
 ): Promise<T> =>
-  withCachedBucket(client, name, async (bucket) => {
+  withCachedBucket(router, name, async (bucket) => {
     const result = await action(bucket);
     if (!isUnsupported(result)) return result;
-    await client.latestMap?.();
-    const currentBucket = await client.bucketNamed(name);
+    await router.latestMap();
+    const currentBucket = await router.bucketNamed(name);
     return currentBucket.id === bucket.id ? result : action(currentBucket);
   });

@@ -12,7 +12,7 @@ import {
   OperationKind,
   validateSubjectSuffix,
 } from '../../protocol/wire/index.js';
-import { orderedCallsOf, orderedWriteOperation, type SubmitOperation, stampedCallsOf } from '../../router/index.js';
+import { orderedWriteOperation, type SubmitOperation } from '../../router/index.js';
 import { undeliverableReason } from './consumers/entries.js';
 import { badRequest, batchPublishDisabled, type JetStreamRefusal, rollupFailed } from './errors.js';
 import { fenceOperation } from './ordering/fences.js';
@@ -65,7 +65,7 @@ export async function handleWrite(
     return validateWrite(bucket, request);
   };
   const seq = await (arrival === undefined
-    ? withBucket(deps.client, name, async (bucket) => refusalFor(bucket) ?? writeUnstamped(deps, bucket, request))
+    ? withBucket(deps.router, name, async (bucket) => refusalFor(bucket) ?? writeUnstamped(deps, bucket, request))
     : deps.writeSequencer.write(name, request.key, arrival, (bucket) => {
         const plan = refusalFor(bucket) ?? planOf(deps, bucket, request);
         const check = existenceCheckOf(deps, bucket, request);
@@ -86,7 +86,7 @@ function parsePublish(bucket: string, key: string, message: BusMessage): WriteRe
 
 /** A put may not create a key that no consumer could deliver, but may update one. Undefined for any other write. */
 function existenceCheckOf(
-  { client, deliveryServers }: WriteDeps,
+  { router, deliveryServers }: WriteDeps,
   bucket: MapBucket,
   { key, valueOrMark }: WriteRequest,
 ): WritePlan['check'] {
@@ -94,7 +94,7 @@ function existenceCheckOf(
   const reason = undeliverableReason(key, deliveryServers);
   if (reason === undefined) return undefined;
   return async () => {
-    if (await client.exists(bucket.name, key, { consistency: 'linearizable' })) return undefined;
+    if (await router.exists(bucket.name, key, { consistency: 'linearizable' })) return undefined;
     throw new RingraftError(
       'BAD_REQUEST',
       `keys and watch could not deliver a key with ${reason}: choose another key, or create it through the NATS API`,
@@ -104,13 +104,13 @@ function existenceCheckOf(
 
 /** Removes the key's versions before the one that was just written. Later writes are not affected, so it needs no stamp. */
 async function trimOlderVersions(
-  { client }: JetStreamWriteDeps,
+  { router }: JetStreamWriteDeps,
   bucket: MapBucket,
   key: string,
   below: number,
 ): Promise<void> {
   if (!isOrdered(bucket) || (bucket.history ?? 1) === 1) return;
-  for (const outcome of await orderedCallsOf(client).trim(bucket, [{ key: Buffer.from(key), below }]))
+  for (const outcome of await router.ordered.trim(bucket, [{ key: Buffer.from(key), below }]))
     if (!outcome.ok) throw withUnknownOutcome(outcome.error, 'the message was stored');
 }
 
@@ -140,19 +140,19 @@ const withPurgeAwareError = <T>(purgedCount: number, markerWrite: Promise<T>): P
 async function writeUnstamped(deps: WriteDeps, bucket: MapBucket, request: WriteRequest): Promise<number> {
   const check = existenceCheckOf(deps, bucket, request);
   if (check !== undefined) await check();
-  const { client } = deps;
+  const { router } = deps;
   const { key, valueOrMark, isPurge } = request;
   const options = writeOptionsFor(bucket, request);
   if (isOrdered(bucket)) {
     const purgedCount = isWildcardPurge(request)
       ? await dropMessages(deps, bucket, combineFilters([key]), (revisions) => revisions)
       : 0;
-    return withPurgeAwareError(purgedCount, orderedCallsOf(client).write(bucket, key, valueOrMark, options));
+    return withPurgeAwareError(purgedCount, router.ordered.write(bucket, key, valueOrMark, options));
   }
   const { revision } =
     typeof valueOrMark === 'number'
-      ? await client.delete(bucket.name, key, isPurge ? { ...options, purge: true } : options)
-      : await client.put(bucket.name, key, valueOrMark, options);
+      ? await router.delete(bucket.name, key, isPurge ? { ...options, purge: true } : options)
+      : await router.put(bucket.name, key, valueOrMark, options);
   return revision;
 }
 
@@ -168,7 +168,7 @@ function planOf(deps: JetStreamWriteDeps, bucket: MapBucket, request: WriteReque
   const operation = orderedWriteOperation(bucket, key, valueOrMark, options);
   if (!isWildcardPurge(request)) return { operation };
   const runSteps = async (submit: SubmitOperation) => {
-    const send = (step: Operation) => submit(step, stampedCallsOf(deps.client).timeoutMs);
+    const send = (step: Operation) => submit(step, deps.router.stamped.timeoutMs);
     // Without this fence, an earlier write that has timed out could take effect after the keys are listed.
     await send(fenceOperation(operation.key));
     return withPurgeAwareError(await dropMessagesVia(deps, bucket, combineFilters([key]), send), send(operation));

@@ -13,7 +13,6 @@ import {
 } from '../../base/index.js';
 import { formatAge } from '../../base/text/index.js';
 import type { WatchedKeyRange } from '../../client/api/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import {
   type ClusterMap,
@@ -26,6 +25,7 @@ import {
   type TakenKey,
   type VersionPage,
 } from '../../protocol/wire/index.js';
+import type { RouterParts } from '../../router/index.js';
 import {
   decodeOtherSiteProgress,
   divergedMessage,
@@ -58,7 +58,7 @@ export type MirrorSupervisorDeps = Runtime & {
    */
   readonly clusterClock: Clock;
   readonly nodeId: string;
-  readonly client: RingraftClient;
+  readonly client: RouterParts;
   readonly map: () => ClusterMap;
   /** Whether this node leads the shard at this ring position. */
   readonly leadsAt: (ringPosition: number) => boolean;

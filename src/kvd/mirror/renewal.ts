@@ -6,7 +6,7 @@
  * `mirrorsBucket`.
  */
 import { isRingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { Keys, WithAdmin } from '../../protocol/calls/index.js';
 import {
   type BucketRules,
   decodeRules,
@@ -16,14 +16,17 @@ import {
   parseJsonRecord,
   rulesKeyOf,
 } from '../../protocol/wire/index.js';
-import { fetchBuckets, runBucketCommand } from '../../router/admin/index.js';
+import { fetchBuckets, runBucketCommand } from '../../router/admin-tasks/index.js';
 import { commandTimeoutMs, fetchStoredMirrorRules } from '../../router/mirror/index.js';
 
 /** The record has the settings that came from the former source, and the indexes that did not. */
 const handoverKeyOf = (bucket: Pick<MapBucket, 'id' | 'name'>): string => `${mirrorKeyPrefixOf(bucket)}/handover`;
 
 /** Requires that the progress has `isRenewing`. Safe to repeat. */
-export async function replaceWithEmptyMirror(client: RingraftClient, { id }: MapBucket): Promise<void> {
+export async function replaceWithEmptyMirror(
+  client: Pick<Keys, 'get' | 'put'> & WithAdmin<'manage'>,
+  { id }: MapBucket,
+): Promise<void> {
   const bucket = (await fetchBuckets(client, commandTimeoutMs)).buckets.find((candidate) => candidate.id === id);
   if (bucket === undefined) return;
   const { source, adopted } = await fetchStoredMirrorRules(client, bucket);
@@ -37,7 +40,10 @@ export async function replaceWithEmptyMirror(client: RingraftClient, { id }: Map
 }
 
 /** Gives a renewed mirror what its predecessor has left. Requires that it has no progress yet. Safe to repeat. */
-export async function inheritRules(client: RingraftClient, bucket: MapBucket): Promise<void> {
+export async function inheritRules(
+  client: Pick<Keys, 'get' | 'put'> & WithAdmin<'manage'>,
+  bucket: MapBucket,
+): Promise<void> {
   const { name, replaces: [id] = [] } = bucket;
   const handoverRules =
     id === undefined

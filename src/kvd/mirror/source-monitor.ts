@@ -12,7 +12,7 @@ import {
   pauseUnlessAborted,
   RingraftError,
 } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { Keys } from '../../protocol/calls/index.js';
 import { linkKeyOf, mirrorsBucket, type SourceDescription } from '../../protocol/wire/index.js';
 import {
   catchUpCheckIntervalMs,
@@ -26,7 +26,7 @@ import type { RemoteCluster } from './remote-bucket.js';
 
 export type SourceMonitorDeps = {
   readonly clock: Clock;
-  readonly client: Pick<RingraftClient, 'put'>;
+  readonly client: Pick<Keys, 'put'>;
   readonly remote: Pick<RemoteCluster, 'describe'>;
   readonly bucket: MirroredBucket;
   /** Returns the identity of this cluster, or undefined if it has none yet. */

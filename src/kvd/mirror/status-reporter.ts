@@ -1,6 +1,6 @@
 /** Writes the status of a mirror: at most once a second, and at once when there is a problem. */
 import type { Clock } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { Keys } from '../../protocol/calls/index.js';
 import { type FollowedMirror, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
 import { encodeStatus, statusKeyOf } from '../../router/mirror/index.js';
 
@@ -8,7 +8,7 @@ const reportIntervalMs = 1000;
 
 export type StatusReporterDeps = {
   readonly clock: Clock;
-  readonly client: Pick<RingraftClient, 'put'>;
+  readonly client: Pick<Keys, 'put'>;
   readonly nodeId: string;
 };
 

@@ -11,7 +11,7 @@ import {
   managerSubject,
   type ShardReport,
 } from '../../protocol/wire/index.js';
-import { connectNodeClient } from '../../router/index.js';
+import { connectRouter, type Router } from '../../router/index.js';
 import {
   arcOf,
   type DirectoryLevel,
@@ -62,7 +62,7 @@ export class ClusterNode {
   private readonly manager: ManagerServer;
   private readonly loadReporter: LoadReporter;
   private readonly strayWatch: StrayWatch;
-  private managerClient: ReturnType<typeof connectNodeClient> | undefined;
+  private managerRouter: Promise<Router> | undefined;
   private metadataTimer: Timer | undefined;
   private lastDiskUsage: DiskUsage = unknownUsage;
   /** According to the maps received in this incarnation. */
@@ -94,7 +94,7 @@ export class ClusterNode {
       cluster,
       nodeId,
       directoryLevel,
-      connectClient: () => this.connectManagerClient(),
+      connectClient: () => this.connectManagerRouter(),
       onFatal,
     });
     this.loadReporter = new LoadReporter({
@@ -157,17 +157,17 @@ export class ClusterNode {
   }
 
   /**
-   * The client with which the manager checks unique indexes, connected when it is first needed. The client of the APIs
+   * The router with which the manager checks unique indexes, connected when it is first needed. The router of the APIs
    * will not do, because strays with the same node names would respond to its status requests.
    */
-  private connectManagerClient(): ReturnType<typeof connectNodeClient> {
+  private connectManagerRouter(): Promise<Router> {
     const { clock, random } = this.deps;
     const options = { cluster: this.options.cluster, clock, random, door: this.host.localChannel };
-    this.managerClient ??= connectNodeClient(this.bus, options).catch((error: unknown) => {
-      this.managerClient = undefined;
+    this.managerRouter ??= connectRouter(this.bus, options).catch((error: unknown) => {
+      this.managerRouter = undefined;
       throw error;
     });
-    return this.managerClient;
+    return this.managerRouter;
   }
 
   private onMap(map: ClusterMap): void {
@@ -295,7 +295,7 @@ export class ClusterNode {
     const reporterStopped = this.loadReporter.stop();
     await this.host.stop();
     this.manager.stop();
-    this.managerClient?.then((client) => client.close()).catch(() => {});
+    this.managerRouter?.then((client) => client.close()).catch(() => {});
     this.mapSubscriber.stop();
     this.failureDetector.stop();
     this.bus.stop();

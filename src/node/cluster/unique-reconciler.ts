@@ -8,7 +8,7 @@
  */
 import { Backoff, isRingraftError, pauseUnlessAborted, type Runtime } from '../../base/index.js';
 import { type DuplicateIndexValues, findIndexById, type UniqueCheckState } from '../../protocol/wire/index.js';
-import { abridgeDuplicates, type IndexClient, isAllUnique, UniqueCheck } from '../../router/admin/index.js';
+import { abridgeDuplicates, type IndexClient, isAllUnique, UniqueCheck } from '../../router/admin-tasks/index.js';
 import { type CheckId, draftCheckStep } from './commands/index-commands.js';
 import type { MapKeeper } from './map/map-keeper.js';
 

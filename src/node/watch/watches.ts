@@ -21,7 +21,7 @@ import type { ResponseSink, WatchQuery } from './watch-source.js';
 import { bucketRemovedError } from './watched-map.js';
 
 export type WatchesDeps = ChangeRequestsDeps &
-  Pick<ShardedWatchesDeps, 'map' | 'client' | 'recentBytes'> &
+  Pick<ShardedWatchesDeps, 'map' | 'router' | 'recentBytes'> &
   Pick<LeaderlessWatchesDeps, 'otherSites' | 'replicas'>;
 
 /**

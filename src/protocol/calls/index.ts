@@ -21,13 +21,16 @@ export {
   writesAnyKey,
 } from './call.js';
 export { CallDeadline, checkTimeout } from './call-deadline.js';
+export { Caller, type CallSettings, type CallSink } from './caller.js';
 export { ClosableClock } from './closable-clock.js';
+export { closeBus } from './close-bus.js';
 export { Fifo } from './collections/fifo.js';
 export { InFlightList, type InFlightListItem } from './collections/live-list.js';
 export { InFlightRequestList } from './collections/live-requests.js';
 export { RequestIdTable } from './collections/request-id-table.js';
 export { TimedSemaphore } from './collections/timed-semaphore.js';
 export { encodeChanges } from './edits.js';
+export type { Admin, ClusterClient, ClusterMaps, Keys, Ranges, WithAdmin } from './interfaces.js';
 export { KeyCall, type OutcomeCallback, unorderedOption } from './key-call.js';
 export { leaderlessOperation, requiresLeaderlessError, unsupportedConsistencyError } from './leaderless-operations.js';
 export { type Method, methods } from './methods.js';
@@ -155,5 +158,14 @@ export {
   transactionIdempotencyKey,
 } from './transactions/transaction-call.js';
 export * from './transactions/types.js';
-export { dispatchTo, type ShardLabeler, type Transport } from './transport.js';
+export {
+  type ClientTransport,
+  dispatchTo,
+  type LifetimeFallback,
+  type ShardLabeler,
+  type SharedByBulk,
+  type StepSource,
+  type Transport,
+} from './transport.js';
 export * from './types.js';
+export { withBucket } from './with-bucket.js';

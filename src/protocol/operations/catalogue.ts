@@ -4,7 +4,7 @@
  * src/storage/state-machine/commands. The options of each operation are in request-options.ts.
  *
  * If the state machine has a command for it, a new operation needs only an entry here and a method in
- * src/client/core/key-methods.ts.
+ * src/client/core/client.ts.
  */
 import { type MergeKind, OperationKind } from '../wire/index.js';
 

@@ -70,7 +70,7 @@ export class BucketNames {
     if (this.isLost(bucket)) throw lostHistoryError('no');
   }
 
-  /** @internal See the function `latestMap`. */
+  /** See `ClusterMaps.latestMap`. */
   async latestMap(suffices: (nodeMap: ClusterMap) => boolean, timeoutMs = this.deps.timeoutMs): Promise<ClusterMap> {
     return this.fetchLatestMap(suffices, new CallDeadline(this.deps.clock, timeoutMs).remainingMs);
   }

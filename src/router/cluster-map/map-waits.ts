@@ -33,6 +33,9 @@ function asLookupError(error: Error): Error {
 export const hadNoEffect = (outcome: Settled<unknown>): outcome is Settled<unknown> & { readonly ok: false } =>
   !outcome.ok && !(isRingraftError(outcome.error) && outcome.error.happened !== 'no');
 
+export const isBadRequestOutcome = (outcome: Settled<unknown>): boolean =>
+  hadNoEffect(outcome) && isRingraftError(outcome.error, 'BAD_REQUEST');
+
 /** A multi-key call is rejected as a whole if its bucket could not be looked up. */
 export const findLookupError = (outcomes: readonly Settled<unknown>[]): Error | undefined =>
   outcomes.every(hadNoEffect) ? outcomes.find(({ error }) => lookupErrors.has(error))?.error : undefined;

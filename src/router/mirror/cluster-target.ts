@@ -9,10 +9,9 @@
  *    layout, and an instance with an older layout neither reads nor overwrites a marked record. So the copy is current.
  */
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
 import { arcIndexAt, ringHash } from '../../protocol/ring/index.js';
 import { type ClusterMap, generationOf, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
-import { type CopyStep, orderedCallsOf } from '../index.js';
+import type { CopyStep, RouterParts } from '../index.js';
 import { decodeProgress, encodeProgress, type MirrorProgress, type MirrorShardLayout, noProgress } from './progress.js';
 import { progressKeysOf } from './progress-keys.js';
 import {
@@ -25,7 +24,7 @@ import {
 
 export type LocalMirrorTargetDeps = {
   readonly clock: Clock;
-  readonly client: Pick<RingraftClient, 'get' | 'transact' | 'scan' | 'restoreMany' | 'bucketNamed' | 'map'>;
+  readonly client: Pick<RouterParts, 'get' | 'transact' | 'scan' | 'restoreMany' | 'bucketNamed' | 'map' | 'ordered'>;
   readonly map: ClusterMap;
   readonly bucket: MapBucket;
 };
@@ -172,7 +171,7 @@ export class LocalMirrorTarget implements MirrorTarget {
     const { id: bucketId } = await client.bucketNamed(mirrorsBucket);
     const key = Buffer.from(this.progressKeys[0] as string);
     const value = this.encode(progress);
-    const outcome = await orderedCallsOf(client).copy(bucket, step, { bucketId, key, revision, value });
+    const outcome = await client.ordered.copy(bucket, step, { bucketId, key, revision, value });
     // A step whose keys a split has separated is aborted, like one whose condition fails.
     if (outcome === 'superseded') await this.checkLayoutCurrent();
     return outcome;

@@ -1,6 +1,6 @@
 /** The keys in `mirrorsBucket` that hold each mirror's metadata, apart from its progress. */
 
-import type { RingraftClient } from '../../client/core/index.js';
+import type { Keys } from '../../protocol/calls/index.js';
 import { type MapBucket, type Mirroring, mirrorKeyPrefixOf, mirrorsBucket } from '../../protocol/wire/index.js';
 import { decodeStatus, type MirrorStatus } from './status.js';
 
@@ -20,7 +20,7 @@ export const otherSiteProgressKeyOf = (bucket: BucketRef): string => `${mirrorKe
 
 /** Returns undefined if no node has started to follow. */
 export async function fetchMirrorStatus(
-  client: Pick<RingraftClient, 'get'>,
+  client: Pick<Keys, 'get'>,
   bucket: BucketRef,
   timeoutMs?: number,
 ): Promise<MirrorStatus | undefined> {

@@ -4,7 +4,7 @@
  * get a request, and each records what it learns.
  */
 import type { Clock } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { Keys } from '../../protocol/calls/index.js';
 import { isObject, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
 import { otherSiteProgressKeyOf } from './metadata-keys.js';
 
@@ -38,7 +38,7 @@ export class OtherSiteTracker {
   private readonly issuedTokensByBucket = new Map<number, Map<string, number>>();
   private readonly lastRecordedMs = new Map<number, number>();
 
-  constructor(private readonly deps: { readonly clock: Clock; readonly client: Pick<RingraftClient, 'put'> }) {}
+  constructor(private readonly deps: { readonly clock: Clock; readonly client: Pick<Keys, 'put'> }) {}
 
   onPageSent({ id }: MapBucket, { since, isCaughtUp }: SentPage): void {
     if (!isCaughtUp) return;

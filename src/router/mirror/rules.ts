@@ -14,7 +14,7 @@ import {
   messageOf,
   type RingraftError,
 } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { Keys, WithAdmin } from '../../protocol/calls/index.js';
 import {
   type BucketAdminCommand,
   type BucketRules,
@@ -26,12 +26,12 @@ import {
   rulesKeyOf,
   type StoredMirrorRules,
 } from '../../protocol/wire/index.js';
-import { fetchBuckets, runBucketCommand } from '../admin/index.js';
+import { fetchBuckets, runBucketCommand } from '../admin-tasks/index.js';
 
 export const commandTimeoutMs = 10_000;
 const defaultSettings = { history: 1, ttlMs: 0, markerTtlMs: 0 } as const;
 
-export async function fetchStoredMirrorRules(client: RingraftClient, bucket: MapBucket): Promise<StoredMirrorRules> {
+export async function fetchStoredMirrorRules(client: Pick<Keys, 'get'>, bucket: MapBucket): Promise<StoredMirrorRules> {
   return decodeStoredRules(parseJsonRecord(await client.get(mirrorsBucket, rulesKeyOf(bucket))));
 }
 
@@ -88,7 +88,7 @@ const isRefusal = (error: unknown): error is RingraftError => !hasCode(error, fa
  * Safe to repeat. Returns the manager's refusals. The other commands still run.
  */
 export async function adoptRules(
-  client: RingraftClient,
+  client: WithAdmin<'manage'>,
   { id }: MapBucket,
   source: BucketRules,
   adopted: BucketRules | undefined,
@@ -124,7 +124,7 @@ function possiblyAdoptedRules({ source, adopted }: StoredMirrorRules): BucketRul
 }
 
 export type RuleAdopterDeps = {
-  readonly client: RingraftClient;
+  readonly client: Pick<Keys, 'get' | 'put'> & WithAdmin<'manage'>;
   readonly logger: Logger;
   readonly bucket: MapBucket;
 };

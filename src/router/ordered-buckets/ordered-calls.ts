@@ -2,7 +2,7 @@
  * The operations of ordered buckets that treat markers as JetStream does. They serve the JetStream API and the copying of
  * a JetStream bucket. All other operations reach an ordered bucket through the client's usual methods.
  */
-import { assert, emptyBytes, toStoredKey } from '../../base/index.js';
+import { emptyBytes, toStoredKey } from '../../base/index.js';
 import {
   applyBucketPrefix,
   checkedRevision,
@@ -209,11 +209,4 @@ export class OrderedCalls {
     if (response.status === TransactionStatus.Impossible) throw errorOfOutcome(undefined, outcome);
     return outcome.revision;
   }
-}
-
-/** These calls are not part of the public type `RingraftClient`, which programs may implement. */
-export function orderedCallsOf(client: object): OrderedCalls {
-  const { ordered } = client as { readonly ordered?: OrderedCalls };
-  assert(ordered !== undefined, 'only a direct client has the calls of ordered buckets');
-  return ordered;
 }

@@ -1,7 +1,7 @@
 /**
- * The parts of a direct client with which a node sends stamped writes (docs/internals/protocol.md, "Stamped writes").
+ * The parts of a router with which a node sends stamped writes (docs/internals/protocol.md, "Stamped writes").
  */
-import { assert, type Clock, type Random } from '../../base/index.js';
+import type { Clock, Random } from '../../base/index.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import type { SubmitOperation } from '../transactions/steps.js';
@@ -20,10 +20,3 @@ export type StampedCalls = {
   readonly submit: SubmitOperation;
   readonly uniqueWrites: () => Pick<UniqueWrites, 'write'>;
 };
-
-/** These calls are not part of the public type `RingraftClient`, which programs may implement. */
-export function stampedCallsOf(client: object): StampedCalls {
-  const { stamped } = client as { readonly stamped?: StampedCalls };
-  assert(stamped !== undefined, 'only a direct client sends stamped writes');
-  return stamped;
-}

@@ -1,7 +1,14 @@
 /** Secondary index queries (`find`, `findCount`, `findRank`): scans over all shards in index order. */
 import { asBuffer, emptyBytes, isRingraftError, keyAfter, RingraftError, toStoredKey } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
-import type { CallDeadline, FindOptions, FoundItem, Key, ReadOptions } from '../../protocol/calls/index.js';
+import type {
+  CallDeadline,
+  FindOptions,
+  FoundItem,
+  Key,
+  Keys,
+  Ranges,
+  ReadOptions,
+} from '../../protocol/calls/index.js';
 import {
   copyCheckedRangeOptions,
   copyIfBytes,
@@ -37,7 +44,7 @@ import { exactMatches, inExactOrder } from './exact-finds.js';
 export type BucketFindsDeps = {
   readonly buckets: BucketNames;
   readonly scans: BucketScans;
-  readonly get: RingraftClient['get'];
+  readonly get: Keys['get'];
   readonly checkOpen: () => void;
   readonly reporter: CallReporter | undefined;
 };
@@ -63,7 +70,7 @@ const toFoundItem = (pair: ScanPair): FoundItem => ({
 export class BucketFinds {
   constructor(private readonly deps: BucketFindsDeps) {}
 
-  readonly find: RingraftClient['find'] = (name, where, options = {}) =>
+  readonly find: Ranges['find'] = (name, where, options = {}) =>
     startEagerly(() => this.findItems(name, copyCheckedRangeOptions(options, findOptions), parseWhere(where)));
 
   private async *findItems(name: string, options: FindOptions, selection: IndexSelection): AsyncGenerator<FoundItem> {
@@ -111,7 +118,7 @@ export class BucketFinds {
     }
   }
 
-  readonly findCount: RingraftClient['findCount'] = async (name, where, callOptions = {}) => {
+  readonly findCount: Ranges['findCount'] = async (name, where, callOptions = {}) => {
     const options = copyCheckedRangeOptions(callOptions, findOptions);
     this.deps.checkOpen();
     const selection = parseWhere(where);
@@ -126,7 +133,7 @@ export class BucketFinds {
   };
 
   /** The number of results before the key; undefined if the key is not among the results. */
-  readonly findRank: RingraftClient['findRank'] = async (name, where, keyArgument, callOptions = {}) => {
+  readonly findRank: Ranges['findRank'] = async (name, where, keyArgument, callOptions = {}) => {
     const key = copyIfBytes(keyArgument);
     const options = copyCheckedRangeOptions(callOptions, findOptions);
     this.deps.checkOpen();

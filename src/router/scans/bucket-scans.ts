@@ -9,7 +9,6 @@ import {
   toStoredKey,
   userKeyOf,
 } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
 import type { CaptureMode, RingRange, ScanItem, ScanOptions } from '../../protocol/calls/index.js';
 import {
   abortSignalOf,
@@ -169,7 +168,16 @@ export class BucketScans {
     );
   }
 
-  scanReplicas(...[bucket, nodeId, ranges, options = {}]: Parameters<RingraftClient['scanReplicas']>) {
+  /**
+   * Scans the shards in `ranges` at level `one`, on this node only. NO_LEADER or TIMEOUT if it does not serve one of
+   * them.
+   */
+  scanReplicas(
+    bucket: string,
+    nodeId: string,
+    ranges: readonly RingRange[],
+    options: Omit<ScanOptions, 'consistency' | 'available'> = {},
+  ): AsyncIterable<ScanItem> {
     return startEagerly(() => {
       const copiedRanges = ranges.map(({ arcStart, arcEnd }) => ({ arcStart, arcEnd }));
       return this.itemsOfReplicas(bucket, nodeId, copiedRanges, copyCheckedRangeOptions(options, replicaScanOptions));

@@ -1,6 +1,5 @@
 /** Takes, renews and releases the snapshots that scans read. */
 import {
-  assert,
   Backoff,
   type Clock,
   isRingraftError,
@@ -124,11 +123,4 @@ export class Snapshots {
     };
     return { id, nodes, tell: notifyNodes };
   }
-}
-
-/** These calls are not part of the public type `RingraftClient`, which programs may implement. */
-export function snapshotsOf(client: object): Snapshots {
-  const { snapshots } = client as { readonly snapshots?: Snapshots };
-  assert(snapshots !== undefined, 'only a direct client takes snapshots');
-  return snapshots;
 }

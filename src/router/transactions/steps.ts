@@ -50,7 +50,7 @@ export const finishTimeoutMs = 5000;
 /** Sends an operation with retries. It rejects as a caller's operation does. */
 export type SubmitOperation = (operation: Operation, timeoutMs: number, scope?: CallScope) => Promise<OperationResult>;
 
-/** What a transaction needs of the `KeyRouter` to keep its place among the calls on its keys. */
+/** What a transaction needs of the `KeyCalls` to keep its place among the calls on its keys. */
 export type CallOrdering = {
   addCallOrder(operation: Operation, call: OrderedCall): void;
   fenceKeys(keys: readonly KeyName[], call: OrderedCall, timeoutMs: number, scope?: CallScope): Promise<void>;

@@ -5,7 +5,6 @@
  * a refused page, are written one by one.
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
 import {
   checkedRevision,
   checkedTimeoutMs,
@@ -32,6 +31,7 @@ import {
   type PageRecord,
   pageRecordBytes,
   type RestoredKey,
+  type TakenKey,
 } from '../../protocol/wire/index.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
 import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
@@ -156,10 +156,6 @@ function pageOperation({ id }: MapBucket, { records }: RecordPage, floor: number
   return operation;
 }
 
-/** Undefined unless it is a direct client. Pages are not part of the public type `RingraftClient`. */
-export const pagedWritesOf = (client: object): PagedWrites | undefined =>
-  (client as { readonly paged?: PagedWrites }).paged;
-
 /** Undefined unless the key has a single value, without history or lease. */
 function toPageRecordIfPlain({ key, versions, expiresAtMs, lease }: RestoredKey): PageRecord | undefined {
   const [onlyVersion] = versions;
@@ -169,10 +165,14 @@ function toPageRecordIfPlain({ key, versions, expiresAtMs, lease }: RestoredKey)
 }
 
 /** Writes of keys that were first written elsewhere: in a backup, or at another site. */
-export const createRestoreMethods = (
-  bulk: BulkOperations,
-  pagedWrites: PagedWrites,
-): Pick<RingraftClient, 'restoreMany' | 'takeOverMany'> => ({
+export type Restores = {
+  /** Restores keys from a backup, with their revisions and versions. Watchers of the bucket are not notified. */
+  restoreMany(bucket: string, keys: readonly RestoredKey[], timeoutMs?: number): Promise<Settled<PutResult>[]>;
+  /** Merges another site's state of these keys into a leaderless bucket. */
+  takeOverMany(bucket: string, keys: readonly TakenKey[], timeoutMs: number): Promise<Settled<void>[]>;
+};
+
+export const createRestoreMethods = (bulk: BulkOperations, pagedWrites: PagedWrites): Restores => ({
   async restoreMany(bucket, keys, timeoutMs) {
     const options = timeoutMs === undefined ? noOptions : { timeoutMs: checkedTimeoutMs(timeoutMs) };
     const writeSingly = (indexes: readonly number[]) =>

@@ -18,7 +18,7 @@ import {
   pauseUnlessAborted,
 } from '../../base/index.js';
 import type { ManagerRequest, NodeView } from '../../protocol/wire/index.js';
-import { findNode } from '../../router/admin/index.js';
+import { findNode } from '../../router/admin-tasks/index.js';
 import { type AutoscaleObservation, scaleInBlocker, scalingAdviceFor, upNodes } from './advice.js';
 import {
   type AutoscalePolicy,

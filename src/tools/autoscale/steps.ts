@@ -6,7 +6,7 @@
 import { isNodeId } from '../../base/index.js';
 import { pluralize } from '../../base/text/index.js';
 import { type ClusterView, isObject, type NodeView } from '../../protocol/wire/index.js';
-import { remainingMoveCount } from '../../router/admin/index.js';
+import { remainingMoveCount } from '../../router/admin-tasks/index.js';
 import { type AutoscaleObservation, type LoadTargets, type ScalingAdvice, upNodes } from './advice.js';
 
 export type AutoscalePolicy = {

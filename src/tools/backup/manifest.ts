@@ -3,7 +3,7 @@
  * presence shows that the backup is complete.
  */
 import { RingraftError } from '../../base/index.js';
-import type { ShownBucket } from '../../router/admin/index.js';
+import type { ShownBucket } from '../../router/admin-tasks/index.js';
 import { isEncryptedFile, isValidFileName, type Storage } from '../backup-targets/index.js';
 import type { BackupSettings } from './settings.js';
 

@@ -1,8 +1,8 @@
 /** Saves the cluster settings in a backup, and restores them. */
 
-import type { RingraftClient } from '../../client/core/index.js';
+import type { ClusterClient } from '../../protocol/calls/index.js';
 import type { ClusterSettings } from '../../protocol/wire/index.js';
-import { fetchMap, runAdminCommand } from '../../router/admin/index.js';
+import { fetchMap, runAdminCommand } from '../../router/admin-tasks/index.js';
 
 const managerTimeoutMs = 10_000;
 
@@ -21,7 +21,7 @@ export function settingsForBackup(settings: ClusterSettings): BackupSettings {
  * Applies the settings, and returns those that changed. Skips zones and regions in which this cluster has no node.
  */
 export async function restoreSettings(
-  client: RingraftClient,
+  client: ClusterClient,
   savedSettings: BackupSettings,
 ): Promise<Partial<BackupSettings>> {
   const { nodes, settings } = await fetchMap(client, managerTimeoutMs);

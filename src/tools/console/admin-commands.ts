@@ -1,5 +1,5 @@
 /** The console's admin commands for nodes, shards and buckets. Destructive ones require the user to type the name. */
-import { runAdminCommand, runBucketCommand } from '../../router/admin/index.js';
+import { runAdminCommand, runBucketCommand } from '../../router/admin-tasks/index.js';
 import type { ConsoleDeps } from './deps.js';
 import { requireTypedConfirmation } from './fields.js';
 import type { ConsoleCommandFields } from './messages/requests.js';
@@ -9,7 +9,7 @@ export async function transferLeader(
   { client, timeoutMs }: ConsoleDeps,
   { shard, to }: ConsoleCommandFields['lead'],
 ): Promise<object> {
-  await client.transferLeader(shard, to, timeoutMs);
+  await client.admin.transferLeader(shard, to, timeoutMs);
   return {};
 }
 

@@ -5,10 +5,9 @@ import {
   createUniqueIndex,
   fetchBucket,
   hasBucket,
-  latestMap,
   measureBucket,
   runBucketCommand,
-} from '../../router/admin/index.js';
+} from '../../router/admin-tasks/index.js';
 import { indexProgress, surveyNodes } from '../health/index.js';
 import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
 import { invalidFieldError, requireTypedConfirmation } from './fields.js';
@@ -20,7 +19,7 @@ export async function describeBucket(
   { client, timeoutMs }: ConsoleDeps,
   query: ConsoleQueryFields['bucket'],
 ): Promise<BucketDetail> {
-  const map = await latestMap(client, hasBucket(query.bucket), timeoutMs);
+  const map = await client.latestMap(hasBucket(query.bucket), timeoutMs);
   const bucket = findLiveBucket(map.buckets, query.bucket);
   if (bucket === undefined) throw new RingraftError('NOT_FOUND', `bucket ${query.bucket} not found`);
   const ids = bucket.indexes === undefined ? [] : map.nodes.map(({ id }) => id);

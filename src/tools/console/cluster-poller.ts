@@ -3,9 +3,10 @@
  * new page can draw its charts at once.
  */
 import { type Clock, messageOf, type NodeId, pauseUnlessAborted } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { DirectClient } from '../../client/direct/index.js';
+import type { ClusterClient } from '../../protocol/calls/index.js';
 import type { ClusterMap, ClusterMapAnswer, MapChange } from '../../protocol/wire/index.js';
-import { fetchMapHistory, probeKeyPrefix, tryFetchView } from '../../router/admin/index.js';
+import { fetchMapHistory, probeKeyPrefix, tryFetchView } from '../../router/admin-tasks/index.js';
 import { confirmAbsences, surveyNodes } from '../health/index.js';
 import { summarizeCluster } from './cluster-summary.js';
 import type { FormatFinding, HotKeysReport } from './deps.js';
@@ -43,7 +44,7 @@ const unknownFigures = {
 const natsDownMessage = 'kvctl ui has lost its connection to NATS, and keeps trying to reconnect';
 
 export type ClusterPollerDeps = {
-  readonly client: RingraftClient;
+  readonly client: ClusterClient & Pick<DirectClient, 'isConnected' | 'exists'>;
   readonly clock: Clock;
   readonly formatFinding: FormatFinding;
   readonly fetchHotKeys: () => Promise<HotKeysReport>;
@@ -148,7 +149,7 @@ export class ClusterPoller {
       return { cluster: summary, sample };
     } catch (error) {
       this.counters = undefined;
-      const hasLostNats = this.deps.client.isConnected?.() === false;
+      const hasLostNats = !this.deps.client.isConnected();
       this.nodeEvents.observeFailedPoll(this.deps.clock.wallMs(), hasLostNats ? 'NATS' : 'the cluster');
       return { failure: hasLostNats ? natsDownMessage : messageOf(error), sample: { atMs, ...unknownFigures } };
     }
@@ -192,7 +193,7 @@ export class ClusterPoller {
       requestTimeoutMs,
     );
     // Without NATS every node is silent, which says nothing about the nodes.
-    if (client.isConnected?.() === false) throw new Error(natsDownMessage);
+    if (!client.isConnected()) throw new Error(natsDownMessage);
     return { atMs: clock.nowMs(), nodes };
   }
 

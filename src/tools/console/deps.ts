@@ -1,7 +1,7 @@
 /** The dependencies of the console server. */
 import type { Clock } from '../../base/index.js';
 import type { ChangePage, WatchedKeyRange } from '../../client/connection/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { DirectClient } from '../../client/direct/index.js';
 import type { HealthFinding } from '../health/index.js';
 
 /** Formats a health finding as a message. */
@@ -19,7 +19,7 @@ export type HotKeysReport = {
 };
 
 export type ConsoleDeps = {
-  readonly client: RingraftClient;
+  readonly client: DirectClient;
   readonly clock: Clock;
   /** The timeout of one operation. */
   readonly timeoutMs: number;

@@ -3,7 +3,6 @@ import { keyAfter } from '../../base/index.js';
 import type { ScanItem } from '../../protocol/calls/index.js';
 import { indexedValues, parseCondition, parseIndexSource } from '../../protocol/indexes/index.js';
 import { findLiveBucket } from '../../protocol/wire/index.js';
-import { latestMap } from '../../router/admin/index.js';
 import { refuseMistypedQuery } from '../index-types/index.js';
 import type { ConsoleDeps } from './deps.js';
 import { keyDisplayName, keyRow, previewOf } from './key-display.js';
@@ -92,7 +91,7 @@ export async function findByIndex(
 ): Promise<SearchResultPage> {
   const condition = /^\s*[=<>!]/.test(where) ? ` ${where.trimStart()}` : `=${where}`;
   const conditions = where === '' ? {} : parseCondition(index + condition).conditions;
-  const map = await latestMap(client, undefined, timeoutMs);
+  const map = await client.latestMap(undefined, timeoutMs);
   const definition = findLiveBucket(map.buckets, bucket)?.indexes?.find(({ name }) => name === index);
   // The first page has checked the types. A list of the whole index misses nothing, and shows text in quotation marks.
   if (after === undefined && where !== '')

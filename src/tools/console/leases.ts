@@ -3,7 +3,7 @@ import { RingraftError } from '../../base/index.js';
 import { pluralize } from '../../base/text/index.js';
 import { leaderKey, lockOfLease, type NamedLock, readQueue } from '../../client/locks/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
-import { fetchLeases } from '../../router/admin/index.js';
+import { fetchLeases } from '../../router/admin-tasks/index.js';
 import { fetchHealth } from '../health/index.js';
 import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
 import { requireTypedConfirmation } from './fields.js';

@@ -1,7 +1,7 @@
 /** The console's read requests for mirrors and slow operations. */
 
 import { operationNameOf } from '../../protocol/operations/index.js';
-import { bucketNameById, fetchTraffic, mainStepsOf, slowestOf } from '../../router/admin/index.js';
+import { bucketNameById, fetchTraffic, mainStepsOf, slowestOf } from '../../router/admin-tasks/index.js';
 import { fetchMirrors, lagMs, mirrorStateOf, otherSiteLagMs } from '../mirror/index.js';
 import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
 import { keyDisplayName } from './key-display.js';

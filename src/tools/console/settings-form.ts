@@ -10,7 +10,7 @@ import {
   policyOf,
   type RequestedBucketSettings,
 } from '../../protocol/wire/index.js';
-import { parseSetting, type ShownBucket, toBucketDescription } from '../../router/admin/index.js';
+import { parseSetting, type ShownBucket, toBucketDescription } from '../../router/admin-tasks/index.js';
 import { invalidFieldError } from './fields.js';
 import type { SettingView } from './messages/buckets.js';
 

@@ -1,6 +1,6 @@
 /** Collects the results of replica comparisons (consistency checks) from the nodes that ran them. */
 import { hasCode, highest, type NodeId, noResponseCodes, type ShardId } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { ClusterClient } from '../../protocol/calls/index.js';
 import {
   type ClusterMap,
   leaderlessShards,
@@ -45,14 +45,14 @@ function mergeComparisons(reports: readonly (ShardComparisons | undefined)[]): R
  * Queries every node, and starts a new comparison of the shards in the last argument. Unreachable nodes are skipped.
  */
 export async function fetchComparisons(
-  client: RingraftClient,
+  client: ClusterClient,
   { nodes }: ClusterMap,
   timeoutMs: number,
   { led = [], leaderless = [] }: ComparisonSelection = {},
 ): Promise<AllComparisons> {
   const queryNode = async (node: NodeId): Promise<NodeComparisons | undefined> => {
     try {
-      return await client.comparisons(node, Math.min(responseTimeoutMs, timeoutMs), led, leaderless);
+      return await client.admin.comparisons(node, Math.min(responseTimeoutMs, timeoutMs), led, leaderless);
     } catch (error) {
       if (hasCode(error, noResponseCodes)) return undefined;
       throw error;

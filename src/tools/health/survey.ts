@@ -1,7 +1,7 @@
 /** Queries the status of every node directly and in parallel. */
 
 import { type Clock, isRingraftError, type NodeId, pause } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { ClusterClient } from '../../protocol/calls/index.js';
 import {
   ClusterHealth,
   type NodeState,
@@ -26,13 +26,17 @@ const maxTransitMs = 200;
 const maxContactWaitMs = 1200;
 
 async function surveyNode(
-  client: RingraftClient,
+  client: ClusterClient,
   id: NodeId,
   timeoutMs: number,
   shardId: number | undefined,
 ): Promise<SurveyedNode> {
   try {
-    return { id, state: 'up', status: await client.nodeStatus(id, Math.min(responseTimeoutMs, timeoutMs), shardId) };
+    return {
+      id,
+      state: 'up',
+      status: await client.admin.nodeStatus(id, Math.min(responseTimeoutMs, timeoutMs), shardId),
+    };
   } catch (error) {
     if (isRingraftError(error, 'UNREACHABLE')) return { id, state: 'down', status: undefined };
     if (isRingraftError(error, 'TIMEOUT')) return { id, state: 'silent', status: undefined };
@@ -42,7 +46,7 @@ async function surveyNode(
 
 /** Returns the results in the order of `ids`. With `shardId`, the nodes report only that shard, in detail. */
 export const surveyNodes = (
-  client: RingraftClient,
+  client: ClusterClient,
   ids: readonly NodeId[],
   timeoutMs: number,
   shardId?: number,
@@ -53,7 +57,7 @@ export const surveyNodes = (
  * is repeated until a peer reports a later one. Nodes report `nats` only if NATS has routes that could break.
  */
 export async function confirmAbsences(
-  client: RingraftClient,
+  client: ClusterClient,
   clock: Clock,
   survey: readonly SurveyedNode[],
   timeoutMs: number,
@@ -78,7 +82,7 @@ export async function confirmAbsences(
 }
 
 /** Surveys all nodes of the current map. It needs no manager. Rejects with CONFIG if the cluster's feature level is too low. */
-export async function fetchHealth(client: RingraftClient, timeoutMs: number): Promise<ClusterHealth> {
+export async function fetchHealth(client: ClusterClient, timeoutMs: number): Promise<ClusterHealth> {
   const { map } = await client.map(timeoutMs);
   requireServedLevel(map);
   const ids = map.nodes.map(({ id }) => id);
@@ -95,7 +99,7 @@ const mayBeChanging = ({ state, excluded }: ShardHealth): boolean =>
  * split, so the survey is then repeated. A node that did not respond is not waited for again.
  */
 export async function fetchConfirmedHealth(
-  client: RingraftClient,
+  client: ClusterClient,
   clock: Clock,
   timeoutMs: number,
 ): Promise<ClusterHealth> {

@@ -3,7 +3,7 @@
  * count towards their timeouts.
  */
 import { type BulkThrottle, type Clock, DebtThrottle, systemShardId } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { ClusterMaps, WithAdmin } from '../../protocol/calls/index.js';
 
 const pollIntervalMs = 1000;
 const pollTimeoutMs = 2000;
@@ -18,7 +18,7 @@ export class ClusterDebtThrottle implements BulkThrottle {
 
   /** Aborting `signal` releases a waiting writer. */
   constructor(
-    private readonly client: Pick<RingraftClient, 'map' | 'nodeStatus'>,
+    private readonly client: Pick<ClusterMaps, 'map'> & WithAdmin<'nodeStatus'>,
     private readonly clock: Clock,
     private readonly signal: AbortSignal,
   ) {
@@ -43,7 +43,7 @@ export class ClusterDebtThrottle implements BulkThrottle {
     const response = await this.client.map(pollTimeoutMs).catch(() => undefined);
     // Naming a shard keeps the others out of the response.
     const statuses = await Promise.allSettled(
-      (response?.map.nodes ?? []).map(({ id }) => this.client.nodeStatus(id, pollTimeoutMs, systemShardId)),
+      (response?.map.nodes ?? []).map(({ id }) => this.client.admin.nodeStatus(id, pollTimeoutMs, systemShardId)),
     );
     this.isAnyNodeBehind = statuses.some(
       (status) => status.status === 'fulfilled' && status.value.counters.compactionBehind === 1,

@@ -30,7 +30,6 @@ import {
   uniqueValuesOf,
 } from '../../protocol/indexes/index.js';
 import { enforcesUniqueness, type MapBucket, maxTtlMs } from '../../protocol/wire/index.js';
-import { pagedWritesOf } from '../../router/index.js';
 import { type CrdtKind, CrdtWriter, crdtKinds } from './crdt-writer.js';
 import { rejectsFileTextOf } from './export-text.js';
 import { memberExpiriesNotSupported } from './member-expiries.js';
@@ -293,7 +292,7 @@ class Importer {
   /** With a rate limit the batches stay small, because it is enforced between them. */
   private get usesPagedWrites(): boolean {
     const { ifAbsent = false, rateLimit } = this.options;
-    return !ifAbsent && rateLimit === undefined && pagedWritesOf(this.client)?.supportsPagedPuts(this.bucket) === true;
+    return !ifAbsent && rateLimit === undefined && this.client.paged?.supportsPagedPuts(this.bucket) === true;
   }
 
   private get isBatchFull(): boolean {
@@ -474,7 +473,7 @@ class Importer {
           recordBatch.map(({ key, value }) => [key, value] as const),
           options,
         );
-      const pagedWriter = ifAbsent ? undefined : pagedWritesOf(this.client);
+      const pagedWriter = ifAbsent ? undefined : this.client.paged;
       if (pagedWriter === undefined) return putMany(records);
       const writeSingly = (indexes: readonly number[]) =>
         putMany(indexes.map((index) => records[index] as ImportedRecord)) as Promise<Settled<PutResult>[]>;

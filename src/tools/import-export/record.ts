@@ -1,6 +1,7 @@
 /** The records of an import, their source, and what the import needs of a client. */
 import type { MemberExpiries, RingraftError } from '../../base/index.js';
 import type { BatchOperation, Key, ReadOptions, Settled, WriteOptions } from '../../protocol/calls/index.js';
+import type { RouterParts } from '../../router/index.js';
 
 export type ImportedRecord = {
   readonly key: Buffer;
@@ -69,6 +70,8 @@ export type ImportClient = {
   lookUp(bucket: string, key: Key, options: ReadOptions): Promise<{ readonly context?: string | undefined }>;
   putMany(bucket: string, pairs: readonly (readonly [Key, Key])[], options?: WriteOptions): Promise<Settled<unknown>[]>;
   batch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<unknown>[]>;
+  /** Only a direct client has it. */
+  readonly paged?: RouterParts['paged'];
 };
 
 export const neverExpires = ({ isExpiryStated, expiresAtMs }: ImportedRecord): boolean =>

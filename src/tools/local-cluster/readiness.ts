@@ -4,7 +4,8 @@
  */
 import { isRingraftError, pause, RingraftError } from '../../base/index.js';
 import { pluralize } from '../../base/text/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { DirectClient } from '../../client/direct/index.js';
+import type { ClusterClient } from '../../protocol/calls/index.js';
 import { allowsOneReceiver, type ClusterMap, mapSubject, type NodeStatus } from '../../protocol/wire/index.js';
 import { fetchHealth } from '../health/index.js';
 import { logPathOf, logTail } from './paths.js';
@@ -12,7 +13,7 @@ import { procStatFields } from './process-info.js';
 import { type LocalSystem, realSystem } from './processes.js';
 import type { LocalNode, LocalState } from './state.js';
 
-export type Connect = (state: LocalState, timeoutMs: number) => Promise<RingraftClient>;
+export type Connect = (state: LocalState, timeoutMs: number) => Promise<DirectClient>;
 
 /** The timeout without any progress. */
 const stallTimeoutMs = 60_000;
@@ -44,9 +45,9 @@ function cpuProgressOf({ pid }: LocalNode): number {
   return Number.isFinite(ticks) ? Math.floor(ticks / progressCpuTicks) : 0;
 }
 
-async function statusOf(client: RingraftClient, id: string): Promise<NodeStatus | undefined> {
+async function statusOf(client: ClusterClient, id: string): Promise<NodeStatus | undefined> {
   try {
-    return await client.nodeStatus(id, requestTimeoutMs);
+    return await client.admin.nodeStatus(id, requestTimeoutMs);
   } catch (error) {
     if (isRingraftError(error)) return undefined;
     throw error;
@@ -61,7 +62,7 @@ function isChoosingWriteReceiver(map: ClusterMap, statuses: readonly NodeStatus[
   return statuses.some(({ reception }) => reception === undefined) || (areAllNodesLocal && !roles.includes(1));
 }
 
-async function inspectCluster(client: RingraftClient, { nodes }: LocalState): Promise<LocalClusterReadiness> {
+async function inspectCluster(client: ClusterClient, { nodes }: LocalState): Promise<LocalClusterReadiness> {
   const unmetConditions: string[] = [];
   const progressCounters: Record<string, number> = {};
   const statuses = await Promise.all(nodes.map(({ id }) => statusOf(client, id)));

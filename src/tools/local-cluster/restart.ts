@@ -4,9 +4,9 @@
  */
 
 import { pause, RingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { ClusterClient } from '../../protocol/calls/index.js';
 import type { StopBlocker } from '../../protocol/health/index.js';
-import { fetchView, type PollContext, waitUntil } from '../../router/admin/index.js';
+import { fetchView, type PollContext, waitUntil } from '../../router/admin-tasks/index.js';
 import { areLeadersBalanced, fetchHealth, type NotRejoinedReason, notRejoinedReason } from '../health/index.js';
 import { readMembership } from './membership.js';
 import { memberNodeIds, startNode } from './nodes.js';
@@ -106,7 +106,7 @@ export type NodeRestartOptions = {
  */
 export async function restartLocalNode(
   control: LocalControl,
-  client: RingraftClient,
+  client: ClusterClient,
   options: NodeRestartOptions,
 ): Promise<boolean> {
   const { id, timeoutMs, onStep } = options;
@@ -136,7 +136,7 @@ async function waitAfterInterrupt(
 
 function waitUntilSafeToStop(
   control: LocalControl,
-  client: RingraftClient,
+  client: ClusterClient,
   options: NodeRestartOptions,
 ): Promise<boolean> {
   const { id, timeoutMs, onStep, formatBlocker } = options;
@@ -158,7 +158,7 @@ function waitUntilSafeToStop(
 /** Starts the node, and waits until it is back. */
 async function startAndWaitForRejoin(
   control: LocalControl,
-  client: RingraftClient,
+  client: ClusterClient,
   options: NodeRestartOptions,
 ): Promise<boolean> {
   const { id, timeoutMs, onStep, formatBlocker } = options;
@@ -190,7 +190,7 @@ async function startAndWaitForRejoin(
  * Waits, for a limited time, until the restarted nodes lead their shards again. A shard has no leader for a moment during each
  * transfer, which the next command would otherwise meet.
  */
-export async function waitUntilLeadersBalanced(control: LocalControl, client: RingraftClient): Promise<void> {
+export async function waitUntilLeadersBalanced(control: LocalControl, client: ClusterClient): Promise<void> {
   const deadlineMs = control.clock.nowMs() + maxLeaderBalanceWaitMs;
   const poll = async (): Promise<boolean> =>
     control.clock.nowMs() >= deadlineMs || areLeadersBalanced(await fetchHealth(client, control.timeoutMs));

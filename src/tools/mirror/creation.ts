@@ -10,7 +10,7 @@ import {
   warnOnce,
   withUnknownOutcome,
 } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { DirectClient } from '../../client/direct/index.js';
 import {
   type BucketAddress,
   type ClusterMap,
@@ -21,7 +21,13 @@ import {
   mirrorsBucket,
   type SourceDescription,
 } from '../../protocol/wire/index.js';
-import { fetchBuckets, fetchMap, type PollContext, runBucketCommand, waitUntil } from '../../router/admin/index.js';
+import {
+  fetchBuckets,
+  fetchMap,
+  type PollContext,
+  runBucketCommand,
+  waitUntil,
+} from '../../router/admin-tasks/index.js';
 import {
   catchUpCheckIntervalMs,
   describeCycle,
@@ -42,7 +48,7 @@ export type MirrorRequest = {
 };
 
 /** The dependencies of creation, promotion and resync. `timeoutMs` is the timeout of one request. */
-export type MirrorCommandDeps = PollContext & { readonly client: RingraftClient; readonly timeoutMs: number };
+export type MirrorCommandDeps = PollContext & { readonly client: DirectClient; readonly timeoutMs: number };
 
 /** A source that takes longer to respond is treated as unreachable. */
 const inspectTimeoutMs = 5000;
@@ -81,13 +87,13 @@ async function ensureMetadataBucket({ client, timeoutMs }: MirrorCommandDeps): P
 
 /** Returns undefined if the source is unreachable. */
 async function inspectSource(
-  client: RingraftClient,
+  client: DirectClient,
   { nodes }: ClusterMap,
   mirror: Mirroring,
 ): Promise<SourceDescription | undefined> {
   for (const { id } of nodes) {
     try {
-      return (await client.inspectSource(id, mirror, inspectTimeoutMs)).source ?? undefined;
+      return (await client.admin.inspectSource(id, mirror, inspectTimeoutMs)).source ?? undefined;
     } catch (error) {
       if (isRingraftError(error, 'TIMEOUT')) return undefined;
       if (!isRingraftError(error, 'UNREACHABLE')) throw error;

@@ -1,6 +1,6 @@
 /** Runs the steps of an operator's command on a mirror whose shards may be split meanwhile. */
 import type { MapBucket } from '../../protocol/wire/index.js';
-import { fetchMap } from '../../router/admin/index.js';
+import { fetchMap } from '../../router/admin-tasks/index.js';
 import { LocalMirrorTarget, ShardLayoutChangedError } from '../../router/mirror/index.js';
 import type { MirrorCommandDeps } from './creation.js';
 

@@ -7,12 +7,12 @@
  * writes as deleted, and replicate the deletions to the other site.
  */
 import { RingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { DirectClient } from '../../client/direct/index.js';
 import { type MapBucket, type Mirroring, mirrorsBucket } from '../../protocol/wire/index.js';
 
 const joinKeyPrefixOf = ({ bucket }: Mirroring): string => `joined/${bucket}/`;
 
-export async function recordJoin(client: RingraftClient, { id }: MapBucket, mirror: Mirroring): Promise<void> {
+export async function recordJoin(client: DirectClient, { id }: MapBucket, mirror: Mirroring): Promise<void> {
   await client.put(mirrorsBucket, `${joinKeyPrefixOf(mirror)}${id}`, mirror.from);
 }
 
@@ -22,7 +22,7 @@ export async function recordJoin(client: RingraftClient, { id }: MapBucket, mirr
  * whichever address it names.
  */
 export async function refuseSecondJoin(
-  client: RingraftClient,
+  client: DirectClient,
   { id, name, merging }: MapBucket,
   mirror: Mirroring,
   liveBuckets: readonly MapBucket[],

@@ -1,8 +1,8 @@
 /** Fetches the state and the replication lag of all mirrors, for kvctl and the console. */
 
-import type { RingraftClient } from '../../client/core/index.js';
+import type { DirectClient } from '../../client/direct/index.js';
 import { type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
-import { fetchBuckets } from '../../router/admin/index.js';
+import { fetchBuckets } from '../../router/admin-tasks/index.js';
 import {
   decodeOtherSiteProgress,
   fetchMirrorStatus,
@@ -23,7 +23,7 @@ export type MirrorOverview = {
   readonly otherSite: OtherSiteProgress | undefined;
 };
 
-export async function fetchMirrors(client: RingraftClient, timeoutMs: number): Promise<readonly MirrorOverview[]> {
+export async function fetchMirrors(client: DirectClient, timeoutMs: number): Promise<readonly MirrorOverview[]> {
   const { buckets } = await fetchBuckets(client, timeoutMs);
   const mirrors = buckets.filter(isMirror);
   return Promise.all(
@@ -38,7 +38,7 @@ export async function fetchMirrors(client: RingraftClient, timeoutMs: number): P
 }
 
 async function fetchOtherSiteProgress(
-  client: RingraftClient,
+  client: DirectClient,
   bucket: MapBucket,
   timeoutMs: number,
 ): Promise<OtherSiteProgress | undefined> {

@@ -9,7 +9,7 @@
  */
 import { highest, isRingraftError, RingraftError, withUnknownOutcome } from '../../base/index.js';
 import type { BucketIndex, BucketRules, RequestedBucketSettings } from '../../protocol/wire/index.js';
-import { describeDuplicates, fetchMap, runBucketCommand, waitUntil } from '../../router/admin/index.js';
+import { describeDuplicates, fetchMap, runBucketCommand, waitUntil } from '../../router/admin-tasks/index.js';
 import {
   adoptRules,
   divergedMessage,

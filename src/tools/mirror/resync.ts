@@ -4,7 +4,7 @@
  */
 import { highest, isRingraftError, RingraftError } from '../../base/index.js';
 import { findLiveBucket } from '../../protocol/wire/index.js';
-import { fetchMap, waitUntil } from '../../router/admin/index.js';
+import { fetchMap, waitUntil } from '../../router/admin-tasks/index.js';
 import { fetchMirrorStatus, type MirroredBucket, type MirrorTarget, noProgress } from '../../router/mirror/index.js';
 import type { MirrorCommandDeps } from './creation.js';
 import { retryOnShardSplit } from './current-target.js';

@@ -10,7 +10,7 @@ import {
   findDuplicateValues,
   isAllUnique,
   waitUntil,
-} from '../../router/admin/index.js';
+} from '../../router/admin-tasks/index.js';
 import type { MirrorCommandDeps } from './creation.js';
 
 export type IndexDuplicates = DuplicateIndexValues & { readonly index: string };

@@ -1,6 +1,6 @@
 /** The two buckets of a move, as the copy and the comparison read and write them. Every call is retried while that may help. */
 import { type Clock, hasCode, isRingraftError, pause, RingraftError, unavailableCodes } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { DirectClient } from '../../client/direct/index.js';
 import type { Settled } from '../../protocol/calls/index.js';
 import {
   type JetStreamInfo,
@@ -15,12 +15,12 @@ import {
   type MapBucket,
   type VersionPage,
 } from '../../protocol/wire/index.js';
-import { orderedCallsOf, type VersionTrim } from '../../router/index.js';
+import type { VersionTrim } from '../../router/index.js';
 import { type SourceVersion, type TranslationSettings, versionOf } from './source-versions.js';
 import { checkNoLocalWrites } from './target-bucket.js';
 
 export type MoveBucketsDeps = {
-  readonly client: RingraftClient;
+  readonly client: DirectClient;
   readonly stream: JetStreamStream;
   readonly clock: Clock;
   /** How long a call is retried, and a read may make no progress. */
@@ -92,7 +92,7 @@ export class MoveBuckets {
 
   /** Rejects with CONFLICT once the bucket has a write of its own. */
   async readTarget(after: number, maxCount = maxPageVersions): Promise<VersionPage> {
-    const page = await this.withRetries(() => orderedCallsOf(this.deps.client).versions(this.bucket, after, maxCount));
+    const page = await this.withRetries(() => this.deps.client.ordered.versions(this.bucket, after, maxCount));
     checkNoLocalWrites(this.bucket, page.head);
     if (!page.isDiverged) return page;
     throw new RingraftError('CONFLICT', `bucket ${this.bucket.name} was rolled back during the copy. Run this again`);
@@ -109,7 +109,7 @@ export class MoveBuckets {
       expiresAtMs: version.kind === KeyChange.Put ? endMs : 0,
     }));
     return this.withRetries(async () => {
-      const outcomes = await orderedCallsOf(this.deps.client).replay(this.bucket, after, replayedVersions);
+      const outcomes = await this.deps.client.ordered.replay(this.bucket, after, replayedVersions);
       const count = outcomes.findIndex(({ ok }) => !ok);
       const failedOutcome = outcomes[count];
       if (failedOutcome?.ok !== false) return { count: versions.length };
@@ -121,7 +121,7 @@ export class MoveBuckets {
 
   /** Does nothing if the bucket's revision is not `after`. */
   async skipToRevision(after: number, revision: number): Promise<void> {
-    await this.withRetries(() => orderedCallsOf(this.deps.client).skip(this.bucket, after, revision)).catch(
+    await this.withRetries(() => this.deps.client.ordered.skip(this.bucket, after, revision)).catch(
       (error: unknown) => {
         if (!isRingraftError(error, 'CONFLICT')) throw error;
       },
@@ -149,7 +149,7 @@ export class MoveBuckets {
   /** The only failures among the outcomes are conflicts. */
   trim(trims: readonly VersionTrim[]): Promise<readonly Settled<number>[]> {
     return this.withRetries(async () => {
-      const outcomes = await orderedCallsOf(this.deps.client).trim(this.bucket, trims);
+      const outcomes = await this.deps.client.ordered.trim(this.bucket, trims);
       for (const outcome of outcomes)
         if (!outcome.ok && !isRingraftError(outcome.error, 'CONFLICT')) throw outcome.error;
       return outcomes;

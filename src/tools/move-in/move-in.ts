@@ -11,7 +11,6 @@ import { isRingraftError, RingraftError, withUnknownOutcome } from '../../base/i
 import { pluralize } from '../../base/text/index.js';
 import type { JetStreamInfo } from '../../protocol/transport/index.js';
 import { KeyChange, type MapBucket } from '../../protocol/wire/index.js';
-import { latestMap } from '../../router/admin/index.js';
 import { VersionComparison, type VersionComparisonDeps, type VersionComparisonResult } from './comparison.js';
 import { type JetStreamVersionPage, MoveBuckets, type MoveBucketsDeps } from './move-buckets.js';
 import { recopyKeys } from './recopy.js';
@@ -273,7 +272,7 @@ export async function moveIn(deps: MoveInDeps): Promise<MoveInResult> {
   let move: BucketMove | undefined;
   try {
     // The client's own map may not have the new bucket yet.
-    await latestMap(client, undefined, timeoutMs);
+    await client.latestMap(undefined, timeoutMs);
     const bucket = await client.bucketNamed(name);
     if (bucket.id !== id)
       throw new RingraftError('CONFLICT', `bucket ${name} was replaced by another bucket of that name. Run this again`);

@@ -1,7 +1,7 @@
 /** Creates the ordered bucket for a JetStream bucket, or checks that an existing one may receive the copy. */
 import { isDeepStrictEqual } from 'node:util';
 import { RingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { DirectClient } from '../../client/direct/index.js';
 import type { JetStreamInfo } from '../../protocol/transport/index.js';
 import {
   type BucketHead,
@@ -15,13 +15,12 @@ import {
   originOfStream,
   visibleMetadata,
 } from '../../protocol/wire/index.js';
-import { fetchBuckets, runBucketCommand } from '../../router/admin/index.js';
-import { orderedCallsOf } from '../../router/index.js';
+import { fetchBuckets, runBucketCommand } from '../../router/admin-tasks/index.js';
 
 type Config = JetStreamInfo['config'];
 
 export type TargetDeps = {
-  readonly client: RingraftClient;
+  readonly client: DirectClient;
   /** The name of the bucket in Ringraft. */
   readonly name: string;
   readonly timeoutMs: number;
@@ -154,7 +153,7 @@ async function adoptExistingBucket(deps: TargetDeps, bucket: MapBucket, info: Je
   const refusal = (reason: string) => new RingraftError('CONFLICT', `bucket ${name} ${reason}`);
   if (bucket.ordered !== true) throw refusal(`already exists and is not ordered. ${conflictAdvice}`);
   if (bucket.mirror !== undefined) throw refusal(`already exists and is a mirror. ${conflictAdvice}`);
-  const { head } = await orderedCallsOf(client).versions(bucket, 0, 0);
+  const { head } = await client.ordered.versions(bucket, 0, 0);
   checkNoLocalWrites(bucket, head);
   const origin = bucket.metadata?.[originMetadataKey];
   if (origin === undefined ? head.revision > 0 : origin !== originOf(info)) {

@@ -3,9 +3,9 @@
  * write in another shard took it, two keys now have that value.
  */
 import { isRingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { ClusterClient } from '../../protocol/calls/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
-import { type DuplicateIndexValues, findDuplicateValues } from '../../router/admin/index.js';
+import { type DuplicateIndexValues, findDuplicateValues, type IndexClient } from '../../router/admin-tasks/index.js';
 
 /** `problem` is the reason why the index could not be searched. */
 export type UniqueIndexViolation = { readonly bucket: string; readonly index: string } & (
@@ -15,7 +15,7 @@ export type UniqueIndexViolation = { readonly bucket: string; readonly index: st
 
 /** Returns only the unique indexes that have duplicates or could not be searched. */
 export async function findUniqueIndexViolations(
-  client: RingraftClient,
+  client: ClusterClient & IndexClient,
   map: ClusterMap,
 ): Promise<readonly UniqueIndexViolation[]> {
   const duplicates: UniqueIndexViolation[] = [];

@@ -11,9 +11,9 @@ import {
   randomId,
   withUnknownOutcome,
 } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { ClusterClient } from '../../protocol/calls/index.js';
 import { type ClusterMap, generationOf, maxFrozenMs } from '../../protocol/wire/index.js';
-import { fetchMap, waitUntil } from '../../router/admin/index.js';
+import { fetchMap, type IndexClient, waitUntil } from '../../router/admin-tasks/index.js';
 import { type RecoveryPlan, RecoveryPlanner } from './plan.js';
 import { RecoveryMapBuilder } from './recovery-map.js';
 import { checkLostNodesDown, findSurvivors, requestFromSurvivor, type SurveyDeps, surveyNode } from './survey.js';
@@ -21,7 +21,7 @@ import { checkLostNodesDown, findSurvivors, requestFromSurvivor, type SurveyDeps
 const retryMs = 200;
 
 export type RecoveryOptions = SurveyDeps & {
-  readonly client: RingraftClient;
+  readonly client: ClusterClient & IndexClient;
   readonly random: Random;
   readonly lost: readonly NodeId[];
   /** Whether ranges without a surviving replica start again empty. */
@@ -117,7 +117,9 @@ export class ForcedRecovery {
       if (generationOf(map) < generation) return false;
       const { survivors = [] } = map.recovery ?? {};
       const nodes = map.nodes.filter(({ id, condition }) => survivors.includes(id) || condition === 'up');
-      const statuses = await Promise.allSettled(nodes.map(({ id }) => client.nodeStatus(id, this.options.timeoutMs)));
+      const statuses = await Promise.allSettled(
+        nodes.map(({ id }) => client.admin.nodeStatus(id, this.options.timeoutMs)),
+      );
       const replicas = statuses.flatMap((status) => (status.status === 'fulfilled' ? status.value.shards : []));
       const ledShards = new Set(replicas.filter(({ role }) => role === 'leader').map(({ shardId }) => shardId));
       const waiting = map.shards.filter(({ id, isLost }) => isLost !== true && !ledShards.has(id));

@@ -9,7 +9,7 @@ import {
   pause,
   RingraftError,
 } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { ClusterMaps, WithAdmin } from '../../protocol/calls/index.js';
 import {
   type ClusterMap,
   generationOf,
@@ -24,7 +24,7 @@ const lastAttemptTimeoutMs = 3000;
 const retryPauseMs = 100;
 
 export type SurveyDeps = {
-  readonly client: Pick<RingraftClient, 'map' | 'askForRecovery'>;
+  readonly client: Pick<ClusterMaps, 'map'> & WithAdmin<'askForRecovery'>;
   readonly clock: Clock;
   readonly signal: AbortSignal;
   /** The timeout of one request to a survivor, including its retries. */
@@ -53,7 +53,11 @@ export async function requestFromSurvivor(
   for (let retries = 0; ; retries++) {
     if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     try {
-      return await client.askForRecovery(nodeId, request, new Backoff(attemptTimeoutMs, timeoutMs).delayMs(retries));
+      return await client.admin.askForRecovery(
+        nodeId,
+        request,
+        new Backoff(attemptTimeoutMs, timeoutMs).delayMs(retries),
+      );
     } catch (error) {
       if (!hasCode(error, noResponseCodes, 'BUSY', 'NO_LEADER')) throw error;
       if (clock.nowMs() < deadlineMs) await pause(clock, retryPauseMs);
@@ -71,7 +75,7 @@ export async function checkLostNodesDown(client: SurveyDeps['client'], lost: rea
   const isResponding = async (nodeId: NodeId): Promise<boolean> => {
     for (const timeoutMs of [attemptTimeoutMs, lastAttemptTimeoutMs]) {
       try {
-        await client.askForRecovery(nodeId, { op: 'recovery', step: 'map' }, timeoutMs);
+        await client.admin.askForRecovery(nodeId, { op: 'recovery', step: 'map' }, timeoutMs);
         return true;
       } catch (error) {
         if (isRingraftError(error, 'CLOSED')) throw error;

@@ -4,10 +4,16 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { isRingraftError, RingraftError, systemClock } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
 import type { StoreAdministration } from '../../client/sdk/index.js';
+import type { ClusterClient } from '../../protocol/calls/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
-import { createUniqueIndex, fetchBuckets, runAdminCommand, runBucketCommand } from '../../router/admin/index.js';
+import {
+  createUniqueIndex,
+  fetchBuckets,
+  type IndexClient,
+  runAdminCommand,
+  runBucketCommand,
+} from '../../router/admin-tasks/index.js';
 import type { PlannedBucket } from './messages.js';
 import { timeoutMs } from './wait-for.js';
 
@@ -34,7 +40,7 @@ export class PlannedBuckets {
   private settings: readonly object[] | undefined;
 
   constructor(
-    private readonly client: RingraftClient,
+    private readonly client: ClusterClient & IndexClient,
     private readonly admin: StoreAdministration,
     private readonly plannedBuckets: readonly PlannedBucket[],
   ) {}

@@ -1,7 +1,7 @@
 /** Asks the nodes of a test cluster who leads, and whether they are ready for the next test. */
 
 import { type NodeId, RingraftError, systemClock, toStoredKey } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { ClusterClient } from '../../protocol/calls/index.js';
 import { ClusterHealth } from '../../protocol/health/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import { type Bus, request } from '../../protocol/transport/index.js';
@@ -14,7 +14,7 @@ import {
   findLiveBucket,
   type NodeStatus,
 } from '../../protocol/wire/index.js';
-import { fetchMap } from '../../router/admin/index.js';
+import { fetchMap } from '../../router/admin-tasks/index.js';
 import { clusterName } from './broker.js';
 import type { ShardChoice } from './messages.js';
 
@@ -51,11 +51,11 @@ function agreedLeader(statuses: readonly NodeStatus[], id: number): NodeId | und
 export class Inspector {
   constructor(
     private readonly bus: Bus,
-    private readonly client: RingraftClient,
+    private readonly client: ClusterClient,
   ) {}
 
   statuses(nodes: readonly string[]): Promise<readonly NodeStatus[]> {
-    return Promise.all(nodes.map((id) => this.client.nodeStatus(id, requestTimeoutMs)));
+    return Promise.all(nodes.map((id) => this.client.admin.nodeStatus(id, requestTimeoutMs)));
   }
 
   /** Undefined during an election. Throws BAD_REQUEST if the `reachableNodes` nodes are too few to elect a leader. */
@@ -99,7 +99,7 @@ export class Inspector {
 
   /** Whether the node has no request of the NATS API in progress, scans and watches aside. */
   async isIdle(node: string): Promise<boolean> {
-    return (await this.client.nodeStatus(node, requestTimeoutMs)).counters.apiInflightRequests === 0;
+    return (await this.client.admin.nodeStatus(node, requestTimeoutMs)).counters.apiInflightRequests === 0;
   }
 
   /** The node's own copy of the cluster map. */

@@ -1,6 +1,6 @@
 /** Large writes that run alongside the workloads, to fill the buffers of a slow consumer. */
 import { type Clock, isRingraftError, pause } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 
 const valueBytes = 128 * 1024;
 const pauseMs = 10;
@@ -9,7 +9,7 @@ const concurrency = 8;
 
 /** Writes to these keys until `signal` is aborted. Failed writes are ignored. */
 export async function writeBallast(
-  client: RingraftClient,
+  client: DirectClient,
   bucket: string,
   keys: readonly string[],
   clock: Clock,

@@ -9,7 +9,8 @@ import {
   connect,
   connectForChanges,
 } from '../../../src/client/connection/index.js';
-import type { KeyClient, RingraftClient } from '../../../src/client/core/index.js';
+import type { KeyClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import { loadConfig } from '../../../src/protocol/config/index.js';
 import type { LeadersSetting } from '../../../src/protocol/wire/index.js';
 import { brokerOf, type FaultTarget, SmallDisk } from '../../../src/tools/faults/index.js';
@@ -198,7 +199,7 @@ export class ChaosCluster {
    * Connects a client to the broker of `node` only, or to any broker if `node` is undefined. With `targetNode`, the client
    * sends leaderless requests to that node alone.
    */
-  connect(node: string | undefined, timeoutMs: number, targetNode?: string): Promise<RingraftClient> {
+  connect(node: string | undefined, timeoutMs: number, targetNode?: string): Promise<DirectClient> {
     const targetOptions = targetNode === undefined ? {} : { node: nodeId(targetNode) };
     return connect({ ...this.connectRequestFor(node, timeoutMs, 'admin'), ...targetOptions });
   }

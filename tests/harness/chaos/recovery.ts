@@ -1,6 +1,6 @@
 /** Waits for the nodes after a fault. */
 import { pause, systemClock } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import type { ChaosLimits } from './limits.js';
 
 const pollMs = 50;
@@ -11,7 +11,7 @@ const pollMs = 50;
  */
 export async function waitUntilAllRespond(
   nodes: readonly string[],
-  client: RingraftClient,
+  client: DirectClient,
   { recoveryMs, attemptMs }: ChaosLimits,
   signal: AbortSignal,
 ): Promise<string | undefined> {
@@ -19,7 +19,7 @@ export async function waitUntilAllRespond(
   let silentNodes = nodes;
   while (silentNodes.length > 0 && !signal.aborted) {
     if (systemClock.nowMs() > deadlineMs) return `${silentNodes.join(', ')} do not answer`;
-    const results = await Promise.allSettled(silentNodes.map((node) => client.nodeStatus(node, attemptMs)));
+    const results = await Promise.allSettled(silentNodes.map((node) => client.admin.nodeStatus(node, attemptMs)));
     silentNodes = silentNodes.filter((_, index) => results[index]?.status === 'rejected');
     if (silentNodes.length > 0) await pause(systemClock, pollMs);
   }

@@ -8,7 +8,8 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { assert, type Clock, pause, type Random, seededRandom } from '../../../src/base/index.js';
 import type { ChangesConnection } from '../../../src/client/connection/index.js';
-import type { KeyClient, RingraftClient } from '../../../src/client/core/index.js';
+import type { KeyClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
 import type { ClusterMap } from '../../../src/protocol/wire/index.js';
 import {
@@ -83,7 +84,7 @@ export type ChaosOptions = {
   readonly directory: string;
   readonly hosts: readonly string[];
   /** Connects a client to that host's broker only. The run closes it. */
-  readonly connect: (host: string) => Promise<RingraftClient>;
+  readonly connect: (host: string) => Promise<DirectClient>;
   /** If set, the workloads use these clients of the NATS API, and `connect` serves only to read the map. */
   readonly connectApplication?: ((host: string) => Promise<KeyClient>) | undefined;
   readonly clientsPerHost?: number;
@@ -136,7 +137,7 @@ const defaults = { bucket: 'default', clientsPerHost: 1, timeoutMs: 1000, probeT
 /** The state that `start` creates. */
 type RunState = {
   readonly startedMs: number;
-  readonly admin: RingraftClient;
+  readonly admin: DirectClient;
   readonly callers: readonly Caller[];
   readonly workloads: readonly CheckedWorkload[];
   readonly watches: WatchWorkload | undefined;

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { isRingraftError, messageOf, randomBetween, seededRandom } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import type { ClusterMap, NodeStatus } from '../../../src/protocol/wire/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { runAndExit, unlessStopped } from '../../support/program-runner.js';
@@ -132,7 +132,7 @@ class CrashRun {
   private async verify(
     cluster: TestCluster,
     nodes: CrashNodes,
-    observerClient: RingraftClient,
+    observerClient: DirectClient,
   ): Promise<VerificationResult> {
     if (nodes.unexpectedExits > 0) throw new Error('a node is down');
     this.log('the last node is back; waiting for all replicas to catch up');
@@ -165,13 +165,13 @@ class CrashRun {
   }
 
   /** Until every shard has a leader and every replica has applied as much as it. */
-  private async waitUntilSettled(client: RingraftClient, nodeIds: readonly string[]): Promise<ClusterMap> {
+  private async waitUntilSettled(client: DirectClient, nodeIds: readonly string[]): Promise<ClusterMap> {
     const deadlineMs = performance.now() + settleTimeoutMs;
     let lastProblem = 'nothing was answered';
     while (performance.now() < deadlineMs) {
       try {
         const { map, leaders } = await client.map();
-        const statuses = await Promise.all(nodeIds.map((id) => client.nodeStatus(id)));
+        const statuses = await Promise.all(nodeIds.map((id) => client.admin.nodeStatus(id)));
         const laggingShards = map.shards.filter(({ id }, index) => {
           const replicas = statuses.flatMap((status) => status.shards.filter(({ shardId }) => shardId === id));
           const [firstReplica] = replicas;

@@ -15,7 +15,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf, type Random, randomBetween } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import type { GetResult } from '../../../src/protocol/calls/index.js';
 import { valueFor } from './values.js';
 import type { ViolationLog } from './violations.js';
@@ -66,7 +66,7 @@ export class CrashLoad {
   ) {}
 
   /** Starts writers and readers on one client. */
-  start(client: RingraftClient, name: string, shape: LoadShape): void {
+  start(client: DirectClient, name: string, shape: LoadShape): void {
     for (let index = 0; index < shape.chains + shape.hotChains; index++) {
       const kind = index < shape.hotChains ? 'hot' : 'chain';
       const chain: Chain = {
@@ -125,7 +125,7 @@ export class CrashLoad {
     return error.happened;
   }
 
-  private async writeChain(client: RingraftClient, chain: Chain): Promise<boolean> {
+  private async writeChain(client: DirectClient, chain: Chain): Promise<boolean> {
     if (chain.isUncertain && !(await this.refreshChain(client, chain))) return false;
     const sequence = ++chain.lastSentSequence;
     const condition = chain.revision === undefined ? { ifAbsent: true } : { ifRevision: chain.revision };
@@ -147,7 +147,7 @@ export class CrashLoad {
   }
 
   /** Reads the chain's current value. */
-  private async refreshChain(client: RingraftClient, chain: Chain): Promise<boolean> {
+  private async refreshChain(client: DirectClient, chain: Chain): Promise<boolean> {
     const { minSequence } = chain;
     try {
       const readResult = await client.get(bucket, chain.key);
@@ -160,7 +160,7 @@ export class CrashLoad {
     }
   }
 
-  private async writeSingle(client: RingraftClient, key: string): Promise<boolean> {
+  private async writeSingle(client: DirectClient, key: string): Promise<boolean> {
     this.singles.set(key, 'sent');
     try {
       await client.put(bucket, key, valueFor(key, singleSequence));
@@ -176,7 +176,7 @@ export class CrashLoad {
   }
 
   /** One read of a random chain or of a random single. */
-  private async readRandomKey(client: RingraftClient): Promise<boolean> {
+  private async readRandomKey(client: DirectClient): Promise<boolean> {
     const isChainRead = randomBetween(this.random, 0, 1) === 0 || this.singleKeys.length === 0;
     const maxIndex = (isChainRead ? this.chains.length : this.singleKeys.length) - 1;
     const index = randomBetween(this.random, 0, maxIndex);
@@ -230,7 +230,7 @@ export class CrashLoad {
    * Reads every key once the load has stopped, then scans for keys that were never written. Returns the number of
    * verified keys.
    */
-  async verify(client: RingraftClient): Promise<number> {
+  async verify(client: DirectClient): Promise<number> {
     const chains = new Map(this.chains.map((chain) => [chain.key, chain]));
     const keys = [...chains.keys(), ...this.singles.keys()];
     for (let index = 0; index < keys.length; index += keysPerRead) {

@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, type Random, randomBetween } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import type { NodeProcess, TestCluster } from '../../support/cluster.js';
 import type { ViolationLog } from './violations.js';
 
@@ -103,12 +103,12 @@ export class CrashNodes {
   }
 
   /** Polls the nodes' counters until `stopAll`. */
-  async poll(client: RingraftClient): Promise<void> {
+  async poll(client: DirectClient): Promise<void> {
     while (this.isPolling) {
       await Promise.all(
         [...this.incarnations].map(async ([id, incarnation]) => {
           try {
-            const { pid, counters, wal } = await client.nodeStatus(id, pollTimeoutMs);
+            const { pid, counters, wal } = await client.admin.nodeStatus(id, pollTimeoutMs);
             if (pid !== incarnation.node.child.pid) return;
             for (const name of summedCounters) incarnation.lastCounters[name] = counters[name] ?? 0;
             incarnation.lastCounters.segments = Math.max(incarnation.lastCounters.segments, wal.segments);

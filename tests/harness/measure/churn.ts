@@ -6,7 +6,7 @@
 import { randomInt } from 'node:crypto';
 import { seededRandom } from '../../../src/base/index.js';
 import { formatCount } from '../../../src/base/text/quantities.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import { formatMs, formatSeconds } from '../benchmarks/shared/statistics.js';
 import { ChurnNodes } from './cluster/churn-nodes.js';
 import { loadsOf, loadsTable, setSettings, waitUntilPlaced } from './cluster/placement.js';
@@ -46,7 +46,7 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
   const writes: WriteTotals = { acknowledged: 0, unknown: 0, failed: 0, codes: {} };
   const writers: FailoverWriter[] = [];
   for (let index = 0; index < options.clients; index++) {
-    const workerClient: RingraftClient = await measuredCluster.cluster.client(timeoutMs);
+    const workerClient: DirectClient = await measuredCluster.cluster.client(timeoutMs);
     history.start(workerClient, options.workers);
     const writer = new FailoverWriter(workerClient, `unique/${index}/`, writes, violations);
     writer.start(options['interval-ms'], timeoutMs);

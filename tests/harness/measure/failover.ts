@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemShardId } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import {
   formatMs,
   formatSeconds,
@@ -71,7 +71,7 @@ class FailoverRun {
 
   constructor(
     private readonly context: MeasurementContext<Options>,
-    private readonly client: RingraftClient,
+    private readonly client: DirectClient,
     private readonly tags: readonly string[],
   ) {}
 

@@ -5,7 +5,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { highest } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import { connect } from '../../../src/client/sdk/index.js';
 import { peakResidentBytes } from '../../support/real-cluster/process-stats.js';
 import type { OptionValues } from '../benchmarks/shared/options.js';
@@ -52,7 +52,7 @@ async function measureCapacity(load: OfferedLoad, periodSeconds: number): Promis
 
 async function runOverload(
   { measuredCluster, options }: MeasurementContext<Options>,
-  admin: RingraftClient,
+  admin: DirectClient,
   load: OfferedLoad,
   capacity: number,
   factor: number,
@@ -65,7 +65,7 @@ async function runOverload(
   for (let step = 0; step < options.steps; step++) {
     percentServed.push(Math.round((100 * (await load.offer(factor * capacity, stepSeconds))) / capacity));
     for (const id of nodeIds)
-      void admin.nodeStatus(id).then(
+      void admin.admin.nodeStatus(id).then(
         ({ counters }) => (isReported ||= counters.apiOverloaded === 1),
         () => {},
       );

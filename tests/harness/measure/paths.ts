@@ -9,8 +9,7 @@ import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { highest, lowest, messageOf } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
-import { connectClient } from '../../../src/client/direct/index.js';
+import { connectClient, type DirectClient } from '../../../src/client/direct/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { leadingNodeOf } from '../../../src/protocol/wire/index.js';
 import { resolveShardChoice } from '../../../src/tools/test-supervisor/inspector.js';
@@ -83,7 +82,7 @@ class FaultRunner {
   constructor(
     private readonly context: MeasurementContext<Options>,
     private readonly mesh: ProxiedMesh,
-    private readonly client: RingraftClient,
+    private readonly client: DirectClient,
     private readonly load: DoorLoad,
     private readonly buildRoot: string,
   ) {}

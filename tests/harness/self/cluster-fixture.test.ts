@@ -50,8 +50,8 @@ t.test('a cluster has not settled while a node lacks the newest map', async (t) 
   const cluster = await TestCluster.start({ inProcess: true, shards: 1 });
   t.teardown(() => cluster.stop());
   const client = await cluster.client();
-  const mapEpoch = client.mapEpoch.bind(client);
-  client.mapEpoch = async (id) => (id === 'n2' ? 0 : mapEpoch(id));
+  const mapEpoch = client.admin.mapEpoch.bind(client.admin);
+  client.admin.mapEpoch = async (id) => (id === 'n2' ? 0 : mapEpoch(id));
   const reason = await until('nothing else is unsettled', () =>
     checkSettled(client).then(
       () => 'settled',

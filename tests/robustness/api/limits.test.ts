@@ -30,7 +30,7 @@ async function goPast(
 ): Promise<void> {
   const { client } = node;
   const bucket = `b${rows.indexOf(row)}`;
-  await client.manage({ op: 'createBucket', name: bucket, ...settings });
+  await client.admin.manage({ op: 'createBucket', name: bucket, ...settings });
   const before = await node.metrics();
   await run(new LimitProbe(t, node, row, bucket));
 
@@ -39,7 +39,7 @@ async function goPast(
     if (name.endsWith('_total')) t.ok((after.get(name) ?? 0) > (before.get(name) ?? 0), `${name} has risen`);
     else t.ok(after.has(name), `${name} is reported`);
   }
-  await client.manage({ op: 'removeBucket', name: bucket });
+  await client.admin.manage({ op: 'removeBucket', name: bucket });
   await client.put('default', 'last', row.name);
   t.equal((await node.request('kv.get.default.last')).body.toString(), row.name, 'the node still serves');
   const peakBytes = peakResidentBytes(node.pid);

@@ -163,9 +163,9 @@ t.test(
     const cluster = await readyCluster(t, { nodes: 1, shards: 2, inProcess: true, natsConfig: 'max_payload: 32768' });
     const client = await cluster.client(120_000);
     const refusal = { code: 'TOO_LARGE', happened: 'no', message: /513 shards .* 32832/ };
-    await t.rejects(client.manage({ op: 'settings', set: { minShards: 513 } }), refusal);
+    await t.rejects(client.admin.manage({ op: 'settings', set: { minShards: 513 } }), refusal);
     const commands = paddingBuckets(2 * 32_768);
-    for (const command of commands) await client.manage(command);
+    for (const command of commands) await client.admin.manage(command);
 
     const newcomer = await cluster.client(120_000);
     const { map } = await newcomer.map();
@@ -185,6 +185,6 @@ t.test(
     t.match(first.json(), { error: { code: 'TOO_LARGE', message: /raise max_payload/ } });
 
     cluster.joinNode('n2');
-    await until('n2 has the map', async () => (await newcomer.mapEpoch('n2').catch(() => 0)) > map.epoch);
+    await until('n2 has the map', async () => (await newcomer.admin.mapEpoch('n2').catch(() => 0)) > map.epoch);
   },
 );

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import type { ClusterView, ManagerRequest, NodeView, ShardStatus } from '../../../src/protocol/wire/index.js';
 import { kvdPath, readyCluster, runProgram, TestCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
@@ -23,12 +23,12 @@ const bulkBytes = 400_000;
 type Written = Map<string, string>;
 const keyOf = (bucket: string, key: string): string => `${bucket} ${key}`;
 
-async function put(client: RingraftClient, written: Written, bucket: string, key: string, value: string) {
+async function put(client: DirectClient, written: Written, bucket: string, key: string, value: string) {
   await client.put(bucket, key, value);
   written.set(keyOf(bucket, key), value);
 }
 
-async function load(client: RingraftClient, written: Written, count: number): Promise<void> {
+async function load(client: DirectClient, written: Written, count: number): Promise<void> {
   const names = Array.from({ length: count }, (_, at) => `before/${at}`);
   await Promise.all(buckets.flatMap((bucket) => names.map((name) => put(client, written, bucket, name, name))));
   for (let at = 0; at < bulkValues; at += 9) {
@@ -38,7 +38,7 @@ async function load(client: RingraftClient, written: Written, count: number): Pr
 }
 
 /** Writes one key after another until told to stop. A failed write fails the test. */
-function keepWriting(client: RingraftClient, written: Written): () => Promise<number> {
+function keepWriting(client: DirectClient, written: Written): () => Promise<number> {
   let running = true;
   let count = 0;
   const writer = async (name: string): Promise<void> => {
@@ -55,7 +55,7 @@ function keepWriting(client: RingraftClient, written: Written): () => Promise<nu
   };
 }
 
-async function missing(client: RingraftClient, written: Written): Promise<readonly string[]> {
+async function missing(client: DirectClient, written: Written): Promise<readonly string[]> {
   const wrong: string[] = [];
   const names = [...written.keys()];
   for (let at = 0; at < names.length; at += 200) {
@@ -70,8 +70,8 @@ async function missing(client: RingraftClient, written: Written): Promise<readon
   return wrong;
 }
 
-async function viewOf(client: RingraftClient): Promise<ClusterView> {
-  const response = await client.manage({ op: 'view' });
+async function viewOf(client: DirectClient): Promise<ClusterView> {
+  const response = await client.admin.manage({ op: 'view' });
   if ('view' in response) return response.view;
   throw new Error(JSON.stringify(response));
 }
@@ -86,7 +86,7 @@ const isQuiet = ({ moves, waitingMoves }: ClusterView): boolean => moves.length 
 
 async function untilView(
   cluster: TestCluster,
-  client: RingraftClient,
+  client: DirectClient,
   what: string,
   matches: (view: ClusterView) => boolean,
 ): Promise<ClusterView> {
@@ -110,7 +110,7 @@ t.test(
     const client = await cluster.client();
     const written: Written = new Map();
     await load(client, written, 300);
-    const order = (request: ManagerRequest) => client.manage(request, 60_000);
+    const order = (request: ManagerRequest) => client.admin.manage(request, 60_000);
 
     const stopWriting = keepWriting(client, written);
     cluster.joinNode('n4', ['--zone', 'z4']);
@@ -125,7 +125,7 @@ t.test(
       grown.nodes.map(({ replicas }) => replicas).reduce((sum, count) => sum + count, 0),
       3 * (shards + 1),
     );
-    const status = await client.nodeStatus('n4');
+    const status = await client.admin.nodeStatus('n4');
     t.ok((status.counters.snapshotsInstalled ?? 0) > 0, 'the logs of the others do not go back to the beginning');
 
     t.match(await order({ op: 'drain', node: 'n2' }), { done: true });
@@ -181,7 +181,7 @@ t.test('a bootstrap node whose data directory is gone comes back empty and is re
 
   cluster.startNode('n3');
   const filled = await until('n3 is filled', async () => {
-    const { shards: held } = await client.nodeStatus('n3');
+    const { shards: held } = await client.admin.nodeStatus('n3');
     return held.length === 5 && held.every(isVoting) && held;
   });
   t.ok(

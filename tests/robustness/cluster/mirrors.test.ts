@@ -6,9 +6,9 @@
  */
 import t from '#tap';
 import { systemClock } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import { rulesOfBucket } from '../../../src/protocol/wire/index.js';
-import { fetchBucket } from '../../../src/router/admin/index.js';
+import { fetchBucket } from '../../../src/router/admin-tasks/index.js';
 import { LocalMirrorTarget } from '../../../src/router/mirror/index.js';
 import { markAllShardsEnded } from '../../../src/tools/mirror/index.js';
 import type { TestCluster } from '../../support/cluster.js';
@@ -24,7 +24,7 @@ const site = (shards: number, inProcess = ['n1']) => readyCluster(t, { nodes: 1,
 const [paris, oslo, rome] = await Promise.all([site(2), site(3, []), site(2)]);
 const [source, target, third] = await Promise.all([paris.client(), oslo.client(), rome.client()]);
 
-async function keysOf(client: RingraftClient, bucket: string): Promise<readonly string[]> {
+async function keysOf(client: DirectClient, bucket: string): Promise<readonly string[]> {
   const keys: string[] = [];
   for await (const { key } of client.scan(bucket)) keys.push(key.toString());
   return keys;
@@ -32,8 +32,7 @@ async function keysOf(client: RingraftClient, bucket: string): Promise<readonly 
 
 const untilKeys = (bucket: string, keys: string) =>
   until(`${bucket} has ${keys}`, async () => (await keysOf(target, bucket)).join() === keys);
-const bucketOf = async (client: RingraftClient, name: string) =>
-  (await fetchBucket(client, 'test', name, 60_000)).bucket;
+const bucketOf = async (client: DirectClient, name: string) => (await fetchBucket(client, 'test', name, 60_000)).bucket;
 const codeOf = (work: Promise<unknown>) =>
   work.then(
     () => 'ok',
@@ -181,7 +180,7 @@ t.test('a mirror keeps its data when its source diverges, until a resync or a pr
   await oslo.signal('n1', 'SIGKILL');
   oslo.startNode('n1');
   const metric = /ringraft_mirror_diverged\{[^}]*bucket="orders"[^}]*\} 1/;
-  await until('the restarted node reports it', async () => metric.test(await target.metrics('n1')));
+  await until('the restarted node reports it', async () => metric.test(await target.admin.metrics('n1')));
   const status = await oslo.kvctl(['status']);
   t.equal(status.code, 1);
   t.match(status.stdout.toString(), /problem: mirror orders: .*diverged/);

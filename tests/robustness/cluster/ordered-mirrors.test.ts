@@ -9,7 +9,7 @@ import { Kvm } from '@nats-io/kv';
 import { connect, headers } from '@nats-io/transport-node';
 import t from '#tap';
 import { updatesOnlyHeader, versionsHeader, type WatchedSequence } from '../../../src/protocol/wire/index.js';
-import { fetchBucket } from '../../../src/router/admin/index.js';
+import { fetchBucket } from '../../../src/router/admin-tasks/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { leafListen } from '../../support/nats/nats-server.js';
 import { SiteLink } from '../../support/nats/site-link.js';

@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, readdirSync, statSync, truncateSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import t, { type Test } from '#tap';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import { SmallDisk } from '../../../src/tools/faults/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { smallDiskSkipReason as skip } from '../../support/storage/small-disk.js';
@@ -39,7 +39,7 @@ function describe({ path, freeBytes }: SmallDisk): string {
 class SmallCluster {
   private constructor(
     readonly cluster: TestCluster,
-    readonly client: RingraftClient,
+    readonly client: DirectClient,
     readonly disks: readonly SmallDisk[],
     /** The logs of the processes that `restart` has killed. */
     private readonly earlierLogs: string[],
@@ -103,7 +103,7 @@ class SmallCluster {
     await until('every node has released its reserve and is full', async () => {
       const isReleased = !disks.some(({ path }) => existsSync(join(path, 'reserve')));
       for (const disk of disks) disk.fill();
-      const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
+      const statuses = await Promise.all(cluster.nodeIds.map((id) => client.admin.nodeStatus(id)));
       return isReleased && statuses.every(({ disk }) => disk?.state === 'full');
     });
   }

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import t from '#tap';
 import type { NodeId } from '../../../src/base/index.js';
 import { connect } from '../../../src/client/connection/index.js';
-import { runBucketCommand } from '../../../src/router/admin/index.js';
+import { runBucketCommand } from '../../../src/router/admin-tasks/index.js';
 import { brokerOf, injectFault, removeFault } from '../../../src/tools/faults/index.js';
 import {
   killLocalCluster,

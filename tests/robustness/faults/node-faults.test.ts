@@ -5,7 +5,7 @@
  */
 import { join } from 'node:path';
 import t from '#tap';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import {
   type ActiveFaultsReport,
   type NodeFaults,
@@ -26,7 +26,7 @@ class FaultyCluster {
 
   private constructor(
     readonly cluster: TestCluster,
-    readonly client: RingraftClient,
+    readonly client: DirectClient,
   ) {}
 
   static async start(t: { teardown(end: () => Promise<void>): unknown }): Promise<FaultyCluster> {
@@ -91,7 +91,7 @@ class FaultyCluster {
   private async lag(id: string): Promise<number> {
     const applied = new Map<string, Map<number, number>>();
     for (const node of this.cluster.nodeIds) {
-      const { shards } = await this.client.nodeStatus(node);
+      const { shards } = await this.client.admin.nodeStatus(node);
       applied.set(node, new Map(shards.map(({ shardId: shard, appliedIndex }) => [shard, appliedIndex])));
     }
     let lag = 0;
@@ -120,7 +120,7 @@ t.test('a full disk affects no other node; with free space again the node catche
   await test.writeUntil(async () => (await test.seen('n3')).refusedWrites >= 3);
   t.ok((await test.seen('n3')).refusedWrites >= 3, 'it was refused new segments, again and again');
   // The log does not count as full during each retry.
-  const isFull = async (): Promise<boolean> => (await test.client.nodeStatus('n3')).wal.isFull;
+  const isFull = async (): Promise<boolean> => (await test.client.admin.nodeStatus('n3')).wal.isFull;
   await t.resolves(until('the log of n3 is full', isFull), 'and waits for room');
   t.strictSame(await test.wrong(), [], 'every acknowledged write is read while it lasts');
   t.strictSame(test.running, ['n1', 'n2', 'n3']);

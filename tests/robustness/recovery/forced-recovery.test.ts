@@ -21,7 +21,9 @@ for (const key of keys) {
   await until(`all replicas have ${key}`, () => client.put('carts', key, key, { writeQuorum: 3, strict: true }));
 }
 await until('every replica has every entry', async () => {
-  const replicas = (await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)))).flatMap((s) => s.shards);
+  const replicas = (await Promise.all(cluster.nodeIds.map((id) => client.admin.nodeStatus(id)))).flatMap(
+    (s) => s.shards,
+  );
   return replicas.every((a) => replicas.every((b) => a.shardId !== b.shardId || a.appliedIndex === b.lastIndex));
 });
 

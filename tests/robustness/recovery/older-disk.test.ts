@@ -42,7 +42,7 @@ t.test('a node from an older copy of its data directory is rebuilt, and says so'
   const rebuilt = await untilStatus(cluster, client, 'n3', areRebuilt(old));
   t.match(cluster.logOf('n3'), logLines.olderDisk);
   t.notMatch(cluster.logOf('n3'), logLines.fatalError);
-  t.match(await client.metrics('n3'), /^ringraft_rollbacks_found_total\{.*\} 1$/m);
+  t.match(await client.admin.metrics('n3'), /^ringraft_rollbacks_found_total\{.*\} 1$/m);
   const { stdout } = await cluster.kvctl(['status']);
   t.match(String(stdout), 'warning: n3 was started from an older copy of its disk: no replicas remain to be rebuilt');
 

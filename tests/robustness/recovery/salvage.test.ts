@@ -29,7 +29,7 @@ await Promise.all(
 );
 const untilApplied = () =>
   until('all replicas have applied all entries', async () => {
-    const replicas = (await Promise.all(cluster.nodeIds.map((node) => client.nodeStatus(node)))).flatMap(
+    const replicas = (await Promise.all(cluster.nodeIds.map((node) => client.admin.nodeStatus(node)))).flatMap(
       (s) => s.shards,
     );
     return replicas.every((replica) =>
@@ -112,7 +112,7 @@ await t.test('a backup has the same keys, is marked, and can be restored', async
   for (const node of lostNodes) cluster.startNode(node);
   await Promise.all(lostNodes.map((node) => cluster.untilLogged(node, '"serving"')));
   await until('every shard has a leader', async () => {
-    const statuses = await Promise.all(cluster.nodeIds.map((node) => client.nodeStatus(node)));
+    const statuses = await Promise.all(cluster.nodeIds.map((node) => client.admin.nodeStatus(node)));
     const led = statuses.flatMap(({ shards }) => shards.filter(({ role }) => role === 'leader'));
     return [map.system, ...map.shards].every(({ id }) => led.some(({ shardId }) => shardId === id));
   });

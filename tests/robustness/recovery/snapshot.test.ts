@@ -14,7 +14,7 @@ t.test('a node that missed more than the log keeps is brought back by a snapshot
   await cluster.signal('n3', 'SIGKILL');
   await cluster.untilLed((response) => response.leaders.every((leader) => leader !== null && leader !== 'n3'));
   const replicas = async () => {
-    const statuses = await Promise.all(['n1', 'n2'].map((id) => client.nodeStatus(id)));
+    const statuses = await Promise.all(['n1', 'n2'].map((id) => client.admin.nodeStatus(id)));
     return statuses.flatMap(({ shards }) => shards.filter(({ shardId }) => shardId !== systemShardId));
   };
   const lastOfN3 = Math.max(...(await replicas()).map(({ lastIndex }) => lastIndex));
@@ -31,8 +31,8 @@ t.test('a node that missed more than the log keeps is brought back by a snapshot
   cluster.startNode('n3');
   await cluster.untilLed(allShardsLed);
   const appliedOf = async (id: string): Promise<number> =>
-    (await client.nodeStatus(id)).shards.reduce((sum, shard) => sum + shard.appliedIndex, 0);
-  const installed = async (): Promise<number> => (await client.nodeStatus('n3')).counters.snapshotsInstalled ?? 0;
+    (await client.admin.nodeStatus(id)).shards.reduce((sum, shard) => sum + shard.appliedIndex, 0);
+  const installed = async (): Promise<number> => (await client.admin.nodeStatus('n3')).counters.snapshotsInstalled ?? 0;
   await until('n3 has its snapshots', async () => (await installed()) >= 2);
   t.ok(await until('n3 has caught up', async () => (await appliedOf('n1')) <= (await appliedOf('n3'))));
   t.equal(await installed(), 2, 'one snapshot a shard');

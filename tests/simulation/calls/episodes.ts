@@ -119,7 +119,7 @@ async function lateWrites(stage: CallsStage): Promise<void> {
     // Most keys go to the new shard.
     const splitPosition = arcStart + Math.floor((arcEnd - arcStart) / 8);
     await site.asAdministrator((client) =>
-      client.manage({ op: 'split', shard: id, at: splitPosition }, commandTimeoutMs),
+      client.admin.manage({ op: 'split', shard: id, at: splitPosition }, commandTimeoutMs),
     );
   }
   if (event === 'restart') {
@@ -158,7 +158,7 @@ async function refusedDuplicate({ context, bus, run }: CallsStage): Promise<void
   context.spawn('a duplicated put', run(putOf(context, target, { signal: controller.signal })));
   await world.sleep(world.between(1, 30));
   const successor = world.pick(shard.replicas.filter(({ nodeId }) => nodeId !== site.cluster.leaderOf(shard.id)?.id));
-  await site.asAdministrator((client) => client.transferLeader(shard.id, successor.nodeId));
+  await site.asAdministrator((client) => client.admin.transferLeader(shard.id, successor.nodeId));
   await world.sleep(world.between(1, 30));
   bus.requestGate = openGate;
   bus.responseGate = (_, forward) => {
@@ -298,11 +298,11 @@ async function duplicatesAtOneNode({ context }: CallsStage): Promise<void> {
   const { world, site, ledger } = context;
   const target = newTarget(context);
   const shard = site.cluster.map.shards.find((candidate) => isKeyInShard(candidate, target.key)) as MapShard;
-  const client = world.pick(site.cluster.members.flatMap(({ services }) => services?.running?.client ?? []));
+  const router = world.pick(site.cluster.members.flatMap(({ services }) => services?.running?.router ?? []));
   const put = putIntent(context, target);
   const sendDuplicate = (timeout: number): Promise<void> => {
     const request = { do: [{ op: 'put', key: target.key, value: put.value }] } as const;
-    const call = client.transact(target.bucket, request, { requestId: 'copied', timeoutMs: timeout });
+    const call = router.transact(target.bucket, request, { requestId: 'copied', timeoutMs: timeout });
     return recordCall(context, ledger.begin(target, put), call, { matches: () => true, limits: { timeout } });
   };
   const restoreShard = silenceShard(context, shard);

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
-import { CoreClient } from '../../../src/client/core/core-client.js';
+import { Client } from '../../../src/client/core/index.js';
 import type { CallScheduler } from '../../../src/client/core/scheduler/scheduler.js';
 import type { Store } from '../../../src/client/sdk/store.js';
 import type { CallsContext } from './context.js';
@@ -10,8 +10,8 @@ import { releasedPrefix } from './store-program.js';
 
 export function findClientLeak({ neverAbortedSignal }: CallsContext, store: Store): string | undefined {
   const { keyClient } = store['deps'];
-  assert(keyClient instanceof CoreClient);
-  const { counts } = keyClient['calls'] as CallScheduler;
+  assert(keyClient instanceof Client);
+  const { counts } = keyClient['scheduler'] as CallScheduler;
   if (Object.values(counts).some((count) => count !== 0)) return `the scheduler has ${JSON.stringify(counts)}`;
   return getEventListeners(neverAbortedSignal, 'abort').length > 0 ? 'a signal still has a listener' : undefined;
 }

@@ -6,7 +6,7 @@ import { Exchange } from '../../../src/client/api/exchange/exchange.js';
 import { PendingRequest } from '../../../src/client/api/exchange/pending-request.js';
 import { LongPolls } from '../../../src/client/api/watch/long-polls.js';
 import { WatchPosition } from '../../../src/client/api/watch/watch-position.js';
-import { CoreClient } from '../../../src/client/core/core-client.js';
+import { Client } from '../../../src/client/core/index.js';
 import { CallAdmission } from '../../../src/client/core/scheduler/admission.js';
 import { LinkWindow } from '../../../src/client/core/scheduler/link-window.js';
 import { StoreLifetime } from '../../../src/client/core/store-lifetime.js';
@@ -83,7 +83,7 @@ export const lifetimeMutants = {
   },
 
   'calls-start-during-close'() {
-    CoreClient.prototype.beginClose = () => {};
+    Client.prototype.beginClose = () => {};
   },
 
   'timed-out-grant-kept'() {

@@ -5,7 +5,6 @@ import { Exchange } from '../../../src/client/api/exchange/exchange.js';
 import { SameKeyBatch as ApiKeyBatch } from '../../../src/client/api/keys/same-key-batch.js';
 import { TransactionBatcher } from '../../../src/client/api/transactions/transaction-batcher.js';
 import { ClientSession } from '../../../src/client/core/client-sessions.js';
-import { CoreClient } from '../../../src/client/core/core-client.js';
 import { AbandonedWrites } from '../../../src/client/core/scheduler/abandoned-writes.js';
 import { UncertainRequestTracker } from '../../../src/client/core/scheduler/repeated-writes.js';
 import { CallScheduler } from '../../../src/client/core/scheduler/scheduler.js';
@@ -16,6 +15,7 @@ import { SameKeyOperationChain } from '../../../src/gateway/api/batches/batch-it
 import { BucketSession } from '../../../src/gateway/api/requests/session.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
 import { WriteRefusals } from '../../../src/node/multiraft/operations/writes/write-refusals.js';
+import { Caller } from '../../../src/protocol/calls/caller.js';
 import { KeyCall } from '../../../src/protocol/calls/key-call.js';
 import { GetTogetherCall } from '../../../src/protocol/calls/transactions/get-together-call.js';
 import { TransactionCall } from '../../../src/protocol/calls/transactions/transaction-call.js';
@@ -217,8 +217,8 @@ export const orderMutants = {
   },
 
   'buffers-not-copied'() {
-    const callOf = CoreClient.prototype['createCall'];
-    CoreClient.prototype['createCall'] = function (method, bucket, key, value, ...otherArgs) {
+    const callOf = Caller.prototype.createCall;
+    Caller.prototype.createCall = function (method, bucket, key, value, ...otherArgs) {
       const call = Reflect.apply(callOf, this, [method, bucket, key, value, ...otherArgs]) as KeyCall;
       if (Buffer.isBuffer(value)) setReadonly(call, 'value', value);
       return call;

@@ -3,7 +3,7 @@
  * (docs/internals/testing.md, "Overlapping calls").
  */
 import { isRingraftError, lowestServedLevel, newestFeatureLevel } from '../../../src/base/index.js';
-import { createUniqueIndex, runBucketCommand } from '../../../src/router/admin/index.js';
+import { createUniqueIndex, runBucketCommand } from '../../../src/router/admin-tasks/index.js';
 import { Violation } from '../checkers/raft-checks.js';
 import { countClusterWork, type SimContext, type Simulation } from '../driver.js';
 import type { SimRunCounts } from '../run.js';

@@ -157,12 +157,12 @@ export class ClusterScenario extends BaseScenario {
 
   /** Sends a request to the manager and waits for the response. */
   manage(request: ManagerRequest, timeoutMs = 20_000): Promise<ManagerAnswer> {
-    return this.wait(this.client.raw.manage(request, timeoutMs));
+    return this.wait(this.client.raw.admin.manage(request, timeoutMs));
   }
 
   /** Sends an admin command without waiting for the response. */
   sendCommand(request: ManagerRequest): void {
-    this.client.raw.manage(request, 20_000).catch(() => {});
+    this.client.raw.admin.manage(request, 20_000).catch(() => {});
   }
 
   /** Writes some data to every shard. */

@@ -1,10 +1,9 @@
 /** A scenario's client. Its operations are awaited in virtual time and recorded in the checked history. */
 import { isRingraftError, type Random } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
-import { connectClient } from '../../../src/client/direct/index.js';
+import { connectClient, type RoutedClient } from '../../../src/client/direct/index.js';
 import type { Consistency, LookUpResult, ReadOptions, WriteOptions } from '../../../src/protocol/calls/index.js';
-import { connectNodeClient } from '../../../src/router/index.js';
 import type { OperationRecord } from '../../../src/tools/linearizability/index.js';
+import { connectNodeClient } from '../../support/node-client.js';
 import type { Network } from '../world/network.js';
 import type { SimNode } from '../world/sim-node.js';
 import { SimProcess } from '../world/sim-process.js';
@@ -28,7 +27,7 @@ export class ScenarioClient {
   readonly process: SimProcess;
   readonly name: string;
   private readonly random: Random;
-  private client: RingraftClient | undefined;
+  private client: RoutedClient | undefined;
 
   constructor(private readonly deps: ScenarioClientDeps) {
     const { world, name, hostNode } = deps;
@@ -52,7 +51,7 @@ export class ScenarioClient {
   }
 
   /** The real client. Direct calls to it are not recorded in the history. */
-  get raw(): RingraftClient {
+  get raw(): RoutedClient {
     if (this.client === undefined) throw new Error(`${this.name} is not connected`);
     return this.client;
   }

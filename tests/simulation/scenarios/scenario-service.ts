@@ -9,13 +9,13 @@ export type ScenarioService = {
   json(subject: string, body: object): Promise<unknown>;
 };
 
-/** Starts the services of a running node, and returns its own client. */
+/** Starts the services of a running node, and returns its router. */
 export async function startNodeServices(s: Pick<ClusterScenario, 'wait' | 'world'>, { id, services }: SimNode) {
   const started = services && (await s.wait(services.start()));
   if (started === undefined) throw new Error(`${id} is not running`);
   // The other servers must learn of the subscriptions.
   await s.wait(s.world.sleep(1));
-  return started.client;
+  return started.router;
 }
 
 /** Call after the scenario has begun. */

@@ -4,8 +4,7 @@
  */
 
 import { newestFeatureLevel } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
-import { connectClient } from '../../../src/client/direct/index.js';
+import { connectClient, type RoutedClient } from '../../../src/client/direct/index.js';
 import type { OrderedReads } from '../../../src/node/watch/index.js';
 import { featureLevelOf, type ManagerRequest, type MapChange } from '../../../src/protocol/wire/index.js';
 import { checkLeases } from '../checkers/convergence.js';
@@ -255,7 +254,7 @@ export class SimSite {
   }
 
   /** Runs one command on a separate connection, as kvctl does. */
-  async asAdministrator<T>(work: (client: RingraftClient, process: SimProcess) => Promise<T>): Promise<T> {
+  async asAdministrator<T>(work: (client: RoutedClient, process: SimProcess) => Promise<T>): Promise<T> {
     const process = new SimProcess(this.adminName, this.world, { rate: 1, wallOffsetMs: 0 });
     const bus = this.network.connect(process.name, process);
     const { clock } = process;
@@ -269,7 +268,7 @@ export class SimSite {
   }
 
   sendCommand(request: ManagerRequest): void {
-    this.asAdministrator((client) => client.manage(request, commandTimeoutMs)).catch(() => {});
+    this.asAdministrator((client) => client.admin.manage(request, commandTimeoutMs)).catch(() => {});
   }
 
   /** Schedules the faults, with their times counted from now. */

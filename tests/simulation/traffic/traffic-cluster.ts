@@ -116,7 +116,7 @@ export class TrafficCluster {
     const name = `kvctl@${this.cluster.founders[0]?.id}`;
     const client = new ScenarioClient({ world, network, name, clientNumber: 1, timeoutMs: 20_000, nextStamp: () => 0 });
     await this.wait(client.connect());
-    return { manage: (request) => this.wait(client.raw.manage(request, 20_000)) };
+    return { manage: (request) => this.wait(client.raw.admin.manage(request, 20_000)) };
   }
 
   runFor(ms: number): Promise<void> {

@@ -5,7 +5,8 @@
  */
 
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { RoutedClient } from '../../../src/client/direct/index.js';
+import type { ClusterMaps, WithAdmin } from '../../../src/protocol/calls/index.js';
 import type { CheckpointPart, MapBucket } from '../../../src/protocol/wire/index.js';
 import { decidedTransactionsAt } from '../../../src/tools/backup/create/copy-contents.js';
 import { type ShardCheckpoint, takeCut } from '../../../src/tools/backup/create/cut.js';
@@ -44,7 +45,7 @@ export class BackupLoad {
   constructor(private readonly deps: BackupLoadDeps) {}
 
   /** Call after the accounts exist. */
-  start(client: RingraftClient, clock: Clock): void {
+  start(client: RoutedClient, clock: Clock): void {
     // Heavy concurrency finds more bugs, but is slow.
     const isBusy = this.between(0, 3) === 0;
     this.repeat(clock, isBusy ? 20 : 100, () => this.writeChain(client));
@@ -74,7 +75,7 @@ export class BackupLoad {
     loop().catch(this.deps.fail);
   }
 
-  private async writeChain(client: RingraftClient): Promise<void> {
+  private async writeChain(client: RoutedClient): Promise<void> {
     // A light load is enough between backups.
     if (!this.isBackupRunning && this.between(0, 9) > 0) return;
     const nextValue = this.chainLowerBound + 1;
@@ -83,7 +84,7 @@ export class BackupLoad {
   }
 
   /** Makes a transfer, but only while a backup is being taken. */
-  private async makeTransfer(client: RingraftClient): Promise<void> {
+  private async makeTransfer(client: RoutedClient): Promise<void> {
     if (!this.isBackupRunning) return;
     const index = this.between(0, accounts.length - 1);
     const [from, to] = [
@@ -103,25 +104,27 @@ export class BackupLoad {
    * Makes holds last as long as allowed. Meanwhile some shards are cut late, and some leaders return after another node
    * has led. That would hardly ever happen between two messages of a fast client.
    */
-  private slowClient(client: RingraftClient, clock: Clock): Pick<RingraftClient, 'map' | 'askForBackup'> {
+  private slowClient(client: RoutedClient, clock: Clock): Pick<ClusterMaps, 'map'> & WithAdmin<'askForBackup'> {
     const bounceLeadership = async (shardId: number, leader: string): Promise<void> => {
       const { map } = await client.map();
       const otherReplica = map.shards
         .find(({ id }) => id === shardId)
         ?.replicas.find(({ nodeId }) => nodeId !== leader);
       if (otherReplica === undefined) return;
-      await client.transferLeader(shardId, otherReplica.nodeId, 400);
-      await client.transferLeader(shardId, leader, 400);
+      await client.admin.transferLeader(shardId, otherReplica.nodeId, 400);
+      await client.admin.transferLeader(shardId, leader, 400);
     };
     return {
       map: () => client.map(),
-      askForBackup: async (node, request, timeoutMs) => {
-        if (request.op === 'hold') return client.askForBackup(node, { ...request, forMs: 1000 }, timeoutMs);
-        const [shard] = request.op === 'cut' ? request.shards : [];
-        const roll = shard === undefined ? 0 : this.between(0, 5);
-        if (roll > 2) await pause(clock, this.between(1, 200));
-        if (roll === 5 && shard !== undefined) await bounceLeadership(shard.shardId, node).catch(() => {});
-        return client.askForBackup(node, request, timeoutMs);
+      admin: {
+        askForBackup: async (node, request, timeoutMs) => {
+          if (request.op === 'hold') return client.admin.askForBackup(node, { ...request, forMs: 1000 }, timeoutMs);
+          const [shard] = request.op === 'cut' ? request.shards : [];
+          const roll = shard === undefined ? 0 : this.between(0, 5);
+          if (roll > 2) await pause(clock, this.between(1, 200));
+          if (roll === 5 && shard !== undefined) await bounceLeadership(shard.shardId, node).catch(() => {});
+          return client.admin.askForBackup(node, request, timeoutMs);
+        },
       },
     };
   }
@@ -150,7 +153,7 @@ export class BackupLoad {
     return incrementalChain;
   }
 
-  private async backUp(client: RingraftClient, clock: Clock): Promise<void> {
+  private async backUp(client: RoutedClient, clock: Clock): Promise<void> {
     const { random, ledger, reportProblem } = this.deps;
     const { signal } = this.stopController;
     const [paidIn, chainLowerBound] = [ledger.confirmedDeposits, this.chainLowerBound];

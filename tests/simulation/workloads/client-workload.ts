@@ -10,12 +10,11 @@ import {
   RingraftError,
   randomBetween,
 } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
-import { connectClient } from '../../../src/client/direct/index.js';
+import { connectClient, type RoutedClient } from '../../../src/client/direct/index.js';
 import type { GetResult } from '../../../src/protocol/calls/index.js';
 import type { LocalChannel } from '../../../src/protocol/transport/index.js';
-import { connectNodeClient } from '../../../src/router/index.js';
 import type { OperationRecord } from '../../../src/tools/linearizability/index.js';
+import { connectNodeClient } from '../../support/node-client.js';
 import type { SimEndpoint } from '../world/network.js';
 import type { SimProcess } from '../world/sim-process.js';
 import type { SimWorld } from '../world/world.js';
@@ -72,7 +71,7 @@ export class SimClientWorkload {
   private readonly finishedRecords: OperationRecord[] = [];
   private readonly pendingRecords = new Set<OperationRecord>();
   readonly counts: WorkloadCounts = { ok: 0, refused: 0, failed: 0, unknown: 0, proven: 0, aged: 0 };
-  private client: RingraftClient | undefined;
+  private client: RoutedClient | undefined;
   private isStopped = false;
   private valueCount = 0;
   private runningLoops = 0;
@@ -135,7 +134,7 @@ export class SimClientWorkload {
     return this.process.isDead ? [...this.finishedRecords, ...pendingWrites] : this.finishedRecords;
   }
 
-  private async loop(client: RingraftClient, clock: Clock): Promise<void> {
+  private async loop(client: RoutedClient, clock: Clock): Promise<void> {
     this.runningLoops++;
     while (!this.isStopped) {
       await this.step(client).catch((error: unknown) => this.world.fail(error));
@@ -144,7 +143,7 @@ export class SimClientWorkload {
     this.runningLoops--;
   }
 
-  private async step(client: RingraftClient): Promise<void> {
+  private async step(client: RoutedClient): Promise<void> {
     if (++this.stepCount % scanEvery === 0) {
       await this.scan(client);
       return;
@@ -184,7 +183,7 @@ export class SimClientWorkload {
   }
 
   /** Every increment must take effect once, across retries and leader changes. */
-  private async increment(client: RingraftClient): Promise<void> {
+  private async increment(client: RoutedClient): Promise<void> {
     const { tally } = this;
     tally.unknownCount++;
     try {
@@ -201,7 +200,7 @@ export class SimClientWorkload {
   }
 
   /** A request id must take effect once and get the same response, however often and by whichever client it is sent. */
-  private async incrementWithId(client: RingraftClient): Promise<void> {
+  private async incrementWithId(client: RoutedClient): Promise<void> {
     const { tally } = this;
     const { requests } = tally;
     const isNew = requests.length === 0 || this.chance(0.4);
@@ -233,7 +232,7 @@ export class SimClientWorkload {
   }
 
   /** Call after all increments have ended. */
-  private async checkCounter(client: RingraftClient): Promise<void> {
+  private async checkCounter(client: RoutedClient): Promise<void> {
     const { responses, unknownCount } = this.tally;
     const total = Number(textOf((await client.get(this.options.bucket, counterKey))?.value) ?? '0');
     if (total >= responses.size && total <= responses.size + unknownCount) return;
@@ -286,7 +285,7 @@ export class SimClientWorkload {
     this.finishedRecords.push({ client, invoked, completed, key, input, output });
   }
 
-  private get(client: RingraftClient, key: string, level?: 'linearizable'): Promise<void> {
+  private get(client: RoutedClient, key: string, level?: 'linearizable'): Promise<void> {
     if (level === undefined && this.chance(this.options.singleReplicaShare)) return this.getFromOneReplica(client, key);
     const isQuorum = level === undefined && this.chance(this.options.quorumShare);
     const leaderConsistency = level ?? (this.chance(this.options.leaseShare) ? 'lease' : 'linearizable');
@@ -305,7 +304,7 @@ export class SimClientWorkload {
   /**
    * Every page is linearizable for its shards, so the scan counts as a read of each key between its start and its end.
    */
-  private async scan(client: RingraftClient): Promise<void> {
+  private async scan(client: RoutedClient): Promise<void> {
     const invoked = this.stampNow();
     const scannedValues = new Map<string, string>();
     try {
@@ -355,7 +354,7 @@ export class SimClientWorkload {
    * A read from one replica may be stale, but never older than what this client has seen of the key. If the replica
    * reports a staleness bound, the read enters the history as if it had started that much earlier.
    */
-  private async getFromOneReplica(client: RingraftClient, key: string): Promise<void> {
+  private async getFromOneReplica(client: RoutedClient, key: string): Promise<void> {
     const minRevision = this.revisions.get(key) ?? 0;
     const startMs = this.world.nowMs;
     const stalenessOption = this.chance(0.5) ? { maxStalenessMs: randomBetween(this.random, 1, 500) } : {};
@@ -388,7 +387,7 @@ export class SimClientWorkload {
     }
   }
 
-  private put(client: RingraftClient, key: string): Promise<void> {
+  private put(client: RoutedClient, key: string): Promise<void> {
     const value = this.newValue();
     return this.record(key, { op: 'put', value }, async () => {
       await client.put(this.options.bucket, key, Buffer.from(value, 'latin1'));
@@ -397,7 +396,7 @@ export class SimClientWorkload {
     });
   }
 
-  private cas(client: RingraftClient, key: string): Promise<void> {
+  private cas(client: RoutedClient, key: string): Promise<void> {
     const value = this.newValue();
     const expected = this.lastSeenValues.get(key) ?? null;
     const condition = expected === null ? { ifAbsent: true } : { ifValue: Buffer.from(expected, 'latin1') };
@@ -408,7 +407,7 @@ export class SimClientWorkload {
     });
   }
 
-  private delete(client: RingraftClient, key: string): Promise<void> {
+  private delete(client: RoutedClient, key: string): Promise<void> {
     return this.record(key, { op: 'delete' }, async () => {
       await client.delete(this.options.bucket, key);
       this.lastSeenValues.set(key, null);

@@ -163,9 +163,9 @@ export class LeaderlessWatchers implements Workload {
   }
 }
 
-async function scanContents({ client }: NodeWatchService, { name }: MapBucket): Promise<string> {
+async function scanContents({ router }: NodeWatchService, { name }: MapBucket): Promise<string> {
   const lines: string[] = [];
-  for await (const { key, value, siblings, expiresAtMs } of client.scan(name, { withExpiry: true })) {
+  for await (const { key, value, siblings, expiresAtMs } of router.scan(name, { withExpiry: true })) {
     if (expiresAtMs === undefined) lines.push(`${key.toString('latin1')}=${textOf(siblings ?? [value])}`);
   }
   return lines.sort().join('; ');

@@ -4,10 +4,8 @@
  */
 
 import { isRingraftError, pause, type Random, randomBetween } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
-import { connectClient } from '../../../src/client/direct/index.js';
+import { connectClient, type RoutedClient } from '../../../src/client/direct/index.js';
 import { decodeTransactionStep, type MapBucket, normalizeBucket, StepKind } from '../../../src/protocol/wire/index.js';
-import type { RoutingClient } from '../../../src/router/client.js';
 import type { SubmitOperation } from '../../../src/router/transactions/steps.js';
 import { type Transfer, TransferLedger } from '../../../src/tools/checker/index.js';
 import { Violation } from '../checkers/raft-checks.js';
@@ -49,7 +47,7 @@ export class TransactionLoad implements Workload {
   private hasAccounts = false;
   /** The incarnations of the clients that may still be working. */
   private readonly clientProcesses = new Set<SimProcess>();
-  private client: RingraftClient | undefined;
+  private client: RoutedClient | undefined;
   private duplicateCount = 0;
   readonly counts = { transactions: { ...zeroTransactionCounts } };
 
@@ -130,8 +128,8 @@ export class TransactionLoad implements Workload {
   }
 
   /** A duplicate of a retried request may arrive after the transaction has ended. This makes that happen often. */
-  private sendLateDuplicates(client: RingraftClient, { clock, name }: SimProcess): void {
-    const deps: { submit: SubmitOperation } = (client as RoutingClient)['transactionComponents'].coordinator['deps'];
+  private sendLateDuplicates(client: RoutedClient, { clock, name }: SimProcess): void {
+    const deps: { submit: SubmitOperation } = client.transport['transactionComponents'].coordinator['deps'];
     const { submit } = deps;
     deps.submit = async (operation, timeoutMs, scope) => {
       // Delay some decisions until other clients have aborted the transaction.
@@ -154,7 +152,7 @@ export class TransactionLoad implements Workload {
     };
   }
 
-  private startBackupsWhenReady(client: RingraftClient, process: SimProcess): void {
+  private startBackupsWhenReady(client: RoutedClient, process: SimProcess): void {
     if (this.hasAccounts) this.backups.start(client, process.clock);
     else process.clock.after(100, () => this.startBackupsWhenReady(client, process));
   }
@@ -170,7 +168,7 @@ export class TransactionLoad implements Workload {
     return [...this.clientProcesses].every(({ isDead }) => isDead);
   }
 
-  private async workLoop(client: RingraftClient, process: SimProcess): Promise<void> {
+  private async workLoop(client: RoutedClient, process: SimProcess): Promise<void> {
     while (!this.isStopped) {
       await (this.hasAccounts ? this.step(client) : this.createAccounts(client)).catch((error: unknown) => {
         if (!isRingraftError(error)) this.deps.world.fail(error);
@@ -180,7 +178,7 @@ export class TransactionLoad implements Workload {
     this.clientProcesses.delete(process);
   }
 
-  private async step(client: RingraftClient): Promise<void> {
+  private async step(client: RoutedClient): Promise<void> {
     const kind = this.between(0, 15);
     if (kind > 13) await this.readJournals(client);
     else if (kind > 9) await this.uniqueMembers.step(client, this.client);
@@ -190,7 +188,7 @@ export class TransactionLoad implements Workload {
     else await this.checkTotal(client);
   }
 
-  private async repeatTransfer(client: RingraftClient): Promise<void> {
+  private async repeatTransfer(client: RoutedClient): Promise<void> {
     const repeatable = this.ledger.transfers.filter((transfer) => !this.unrepeatedTransfers.has(transfer));
     // Recent transfers may still be in flight.
     const candidates = this.between(0, 1) === 0 ? repeatable : repeatable.slice(-2);
@@ -198,7 +196,7 @@ export class TransactionLoad implements Workload {
   }
 
   /** Plain reads must show a transfer in both journals once it was acknowledged, or shown in one of them. */
-  private async readJournals(client: RingraftClient): Promise<void> {
+  private async readJournals(client: RoutedClient): Promise<void> {
     for (const transfer of this.ledger.transfers.slice(-2)) {
       const { do: operations = [] } = this.ledger.requestFor(transfer);
       let isCommitted = transfer.state === 'done';
@@ -219,7 +217,7 @@ export class TransactionLoad implements Workload {
     return transfer;
   }
 
-  private async transfer(client: RingraftClient, transfer: Transfer): Promise<void> {
+  private async transfer(client: RoutedClient, transfer: Transfer): Promise<void> {
     const request = this.ledger.requestFor(transfer);
     try {
       const { succeeded } = await client.transact(bankName, request, { requestId: transfer.name });
@@ -234,7 +232,7 @@ export class TransactionLoad implements Workload {
     }
   }
 
-  private async deposit(client: RingraftClient): Promise<void> {
+  private async deposit(client: RoutedClient): Promise<void> {
     const { ledger } = this;
     ledger.possibleDeposits++;
     try {
@@ -246,7 +244,7 @@ export class TransactionLoad implements Workload {
     }
   }
 
-  private async checkTotal(client: RingraftClient): Promise<void> {
+  private async checkTotal(client: RoutedClient): Promise<void> {
     const { ledger } = this;
     const minPaidIn = ledger.confirmedDeposits;
     const entries = await client.getTogether(bankName, ledger.accounts);
@@ -260,7 +258,7 @@ export class TransactionLoad implements Workload {
   }
 
   /** Creates the accounts. No client works before that. */
-  private async createAccounts(client: RingraftClient): Promise<void> {
+  private async createAccounts(client: RoutedClient): Promise<void> {
     await client.transact(bankName, this.ledger.setupTransaction, { requestId: 'founding' });
     this.hasAccounts = true;
   }
@@ -292,7 +290,7 @@ export class TransactionLoad implements Workload {
     for (const problem of this.ledger.journalViolations(texts)) this.failIfProblem('all or nothing', problem);
   }
 
-  private async untilServed(request: (client: RingraftClient) => Promise<void>): Promise<void> {
+  private async untilServed(request: (client: RoutedClient) => Promise<void>): Promise<void> {
     for (;;) {
       try {
         if (this.client === undefined) throw new Violation('liveness', 'no client of the bank has reached the cluster');

@@ -1,6 +1,6 @@
 /** Keys that compete for a few unique emails. An atomic read of all keys must find no duplicate. */
 import { isRingraftError, type Random, randomBetween, systemShardId } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { RoutedClient } from '../../../src/client/direct/index.js';
 import type { BucketIndex, MapBucket } from '../../../src/protocol/wire/index.js';
 import type { SimNode } from '../world/sim-node.js';
 
@@ -39,7 +39,7 @@ export class UniqueMembers {
   }
 
   /** `rival` is a client that never crashes. */
-  async step(client: RingraftClient, rival = client): Promise<void> {
+  async step(client: RoutedClient, rival = client): Promise<void> {
     if (!this.isEnforced) return;
     const { name } = this.deps.bucket;
     const kind = this.between(0, 9);
@@ -50,14 +50,14 @@ export class UniqueMembers {
   }
 
   /** Two clients claim a free email at once, so that neither finds it taken when it looks it up. */
-  private async race(client: RingraftClient, rival: RingraftClient): Promise<void> {
+  private async race(client: RoutedClient, rival: RoutedClient): Promise<void> {
     const email = `${++this.nameCount}@x`;
     const outcomes = await Promise.allSettled([this.put(client, email), this.put(rival, email)]);
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
     await this.checkUniqueness(client);
   }
 
-  private async put(client: RingraftClient, email = this.pick(emails)): Promise<void> {
+  private async put(client: RoutedClient, email = this.pick(emails)): Promise<void> {
     const ttlOption = this.between(0, 4) === 0 ? { ttlMs: this.between(10, 500) } : {};
     const requestIdOption = this.between(0, 2) === 0 ? { requestId: `member ${++this.nameCount}` } : {};
     const value = JSON.stringify({ email, at: this.between(0, 9) });
@@ -70,7 +70,7 @@ export class UniqueMembers {
     }
   }
 
-  async checkUniqueness(client: RingraftClient): Promise<void> {
+  async checkUniqueness(client: RoutedClient): Promise<void> {
     if (!this.isActive) return;
     const entries = await client.getTogether(this.deps.bucket.name, keys);
     this.counts.looked++;

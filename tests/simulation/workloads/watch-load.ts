@@ -11,8 +11,7 @@
  */
 
 import { isRingraftError, type Random, randomBetween, type ShardId } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
-import { connectClient } from '../../../src/client/direct/index.js';
+import { connectClient, type RoutedClient } from '../../../src/client/direct/index.js';
 import type { EventSink, PageFormat, WatchResponseEvent, WatchResult } from '../../../src/node/watch/index.js';
 import { decodeToken, type ResumePosition } from '../../../src/node/watch/resume-token.js';
 import { arcIndexAt, ringHash } from '../../../src/protocol/ring/index.js';
@@ -282,7 +281,7 @@ export class WatchLoad implements Workload {
   private readonly random: Random;
   private readonly watchers: CheckedWatcher[] = [];
   private readonly removalsSince = StateMachine.prototype.removalsSince;
-  private client: RingraftClient | undefined;
+  private client: RoutedClient | undefined;
   private isStopped = false;
   private isWriting = true;
   private valueCount = 0;
@@ -367,7 +366,7 @@ export class WatchLoad implements Workload {
     return `v${++this.valueCount}`.padEnd(this.between(0, 5) === 0 ? 1500 : 0, '-');
   }
 
-  private async write(client: RingraftClient): Promise<void> {
+  private async write(client: RoutedClient): Promise<void> {
     // One key changes its name after each delete, so that no later write hides a delete that a watcher has missed.
     let singleUseKey = 'a3-0';
     while (this.isWriting) {
@@ -475,7 +474,7 @@ export class WatchLoad implements Workload {
 
   private async scanKeys(): Promise<string> {
     const keys: string[] = [];
-    for await (const { key } of (this.client as RingraftClient).scan(watchedBucket.name))
+    for await (const { key } of (this.client as RoutedClient).scan(watchedBucket.name))
       keys.push(key.toString('latin1'));
     return keys.join();
   }

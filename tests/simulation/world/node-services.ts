@@ -40,6 +40,6 @@ export class NodeServices {
     const services = await this.startPromise;
     await services?.stop();
     await stopHost();
-    await services?.client.close();
+    await services?.router.close();
   }
 }

@@ -1,7 +1,7 @@
 /** The watch service of each node incarnation, for workloads that call it directly. */
 import { type NodeId, randomBetween } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
 import type { Watches } from '../../../src/node/watch/index.js';
+import type { Router } from '../../../src/router/index.js';
 import type { SimNode } from './sim-node.js';
 import type { SimProcess } from './sim-process.js';
 import type { SimWorld } from './world.js';
@@ -10,7 +10,7 @@ export type NodeWatchService = {
   readonly id: NodeId;
   readonly process: SimProcess;
   readonly watches: Watches;
-  readonly client: RingraftClient;
+  readonly router: Router;
 };
 
 export class WatchServices {

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { systemClock, systemRandom } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import { ContinuousArchive } from '../../../src/tools/backup/index.js';
 import { openStorage, parseEncryptionKey, type Storage } from '../../../src/tools/backup-targets/index.js';
 import { readyCluster } from '../cluster.js';
@@ -13,7 +13,7 @@ import { s3Env } from './s3-server.js';
 const keyCount = 2000;
 
 /** Returns the time of a recovery point at which a key has this value. */
-async function archivePointWith(client: RingraftClient, store: Storage, value: string): Promise<number> {
+async function archivePointWith(client: DirectClient, store: Storage, value: string): Promise<number> {
   const abortController = new AbortController();
   const pointTimesMs: number[] = [];
   const archive = new ContinuousArchive({

@@ -12,13 +12,14 @@ import {
   RingraftError,
   randomBetween,
 } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import type {
   Consistency,
   GetResult,
   Key,
   LookUpResult,
   ReadOptions,
+  ScanItem,
   TransactionOptions,
   TransactionRequest,
   TransactionResult,
@@ -27,6 +28,7 @@ import type {
 } from '../../../src/protocol/calls/index.js';
 import { equalArcs } from '../../../src/protocol/ring/index.js';
 import { aBucket, aClusterMap, aMapShard } from '../builders/maps.js';
+import { stubClient } from '../fakes/stubs.js';
 
 const storeBugs = [
   /** A strong read shows an earlier value. */
@@ -280,8 +282,21 @@ export class ChaosStore {
       this.set(key, Buffer.concat([oldValue ?? Buffer.alloc(0), Buffer.from(operation.value as string)]));
   }
 
-  client(host: string): RingraftClient {
-    return new StoreClient(this, host) as unknown as RingraftClient;
+  client(host: string): DirectClient {
+    const client = new StoreClient(this, host);
+    return stubClient({
+      map: client.map.bind(client),
+      close: client.close.bind(client),
+      lookUp: client.lookUp.bind(client),
+      transact: client.transact.bind(client),
+      get: client.get.bind(client),
+      getTogether: client.getTogether.bind(client),
+      scan: client.scan.bind(client),
+      put: client.put.bind(client),
+      delete: client.delete.bind(client),
+      incr: client.incr.bind(client),
+      append: client.append.bind(client),
+    });
   }
 }
 
@@ -371,9 +386,9 @@ class StoreClient {
     return this.store.serve(this.host, false, timeoutMs, apply);
   }
 
-  async *scan(): AsyncGenerator<{ key: Buffer; value: Buffer | undefined; revision: number }> {
+  async *scan(): AsyncGenerator<ScanItem> {
     const entries = await this.store.serve(this.host, false, 1000, () => this.store.entries(watchedPrefix));
-    for (const { key, version } of entries) yield { key: Buffer.from(key), ...version };
+    for (const { key, version } of entries) yield { key: Buffer.from(key), ...version, value: version.value as Buffer };
   }
 
   put(_bucket: string, key: Key, value: Key, options: WriteOptions = {}) {

@@ -1,6 +1,6 @@
 /** Adapters for the direct client (`connectClient`): its methods, and operations as data through `batch` and `run`. */
 import { type Random, randomBetween } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import type { Settled } from '../../../src/protocol/calls/index.js';
 import { collect } from '../collect.js';
 import {
@@ -151,7 +151,7 @@ async function callMethod(client: UntypedApi, call: ModelCall, usesLookUp: boole
 
 const batchNames = (op: ModelOp): OptionNames => ({ ...names(op), ttlMs: 'ttlMs' });
 
-async function sendAsData(client: RingraftClient, call: ModelCall, isSingle: boolean): Promise<CallOutcome> {
+async function sendAsData(client: DirectClient, call: ModelCall, isSingle: boolean): Promise<CallOutcome> {
   const { '(by)': by, ...options } = spellOptions(call, batchNames(call.op), encode);
   const operation = { op: methodOf(call.op), key: call.key, ...valueFieldsOf(call), by, options } as never;
   if (isSingle) return outcomeOf((await client.run(call.bucket, operation)).result);
@@ -173,7 +173,7 @@ export const ignoredListOptions: Partial<Record<ModelOp, readonly OptionName[]>>
 const withProbeBucket = (call: ModelCall): ModelCall =>
   call.mistake?.type === 'unknown' && keyOps.includes(call.op) ? { ...call, bucket: missingBucket } : call;
 
-export function clientDoors(client: RingraftClient, random: Random): Record<'direct' | 'asData', Door> {
+export function clientDoors(client: DirectClient, random: Random): Record<'direct' | 'asData', Door> {
   const flipCoin = (): boolean => randomBetween(random, 0, 1) === 0;
   const sharedTraits = {
     canMistype: (_op: ModelOp, option: OptionName, value: unknown) =>

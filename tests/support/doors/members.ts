@@ -7,15 +7,13 @@ const memberPattern =
   /^ {2}(?:(?:static|abstract|override|async|readonly|get|set) )*\*?(?:\[Symbol\.(\w+)\]|(\w+))\??(?:[<(:]| =)/gm;
 const parameterPropertyPattern = /^ {4}(?:public )?readonly (\w+)\??:/gm;
 
-/** With those of its base classes in the same folder of `src`, or in the client's routing layer or core. */
+/** With those of its base classes in the same folder of `src`. */
 export function membersOf(folder: string, name: string): readonly string[] {
-  const directories = [folder, 'router', 'client/core'].map((entry) => join(packageRoot(), 'src', entry));
+  const directory = join(packageRoot(), 'src', folder);
   const declaration = new RegExp(`^(?:export )?(?:abstract )?class ${name}\\b(.*)\\n([\\s\\S]*?)^}`, 'm');
   const [, heading = '', body] =
-    directories
-      .flatMap((directory) =>
-        readdirSync(directory, { recursive: true, encoding: 'utf8' }).map((file) => join(directory, file)),
-      )
+    readdirSync(directory, { recursive: true, encoding: 'utf8' })
+      .map((file) => join(directory, file))
       .filter((file) => file.endsWith('.ts'))
       .map((file) => declaration.exec(readFileSync(file, 'utf8')))
       .find((match) => match !== null) ?? [];

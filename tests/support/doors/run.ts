@@ -54,9 +54,9 @@ export type DoorCluster = Awaited<ReturnType<typeof openCluster>>;
 async function settle({ client, administrator }: DoorCluster): Promise<void> {
   const { epoch, buckets } = (await administrator.admin.map()).map;
   const expectedIndexes = buckets.flatMap(({ indexes = [], isRemoved }) => (isRemoved ? [] : indexes));
-  await until('the node knows of the change', async () => (await client.mapEpoch('n1')) >= epoch);
+  await until('the node knows of the change', async () => (await client.admin.mapEpoch('n1')) >= epoch);
   await until('the indexes are as the map says', async () => {
-    const { indexes = [] } = await client.nodeStatus('n1');
+    const { indexes = [] } = await client.admin.nodeStatus('n1');
     const isBuilt = ({ id }: { readonly id: number }): boolean =>
       indexes.some((builtIndex) => builtIndex.id === id && builtIndex.part === 1);
     return indexes.length === expectedIndexes.length && expectedIndexes.every(isBuilt);

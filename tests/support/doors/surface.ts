@@ -64,10 +64,16 @@ function compareClasses({ direct, admin }: DoorCluster['doors']): SurfaceCompari
       `${heldLockMembers} grant grantUniqueWithRetry require checkOnChange name revision ttlMs`,
     ],
     [
-      'client/direct',
+      'client/core',
       'Client',
       client,
-      `${nodeAdminMembers} comparisons leases inspectSource traffic mapEpoch clusterId scanReplicas askForBackup askForRecovery restoreMany takeOverMany paged ordered stamped snapshots bucketNamed latestMap hasSingleServer isConnected maxPayloadBytes homeDoor errorForRepeatedRequest lifetimeFallbackOf enableFailFast beginClose close`,
+      'transport intake isConnected maxPayloadBytes errorForRepeatedRequest lifetimeFallback enableFailFast beginClose close',
+    ],
+    [
+      'router',
+      'AdminRequests',
+      [],
+      'nodeStatus transferLeader rebuildReplica metrics manage comparisons leases inspectSource traffic mapEpoch askForBackup askForRecovery scanSnapshot hasSingleServer',
     ],
     ['client/nats-kv', 'Kvm', [], 'open create list'],
     [

@@ -1,9 +1,9 @@
 /** A client, a cluster of fake nodes and a bus, all on one virtual clock. */
 import { nodeId, seededRandom } from '../../../src/base/index.js';
-import { connectClient } from '../../../src/client/direct/index.js';
+import { connectClient, type RoutedClient } from '../../../src/client/direct/index.js';
 import type { ConnectOptions } from '../../../src/protocol/calls/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
-import { connectNodeClient, type RoutingClient } from '../../../src/router/index.js';
+import { connectNodeClient } from '../node-client.js';
 import { VirtualClock } from '../virtual-clock.js';
 import { FakeCluster } from './fake-cluster.js';
 import { LocalBus } from './local-bus.js';
@@ -12,7 +12,7 @@ export type ClientFixture = {
   readonly clock: VirtualClock;
   readonly bus: LocalBus;
   readonly cluster: FakeCluster;
-  readonly client: RoutingClient;
+  readonly client: RoutedClient;
 };
 
 export type ClientFixtureOptions = Partial<ConnectOptions> & {
@@ -47,7 +47,7 @@ export async function startFixture(options: ClientFixtureOptions = {}): Promise<
   const random = seededRandom(seed ?? 1);
   const door = localNode === undefined ? undefined : cluster.localChannelOf(nodeId(localNode), clock);
   const connect = isNodeClient ? connectNodeClient : connectClient;
-  const client = await clock.until<RoutingClient>(
+  const client = await clock.until<RoutedClient>(
     connect(bus, { cluster: 'test', clock, random, door, ...clientOptions }),
   );
   return { clock, bus, cluster, client };

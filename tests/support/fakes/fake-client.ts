@@ -2,9 +2,9 @@
 import { PassThrough, Readable } from 'node:stream';
 import { type Clock, RingraftError } from '../../../src/base/index.js';
 import type { ChangePage, JetStreamEntry } from '../../../src/client/connection/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
-import { KeyMethods } from '../../../src/client/core/key-methods.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import type {
+  Admin,
   BatchOperation,
   BatchResult,
   FindOptions,
@@ -22,6 +22,7 @@ import type {
 } from '../../../src/protocol/calls/index.js';
 import type { Where } from '../../../src/protocol/indexes/index.js';
 import type {
+  ClusterMap,
   ClusterMapAnswer,
   ListedLeases,
   ManagerAnswer,
@@ -35,6 +36,7 @@ import { loadCommands } from '../../../src/tools/cli/catalogue.js';
 import { type CliDependencies, run } from '../../../src/tools/cli/index.js';
 import type { LocalProcesses } from '../../../src/tools/local-cluster/index.js';
 import type { Io } from '../../../src/tools/terminal/index.js';
+import { stubClient, unused } from './stubs.js';
 
 const bytes = (key: Key): Buffer => Buffer.from(key as string);
 const keyName = (key: Key): string => bytes(key).toString('latin1');
@@ -43,7 +45,9 @@ export type RecordedCall = { readonly method: string; readonly bucket: string; r
 
 type FakeEntry = { value: Buffer; revision: number; expiresAtMs?: number };
 
-export class FakeClient extends KeyMethods implements RingraftClient {
+export class FakeClient implements DirectClient, Admin {
+  /** It is its own `admin`, so that a test can replace any method in one place. */
+  readonly admin: Admin = this;
   readonly entries = new Map<string, FakeEntry>();
   readonly calls: RecordedCall[] = [];
   /** When set, every operation fails with it. */
@@ -57,7 +61,7 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   statusOf: ((nodeId: string, shardId?: number) => NodeStatus) | undefined;
   private revision = 0;
 
-  override valueOf(key: Key): Buffer | undefined {
+  valueOf(key: Key): Buffer | undefined {
     return this.entries.get(keyName(key))?.value;
   }
 
@@ -66,32 +70,42 @@ export class FakeClient extends KeyMethods implements RingraftClient {
     if (this.failure !== undefined) throw this.failure;
   }
 
-  protected override ask(): never {
-    throw new RangeError('kvctl asks for nothing else');
-  }
+  history: DirectClient['history'] = unused;
+  getdel: DirectClient['getdel'] = unused;
+  grant: DirectClient['grant'] = unused;
+  renew: DirectClient['renew'] = unused;
+  revoke: DirectClient['revoke'] = unused;
+  lease: DirectClient['lease'] = unused;
+  add: DirectClient['add'] = unused;
+  remove: DirectClient['remove'] = unused;
+  contains: DirectClient['contains'] = unused;
+  members: DirectClient['members'] = unused;
+  edit: DirectClient['edit'] = unused;
+  enable: DirectClient['enable'] = unused;
+  disable: DirectClient['disable'] = unused;
+  run: DirectClient['run'] = unused;
+  getTogether: DirectClient['getTogether'] = unused;
+  scanReplicas: DirectClient['scanReplicas'] = unused;
+  restoreMany: DirectClient['restoreMany'] = unused;
+  askForBackup: Admin['askForBackup'] = unused;
+  askForRecovery: Admin['askForRecovery'] = unused;
+  readonly ordered = stubClient().ordered;
+  readonly paged: DirectClient['paged'] = {
+    supportsPagedPuts: () => false,
+    write: async (_bucket, { records, writeSingly }) => [...(await writeSingly([...records.keys()]))],
+  };
+  readonly maxPayloadBytes = 64 * 1024 * 1024;
+  isConnected = (): boolean => true;
+  readonly lifetimeFallback = () => undefined;
+  readonly errorForRepeatedRequest = (_requestId: string | undefined, error: unknown) => error;
 
-  askForRecovery(): never {
-    throw new Error('the fake client recovers no cluster');
-  }
-
-  askForBackup(): never {
-    throw new RangeError('a fake has no copies');
-  }
-
-  takeOverMany(): never {
-    throw new RangeError('a fake has one site');
-  }
-  restoreMany(): never {
-    throw new RangeError('a fake has no revisions of its own');
-  }
-
-  override async get(bucket: string, key: Key, options: object = {}): Promise<GetResult | undefined> {
+  async get(bucket: string, key: Key, options: object = {}): Promise<GetResult | undefined> {
     this.recordCall('get', bucket, options);
     const entry = this.entries.get(keyName(key));
     return entry === undefined ? undefined : { ...entry, consistency: 'linearizable' as const, maybeStale: false };
   }
 
-  override async put(bucket: string, key: Key, value: Key, options: WriteOptions = {}): Promise<PutResult> {
+  async put(bucket: string, key: Key, value: Key, options: WriteOptions = {}): Promise<PutResult> {
     this.recordCall('put', bucket, options);
     const entry = this.entries.get(keyName(key));
     const { ifAbsent, ifRevision, ifValue } = options;
@@ -105,7 +119,7 @@ export class FakeClient extends KeyMethods implements RingraftClient {
     return { revision: this.revision };
   }
 
-  override async delete(bucket: string, key: Key, options: WriteOptions = {}) {
+  async delete(bucket: string, key: Key, options: WriteOptions = {}) {
     this.recordCall('delete', bucket, options);
     const found = this.entries.get(keyName(key));
     if (options.ifRevision !== undefined && found?.revision !== options.ifRevision) {
@@ -114,19 +128,19 @@ export class FakeClient extends KeyMethods implements RingraftClient {
     return { found: this.entries.delete(keyName(key)), revision: ++this.revision };
   }
 
-  override async lookUp(bucket: string, key: Key, options: object = {}): Promise<LookUpResult> {
+  async lookUp(bucket: string, key: Key, options: object = {}): Promise<LookUpResult> {
     const item = await this.get(bucket, key, options);
     return { item, consistency: 'linearizable' as const, maybeStale: false };
   }
 
-  override async exists(bucket: string, key: Key, options: object = {}) {
+  async exists(bucket: string, key: Key, options: object = {}) {
     const entry = await this.get(bucket, key, options);
     if (entry === undefined) return undefined;
     const { value: _, ...metadata } = entry;
     return metadata;
   }
 
-  override async incr(bucket: string, key: Key, by = 1, options: WriteOptions = {}) {
+  async incr(bucket: string, key: Key, by = 1, options: WriteOptions = {}) {
     const value = this.valueOf(key)?.toString() ?? '0';
     const sum = /^-?\d+$/.test(value) ? Number(value) + by : Number.NaN;
     if (!Number.isSafeInteger(sum)) throw new RingraftError('BAD_REQUEST', 'the value is not a whole number');
@@ -134,13 +148,13 @@ export class FakeClient extends KeyMethods implements RingraftClient {
     return { value: sum, revision };
   }
 
-  override async append(bucket: string, key: Key, value: Key, options: WriteOptions = {}) {
+  async append(bucket: string, key: Key, value: Key, options: WriteOptions = {}) {
     const appendedValue = Buffer.concat([this.valueOf(key) ?? Buffer.alloc(0), bytes(value)]);
     const { revision } = await this.put(bucket, key, appendedValue, options);
     return { bytes: appendedValue.length, revision };
   }
 
-  override async touch(bucket: string, key: Key, ttlMs: number | undefined, options: WriteOptions = {}) {
+  async touch(bucket: string, key: Key, ttlMs: number | undefined, options: WriteOptions = {}) {
     this.recordCall('touch', bucket, { ...options, ttlMs });
     return { found: this.entries.has(keyName(key)), revision: this.revision };
   }
@@ -200,10 +214,6 @@ export class FakeClient extends KeyMethods implements RingraftClient {
     return this.transactionResult;
   }
 
-  async getTogether(): Promise<never> {
-    throw new RangeError('kvctl asks for nothing of the kind');
-  }
-
   async batch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
     this.recordCall('batch', bucket);
     return operations.map((operation) => {
@@ -252,10 +262,6 @@ export class FakeClient extends KeyMethods implements RingraftClient {
     }
   }
 
-  scanReplicas: RingraftClient['scanReplicas'] = () => {
-    throw new RangeError('a fake has no replicas');
-  };
-
   async bucketNamed(name: string): Promise<MapBucket> {
     const bucket = this.clusterMap?.map.buckets.find((candidate) => candidate.name === name);
     if (bucket === undefined) throw new RingraftError('NOT_FOUND', `no bucket ${name}`);
@@ -265,6 +271,10 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   async map(): Promise<ClusterMapAnswer> {
     if (this.clusterMap === undefined) throw new RingraftError('UNREACHABLE', 'there is no cluster');
     return this.clusterMap;
+  }
+
+  async latestMap(): Promise<ClusterMap> {
+    return (await this.map()).map;
   }
 
   async nodeStatus(nodeId: string, _timeoutMs?: number, shardId?: number): Promise<NodeStatus> {
@@ -310,7 +320,7 @@ export class FakeClient extends KeyMethods implements RingraftClient {
 
   trafficOf: (nodeId: string) => NodeTraffic = () => ({ seconds: 0, keys: [], tags: [], shards: [], slow: [] });
 
-  inspectSource: RingraftClient['inspectSource'] = async () => ({ source: null });
+  inspectSource: Admin['inspectSource'] = async () => ({ source: null });
 
   async mapEpoch(): Promise<number> {
     return (await this.map()).map.epoch;

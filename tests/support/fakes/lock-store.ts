@@ -8,6 +8,7 @@ import type { LockDeps } from '../../../src/client/locks/index.js';
 import { type ScanItem, type ScanOptions, scanBounds, type WriteOptions } from '../../../src/protocol/calls/index.js';
 import { testSeed } from '../seed.js';
 import { VirtualClock } from '../virtual-clock.js';
+import { served, stubClient } from './stubs.js';
 
 export type LockClientCost = { requests: number; keys: number };
 /** `beforeValues` runs between the two halves of each scan, and `beforeCall` before each request takes effect. */
@@ -151,15 +152,23 @@ export class LockStore {
     };
     const stored = this.keys;
     const list = (options: ScanOptions) => call('scan', String(options.prefix), () => this.keysIn(options));
-    const keys = {
-      grant: (_: string, name: string, ttlMs: number) => call('grant', name, () => this.grant(name, ttlMs)),
-      renew: (_: string, name: string) => call('renew', name, () => this.renew(name)),
-      revoke: (_: string, name: string) => call('revoke', name, () => this.endLease(name)),
-      put: (_: string, key: string, value: string, options: WriteOptions) =>
-        call('put', key, () => this.put(key, value, options)),
-      delete: (_: string, key: string) => call('delete', key, () => this.write(key)),
-      exists: (_: string, key: string) => call('exists', key, () => stored.get(key)),
-      async *scan(_: string, options: ScanOptions): AsyncGenerator<ScanItem> {
+    const keyClient = stubClient({
+      grant: (_, name, ttlMs) => call('grant', String(name), () => this.grant(String(name), ttlMs)),
+      renew: (_, name) => call('renew', String(name), () => this.renew(String(name))),
+      revoke: (_, name) =>
+        call('revoke', String(name), () => {
+          this.endLease(String(name));
+          return { found: true, revision: this.revision };
+        }),
+      put: (_, key, value, options = {}) =>
+        call('put', String(key), () => this.put(String(key), String(value), options)),
+      delete: (_, key) => call('delete', String(key), () => ({ found: true, revision: this.write(String(key)) })),
+      exists: (_, key) =>
+        call('exists', String(key), () => {
+          const entry = stored.get(String(key));
+          return entry && { ...served, ...entry };
+        }),
+      async *scan(_, options = {}): AsyncGenerator<ScanItem> {
         const listedKeys = await list(options);
         await hooks.beforeValues?.(options);
         const items = listedKeys.filter((key) => stored.has(key)).slice(0, options.limit);
@@ -169,13 +178,13 @@ export class LockStore {
           return { key: Buffer.from(key), value, revision };
         });
       },
-    };
+    });
     return {
       clock: this.clock,
       random: this.random,
       bucket: 'default',
       cost,
-      keyClient: keys as unknown as LockDeps['keyClient'],
+      keyClient,
       watchChanges: (watched, signal) => this.changes(watched, signal, cost),
     };
   }

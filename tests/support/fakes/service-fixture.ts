@@ -3,11 +3,9 @@ import { nodeId, RingraftError } from '../../../src/base/index.js';
 import { type Service, type ServiceOptions, startService } from '../../../src/gateway/api/index.js';
 import type { WatchQuery } from '../../../src/node/watch/index.js';
 import type { BusMessage } from '../../../src/protocol/transport/index.js';
-import type { NodeClient } from '../../../src/router/index.js';
 import { type ClientFixture, type ClientFixtureOptions, startFixture } from './client-fixture.js';
 
 export type ServiceFixture = ClientFixture & {
-  readonly client: NodeClient;
   readonly service: Service;
   /** Sends a request and returns the response: its body as text, and its headers. */
   readonly request: (
@@ -34,9 +32,8 @@ export async function startServiceFixture(options: ServiceFixtureOptions = {}): 
   const { limits, maxQueuedBytes, logger, tracer, hasMap, ignoresWatches, onWatch, ...fixtureOptions } = options;
   const fixture = await startFixture({ ...fixtureOptions, isNodeClient: true });
   const { bus, clock } = fixture;
-  const client = fixture.client as NodeClient;
   const identity = { prefix: 'kv', cluster: 'test', version: '1.2.3', nodeId: nodeId('n1') };
-  const service = startService(bus, client, {
+  const service = startService(bus, fixture.client.transport, {
     ...identity,
     watches: {
       shardCount: 1,
@@ -59,5 +56,5 @@ export async function startServiceFixture(options: ServiceFixtureOptions = {}): 
     const message = await clock.until(bus.request(subject, payload, headers));
     return { body: message.payload.toString(), headers: { ...message.headers }, message };
   };
-  return { ...fixture, client, service, request: sendRequest };
+  return { ...fixture, service, request: sendRequest };
 }

@@ -3,14 +3,14 @@
  */
 import { type Clock, type RingraftError, seededRandom } from '../../../src/base/index.js';
 import { WatchClient } from '../../../src/client/api/index.js';
-import type { KeyClient } from '../../../src/client/core/index.js';
 import { Bucket } from '../../../src/client/sdk/bucket.js';
 import { type Codec, text } from '../../../src/client/sdk/codecs.js';
-import type { GetResult, Key } from '../../../src/protocol/calls/index.js';
+import type { GetResult } from '../../../src/protocol/calls/index.js';
 import type { BusMessage, BusSubscription } from '../../../src/protocol/transport/index.js';
 import { decodePublicRequest, encodePublicResponse, type ResetReason } from '../../../src/protocol/wire/index.js';
 import { VirtualClock, wallStartMs } from '../virtual-clock.js';
 import { LocalBus } from './local-bus.js';
+import { stubClient } from './stubs.js';
 
 export type FakeWatchEvent = {
   readonly op: 'put' | 'del' | 'expire';
@@ -270,7 +270,7 @@ export function watchedBucket(valueCodec: Codec<string> = text, keyCodec: Codec<
   const keys = new WatchedKeys();
   /** Values that were too long for a response. */
   const longValues = new Map<string, GetResult>();
-  const client = { get: async (_: string, key: Key) => longValues.get(String(key)) } as unknown as KeyClient;
+  const client = stubClient({ get: async (_, key) => longValues.get(String(key)) });
   const prefix = async (): Promise<string> => 'kv';
   const failureCodes: string[] = [];
   const onFailing = ({ code }: RingraftError): void => void failureCodes.push(code);

@@ -71,7 +71,7 @@ export const dataCases: LimitCases = {
         await versionsOf(p),
         times(history, (at) => at + 1),
       );
-      const command = p.node.client.manage({ op: 'configureBucket', name: p.bucket, history: history + 1 });
+      const command = p.node.client.admin.manage({ op: 'configureBucket', name: p.bucket, history: history + 1 });
       await p.t.rejects(command, { code: 'BAD_REQUEST', message: /1 to 64/ });
     },
   },
@@ -89,12 +89,12 @@ export const dataCases: LimitCases = {
       const value = Buffer.alloc(7000);
       await p.expectSuccess(p.subject('put', '{a}1'), value);
       await p.expectRefusal('BUCKET_FULL', /is full/, [p.subject('put', '{a}2'), Buffer.alloc(14_000)]);
-      await p.node.client.manage({ op: 'configureBucket', name: p.bucket, evict: 'fifo' });
+      await p.node.client.admin.manage({ op: 'configureBucket', name: p.bucket, evict: 'fifo' });
       for (const key of ['{a}2', '{a}3', '{a}4']) await p.expectSuccess(p.subject('put', key), value);
       // A shard is within its share of the quota only once writes pause.
       await until('one key is left', async () => (await p.keys()).length === 1);
       p.t.same(await p.keys(), ['{a}4'], 'the older keys were evicted');
-      await p.node.client.manage({ op: 'configureBucket', name: p.bucket, evict: 'none', history: 2 });
+      await p.node.client.admin.manage({ op: 'configureBucket', name: p.bucket, evict: 'none', history: 2 });
       await p.node.client.deleteMany(p.bucket, await p.keys());
       await p.expectSuccess(p.subject('put', '{a}5'), value);
     },

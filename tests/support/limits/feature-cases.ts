@@ -7,7 +7,7 @@ import { type LimitCases, type LimitProbe, times } from './probe.js';
 const dayMs = 86_400_000;
 
 const createIndex = ({ node, bucket }: LimitProbe, index: string, on: string): Promise<unknown> =>
-  node.client.manage({ op: 'createIndex', name: bucket, index, on });
+  node.client.admin.manage({ op: 'createIndex', name: bucket, index, on });
 
 const countFound = (p: LimitProbe, where: object): Promise<{ count: number }> =>
   until('the index is built', () => p.json<{ count: number }>(p.subject('find'), { where, count: true }));
@@ -120,13 +120,13 @@ export const featureCases: LimitCases = {
       await p.node.client.put(p.bucket, 'plain', 'v');
       const { id } = await p.node.client.bucketNamed(p.bucket);
       p.t.equal(
-        (await p.node.client.leases('n1', id)).leases.length,
+        (await p.node.client.admin.leases('n1', id)).leases.length,
         grantedCount,
         `all ${grantedCount} leases are listed`,
       );
       // The shards drop the leases of a removed bucket a moment later, and the next case needs that memory.
-      await p.node.client.manage({ op: 'removeBucket', name: p.bucket });
-      await p.node.client.manage({ op: 'createBucket', name: p.bucket });
+      await p.node.client.admin.manage({ op: 'removeBucket', name: p.bucket });
+      await p.node.client.admin.manage({ op: 'createBucket', name: p.bucket });
       await until('the memory is free again', () => p.expectSuccess(...grant(requestedCount)));
     },
   },
@@ -351,7 +351,7 @@ export const featureCases: LimitCases = {
   shards: {
     async run(p) {
       const set = { minShards: p.documented(4096) + 1 };
-      await p.expectRefusal('BAD_REQUEST', /4096/, () => p.node.client.manage({ op: 'settings', set }));
+      await p.expectRefusal('BAD_REQUEST', /4096/, () => p.node.client.admin.manage({ op: 'settings', set }));
     },
   },
   nodes: {
@@ -364,9 +364,9 @@ export const featureCases: LimitCases = {
       const name = 'n'.repeat(p.documented(63) + 1);
       await createIndex(p, name.slice(1), '$');
       await p.expectRefusal('BAD_REQUEST', /invalid index name .* up to 63/, () => createIndex(p, name, '$'));
-      await p.expectRefusal('BAD_REQUEST', /1 to 63 letters/, () => client.manage({ op: 'createBucket', name }));
+      await p.expectRefusal('BAD_REQUEST', /1 to 63 letters/, () => client.admin.manage({ op: 'createBucket', name }));
       await p.expectRefusal('BAD_REQUEST', /invalid node id .* up to 63/, () =>
-        client.manage({ op: 'join', node: { id: name, zone: 'z', weight: 1, level: newestFeatureLevel } }),
+        client.admin.manage({ op: 'join', node: { id: name, zone: 'z', weight: 1, level: newestFeatureLevel } }),
       );
     },
   },

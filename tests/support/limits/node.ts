@@ -1,7 +1,7 @@
 /** One real node with a bound on its memory, and the clients that go past its limits. */
 import { setImmediate } from 'node:timers/promises';
 import { connect, type NatsConnection, headers as natsHeaders } from 'nats';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import { allocatorEnv } from '../../../src/tools/local-cluster/processes.js';
 import { TestCluster } from '../cluster.js';
 
@@ -22,7 +22,7 @@ export type PlainRequestArgs = readonly [
 export class LimitedNode {
   private constructor(
     readonly cluster: TestCluster,
-    readonly client: RingraftClient,
+    readonly client: DirectClient,
     readonly nats: NatsConnection,
     readonly pid: number,
   ) {}
@@ -85,7 +85,7 @@ export class LimitedNode {
   /** The metrics of the node and the cluster, without prefix and labels. Series of one name are added up. */
   async metrics(): Promise<ReadonlyMap<string, number>> {
     const values = new Map<string, number>();
-    const text = await this.client.metrics('n1');
+    const text = await this.client.admin.metrics('n1');
     for (const [, name = '', value] of text.matchAll(/^ringraft_(\w+)(?:\{.*\})? (\S+)$/gm))
       values.set(name, (values.get(name) ?? 0) + Number(value));
     return values;

@@ -3,13 +3,13 @@
  * total.
  */
 import { isRingraftError } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 
 const accountCount = 12;
 export const accounts = Array.from({ length: accountCount }, (_, at) => `account-${at}`);
 
 /** Opens the accounts with 100 each. The bucket `bank` must exist. */
-export async function openAccounts(client: RingraftClient): Promise<void> {
+export async function openAccounts(client: DirectClient): Promise<void> {
   const settled = await client.putMany(
     'bank',
     accounts.map((account): [string, string] => [account, '100']),
@@ -18,11 +18,7 @@ export async function openAccounts(client: RingraftClient): Promise<void> {
 }
 
 /** Returns the number of transfers made during `work`. `workerCount` is the number of concurrent transfer loops. */
-export async function withTransfers(
-  client: RingraftClient,
-  work: () => Promise<void>,
-  workerCount = 3,
-): Promise<number> {
+export async function withTransfers(client: DirectClient, work: () => Promise<void>, workerCount = 3): Promise<number> {
   let isDone = false;
   let transferCount = 0;
   const runTransfers = async (firstIndex: number): Promise<void> => {

@@ -1,10 +1,10 @@
 /** A leaderless write succeeds without its quorum if a replica is slow, and a scan reads only one replica. */
 import { isDeepStrictEqual } from 'node:util';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import { until } from '../until.js';
 
 /** Waits until all nodes have the same keys and values. Every node must have a replica of every shard. */
-export async function untilReplicasAgree(client: RingraftClient, bucket: string): Promise<void> {
+export async function untilReplicasAgree(client: DirectClient, bucket: string): Promise<void> {
   const { nodes, shards } = (await client.map()).map;
   const pairsAt = async (node: string) => {
     const pairs = [];

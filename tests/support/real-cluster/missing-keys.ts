@@ -1,9 +1,9 @@
 import { messageOf } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 
 /** The keys of the default bucket that do not hold what was written to them, each with what a reader got instead. */
 export async function missingKeys(
-  client: RingraftClient,
+  client: DirectClient,
   written: ReadonlyMap<string, string>,
 ): Promise<readonly string[]> {
   const keys = [...written.keys()];

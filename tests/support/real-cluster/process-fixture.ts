@@ -1,5 +1,6 @@
 /** For tests of a kvd that runs several nodes: keys that must survive, and waiting until each node has replicas. */
-import type { RingraftClient } from '../../../src/client/core/index.js';
+
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import type { ClusterMap } from '../../../src/protocol/wire/index.js';
 import { until } from '../until.js';
 
@@ -7,9 +8,9 @@ export const hangTimeoutMs = 120_000;
 export const keys = Array.from({ length: 40 }, (_, at) => `key-${at}`);
 
 /** Waits until the map has these nodes, as `id@host`, each with a replica, and no move is in progress. */
-export async function untilSpread(client: RingraftClient, expectedNodes: string): Promise<void> {
+export async function untilSpread(client: DirectClient, expectedNodes: string): Promise<void> {
   await until(expectedNodes, async () => {
-    const { map } = (await client.manage({ op: 'map' })) as { map: ClusterMap };
+    const { map } = (await client.admin.manage({ op: 'map' })) as { map: ClusterMap };
     const nodesWithReplicas = new Set(map.shards.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId)));
     const isStable =
       map.shards.every(({ leaving }) => leaving.length === 0) && nodesWithReplicas.size === map.nodes.length;
@@ -17,5 +18,5 @@ export async function untilSpread(client: RingraftClient, expectedNodes: string)
   });
 }
 
-export const valuesIn = (client: RingraftClient) =>
+export const valuesIn = (client: DirectClient) =>
   Promise.all(keys.map(async (key) => (await client.get('default', key))?.value.toString()));

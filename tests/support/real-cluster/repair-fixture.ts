@@ -1,7 +1,7 @@
 /** For tests that damage a real node: writes that must survive, and waiting until its replicas are rebuilt. */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import type { NodeStatus, ShardStatus } from '../../../src/protocol/wire/index.js';
 import type { TestCluster } from '../cluster.js';
 import { until } from '../until.js';
@@ -15,7 +15,7 @@ const filler = 'x'.repeat(160);
 export type WrittenValues = Map<string, string>;
 
 export async function loadKeys(
-  client: RingraftClient,
+  client: DirectClient,
   written: WrittenValues,
   prefix: string,
   count: number,
@@ -33,7 +33,7 @@ export async function loadKeys(
 }
 
 /** Writes one key after another until told to stop; the acknowledged ones are added to `written`. */
-export function keepWriting(client: RingraftClient, written: WrittenValues, prefix: string): () => Promise<number> {
+export function keepWriting(client: DirectClient, written: WrittenValues, prefix: string): () => Promise<number> {
   let isRunning = true;
   let acknowledgedCount = 0;
   const writer = async (name: string): Promise<void> => {
@@ -56,12 +56,12 @@ export function keepWriting(client: RingraftClient, written: WrittenValues, pref
 /** Polls until the status satisfies the predicate. */
 export function untilStatus(
   cluster: TestCluster,
-  client: RingraftClient,
+  client: DirectClient,
   node: string,
   predicate: (status: NodeStatus) => boolean,
 ): Promise<NodeStatus> {
   return until(`${node} has the wanted status`, async () => {
-    const status = await client.nodeStatus(node, 2000);
+    const status = await client.admin.nodeStatus(node, 2000);
     if (predicate(status)) return status;
     throw new Error(`${JSON.stringify(status.shards, null, 1)}\n${cluster.logOf(node)}`);
   });

@@ -1,8 +1,8 @@
 /** The state in which a test may begin, or go on after a restart: nothing in the cluster is about to change by itself. */
 
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import { featureLevelOf } from '../../../src/protocol/wire/index.js';
-import { fetchView } from '../../../src/router/admin/index.js';
+import { fetchView } from '../../../src/router/admin-tasks/index.js';
 import { areLeadersBalanced, fetchHealth, notRejoinedReason } from '../../../src/tools/health/index.js';
 
 const requestTimeoutMs = 2000;
@@ -11,7 +11,7 @@ const requestTimeoutMs = 2000;
  * Throws, with the reason, unless the feature level has risen as far as it can, no replica is moving, the preferred
  * nodes lead, and the maps and replicas of these nodes have caught up. By default that is all nodes. Use it with `until`.
  */
-export async function checkSettled(client: RingraftClient, nodeIds?: readonly string[]): Promise<true> {
+export async function checkSettled(client: DirectClient, nodeIds?: readonly string[]): Promise<true> {
   const view = await fetchView(client, requestTimeoutMs);
   const health = await fetchHealth(client, requestTimeoutMs);
   const { map, nodes } = health;
@@ -19,7 +19,8 @@ export async function checkSettled(client: RingraftClient, nodeIds?: readonly st
   for (const id of ids) {
     const notReadyReason = notRejoinedReason(id, health, view);
     if (notReadyReason !== undefined) throw new Error(`${id} is not ready: ${JSON.stringify(notReadyReason)}`);
-    if ((await client.mapEpoch(id, requestTimeoutMs)) < view.epoch) throw new Error(`${id} lacks the manager's map`);
+    if ((await client.admin.mapEpoch(id, requestTimeoutMs)) < view.epoch)
+      throw new Error(`${id} lacks the manager's map`);
   }
   if (view.level !== undefined) {
     const { current, highest, heldAt, behind } = view.level;

@@ -46,7 +46,7 @@ export async function valueFileFixture(cluster: TestCluster, keyCount: number) {
     filesOf(node).reduce((sum, path) => sum + (statSync(path, { throwIfNoEntry: false })?.size ?? 0), 0);
 
   async function isIntact(node: string): Promise<boolean> {
-    const status = await client.nodeStatus(node, 1000).catch(() => undefined);
+    const status = await client.admin.nodeStatus(node, 1000).catch(() => undefined);
     const { code } = await cluster.kvctl(['shard', 'check']);
     return status?.shards.every(({ damage }) => damage === null) === true && code === 0;
   }

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import t from '#tap';
 import type { BatchOperation, Change } from '../../../src/protocol/calls/index.js';
 import type { RequestedBucketSettings } from '../../../src/protocol/wire/index.js';
-import { runBucketCommand } from '../../../src/router/admin/index.js';
+import { runBucketCommand } from '../../../src/router/admin-tasks/index.js';
 import { exportFormats } from '../../../src/tools/import-export/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { fc } from '../../support/fast-check.js';

@@ -132,7 +132,7 @@ t.test(
   'an edit in the console keeps the TTL and the lease, and a restore does not take a TTL that is over',
   async (t) => {
     const bucket = 'lifetimes';
-    await client.manage({ op: 'createBucket', name: bucket, ordered: true, history: 9 });
+    await client.admin.manage({ op: 'createBucket', name: bucket, ordered: true, history: 9 });
     const versionOf = async () => ((await read(`value?bucket=${bucket}&key=${idOf('k')}`)) as KeyState).version;
     const edit = async (ttl?: string) => {
       t.has(await write('k', await versionOf(), { bucket, op: 'put', base64: btoa('edited'), ttl }), { type: 'saved' });
@@ -161,7 +161,7 @@ t.test('the console browses, searches, counts and configures every kind of bucke
     ordered: { ordered: true },
     merging: { mode: 'leaderless', writeQuorum: 3 },
   } as const)) {
-    await client.manage({ op: 'createBucket', name: bucket, ...settings });
+    await client.admin.manage({ op: 'createBucket', name: bucket, ...settings });
     const users = Array.from({ length: 300 }, (_, at) => [`user/${at}`, `{"age":${at}}`] as const);
     await client.putMany(bucket, [...users, ['z:1', 'x'], ['z:2', 'x']]);
     if (bucket === 'merging') await untilReplicasAgree(client, bucket);

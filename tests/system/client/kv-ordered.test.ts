@@ -299,7 +299,7 @@ const admin = await cluster.client(timeout);
 
 async function commits(): Promise<number> {
   const { map } = await admin.map();
-  const statuses = await Promise.all(map.nodes.map(({ id }) => admin.nodeStatus(id)));
+  const statuses = await Promise.all(map.nodes.map(({ id }) => admin.admin.nodeStatus(id)));
   return statuses.flatMap(({ shards }) => shards).reduce((sum, { commitIndex }) => sum + commitIndex, 0);
 }
 

@@ -34,7 +34,7 @@ t.test('a cluster below its minimum gets a node, to which its first node is drai
   );
   cluster.joinNode(node, ['--zone', 'z2']);
   await until('the new node leads a shard', async () =>
-    (await client.nodeStatus(node)).shards.some(({ shardId, role }) => shardId > 0 && role === 'leader'),
+    (await client.admin.nodeStatus(node)).shards.some(({ shardId, role }) => shardId > 0 && role === 'leader'),
   );
   await until(
     'the step is over',

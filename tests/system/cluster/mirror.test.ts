@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectNats } from '@nats-io/transport-node';
 import t from '#tap';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import { connect } from '../../../src/client/sdk/index.js';
 import { readyCluster, type TestCluster } from '../../support/cluster.js';
 import { isFollowing, untilMirror } from '../../support/real-cluster/mirror-status.js';
@@ -14,7 +14,7 @@ import { until } from '../../support/until.js';
 const keys = 300;
 const writerPauseMs = 10;
 
-async function contentOf(client: RingraftClient, bucket: string) {
+async function contentOf(client: DirectClient, bucket: string) {
   const found: Record<string, string> = {};
   for await (const { key, value } of client.scan(bucket)) found[key.toString()] = value.toString();
   return found;

@@ -2,7 +2,7 @@
 import t from '#tap';
 import { replicaNodesOf } from '../../../src/node/cluster/placement/planning.js';
 import { allShards, isMoving } from '../../../src/protocol/wire/index.js';
-import { fetchMap } from '../../../src/router/admin/index.js';
+import { fetchMap } from '../../../src/router/admin-tasks/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { missingKeys } from '../../support/real-cluster/missing-keys.js';
 import { until } from '../../support/until.js';
@@ -33,7 +33,7 @@ t.test('all leaders move to the preferred region', async (t) => {
   }
   await cluster.output('cluster', 'set', 'leaderRegions=us');
   const leadsAll = async (): Promise<boolean> =>
-    (await client.nodeStatus('n3')).shards.filter(({ shardId, role }) => shardId > 0 && role === 'leader').length ===
-    shards;
+    (await client.admin.nodeStatus('n3')).shards.filter(({ shardId, role }) => shardId > 0 && role === 'leader')
+      .length === shards;
   await t.resolves(until('n3 leads every shard', leadsAll));
 });

@@ -7,7 +7,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import t from '#tap';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import type { TestCluster } from '../../support/cluster.js';
 import { readyCluster } from '../../support/cluster.js';
 import { SiteLink } from '../../support/nats/site-link.js';
@@ -18,7 +18,7 @@ const kinds = ['siblings', 'counter', 'set', 'newest', 'map', 'flag'] as const;
 const writerPauseMs = 10;
 
 /** The content of every key of a bucket, with all siblings. */
-async function contentOf(client: RingraftClient, bucket: string) {
+async function contentOf(client: DirectClient, bucket: string) {
   const found: Record<string, readonly string[]> = {};
   for await (const { key, value, siblings } of client.scan(bucket)) {
     found[key.toString()] = (siblings ?? [value]).map(String).sort();

@@ -107,7 +107,7 @@ t.test('two clusters on one prefix', async (t) => {
       const problem = `cluster ${other.name} also serves kv.>`;
       t.equal(await untilStatusSays(own, problem), 1);
       await own.untilLogged('n1', problem);
-      const status = await (await own.client()).nodeStatus('n1');
+      const status = await (await own.client()).admin.nodeStatus('n1');
       t.match(
         await metricsText([status]),
         new RegExp(`ringraft_subject_conflict{.*other_cluster="${other.name}",subjects="kv.>",state="shared".*} 1`),
@@ -163,7 +163,7 @@ t.test('beside a waiting cluster', async (t) => {
       await cluster.untilSettled();
     }
     t.strictSame(await responsesTo(connection, 'kv.get.default.owner'), ['live']);
-    const { subjectConflicts = [] } = await (await live.client()).nodeStatus('n3');
+    const { subjectConflicts = [] } = await (await live.client()).admin.nodeStatus('n3');
     t.notOk(subjectConflicts.some(({ state }) => state === 'withheld'));
     const statistics = await connection.request('$SRV.STATS.ringraft.live-n3', '', { timeout: 60_000 });
     const { endpoints } = statistics.json<{ endpoints: { name: string; num_requests: number }[] }>();
@@ -190,7 +190,10 @@ t.test('sites whose link denies the prefix both serve it with detectSubjectConfl
   t.strictSame(await responsesTo(connection, 'kv.get.default.owner'), ['edge']);
   for (const cluster of [hub, edge]) {
     const client = await cluster.client();
-    await until(`${cluster.name} reports no conflict`, async () => !(await client.nodeStatus('n1')).subjectConflicts);
+    await until(
+      `${cluster.name} reports no conflict`,
+      async () => !(await client.admin.nodeStatus('n1')).subjectConflicts,
+    );
   }
 });
 

@@ -63,7 +63,7 @@ t.test('the quota holds after a node died and came back, and the replicas are eq
   cluster.startNode('n1');
   // The manager may have given its shards to other nodes meanwhile.
   const client = await cluster.client();
-  await until('n1 leads a shard', () => client.transferLeader(1, 'n1', 3000).then(() => true));
+  await until('n1 leads a shard', () => client.admin.transferLeader(1, 'n1', 3000).then(() => true));
   await overfill('third');
   await cluster.output('node', 'ready', '--wait-timeout', '5m');
   const used = await usedAtRest('pages');

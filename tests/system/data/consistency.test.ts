@@ -5,7 +5,7 @@
  */
 import t from '#tap';
 import { isRingraftError } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { DirectClient } from '../../../src/client/direct/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
@@ -15,7 +15,7 @@ const bucket = 'default';
 type Tally = { acknowledged: number; open: number; readonly responses: Set<number>; twice: number };
 
 /** Increments one counter until told to stop. */
-function keepCounting(client: RingraftClient, key: string): { readonly tally: Tally; stop(): Promise<Tally> } {
+function keepCounting(client: DirectClient, key: string): { readonly tally: Tally; stop(): Promise<Tally> } {
   const tally: Tally = { acknowledged: 0, open: 0, responses: new Set(), twice: 0 };
   let running = true;
   const worker = async (): Promise<void> => {
@@ -88,7 +88,8 @@ t.test(
     const quorum = await client.lookUp(bucket, 'key-3', { ...patient, consistency: 'quorum' });
     t.equal(quorum.consistency, 'quorum');
     t.equal(quorum.item?.value.toString(), '3');
-    const appliedOf = async (id: string) => (await client.nodeStatus(id)).shards.find(({ shardId }) => shardId === 1);
+    const appliedOf = async (id: string) =>
+      (await client.admin.nodeStatus(id)).shards.find(({ shardId }) => shardId === 1);
     await until('all replicas have applied the writes', async () => {
       const replicas = await Promise.all(cluster.nodeIds.map(appliedOf));
       return new Set(replicas.map((replica) => replica?.appliedIndex)).size === 1;

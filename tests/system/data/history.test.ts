@@ -204,7 +204,7 @@ t.test('restarts keep the history, and so does a replica that a snapshot filled'
   for (const shard of [1, 2]) {
     const rebuilt = await cluster.kvctl(['shard', 'rebuild', String(shard), '--node', 'n3', '--wait']);
     t.equal(rebuilt.code, 0, rebuilt.stderr);
-    await client.transferLeader(shard, 'n3');
+    await client.admin.transferLeader(shard, 'n3');
   }
   await check('read where a snapshot brought it');
 });

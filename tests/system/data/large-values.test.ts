@@ -184,7 +184,7 @@ t.test('backups, exports and mirrors carry the values to another cluster', async
 });
 
 t.test('a node without data gets the values in snapshots', async (t) => {
-  const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
+  const statuses = await Promise.all(cluster.nodeIds.map((id) => client.admin.nodeStatus(id)));
   const earlier = statuses.flatMap(({ shards }) => shards);
   await cluster.signal('n3', 'SIGTERM');
   rmSync(cluster.dataDirectoryOf('n3'), { recursive: true });
@@ -192,7 +192,7 @@ t.test('a node without data gets the values in snapshots', async (t) => {
   await until('n3 has two snapshots', () => cluster.logOf('n3').split('"msg":"installed a snapshot"').length > 2);
   // One of the two may be that of the system shard.
   await until('n3 has caught up in every shard', async () => {
-    const { shards } = await client.nodeStatus('n3');
+    const { shards } = await client.admin.nodeStatus('n3');
     return earlier.every(({ shardId, commitIndex }) =>
       shards.some((own) => own.shardId === shardId && own.appliedIndex >= commitIndex),
     );

@@ -10,7 +10,6 @@ import t from '#tap';
 import { json, text } from '../../../src/client/sdk/codecs.js';
 import { type Bucket, type BucketSettings, connect, type Watch } from '../../../src/client/sdk/index.js';
 import { Mark } from '../../../src/protocol/wire/index.js';
-import { orderedCallsOf } from '../../../src/router/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
@@ -229,7 +228,7 @@ t.test('backups keep revisions, markers and history, and a restore never reuses 
 t.test('backups keep the TTL of a purge and the condition of a create', async (t) => {
   await ordered('traits');
   const client = await cluster.client();
-  const [calls, bucket] = [orderedCallsOf(client), await client.bucketNamed('traits')];
+  const [calls, bucket] = [client.ordered, await client.bucketNamed('traits')];
   await calls.write(bucket, 'created', Buffer.from('v'), { ifRevision: 0 });
   await calls.write(bucket, 'purged', Mark.Transient, { ttlMs: 7_200_000 });
   const directory = join(cluster.directory, 'traits');

@@ -2,14 +2,14 @@
 import t from '#tap';
 import type { Settled } from '../../../src/protocol/calls/index.js';
 import { KeyChange, type MapBucket, Mark, type RequestedBucketSettings } from '../../../src/protocol/wire/index.js';
-import { runBucketCommand } from '../../../src/router/admin/index.js';
-import { orderedCallsOf, type ReplayedVersion } from '../../../src/router/index.js';
+import { runBucketCommand } from '../../../src/router/admin-tasks/index.js';
+import type { ReplayedVersion } from '../../../src/router/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 
 const cluster = await readyCluster(t, { inProcess: true, nodes: 1, shards: 2 });
 const client = await cluster.client();
-const calls = orderedCallsOf(client);
+const calls = client.ordered;
 
 async function create(name: string, settings: RequestedBucketSettings = {}): Promise<MapBucket> {
   await runBucketCommand(client, { op: 'createBucket', name, ordered: true, ...settings }, hangGuardMs);

@@ -208,9 +208,9 @@ t.test('a watcher continues in the bucket that replaces its own', async (t) => {
   await kv.put('a', 'first bucket');
   const watch = (await kv.watch())[Symbol.asyncIterator]();
   t.equal((await watch.next()).value.string(), 'first bucket');
-  await store.manage({ op: 'createBucket', name: 'successor' });
+  await store.admin.manage({ op: 'createBucket', name: 'successor' });
   await store.put('successor', 'a', 'second bucket');
-  await store.manage({ op: 'renameBucket', name: 'successor', to: 'renamed', replace: true });
+  await store.admin.manage({ op: 'renameBucket', name: 'successor', to: 'renamed', replace: true });
   t.equal((await watch.next()).value.string(), 'second bucket');
   await watch.return?.();
 });

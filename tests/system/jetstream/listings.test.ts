@@ -9,7 +9,6 @@ import { connect, createInbox, type KV, type Msg } from 'nats';
 import t from '#tap';
 import { Kvm as OwnKvm } from '../../../src/client/nats-kv/index.js';
 import { connect as connectStore } from '../../../src/client/sdk/index.js';
-import { orderedCallsOf } from '../../../src/router/index.js';
 import { collect } from '../../support/collect.js';
 import { createConsumer } from '../../support/jetstream-comparison/create-consumer.js';
 import { startRingraft } from '../../support/jetstream-comparison/servers.js';
@@ -89,7 +88,7 @@ for (const [kind, history] of [
         await putAll(bucket, large, text, 40_000);
       };
       // The node reads by key only in a long sequence of revisions.
-      if (kind === 'ordered') await orderedCallsOf(store).skip(await store.bucketNamed(bucket), 0, 5000);
+      if (kind === 'ordered') await store.ordered.skip(await store.bucketNamed(bucket), 0, 5000);
       await write('old', many);
       const all = [...many, ...few, ...large];
       const cases = [
@@ -131,7 +130,7 @@ t.test(
     const { leaders } = await cluster.untilLed();
     for (const shard of [1, 2]) {
       const next = cluster.nodeIds.find((id) => id !== leaders[shard]) as string;
-      await until(`${next} leads shard ${shard}`, () => store.transferLeader(shard, next, 3000).then(() => true));
+      await until(`${next} leads shard ${shard}`, () => store.admin.transferLeader(shard, next, 3000).then(() => true));
     }
     t.equal((await read()).map((message) => message.string()[0]).join(''), 'abcd');
   },

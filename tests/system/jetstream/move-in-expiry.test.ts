@@ -7,7 +7,6 @@ import t from '#tap';
 import { RingraftError, systemClock } from '../../../src/base/index.js';
 import { type JetStreamStream, openJetStreamStream } from '../../../src/protocol/transport/index.js';
 import { changeNames } from '../../../src/protocol/wire/index.js';
-import { orderedCallsOf } from '../../../src/router/index.js';
 import { type MoveInProgress, moveIn } from '../../../src/tools/move-in/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { FakeStream } from '../../support/fakes/fake-stream.js';
@@ -41,7 +40,7 @@ async function move(stream: JetStreamStream, onProgress: (progress: MoveInProgre
 }
 
 async function versionsIn(name: string) {
-  return (await orderedCallsOf(client).versions(await client.bucketNamed(name), 0, 100)).versions;
+  return (await client.ordered.versions(await client.bucketNamed(name), 0, 100)).versions;
 }
 
 const linesOf = async (name: string): Promise<readonly string[]> =>

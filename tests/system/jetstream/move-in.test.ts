@@ -9,7 +9,6 @@ import t from '#tap';
 import { systemClock } from '../../../src/base/index.js';
 import { type JetStreamStream, openJetStreamStream } from '../../../src/protocol/transport/index.js';
 import { KeyChange } from '../../../src/protocol/wire/index.js';
-import { orderedCallsOf } from '../../../src/router/index.js';
 import { moveIn as runMoveIn } from '../../../src/tools/move-in/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
@@ -30,7 +29,7 @@ import { until } from '../../support/until.js';
 const { cluster, manager: here, isBefore210 } = await startRingraft(t);
 const { url, manager: there } = await startSource(t, jetStreamConfig(t));
 const client = await cluster.client();
-const calls = orderedCallsOf(client);
+const calls = client.ordered;
 
 async function moveIn(name: string, ...more: string[]) {
   const { code, stdout, stderr } = await cluster.kvctl(['move-in', name, '--from', url, '-o', 'json', ...more]);
@@ -137,7 +136,7 @@ t.test('a move goes on after a kill, a lost connection and a lost leader, while 
   await writeSome();
   link.heal();
   for (const node of ['n1', 'n2']) {
-    for (const { id } of (await client.map()).map.shards) await client.transferLeader(id, node);
+    for (const { id } of (await client.map()).map.shards) await client.admin.transferLeader(id, node);
     const reached = count;
     await until('the copy follows', async () => (await revisionOf('busy')) >= reached);
   }

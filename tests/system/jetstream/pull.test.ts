@@ -40,7 +40,7 @@ t.teardown(async () => {
   await Promise.all([old, current, toReal].map((connection) => connection.close()));
 });
 const store = await cluster.client(timeout);
-await store.manage({ op: 'createBucket', name: 'sharded' });
+await store.admin.manage({ op: 'createBucket', name: 'sharded' });
 await new Kvm(ours.manager.jetstream()).create('ordered', { history: 64 });
 const buckets = ['ordered', 'sharded'];
 

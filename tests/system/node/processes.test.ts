@@ -19,7 +19,7 @@ t.test('one machine bootstraps three replicas, and another joins with two proces
   cluster.joinNode('n2', ['--host', 'b', '--processes', '2']);
   await untilSpread(client, 'n1@a n1-p2@a n1-p3@a n2@b n2-p2@b');
   t.same(await valuesIn(client), keys);
-  process.kill((await client.nodeStatus('n2-p2', hangTimeoutMs)).pid, 'SIGTERM');
+  process.kill((await client.admin.nodeStatus('n2-p2', hangTimeoutMs)).pid, 'SIGTERM');
   t.equal(await cluster.signal('n2', 'SIGTERM'), 0, 'a signal for each process, as systemd sends them, counts once');
 });
 
@@ -33,7 +33,7 @@ t.test('a node with a memory limit responds BUSY to excess load, and eventually 
   const client = await cluster.client(hangTimeoutMs);
   const value = Buffer.alloc(400_000, 'large');
   const refusals = async (): Promise<number> =>
-    (await client.nodeStatus('n1', hangTimeoutMs)).counters.memoryRefusals ?? 0;
+    (await client.admin.nodeStatus('n1', hangTimeoutMs)).counters.memoryRefusals ?? 0;
   await until('a write is refused', async () => {
     await Promise.all(keys.map((key) => client.put('default', key, value)));
     return (await refusals()) > 0;

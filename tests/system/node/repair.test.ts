@@ -53,7 +53,7 @@ t.test('a node with a bit flipped in the middle of its log is rebuilt while writ
   for (let round = 0; segmentsWithBatches(logDirectoryOf(cluster, 'n3')).length <= minSegments; round++) {
     await loadKeys(client, written, `before/${round}/`, 200);
   }
-  const old = replicaIds(await client.nodeStatus('n3'));
+  const old = replicaIds(await client.admin.nodeStatus('n3'));
   await cluster.signal('n3', 'SIGKILL');
   const segment = damageTheMiddle(logDirectoryOf(cluster, 'n3'));
 
@@ -74,7 +74,7 @@ t.test('a node with a bit flipped in the middle of its log is rebuilt while writ
   for (const node of ['n2', 'n3']) {
     for (const { shardId, replicaId } of status.shards) {
       await until(`${node} has only the new configuration of shard ${shardId}`, async () => {
-        const { detail } = (await client.nodeStatus(node, 2000, shardId)).shards[0] ?? {};
+        const { detail } = (await client.admin.nodeStatus(node, 2000, shardId)).shards[0] ?? {};
         return detail?.outgoing.length === 0 && detail.voters.includes(replicaId);
       });
     }

@@ -26,7 +26,7 @@ t.test('nodes that may not subscribe to the public subjects', async (t) => {
   const client = await cluster.client();
   const untilUnready = (expected: string) =>
     until(`the nodes that are not ready are "${expected}"`, async () => {
-      const statuses = await Promise.all(ids.map((id) => client.nodeStatus(id)));
+      const statuses = await Promise.all(ids.map((id) => client.admin.nodeStatus(id)));
       return (
         statuses.flatMap((status) => (reasonsNotReady(status).length > 0 ? status.nodeId : [])).join() === expected
       );
@@ -34,7 +34,7 @@ t.test('nodes that may not subscribe to the public subjects', async (t) => {
 
   cluster.nats.reload(natsConfigDenying('n2'));
   t.equal(await untilStatusSays(cluster, 'problem: n2 does not serve kv.'), 1);
-  t.match(await client.metrics('n2'), /^ringraft_api_unserved\{.*cause="denied".*\} 1$/m);
+  t.match(await client.admin.metrics('n2'), /^ringraft_api_unserved\{.*cause="denied".*\} 1$/m);
   await untilUnready('n2');
 
   cluster.nats.reload(natsConfigDenying('n1', 'n2'));

@@ -28,7 +28,7 @@ await t.test('a node whose files have flipped bits returns no wrong value, and i
   }
   cluster.startNode('n2');
   // The manager may have given its shards to other nodes meanwhile.
-  await until('n2 leads a shard', () => client.transferLeader(1, 'n2', 3000).then(() => true));
+  await until('n2 leads a shard', () => client.admin.transferLeader(1, 'n2', 3000).then(() => true));
   t.same(await wrongKeys(), []);
   await until('n2 is repaired', async () => (await isIntact('n2')) && /damaged/.test(cluster.logOf('n2')));
 });

@@ -181,23 +181,23 @@ test('an error response to a map request is passed on', async (t) => {
 
 test('administration: status, metrics, and a transfer that resolves once the target leads', async (t) => {
   const { clock, cluster, client } = await startFixture();
-  t.is((await clock.until(client.nodeStatus('n2'))).nodeId as string, 'n2');
-  t.regex(await clock.until(client.metrics('n3')), /node="n3"/);
-  await clock.until(client.transferLeader(1, 'n3'));
+  t.is((await clock.until(client.admin.nodeStatus('n2'))).nodeId as string, 'n2');
+  t.regex(await clock.until(client.admin.metrics('n3')), /node="n3"/);
+  await clock.until(client.admin.transferLeader(1, 'n3'));
   t.is(cluster.leaders[0] as string, 'n3');
   cluster.stop('n2' as never);
-  const gone = await rejectionOf(clock, client.nodeStatus('n2'));
+  const gone = await rejectionOf(clock, client.admin.nodeStatus('n2'));
   t.true(isRingraftError(gone, 'UNREACHABLE'));
   t.regex((gone as Error).message, /_kv\.test\.admin\.n2/);
-  t.true(isRingraftError(await rejectionOf(clock, client.transferLeader(99, 'n3')), 'WRONG_SHARD'));
-  t.true(isRingraftError(await rejectionOf(clock, client.nodeStatus('no such!')), 'BAD_REQUEST'));
+  t.true(isRingraftError(await rejectionOf(clock, client.admin.transferLeader(99, 'n3')), 'WRONG_SHARD'));
+  t.true(isRingraftError(await rejectionOf(clock, client.admin.nodeStatus('no such!')), 'BAD_REQUEST'));
 });
 
 test('administration: a transfer is repeated if the target handed leadership back before it was seen to lead', async (t) => {
   const { clock, cluster, client } = await startFixture();
   const { leaders } = cluster;
   const first = leaders[0] as (typeof leaders)[number];
-  const transfer = client.transferLeader(1, 'n3', 5000);
+  const transfer = client.admin.transferLeader(1, 'n3', 5000);
   while (leaders[0] === first) await clock.advance(1);
   leaders[0] = first;
   await clock.until(transfer);
@@ -206,16 +206,16 @@ test('administration: a transfer is repeated if the target handed leadership bac
 
 test('administration: a rebuild is sent to the node, unless the shard does not exist or has no majority without it', async (t) => {
   const { clock, cluster, client } = await startFixture();
-  await clock.until(client.rebuildReplica(2, 'n3'));
+  await clock.until(client.admin.rebuildReplica(2, 'n3'));
   t.deepEqual(cluster.rebuilds, ['2 on n3']);
   for (const [shard, node] of [
     [99, 'n3'],
     [2, 'n9'],
   ] as const) {
-    t.true(isRingraftError(await rejectionOf(clock, client.rebuildReplica(shard, node)), 'WRONG_SHARD'));
+    t.true(isRingraftError(await rejectionOf(clock, client.admin.rebuildReplica(shard, node)), 'WRONG_SHARD'));
   }
   cluster.stop('n2' as never);
-  const refused = await rejectionOf(clock, client.rebuildReplica(2, 'n3'));
+  const refused = await rejectionOf(clock, client.admin.rebuildReplica(2, 'n3'));
   t.true(isRingraftError(refused, 'NO_QUORUM'));
   t.regex((refused as Error).message, /shard 2 on node n3: the caught-up voters on other nodes \(1 of 3 replicas\)/);
   t.is(cluster.rebuilds.length, 1);
@@ -224,13 +224,13 @@ test('administration: a rebuild is sent to the node, unless the shard does not e
 test('administration: a transfer that no node accepts reports why: no leader, or a membership change', async (t) => {
   const { clock, cluster, client } = await startFixture();
   cluster.leaders[0] = null;
-  const leaderless = await rejectionOf(clock, client.transferLeader(1, 'n3', 500));
+  const leaderless = await rejectionOf(clock, client.admin.transferLeader(1, 'n3', 500));
   t.true(isRingraftError(leaderless, 'NO_LEADER'), String(leaderless));
   cluster.leaders[0] = 'n1' as never;
   cluster.transferRefusal = 'BUSY';
-  const busy = await rejectionOf(clock, client.transferLeader(1, 'n3', 500));
+  const busy = await rejectionOf(clock, client.admin.transferLeader(1, 'n3', 500));
   t.true(isRingraftError(busy, 'BUSY'), String(busy));
   cluster.transferRefusal = undefined;
-  await clock.until(client.transferLeader(1, 'n3', 500));
+  await clock.until(client.admin.transferLeader(1, 'n3', 500));
   t.is(cluster.leaders[0] as unknown, 'n3');
 });

@@ -48,7 +48,7 @@ async function contentsOf({ client }: BuildPrograms, bucket: string) {
   return contents;
 }
 
-const lastBackupOf = async ({ client }: BuildPrograms) => (await client.nodeStatus('n1')).lastBackup;
+const lastBackupOf = async ({ client }: BuildPrograms) => (await client.admin.nodeStatus('n1')).lastBackup;
 
 async function writeStage({ store }: BuildPrograms, stage: number): Promise<void> {
   await store.bucket(stagedBucket).put(`added-${stage}`, 'value');

@@ -95,7 +95,7 @@ export const mirrors: FeatureScenario = async (t, { cluster, released, isRolling
 
     // Idle mirrors keep polling, which would keep both sites busy during all later checks.
     for (const name of hasOrdered ? ['shared', 'ordered-inbound'] : ['shared'])
-      await present.client.manage({ op: 'removeBucket', name });
+      await present.client.admin.manage({ op: 'removeBucket', name });
     await remote.close();
     await otherSite.stop();
   };

@@ -53,12 +53,12 @@ export async function servedNames(build: Build, configOverrides = {}): Promise<R
       await client.put('default', 'key', 'value');
       await client.get('default', 'key');
       // A node reads its record of the last backup a moment after the feature level has risen.
-      await until('the node knows its last backup', async () => 'lastBackup' in (await client.nodeStatus('n1')));
+      await until('the node knows its last backup', async () => 'lastBackup' in (await client.admin.nodeStatus('n1')));
       // A node subscribes to some subjects only once it has become the receiver of JetStream writes.
       const isPoll = (name: string): boolean => name.startsWith(writeReceiverSubject('test'));
       await until('the node is the receiver', async () => (await subscriptionsAt(monitorPort)).some(isPoll));
-      const responses = { ...(await client.map()), status: await client.nodeStatus('n1') };
-      const metrics = await client.metrics('n1');
+      const responses = { ...(await client.map()), status: await client.admin.nodeStatus('n1') };
+      const metrics = await client.admin.metrics('n1');
       return {
         'subjects that are served': (await subscriptionsAt(monitorPort)).filter(isPublicSubject),
         metrics: [...metrics.matchAll(/^# TYPE (.+)$/gm)].map(([, nameAndType = '']) => nameAndType),

@@ -3,10 +3,10 @@
  * whole batch that has such a write.
  */
 import { emptyBytes, isRingraftError } from '../../../base/index.js';
+import type { LifetimeFallback, StepSource } from '../../../protocol/calls/index.js';
 import { keepsLifetimesHeader } from '../../../protocol/operations/index.js';
 import type { BusHeaders, BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicRequest, requestHeaders, type SourceDescription } from '../../../protocol/wire/index.js';
-import type { LifetimeFallback, StepSource } from '../../core/index.js';
 import type { ApiBucketTarget } from '../bucket-target.js';
 import { checkedResponse, DualFormCall, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
@@ -82,7 +82,7 @@ export class LifetimeSupport {
 
   constructor(private readonly deps: AutoBatcherDeps) {}
 
-  /** See `CoreClient.lifetimeFallbackOf`. Calls share no requests, because those must end with their call. */
+  /** See `ClientTransport.lifetimeFallback`. Calls share no requests, because those must end with their call. */
   fallbackOf(
     target: ApiBucketTarget,
     key: Buffer,

@@ -50,8 +50,8 @@ export class BulkBacklog {
     this.callTemplates = new Array(count);
   }
 
-  /** Copies the key and the value. */
-  add(call: KeyCall): void {
+  /** Holds the call, and copies its key and value. */
+  submit(call: KeyCall): void {
     const previousTemplate = this.lastTemplate;
     if (previousTemplate?.method !== call.method || previousTemplate.options !== call.options) this.lastTemplate = call;
     this.callTemplates[call.index] = this.lastTemplate;
@@ -64,23 +64,23 @@ export class BulkBacklog {
   }
 
   submitCallsOnKey({ bucket, key }: KeyAccess): void {
-    if (bucket === this.lastTemplate?.bucket) for (const index of this.pairs.takePositionsOf(key)) this.submit(index);
+    if (bucket === this.lastTemplate?.bucket) for (const index of this.pairs.takePositionsOf(key)) this.submitAt(index);
   }
 
   /** Fails the calls that it still holds. */
   fail(error: Error): void {
     this.backlogs.activeBacklogs.delete(this);
-    while (this.nextIndex < this.callTemplates.length) this.submit(this.nextIndex++, error);
+    while (this.nextIndex < this.callTemplates.length) this.submitAt(this.nextIndex++, error);
   }
 
   private readonly submitMoreCalls = (): void => {
     while (this.nextIndex < this.callTemplates.length && this.unsettledCount < maxSubmittedInBulk)
-      this.submit(this.nextIndex++);
+      this.submitAt(this.nextIndex++);
     this.isRefillScheduled = false;
     if (this.nextIndex === this.callTemplates.length) this.backlogs.activeBacklogs.delete(this);
   };
 
-  private submit(index: number, closeError?: Error): void {
+  private submitAt(index: number, closeError?: Error): void {
     const template = this.callTemplates[index];
     if (template === undefined) return;
     this.callTemplates[index] = undefined;

@@ -155,7 +155,7 @@ export class SameKeyOperationChain {
   ) {}
 
   /** Runs some of the operations, and gives the sink their positions. The earlier ones must have ended. */
-  run({ client, newWriterId }: RequestContext, bucket: string, sink: OperationSink, positions = this.positions): void {
+  run({ router, newWriterId }: RequestContext, bucket: string, sink: OperationSink, positions = this.positions): void {
     const operations = positions.map((position) => {
       const item = this.items[position] as ParsedOperation;
       if (item.order === undefined) {
@@ -165,7 +165,7 @@ export class SameKeyOperationChain {
       if (this.needsFence && !item.operation.isRead) item.order = { ...item.order, needsFence: true };
       return item;
     });
-    client.executeInOrder(bucket, operations, {
+    router.forwarded.executeInOrder(bucket, operations, {
       onResult: (result, index) => sink.onResult(result, positions[index] as number),
       onError: (error, index) => {
         this.needsFence ||= isRingraftError(error) && error.happened === 'unknown';

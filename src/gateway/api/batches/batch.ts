@@ -167,7 +167,7 @@ export class BatchRun {
 
   /** A bucket that cannot be looked up fails the whole batch, unless the chains that run meanwhile may still find it. */
   private runUnchained(operations: readonly ParsedOperation[]): Promise<Settled<OperationResult>[]> {
-    const results = this.context.client.executeInBulk(this.bucket, operations);
+    const results = this.context.router.forwarded.executeInBulk(this.bucket, operations);
     if (this.chains.size === 0) return results;
     return results.catch((error: Error) => operations.map(() => ({ ok: false, error })));
   }
@@ -227,7 +227,7 @@ export class BatchRun {
         const chain = this.chains.get(position);
         if (item.operation.isRead && this.overflowedOps.has(item.method.name))
           sink.onError(resultTooLargeError, position);
-        else if (chain === undefined) context.client.execute(bucket, item, sink, position);
+        else if (chain === undefined) context.router.forwarded.execute(bucket, item, sink, position);
         else if (groups.get(chain)?.push(position) === undefined) groups.set(chain, [position]);
       }
       for (const [chain, group] of groups) chain.run(context, bucket, sink, group);

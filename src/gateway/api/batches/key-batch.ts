@@ -93,9 +93,9 @@ async function runKeyBatch(
   bucket: string,
   items: BatchItems,
 ): Promise<EncodedResponse> {
-  const { client, clock, maxPayloadBytes } = context;
+  const { router, clock, maxPayloadBytes } = context;
   const startedMs = clock.nowMs();
-  const isLeaderless = (await client.bucketNamed(bucket)).merging !== undefined;
+  const isLeaderless = (await router.bucketNamed(bucket)).merging !== undefined;
   if (isLeaderless && subjectOperation === 'txn')
     throw badRequest(`bucket ${bucket} is leaderless and does not support transactions`);
   const validItems = items.filter(isValidItem);
@@ -123,13 +123,13 @@ const returnsValue = ({ operation: { answerBody } }: ParsedOperation): boolean =
 
 /** The size of the key's value, by the cheapest read that is current. Infinity if that fails. */
 async function measureValueBytes(
-  { client }: RequestContext,
+  { router }: RequestContext,
   bucket: string,
   key: Buffer,
   isLeaderless: boolean,
 ): Promise<number> {
   try {
-    const current = await client.get(bucket, key, {
+    const current = await router.get(bucket, key, {
       consistency: isLeaderless ? 'one' : 'lease',
       timeoutMs: measureTimeoutMs,
     });

@@ -5,8 +5,7 @@
  * Invariant: the subject permits every write. It is that of the write's operation, or that of a transaction.
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
-import { withBucket } from '../../../client/core/index.js';
-import { BulkOutcomes, type Settled } from '../../../protocol/calls/index.js';
+import { BulkOutcomes, type Settled, withBucket } from '../../../protocol/calls/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
   callOrderHeader,
@@ -63,17 +62,17 @@ function prepareWrite(
 }
 
 async function runRawBatch(
-  { client, onItemError }: RequestContext,
+  { router, onItemError }: RequestContext,
   bucketName: string,
   preparedWrites: readonly PreparedWrite[],
 ): Promise<EncodedResponse> {
-  const outcomes = await withBucket(client, bucketName, async (bucket) => {
+  const outcomes = await withBucket(router, bucketName, async (bucket) => {
     if (bucket.merging !== undefined)
       throw badRequest(`bucket ${bucketName} is leaderless and does not support header ${rawBatchHeader}`);
     const writes = preparedWrites.map((writeIn) => writeIn(bucket));
     const validWrites = writes.filter((write): write is ForwardedOperation => !isRingraftError(write));
     const sink = new BulkOutcomes<OperationResult>(validWrites.length, () => undefined);
-    client.executeInOrder(bucketName, validWrites, sink);
+    router.forwarded.executeInOrder(bucketName, validWrites, sink);
     const settledWrites = await sink.promise;
     const writeOutcomes = writes.map((write) => {
       if (write instanceof RingraftError) return write;

@@ -77,7 +77,7 @@ class StreamedBatch {
       const chains = sameKeyChainsOf(items);
       items.forEach((item, position) => {
         if (!isValidItem(item)) this.refuse(position, item);
-        else if (!chains.has(position)) context.client.execute(bucket, item, sink, position);
+        else if (!chains.has(position)) context.router.forwarded.execute(bucket, item, sink, position);
       });
       for (const chain of new Set(chains.values())) chain.run(context, bucket, sink);
     });

@@ -44,23 +44,23 @@ export const isCountingFind = (fields: RequestFieldReader): boolean =>
 type FindTarget = { readonly bucket: string; readonly form: WireForm; readonly where: Where };
 
 async function count(
-  { client }: RequestContext,
+  { router }: RequestContext,
   { bucket, form, where }: FindTarget,
   options: FindOptions,
 ): Promise<EncodedResponse> {
   const levelTracker = new ScanLevelTracker();
-  const matchCount = await client.findCount(bucket, where, { ...options, onLevel: levelTracker.record });
+  const matchCount = await router.findCount(bucket, where, { ...options, onLevel: levelTracker.record });
   return keyResponse(form, { count: matchCount, ...levelTracker.responseFields }, 'count');
 }
 
 async function rank(
-  { client }: RequestContext,
+  { router }: RequestContext,
   { bucket, form, where }: FindTarget,
   key: Buffer,
   options: FindOptions,
 ): Promise<EncodedResponse> {
   const levelTracker = new ScanLevelTracker();
-  const position = await client.findRank(bucket, where, key, { ...options, onLevel: levelTracker.record });
+  const position = await router.findRank(bucket, where, key, { ...options, onLevel: levelTracker.record });
   const fields = position === undefined ? { found: false } : { found: true, rank: position };
   return keyResponse(form, { key, ...fields, ...levelTracker.responseFields }, 'rank');
 }
@@ -68,7 +68,7 @@ async function rank(
 const tokenOf = (position: Buffer): Buffer => Buffer.from(position.toString('base64url'));
 
 async function find(
-  { client, maxPayloadBytes }: RequestContext,
+  { router, maxPayloadBytes }: RequestContext,
   budget: RangeReadBudget,
   { bucket, form, where }: FindTarget,
   options: FindOptions,
@@ -89,7 +89,7 @@ async function find(
   // permission to see those of keys outside it.
   const canRevealAnyPosition = form !== 'raw' || (options.prefix?.length ?? 0) === 0;
   const hooks = canRevealAnyPosition ? page.scanHooks : { ...page.scanHooks, [onPassed]: () => {} };
-  const items = client.find(bucket, where, { ...options, ...hooks, onLevel: levelTracker.record, onMore });
+  const items = router.find(bucket, where, { ...options, ...hooks, onLevel: levelTracker.record, onMore });
   const isTruncated = await page.fill(items, Number.POSITIVE_INFINITY, ({ place: position }) => position as Buffer);
   return page.finish(isTruncated || hasMore, levelTracker.responseFields);
 }

@@ -2,7 +2,6 @@
  * The snapshot of an API scan or count. Its id names the nodes that have it, so the next request may reach any node.
  */
 import { checkSnapshotLevel, ignoreFailure, inSnapshot, type ScanOptions } from '../../../protocol/calls/index.js';
-import { snapshotsOf } from '../../../router/index.js';
 import type { RangeReadBudget } from '../admission/range-read-admission.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
 import { badRequest, type RequestFieldReader } from '../requests/fields.js';
@@ -32,13 +31,13 @@ export function parseSnapshotRequest(fields: RequestFieldReader, options: ScanOp
  * snapshot is released if the caller does not; one that the caller named stays, because the response may be lost.
  */
 export async function withSnapshot<T extends { readonly more: boolean }>(
-  { client, cancellations, cancelKey }: RequestContext,
+  { router, cancellations, cancelKey }: RequestContext,
   { remainingMs }: RangeReadBudget,
   { bucket, snapshotRequest }: { readonly bucket: string; readonly snapshotRequest: RequestedSnapshot | undefined },
   read: (options: ScanOptions, id: string | undefined) => Promise<T>,
 ): Promise<T> {
   if (snapshotRequest === undefined) return read({}, undefined);
-  const snapshots = snapshotsOf(client);
+  const snapshots = router.snapshots;
   const { id } = snapshotRequest;
   const snapshot = await (id === undefined
     ? snapshots.take(bucket, { leftMs: remainingMs, retryForMs })
@@ -76,8 +75,8 @@ export function prepareRenewOrRelease(
   // A program may state a timeout in all its requests. A notice has one of its own.
   timeoutOf(fields);
   fields.finish();
-  const run = async ({ client }: RequestContext) => {
-    await (await snapshotsOf(client).named(bucket, id)).tell(notice);
+  const run = async ({ router }: RequestContext) => {
+    await (await router.snapshots.named(bucket, id)).tell(notice);
     return emptyResponse();
   };
   return { weight: 1, run };

@@ -100,7 +100,7 @@ async function scan(
   },
   options: ScanOptions & { readonly limit: number },
 ): Promise<EncodedResponse> {
-  const { client, maxPayloadBytes } = context;
+  const { router, maxPayloadBytes } = context;
   const { bucket, form } = request;
   const { limit } = options;
   const { response } = await withSnapshot(context, budget, request, async (snapshot, snapshotId) => {
@@ -109,7 +109,7 @@ async function scan(
     page.snapshotId = snapshotId;
     page.hasLifetimes = options.withExpiry === true;
     const level = new ScanLevelTracker();
-    const items = client.scan(bucket, {
+    const items = router.scan(bucket, {
       ...options,
       ...snapshot,
       ...page.scanHooks,
@@ -268,9 +268,9 @@ function pageResponse(
 }
 
 /** Counts the keys, and their stored bytes. */
-async function countWithSizes({ client }: RequestContext, bucket: string, options: ScanOptions) {
+async function countWithSizes({ router }: RequestContext, bucket: string, options: ScanOptions) {
   const totals = { count: 0, bytes: 0 };
-  for await (const { key, valueBytes = 0 } of client.scan(bucket, { ...options, keysOnly: true, [withSizes]: true })) {
+  for await (const { key, valueBytes = 0 } of router.scan(bucket, { ...options, keysOnly: true, [withSizes]: true })) {
     totals.count++;
     totals.bytes += key.length + valueBytes;
   }
@@ -290,7 +290,7 @@ export function prepareCount(
   const snapshotRequest = parseSnapshotRequest(fields, options);
   fields.finish();
   const run = async (context: RequestContext): Promise<EncodedResponse> => {
-    const { client, rangeReads } = context;
+    const { router, rangeReads } = context;
     const level = new ScanLevelTracker();
     const { count, bytes } = await rangeReads.runCount(context, (budget) =>
       withSnapshot(context, budget, { bucket, snapshotRequest }, async (snapshot) => {
@@ -303,7 +303,7 @@ export function prepareCount(
         const totals =
           sizesValue === 'true'
             ? await countWithSizes(context, bucket, countOptions)
-            : { count: await client.count(bucket, countOptions), bytes: undefined };
+            : { count: await router.count(bucket, countOptions), bytes: undefined };
         // A count does not finish a snapshot that a scan is reading.
         return { ...totals, more: snapshotRequest?.id !== undefined };
       }),

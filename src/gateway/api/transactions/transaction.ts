@@ -253,7 +253,7 @@ function parseTransaction(
 }
 
 function runInOrder(
-  { client, maxPayloadBytes, addWeight }: RequestContext,
+  { router, maxPayloadBytes, addWeight }: RequestContext,
   { bucket, form, isResent, scope: allowedScope, allowedPrefixes: subjectPrefixes }: TransactionParseContext,
   parsed: readonly ParsedTransaction[],
 ): Promise<EncodedResponse>[] {
@@ -274,7 +274,7 @@ function runInOrder(
       onMergeChange,
     };
   });
-  return client
+  return router.forwarded
     .executeTransactions(bucket, transactions)
     .map(async (result, index) =>
       transactionResponse(form, await result, maxPayloadBytes, !parsed[index]?.hasMemorySession || null),

@@ -3,7 +3,6 @@
  * and `store.ensureBucket` need these, and have only the permissions of a watcher.
  */
 import type { Clock } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
 import {
   areLocksSuspended,
   type BucketRules,
@@ -21,13 +20,14 @@ import {
   rulesOfBucket,
   type SourceDescription,
 } from '../../../protocol/wire/index.js';
+import type { RouterParts } from '../../../router/index.js';
 import type { PreparedRequest } from '../endpoint.js';
 import { headersOf, type WireForm } from '../responses/response.js';
 
 /** The TypeScript client waits 4 s for a description. It must get the node's error, which says more than its own TIMEOUT. */
 const defaultTimeoutMs = 3000;
 
-type Client = Pick<RingraftClient, 'map' | 'latestMap' | 'get'>;
+type DescribingRouter = Pick<RouterParts, 'latestMap' | 'get'>;
 
 /**
  * A mirror is described as it would be after its promotion, so that the source's settings and indexes pass down a chain
@@ -44,7 +44,7 @@ function rulesOf(bucket: MapBucket, source: BucketRules | undefined): BucketRule
 
 /** A missing bucket is not an error, because a mirror must still learn which cluster it has reached. */
 async function describeBucket(
-  client: Client,
+  router: DescribingRouter,
   clock: Clock,
   name: string,
   timeoutMs: number,
@@ -52,7 +52,7 @@ async function describeBucket(
   const nowMs = clock.wallMs();
   const deadlineMs = clock.nowMs() + timeoutMs;
   const hasBucket = ({ buckets }: ClusterMap): boolean => findLiveBucket(buckets, name) !== undefined;
-  const map = (await client.latestMap?.(hasBucket, timeoutMs)) ?? (await client.map(timeoutMs)).map;
+  const map = await router.latestMap(hasBucket, timeoutMs);
   const baseDescription = {
     ...(map.lineage && { cluster: map.lineage.cluster }),
     nowMs,
@@ -68,7 +68,7 @@ async function describeBucket(
   const hasMirrorsBucket = findLiveBucket(map.buckets, mirrorsBucket) !== undefined;
   const readOptions = { timeoutMs: Math.max(1, Math.ceil(deadlineMs - clock.nowMs())) };
   const readRecord = async (key: string) =>
-    parseJsonRecord(hasMirrorsBucket ? await client.get(mirrorsBucket, key, readOptions) : undefined);
+    parseJsonRecord(hasMirrorsBucket ? await router.get(mirrorsBucket, key, readOptions) : undefined);
   const [linkRecord, rulesRecord] = await Promise.all([readRecord(linkKeyOf(bucket)), readRecord(rulesKeyOf(bucket))]);
   const link = decodeSourceLink(linkRecord);
   const follows = { from: bucket.mirror.from, ...(link && { link }) };
@@ -82,8 +82,8 @@ async function describeBucket(
 
 export const prepareDescribe = (bucket: string, form: WireForm, timeoutMs = defaultTimeoutMs): PreparedRequest => ({
   weight: 1,
-  async run({ client, clock }) {
-    const description = await describeBucket(client, clock, bucket, timeoutMs);
+  async run({ router, clock }) {
+    const description = await describeBucket(router, clock, bucket, timeoutMs);
     const payload =
       form === 'protobuf'
         ? encodePublicResponse('KvWatchAnswer', { description: JSON.stringify(description) })

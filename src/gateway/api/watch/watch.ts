@@ -136,7 +136,7 @@ export function prepareWatch(
   if (isExact && prefix.length === 0)
     throw badRequest(`${fields.nameOf('exact')} requires the key to watch as the prefix`);
   // The request's fields are not retained while the watcher waits, because there may be thousands of watchers.
-  const wait = ({ client, watches, keepalives, maxPayloadBytes }: RequestContext, request: LongPollHandle): void => {
+  const wait = ({ router, watches, keepalives, maxPayloadBytes }: RequestContext, request: LongPollHandle): void => {
     if (heartbeatSubject !== undefined) request.attachKeepalive(keepalives.acquire(heartbeatSubject));
     if (streamOffer !== undefined) request.openStream(streamOffer);
     const tokenBytes = Math.max(maxPayloadBytes * minResumeTokenShare, watches.shardCount * tokenBytesPerShard);
@@ -155,7 +155,7 @@ export function prepareWatch(
       settledToken,
       pageFormat,
     };
-    client.bucketNamed(bucketName).then(
+    router.bucketNamed(bucketName).then(
       (bucket) => watches.watch({ bucket, ...query }, request),
       (error) => request.fail(error),
     );

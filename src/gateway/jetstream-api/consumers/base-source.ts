@@ -1,9 +1,9 @@
 /** What the sources of sharded and of ordered buckets share: the selection of keys, and the charge for their page. */
 import type { Runtime } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
 import type { Watches } from '../../../node/watch/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
+import type { RouterParts } from '../../../router/index.js';
 import type { ConsumerMemoryBudget } from './budget.js';
 import { type ConsumerEntry, totalBytesOf, undeliverableReason } from './entries.js';
 import type { ListingStarts } from './listing-starts.js';
@@ -11,7 +11,7 @@ import type { ConsumerSettings } from './settings.js';
 
 export type ConsumerSourceDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly bus: Pick<Bus, 'newInbox' | 'cutsSubjectsAtSign'>;
-  readonly client: Pick<RingraftClient, 'bucketNamed' | 'exists' | 'getMany' | 'history'>;
+  readonly router: Pick<RouterParts, 'bucketNamed' | 'exists' | 'getMany' | 'history'>;
   readonly watches: Pick<Watches, 'watchOnce' | 'listRetainedRemovals' | 'ordered'>;
   readonly listingStarts: ListingStarts;
   readonly listingBudget: ConsumerMemoryBudget;

@@ -7,12 +7,12 @@
 
 import { randomBytes } from 'node:crypto';
 import { emptyBytes, isRingraftError, type NodeId, pause, RingraftError } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
 import { isOrdered } from '../../../node/watch/index.js';
 import type { BusRuntime, BusSubscription, LeafPort, MessageStatus } from '../../../protocol/transport/index.js';
 import { Inbox } from '../../../protocol/transport/index.js';
 import { bucketNamePattern, consumerSubject, leafAuthorization, type MapBucket } from '../../../protocol/wire/index.js';
-import { hasBucket, latestMap } from '../../../router/admin/index.js';
+import { hasBucket } from '../../../router/admin-tasks/index.js';
+import type { RouterParts } from '../../../router/index.js';
 import {
   badRequest,
   consumerDoesNotExist,
@@ -44,7 +44,7 @@ import {
 import { mayProbe } from './subscriber-probe.js';
 
 export type ConsumerRegistryDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
-  readonly client: RingraftClient;
+  readonly router: RouterParts;
   readonly watches: ConsumerSourceDeps['watches'];
   /** Without it, the node only relays requests to the consumers of other nodes. */
   readonly leaf: LeafPort | undefined;
@@ -134,10 +134,10 @@ export class ConsumerRegistry {
 
   /** The sorted names of a stream's consumers on all nodes. */
   async listConsumerNames(stream: string): Promise<readonly string[] | JetStreamRefusal> {
-    const { client, cluster } = this.deps;
+    const { router, cluster } = this.deps;
     const name = bucketNameOfStream(stream);
     if (name === undefined) return streamNotFound;
-    const map = await latestMap(client, hasBucket(name));
+    const map = await router.latestMap(hasBucket(name));
     if (!hasBucket(name)(map)) return streamNotFound;
     const nodes = map.nodes.filter(({ condition }) => condition !== 'down');
     const lists = await Promise.all(nodes.map(({ id }) => fetchNamesFrom(this.inbox, cluster, id, name)));
@@ -171,7 +171,7 @@ export class ConsumerRegistry {
     replyTo: string,
     { isDurable = false, isUpdate = false } = {},
   ): Promise<object | JetStreamRefusal> {
-    const { bus, client, canReplyTo } = this.deps;
+    const { bus, router, canReplyTo } = this.deps;
     const [stream = '', name, ...filter] = subjectSuffix.split('.');
     const bucketName = bucketNameOfStream(stream);
     if (bucketName === undefined || !bucketNamePattern.test(bucketName)) return streamNotFound;
@@ -186,7 +186,7 @@ export class ConsumerRegistry {
     const configBytes = Buffer.byteLength(JSON.stringify(settings.config));
     if (configBytes + infoBytesWithoutConfig > bus.maxPayloadBytes)
       return badRequest(`the consumer config is too large for a response of ${bus.maxPayloadBytes} bytes`);
-    const refusal = await withBucket(client, bucketName, async (bucket) => bucketKindRefusal(bucket, settings));
+    const refusal = await withBucket(router, bucketName, async (bucket) => bucketKindRefusal(bucket, settings));
     if (refusal !== undefined) return refusal;
     const updateRefusal = isUpdate ? await this.updateRefusal(`${stream}.${settings.name}`) : undefined;
     if (updateRefusal !== undefined) return updateRefusal;
@@ -199,7 +199,7 @@ export class ConsumerRegistry {
     }
     const chargedBytes = configBytes > maxUnchargedConfigBytes ? configBytes * memoryPerConfigByte : 0;
     this.configBudget.charge(chargedBytes);
-    const source = await withBucket(client, bucketName, (currentBucket) => this.open(currentBucket, settings)).catch(
+    const source = await withBucket(router, bucketName, (currentBucket) => this.open(currentBucket, settings)).catch(
       (error) => {
         this.configBudget.release(chargedBytes);
         throw error;
@@ -435,7 +435,7 @@ function bucketKindRefusal(bucket: MapBucket, { seek, filter }: ConsumerSettings
 }
 
 const hiddenClientMessage =
-  "NATS does not announce the client's inbox on the leaf link. Turn off leafnodes.isolate_leafnode_interest, " +
+  "NATS does not announce the router's inbox on the leaf link. Turn off leafnodes.isolate_leafnode_interest, " +
   "or check that the nodes' user may publish to the inbox";
 
 /**

@@ -91,7 +91,7 @@ export class ContinuingSource implements ConsumerSource {
     const { deps, knownKeys } = this;
     let isReplaced = false;
     try {
-      const bucket = await deps.client.bucketNamed(this.bucket.name);
+      const bucket = await deps.router.bucketNamed(this.bucket.name);
       isReplaced = bucket.id !== this.bucket.id;
       if (!knownKeys.hasDiscardedKeys && bucket.merging === undefined) {
         await this.relist(bucket);

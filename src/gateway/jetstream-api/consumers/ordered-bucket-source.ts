@@ -240,12 +240,12 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
 
   /** Returns false if the bucket has another history now, or a restore has replaced it. */
   private async fetchIntoBuffer(waitMs: number): Promise<boolean> {
-    const { watches, client, logger } = this.deps;
+    const { watches, router, logger } = this.deps;
     const { bucket, selection, query } = this;
     // A listing skips a key that was written again, and the feed may not have that write yet.
     const followOptions = { isFresh: !this.isCaughtUp, waitMs, timeoutMs: readTimeoutMs };
     const page = await watches.ordered.follow(bucket, selection, query, followOptions).catch(async (error: unknown) => {
-      if (!isRingraftError(error, 'BUSY') || (await client.bucketNamed(bucket.name)).id === bucket.id) throw error;
+      if (!isRingraftError(error, 'BUSY') || (await router.bucketNamed(bucket.name)).id === bucket.id) throw error;
     });
     if (!page || page.isDiverged) return false;
     if (this.query.pin !== undefined && (page.node !== query.pinnedAt || page.head.revision !== query.retainedUpTo)) {

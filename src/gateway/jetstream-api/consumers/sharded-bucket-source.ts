@@ -115,7 +115,7 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
       const batch = keys.slice(index, index + historyBatchSize);
       const read = (timeoutMs: number) =>
         Promise.all(
-          batch.map((key) => this.deps.client.history(this.bucket.name, key, { ...linearizableRead, timeoutMs })),
+          batch.map((key) => this.deps.router.history(this.bucket.name, key, { ...linearizableRead, timeoutMs })),
         );
       for (const [batchIndex, history] of (await this.retryUntilDeadline(read)).entries()) {
         const key = batch[batchIndex] as string;
@@ -154,7 +154,7 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
 
   /** Rejects with NOT_FOUND if the name has no bucket. */
   private async isSameBucket(): Promise<boolean> {
-    return (await this.deps.client.bucketNamed(this.bucket.name)).id === this.bucket.id;
+    return (await this.deps.router.bucketNamed(this.bucket.name)).id === this.bucket.id;
   }
 
   private nextEntries(): Promise<readonly ConsumerEntry[] | undefined> {
@@ -183,7 +183,7 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
     }
     const { uncheckedRemovals, bucket } = this;
     const existsResults = await Promise.all(
-      uncheckedRemovals.map(({ key }) => this.deps.client.exists(bucket.name, key, linearizableRead)),
+      uncheckedRemovals.map(({ key }) => this.deps.router.exists(bucket.name, key, linearizableRead)),
     );
     const entries = uncheckedRemovals.filter((_, index) => existsResults[index] === undefined);
     this.chargePage(entries);
@@ -213,7 +213,7 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
   private async withCurrentValues(entries: readonly ConsumerEntry[]): Promise<readonly ConsumerEntry[]> {
     const keys = entries.filter(({ op, value }) => op === 'put' && value === undefined).map(({ key }) => key);
     if (this.settings.isHeadersOnly || keys.length === 0) return entries;
-    const results = await this.deps.client.getMany(this.bucket.name, keys, linearizableRead);
+    const results = await this.deps.router.getMany(this.bucket.name, keys, linearizableRead);
     const currentByKey = new Map(
       results.map((outcome, index) => {
         if (!outcome.ok) throw outcome.error;

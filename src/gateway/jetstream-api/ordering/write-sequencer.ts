@@ -3,8 +3,8 @@
  * write may fail, but never takes effect after a later one (docs/internals/protocol.md, "Stamped writes"). Admission
  * bounds the number of writes that wait here.
  */
-import type { RingraftClient } from '../../../client/core/index.js';
-import { stampedCallsOf } from '../../../router/index.js';
+
+import type { RouterParts } from '../../../router/index.js';
 import type { JetStreamRefusal } from '../errors.js';
 import type { Arrival, Tenure } from '../receiver/tenure.js';
 import { BucketWrites } from './bucket-writes.js';
@@ -16,7 +16,7 @@ export class WriteSequencer {
   private readonly fencesByTenure = new WeakMap<Tenure, TenureFences>();
   private arrivalCount = 0;
 
-  constructor(private readonly client: RingraftClient) {}
+  constructor(private readonly router: Pick<RouterParts, 'stamped'>) {}
 
   /** Resolves with the write's revision. `planFor` is called again if the name passes to another bucket. */
   write(
@@ -25,7 +25,7 @@ export class WriteSequencer {
     { tenure, arrivedMs }: Arrival,
     planFor: SequencedWrite['planFor'],
   ): Promise<number | JetStreamRefusal> {
-    const calls = stampedCallsOf(this.client);
+    const calls = this.router.stamped;
     const fences = this.fencesByTenure.get(tenure) ?? new TenureFences(calls, tenure);
     this.fencesByTenure.set(tenure, fences);
     const writes =

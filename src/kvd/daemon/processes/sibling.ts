@@ -10,13 +10,8 @@
  */
 import { assert, isRingraftError, RingraftError, type Runtime, retryUntilAvailable } from '../../../base/index.js';
 import { decodeSavedMap, type NodeOrigin } from '../../../node/cluster/index.js';
-import {
-  type ClusterMap,
-  clusterIdOf,
-  type ManagerAnswer,
-  type ManagerRequest,
-  type MapNode,
-} from '../../../protocol/wire/index.js';
+import type { WithAdmin } from '../../../protocol/calls/index.js';
+import { type ClusterMap, clusterIdOf, type MapNode } from '../../../protocol/wire/index.js';
 import type { NodeMetadata } from '../../../storage/state-machine/index.js';
 import { retryWhileDiskIsFull } from '../data-directory/start-space.js';
 import type { NodeProcessSpec } from './node-processes.js';
@@ -24,7 +19,7 @@ import { type SiblingMarker, SiblingMarkers } from './sibling-markers.js';
 
 const retryMs = 500;
 
-export type ManagerClient = { manage(request: ManagerRequest): Promise<ManagerAnswer>; close(): Promise<void> };
+export type ManagerClient = WithAdmin<'manage'> & { close(): Promise<void> };
 
 export type SiblingDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly stopping: AbortSignal;
@@ -42,7 +37,7 @@ const findNode = (map: ClusterMap | undefined, nodeId: string): MapNode | undefi
   map?.nodes.find(({ id }) => id === nodeId);
 
 async function fetchMap(manager: ManagerClient): Promise<ClusterMap> {
-  const response = await manager.manage({ op: 'map' });
+  const response = await manager.admin.manage({ op: 'map' });
   assert('map' in response, 'the response to a map request must contain a map');
   return response.map;
 }
@@ -95,7 +90,9 @@ export class SiblingMembership {
       logger.info({ directory }, 'this node has left the cluster: its directory can be deleted');
       onLeft();
     } else if (await this.markers.has('leaving')) {
-      const response = await this.retryWithManager('rejoin', (manager) => manager.manage({ op: 'recommission', node }));
+      const response = await this.retryWithManager('rejoin', (manager) =>
+        manager.admin.manage({ op: 'recommission', node }),
+      );
       if (response !== undefined) await this.markers.clear('leaving');
     }
   }
@@ -114,7 +111,7 @@ export class SiblingMembership {
     assert(firstSpec !== undefined, 'a sibling process must know the first node');
     let map = await fetchMap(manager);
     if (findNode(map, firstSpec.nodeId)?.host === undefined) {
-      await manager.manage({ op: 'setNode', node: firstSpec.nodeId, host: firstSpec.host });
+      await manager.admin.manage({ op: 'setNode', node: firstSpec.nodeId, host: firstSpec.host });
       map = await fetchMap(manager);
     }
     const firstNode = findNode(map, firstSpec.nodeId);
@@ -134,7 +131,7 @@ export class SiblingMembership {
   /** The manager responds with BUSY while the node is being drained. */
   private async requestDecommission(manager: ManagerClient): Promise<true> {
     const { nodeId: node } = this.processSpec;
-    if (findNode(await fetchMap(manager), node) !== undefined) await manager.manage({ op: 'decommission', node });
+    if (findNode(await fetchMap(manager), node) !== undefined) await manager.admin.manage({ op: 'decommission', node });
     return true;
   }
 

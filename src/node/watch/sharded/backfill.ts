@@ -20,7 +20,7 @@ import type { WatchCursor } from './cursor.js';
 import { isRemovedAfter } from './missing-keys.js';
 import type { FoundValue } from './shared-values.js';
 
-/** Exactly one page of the client's scan, so that the scan prefetches no page that the response has no space for. */
+/** Exactly one page of the router's scan, so that the scan prefetches no page that the response has no space for. */
 const keysPerScan = 5000;
 /**
  * A scan page has already been fetched in full, so it is processed for this long even if the request's read budget is
@@ -194,7 +194,7 @@ export class Backfill {
     // Only a key with a {tag} can be attached to a lease, and only a scan reports the lease.
     if (placementBytes(key).length === key.length) return this.cursor.addChangeEvent(this.toPutChange(key, stored));
     const options = { gte: key, lt: keyAfter(key), keysOnly: true, withOver: true, ...this.scanOptions };
-    for await (const { revision, lease } of deps.client.scan(query.bucket.name, options)) {
+    for await (const { revision, lease } of deps.router.scan(query.bucket.name, options)) {
       if (this.isInBackfill(revision, 0)) return this.cursor.addChangeEvent(this.toPutChange(key, stored, lease));
     }
     // The key was changed or removed meanwhile. That change is sent after the backfill.
@@ -241,7 +241,7 @@ export class Backfill {
     const { lastKey } = this.cursor.backfillProgress as BackfillProgress;
     const { bucket, selection } = this.cursor.query;
     const { prefix, isExact, filter } = selection;
-    return this.cursor.deps.client.scan(bucket.name, {
+    return this.cursor.deps.router.scan(bucket.name, {
       ...(isExact ? { gte: prefix, lt: keyAfter(prefix) } : { prefix }),
       ...(filter && { filter: filter.patterns, [onPassed]: throwScanBudgetStop }),
       ...(lastKey === undefined ? {} : { gte: keyAfter(lastKey) }),

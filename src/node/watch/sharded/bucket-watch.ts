@@ -2,7 +2,7 @@
  * The state that all watchers of one bucket share on this node: the change feed, and the groups of waiting requests.
  */
 import type { RingraftError } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { Keys } from '../../../protocol/calls/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import { tokenIdentityFromMap } from '../identity-check.js';
 import type { TokenIdentity } from '../resume-token.js';
@@ -15,7 +15,7 @@ import { WatcherGroups, type WatcherGroupsDeps } from './watcher-groups.js';
 export type BucketWatchDeps = Omit<BucketFeedDeps, 'onChange' | 'onGap' | 'bucketId'> &
   Pick<WatcherGroupsDeps, 'pageServer' | 'catchUp'> & {
     readonly map: Pick<WatchedMap, 'current'>;
-    readonly client: Pick<RingraftClient, 'getMany'>;
+    readonly router: Pick<Keys, 'getMany'>;
     readonly bucket: MapBucket;
     readonly values: SharedValues;
     /** Called when the feed has received many changes, and no watcher has asked for them. */
@@ -98,8 +98,8 @@ export class BucketWatch {
 
   /** Returns the values in the order of the keys. Rejects if one of them cannot be read. */
   async readValues(keys: readonly Buffer[]): Promise<(FoundValue | undefined)[]> {
-    const { client, bucket } = this.deps;
-    const outcomes = await client.getMany(bucket.name, keys, { consistency: 'linearizable', available: false });
+    const { router, bucket } = this.deps;
+    const outcomes = await router.getMany(bucket.name, keys, { consistency: 'linearizable', available: false });
     return outcomes.map((outcome) => {
       if (!outcome.ok) throw outcome.error;
       const { result } = outcome;

@@ -3,7 +3,6 @@
  * by live changes (`watch-request.ts`) or by a backfill (`backfill.ts`), and encoded as the next token.
  */
 import { type Clock, type NodeId, RingraftError, type ShardId } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   type ChangesQuery,
@@ -11,6 +10,7 @@ import {
   type ResetReason,
   type ShardChanges,
 } from '../../../protocol/wire/index.js';
+import type { RouterParts } from '../../../router/index.js';
 import type { ChangeRingEntry } from '../../../storage/state-machine/index.js';
 import type { ChangeRequests } from '../change-requests.js';
 import type { LeaderResolver } from '../leader-resolver.js';
@@ -47,7 +47,7 @@ export type CursorQuery = ActiveWatchQuery & {
 /** The dependencies that all watchers of a bucket share. */
 export type WatchRequestDeps = {
   readonly clock: Clock;
-  readonly client: Pick<RingraftClient, 'getMany' | 'scan'>;
+  readonly router: Pick<RouterParts, 'getMany' | 'scan'>;
   readonly changeRequests: Pick<ChangeRequests, 'send'>;
   readonly leaders: LeaderResolver;
   readonly shardAt: ShardAt;

@@ -10,8 +10,8 @@ import {
   type Timer,
   unavailableCodes,
 } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
+import type { RouterParts } from '../../../router/index.js';
 import type { ChangeRequests } from '../change-requests.js';
 import type { LeaderResolver } from '../leader-resolver.js';
 import type { PageServer } from '../page-server.js';
@@ -42,7 +42,7 @@ export type ShardedWatchesDeps = {
   readonly clock: Clock;
   readonly cluster: string;
   readonly map: WatchedMap;
-  readonly client: Pick<RingraftClient, 'getMany' | 'scan'>;
+  readonly router: Pick<RouterParts, 'getMany' | 'scan'>;
   readonly changeRequests: Pick<ChangeRequests, 'send'>;
   readonly leaders: LeaderResolver;
   readonly pageServer: PageServer;
@@ -161,14 +161,14 @@ export class ShardedWatches implements WatchSource {
   }
 
   private startBucketWatch(bucket: MapBucket): WatchRequestDeps {
-    const { clock, client, map, leaders, changeRequests, pageServer } = this.deps;
+    const { clock, router, map, leaders, changeRequests, pageServer } = this.deps;
     const { shards, shardAt } = map.layout;
     const stopWatch = (): void => {
       if (!watch.isReleased) this.releaseWatch(watch);
     };
     const watch: BucketWatch = new BucketWatch({
       clock,
-      client,
+      router,
       changeRequests,
       leaders,
       pageServer,
@@ -184,7 +184,7 @@ export class ShardedWatches implements WatchSource {
     });
     const deps = {
       clock,
-      client,
+      router,
       watch,
       changeRequests,
       leaders,

@@ -31,7 +31,7 @@ export const transactionIdempotencyKey = (requestId: string): string => ` ${requ
 export class TransactionCall extends Call {
   readonly access: readonly KeyAccess[];
   readonly bytes: number;
-  /** The limits that a node sets for a request of the NATS API. See `RingraftClient.transact`. */
+  /** The limits that a node sets for a request of the NATS API. See `ForwardedTransaction`. */
   maxJsonBytes = 0;
   allowedScope: TransactionScope | undefined = undefined;
   /** @internal The key prefix that the request's subject names in each bucket. A bucket without one may be missing. */

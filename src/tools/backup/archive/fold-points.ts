@@ -5,7 +5,8 @@
  * Invariant: restoring the folded backup gives the same keys as restoring its last point. It has the latest line of
  * each key, and `gone` lists the other keys that any of the points names.
  */
-import type { RingraftClient } from '../../../client/core/index.js';
+
+import type { ClusterClient } from '../../../protocol/calls/index.js';
 import { MemoryStorage } from '../../backup-targets/index.js';
 import type { BackupChain } from '../chain.js';
 import { copyLeaderless } from '../create/copy-contents.js';
@@ -33,7 +34,7 @@ import {
  */
 const progressStorageBytes = 64 * 1024 * 1024;
 
-export type FoldDeps = Omit<CopyingDeps, 'client' | 'onRecords'> & { readonly client: RingraftClient };
+export type FoldDeps = Omit<CopyingDeps, 'client' | 'onRecords'> & { readonly client: ClusterClient };
 
 class FoldedFiles {
   readonly writtenFiles: BackupFile[] = [];

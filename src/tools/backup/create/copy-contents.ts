@@ -1,5 +1,6 @@
 /** Copies the contents of a backup from the shards' checkpoints into its files. */
-import type { RingraftClient } from '../../../client/core/index.js';
+
+import type { ClusterClient, ClusterMaps } from '../../../protocol/calls/index.js';
 import type { DecidedAttempt } from '../../../protocol/wire/index.js';
 import { type ClusterIdentity, checkSameCluster, identityOf } from '../cluster-identity.js';
 import type { BackupCut } from './cut.js';
@@ -35,7 +36,7 @@ export async function decidedTransactionsAt(
 }
 
 export type ContentsDeps = CopyingDeps & {
-  readonly client: RingraftClient;
+  readonly client: ClusterClient;
   /** Called when all keys of a shard have been copied. */
   readonly onShardCopied: () => void;
   /** If true, leaderless buckets are skipped. A restore takes them from an earlier backup. */
@@ -88,10 +89,7 @@ export async function copyLeaderless(
   return [...silentNodes].sort();
 }
 
-async function fetchUpNodeIds(
-  client: Pick<RingraftClient, 'map'>,
-  expected: ClusterIdentity,
-): Promise<readonly string[]> {
+async function fetchUpNodeIds(client: Pick<ClusterMaps, 'map'>, expected: ClusterIdentity): Promise<readonly string[]> {
   const { map } = await client.map();
   checkSameCluster(expected, identityOf(map));
   return map.nodes.filter(({ condition }) => condition === 'up').map(({ id }) => id);

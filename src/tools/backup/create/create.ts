@@ -10,7 +10,7 @@
  * 4. The manifest is written only if every file of the backup and of its bases exists with the right size.
  */
 import { isRingraftError, pause, RingraftError, TokenBucket } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { ClusterClient } from '../../../protocol/calls/index.js';
 import { Catalog } from '../catalog.js';
 import { isAnotherCluster } from '../cluster-identity.js';
 import { backupIdsIn, encodeJson, type Manifest, manifestPathOf, unfinishedIdsIn } from '../manifest.js';
@@ -109,12 +109,12 @@ async function findResumableBackup({
   return undefined;
 }
 
-async function hasCheckpoints(client: RingraftClient, { name: cut, copies }: BackupCut): Promise<boolean> {
+async function hasCheckpoints(client: ClusterClient, { name: cut, copies }: BackupCut): Promise<boolean> {
   const nodes = [...new Set(copies.map(({ nodeId }) => nodeId))];
   const checkpointsByNode = await Promise.all(
     nodes.map(async (node) => {
       try {
-        const response = await client.askForBackup(node, { op: 'copies', cut });
+        const response = await client.admin.askForBackup(node, { op: 'copies', cut });
         return 'copies' in response ? response.copies.map(({ shardId }) => `${node} ${shardId}`) : [];
       } catch (error) {
         if (isRingraftError(error)) return [];

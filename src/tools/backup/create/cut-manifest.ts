@@ -3,9 +3,9 @@
  * has to be copied in full.
  */
 import { highest } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { ClusterClient } from '../../../protocol/calls/index.js';
 import { type ClusterMap, generationOf, normalizeBucket } from '../../../protocol/wire/index.js';
-import { fetchMap, type ShownBucket, toBucketDescription } from '../../../router/admin/index.js';
+import { fetchMap, type ShownBucket, toBucketDescription } from '../../../router/admin-tasks/index.js';
 import { anotherClusterReason, checkSameCluster, identityOf, isAnotherCluster } from '../cluster-identity.js';
 import { formatVersion, fullFormatVersion, isTemporaryBucket, type Manifest } from '../manifest.js';
 import { settingsForBackup } from '../settings.js';
@@ -26,7 +26,7 @@ export type ChosenBase = {
   readonly fullBecause: string | undefined;
 };
 
-export type ManifestCutDeps = Omit<CutDeps, 'client'> & { readonly client: RingraftClient; readonly cluster: string };
+export type ManifestCutDeps = Omit<CutDeps, 'client'> & { readonly client: ClusterClient; readonly cluster: string };
 export type CutWithManifest = { readonly manifest: Omit<Manifest, 'files' | 'id'>; readonly cut: BackupCut };
 
 const liveBucketsOf = ({ buckets }: ClusterMap) => buckets.map(normalizeBucket).filter(({ isRemoved }) => !isRemoved);
@@ -121,8 +121,8 @@ export function bucketsToCopyInFull(
 }
 
 /** Tells the nodes to release the checkpoints of a cut. */
-export function releaseCut(client: RingraftClient, { name: cut, copies }: BackupCut): void {
+export function releaseCut(client: ClusterClient, { name: cut, copies }: BackupCut): void {
   for (const node of new Set(copies.map(({ nodeId }) => nodeId))) {
-    client.askForBackup(node, { op: 'letGo', cut }).catch(() => {});
+    client.admin.askForBackup(node, { op: 'letGo', cut }).catch(() => {});
   }
 }

@@ -18,7 +18,7 @@ import {
   type Runtime,
   randomId,
 } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { ClusterMaps, WithAdmin } from '../../../protocol/calls/index.js';
 import type {
   BackupAnswer,
   BackupRequest,
@@ -29,7 +29,7 @@ import type {
 } from '../../../protocol/wire/index.js';
 
 export type CutDeps = Pick<Runtime, 'clock' | 'random'> & {
-  readonly client: Pick<RingraftClient, 'map' | 'askForBackup'>;
+  readonly client: Pick<ClusterMaps, 'map'> & WithAdmin<'askForBackup'>;
   readonly signal: AbortSignal;
   /** The cut of the base backup. Each checkpoint reports whether it knows its changes since that cut. */
   readonly base?: string | undefined;
@@ -224,7 +224,7 @@ class CutAttempt {
     await Promise.all(
       nodes.map(async (node) => {
         try {
-          const response = await this.deps.client.askForBackup(node, request(node), timeoutMs);
+          const response = await this.deps.client.admin.askForBackup(node, request(node), timeoutMs);
           responses.set(node, response);
           onResponse(node, response);
         } catch (error) {

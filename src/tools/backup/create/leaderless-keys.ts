@@ -3,7 +3,7 @@
  * it had when it was read.
  */
 import { hasCode, noResponseCodes, pause, RingraftError } from '../../../base/index.js';
-import type { ShownBucket } from '../../../router/admin/index.js';
+import type { ShownBucket } from '../../../router/admin-tasks/index.js';
 import { type CopyingDeps, decodeChunk, type LineStream } from './stream-copier.js';
 
 const requestTimeoutMs = 10_000;
@@ -23,7 +23,11 @@ export const leaderlessStream = (
     let failure: unknown;
     for (let tries = 0; tries < maxTries; tries++) {
       try {
-        const response = await client.askForBackup(nodes[tries % nodes.length] as string, request, requestTimeoutMs);
+        const response = await client.admin.askForBackup(
+          nodes[tries % nodes.length] as string,
+          request,
+          requestTimeoutMs,
+        );
         if (!('lines' in response))
           throw new RingraftError(
             'BAD_REQUEST',

@@ -10,7 +10,7 @@
 import { mapConcurrent, RingraftError } from '../../../base/index.js';
 import type { ScanItem } from '../../../protocol/calls/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
-import { type ShownBucket, toBucketDescription } from '../../../router/admin/index.js';
+import { type ShownBucket, toBucketDescription } from '../../../router/admin-tasks/index.js';
 import { maxConcurrentReads } from '../../backup-targets/index.js';
 import { Catalog, hasEncryptionMismatch } from '../catalog.js';
 import { checkSameCluster, identityOf } from '../cluster-identity.js';

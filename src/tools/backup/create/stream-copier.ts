@@ -13,7 +13,7 @@ import {
   RingraftError,
   type TokenBucket,
 } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { WithAdmin } from '../../../protocol/calls/index.js';
 import type { CheckpointPart, CheckpointPieceHead, DecidedAttempt } from '../../../protocol/wire/index.js';
 import type { Storage } from '../../backup-targets/index.js';
 import { FileWriter } from '../data-files/file-writer.js';
@@ -31,7 +31,7 @@ const defaultRetryTimeoutMs = 60_000;
 const retryMs = 500;
 
 export type CopyingDeps = {
-  readonly client: Pick<RingraftClient, 'askForBackup'>;
+  readonly client: WithAdmin<'askForBackup'>;
   readonly clock: Clock;
   readonly store: Storage;
   readonly signal: AbortSignal;
@@ -210,7 +210,7 @@ async function fetchChunk(
   const deadlineMs = clock.nowMs() + retryTimeoutMs;
   for (;;) {
     try {
-      const response = await client.askForBackup(nodeId, request, requestTimeoutMs);
+      const response = await client.admin.askForBackup(nodeId, request, requestTimeoutMs);
       if (!('lines' in response))
         throw new RingraftError(
           'BAD_REQUEST',

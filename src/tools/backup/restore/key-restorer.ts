@@ -6,10 +6,9 @@
  * cluster, so every later write gets a greater revision.
  */
 import { type Clock, InFlightWindow, isRingraftError, mapConcurrent, RingraftError } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { DirectClient } from '../../../client/direct/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { ClusterMap, MapBucket, RestoredKey } from '../../../protocol/wire/index.js';
-import { orderedCallsOf } from '../../../router/index.js';
 import { ClusterDebtThrottle } from '../../import-export/index.js';
 import type { BackupChain } from '../chain.js';
 import { LatestLines } from '../data-files/latest-lines.js';
@@ -49,11 +48,11 @@ const floorRaisingKey = (floor: number): RestoredKey => ({
  * the floor since the backup, as in a forced recovery.
  */
 export async function raiseRevisionFloorAbove(
-  client: RingraftClient,
+  client: DirectClient,
   replacedBucket: MapBucket,
   targetBucket: string,
 ): Promise<void> {
-  const { head } = await orderedCallsOf(client).versions(replacedBucket, 0, 0);
+  const { head } = await client.ordered.versions(replacedBucket, 0, 0);
   const [outcome] = await client.restoreMany(
     targetBucket,
     [floorRaisingKey(head.revision + revisionSafetyMargin)],
@@ -73,7 +72,7 @@ function inRestoreOrder(files: readonly BackupFile[], { shards }: ClusterMap): r
 }
 
 export type KeyRestorerDeps = {
-  readonly client: RingraftClient;
+  readonly client: DirectClient;
   readonly clock: Clock;
   readonly signal: AbortSignal;
   readonly onFile: (file: BackupFile) => void;

@@ -220,7 +220,7 @@ export class PrefixRestore {
       client: clientAfterRemovals,
       bucket,
       shards: (await client.map(recordTimeoutMs)).map.shards,
-      maxPayloadBytes: (client as { readonly maxPayloadBytes?: number }).maxPayloadBytes,
+      maxPayloadBytes: client.maxPayloadBytes,
       timeoutMs: recordTimeoutMs,
     });
     await putRecordsWith(forecast, this.deps, bucket, this.recordsToWrite(readLines), { appliesInOrder: true });

@@ -1,6 +1,6 @@
 /** Restores keys as ordinary writes: they get new revisions, and watchers of the bucket see them. */
 import { type Clock, RingraftError } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { DirectClient } from '../../../client/direct/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import {
   ClusterDebtThrottle,
@@ -14,7 +14,7 @@ import {
 import { type BackupLine, keyIn, leaseIn, valueIn } from '../data-files/line-format.js';
 
 export type RecordDeps = {
-  readonly client: RingraftClient;
+  readonly client: DirectClient;
   readonly clock: Clock;
   readonly signal: AbortSignal;
 };

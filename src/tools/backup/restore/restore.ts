@@ -10,7 +10,7 @@
  * 3. The checksum of every file that the restore needs is verified before the cluster is changed.
  */
 import { isRingraftError, messageOf, type Random, RingraftError, randomId } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { DirectClient } from '../../../client/direct/index.js';
 import {
   checkNewBucketName,
   findLiveBucket,
@@ -25,7 +25,7 @@ import {
   notUniqueIndexError,
   runBucketCommand,
   type ShownBucket,
-} from '../../../router/admin/index.js';
+} from '../../../router/admin-tasks/index.js';
 import type { BackupChain } from '../chain.js';
 import { countLeasedKeys, latestKeyLines, leaderlessLines, verifyRequiredFiles } from '../data-files/read-lines.js';
 import { type BackupFile, isTemporaryBucket, temporaryBucketName } from '../manifest.js';
@@ -237,7 +237,7 @@ export async function restoreBackup(
   }
 }
 
-async function checkTemporaryBucketsExist(client: RingraftClient, targets: readonly RestoreTarget[]): Promise<void> {
+async function checkTemporaryBucketsExist(client: DirectClient, targets: readonly RestoreTarget[]): Promise<void> {
   const { buckets } = await fetchBuckets(client, managerTimeoutMs);
   const missingTarget = targets.find(({ temporaryName }) => findLiveBucket(buckets, temporaryName) === undefined);
   if (missingTarget === undefined) return;
@@ -248,7 +248,7 @@ async function checkTemporaryBucketsExist(client: RingraftClient, targets: reado
 }
 
 /** Renames the buckets one at a time. An error lists those that were already restored. */
-async function renameTemporaryBuckets(client: RingraftClient, targets: readonly RestoreTarget[]): Promise<void> {
+async function renameTemporaryBuckets(client: DirectClient, targets: readonly RestoreTarget[]): Promise<void> {
   const restoredNames: string[] = [];
   for (const { name, temporaryName } of targets) {
     try {
@@ -290,7 +290,7 @@ async function restoreKeysWithPrefix(
  * would then move to other shards, which do not know who still holds them. Returns the cluster's buckets.
  */
 async function checkTargetsReplaceable(
-  client: RingraftClient,
+  client: DirectClient,
   targets: readonly Pick<RestoreTarget, 'name' | 'bucket'>[],
   shouldReplace: boolean,
 ): Promise<readonly MapBucket[]> {
@@ -310,7 +310,7 @@ async function checkTargetsReplaceable(
   return buckets;
 }
 
-async function removeBucketIfExists(client: RingraftClient, name: string): Promise<void> {
+async function removeBucketIfExists(client: DirectClient, name: string): Promise<void> {
   try {
     await runBucketCommand(client, { op: 'removeBucket', name }, managerTimeoutMs);
   } catch (error) {
@@ -319,7 +319,7 @@ async function removeBucketIfExists(client: RingraftClient, name: string): Promi
 }
 
 async function createTemporaryBucket(
-  client: RingraftClient,
+  client: DirectClient,
   { bucket, name: finalName, temporaryName }: RestoreTarget,
   existingBuckets: readonly MapBucket[],
 ): Promise<void> {

@@ -1,7 +1,7 @@
 /** Runs one benchmark: generates the load, measures it and shows the live display. */
 import type { Clock } from '../../../base/index.js';
 import { formatCount } from '../../../base/text/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { DirectClient } from '../../../client/direct/index.js';
 import { type LoadIntensity, LoadRun } from '../../load-generator/index.js';
 import type { Io } from '../../terminal/index.js';
 import { LiveView } from './live-view.js';
@@ -30,7 +30,7 @@ const titleOf = ({ workload, intensity }: BenchOptions): string =>
     : `${workload.operation}, ${formatCount(intensity.concurrency)} in flight`;
 
 export async function runBench(
-  client: RingraftClient,
+  client: DirectClient,
   options: BenchOptions,
   { io, clock }: { readonly io: Io; readonly clock: Clock },
 ): Promise<BenchResult> {

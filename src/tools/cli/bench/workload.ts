@@ -1,6 +1,6 @@
 /** The benchmark workload: operations on random keys, numbered from `bench/000000000`. */
 import { seededRandom } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { DirectClient } from '../../../client/direct/index.js';
 import type { Consistency } from '../../../protocol/calls/index.js';
 import { forEachChunk, KeyChooser, type LoadOperation, numberedKey, randomValue } from '../../load-generator/index.js';
 
@@ -21,7 +21,7 @@ const keyOf = (keyNumber: number): Buffer => Buffer.from(numberedKey('bench', ke
 
 /** Writes every key once, so that reads find a value. */
 export async function prepopulateKeys(
-  client: RingraftClient,
+  client: DirectClient,
   { bucket, valueBytes, keys, timeoutMs }: Workload,
   { signal, onLoaded }: { readonly signal: AbortSignal; readonly onLoaded: (keys: number) => void },
 ): Promise<void> {
@@ -37,7 +37,7 @@ export async function prepopulateKeys(
 }
 
 /** Returns a function that performs one operation of the workload per call. */
-export function createOperation(client: RingraftClient, workload: Workload): LoadOperation {
+export function createOperation(client: DirectClient, workload: Workload): LoadOperation {
   const { operation, bucket, valueBytes, keys, consistency, timeoutMs } = workload;
   const random = seededRandom(2);
   const value = randomValue(valueBytes, random);

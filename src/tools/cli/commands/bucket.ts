@@ -1,5 +1,5 @@
 /** kvctl bucket: `ls`, `config` and `rm`, and the list of all subcommands in help order. */
-import { fetchBucket, runBucketCommand } from '../../../router/admin/index.js';
+import { fetchBucket, runBucketCommand } from '../../../router/admin-tasks/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import { fetchMapWithFallback } from '../connection/without-majority.js';
 import { flag } from '../frame/arguments.js';

@@ -1,6 +1,6 @@
 /** kvctl cluster: `history` and `settings`, and the list of all subcommands in help order. */
 import { formatTime } from '../../../base/text/index.js';
-import { fetchMapHistory, fetchView } from '../../../router/admin/index.js';
+import { fetchMapHistory, fetchView } from '../../../router/admin-tasks/index.js';
 import { option } from '../frame/arguments.js';
 import { defineCommand } from '../frame/command.js';
 import { settingRows } from '../options/cluster-settings.js';

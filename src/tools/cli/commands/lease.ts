@@ -4,7 +4,7 @@ import { formatAge, parseDuration, pluralize, shellQuote } from '../../../base/t
 import type { KeyClient } from '../../../client/core/index.js';
 import { lockOfLease, readQueue } from '../../../client/locks/index.js';
 import { placementBytes } from '../../../protocol/ring/index.js';
-import { fetchLeases } from '../../../router/admin/index.js';
+import { fetchLeases } from '../../../router/admin-tasks/index.js';
 import { escapeToOneLine, exitCodes } from '../../terminal/index.js';
 import { lookUpBucket } from '../connection/bucket-lookup.js';
 import { operand } from '../frame/arguments.js';

@@ -2,7 +2,7 @@
 import { formatDuration, RingraftError } from '../../../base/index.js';
 import { formatBytes, formatTime } from '../../../base/text/index.js';
 import { type BucketRules, mergeKinds } from '../../../protocol/wire/index.js';
-import { describeDuplicates, fetchBucket } from '../../../router/admin/index.js';
+import { describeDuplicates, fetchBucket } from '../../../router/admin-tasks/index.js';
 import { isMirror, type MirroredBucket } from '../../../router/mirror/index.js';
 import {
   caughtUpMessage,

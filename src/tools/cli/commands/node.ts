@@ -1,5 +1,5 @@
 /** kvctl node: `recommission`, and the list of all subcommands in help order. */
-import { runAdminCommand } from '../../../router/admin/index.js';
+import { runAdminCommand } from '../../../router/admin-tasks/index.js';
 import { defineCommand } from '../frame/command.js';
 import { add } from './node/add.js';
 import { decommission } from './node/decommission.js';

@@ -1,7 +1,7 @@
 /** What data commands need to know about a bucket. An administrator reads the cluster map, and an application asks a node. */
 import { emptyBytes, failoverCodes, hasCode } from '../../../base/index.js';
 import { areLocksSuspended, findLiveBucket, type MapBucket } from '../../../protocol/wire/index.js';
-import { hasBucket, latestMap } from '../../../router/admin/index.js';
+import { hasBucket } from '../../../router/admin-tasks/index.js';
 import type { Context } from '../frame/context.js';
 
 export type BucketLookup = {
@@ -14,7 +14,7 @@ export type BucketLookup = {
 export async function lookUpBucket(context: Context, name: string, key: Buffer = emptyBytes): Promise<BucketLookup> {
   const application = await context.connectApplication();
   if (application === undefined) {
-    const map = await latestMap(await context.connect(), hasBucket(name), context.timeoutMs);
+    const map = await (await context.connect()).latestMap(hasBucket(name), context.timeoutMs);
     return {
       bucket: findLiveBucket(map.buckets, name),
       areLocksHeld: areLocksSuspended(map, context.clock.wallMs()),

@@ -1,8 +1,8 @@
 /** The bucket of `kvctl check` and `kvctl bench`, whose load must not touch the user's keys. */
 import { randomInt } from 'node:crypto';
 import { isRingraftError } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
-import { runBucketCommand } from '../../../router/admin/index.js';
+import type { ClusterClient } from '../../../protocol/calls/index.js';
+import { runBucketCommand } from '../../../router/admin-tasks/index.js';
 import type { Context } from '../frame/context.js';
 
 export const removalAdvice = (bucket: string): string => `Remove it with \`kvctl bucket rm ${bucket}\``;
@@ -26,7 +26,7 @@ export async function createTemporaryBucket(context: Context, purpose: string): 
 /** Asks through all clients at once, because some may be cut off. Returns whether the bucket is gone, and warns if not. */
 export async function removeTemporaryBucket(
   context: Context,
-  clients: readonly RingraftClient[],
+  clients: readonly ClusterClient[],
   name: string,
   timeoutMs: number,
 ): Promise<boolean> {

@@ -1,8 +1,8 @@
 /** Fallbacks and advice of commands when shards have lost their majority. */
 import { hasCode, noMajorityCodes, RingraftError } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { ClusterClient } from '../../../protocol/calls/index.js';
 import { type ClusterMap, withNormalizedBuckets } from '../../../protocol/wire/index.js';
-import { fetchMap } from '../../../router/admin/index.js';
+import { fetchMap } from '../../../router/admin-tasks/index.js';
 import type { Context } from '../frame/context.js';
 
 /** Returns whether a read failed because no leader, or no replica, responded. */
@@ -40,7 +40,7 @@ export const withReadAdvice = (error: unknown, { args }: Context): unknown =>
 export const withWriteAdvice = (error: unknown): unknown => withMajorityAdvice(error, missingNodesAdvice);
 
 /** Fetches a node's copy of the cluster map, which needs no manager. */
-export async function fetchNodeMap({ timeoutMs, cluster }: Context, client: RingraftClient): Promise<ClusterMap> {
+export async function fetchNodeMap({ timeoutMs, cluster }: Context, client: ClusterClient): Promise<ClusterMap> {
   const { map } = await client.map(timeoutMs);
   // A map of epoch 0 comes from the node's configuration and lacks the buckets that were created since.
   if (map.epoch > 0) return withNormalizedBuckets(map);
@@ -56,7 +56,7 @@ export async function fetchNodeMap({ timeoutMs, cluster }: Context, client: Ring
  */
 export async function fetchMapWithFallback(
   context: Context,
-  client: RingraftClient,
+  client: ClusterClient,
   suffices = (_nodeMap: ClusterMap) => true,
 ): Promise<ClusterMap> {
   const { args, io, timeoutMs } = context;

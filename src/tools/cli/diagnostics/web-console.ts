@@ -1,7 +1,7 @@
 /** Starts the web console with kvctl's messages for findings and hot keys. */
 
-import type { RingraftClient } from '../../../client/core/index.js';
-import { bucketNameById, fetchTraffic } from '../../../router/admin/index.js';
+import type { ClusterClient } from '../../../protocol/calls/index.js';
+import { bucketNameById, fetchTraffic } from '../../../router/admin-tasks/index.js';
 import { type ConsoleDeps, type HotKeysReport, startConsole } from '../../console/index.js';
 import { findingText } from './findings.js';
 import { hotSpotAdvice, summarizeTraffic } from './hot-keys.js';
@@ -12,7 +12,7 @@ import { hotSpotAdvice, summarizeTraffic } from './hot-keys.js';
 const trafficTimeoutMs = 1000;
 const maxHotKeys = 8;
 
-async function fetchHotKeys(client: RingraftClient, timeoutMs: number): Promise<HotKeysReport> {
+async function fetchHotKeys(client: ClusterClient, timeoutMs: number): Promise<HotKeysReport> {
   const { map, nodes } = await fetchTraffic(client, timeoutMs);
   const traffic = summarizeTraffic(nodes);
   const keys = traffic.keys.slice(0, maxHotKeys);

@@ -22,7 +22,8 @@ import type {
   StreamAddress,
   WatchedKeyRange,
 } from '../../../client/connection/index.js';
-import type { KeyClient, RingraftClient } from '../../../client/core/index.js';
+import type { KeyClient } from '../../../client/core/index.js';
+import type { DirectClient } from '../../../client/direct/index.js';
 import { type ClusterConfig, loadClientConfig, loadConfig } from '../../../protocol/config/index.js';
 import { discoverySubject, mapSubject } from '../../../protocol/wire/index.js';
 import {
@@ -70,7 +71,7 @@ export type ApplicationConnection = Pick<ChangesConnection, 'describe' | 'close'
 export type CliDependencies = {
   /** The version of kvctl. */
   readonly version: string;
-  connect(request: ConnectRequest): Promise<RingraftClient>;
+  connect(request: ConnectRequest): Promise<DirectClient>;
   /** For a user that NATS denies `connect`. Without it, every command needs an administrator. */
   connectApplication?(request: ConnectRequest): Promise<ApplicationConnection>;
   findServingClusters?(request: ConnectRequest, waitMs: number): Promise<readonly string[]>;
@@ -106,7 +107,7 @@ const defaultStallTimeoutMs = 30_000;
 const keepAliveMs = 3_600_000;
 
 export class Context {
-  private client: RingraftClient | undefined;
+  private client: DirectClient | undefined;
   private applicationConnection: ApplicationConnection | undefined;
   private clusterClock: RemoteClock | undefined;
   /** An administrator's connection for `clusterClock`. */
@@ -342,7 +343,7 @@ export class Context {
   }
 
   /** Opens a separate client for the local cluster, whatever the command's target is. The caller must close it. */
-  connectLocal(localCluster: LocalState, timeoutMs: number): Promise<RingraftClient> {
+  connectLocal(localCluster: LocalState, timeoutMs: number): Promise<DirectClient> {
     const { cluster } = localCluster;
     return this.dependencies.connect({
       config: localAdminConfig(localCluster),
@@ -353,12 +354,12 @@ export class Context {
   }
 
   /** Opens a separate administrator's client that is given only this one of the target's servers. The caller must close it. */
-  async connectThrough(server: string, timeoutMs = this.timeoutMs): Promise<RingraftClient> {
+  async connectThrough(server: string, timeoutMs = this.timeoutMs): Promise<DirectClient> {
     return this.dependencies.connect({ ...(await this.connectRequest()), servers: [server], timeoutMs });
   }
 
   /** The client of a command that needs an administrator. */
-  async connect(): Promise<RingraftClient> {
+  async connect(): Promise<DirectClient> {
     try {
       this.client ??= await this.dependencies.connect(await this.connectRequest());
       return this.client;

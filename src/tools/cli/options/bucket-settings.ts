@@ -10,7 +10,7 @@ import {
   type RequestedBucketSettings,
   usesSetting,
 } from '../../../protocol/wire/index.js';
-import { parseSetting, type ShownBucket, toBucketDescription } from '../../../router/admin/index.js';
+import { parseSetting, type ShownBucket, toBucketDescription } from '../../../router/admin-tasks/index.js';
 import { type Argument, type Arguments, choice, operand, option, optionalFlag } from '../frame/arguments.js';
 import type { Context } from '../frame/context.js';
 

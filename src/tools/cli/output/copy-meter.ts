@@ -5,9 +5,9 @@
  * so far, and the nodes also report how far a running one is. A node that does not respond is left out of that sample.
  */
 import { formatAge, formatBytes } from '../../../base/text/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { WithAdmin } from '../../../protocol/calls/index.js';
 import type { ClusterView, NodeStatus } from '../../../protocol/wire/index.js';
-import { remainingMoveCount } from '../../../router/admin/index.js';
+import { remainingMoveCount } from '../../../router/admin-tasks/index.js';
 import { minCopiedFraction } from '../../health/index.js';
 import type { Context } from '../frame/context.js';
 import { statusesOfLiveNodes } from './move-snapshots.js';
@@ -48,7 +48,7 @@ export class CopyMeter {
   /** Everything that `newNode` has received counts, also from before the first sample. */
   constructor(
     private readonly context: Pick<Context, 'clock' | 'io' | 'wantsJson' | 'remark'>,
-    private readonly client: Pick<RingraftClient, 'nodeStatus'>,
+    private readonly client: WithAdmin<'nodeStatus'>,
     newNode?: string,
   ) {
     this.firstSample = { atMs: context.clock.nowMs(), bytes: 0 };

@@ -1,12 +1,12 @@
 /** Asks the nodes for the snapshots of replica moves. The manager knows only log positions, which stand still meanwhile. */
 import { isRingraftError, systemShardId } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { WithAdmin } from '../../../protocol/calls/index.js';
 import type { ClusterView, MoveView, NodeStatus } from '../../../protocol/wire/index.js';
 import { type MoveSnapshotProgress, snapshotProgressOf } from '../../health/index.js';
 
 const statusTimeoutMs = 1000;
 
-type NodeStatusClient = Pick<RingraftClient, 'nodeStatus'>;
+type NodeStatusClient = WithAdmin<'nodeStatus'>;
 
 /** `snapshot` is present only while one is being sent. */
 export type MoveWithSnapshot = MoveView & { readonly snapshot?: MoveSnapshotProgress };
@@ -20,7 +20,7 @@ export async function statusesOfLiveNodes(
 ): Promise<readonly NodeStatus[]> {
   const fetchStatus = (id: string): Promise<NodeStatus[]> =>
     // Naming a shard keeps the response small.
-    client.nodeStatus(id, statusTimeoutMs, systemShardId).then(
+    client.admin.nodeStatus(id, statusTimeoutMs, systemShardId).then(
       (status) => [status],
       (error: unknown) => (isRingraftError(error) ? [] : Promise.reject(error)),
     );

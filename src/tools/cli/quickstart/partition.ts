@@ -6,9 +6,9 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { isRingraftError, type NodeId, nodeId, pause, systemClock } from '../../../base/index.js';
 import { formatAge } from '../../../base/text/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { DirectClient } from '../../../client/direct/index.js';
 import type { GetResult } from '../../../protocol/calls/index.js';
-import { runBucketCommand } from '../../../router/admin/index.js';
+import { runBucketCommand } from '../../../router/admin-tasks/index.js';
 import { brokerOf, injectFault, removeFault } from '../../faults/index.js';
 import {
   killLocalCluster,
@@ -25,7 +25,7 @@ import { CheckFailed, check } from './steps.js';
 export type PartitionDemo = {
   readonly io: Io;
   /** With `node`, that node coordinates all leaderless operations, so the client reads its own writes. */
-  readonly connect: (state: LocalState, timeoutMs: number, node?: NodeId) => Promise<RingraftClient>;
+  readonly connect: (state: LocalState, timeoutMs: number, node?: NodeId) => Promise<DirectClient>;
   readonly configPath: string;
   /** The state directory of the tour's main cluster. The second cluster uses a subdirectory of it. */
   readonly stateDirectory: string;
@@ -55,11 +55,11 @@ export async function removePartitionCluster(stateDirectory: string): Promise<vo
  */
 export async function runPartitionDemo(demo: PartitionDemo): Promise<string[][]> {
   const { stateDirectory, interrupted } = demo;
-  const clients: RingraftClient[] = [];
+  const clients: DirectClient[] = [];
   try {
     const state = await startSecondCluster(demo);
     if (state === undefined) return [];
-    const connectVia = async (node: string): Promise<RingraftClient> => {
+    const connectVia = async (node: string): Promise<DirectClient> => {
       const brokers = state.brokers.filter(({ name }) => name === brokerOf(node));
       const client = await demo.connect({ ...state, brokers }, timeoutMs, nodeId(node));
       clients.push(client);
@@ -100,8 +100,8 @@ async function startSecondCluster(demo: PartitionDemo): Promise<LocalState | und
 async function runScenario(
   { io, stateDirectory, printLine }: PartitionDemo,
   state: LocalState,
-  leftClient: RingraftClient,
-  rightClient: RingraftClient,
+  leftClient: DirectClient,
+  rightClient: DirectClient,
 ): Promise<void> {
   const clients = [leftClient, rightClient];
   const command = { op: 'createBucket', name: bucket, mode: 'leaderless', merge: 'siblings' } as const;
@@ -160,9 +160,9 @@ const haveSameValues = (values: readonly string[], otherValues: readonly string[
  * Waits until every node knows the new bucket, because a partitioned node could not learn of it later. Each node is
  * queried directly, since the manager's view may be ten seconds old.
  */
-async function waitForMapEpoch(client: RingraftClient, { nodes }: LocalState, epoch: number): Promise<void> {
+async function waitForMapEpoch(client: DirectClient, { nodes }: LocalState, epoch: number): Promise<void> {
   const isEpochKnown = async (): Promise<boolean> => {
-    const responses = await Promise.allSettled(nodes.map(({ id }) => client.mapEpoch(id)));
+    const responses = await Promise.allSettled(nodes.map(({ id }) => client.admin.mapEpoch(id)));
     return responses.every((response) => response.status === 'fulfilled' && response.value >= epoch);
   };
   for (const deadlineMs = performance.now() + timeoutMs; !(await isEpochKnown()); await pause(systemClock, pollMs)) {
@@ -172,7 +172,7 @@ async function waitForMapEpoch(client: RingraftClient, { nodes }: LocalState, ep
 
 /** Returns the reads that had the values. A further read may miss one of them, until all replicas have it. */
 async function waitForValues(
-  clients: readonly RingraftClient[],
+  clients: readonly DirectClient[],
   expectedValues: readonly string[],
 ): Promise<(GetResult | undefined)[]> {
   const deadlineMs = performance.now() + timeoutMs;

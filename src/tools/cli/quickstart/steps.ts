@@ -1,10 +1,10 @@
 /** The steps of the tour. Each step verifies its claim and throws if the check fails. */
 
 import { isRingraftError, mapConcurrent, RingraftError } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { DirectClient } from '../../../client/direct/index.js';
 import { initHash, ringHash } from '../../../protocol/ring/index.js';
 import { type LeadersSetting, leadingNodeOf } from '../../../protocol/wire/index.js';
-import { runAdminCommand } from '../../../router/admin/index.js';
+import { runAdminCommand } from '../../../router/admin-tasks/index.js';
 import { fetchHealth, mapWithLeaders } from '../../health/index.js';
 import { inGroups, storeRecords } from '../../import-export/index.js';
 import { readState, startNode, systemProcesses } from '../../local-cluster/index.js';
@@ -16,7 +16,7 @@ const keysPerRead = 1000;
 const maxReadsInFlight = 4;
 const failoverTimeoutMs = 20_000;
 
-export type TourStage = { readonly client: RingraftClient; readonly io: Io; readonly stateDirectory: string };
+export type TourStage = { readonly client: DirectClient; readonly io: Io; readonly stateDirectory: string };
 
 export class CheckFailed extends Error {}
 
@@ -162,7 +162,7 @@ export async function killLeader(
   return { shard: shard.id, killedNode, successor, outageMs: longestGapMs, writes };
 }
 
-async function waitForNewLeader(client: RingraftClient, shardIndex: number, killedNode: string): Promise<string> {
+async function waitForNewLeader(client: DirectClient, shardIndex: number, killedNode: string): Promise<string> {
   const deadlineMs = performance.now() + failoverTimeoutMs;
   while (performance.now() < deadlineMs) {
     const leader = await client.map(1000).then(

@@ -5,7 +5,7 @@
 
 import { isRingraftError, messageOf, systemClock } from '../../../base/index.js';
 import { formatCount } from '../../../base/text/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { DirectClient } from '../../../client/direct/index.js';
 import { leadingNodeOf } from '../../../protocol/wire/index.js';
 import {
   killLocalCluster,
@@ -48,7 +48,7 @@ export type TourOptions = {
   /** The commands that the tour suggests trying next. */
   readonly suggestedCommands: readonly string[];
   /** Opens the web console, which stays open while the tour waits. */
-  readonly openConsole?: (client: RingraftClient, state: LocalState) => Promise<WebConsole>;
+  readonly openConsole?: (client: DirectClient, state: LocalState) => Promise<WebConsole>;
   /** Whether to include the network partition step. */
   readonly includesPartition?: boolean;
   /** Whether the data is discarded afterwards, so that the cluster may be killed instead of stopped gracefully. */
@@ -206,7 +206,7 @@ export async function runTour(tour: TourOptions): Promise<number> {
     io.signal.addEventListener('abort', onAbort, { once: true });
   });
   aborted.catch(() => {});
-  let client: RingraftClient | undefined;
+  let client: DirectClient | undefined;
   let webConsole: WebConsole | undefined;
   let keepsRunning = false;
   try {

@@ -1,7 +1,7 @@
 /** The benchmark client of Ringraft. It uses the TypeScript client as an application would. */
 import { prefixEnd } from '../../../../src/base/index.js';
 import type * as connectionModule from '../../../../src/client/connection/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import type * as sdkModule from '../../../../src/client/sdk/index.js';
 import type { Settled } from '../../../../src/protocol/calls/index.js';
 import { type PeerClient, PeerError } from '../peer.js';
@@ -39,7 +39,7 @@ class RingraftPeerClient implements PeerClient {
   private store: Promise<sdkModule.Store> | undefined;
 
   constructor(
-    private readonly client: RingraftClient,
+    private readonly client: DirectClient,
     private readonly connectWatchers: () => Promise<connectionModule.ChangesConnection>,
     private readonly connectStore: () => Promise<sdkModule.Store>,
   ) {}

@@ -11,7 +11,7 @@ export async function waitForSingleReceiver(state: LocalState, connect: Connect)
   try {
     const deadlineMs = systemClock.nowMs() + timeoutMs;
     while (systemClock.nowMs() < deadlineMs) {
-      const statuses = await Promise.all(state.nodes.map(({ id }) => client.nodeStatus(id)));
+      const statuses = await Promise.all(state.nodes.map(({ id }) => client.admin.nodeStatus(id)));
       if (statuses.filter(({ reception }) => reception?.role !== 'standby').length === 1) return true;
       await pause(systemClock, pollMs);
     }

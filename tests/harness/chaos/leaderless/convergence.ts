@@ -3,7 +3,7 @@
  * of a key must be equal.
  */
 import { type Clock, isRingraftError, pause } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import { type LeaderlessBucketName, readKey } from './buckets.js';
 
 const pollMs = 250;
@@ -25,7 +25,7 @@ export class ConvergenceCheck {
   constructor(
     private readonly clock: Clock,
     /** One client per node, which sends requests to that node only. */
-    private readonly clients: ReadonlyMap<string, RingraftClient>,
+    private readonly clients: ReadonlyMap<string, DirectClient>,
     private readonly shardOf: (key: string) => number,
     private readonly convergenceTimeoutMs: number,
   ) {}
@@ -37,7 +37,7 @@ export class ConvergenceCheck {
   /** Polls until the replicas of every key are equal or the timeout expires. Results are in the order of `keys`. */
   async waitUntilEqual(bucket: LeaderlessBucketName, keys: readonly string[]): Promise<readonly ConvergenceResult[]> {
     const [anyClient] = this.clients.values();
-    const { map } = await (anyClient as RingraftClient).map();
+    const { map } = await (anyClient as DirectClient).map();
     this.replicasByShard = new Map(map.shards.map(({ id, replicas }) => [id, replicas.map(({ nodeId }) => nodeId)]));
     const results: ConvergenceResult[] = new Array(keys.length);
     let pendingIndexes = [...keys.keys()];
@@ -72,7 +72,7 @@ export class ConvergenceCheck {
     key: string,
   ): Promise<readonly string[] | undefined> {
     try {
-      return (await readKey(this.clients.get(node) as RingraftClient, bucket, key, timeoutMs, true)).values;
+      return (await readKey(this.clients.get(node) as DirectClient, bucket, key, timeoutMs, true)).values;
     } catch (error) {
       if (isRingraftError(error)) return undefined;
       throw error;

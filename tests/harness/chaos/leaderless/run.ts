@@ -13,7 +13,8 @@ import {
   type Random,
   RingraftError,
 } from '../../../../src/base/index.js';
-import type { KeyClient, RingraftClient } from '../../../../src/client/core/index.js';
+import type { KeyClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import { pick, type ShardKeys } from '../../../../src/tools/checker/index.js';
 import type { ChaosLimits } from '../limits.js';
 import { startOpenLoop } from '../open-loop.js';
@@ -43,7 +44,7 @@ export type LeaderlessRunDeps = {
    * Connects a client to the host's nats-server only. With `node`, the client sends requests to that node only. The run
    * closes the client.
    */
-  readonly connect: (host: string, node?: string) => Promise<RingraftClient>;
+  readonly connect: (host: string, node?: string) => Promise<DirectClient>;
   /** If set, the workloads use these clients, and `connect` serves only to compare the replicas. */
   readonly connectApplication?: ((host: string) => Promise<KeyClient>) | undefined;
   /** Appends a line to the run's history. */
@@ -330,7 +331,7 @@ export class LeaderlessRun {
   async finish(): Promise<LeaderlessRunResult> {
     const { clock, names, hosts, connect, shards, limits } = this.deps;
     const startedMs = clock.nowMs();
-    const clients = new Map<string, RingraftClient>();
+    const clients = new Map<string, DirectClient>();
     for (const node of hosts) clients.set(node, await connect(node, node));
     const convergence = new ConvergenceCheck(clock, clients, (key) => shards.shardOf(key), limits.copiesMs);
     const workloads: LeaderlessReport[] = [];

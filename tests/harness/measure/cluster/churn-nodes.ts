@@ -7,7 +7,7 @@
 import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, type Random, randomBetween } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import type { ClusterView, ManagerRequest } from '../../../../src/protocol/wire/index.js';
 import type { ViolationLog } from '../../crash/violations.js';
 import type { MeasuredCluster } from './measured-cluster.js';
@@ -55,7 +55,7 @@ export class ChurnNodes {
 
   constructor(
     private readonly measuredCluster: MeasuredCluster,
-    private readonly client: RingraftClient,
+    private readonly client: DirectClient,
     private readonly random: Random,
     private readonly violations: ViolationLog,
     private readonly log: (text: string) => void,
@@ -192,7 +192,7 @@ export class ChurnNodes {
   private async sendCommand(op: 'drain' | 'recommission', node: string | undefined): Promise<void> {
     if (node === undefined) return;
     this.log(`${op} ${node}`);
-    await this.client.manage({ op, node } as ManagerRequest, commandTimeoutMs);
+    await this.client.admin.manage({ op, node } as ManagerRequest, commandTimeoutMs);
   }
 
   private join(view: ClusterView): void {
@@ -253,7 +253,7 @@ export class ChurnNodes {
 
   private async tryDecommission(node: string): Promise<boolean> {
     try {
-      const response = await this.client.manage({ op: 'decommission', node }, commandTimeoutMs);
+      const response = await this.client.admin.manage({ op: 'decommission', node }, commandTimeoutMs);
       return 'done' in response;
     } catch (error) {
       if (!isRingraftError(error)) throw error;

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import {
   cpuSeconds,
   exitedChildrenCpuSeconds,
@@ -74,7 +74,7 @@ export async function measureCommand(
 }
 
 /** Starts every node, and waits until the cluster has settled at the build's feature level. */
-export async function startSettled(measuredCluster: MeasuredCluster, build: Build): Promise<RingraftClient> {
+export async function startSettled(measuredCluster: MeasuredCluster, build: Build): Promise<DirectClient> {
   const client = await measuredCluster.startAll(operationTimeoutMs);
   await measuredCluster.waitUntilSettled(client);
   await measuredCluster.cluster.untilLed(({ map }) => map.level === build.level);

@@ -7,7 +7,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import type { ClusterMap, NodeStatus } from '../../../../src/protocol/wire/index.js';
 import type { TestCluster } from '../../../support/cluster.js';
 import { RunStoppedError } from '../../../support/program-runner.js';
@@ -122,34 +122,34 @@ export class MeasuredCluster {
   }
 
   /** Starts every node and connects as soon as one responds. */
-  async startAll(timeoutMs: number, extraArgs: readonly string[] = []): Promise<RingraftClient> {
+  async startAll(timeoutMs: number, extraArgs: readonly string[] = []): Promise<DirectClient> {
     for (const id of this.nodeIds) this.start(id, extraArgs);
     return await this.waitUntil('a node answers', () => this.cluster.client(timeoutMs), 50);
   }
 
-  async survey(client: RingraftClient): Promise<ClusterSurvey> {
+  async survey(client: DirectClient): Promise<ClusterSurvey> {
     const { map } = await client.map(statusTimeoutMs);
-    return { map, statuses: await Promise.all(this.nodeIds.map((id) => client.nodeStatus(id, statusTimeoutMs))) };
+    return { map, statuses: await Promise.all(this.nodeIds.map((id) => client.admin.nodeStatus(id, statusTimeoutMs))) };
   }
 
   /** Until every replica holds and has applied as much as its leader; there must be no writes meanwhile. */
-  waitUntilCaughtUp(client: RingraftClient, intervalMs = 200): Promise<ClusterSurvey> {
+  waitUntilCaughtUp(client: DirectClient, intervalMs = 200): Promise<ClusterSurvey> {
     return this.waitForAllShards(client, 'the replicas are level', isCaughtUp, intervalMs);
   }
 
   /** Waits until all replicas have caught up and every shard is led by its preferred node. */
-  waitUntilSettled(client: RingraftClient, intervalMs = 200): Promise<ClusterSurvey> {
+  waitUntilSettled(client: DirectClient, intervalMs = 200): Promise<ClusterSurvey> {
     const isSettled = (survey: ClusterSurvey, shardIndex: number): boolean =>
       hasPreferredLeader(survey, shardIndex) && isCaughtUp(survey, shardIndex);
     return this.waitForAllShards(client, 'leaders are at home and replicas level', isSettled, intervalMs);
   }
 
-  waitForPreferredLeaders(client: RingraftClient, intervalMs = 200): Promise<ClusterSurvey> {
+  waitForPreferredLeaders(client: DirectClient, intervalMs = 200): Promise<ClusterSurvey> {
     return this.waitForAllShards(client, 'leaders are at home', hasPreferredLeader, intervalMs);
   }
 
   private waitForAllShards(
-    client: RingraftClient,
+    client: DirectClient,
     description: string,
     predicate: (survey: ClusterSurvey, shardIndex: number) => boolean,
     intervalMs: number,

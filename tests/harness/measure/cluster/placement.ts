@@ -1,5 +1,6 @@
 /** Reads the manager's view of a cluster, and waits until the placement is complete. */
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import { fairShares } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, ClusterSettings, ClusterView, MapChange } from '../../../../src/protocol/wire/index.js';
 import { roundTo } from '../../benchmarks/shared/statistics.js';
@@ -15,32 +16,28 @@ const slowMoveMs = 10_000;
 /** The maximum ratio of a node's load to its fair share. */
 export const maxLoadRatio = 1.1;
 
-export async function viewOf(client: RingraftClient): Promise<ClusterView> {
-  const response = await client.manage({ op: 'view' }, manageTimeoutMs);
+export async function viewOf(client: DirectClient): Promise<ClusterView> {
+  const response = await client.admin.manage({ op: 'view' }, manageTimeoutMs);
   if ('view' in response) return response.view;
   throw new Error(`a view was asked for, and this came: ${JSON.stringify(response)}`);
 }
 
-export async function setSettings(client: RingraftClient, set: Partial<ClusterSettings>): Promise<void> {
-  const response = await client.manage({ op: 'settings', set }, manageTimeoutMs);
+export async function setSettings(client: DirectClient, set: Partial<ClusterSettings>): Promise<void> {
+  const response = await client.admin.manage({ op: 'settings', set }, manageTimeoutMs);
   if (!('done' in response)) throw new Error(`settings were not taken: ${JSON.stringify(response)}`);
 }
 
-export async function sendNodeCommand(
-  client: RingraftClient,
-  op: 'drain' | 'recommission',
-  node: string,
-): Promise<void> {
-  const response = await client.manage({ op, node }, manageTimeoutMs);
+export async function sendNodeCommand(client: DirectClient, op: 'drain' | 'recommission', node: string): Promise<void> {
+  const response = await client.admin.manage({ op, node }, manageTimeoutMs);
   if (!('done' in response)) throw new Error(`${op} ${node} was not taken: ${JSON.stringify(response)}`);
 }
 
 /** The changes since an epoch, the oldest first. */
-export async function changesSince(client: RingraftClient, epoch: number): Promise<readonly MapChange[]> {
+export async function changesSince(client: DirectClient, epoch: number): Promise<readonly MapChange[]> {
   const changes: MapChange[] = [];
   for (let before: number | undefined; ; before = changes[0]?.epoch) {
     const page = { op: 'history', limit: changesPerPage, ...(before === undefined ? {} : { before }) } as const;
-    const response = await client.manage(page, manageTimeoutMs);
+    const response = await client.admin.manage(page, manageTimeoutMs);
     if (!('changes' in response)) throw new Error(`no history: ${JSON.stringify(response)}`);
     const newerChanges = response.changes.filter((change) => change.epoch > epoch);
     changes.unshift(...[...newerChanges].reverse());
@@ -78,7 +75,7 @@ function describeProgress({ moves, waitingMoves, problems }: ClusterView): strin
  */
 export function waitUntilPlaced(
   measuredCluster: MeasuredCluster,
-  client: RingraftClient,
+  client: DirectClient,
   extraCondition: (view: ClusterView) => boolean,
   log: (progress: string) => void,
 ): Promise<ClusterView> {

@@ -1,5 +1,6 @@
 /** One restart of a node, timed from the start of its process. */
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import { bucket, type MeasurementContext } from '../runner/program.js';
 import { type ClusterSurvey, NotYet, preferredLeaderOf } from './measured-cluster.js';
 
@@ -22,7 +23,7 @@ export type RestartTiming = {
 };
 
 /** Reads keys in an open loop until the work is done. */
-async function whileReading<T>(client: RingraftClient, keys: readonly string[], task: () => Promise<T>): Promise<T> {
+async function whileReading<T>(client: DirectClient, keys: readonly string[], task: () => Promise<T>): Promise<T> {
   let nextIndex = 0;
   const timer = setInterval(() => {
     const key = keys[nextIndex++ % keys.length] as string;
@@ -38,7 +39,7 @@ async function whileReading<T>(client: RingraftClient, keys: readonly string[], 
 /** Stops one node, lets `whileDown` write what it will lack, and starts it again. */
 export async function restartOne<Options>(
   { measuredCluster }: MeasurementContext<Options>,
-  client: RingraftClient,
+  client: DirectClient,
   how: RestartTiming['how'],
   node: string,
   tags: readonly string[],
@@ -57,7 +58,7 @@ export async function restartOne<Options>(
   const { startedMs, servingMs } = measuredCluster.start(node);
   const sinceStartMs = (atMs: number): number => atMs - startedMs;
   const pollFirstResponse = async (): Promise<number> => {
-    const { counters } = await client.nodeStatus(node, readTimeoutMs);
+    const { counters } = await client.admin.nodeStatus(node, readTimeoutMs);
     if ((counters.gets ?? 0) > (counters.inflightOperations ?? 0)) return sinceStartMs(performance.now());
     const { map: currentMap } = await client.map(readTimeoutMs);
     if (!currentMap.shards.some((_, index) => preferredLeaderOf(currentMap, index) === node)) return Number.NaN;

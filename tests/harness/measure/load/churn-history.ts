@@ -8,7 +8,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf, type Random, randomBetween } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import {
   checkHistory,
   type OperationInput,
@@ -44,7 +44,7 @@ export class ChurnHistory {
   ) {}
 
   /** Starts workers on one client. */
-  start(client: RingraftClient, workers: number): void {
+  start(client: DirectClient, workers: number): void {
     for (let index = 0; index < workers; index++) this.workers.push(this.runWorker(client, this.workers.length));
   }
 
@@ -55,7 +55,7 @@ export class ChurnHistory {
     for (const generation of this.openGenerations.splice(0)) this.check(generation);
   }
 
-  private async runWorker(client: RingraftClient, worker: number): Promise<void> {
+  private async runWorker(client: DirectClient, worker: number): Promise<void> {
     while (this.isRunning) {
       const generation = this.currentGeneration();
       generation.inFlightCount++;
@@ -76,7 +76,7 @@ export class ChurnHistory {
     return latest;
   }
 
-  private async runOperation(client: RingraftClient, worker: number, { number, records }: Generation): Promise<void> {
+  private async runOperation(client: DirectClient, worker: number, { number, records }: Generation): Promise<void> {
     const key = `history/${number}/${randomBetween(this.random, 0, keysPerGeneration - 1)}`;
     const input = this.drawInput(key, records);
     const invoked = performance.now();
@@ -101,7 +101,7 @@ export class ChurnHistory {
 
   /** Returns undefined if the operation certainly did not happen. */
   private async outcomeOf(
-    client: RingraftClient,
+    client: DirectClient,
     key: string,
     input: OperationInput,
   ): Promise<OperationOutput | undefined> {
@@ -149,7 +149,7 @@ const valueAfter = ({ input, output }: OperationRecord): string | null => {
 };
 
 async function perform(
-  client: RingraftClient,
+  client: DirectClient,
   key: string,
   input: OperationInput,
   timeoutMs: number,

@@ -11,7 +11,7 @@ import { isUtf8 } from 'node:buffer';
 import { createWriteStream } from 'node:fs';
 import { pipeline } from 'node:stream/promises';
 import { isRingraftError, seededRandom } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import { forEachChunk, numberedKey, randomValue } from '../../../../src/tools/load-generator/index.js';
 import type { ViolationLog } from '../../crash/violations.js';
 import { bucket, operationTimeoutMs } from '../runner/program.js';
@@ -59,7 +59,7 @@ export class VersionedDataSet {
   }
 
   /** Writes the next version of the keys in [`from`, `to`). Throws if a write fails. */
-  async write(client: RingraftClient, from: number, to: number, onWritten: (keys: number) => void): Promise<void> {
+  async write(client: DirectClient, from: number, to: number, onWritten: (keys: number) => void): Promise<void> {
     const chunkSize = Math.max(1, Math.min(maxKeysPerBatch, Math.floor(maxBytesPerBatch / (this.valueBytes + 64))));
     await forEachChunk({ count: to - from, chunkSize, concurrency: batchesInFlight }, async (start, end) => {
       const firstNumber = from + start;
@@ -105,7 +105,7 @@ export class VersionedDataSet {
   }
 
   /** Writes the next version of one key. Throws if that fails. */
-  async putOne(client: RingraftClient, keyNumber: number, timeoutMs: number): Promise<void> {
+  async putOne(client: DirectClient, keyNumber: number, timeoutMs: number): Promise<void> {
     const version = (this.versions[keyNumber] ?? 0) + 1;
     this.unsettledKeys.add(keyNumber);
     try {
@@ -120,7 +120,7 @@ export class VersionedDataSet {
   }
 
   /** Reads one key and checks that it holds the last acknowledged version or a later one. Throws if the read fails. */
-  async getOne(client: RingraftClient, violations: ViolationLog, keyNumber: number, timeoutMs: number): Promise<void> {
+  async getOne(client: DirectClient, violations: ViolationLog, keyNumber: number, timeoutMs: number): Promise<void> {
     const minVersion = this.versions[keyNumber] ?? 0;
     const result = await client.get(bucket, this.keyOf(keyNumber), { timeoutMs });
     this.check(violations, keyNumber, result?.value, minVersion);
@@ -145,7 +145,7 @@ export class VersionedDataSet {
   }
 
   /** Reads every key and compares it byte for byte. No writes may be in flight. */
-  async verify(client: RingraftClient, violations: ViolationLog, onRead: (keys: number) => void): Promise<void> {
+  async verify(client: DirectClient, violations: ViolationLog, onRead: (keys: number) => void): Promise<void> {
     let wrongCount = 0;
     const check = (keyNumber: number, value: Buffer | undefined): void => {
       if (!this.check(violations, keyNumber, value, this.versions[keyNumber] ?? 0)) wrongCount++;

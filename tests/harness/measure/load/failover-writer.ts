@@ -5,7 +5,7 @@
  * Invariant: every write has its own key, so a lost write is not masked by the next.
  */
 import { isRingraftError, messageOf, systemClock } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import { LoadRun } from '../../../../src/tools/load-generator/index.js';
 import type { ViolationLog } from '../../crash/violations.js';
 import { bucket } from '../runner/program.js';
@@ -34,7 +34,7 @@ export class FailoverWriter {
   private loadTask: Promise<void> | undefined;
 
   constructor(
-    private readonly client: RingraftClient,
+    private readonly client: DirectClient,
     private readonly tag: string,
     private readonly totals: WriteTotals,
     private readonly violations: ViolationLog,

@@ -1,5 +1,6 @@
 /** Keys of a chosen shard, and reading many back. */
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap } from '../../../../src/protocol/wire/index.js';
 import { forEachChunk } from '../../../../src/tools/load-generator/index.js';
@@ -23,7 +24,7 @@ export async function shardTagsOf({ shards }: ClusterMap): Promise<readonly stri
 
 /** Reads `count` keys, linearizably, and hands every value to `check`; a read that fails is thrown. */
 export async function readBack(
-  client: RingraftClient,
+  client: DirectClient,
   count: number,
   keyAt: (index: number) => string,
   check: (index: number, value: Buffer | undefined) => void,

@@ -5,7 +5,7 @@
 
 import { createHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { isRingraftError, messageOf, systemClock, systemRandom } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import {
   KeyChooser,
   LoadRun,
@@ -85,7 +85,7 @@ class TrafficGenerator {
   private readonly chooser: KeyChooser;
 
   constructor(
-    private readonly client: RingraftClient,
+    private readonly client: DirectClient,
     private readonly data: VersionedDataSet,
     private readonly violations: ViolationLog,
   ) {
@@ -112,7 +112,7 @@ export class SteadyLoad {
   private recentLatencies = createHistogram();
 
   constructor(
-    client: RingraftClient,
+    client: DirectClient,
     data: VersionedDataSet,
     private readonly perSecond: number,
     private readonly violations: ViolationLog,
@@ -233,7 +233,7 @@ export class SteadyLoad {
 
 /** The maximum rate of single operations that the cluster takes from this client. Throws if one fails. */
 export async function measurePeakRate(
-  client: RingraftClient,
+  client: DirectClient,
   data: VersionedDataSet,
   violations: ViolationLog,
 ): Promise<number> {

@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import type { Build } from '../../../upgrade/releases.js';
 import { formatMs, formatSeconds } from '../../benchmarks/shared/statistics.js';
 import { measureCommand, waitUntilIdle } from '../cluster/commands.js';
@@ -25,7 +25,7 @@ export type BackgroundOptions = {
 type BackgroundRun = {
   readonly context: MeasurementContext<BackgroundOptions>;
   readonly build: Build;
-  readonly client: RingraftClient;
+  readonly client: DirectClient;
   readonly data: VersionedDataSet;
   /** A directory for backups. */
   readonly directory: string;
@@ -112,7 +112,7 @@ function kindsOfWork(run: BackgroundRun): readonly BackgroundWork[] {
         await kvctl('import', '--bucket', deletedBucket, bucketFile);
       },
       async run() {
-        await client.manage({ op: 'removeBucket', name: deletedBucket });
+        await client.admin.manage({ op: 'removeBucket', name: deletedBucket });
         await waitUntilDeleted(run);
       },
       trailingMs: quietPolls * deletionPollMs,

@@ -1,7 +1,7 @@
 /** The steps that `big-data` takes one cluster through. Every value that is read is verified. */
 import { join } from 'node:path';
 import { formatBytes, formatCount } from '../../../../src/base/text/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import { numberedKey } from '../../../../src/tools/load-generator/index.js';
 import type { TestClusterOptions } from '../../../support/cluster.js';
 import { cpuSeconds, diskBytesWritten, peakResidentBytes } from '../../../support/real-cluster/process-stats.js';
@@ -87,7 +87,7 @@ export async function loadInTenths(
 
 export const randomKeyNumber = (keys: number): number => Math.floor(Math.random() * (keys - scannedKeys));
 
-async function scan(client: RingraftClient, from: number, onViolation: (description: string) => void): Promise<void> {
+async function scan(client: DirectClient, from: number, onViolation: (description: string) => void): Promise<void> {
   const options = { gte: Buffer.from(numberedKey('data', from)), limit: scannedKeys, timeoutMs: operationTimeoutMs };
   let nextNumber = from;
   for await (const { key } of client.scan(bucket, options))
@@ -105,7 +105,7 @@ export type BigDataScenario = {
 
 type BigDataRun = BigDataScenario & {
   readonly context: MeasurementContext<BigDataOptions>;
-  readonly client: RingraftClient;
+  readonly client: DirectClient;
   readonly stats: BigDataStats;
 };
 

@@ -1,7 +1,7 @@
 /** The events that `events.ts` causes in a cluster under load. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { highest } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import type { ClusterView } from '../../../../src/protocol/wire/index.js';
 import type { TestClusterOptions } from '../../../support/cluster.js';
 import type { OptionSpecs } from '../../benchmarks/shared/options.js';
@@ -34,7 +34,7 @@ export type EventOptions = Readonly<
 >;
 
 type Scene = MeasurementContext<EventOptions> & {
-  readonly client: RingraftClient;
+  readonly client: DirectClient;
   readonly load: SteadyLoad;
   /** The survey taken before the load began. */
   readonly before: ClusterSurvey;

@@ -4,7 +4,7 @@
  */
 import { rmSync } from 'node:fs';
 import { pauseUnlessAborted, type Random, seededRandom, systemClock } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import type { WorkloadName } from '../../../../src/tools/checker/index.js';
 import { type FaultKind, type FaultSpec, healAll } from '../../../../src/tools/faults/index.js';
 import { type ChaosCluster, chaosBucket, watchedBucket } from '../../chaos/cluster.js';
@@ -36,7 +36,7 @@ const maxSettleMs = 15_000;
 
 export type RoundsDeps = {
   readonly cluster: ChaosCluster;
-  readonly admin: RingraftClient;
+  readonly admin: DirectClient;
   readonly seed: number;
   readonly speed: SpeedMode;
   readonly roundMs: number;

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { highest, lowest, type ShardId, systemShardId } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import { dataPathOf } from '../../../../src/tools/local-cluster/paths.js';
 import { residentBytes } from '../../../support/real-cluster/process-stats.js';
 import { summaryOf } from '../../benchmarks/shared/statistics.js';
@@ -21,7 +21,7 @@ const reportTimeoutMs = 60_000;
 const minCallCount = 200;
 
 export type SamplerDeps = {
-  readonly admin: RingraftClient;
+  readonly admin: DirectClient;
   readonly applications: ChildProcess;
   readonly archive: Archive;
   readonly stateDirectory: string;
@@ -76,7 +76,7 @@ export class Sampler {
   }
 
   private async readNode(name: string): Promise<void> {
-    const { pid, memory, shards } = await this.deps.admin.nodeStatus(name, statusTimeoutMs);
+    const { pid, memory, shards } = await this.deps.admin.admin.nodeStatus(name, statusTimeoutMs);
     this.add(name, {
       ...readProcess(pid),
       heapBytes: memory.heapBytes,

@@ -1,22 +1,27 @@
 /** Goal: the check of transfers finds each fault that it names. Method: a store in a map, with one fault at a time. */
 import test from '#ava';
-import type { KeyClient } from '../../../../src/client/core/index.js';
-import type { TransactionOptions, TransactionRequest } from '../../../../src/protocol/calls/index.js';
+import type {
+  TransactionOptions,
+  TransactionRequest,
+  TransactionResult,
+} from '../../../../src/protocol/calls/index.js';
+import { served, stubClient } from '../../../support/fakes/stubs.js';
 import { TransferBursts, transfersPerCycle } from '../../../support/transfer-bursts.js';
 
 type Fault = 'none' | 'forgets ids' | 'applies twice' | 'applies in part' | 'denies what happened';
 
 async function violationsWith(fault: Fault): Promise<string> {
   const values = new Map<string, string>();
-  const responses = new Map<string | undefined, object>();
-  const transact = async (_: string, request: TransactionRequest, { requestId }: TransactionOptions) => {
-    if (requestId !== undefined && fault !== 'forgets ids' && responses.has(requestId)) return responses.get(requestId);
+  const responses = new Map<string | undefined, TransactionResult>();
+  const transact = async (_: string, request: TransactionRequest, { requestId }: TransactionOptions = {}) => {
+    const recorded = requestId === undefined || fault === 'forgets ids' ? undefined : responses.get(requestId);
+    if (recorded !== undefined) return recorded;
     const succeeded = (request.if ?? []).every(({ bucket, key }) => values.has(`${bucket} ${key}`));
     const keys = succeeded ? (request.do ?? []).map(({ bucket, key }) => `${bucket} ${key}`) : [];
     const increment = (key: string) => {
       const number = Number(values.get(key) ?? 0) + (fault === 'applies twice' ? 2 : 1);
       values.set(key, String(number));
-      return { number };
+      return { bucket: '', key: Buffer.from(key), op: 'incr', found: true, number } as const;
     };
     if (keys.some((key) => values.get(key) === 'text')) {
       if (fault === 'applies in part') increment(keys[0] as string);
@@ -27,11 +32,11 @@ async function violationsWith(fault: Fault): Promise<string> {
     responses.set(requestId, response);
     return response;
   };
-  const client = {
+  const client = stubClient({
     transact,
-    put: async (bucket: string, key: string, value: string) => values.set(`${bucket} ${key}`, value),
-    get: async (bucket: string, key: string) => ({ value: values.get(`${bucket} ${key}`) }),
-  } as unknown as KeyClient;
+    put: async (bucket, key, value) => ({ revision: values.set(`${bucket} ${key}`, String(value)).size }),
+    get: async (bucket, key) => ({ ...served, revision: 1, value: Buffer.from(values.get(`${bucket} ${key}`) ?? '') }),
+  });
   const violations: string[] = [];
   const transfers = new TransferBursts('run', (description) => violations.push(description));
   await transfers.prepare(client);

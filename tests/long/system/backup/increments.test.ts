@@ -6,7 +6,8 @@
 import { join } from 'node:path';
 import t from '#tap';
 import { systemClock, systemRandom } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
+import type { Admin } from '../../../../src/protocol/calls/index.js';
 import type { CheckpointFacts } from '../../../../src/protocol/wire/index.js';
 import { createBackup, findBackup, type Manifest, pruneBackups } from '../../../../src/tools/backup/index.js';
 import { openStorage } from '../../../../src/tools/backup-targets/index.js';
@@ -104,13 +105,14 @@ t.test('a bucket that was restored meanwhile is copied as a whole, whatever its 
 });
 
 t.test('a shard that has forgotten its removals is copied in full, and its older backups are not used', async (t) => {
-  const asked: RingraftClient['askForBackup'] = async (node, request, timeoutMs) => {
-    const response = await client.askForBackup(node, request, timeoutMs);
+  const asked: Admin['askForBackup'] = async (node, request, timeoutMs) => {
+    const response = await client.admin.askForBackup(node, request, timeoutMs);
     if (!('copies' in response)) return response;
     const forget = ({ since: _, ...copy }: CheckpointFacts): CheckpointFacts => copy;
     return { copies: response.copies.map((copy) => (copy.shardId % 2 === 0 ? forget(copy) : copy)) };
   };
-  const forgetful = Object.create(client, { askForBackup: { value: asked } }) as RingraftClient;
+  const admin: Admin = Object.create(client.admin, { askForBackup: { value: asked } });
+  const forgetful: DirectClient = Object.create(client, { admin: { value: admin } });
   await client.deleteMany(
     'default',
     Array.from({ length: 100 }, (_, at) => `key-${at * 3}`),

@@ -21,8 +21,8 @@ t.test('one node grows to three, and shrinks to one again', async (t) => {
     return text.match(/^ringraft_memory_bound_bytes\{.*\} 251658240$/gm)?.length === 3;
   });
 
-  const pidOf = async (id: string): Promise<number> => (await client.nodeStatus(id, 2000)).pid;
-  const { pid } = await client.nodeStatus('n1-p2', hangTimeoutMs);
+  const pidOf = async (id: string): Promise<number> => (await client.admin.nodeStatus(id, 2000)).pid;
+  const { pid } = await client.admin.nodeStatus('n1-p2', hangTimeoutMs);
   process.kill(pid, 'SIGKILL');
   await until('n1-p2 is back', async () => (await pidOf('n1-p2')) !== pid && (await isReady()));
   const second = await runProgram(kvdPath, ['--config', cluster.configPath, '--node', 'n1', '--processes', '4']);

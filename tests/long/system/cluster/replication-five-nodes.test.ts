@@ -7,7 +7,7 @@ import t from '#tap';
 import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
 import type { Consistency } from '../../../../src/protocol/calls/index.js';
 import { allShards, type ClusterMap, isMoving } from '../../../../src/protocol/wire/index.js';
-import { fetchMap } from '../../../../src/router/admin/index.js';
+import { fetchMap } from '../../../../src/router/admin-tasks/index.js';
 import { readyCluster } from '../../../support/cluster.js';
 import { until } from '../../../support/until.js';
 

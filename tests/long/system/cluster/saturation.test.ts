@@ -9,8 +9,7 @@ import { join } from 'node:path';
 import t from '#tap';
 import { emptyBytes, messageOf } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
-import { connectClient } from '../../../../src/client/direct/index.js';
+import { connectClient, type DirectClient } from '../../../../src/client/direct/index.js';
 import { connectNats } from '../../../../src/protocol/transport/index.js';
 import { type ClusterMap, leadersViewOf } from '../../../../src/protocol/wire/index.js';
 import {
@@ -85,11 +84,11 @@ const withSlowNodes = (kvd: string): typeof realSystem => ({
 });
 
 /** Waits until the leaders are where the mode puts them, and the nodes receive accordingly. */
-function untilLeadersAre(mode: 'packed' | 'spread', admin: RingraftClient): Promise<ClusterMap> {
+function untilLeadersAre(mode: 'packed' | 'spread', admin: DirectClient): Promise<ClusterMap> {
   return until(`the leaders are ${mode}`, async () => {
     const { map } = await admin.map();
     if (map.leadership?.mode !== mode) return false;
-    const statuses = await Promise.all(nodeIds.map((id) => admin.nodeStatus(id)));
+    const statuses = await Promise.all(nodeIds.map((id) => admin.admin.nodeStatus(id)));
     const leading = statuses.filter(({ shards }) =>
       shards.some(({ shardId, role }) => role === 'leader' && map.shards.some(({ id }) => id === shardId)),
     );

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import { isRingraftError } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import { SmallDisk } from '../../../../src/tools/faults/index.js';
 import { TestCluster } from '../../../support/cluster.js';
 import { hangGuardMs } from '../../../support/hang-guard.js';
@@ -22,7 +22,7 @@ const mebibyte = 1024 * 1024;
 const bucket = 'default';
 
 type Teardown = { teardown(end: () => Promise<void>): unknown; passing(): boolean; comment(text: string): unknown };
-type Started = { readonly cluster: TestCluster; readonly client: RingraftClient; readonly disk: SmallDisk };
+type Started = { readonly cluster: TestCluster; readonly client: DirectClient; readonly disk: SmallDisk };
 
 async function start(t: Teardown, engine: string, disk = {}): Promise<Started> {
   const cluster = await TestCluster.create({
@@ -51,11 +51,11 @@ const codeOf = (work: Promise<unknown>): Promise<string> =>
     (error: unknown) => (isRingraftError(error) ? `${error.code}, happened: ${error.happened}` : String(error)),
   );
 
-const textOf = async (client: RingraftClient, key: string): Promise<string | undefined> =>
+const textOf = async (client: DirectClient, key: string): Promise<string | undefined> =>
   (await client.get(bucket, key))?.value.toString();
 
 /** A shard begins to refuse writes at the first tick at which it has a leader and the disk is known to be full. */
-const untilWritesFail = (client: RingraftClient) =>
+const untilWritesFail = (client: DirectClient) =>
   until('the shard notices', async () => (await codeOf(client.put(bucket, 'more', 'value'))) !== 'done');
 
 for (const engine of ['rocksdb', 'classic-level']) {
@@ -69,7 +69,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
       await client.put(bucket, 'gone', 'value');
 
       disk.keepFull();
-      const isFull = async (): Promise<boolean> => (await client.nodeStatus('n1')).disk?.state === 'full';
+      const isFull = async (): Promise<boolean> => (await client.admin.nodeStatus('n1')).disk?.state === 'full';
       await until('the node notices', isFull);
       await untilWritesFail(client);
       t.equal(await codeOf(client.put(bucket, 'more', 'value')), 'DISK_FULL, happened: no');

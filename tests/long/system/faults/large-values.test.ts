@@ -18,7 +18,7 @@ await t.test('repeatedly overwritten values take bounded space, and survive a ki
   await cluster.untilLed();
   t.same(await wrongKeys(), []);
   await until('the files are small again', async () => cluster.nodeIds.every((node) => bytesOf(node) <= 64 * mebibyte));
-  const { counters } = await client.nodeStatus('n1');
+  const { counters } = await client.admin.nodeStatus('n1');
   t.ok((counters.valueFileBytes ?? 0) > 15 * mebibyte, 'the status tells of the files');
 });
 

@@ -43,7 +43,7 @@ t.test(
     const client = await cluster.client();
     const written: WrittenValues = new Map();
     await loadKeys(client, written, 'before/', 2000);
-    const old = replicaIds(await client.nodeStatus('n3'));
+    const old = replicaIds(await client.admin.nodeStatus('n3'));
     // With one healthy replica per shard nothing can be repaired, so the damage stays visible. Stop the node
     // gracefully: otherwise the entries of the last seconds are only in memory and in the log.
     await cluster.signal('n3', 'SIGTERM');
@@ -73,7 +73,7 @@ t.test(
     const before = new Map(rebuilt.shards.map(({ shardId, replicaId }) => [Number(shardId), replicaId]));
     const asked = await cluster.kvctl(['shard', 'rebuild', '2', '--node', 'n3', '--wait']);
     t.equal(asked.code, 0, asked.stderr);
-    const waitedFor = (await client.nodeStatus('n3')).shards.find(({ shardId }) => shardId === 2);
+    const waitedFor = (await client.admin.nodeStatus('n3')).shards.find(({ shardId }) => shardId === 2);
     t.match(waitedFor?.role, /^(leader|follower|candidate|preCandidate)$/, 'it votes when kvctl has ended');
     // Leaders are still being handed back.
     const after = await untilStatus(cluster, client, 'n3', areRebuilt(new Set()));
@@ -151,7 +151,7 @@ t.test('a node that finds damage while serving lets other replicas respond, and 
   const stop = keepWriting(client, written, 'during/');
   // It hands a shard back within a second, perhaps before the damaged block was read.
   for (let round = 0; round < 10 && !/is damaged|to rebuild it/.test(cluster.logOf('n3')); round++) {
-    for (let shard = 1; shard <= shards; shard++) await client.transferLeader(shard, 'n3', 3000).catch(() => {});
+    for (let shard = 1; shard <= shards; shard++) await client.admin.transferLeader(shard, 'n3', 3000).catch(() => {});
     t.same(await missingKeys(client, written), [], 'clients get every value');
   }
   await untilStatus(cluster, client, 'n3', (status) => existsSync(`${state}.damaged`) && areRebuilt(new Set())(status));
@@ -169,7 +169,7 @@ t.test('a silently diverged replica is found, and replaced while writes continue
   const check = () => cluster.kvctl(['shard', 'check', '-o', 'json']);
   const well = await check();
   t.equal(well.code, 0, well.stdout.toString());
-  const old = replicaIds(await client.nodeStatus('n3'));
+  const old = replicaIds(await client.admin.nodeStatus('n3'));
   t.equal(await cluster.signal('n3', 'SIGTERM'), 0);
   await corruptSilently(join(cluster.dataDirectoryOf('n3'), 'state'), ['before/7', 'before/8']);
   cluster.startNode('n3');

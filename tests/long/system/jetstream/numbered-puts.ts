@@ -3,7 +3,7 @@
  * stored history. That history also has the puts that took effect without an acknowledgement.
  */
 import { ErrorCode, type NatsConnection, type NatsError } from 'nats';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 
 const history = 64;
 export const buckets = [
@@ -84,7 +84,7 @@ export class NumberedPuts {
   }
 
   /** Call it when every put has an outcome. */
-  async violations(client: RingraftClient): Promise<readonly string[]> {
+  async violations(client: DirectClient): Promise<readonly string[]> {
     const found: string[] = [];
     for (const { name, ordered } of buckets) {
       const puts = this.puts.filter(({ bucket }) => bucket === name);

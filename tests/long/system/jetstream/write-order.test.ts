@@ -58,7 +58,7 @@ const client = await cluster.client();
 
 const untilOneReceiver = (): Promise<string> =>
   until('one node receives, which is the leading node if there is one', async () => {
-    const statuses = await Promise.all([...running].map((node) => client.nodeStatus(node, statusTimeoutMs)));
+    const statuses = await Promise.all([...running].map((node) => client.admin.nodeStatus(node, statusTimeoutMs)));
     const [receiver, rival] = statuses.filter(({ counters }) => counters.jetstreamReceiver === 1);
     const leading = leadingNodeOf((await client.map(statusTimeoutMs)).map) ?? receiver?.nodeId;
     return rival === undefined && receiver?.nodeId === leading && leading;

@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from '#tap';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import type { TestCluster } from '../../../support/cluster.js';
 import { readyCluster } from '../../../support/cluster.js';
 import { SiteLink } from '../../../support/nats/site-link.js';
@@ -16,8 +16,8 @@ const keys = Array.from({ length: 20 }, (_, at) => `k${at}`);
 const nodes = 3;
 
 /** The total number of tombstones that the nodes have collected. */
-async function forgottenBy(cluster: TestCluster, client: RingraftClient): Promise<number> {
-  const all = await Promise.all(cluster.nodeIds.map((id) => client.metrics(id)));
+async function forgottenBy(cluster: TestCluster, client: DirectClient): Promise<number> {
+  const all = await Promise.all(cluster.nodeIds.map((id) => client.admin.metrics(id)));
   return all.reduce((sum, text) => sum + Number(/deletions_forgotten_total\S* (\d+)/.exec(text)?.[1] ?? Number.NaN), 0);
 }
 

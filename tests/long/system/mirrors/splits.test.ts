@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import { readyCluster } from '../../../support/cluster.js';
 import { isFollowing, untilMirror } from '../../../support/real-cluster/mirror-status.js';
 import { until } from '../../../support/until.js';
@@ -12,7 +12,7 @@ import { until } from '../../../support/until.js';
 const buckets = ['plain', 'ordered'];
 
 /** Only the mirror of an ordered bucket has the revisions of its source. */
-async function contentOf(client: RingraftClient, bucket: string): Promise<string[]> {
+async function contentOf(client: DirectClient, bucket: string): Promise<string[]> {
   const found: string[] = [];
   for await (const { key, value, revision } of client.scan(bucket))
     found.push(`${key}=${value}${bucket === 'ordered' ? `@${revision}` : ''}`);
@@ -49,7 +49,7 @@ t.test('mirrors follow a busy source across splits and a crash, and are promoted
   await untilCopied();
   await oslo.output('cluster', 'grow-shards', '3');
   await untilCopied();
-  await target.manage({ op: 'settings', set: { minShards: 8 } });
+  await target.admin.manage({ op: 'settings', set: { minShards: 8 } });
   await until('further splits have begun', async () => (await target.map()).map.shards.length > 3);
   await oslo.signal('n1', 'SIGKILL');
   oslo.startNode('n1');

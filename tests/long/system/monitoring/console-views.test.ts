@@ -73,7 +73,7 @@ async function testCharts(t: Test, { cluster, open }: Fixture): Promise<void> {
     ...requestsOf('administrator', admin),
   ];
   const totals = async (): Promise<number[]> => {
-    const statuses = await Promise.all(cluster.nodeIds.map((id) => admin.nodeStatus(id)));
+    const statuses = await Promise.all(cluster.nodeIds.map((id) => admin.admin.nodeStatus(id)));
     return allSeries.map((series) =>
       statuses.reduce((sum, { counters }) => sum + (counters[counterOf[series]] ?? 0), 0),
     );

@@ -28,10 +28,10 @@ async function test(): Promise<void> {
   const bus = await connectNats({ servers: [mesh.server('s2').url], name: 'other' }, ['client']);
   const client = await connectClient(bus, { cluster: 'test', timeoutMs: hangTimeoutMs, ownsBus: true });
   t.teardown(() => client.close());
-  await client.manage({ op: 'createBucket', name: 'ordered', ordered: true, history: 5 });
-  await client.manage({ op: 'createBucket', name: 'kept', history: 5 });
+  await client.admin.manage({ op: 'createBucket', name: 'ordered', ordered: true, history: 5 });
+  await client.admin.manage({ op: 'createBucket', name: 'kept', history: 5 });
   for (const merge of ['siblings', 'newest', 'counter', 'set', 'flag', 'map'] as const)
-    await client.manage({ op: 'createBucket', name: merge, mode: 'leaderless', merge });
+    await client.admin.manage({ op: 'createBucket', name: merge, mode: 'leaderless', merge });
   const stored = async (bucket: string, key: string, field?: string) =>
     (await client.get(bucket, key, field === undefined ? {} : { field }))?.value.toString('latin1');
 
@@ -284,7 +284,7 @@ async function test(): Promise<void> {
   });
 
   await t.test("a setting is not saved over another operator's change", async (t) => {
-    await client.manage({ op: 'configureBucket', name: 'kept', history: 20 });
+    await client.admin.manage({ op: 'configureBucket', name: 'kept', history: 20 });
     await button('Save settings').click();
     await shows('nothing was saved: history has been changed to 20');
     await shows('history has been changed from 5 to 20');

@@ -3,8 +3,7 @@
  * Method: only one node serves the APIs and answers requests for the map, and no change of the map reaches it.
  */
 import test from '#ava';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
-import { connectClient } from '../../../../src/client/direct/index.js';
+import { connectClient, type RoutedClient } from '../../../../src/client/direct/index.js';
 import { Kvm } from '../../../../src/client/nats-kv/index.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
 import type { ManagerRequest, RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
@@ -50,7 +49,7 @@ async function start(s: ClusterScenario) {
     node,
     json,
     jetstream: (subject: string, body?: object) => json(`$JS.API.${subject}`, body),
-    connect: (): Promise<RingraftClient> =>
+    connect: (): Promise<RoutedClient> =>
       s.wait(connectClient(connectBus(), { cluster: 'sim', clock: process.clock, random: s.world.fork() })),
     /** From now on the node keeps its map, and every request for any node's map gets that one. */
     freezeMap(): void {

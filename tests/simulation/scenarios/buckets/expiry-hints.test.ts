@@ -21,7 +21,7 @@ test(
     s.cluster.wasShardMoved = true;
     await s.manage({ op: 'move', shard, from: replicas[0]?.nodeId as string, to: 'n4' });
     await s.untilSettled('the shard has moved');
-    await s.wait(raw.transferLeader(shard, 'n4'));
+    await s.wait(raw.admin.transferLeader(shard, 'n4'));
     await s.runFor(500);
     const hints = (): readonly string[] =>
       (s.map.shards[0] as MapShard).replicas.map(({ nodeId }) => {

@@ -10,7 +10,7 @@ import {
   MirrorFollower,
 } from '../../../../src/kvd/mirror/follower.js';
 import { type MapBucket, mirrorsBucket } from '../../../../src/protocol/wire/index.js';
-import { runBucketCommand } from '../../../../src/router/admin/index.js';
+import { runBucketCommand } from '../../../../src/router/admin-tasks/index.js';
 import { LocalMirrorTarget, ShardLayoutChangedError } from '../../../../src/router/mirror/cluster-target.js';
 import { noProgress } from '../../../../src/router/mirror/progress.js';
 import { progressKeysOf } from '../../../../src/router/mirror/progress-keys.js';

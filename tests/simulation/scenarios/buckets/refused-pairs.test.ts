@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import test from '#ava';
 import { packageRoot } from '../../../../src/base/index.js';
 import type { BucketAdminCommand, RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
-import { createUniqueIndex, runBucketCommand } from '../../../../src/router/admin/index.js';
+import { createUniqueIndex, runBucketCommand } from '../../../../src/router/admin-tasks/index.js';
 import type { MirroredBucket } from '../../../../src/router/mirror/index.js';
 import { createMirror, refuseLeaderlessResync } from '../../../../src/tools/mirror/index.js';
 import { clusterScenario } from '../cluster-scenario.js';

@@ -17,7 +17,6 @@ import type { Host } from '../../../../src/node/multiraft/host.js';
 import { inSnapshot, type ScanItem, type ScanOptions } from '../../../../src/protocol/calls/index.js';
 import { defaultSplitPosition, type MapShard, type ScanSnapshotStep } from '../../../../src/protocol/wire/index.js';
 import type { LedShard } from '../../../../src/protocol/wire/scan-snapshots.js';
-import { snapshotsOf } from '../../../../src/router/index.js';
 import { takeCut } from '../../../../src/tools/backup/create/cut.js';
 import { removePatch, setReadonly } from '../../../support/patching.js';
 import { errorTexts } from '../../../support/wordings.js';
@@ -31,7 +30,7 @@ const lost = { code: 'SNAPSHOT_LOST' };
 type Page = { items: { key: string; value: string }[]; more: boolean; resumeAfter?: string; snapshotId?: string };
 
 const take = (s: ClusterScenario, bucket = 'default') =>
-  s.wait(snapshotsOf(s.client.raw).take(bucket, { leftMs: () => 5000, retryForMs: 2000 }));
+  s.wait(s.client.raw.transport.snapshots.take(bucket, { leftMs: () => 5000, retryForMs: 2000 }));
 
 type Taken = Awaited<ReturnType<typeof take>>;
 
@@ -56,7 +55,7 @@ async function putAll(s: ClusterScenario, keys: string, value: string, bucket = 
 
 /** Pauses the writes of node n1 as a client does that never comes back. Resolves with whether the node agreed. */
 async function abandonPause(s: ClusterScenario, number: number): Promise<boolean> {
-  const { ask } = snapshotsOf(s.client.raw)['deps'];
+  const { ask } = s.client.raw.transport.snapshots['deps'];
   const about = { op: 'scanSnapshot', snapshot: number.toString(16).padStart(16, '0'), bucket: 1 } as const;
   const send = (step: ScanSnapshotStep) => ask('n1', { ...about, ...step }, 1000);
   try {
@@ -133,7 +132,7 @@ test(
       s.cluster.network.cutLink(leader, id, Number.POSITIVE_INFINITY);
       s.cluster.network.cutLink(id, leader, Number.POSITIVE_INFINITY);
     }
-    const once = snapshotsOf(s.client.raw).take('default', { leftMs: () => 5000, retryForMs: 0 });
+    const once = s.client.raw.transport.snapshots.take('default', { leftMs: () => 5000, retryForMs: 0 });
     await t.throwsAsync(s.wait(once), { message: new RegExp(`^${errorTexts.snapshotNotTaken}`) });
     t.is(counted(s, 'scanSnapshotsTaken'), 0);
   }),

@@ -11,7 +11,7 @@ import {
   enforceUniqueIndex,
   type IndexClient,
   UniqueCheck,
-} from '../../../../src/router/admin/index.js';
+} from '../../../../src/router/admin-tasks/index.js';
 import { removePatch } from '../../../support/patching.js';
 import { findsMutant } from '../../mutants/finds-mutant.js';
 import type { SimNode } from '../../world/sim-node.js';
@@ -111,7 +111,7 @@ const waitsForLaggingLeader = clusterScenario({ shards: 1, seeds: [1] }, async (
   await startWithUsers(s, twins);
   await s.wait(enforceUniqueIndex(s.client.raw, command, waitOptions(s)));
   const laggards = s.cluster.founders.filter((node) => node !== s.cluster.manager);
-  await s.wait(s.client.raw.transferLeader(1, (laggards[0] as SimNode).id, timeoutMs));
+  await s.wait(s.client.raw.admin.transferLeader(1, (laggards[0] as SimNode).id, timeoutMs));
   const adopters = laggards.map(holdBackMaps);
   await removeConstraint(s);
   const withdrawnMap = s.map;

@@ -1,7 +1,7 @@
 /** Instances of a program that declare the same unique index. */
 import { isRingraftError } from '../../../../src/base/index.js';
 import type { ClusterMap } from '../../../../src/protocol/wire/index.js';
-import { createUniqueIndex } from '../../../../src/router/admin/index.js';
+import { createUniqueIndex } from '../../../../src/router/admin-tasks/index.js';
 import type { ClusterScenario } from '../cluster-scenario.js';
 
 const name = 'default';

@@ -5,9 +5,9 @@
  */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { RoutedClient } from '../../../../src/client/direct/index.js';
 import type { ManagerRequest } from '../../../../src/protocol/wire/index.js';
-import { createUniqueIndex } from '../../../../src/router/admin/index.js';
+import { createUniqueIndex } from '../../../../src/router/admin-tasks/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { ScenarioClient } from '../scenario-client.js';
 
@@ -38,7 +38,7 @@ async function addUniqueIndex(s: ClusterScenario, index: string): Promise<void> 
   await order(s, { op: 'createIndex', name, index, on: `$.${index}`, unique: true, onDuplicates: 'enforce' });
 }
 
-async function connect(s: ClusterScenario, name = 'c2'): Promise<RingraftClient> {
+async function connect(s: ClusterScenario, name = 'c2'): Promise<RoutedClient> {
   const { world, cluster } = s;
   const deps = { world, network: cluster.network, name, clientNumber: 2, timeoutMs: 20_000, nextStamp: () => 0 };
   const client = new ScenarioClient(deps);
@@ -57,7 +57,7 @@ type Counts = { readonly commands: number; readonly lookUps: number; readonly re
 async function costOf(s: ClusterScenario, work: () => Promise<unknown>): Promise<Counts> {
   const count = async (): Promise<Counts> => {
     await s.runFor(200);
-    const all = await s.wait(Promise.all(s.cluster.founders.map(({ id }) => s.client.raw.nodeStatus(id))));
+    const all = await s.wait(Promise.all(s.cluster.founders.map(({ id }) => s.client.raw.admin.nodeStatus(id))));
     const sum = (counter: string): number => all.reduce((total, { counters }) => total + (counters[counter] ?? 0), 0);
     return { commands: sum('puts'), lookUps: sum('scans'), reads: sum('gets') };
   };
@@ -100,9 +100,7 @@ test(
     for (const [at, client] of clients.entries()) await putNewValues(s, `first${at}/`, client);
     const compete = (value: number) =>
       Promise.all(
-        numbers(4).map((at) =>
-          outcomeOf((clients[at % 2] as RingraftClient).put(name, `k${value}/${at}`, user(value))),
-        ),
+        numbers(4).map((at) => outcomeOf((clients[at % 2] as RoutedClient).put(name, `k${value}/${at}`, user(value)))),
       );
     const outcomes = await s.wait(Promise.all(numbers(10).map(compete)));
     const countOf = (start: string) => outcomes.map((some) => some.filter((one) => one.startsWith(start)).length);

@@ -6,8 +6,7 @@
 import test from '#ava';
 import { inBulk } from '../../../../src/protocol/calls/index.js';
 import { defaultSplitPosition, type MapShard } from '../../../../src/protocol/wire/index.js';
-import { runBucketCommand } from '../../../../src/router/admin/index.js';
-import { pagedWritesOf } from '../../../../src/router/index.js';
+import { runBucketCommand } from '../../../../src/router/admin-tasks/index.js';
 import type { PagedWrites } from '../../../../src/router/writes/paged-writes.js';
 import { gzip } from '../../../../src/tools/backup/data-files/gzip.js';
 import { createBackup, findChain, restoreBackup } from '../../../../src/tools/backup/index.js';
@@ -42,7 +41,7 @@ async function* groupOf(records: readonly ImportedRecord[]): AsyncGenerator<read
 }
 
 async function withoutPages<T>({ client }: ClusterScenario, work: () => Promise<T>): Promise<T> {
-  const paged = pagedWritesOf(client.raw) as PagedWrites;
+  const paged = client.raw.paged as PagedWrites;
   const { supportsPagedPuts, write } = paged;
   paged.supportsPagedPuts = () => false;
   paged.write = async (_, { records, writeSingly }) => [...(await writeSingly([...records.keys()]))];
@@ -58,7 +57,7 @@ async function contentOf({ client: { raw } }: ClusterScenario, name: string, isB
     items.push({ ...item, versions: history > 1 ? (await raw.history(name, item.key))?.versions : undefined });
   const found = indexes.length === 0 ? undefined : await raw.findCount(name, { round: 2 });
   const statuses =
-    maxBytes === undefined ? [] : await Promise.all(['n1', 'n2', 'n3'].map((node) => raw.nodeStatus(node)));
+    maxBytes === undefined ? [] : await Promise.all(['n1', 'n2', 'n3'].map((node) => raw.admin.nodeStatus(node)));
   const usages = statuses.flatMap(({ buckets = [] }) => buckets).filter((usage) => usage.id === id);
   return { items, found, usedBytes: usages.reduce((sum, { bytes }) => sum + bytes, 0) };
 }

@@ -69,7 +69,7 @@ test(
 
     const fastSeconds = await secondsOf(s, restoreAs('fast'));
     s.node('n3').machine.compactionDebt = debt;
-    t.like((await s.wait(client.nodeStatus('n3'))).counters, { compactionDebtBytes: 600e6, compactionBehind: 1 });
+    t.like((await s.wait(client.admin.nodeStatus('n3'))).counters, { compactionDebtBytes: 600e6, compactionBehind: 1 });
     const slowSeconds = await secondsOf(s, restoreAs('slow'));
     t.true(slowSeconds > fastSeconds + 2, `${slowSeconds} s beside ${fastSeconds} s`);
     t.is(await s.wait(client.count('slow', {})), keyCount);

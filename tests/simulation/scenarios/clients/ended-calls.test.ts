@@ -30,7 +30,7 @@ async function listOf(items: AsyncIterable<unknown>): Promise<unknown[]> {
 
 async function leases(s: ClusterScenario): Promise<number> {
   const { id } = await s.wait(s.client.raw.bucketNamed('sharded'));
-  return (await s.wait(s.client.raw.leases('n1', id))).leases.length;
+  return (await s.wait(s.client.raw.admin.leases('n1', id))).leases.length;
 }
 
 for (const [login, grants] of Object.entries(logins)) {

@@ -8,7 +8,7 @@ import { inspect } from 'node:util';
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
 import { pause } from '../../../../src/base/index.js';
-import { findDuplicateValues } from '../../../../src/router/admin/duplicate-values.js';
+import { findDuplicateValues } from '../../../../src/router/admin-tasks/duplicate-values.js';
 import { fc } from '../../../support/fast-check.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import {
@@ -65,7 +65,7 @@ const query = fc.record({
 });
 
 testBothTransports('find agrees with filtering a scan', async (t, { s, bucket, keys, clock }) => {
-  await s.client.raw.manage({ op: 'createIndex', name: bucketName, index: 'v', on: '$.v' }, 20_000);
+  await s.client.raw.admin.manage({ op: 'createIndex', name: bucketName, index: 'v', on: '$.v' }, 20_000);
   await pause(clock, 2000);
   const fields = fc.array(field, { minLength: 12, maxLength: 12 });
   const property = fc.asyncProperty(
@@ -117,7 +117,7 @@ testBothTransports('a unique index tells large integers apart that round to one 
   const outcomes = await Promise.allSettled(['a', 'b', 'd'].map((key) => bucket.put(key, idOf(7))));
   t.is(outcomes.filter(({ status }) => status === 'fulfilled').length, 1);
 
-  await s.client.raw.manage({ op: 'createIndex', name: bucketName, index: 'v', on: '$.v' }, 20_000);
+  await s.client.raw.admin.manage({ op: 'createIndex', name: bucketName, index: 'v', on: '$.v' }, 20_000);
   await bucket.putMany([0, 1, 0, 2].map((offset, at) => [`v${at}`, { v: idOf(offset).email }]));
   const duplicates = await findDuplicateValues(s.client.raw, { name: bucketName, index: 'v' });
   t.deepEqual(duplicates, { count: 1, named: [['v0', 'v2']] });
@@ -127,7 +127,7 @@ async function checkLongList(t: ExecutionContext, { s, bucket, clock }: Transact
   const value = { v: Array.from({ length: 10_001 }, (_, at) => at) };
   const { revision } = await bucket.put('k', value, { requestId: 'before' });
   await bucket.put('k', { v: 0 });
-  await s.client.raw.manage({ op: 'createIndex', name: bucketName, index: 'v', on: '$.v' }, 20_000);
+  await s.client.raw.admin.manage({ op: 'createIndex', name: bucketName, index: 'v', on: '$.v' }, 20_000);
   await pause(clock, 2000);
   const refused = { code: 'TOO_LARGE', message: /more than 10000 different elements/ };
   await t.throwsAsync(bucket.put('k', value), refused);

@@ -3,8 +3,7 @@
 import test from '#ava';
 import { inBulk, type ScanItem } from '../../../../src/protocol/calls/index.js';
 import { defaultSplitPosition, KeyChange, type MapShard } from '../../../../src/protocol/wire/index.js';
-import { createUniqueIndex, runBucketCommand } from '../../../../src/router/admin/index.js';
-import type { RoutingClient } from '../../../../src/router/client.js';
+import { createUniqueIndex, runBucketCommand } from '../../../../src/router/admin-tasks/index.js';
 import { type ImportedRecord, storeRecords } from '../../../../src/tools/import-export/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 
@@ -51,7 +50,7 @@ const create = (s: ClusterScenario, name: string, settings: object = {}) =>
 
 /** The number of writes that the leaders have answered so far. */
 async function writesAnswered(s: ClusterScenario): Promise<number> {
-  const statuses = await s.wait(Promise.all(s.cluster.founders.map(({ id }) => s.client.raw.nodeStatus(id))));
+  const statuses = await s.wait(Promise.all(s.cluster.founders.map(({ id }) => s.client.raw.admin.nodeStatus(id))));
   const ofWrites = statuses
     .flatMap(({ latencies }) => latencies?.operations ?? [])
     .filter(({ level }) => level === undefined);
@@ -121,7 +120,7 @@ test(
     const deps = { clock: s.client.process.clock, signal: new AbortController().signal, timeoutMs: 5000 };
     const known = await s.wait(s.client.raw.bucketNamed('users'));
     await s.wait(createUniqueIndex(s.client.raw, { name: 'users', index: 'n', on: '$.n' }, deps));
-    const { buckets } = (s.client.raw as RoutingClient)['paged']['deps'];
+    const { buckets } = s.client.raw.transport.paged['deps'];
     const { find } = buckets;
     buckets.find = async () => {
       buckets.find = find;

@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { RoutedClient } from '../../../../src/client/direct/index.js';
 import { type BatchOperation, consistencies } from '../../../../src/protocol/calls/index.js';
 import { type CatalogueEntry, operations } from '../../../../src/protocol/operations/index.js';
 import { scenario } from '../scenario.js';
@@ -34,7 +34,7 @@ function operationOf({ method, argument, access }: CatalogueEntry, key: string, 
 }
 
 /** Runs every operation variant on keys with this prefix, and returns the outcomes. The append limit depends on its length. */
-async function askAll(client: RingraftClient, name: string): Promise<readonly string[]> {
+async function askAll(client: RoutedClient, name: string): Promise<readonly string[]> {
   const outcomes: string[] = [];
   let keys = 0;
   for (const [operation, description] of Object.entries<CatalogueEntry>(operations)) {

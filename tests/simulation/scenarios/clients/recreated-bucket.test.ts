@@ -6,8 +6,7 @@
 import test from '#ava';
 import { emptyBytes } from '../../../../src/base/index.js';
 import { WatchClient } from '../../../../src/client/api/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
-import { connectClient } from '../../../../src/client/direct/index.js';
+import { connectClient, type RoutedClient } from '../../../../src/client/direct/index.js';
 import type { RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { startNodeServices } from '../scenario-service.js';
@@ -16,7 +15,7 @@ const name = 'orders';
 const leaderless: RequestedBucketSettings = { mode: 'leaderless', merge: 'newest' };
 const small = { shards: 2, seeds: [1] };
 
-type Call = (client: RingraftClient) => Promise<unknown>;
+type Call = (client: RoutedClient) => Promise<unknown>;
 
 async function listed<T>(items: AsyncIterable<T>): Promise<T[]> {
   const all: T[] = [];
@@ -44,7 +43,7 @@ async function outcomes(s: ClusterScenario, change: () => Promise<unknown>, call
   await s.runFor(20);
   const all: Record<string, unknown> = {};
   for (const [at, [what, call]] of Object.entries(calls).entries()) {
-    all[what] = await s.wait(call(clients[at] as RingraftClient).catch(({ code }) => code));
+    all[what] = await s.wait(call(clients[at] as RoutedClient).catch(({ code }) => code));
   }
   return all;
 }

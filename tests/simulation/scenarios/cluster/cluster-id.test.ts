@@ -18,7 +18,7 @@ async function lostCluster(s: ClusterScenario): Promise<SimCluster> {
   const client = s.newClient(2);
   await s.wait(client.connect());
   for (let maxMoves = 11; maxMoves < 20; maxMoves++)
-    await s.wait(client.raw.manage({ op: 'settings', set: { maxMoves } }));
+    await s.wait(client.raw.admin.manage({ op: 'settings', set: { maxMoves } }));
   s.isolate(
     old.nodes.map(({ name }) => name),
     0,

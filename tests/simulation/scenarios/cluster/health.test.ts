@@ -35,7 +35,7 @@ test(
         t.is(waiting.reasonNotReady(id), undefined);
         t.like(waiting.stopBlockerOf(id), { shard: 1, others: [{ node: 'n3' }] });
       }
-      await t.throwsAsync(s.wait(s.client.raw.rebuildReplica(1, 'n2')), { code: 'NO_QUORUM' });
+      await t.throwsAsync(s.wait(s.client.raw.admin.rebuildReplica(1, 'n2')), { code: 'NO_QUORUM' });
       await s.untilSettled('n3 has its snapshot');
       const after = await healthOf(s);
       t.deepEqual([after.isReady, after.margin, failingProbes(after)], [true, 1, []]);

@@ -1,6 +1,6 @@
 /** Goal: a cluster whose map is larger than a message admits nodes, brings them up to date, and can be recovered by force. */
 import test from '#ava';
-import { fetchMap } from '../../../../src/router/admin/index.js';
+import { fetchMap } from '../../../../src/router/admin-tasks/index.js';
 import { paddingBuckets } from '../../world/faults/large-map.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import { expectKeys, fillKeys, loseNodes, nodeIds, recover, rejoinEmpty } from '../recovery/recovery-steps.js';

@@ -30,7 +30,7 @@ for (const [what, isKilled] of [
         const before = changes.length;
         const made = () => changes.slice(before).filter(({ buckets }) => buckets !== undefined);
         s.cluster.network.cutLink(manager.id, s.client.name, Number.POSITIVE_INFINITY);
-        const response = s.client.raw.manage(order, 20_000);
+        const response = s.client.raw.admin.manage(order, 20_000);
         await s.until(() => made().length > 0, 5000, 'the order is carried out');
         await s.runFor(100);
         if (isKilled) manager.crash(false);

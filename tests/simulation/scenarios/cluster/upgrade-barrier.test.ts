@@ -207,7 +207,7 @@ test(
       scan: () => Array.fromAsync(client.scan('default', short)),
       transaction: () => client.transact('default', { do: [{ op: 'put', key: 'early', value: 'v' }] }, short),
       'leaderless put': () => client.put('carts', 'early', 'v', short),
-      'admin command': () => client.manage({ op: 'createBucket', name: 'early' }, short.timeoutMs),
+      'admin command': () => client.admin.manage({ op: 'createBucket', name: 'early' }, short.timeoutMs),
     };
     // A read of one replica that every replica refuses ends with TIMEOUT, and quotes their BUSY.
     for (const [name, call] of Object.entries(calls)) {

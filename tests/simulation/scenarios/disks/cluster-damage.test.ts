@@ -78,8 +78,8 @@ test(
     const store = new MemoryStorage(Number.POSITIVE_INFINITY);
     const deps = { client, clock: process.clock, random: s.world.fork(), signal: new AbortController().signal };
     const cuts = { taken: [] as string[], released: new Set<string>() };
-    const sendRequest = client.askForBackup.bind(client);
-    client.askForBackup = (node, request, ...rest) => {
+    const sendRequest = client.admin.askForBackup.bind(client.admin);
+    client.admin.askForBackup = (node, request, ...rest) => {
       if (request.op === 'letGo') cuts.released.add(request.cut);
       return sendRequest(node, request, ...rest);
     };

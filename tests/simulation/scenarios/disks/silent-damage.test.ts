@@ -44,7 +44,7 @@ function change(node: SimNode, key: string, value: string | undefined): void {
 /** Runs a consistency check of the replicas and returns its result. */
 async function compared(s: Scenario, shardId: ShardId = s.shard): Promise<ShardComparison> {
   const sendRequest = async (order: readonly number[]) =>
-    s.wait(s.client.raw.comparisons(s.leader(shardId).id, 5000, order));
+    s.wait(s.client.raw.admin.comparisons(s.leader(shardId).id, 5000, order));
   const indexOf = (found: readonly ShardComparison[]): number =>
     found.find((each) => each.shardId === shardId)?.index ?? 0;
   const before = indexOf((await sendRequest([])).comparisons);

@@ -8,7 +8,6 @@ import { connectClient } from '../../../../src/client/direct/index.js';
 import { abortSignal, type ReadOptions, type WriteOptions } from '../../../../src/protocol/calls/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { decodeOperationBatch, nodeOperationsSubject, type Operation } from '../../../../src/protocol/wire/index.js';
-import { stampedCallsOf } from '../../../../src/router/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 
 const small = { shards: 1, seeds: [1] };
@@ -210,7 +209,7 @@ test(
     ]);
     t.deepEqual(outcomes, ['ok', 'ok', '{"id":1}', 'NOT_UNIQUE no', 'ok', '{"id":2}', 'ok', '{}']);
 
-    const unique = stampedCallsOf(client).uniqueWrites();
+    const unique = client.transport.stamped.uniqueWrites();
     const write = unique.write.bind(unique);
     let [running, maxRunning] = [0, 0];
     unique.write = (...all) => {

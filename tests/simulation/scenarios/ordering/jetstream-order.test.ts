@@ -4,7 +4,6 @@
  */
 import test, { type ExecutionContext } from '#ava';
 import { emptyBytes, isRingraftError, type ShardId, toStoredKey } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { fenceOperation } from '../../../../src/gateway/jetstream-api/ordering/fences.js';
 import { WriteSequencer } from '../../../../src/gateway/jetstream-api/ordering/write-sequencer.js';
 import type { Fence } from '../../../../src/gateway/jetstream-api/receiver/tenure.js';
@@ -13,7 +12,6 @@ import type { Services } from '../../../../src/kvd/services.js';
 import { writeOperation } from '../../../../src/protocol/calls/index.js';
 import type { BusHeaders, BusMessage } from '../../../../src/protocol/transport/index.js';
 import { decodeOperationBatch, encodeStamp, OperationKind, StepKind } from '../../../../src/protocol/wire/index.js';
-import { stampedCallsOf } from '../../../../src/router/index.js';
 import { alwaysFalseComparison, stepOperation } from '../../../../src/router/transactions/steps.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
@@ -33,8 +31,8 @@ async function begin(s: ClusterScenario) {
   await s.manage({ op: 'createBucket', name: 'ordered', ordered: true });
   for (const node of s.cluster.founders) await s.wait(Promise.resolve(node.services?.start()));
   const services = await leaderOf(s).services?.start();
-  const { client: local, watches } = services as Services;
-  const receiver = (epoch: number, client: RingraftClient = s.client.raw, admitsFromMs = 0) => {
+  const { router: local, watches } = services as Services;
+  const receiver = (epoch: number, router = s.client.raw.transport, admitsFromMs = 0) => {
     const fences = new Set<Fence>();
     const fencedBy: number[] = [];
     const admits = (arrivedMs: number, fence: Fence): boolean => {
@@ -42,8 +40,8 @@ async function begin(s: ClusterScenario) {
       return arrivedMs >= admitsFromMs;
     };
     const tenure = { epoch, admits, onFenced: (other: number) => void fencedBy.push(other) };
-    const writeSequencer = new WriteSequencer(client);
-    const deps = { client, writeSequencer, orderedReads: watches.ordered, managesBuckets: false, domain: undefined };
+    const writeSequencer = new WriteSequencer(router);
+    const deps = { router, writeSequencer, orderedReads: watches.ordered, managesBuckets: false, domain: undefined };
     const put = async (subject: string, value: unknown, headers: BusHeaders = {}): Promise<Result> => {
       const arrival = { tenure, arrivedMs: s.world.nowMs };
       const message = {
@@ -103,7 +101,7 @@ for (const place of ['local', 'remote']) {
     `bursts to a ${place} leader keep their order through BUSY, lost messages, a new leader and a split`,
     clusterScenario({ ...small, limits: { maxInflightOperations: 60 } }, async (t, s) => {
       const { receiver, local, all, read } = await begin(s);
-      const { put } = receiver(1, place === 'local' ? local : s.client.raw);
+      const { put } = receiver(1, place === 'local' ? local : s.client.raw.transport);
       const { faults: weather } = s.cluster.network;
       const faults = [
         () => {},
@@ -200,7 +198,7 @@ test(
       home,
       comparisons: [alwaysFalseComparison(home)],
     };
-    await s.wait(stampedCallsOf(s.client.raw).submit(stepOperation(home, step), 1000));
+    await s.wait(s.client.raw.transport.stamped.submit(stepOperation(home, step), 1000));
     const blocked = [put('ordered.a', 2), put('ordered.b', 3), put('ordered.a', 4)];
     t.deepEqual(await all([put('default.a', 1)]), [2]);
     t.deepEqual(await all(blocked), [2, 3, 4]);
@@ -262,14 +260,14 @@ test(
     const { put } = receiver(1);
     t.deepEqual(await all([put('new.a', 1)]), ['NOT_FOUND no']);
     for (const _round of ['new', 'replaced']) {
-      await s.wait(local.manage({ op: 'createBucket', name: 'new', ordered: true }));
+      await s.wait(local.admin.manage({ op: 'createBucket', name: 'new', ordered: true }));
       const results: Promise<Result>[] = [];
       for (const at of numbers(40)) {
         results.push(put('new.a', at));
         await s.runFor(at / 10);
       }
       t.deepEqual(await all(results), numbers(40));
-      await s.wait(local.manage({ op: 'removeBucket', name: 'new' }));
+      await s.wait(local.admin.manage({ op: 'removeBucket', name: 'new' }));
     }
     await s.untilSettled('the bucket is removed');
     t.deepEqual(await all([put('new.a', 1), put('new.b', 1)]), ['NOT_FOUND no', 'NOT_FOUND no']);
@@ -286,7 +284,7 @@ test(
     t.deepEqual(await writeAll(former), numbers(8));
     t.like([...former.fences], [{ formerEpoch: 0, idleMs: Number.POSITIVE_INFINITY }]);
     await s.runFor(2000);
-    t.deepEqual(await writeAll(receiver(6, s.client.raw, Number.POSITIVE_INFINITY)), refused);
+    t.deepEqual(await writeAll(receiver(6, s.client.raw.transport, Number.POSITIVE_INFINITY)), refused);
     const current = receiver(7);
     t.deepEqual(await all([current.put('default.a', 1)]), [9]);
     await split(s);
@@ -326,6 +324,6 @@ test(
       { ...fence, stamp: stampOf(1), clientId: Buffer.alloc(8) },
       { ...writeOperation(OperationKind.Put, bucketId, 'a', emptyBytes, {}), stamp: Buffer.alloc(3) },
     ])
-      await t.throwsAsync(s.wait(stampedCallsOf(s.client.raw).submit(operation, 1000)), { code: 'BAD_REQUEST' });
+      await t.throwsAsync(s.wait(s.client.raw.transport.stamped.submit(operation, 1000)), { code: 'BAD_REQUEST' });
   }),
 );

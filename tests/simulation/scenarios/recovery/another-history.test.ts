@@ -6,8 +6,7 @@
  */
 import test from '#ava';
 import { systemShardId } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
-import { connectClient } from '../../../../src/client/direct/index.js';
+import { connectClient, type RoutedClient } from '../../../../src/client/direct/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { ManagerRequest, RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
 import { SimCluster } from '../../world/sim-cluster.js';
@@ -23,7 +22,7 @@ async function begun(): Promise<ClusterScenario> {
   return s;
 }
 
-function connect(s: ClusterScenario): Promise<RingraftClient> {
+function connect(s: ClusterScenario): Promise<RoutedClient> {
   const { process } = s.client;
   const options = { cluster: 'sim', clock: process.clock, random: s.world.fork(), timeoutMs: 20_000 };
   return s.wait(connectClient(s.cluster.network.connect('c1', process), options));
@@ -31,7 +30,7 @@ function connect(s: ClusterScenario): Promise<RingraftClient> {
 
 async function order(s: ClusterScenario, ...requests: readonly ManagerRequest[]): Promise<void> {
   const client = await connect(s);
-  for (const request of requests) await s.wait(client.manage(request));
+  for (const request of requests) await s.wait(client.admin.manage(request));
   await s.runFor(500);
 }
 
@@ -61,7 +60,7 @@ async function rollBack(s: ClusterScenario, putBack: () => void): Promise<void> 
   await s.untilSettled('the cluster is back');
 }
 
-async function keysOf(client: RingraftClient, bucket: string): Promise<string[]> {
+async function keysOf(client: RoutedClient, bucket: string): Promise<string[]> {
   const keys: string[] = [];
   for await (const { key } of client.scan(bucket)) keys.push(String(key));
   return keys;
@@ -72,7 +71,7 @@ const put = (key: string) => ({ op: 'put', key, value }) as const;
 const textOf = (item: { readonly value: Buffer } | undefined): string => String(item?.value);
 
 /** Each call with its expected outcome. */
-const calls: readonly (readonly [(client: RingraftClient) => Promise<unknown>, unknown])[] = [
+const calls: readonly (readonly [(client: RoutedClient) => Promise<unknown>, unknown])[] = [
   [async (client) => textOf(await client.get('a', 'seed')), value],
   [async (client) => textOf(await client.get('a', 'seed', { consistency: 'one' })), value],
   [async (client) => textOf(await client.get('a', 'seed', { consistency: 'quorum' })), value],
@@ -98,7 +97,7 @@ for (const disaster of ['founded anew', 'rolled back'] as const) {
       const s = await begun();
       const putBack = s.cluster.takeImages();
       await order(s, ...before, ...settings(moreChanges));
-      const clients: RingraftClient[] = [];
+      const clients: RoutedClient[] = [];
       for (const _ of calls) clients.push(await connect(s));
       const lostEpoch = s.map.epoch;
       await (disaster === 'founded anew' ? foundAnew(s, 3) : rollBack(s, putBack));
@@ -108,7 +107,7 @@ for (const disaster of ['founded anew', 'rolled back'] as const) {
       await s.wait(fresh.put('a', 'seed', value));
       await s.runFor(1000);
       for (const [at, [call, expected]] of calls.entries())
-        t.deepEqual(await s.wait(call(clients[at] as RingraftClient)), expected, `call ${at}`);
+        t.deepEqual(await s.wait(call(clients[at] as RoutedClient)), expected, `call ${at}`);
       await s.runFor(500);
       const keys = await s.wait(Promise.all(['a', 'l', 'x', 'y'].map((bucket) => keysOf(fresh, bucket))));
       t.deepEqual(keys, [['b1', 'b2', 'put', 'seed', 't1', 't2', 't3'], ['merged'], [], []]);
@@ -220,7 +219,7 @@ async function changeManagers(s: ClusterScenario, count: number): Promise<void> 
       host?.markGroupForTurn(group);
     });
     await s.until(() => !group.raft.isLeader, 5000, 'the manager steps down');
-    await s.wait(admin.manage({ op: 'settings', set: { maxMoves: 20 + (at % 2) } }));
+    await s.wait(admin.admin.manage({ op: 'settings', set: { maxMoves: 20 + (at % 2) } }));
   }
   await s.runFor(500);
 }
@@ -230,11 +229,11 @@ for (const managers of [5, 70]) {
   test(`a client that was idle during ${managers} changes of the manager is served`, async (t) => {
     const s = await begun();
     await order(s, create('a'), create('l', leaderless), index('a'));
-    const clients: RingraftClient[] = [];
+    const clients: RoutedClient[] = [];
     for (const _ of calls) clients.push(await connect(s));
     await s.wait((await connect(s)).put('a', 'seed', value));
     await changeManagers(s, managers);
     for (const [at, [call, expected]] of calls.entries())
-      t.deepEqual(await s.wait(call(clients[at] as RingraftClient)), expected, `call ${at}`);
+      t.deepEqual(await s.wait(call(clients[at] as RoutedClient)), expected, `call ${at}`);
   });
 }

@@ -12,7 +12,7 @@ import {
   createUniqueIndex,
   type DuplicateIndexValues,
   describeDuplicates,
-} from '../../../../src/router/admin/index.js';
+} from '../../../../src/router/admin-tasks/index.js';
 import { findUniqueIndexViolations } from '../../../../src/tools/recovery/index.js';
 import { RecoveryMapBuilder } from '../../../../src/tools/recovery/recovery-map.js';
 import { validatePair } from '../../store/checkers/pairs.js';
@@ -40,7 +40,7 @@ test(
     const kept = await fillKeys(s, 'kept');
     await s.untilSettled('all replicas have the keys');
     s.isolate(['n1']);
-    await s.wait(s.client.raw.manage({ op: 'createBucket', name: 'forgotten' }, 20_000));
+    await s.wait(s.client.raw.admin.manage({ op: 'createBucket', name: 'forgotten' }, 20_000));
     const forgotten = await fillKeys(s, 'forgotten');
     const lostId = s.map.buckets.find(({ name }) => name === 'forgotten')?.id as number;
     const lost = nodeIds('n2', 'n3');
@@ -361,7 +361,7 @@ test(
     const recovery = recoveryOf(s, nodeIds('n2', 'n3'));
     const plan = await s.wait(recovery.plan());
     const sendRequest = (request: object) =>
-      s.wait(s.client.raw.askForRecovery(nodeId('n1'), { op: 'recovery', ...request } as never, 1000));
+      s.wait(s.client.raw.admin.askForRecovery(nodeId('n1'), { op: 'recovery', ...request } as never, 1000));
     const { incarnation } = (await sendRequest({ step: 'map' })) as { incarnation: number };
     const next = new RecoveryMapBuilder(plan, s.world.fork()).build(0);
     const commit = { step: 'commit', attempt: 'first', incarnation, map: next };
@@ -410,7 +410,10 @@ test(
     s.isolate([survivor.id]);
     const index = { name: 'default', index: 'email' };
     await s.wait(
-      client.manage({ op: 'createIndex', ...index, on: '$.email', unique: true, onDuplicates: 'withdraw' }, 20_000),
+      client.admin.manage(
+        { op: 'createIndex', ...index, on: '$.email', unique: true, onDuplicates: 'withdraw' },
+        20_000,
+      ),
     );
     await s.until(() => s.map.buckets[0]?.indexes?.[0]?.unique === 'kept', 20_000, 'the index is unique');
     survivor.host?.adoptMap(s.map);

@@ -4,7 +4,7 @@
 import test from '#ava';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { defaultSplitPosition, type MapShard } from '../../../../src/protocol/wire/index.js';
-import { createUniqueIndex, runBucketCommand } from '../../../../src/router/admin/index.js';
+import { createUniqueIndex, runBucketCommand } from '../../../../src/router/admin-tasks/index.js';
 import { gzip } from '../../../../src/tools/backup/data-files/gzip.js';
 import { createLevelOneBackup, openChain, restoreBackup } from '../../../../src/tools/backup/index.js';
 import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';

@@ -71,7 +71,7 @@ test(
     const old = await replaceLostCluster(s);
     await returnRunning(s, old.nodes);
     await s.until(() => old.unsettledReason() === undefined, 20_000, 'the old cluster has a manager');
-    await s.wait(s.client.raw.manage({ op: 'createBucket', name: 'ours' }));
+    await s.wait(s.client.raw.admin.manage({ op: 'createBucket', name: 'ours' }));
     await s.runFor(500);
     const found = [s.cluster, old].map(({ map }) => map?.buckets.some(({ name }) => name === 'ours'));
     t.deepEqual(found, [true, false]);

@@ -149,7 +149,7 @@ test.serial(
     const clients = await s.wait(Promise.all(logins.map((login) => connect(login))));
     const admin = await s.wait(connect('direct'));
     const bucket = { op: 'createBucket', name: 'carts', mode: 'leaderless' } as const;
-    await s.wait((admin.client as Awaited<ReturnType<typeof connectClient>>).manage(bucket));
+    await s.wait((admin.client as Awaited<ReturnType<typeof connectClient>>).admin.manage(bucket));
     await s.runFor(1000);
     // An application's client does not resend a leaderless write that the beginning of the partition has lost.
     const putInLoop = async ({ client }: (typeof clients)[number]) => {
@@ -182,7 +182,9 @@ test.serial(
       connectClient(bus, { cluster: 'sim', clock: bus.process.clock, random: s.world.fork() }),
     );
     const seenThrough = () =>
-      Promise.all(s.cluster.founders.map(async ({ id }) => (await client.nodeStatus(id)).seenThrough !== undefined));
+      Promise.all(
+        s.cluster.founders.map(async ({ id }) => (await client.admin.nodeStatus(id)).seenThrough !== undefined),
+      );
     for (const { process } of s.cluster.founders) process?.pause();
     const afterStall = seenThrough();
     await s.runFor(600);

@@ -47,7 +47,7 @@ testBothTransports('a function pays once, although its first key is new each tim
 });
 
 testBothTransports('a request runs once in any order of its buckets', async (t, { s, keys }) => {
-  await s.client.raw.manage({ op: 'createBucket', name: 'ledger', ordered: true }, 20_000);
+  await s.client.raw.admin.manage({ op: 'createBucket', name: 'ledger', ordered: true }, 20_000);
   for (const buckets of [
     [bucketName, 'ledger'],
     ['ledger', bucketName],

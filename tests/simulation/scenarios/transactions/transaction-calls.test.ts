@@ -10,6 +10,7 @@ import type { KeyClient } from '../../../../src/client/core/index.js';
 import type { Transacting, TransactionCallOptions } from '../../../../src/client/sdk/index.js';
 import type { TransactionRequest } from '../../../../src/protocol/calls/index.js';
 import { defaultSplitPosition, type MapShard } from '../../../../src/protocol/wire/index.js';
+import { stubClient } from '../../../support/fakes/stubs.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import { startNodeServices } from '../scenario-service.js';
 import {
@@ -186,10 +187,13 @@ testBothTransports('a commit names only the buckets of its own keys', async (t, 
   const named: string[] = [];
   const noting = {
     get: keys.get.bind(keys),
-    transact: (...asked: Parameters<KeyClient['transact']>) => [keys.transact(...asked), named.push(asked[0])][0],
+    transact: (...asked: Parameters<KeyClient['transact']>) => {
+      named.push(asked[0]);
+      return keys.transact(...asked);
+    },
   };
   const missing = { coding: { ...bucket.coding, name: 'missing' } };
-  await transactionFixtureOf(s, noting as KeyClient).transact(async (tx) => {
+  await transactionFixtureOf(s, stubClient(noting)).transact(async (tx) => {
     tx.put(bucket, 'rate', await tx.get(missing, 'rate').catch(() => 1));
   });
   // A bucket in the subject of a commit needs a permission.
@@ -424,11 +428,14 @@ testBothTransports('overlapping reads of one key give one value', async (t, { s,
   let reads = 0;
   const counting = {
     transact: keys.transact.bind(keys),
-    get: (...asked: Parameters<KeyClient['get']>) => [keys.get(...asked), reads++][0],
+    get: (...asked: Parameters<KeyClient['get']>) => {
+      reads++;
+      return keys.get(...asked);
+    },
   };
   await bucket.put('k', 1);
   const both = (tx: Transacting) => Promise.all([tx.get(bucket, 'k'), tx.get(bucket, 'k')]);
-  t.deepEqual(await transactionFixtureOf(s, counting as KeyClient).transact(both), [1, 1]);
+  t.deepEqual(await transactionFixtureOf(s, stubClient(counting)).transact(both), [1, 1]);
   t.is(reads, 1);
   const ended = await transactionFixtureOf(s, keys).transact(async (tx) => [tx, await both(tx)][0]);
   t.like(ended, { isEmpty: false, bucket: bucketName, request: { if: { length: 1 }, do: { length: 0 } } });

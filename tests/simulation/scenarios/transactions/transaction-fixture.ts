@@ -69,7 +69,7 @@ export const outcomeOf = (call: () => unknown): Promise<unknown> =>
 
 export async function createUniqueIndex({ s, clock }: TransactionFixture, name = bucketName): Promise<void> {
   const index = { name, index: 'email' };
-  await s.client.raw.manage(
+  await s.client.raw.admin.manage(
     { op: 'createIndex', ...index, on: '$.email', unique: true, onDuplicates: 'withdraw' },
     timeoutMs,
   );

@@ -11,6 +11,7 @@ import {
   OperationKind,
   StepKind,
 } from '../../../../src/protocol/wire/index.js';
+import { stubClient } from '../../../support/fakes/stubs.js';
 import { createBucket } from '../../workloads/quota-load.js';
 import type { SimDelivery } from '../../world/network.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
@@ -22,6 +23,7 @@ import {
   testBothTransports,
   transactionFixtureOf,
 } from './transaction-fixture.js';
+import { clientOver } from '../../../support/node-client.js';
 
 const oneNode = { founders: 1, replication: 1, shards: 4, seeds: [1] };
 const upTo = (length: number): number[] => Array.from({ length }, (_, at) => at + 1);
@@ -258,7 +260,7 @@ test(
   'copies of a request on one node neither compete with it nor report that it has not happened',
   clusterScenario({ ...oneNode, founders: 3 }, async (t, s) => {
     await s.start();
-    const door = transactionFixtureOf(s, await startNodeServices(s, s.node('n1')));
+    const door = transactionFixtureOf(s, clientOver(await startNodeServices(s, s.node('n1'))));
     let prepares = 0;
     s.cluster.network.distanceMs = () => 20;
     s.cluster.network.intercept = (delivery) => {
@@ -287,7 +289,7 @@ testBothTransports(
       commits++;
       return keys.transact(...given);
     };
-    const door = transactionFixtureOf(s, { get: keys.get.bind(keys), transact } as KeyClient);
+    const door = transactionFixtureOf(s, stubClient({ get: keys.get.bind(keys), transact }));
     await Promise.all(
       upTo(20).map(() =>
         door.transact(async (tx) => tx.put(bucket, 'a', Number((await tx.get(bucket, 'a')) ?? 0) + 1)),

@@ -23,7 +23,7 @@ async function begin(s: ClusterScenario, buckets: Readonly<Record<string, object
   await s.start();
   const { raw } = s.client;
   for (const [name, settings] of Object.entries(buckets)) {
-    await s.wait(raw.manage({ op: 'createBucket', name, ...settings }, timeoutMs));
+    await s.wait(raw.admin.manage({ op: 'createBucket', name, ...settings }, timeoutMs));
   }
   for (const node of s.cluster.founders) await startNodeServices(s, node);
 }
@@ -93,7 +93,10 @@ test(
     const { raw } = s.client;
     const index = { name: 'users', index: 'email' };
     await s.wait(
-      raw.manage({ op: 'createIndex', ...index, on: '$.email', unique: true, onDuplicates: 'withdraw' }, timeoutMs),
+      raw.admin.manage(
+        { op: 'createIndex', ...index, on: '$.email', unique: true, onDuplicates: 'withdraw' },
+        timeoutMs,
+      ),
     );
     await s.runFor(6000);
     const value = '{"email":"anna"}';

@@ -14,7 +14,6 @@ import {
   type MapShard,
   StepKind,
 } from '../../../../src/protocol/wire/index.js';
-import { stampedCallsOf } from '../../../../src/router/index.js';
 import { addIdentity, stepOperation } from '../../../../src/router/transactions/steps.js';
 import { requestMutants } from '../../mutants/request-mutants.js';
 import type { SimDelivery } from '../../world/network.js';
@@ -233,7 +232,7 @@ test.serial(
     const step = { kind: StepKind.Decide, attempt: Buffer.from('attempt1'), notAfterMs: Number.MAX_SAFE_INTEGER };
     addIdentity(step, session);
     const operation = stepOperation({ bucketId: bucketId(clusterBucket.id), key: Buffer.from('a') }, step, session);
-    await t.throwsAsync(s.wait(stampedCallsOf(s.client.raw).submit(operation, 1000)), { code: 'BAD_REQUEST' });
+    await t.throwsAsync(s.wait(s.client.raw.transport.stamped.submit(operation, 1000)), { code: 'BAD_REQUEST' });
   }),
 );
 

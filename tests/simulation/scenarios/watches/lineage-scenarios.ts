@@ -3,7 +3,6 @@
  * throws a `Violation` unless the watchers are reset for the right reasons and end up with the cluster's data.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
 import type { GetResult } from '../../../../src/protocol/calls/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
@@ -13,6 +12,7 @@ import {
   type MapBucket,
   type ResetReason,
 } from '../../../../src/protocol/wire/index.js';
+import type { Router } from '../../../../src/router/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { pageFormatOf } from '../../workloads/watch-load.js';
 import { type NodeWatchService, WatchServices } from '../../world/watch-services.js';
@@ -45,12 +45,12 @@ class LineageFixture {
     return this.watchServices.live[turn % this.watchServices.live.length] as NodeWatchService;
   }
 
-  get client(): RingraftClient {
-    return this.nodeFor(0).client;
+  get client(): Router {
+    return this.nodeFor(0).router;
   }
 
   async manage(request: ManagerRequest): Promise<void> {
-    await this.s.wait(this.client.manage(request, 20_000));
+    await this.s.wait(this.client.admin.manage(request, 20_000));
     await this.settle();
   }
 

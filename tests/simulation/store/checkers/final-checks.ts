@@ -4,7 +4,7 @@
 import { type BucketId, isRingraftError, messageOf, systemBucketId } from '../../../../src/base/index.js';
 import { lock } from '../../../../src/client/locks/index.js';
 import { gatesBucketId, leaderlessShards, type MapBucket } from '../../../../src/protocol/wire/index.js';
-import { runBucketCommand } from '../../../../src/router/admin/index.js';
+import { runBucketCommand } from '../../../../src/router/admin-tasks/index.js';
 import { decodeExpiryHintKey, SystemKind } from '../../../../src/storage/state-machine/records/keys.js';
 import { engineDelayMs } from '../../checkers/convergence.js';
 import { Violation } from '../../checkers/raft-checks.js';

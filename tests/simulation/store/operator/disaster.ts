@@ -11,7 +11,7 @@ import { type NodeId, pause, RingraftError } from '../../../../src/base/index.js
 import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
 import type { Host } from '../../../../src/node/multiraft/index.js';
 import { type ClusterMap, defaultSplitPosition, generationOf } from '../../../../src/protocol/wire/index.js';
-import { runAdminCommand } from '../../../../src/router/admin/index.js';
+import { runAdminCommand } from '../../../../src/router/admin-tasks/index.js';
 import { ForcedRecovery } from '../../../../src/tools/recovery/index.js';
 import { enterGeneration } from '../../checkers/forced-recovery.js';
 import { Violation } from '../../checkers/raft-checks.js';

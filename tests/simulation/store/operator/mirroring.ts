@@ -10,7 +10,7 @@
  */
 import { RingraftError } from '../../../../src/base/index.js';
 import type { MapBucket } from '../../../../src/protocol/wire/index.js';
-import { fetchBucket } from '../../../../src/router/admin/index.js';
+import { fetchBucket } from '../../../../src/router/admin-tasks/index.js';
 import { decodeStatus, isMirror, type MirroredBucket, type MirrorStatus } from '../../../../src/router/mirror/index.js';
 import {
   createMirror,

@@ -1,9 +1,9 @@
 /** The operator of the first cluster: creates, changes and removes buckets, takes backups, restores, and survives disasters. One command at a time. */
 
 import { isRingraftError, messageOf, pause } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { RoutedClient } from '../../../../src/client/direct/index.js';
 import { evictionPolicies, type RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
-import { createUniqueIndex, runBucketCommand } from '../../../../src/router/admin/index.js';
+import { createUniqueIndex, runBucketCommand } from '../../../../src/router/admin-tasks/index.js';
 import { latestKeyLines } from '../../../../src/tools/backup/data-files/read-lines.js';
 import { createBackup, findChain, type RestoreOptions, restoreBackup } from '../../../../src/tools/backup/index.js';
 import { recordsIn } from '../../../../src/tools/backup/restore/put-records.js';
@@ -33,7 +33,7 @@ const stepEveryMs = 250;
 const bulkKeyCount = 1500;
 
 type OperatorContext = {
-  readonly client: RingraftClient;
+  readonly client: RoutedClient;
   readonly clock: SimProcess['clock'];
   readonly signal: AbortSignal;
 };

@@ -7,9 +7,8 @@
  * 4. Replayed versions keep their revisions, and never follow a write of another client.
  */
 import { isRingraftError } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { RoutedClient } from '../../../../src/client/direct/index.js';
 import { KeyChange, type MapBucket, Mark } from '../../../../src/protocol/wire/index.js';
-import { orderedCallsOf } from '../../../../src/router/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
 import { CheckedCall, mayHaveExpired } from '../checkers/reads.js';
@@ -21,7 +20,7 @@ import { coldKey, hotKey } from './keys.js';
 
 type OrderedCallContext = {
   readonly call: CheckedCall;
-  readonly orderedCalls: ReturnType<typeof orderedCallsOf>;
+  readonly orderedCalls: RoutedClient['ordered'];
   readonly bucket: MapBucket;
 };
 
@@ -35,7 +34,7 @@ export class OrderedBucketLoad {
   async step(name: string): Promise<void> {
     const { program } = this;
     const call = new CheckedCall(program.site, name, program.name);
-    const bucket = await (program.keyClient as RingraftClient).bucketNamed(name);
+    const bucket = await (program.keyClient as RoutedClient).bucketNamed(name);
     if (bucket.ordered !== true) return;
     const actions: ((step: OrderedCallContext) => Promise<unknown>)[] = [
       this.readLast,
@@ -44,7 +43,7 @@ export class OrderedBucketLoad {
     ];
     // A mirror refuses a trim, and the request would excuse a wrong one by its follower.
     if (this.run.hasTrims && program.site.eras.currentOf(name)?.bucket.mirror === undefined) actions.push(this.trim);
-    await program.pick(actions).call(this, { call, bucket, orderedCalls: orderedCallsOf(program.keyClient) });
+    await program.pick(actions).call(this, { call, bucket, orderedCalls: (program.keyClient as RoutedClient).ordered });
   }
 
   private async readLast(
@@ -115,7 +114,7 @@ export class OrderedBucketLoad {
 }
 
 /** Copies versions with gaps into a new bucket, as an import does. A write of another client stops it. */
-export async function replayInto(run: StoreRun, site: SimSite, client: RingraftClient, name: string): Promise<void> {
+export async function replayInto(run: StoreRun, site: SimSite, client: RoutedClient, name: string): Promise<void> {
   const { world } = run;
   const bucket = await client.bucketNamed(name);
   const { timeline } = site;
@@ -127,7 +126,7 @@ export async function replayInto(run: StoreRun, site: SimSite, client: RingraftC
     const expiresAtMs = world.pick([0, writtenAtMs + world.between(1, 2000)]);
     return { key, revision, writtenAtMs, kind: KeyChange.Put, value, expiresAtMs };
   });
-  const outcomes = await orderedCallsOf(client).replay(bucket, 0, versions);
+  const outcomes = await client.ordered.replay(bucket, 0, versions);
   const { sequence } = timeline.bucket(bucket.id);
   for (const [index, { revision, value }] of versions.entries()) {
     const outcome = outcomes[index];
@@ -142,8 +141,5 @@ export async function replayInto(run: StoreRun, site: SimSite, client: RingraftC
     if (isApplied && earlierWrite !== undefined)
       throw new Violation('sequence', `${revision} was replayed in ${name} after a write at ${earlierWrite.revision}`);
   }
-  if (world.chance(0.5))
-    await orderedCallsOf(client)
-      .skip(bucket, revision, revision + 7)
-      .catch(ignoreClientError);
+  if (world.chance(0.5)) await client.ordered.skip(bucket, revision, revision + 7).catch(ignoreClientError);
 }

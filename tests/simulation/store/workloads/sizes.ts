@@ -7,7 +7,7 @@
 
 import type { KeyClient } from '../../../../src/client/core/index.js';
 import type { ScanItem, ScanOptions } from '../../../../src/protocol/calls/index.js';
-import { measureBucket } from '../../../../src/router/admin/index.js';
+import { measureBucket } from '../../../../src/router/admin-tasks/index.js';
 import { type CallWindow, type CheckedCall, validateValue } from '../checkers/reads.js';
 import { describeVersion } from '../oracle/oracle.js';
 import type { ClientProgram } from '../program.js';

@@ -8,8 +8,8 @@
  * 3. TTLs are judged at that moment, however late a key is read.
  */
 import { pause } from '../../../../src/base/index.js';
+import type { RoutedClient } from '../../../../src/client/direct/index.js';
 import { ignoreFailure, inSnapshot, type ScanItem } from '../../../../src/protocol/calls/index.js';
-import { snapshotsOf } from '../../../../src/router/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
 import { validatePair } from '../checkers/pairs.js';
@@ -97,7 +97,10 @@ export class SnapshotLoad {
   /** Reads range by range, as the NATS API reads pages, so that faults, splits and expiries come in between. */
   private async scanInRanges({ bucket }: CheckedCall): Promise<ScanObservation> {
     const { program } = this;
-    const snapshot = await snapshotsOf(program.keyClient).take(bucket, { leftMs: () => 1000, retryForMs: 1000 });
+    const snapshot = await (program.keyClient as RoutedClient).transport.snapshots.take(bucket, {
+      leftMs: () => 1000,
+      retryForMs: 1000,
+    });
     const observation = this.newObservation();
     try {
       for (let index = 1; index < rangeBounds.length; index++) {

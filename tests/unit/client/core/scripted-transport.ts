@@ -1,8 +1,9 @@
-/** The client core over a transport that only records its calls, which the test then settles. */
+/** A client over a transport that only records its calls, which the test then settles. */
 import { emptyBytes, RingraftError, seededRandom } from '../../../../src/base/index.js';
-import { CoreClient, createOrderedScheduler } from '../../../../src/client/core/index.js';
-import { KeyCall, type TransactionCall } from '../../../../src/protocol/calls/index.js';
+import { Client, createOrderedScheduler } from '../../../../src/client/core/index.js';
+import { type ClientTransport, KeyCall, type TransactionCall } from '../../../../src/protocol/calls/index.js';
 import type { OperationResult } from '../../../../src/protocol/wire/index.js';
+import { stubClient } from '../../../support/fakes/stubs.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 type AnyCall = KeyCall | TransactionCall;
@@ -25,39 +26,48 @@ export const outcomeOf = (promise: Promise<unknown>) =>
 
 const nameOf = (call: AnyCall) => (call instanceof KeyCall ? `${call.method.name} ${call.key}` : 'txn');
 
-export class ScriptedClient extends CoreClient {
-  readonly clock = new VirtualClock();
+class RecordingTransport implements ClientTransport {
   readonly turns: (readonly AnyCall[])[] = [];
   readonly cancelled: AnyCall[] = [];
-  readonly calls;
+  readonly maxPayloadBytes = 1024 * 1024;
+  readonly hasUnsentWrites = false;
+  readonly sendInOrder = (calls: readonly AnyCall[]): void => {
+    this.turns.push(calls);
+    for (const call of calls) {
+      call.transportHandle = {
+        cancel: () => {
+          this.cancelled.push(call);
+          return 'unknown';
+        },
+      };
+    }
+  };
+  readonly send = (call: KeyCall) => this.sendInOrder([call]);
+  readonly sendTransactions = this.sendInOrder;
+  readonly shardLabelOf = () => undefined;
+  readonly isOrdered = async () => false;
+  readonly isConnected = () => true;
+  readonly lifetimeFallback = () => undefined;
+  readonly close = async () => {};
   flush = async () => {};
+}
+
+export class ScriptedClient extends Client<RecordingTransport> {
+  readonly clock: VirtualClock;
+  readonly calls: ReturnType<typeof createOrderedScheduler>;
+  readonly turns = this.transport.turns;
+  readonly cancelled = this.transport.cancelled;
 
   constructor(maxInFlight = 1000) {
-    super({ timeoutMs: 5000, traceparent: undefined, capture: 'all' });
-    const record = (calls: readonly AnyCall[]) => {
-      this.turns.push(calls);
-      for (const call of calls) {
-        call.transportHandle = {
-          cancel: () => {
-            this.cancelled.push(call);
-            return 'unknown';
-          },
-        };
-      }
-    };
-    const transport = {
-      send: (call: KeyCall) => record([call]),
-      sendInOrder: record,
-      transact: record,
-      shardLabelOf: () => undefined,
-      isOrdered: async () => false,
-      flush: () => this.flush(),
-      isConnected: () => true,
-    };
-    this.calls = createOrderedScheduler(transport, this.clock, seededRandom(1), {
+    const transport = new RecordingTransport();
+    const clock = new VirtualClock();
+    const scheduler = createOrderedScheduler(transport, clock, seededRandom(1), {
       maxInFlight,
       maxBulkInFlight: maxInFlight,
     });
+    super(transport, scheduler, stubClient(), { timeoutMs: 5000, traceparent: undefined, capture: 'all' });
+    this.clock = clock;
+    this.calls = scheduler;
   }
 
   get inFlight() {

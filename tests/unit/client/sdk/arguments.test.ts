@@ -6,7 +6,7 @@
 import test from '#ava';
 import type { RingraftError } from '../../../../src/base/index.js';
 import type { WatchClient } from '../../../../src/client/api/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import type { DirectClient } from '../../../../src/client/direct/index.js';
 import { leaderKey } from '../../../../src/client/locks/index.js';
 import { connect, json, text } from '../../../../src/client/sdk/index.js';
 import { Store } from '../../../../src/client/sdk/store.js';
@@ -22,7 +22,8 @@ async function startStore() {
     orders.push(order);
     return { done: true, epoch: 1, bucket };
   };
-  const administrator: RingraftClient = Object.create(client, { manage: { value: manage } });
+  const admin = Object.create(client.admin, { manage: { value: manage } });
+  const administrator: DirectClient = Object.create(client, { admin: { value: admin } });
   const deps = {
     cluster: 'test',
     keyClient: client,

@@ -1,27 +1,31 @@
 /** Goal: after an unknown outcome, `mayRetry` is true exactly for calls with a request id. Method: a client whose writes all fail. */
 import test from '#ava';
 import { type ErrorCode, RingraftError, systemClock, systemRandom } from '../../../../src/base/index.js';
+import type { WatchClient } from '../../../../src/client/api/index.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { bytes, text } from '../../../../src/client/sdk/index.js';
 import { PartlyFailedError } from '../../../../src/client/sdk/multi-key-writes.js';
 import { transact } from '../../../../src/client/sdk/transact.js';
+import { served, stubClient } from '../../../support/fakes/stubs.js';
 import { hangGuardMs } from '../../../support/hang-guard.js';
 
 type Options = { readonly requestId?: string };
+
+const watcher = {} as WatchClient;
 
 /** All writes fail with one error object, as those of one batch do. */
 function failingWith(code: ErrorCode) {
   const error = new RingraftError(code, 'failed', { happened: 'unknown', fields: { subject: 'kv' } });
   const fail = () => Promise.reject(error);
   const many = async () => [
-    { ok: true, result: {} },
-    { ok: false, error },
+    { ok: true as const, result: { found: true, revision: 1 } },
+    { ok: false as const, error },
   ];
   const writes = { put: fail, incr: fail, delete: fail, transact: fail, putMany: many, deleteMany: many };
-  const keyClient = { ...writes, lookUp: async () => ({}) };
-  const deps = { keyClient, timeoutMs: hangGuardMs, valueCodec: text, keyCodec: text };
-  const bucket = new Bucket<string>('carts', deps as never);
-  const running = { ...deps, clock: systemClock, random: systemRandom } as never;
+  const keyClient = stubClient({ ...writes, lookUp: async () => ({ ...served, item: undefined }) });
+  const deps = { keyClient, watcher, timeoutMs: hangGuardMs, valueCodec: text, keyCodec: text };
+  const bucket = new Bucket<string>('carts', deps);
+  const running = { ...deps, clock: systemClock, random: systemRandom };
   const calls: Record<string, (options: Options) => Promise<unknown>> = {
     put: (options) => bucket.put('a', 'x', options),
     incr: (options) => bucket.incr('a', 1, options),
@@ -66,8 +70,14 @@ test('the request id of an update does not cover a write that its function makes
 });
 
 test('calls that share an error each name their own key, even from a reused buffer', async (t) => {
-  const deps = { keyClient: failingWith('TIMEOUT').keys, valueCodec: text, keyCodec: bytes };
-  const bucket = new Bucket<string, string, Buffer>('carts', deps as never);
+  const deps = {
+    keyClient: failingWith('TIMEOUT').keys,
+    watcher,
+    timeoutMs: hangGuardMs,
+    valueCodec: text,
+    keyCodec: bytes,
+  };
+  const bucket = new Bucket<string, string, Buffer>('carts', deps);
   const key = Buffer.from('a');
   const calls = [bucket.put(key, 'x'), bucket.incr(key.fill('b')), bucket.delete(key.fill(0xff))];
   const errors = await Promise.all(calls.map((call) => t.throwsAsync(call, { instanceOf: RingraftError })));

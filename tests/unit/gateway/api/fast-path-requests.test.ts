@@ -63,8 +63,9 @@ test('plain requests get the responses of the general path, send the same operat
   ];
   const generalRuns = [fast, general].map(({ client }) => {
     const runs = { count: 0 };
-    const execute = client.execute.bind(client);
-    client.execute = (bucket, operation, sink) => {
+    const { forwarded } = client.transport;
+    const execute = forwarded.execute.bind(forwarded);
+    forwarded.execute = (bucket, operation, sink) => {
       if (operation.options !== noOptions) runs.count++;
       execute(bucket, operation, sink);
     };

@@ -112,10 +112,10 @@ test('a request id makes a write happen once, in whichever form it is repeated',
   t.is(statusOf(await request('kv.get.default.n', '', headers)), '400', 'a read has none');
 });
 
-test('read options reach the client, and the response reports the level served', async (t) => {
+test('read options reach the router, and the response reports the level served', async (t) => {
   const { request, client } = await startServiceFixture();
   const seen: unknown[] = [];
-  client.execute = (_bucket, { options }, { onResult }) => {
+  client.transport.forwarded.execute = (_bucket, { options }, { onResult }) => {
     seen.push(options);
     const served = { servedLevel: ConsistencyLevel.One, maybeStale: true, ageMs: 12 };
     onResult(result(0, { found: true, value: Buffer.from('v'), revision: 3, expiresAtMs: 5, ...served }), 0);
@@ -254,7 +254,7 @@ test('a long error message of a node is truncated, not lost', async (t) => {
 test('scans and counts report level one, when requested and when there is no leader; other levels are refused', async (t) => {
   const { request, client } = await startServiceFixture();
   const asked: unknown[] = [];
-  client.scan = async function* (_bucket, { consistency, available, onLevel }: ScanOptions = {}) {
+  client.transport.scans.scan = async function* (_bucket, { consistency, available, onLevel }: ScanOptions = {}) {
     asked.push([consistency, available]);
     onLevel?.('linearizable');
     yield { key: Buffer.from('a'), value: Buffer.from('1'), revision: 1 };

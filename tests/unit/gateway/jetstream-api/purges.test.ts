@@ -1,6 +1,6 @@
 /** Goal: a purge holds a bounded list of keys, removes only what it may, and says truly whether it has removed any. */
 import test from '#ava';
-import { RingraftError } from '../../../../src/base/index.js';
+import { bucketId, RingraftError } from '../../../../src/base/index.js';
 import { WriteSequencer } from '../../../../src/gateway/jetstream-api/ordering/write-sequencer.js';
 import { purgeStream } from '../../../../src/gateway/jetstream-api/purges.js';
 import { configureStream } from '../../../../src/gateway/jetstream-api/stream-commands.js';
@@ -8,11 +8,20 @@ import type { JetStreamDeps } from '../../../../src/gateway/jetstream-api/stream
 import { handleWrite } from '../../../../src/gateway/jetstream-api/writes.js';
 import { Mark, type VersionQuery } from '../../../../src/protocol/wire/index.js';
 import { echoMetadataKey, encodeEchoedSettings } from '../../../../src/protocol/wire/jetstream/echoed-settings.js';
-import type { VersionTrim } from '../../../../src/router/index.js';
+import type { RouterParts, VersionTrim } from '../../../../src/router/index.js';
+import { aBucket, aClusterMap } from '../../../support/builders/maps.js';
+import { stubRouter } from '../../../support/fakes/stubs.js';
+import { jetStreamDepsOf } from './deps.js';
 
-const bucket = { id: 2, name: 'big', ordered: true, ringTag: 1, ttlMs: 0 };
+const bucket = aBucket({ id: bucketId(2), name: 'big', ordered: true, ringTag: 1 });
 
-/** A bucket of a million keys of 1,000 bytes. Its client cannot write, so any removal fails the test. */
+/** The pages have only the fields that a purge reads. */
+const depsOf = (
+  router: RouterParts,
+  read: (bucket: unknown, selection: unknown, query: VersionQuery) => Promise<object>,
+) => jetStreamDepsOf({ router, orderedReads: { read } as JetStreamDeps['orderedReads'] });
+
+/** A bucket of a million keys of 1,000 bytes. Its router cannot write, so any removal fails the test. */
 function partsOf(divergesAfter = Number.POSITIVE_INFINITY) {
   const reads = { count: 0 };
   const read = async (_bucket: unknown, _selection: unknown, { after }: VersionQuery) => {
@@ -26,7 +35,7 @@ function partsOf(divergesAfter = Number.POSITIVE_INFINITY) {
   };
   return {
     reads,
-    deps: { client: { bucketNamed: async () => bucket }, orderedReads: { read } } as unknown as JetStreamDeps,
+    deps: depsOf(stubRouter({ bucketNamed: async () => bucket }), read),
   };
 }
 
@@ -50,14 +59,13 @@ test('a large purge trims in batches that have their own timeouts, and reports a
   const read = async () => ({ versions, upTo: count, head: { revision: count } });
   const sizes: number[] = [];
   let refusedKey = '';
-  const trim = async (_bucket: unknown, trims: readonly VersionTrim[]) => {
+  const trim: RouterParts['ordered']['trim'] = async (_bucket, trims) => {
     sizes.push(trims.length);
     return trims.map(({ key }) =>
       key.toString() === refusedKey ? { ok: false, error: new RingraftError('BUSY', 'full') } : { ok: true, result: 1 },
     );
   };
-  const client = { bucketNamed: async () => bucket, ordered: { trim } };
-  const deps = { client, orderedReads: { read } } as unknown as JetStreamDeps;
+  const deps = depsOf(stubRouter({ bucketNamed: async () => bucket, ordered: { trim } }), read);
   t.deepEqual(await purgeStream(deps, 'KV_big', {}), { success: true, purged: count });
   t.deepEqual(sizes, [1024, 1024, 1]);
   refusedKey = `k${count - 1}`;
@@ -74,11 +82,11 @@ function smallBucket(settings: object = {}) {
       : { versions: [versionOf('k2', 2), versionOf('late', 3)], upTo: 3, head: { revision: 3 } };
   const calls = {
     trim: async (_bucket: unknown, trims: readonly VersionTrim[]) =>
-      trims.map(({ key }) => ({ ok: trimmed.push(key.toString()) > 0, result: 1 })),
+      trims.map(({ key }) => ({ ok: true as const, result: trimmed.push(key.toString()) })),
     write: () => Promise.reject(new RingraftError('BUSY', 'the shard is overloaded')),
   };
-  const client = { bucketNamed: async () => ({ ...bucket, ...settings }), ordered: calls };
-  return { trimmed, deps: { client, orderedReads: { read } } as unknown as JetStreamDeps };
+  const router = stubRouter({ bucketNamed: async () => ({ ...bucket, ...settings }), ordered: calls });
+  return { trimmed, deps: depsOf(router, read) };
 }
 
 test('a key that is written during a purge stays', async (t) => {
@@ -92,7 +100,7 @@ test('a purge with a wildcard admits that it has removed keys if its marker is r
   const message = { payload: Buffer.alloc(0), headers: { 'KV-Operation': 'PURGE' } };
   const error = await t.throwsAsync(
     handleWrite(
-      { ...deps, domain: undefined, writeSequencer: new WriteSequencer(deps.client) },
+      { ...deps, domain: undefined, writeSequencer: new WriteSequencer(deps.router) },
       'big.*',
       message as never,
     ),
@@ -110,11 +118,11 @@ test('a stream that was created with deny_purge is not purged', async (t) => {
 });
 
 test('an update admits that it has shortened the history if the older versions cannot be dropped', async (t) => {
-  const client = {
-    map: async () => ({ map: { buckets: [{ ...bucket, history: 5 }], replication: 3 } }),
-    manage: async () => ({ bucket, epoch: 2 }),
-  };
-  const deps = { ...partsOf(0).deps, client, managesBuckets: true } as unknown as JetStreamDeps;
+  const router = stubRouter({
+    latestMap: async () => aClusterMap([], [], { buckets: [{ ...bucket, history: 5 }], replication: 3 }),
+    admin: { manage: async () => ({ done: true, bucket, epoch: 2 }) },
+  });
+  const deps = { ...partsOf(0).deps, router, managesBuckets: true };
   const updating = configureStream(deps, 'STREAM.UPDATE', 'KV_big', { max_msgs_per_subject: 1 });
   t.like(await t.throwsAsync(updating), { code: 'BUSY', happened: 'unknown' });
 });

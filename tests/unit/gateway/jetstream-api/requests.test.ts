@@ -13,7 +13,7 @@ async function start(limits?: Limits): Promise<ServiceFixture & { readonly door:
   const fixture = await startServiceFixture(limits === undefined ? {} : { limits, maxQueuedBytes: 0 });
   const { bus, client, service } = fixture;
   const delivery = { leaf: undefined, watches: {} as never, clock: fixture.clock, cluster: 'test', maxBytes: 0 };
-  const door = startJetStream(bus, client, {
+  const door = startJetStream(bus, client.transport, {
     domain: 'd',
     responder: service.responder,
     logger: silentLogger,

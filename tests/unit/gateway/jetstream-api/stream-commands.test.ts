@@ -1,25 +1,28 @@
 /** Goal: a program that declares its bucket at every start can use one that an administrator has created, and no other settings get lost. */
 import test from '#ava';
+import { bucketId } from '../../../../src/base/index.js';
 import { configureStream } from '../../../../src/gateway/jetstream-api/stream-commands.js';
 import type { JetStreamDeps } from '../../../../src/gateway/jetstream-api/streams.js';
-import { echoMetadataKey, encodeEchoedSettings, normalizeBucket } from '../../../../src/protocol/wire/index.js';
+import { echoMetadataKey, encodeEchoedSettings } from '../../../../src/protocol/wire/index.js';
+import { aBucket, aClusterMap } from '../../../support/builders/maps.js';
+import { stubRouter } from '../../../support/fakes/stubs.js';
 
 function depsOf(settings: object = {}, managesBuckets = true, keys: string[] = []): JetStreamDeps {
-  const bucket = { id: 2, name: 'b', ttlMs: 0, maxValueBytes: 0, ...settings };
-  const client = {
-    map: async () => ({ map: { buckets: [bucket], replication: 3 } }),
-    bucketNamed: async () => normalizeBucket(bucket as never),
-    scan: () => keys,
-    manage: async ({ op: _, ...changed }: { op: string }) => ({
-      done: true,
-      epoch: 1,
-      bucket: Object.assign(bucket, changed),
-    }),
-  };
+  const bucket = aBucket({ id: bucketId(2), name: 'b', ...settings });
+  const router = stubRouter({
+    latestMap: async () => aClusterMap([], [], { buckets: [bucket], replication: 3 }),
+    bucketNamed: async () => bucket,
+    async *scan() {
+      for (const key of keys) yield { key: Buffer.from(key), value: Buffer.alloc(0), revision: 1 };
+    },
+    admin: {
+      manage: async ({ op: _, ...changed }) => ({ done: true, epoch: 1, bucket: Object.assign(bucket, changed) }),
+    },
+  });
   const orderedReads = { read: async () => ({ versions: [], upTo: 0, head: { revision: 0, versions: 0 } }) };
   const bucketCounter = { totalsOf: async () => ({ keys: 0, bytes: 0 }) };
   return {
-    client,
+    router,
     orderedReads,
     bucketCounter,
     clock: { wallMs: () => 0 },
@@ -72,7 +75,7 @@ test('a bucket that clients manage conflicts with every setting that a program c
   };
   const deps = depsOf({ ordered: true, ringTag: 2 });
   await configureStream(deps, 'STREAM.UPDATE', 'KV_b', config);
-  const bucket = await deps.client.bucketNamed('b');
+  const bucket = await deps.router.bucketNamed('b');
   const undeclared = {
     ...bucket,
     metadata: { ...bucket.metadata, [echoMetadataKey]: '[3,"memory","s2",0,0,0,0,0,"new",120000000000]' },

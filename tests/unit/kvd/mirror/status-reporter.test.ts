@@ -2,16 +2,16 @@
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
 import { StatusReporter } from '../../../../src/kvd/mirror/status-reporter.js';
+import type { Keys } from '../../../../src/protocol/calls/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 test('a problem stays reported until the next page arrives', async (t) => {
   const clock = new VirtualClock();
   const problems: unknown[] = [];
-  const put = async (_bucket: string, _key: string, status: string) => void problems.push(JSON.parse(status).problem);
-  const said = new StatusReporter(
-    { clock, nodeId: 'n1', client: { put } as never },
-    { id: 2 as BucketId, name: 'orders' },
-  );
+  const put: Keys['put'] = async (_bucket, _key, status) => ({
+    revision: problems.push(JSON.parse(String(status)).problem),
+  });
+  const said = new StatusReporter({ clock, nodeId: 'n1', client: { put } }, { id: 2 as BucketId, name: 'orders' });
   const page = { wholeMs: 5, isCopying: false, changes: 1 };
   said.recordProgress(page);
   await said.reportProblem('paris is gone');

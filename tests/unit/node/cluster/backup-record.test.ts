@@ -7,7 +7,9 @@ import { RingraftError } from '../../../../src/base/index.js';
 import { BackupRecord } from '../../../../src/node/cluster/backup-record.js';
 import { mapOfRecords } from '../../../../src/node/cluster/map/map-records.js';
 import type { ManagerRequest, MapBucket } from '../../../../src/protocol/wire/index.js';
-import { BackupReporter, type BackupReporterDeps } from '../../../../src/router/admin/backup-reporter.js';
+import { BackupReporter } from '../../../../src/router/admin-tasks/backup-reporter.js';
+import { aBucket, aClusterMap } from '../../../support/builders/maps.js';
+import { stubClient } from '../../../support/fakes/stubs.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, FakeSystem, fakeHost, n1, n2, n3 } from './fake-system.js';
@@ -52,13 +54,16 @@ test('nothing is written by a former manager', async (t) => {
 function reporting(buckets: readonly Partial<MapBucket>[] = []) {
   const clock = new VirtualClock();
   const seen = { requests: [] as ManagerRequest[], failures: [] as string[], error: undefined as Error | undefined };
-  const client = {
-    map: async () => ({ map: { buckets } }),
-    async manage(request: ManagerRequest) {
-      if (seen.error !== undefined) throw seen.error;
-      seen.requests.push(request);
+  const client = stubClient({
+    map: async () => ({ map: aClusterMap([], [], { buckets: buckets.map(aBucket) }), leaders: [] }),
+    admin: {
+      async manage(request) {
+        if (seen.error !== undefined) throw seen.error;
+        seen.requests.push(request);
+        return { done: true, epoch: 1 };
+      },
     },
-  } as unknown as BackupReporterDeps['client'];
+  });
   const reporter = new BackupReporter({
     client,
     clock,

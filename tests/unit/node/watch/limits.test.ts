@@ -80,7 +80,7 @@ class Node {
         replicasOf: () => [node],
         setLeaderListener: () => {},
       },
-      client: { getMany: async (_, keys) => keys.map((key) => this.get(String(key))), scan: (_, of) => this.scan(of) },
+      router: { getMany: async (_, keys) => keys.map((key) => this.get(String(key))), scan: (_, of) => this.scan(of) },
     });
     return this.watches;
   }

@@ -110,7 +110,7 @@ class Cluster {
         replicasOf: () => [node],
         setLeaderListener: () => {},
       },
-      client: { getMany: async () => [], scan: async function* () {} },
+      router: { getMany: async () => [], scan: async function* () {} },
     });
     return (since?: string, hasLineage = true, limits: { readonly maxTokenLength?: number } = {}) => {
       const asked = { bucket: current.buckets[0] as MapBucket, selection: { prefix: Buffer.alloc(0), isExact: false } };

@@ -26,7 +26,7 @@ const watches = new Watches({
     replicasOf: () => [node],
     setLeaderListener: () => {},
   },
-  client: { getMany: async () => [], scan: async function* () {} },
+  router: { getMany: async () => [], scan: async function* () {} },
 });
 const pageFormat: PageFormat<unknown> = {
   newSink: () => ({ count: 0, add: () => true, clear: () => {}, finish: (response) => response }),

@@ -35,7 +35,7 @@ const calls: Record<string, (client: Client, timeoutMs: number) => Promise<unkno
   'read in a missing bucket': (client, timeoutMs) => client.get('missing', 'a', { timeoutMs }),
   'read of many keys': (client, timeoutMs) => client.getMany('default', ['a', 'b'], { timeoutMs }),
   count: (client, timeoutMs) => client.count('default', { timeoutMs }),
-  'snapshot scan': (client, timeoutMs) => client.scan('default', { snapshot: true, timeoutMs }).next(),
+  'snapshot scan': (client, timeoutMs) => Array.fromAsync(client.scan('default', { snapshot: true, timeoutMs })),
   find: (client, timeoutMs) => Array.fromAsync(client.find('default', { age: 1 }, { timeoutMs })),
   transaction: (client, timeoutMs) => client.transact('default', { do: [put] }, { timeoutMs }),
   'transaction with a request id': (client, timeoutMs) =>
@@ -59,10 +59,10 @@ for (const [name, call] of Object.entries(calls)) {
 test('a step that names no bucket waits too', async (t) => {
   const { clock, cluster, client, setLevel } = await startAt(unservedLevel);
   const lock = { home: { bucketId: gatesBucketId, key: Buffer.from('a') }, attempt: Buffer.from('attempt') } as never;
-  t.like(await rejectionOf(clock, client.homeDoor.decisionFor(lock)), refusal);
+  t.like(await rejectionOf(clock, client.transport.primaryClient.decisionFor(lock)), refusal);
   t.deepEqual(cluster.batches, []);
   clock.after(300, () => setLevel(lowestServedLevel));
-  t.is(await clock.until(client.homeDoor.decisionFor(lock)), Branch.None);
+  t.is(await clock.until(client.transport.primaryClient.decisionFor(lock)), Branch.None);
 });
 
 test('calls that wait go on in their order once the level has risen', async (t) => {
@@ -96,8 +96,8 @@ test('the map, the status of a node and the manager can be reached below the ser
   const { clock, client } = await startAt(unservedLevel);
   t.like(await clock.until(client.map()), { map: { level: unservedLevel } });
   t.like(await clock.until(client.latestMap()), { level: unservedLevel });
-  t.like(await clock.until(client.manage({ op: 'map' })), { map: { level: unservedLevel } });
-  t.like(await clock.until(client.nodeStatus('n1')), { nodeId: 'n1' });
+  t.like(await clock.until(client.admin.manage({ op: 'map' })), { map: { level: unservedLevel } });
+  t.like(await clock.until(client.admin.nodeStatus('n1')), { nodeId: 'n1' });
 });
 
 test('a client stops routing when a cluster below the served level replaces its own', async (t) => {

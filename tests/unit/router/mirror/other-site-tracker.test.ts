@@ -16,9 +16,9 @@ function node() {
   const clock = new VirtualClock();
   const notes: string[] = [];
   const client = {
-    put: async (_: string, key: unknown, value: unknown) => {
+    put: async (_: string, _key: unknown, value: unknown) => {
       notes.push(String(value));
-      return { key } as never;
+      return { revision: notes.length };
     },
   };
   return { clock, notes, sites: new OtherSiteTracker({ clock, client }) };

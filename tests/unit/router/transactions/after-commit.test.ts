@@ -5,30 +5,36 @@
 import test from '#ava';
 import { newestFeatureLevel, nodeId, RingraftError, seededRandom, systemClock } from '../../../../src/base/index.js';
 import { connectRequests, type WatchClient } from '../../../../src/client/api/index.js';
-import type { KeyClient, RingraftClient } from '../../../../src/client/core/index.js';
 import { errorOf } from '../../../../src/client/nats-kv/errors.js';
 import { removeAll } from '../../../../src/client/nats-kv/removal.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { json, text } from '../../../../src/client/sdk/index.js';
-import type { TransactionRequest } from '../../../../src/protocol/calls/index.js';
-import { adminSubject, encodeMergeMetadata, type ManagerRequest } from '../../../../src/protocol/wire/index.js';
-import { createUniqueIndex } from '../../../../src/router/admin/index.js';
-import { aBucket } from '../../../support/builders/maps.js';
+import type { Admin, TransactionRequest } from '../../../../src/protocol/calls/index.js';
+import { adminSubject, encodeMergeMetadata } from '../../../../src/protocol/wire/index.js';
+import { createUniqueIndex } from '../../../../src/router/admin-tasks/index.js';
+import { aBucket, aClusterMap } from '../../../support/builders/maps.js';
 import { rejectionOf, startFixture } from '../../../support/fakes/client-fixture.js';
 import { refusal } from '../../../support/fakes/fake-cluster.js';
 import { FakeLeaderless } from '../../../support/fakes/fake-leaderless.js';
 import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
+import { stubClient } from '../../../support/fakes/stubs.js';
 
 const broken = Buffer.from('{no JSON');
 
 function jsonBucket(): Bucket<unknown> {
-  const keyClient = {
+  const keyClient = stubClient({
     getdel: async () => ({ value: broken, revision: 4 }),
     transact: async (bucket: string, { do: work = [] }: TransactionRequest) => ({
       succeeded: true,
-      results: work.map(({ op, key }) => ({ bucket, op, key, found: true, ...(op === 'get' && { value: broken }) })),
+      results: work.map(({ op, key }) => ({
+        bucket,
+        op,
+        key: Buffer.from(key),
+        found: true,
+        ...(op === 'get' && { value: broken }),
+      })),
     }),
-  } as unknown as KeyClient;
+  });
   return new Bucket('default', {
     keyClient,
     watcher: {} as WatchClient,
@@ -102,28 +108,28 @@ test('a rebuild that the node does not acknowledge may have happened', async (t)
   const { bus, clock, client } = await startFixture();
   bus.filter = ({ subject, payload }) =>
     subject !== adminSubject('test', nodeId('n3')) || !payload.includes('rebuildReplica');
-  t.like(await rejectionOf(clock, client.rebuildReplica(1, 'n3', 500)), { code: 'TIMEOUT', happened: 'unknown' });
+  t.like(await rejectionOf(clock, client.admin.rebuildReplica(1, 'n3', 500)), { code: 'TIMEOUT', happened: 'unknown' });
 });
 
 test('a transfer of leadership that the leader does not acknowledge may have happened', async (t) => {
   const { bus, clock, client } = await startFixture();
   bus.filter = ({ payload }) => !payload.includes('transferLeader');
-  t.like(await rejectionOf(clock, client.transferLeader(1, 'n3', 3000)), { code: 'TIMEOUT', happened: 'unknown' });
+  t.like(await rejectionOf(clock, client.admin.transferLeader(1, 'n3', 3000)), {
+    code: 'TIMEOUT',
+    happened: 'unknown',
+  });
 });
 
 test('a unique index that fails after its first step says that the index is there', async (t) => {
-  const bucket = {
-    ...aBucket({ name: 'users' }),
-    indexes: [{ name: 'email', on: '$.email', id: 3, unique: 'building' }],
-  };
-  const manage = async ({ op }: ManagerRequest) => {
-    if (op === 'map') return { map: { epoch: 2, level: newestFeatureLevel } };
+  const bucket = aBucket({ name: 'users', indexes: [{ name: 'email', on: '$.email', id: 3, unique: 'building' }] });
+  const manage: Admin['manage'] = async ({ op }) => {
+    if (op === 'map') return { map: aClusterMap([], [], { epoch: 2, level: newestFeatureLevel }) };
     if (op === 'createIndex') return { done: true, epoch: 3, bucket };
     throw new RingraftError('CLOSED', 'the client is closed');
   };
   const options = { clock: systemClock, signal: new AbortController().signal, timeoutMs: 1000 };
   const order = { name: 'users', index: 'email', on: '$.email' };
-  const error = await t.throwsAsync(createUniqueIndex({ manage } as unknown as RingraftClient, order, options));
+  const error = await t.throwsAsync(createUniqueIndex(stubClient({ admin: { manage } }), order, options));
   t.like(error, { code: 'CLOSED', happened: 'unknown' });
 });
 

@@ -4,7 +4,6 @@
  */
 import test, { type ExecutionContext } from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
 import {
   findChain,
   findChainAt,
@@ -16,6 +15,7 @@ import { encodeJson, filePathOf, manifestPathOf, progressPathOf } from '../../..
 import type { Storage } from '../../../../src/tools/backup-targets/index.js';
 import { listBackups } from '../../../support/backup/list-backups.js';
 import { useSyncGzip } from '../../../support/backup/sync-gzip.js';
+import { stubClient } from '../../../support/fakes/stubs.js';
 import { DamagedStore, damages } from './damaged-store.js';
 import { restoredFrom, ScriptedCluster, shardOf } from './scripted-cluster.js';
 
@@ -204,7 +204,7 @@ test('plain text does not go beside backups that cannot be read', async (t) => {
 
 test('a restore refuses a name that no bucket can have before it asks the cluster', async (t) => {
   const { cluster, store, at } = await backupsOf(t, 'F');
-  const deps = { client: {} as RingraftClient, clock: cluster.clock, signal: new AbortController().signal };
+  const deps = { client: stubClient(), clock: cluster.clock, signal: new AbortController().signal };
   const options = {
     bucket: at(0).buckets[0]?.name,
     newBucketName: 'Orders.old',
@@ -313,7 +313,7 @@ test('a chain ends after 30 increments', async (t) => {
 
 test('a restore of a bucket that the backup lacks names the buckets that it has', async (t) => {
   const { cluster, store, at } = await backupsOf(t, 'F');
-  const deps = { client: {} as RingraftClient, clock: cluster.clock, signal: new AbortController().signal };
+  const deps = { client: stubClient(), clock: cluster.clock, signal: new AbortController().signal };
   const options = { bucket: 'typo', newBucketName: undefined, prefix: undefined, shouldReplace: false };
   await t.throwsAsync(planRestore(deps, await findChainAt(store), options), {
     code: 'NOT_FOUND',

@@ -1,15 +1,15 @@
 /** Two shards in memory that respond to the requests of a backup, so that the real `createBackup` and `ContinuousArchive` run without nodes. */
 
 import { type Clock, newestFeatureLevel, nodeId, seededRandom, shardId } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
-import type { BackupRequest, MapBucket } from '../../../../src/protocol/wire/index.js';
+import type { BackupAnswer, BackupRequest, ClusterMap, MapBucket } from '../../../../src/protocol/wire/index.js';
 import { type ArchiveDeps, ContinuousArchive } from '../../../../src/tools/backup/archive/continuous-archive.js';
 import type { CreateDeps } from '../../../../src/tools/backup/create/create.js';
 import { latestKeyLines, verifyRequiredFiles } from '../../../../src/tools/backup/data-files/read-lines.js';
 import { type BackupChain, createBackup, type Manifest } from '../../../../src/tools/backup/index.js';
 import type { Storage } from '../../../../src/tools/backup-targets/index.js';
 import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
+import { stubClient } from '../../../support/fakes/stubs.js';
 
 await initHash();
 const half = 2 ** 31;
@@ -77,14 +77,13 @@ export class ScriptedCluster {
       buckets: [...map.buckets, ...this.moreBuckets],
       ...(generation > 0 && { recovery: { generation } }),
       ...(clusterId !== undefined && { lineage: { cluster: clusterId, buckets: {}, removed: [] } }),
-    };
+    } as ClusterMap;
   }
 
-  readonly client = {
-    map: async () => ({ map: this.map }),
-    manage: async () => ({ map: this.map }),
-    askForBackup: (_node: string, request: BackupRequest) => this.respond(request),
-  } as unknown as RingraftClient;
+  readonly client = stubClient({
+    map: async () => ({ map: this.map, leaders: [] }),
+    admin: { manage: async () => ({ map: this.map }), askForBackup: (_node, request) => this.respond(request) },
+  });
 
   get cutCount(): number {
     return this.cuts.size;
@@ -160,7 +159,7 @@ export class ScriptedCluster {
     return { backups, troubles };
   }
 
-  private async respond(request: BackupRequest): Promise<object> {
+  private async respond(request: BackupRequest): Promise<BackupAnswer> {
     const index = this.cuts.size;
     const held = shards.map(({ id }) => ({ shardId: id, term: 1 }));
     if (request.op === 'hold') return { held };
@@ -170,10 +169,10 @@ export class ScriptedCluster {
     }
     if (request.op === 'copyPart') return this.piece(request);
     if (request.op === 'mergedKeys') return { piece: { records: 0 }, lines: Buffer.alloc(0) };
-    if (request.op !== 'copies') return {};
+    if (request.op !== 'copies') return { done: true };
     const cut = this.cuts.get(request.cut);
     const base = this.cuts.get(request.base ?? '');
-    const metadata = { index: [...this.cuts.keys()].indexOf(request.cut), revision: cut?.revision, timeMs: 0 };
+    const metadata = { index: [...this.cuts.keys()].indexOf(request.cut), revision: cut?.revision ?? 0, timeMs: 0 };
     const copies = held.map((shard) => ({
       ...shard,
       ...metadata,
@@ -182,7 +181,12 @@ export class ScriptedCluster {
     return { copies: cut === undefined ? [] : copies };
   }
 
-  private async piece({ cut, shardId: shard, part, since = 0 }: BackupRequest & { op: 'copyPart' }): Promise<object> {
+  private async piece({
+    cut,
+    shardId: shard,
+    part,
+    since = 0,
+  }: BackupRequest & { op: 'copyPart' }): Promise<BackupAnswer> {
     await this.onRead();
     const lines = [...(this.cuts.get(cut)?.writes ?? [])]
       .filter(([key, { revision }]) => shardOf(key) === shard && revision > since)

@@ -1,7 +1,6 @@
 /** Goal: the console shows who holds and who waits for a lock, how far mirrors lag, and the slowest operations. */
 import test from '#ava';
 import { RingraftError, shardId } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
 import type { LeaseList } from '../../../../src/tools/console/messages/buckets.js';
 import type { SlowOperationList } from '../../../../src/tools/console/messages/monitoring.js';
@@ -18,7 +17,7 @@ const silence = new RingraftError('TIMEOUT', 'no response');
 function grant(client: FakeClient, names: readonly string[], leader: string | null = 'n1'): void {
   client.statusOf = (node) => aNode(node, [(node === leader ? aLeader : aShard)({ shardId: shardId(1) })]);
   const metadata = { revision: 7, leftMs: 4000, grantedMs: 10_000, keyCount: 2 };
-  (client as RingraftClient).leases = async (node) => {
+  client.admin.leases = async (node) => {
     if (node === 'n2') throw silence;
     return { leases: names.map((name) => ({ name: Buffer.from(name).toString('base64'), ...metadata })), more: false };
   };

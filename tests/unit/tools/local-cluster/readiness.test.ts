@@ -1,9 +1,11 @@
 /** Goal: a starting cluster reports its progress in plain words, and one that never starts reports the cause. */
 import test from '#ava';
-import { newestFeatureLevel, RingraftError } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/core/index.js';
+import { newestFeatureLevel, nodeId, RingraftError } from '../../../../src/base/index.js';
 import { type LocalState, realSystem, waitUntilReady } from '../../../../src/tools/local-cluster/index.js';
+import { aClusterMap } from '../../../support/builders/maps.js';
+import { aNode } from '../../../support/builders/statuses.js';
 import { fastForwardClock } from '../../../support/fakes/fake-client.js';
+import { stubClient } from '../../../support/fakes/stubs.js';
 
 test('nodes that do not listen yet are starting, and the subject appears only in the final error', async (t) => {
   const state: LocalState = {
@@ -40,12 +42,15 @@ async function readyAfterMs(
 ): Promise<number> {
   const clock = fastForwardClock();
   const startedMs = clock.nowMs();
-  const map = { epoch: 1, system: { replicas: [] }, shards: [], nodes: nodeIds.map((id) => ({ id })), settings: {} };
-  const client = {
-    nodeStatus: async () => ({ nodeId: 'n1', counters: {}, shards: [], ...statusAt(clock.nowMs() - startedMs) }),
-    map: async () => ({ map: { ...map, level: levelAt(clock.nowMs() - startedMs) }, leaders: [] }),
+  const map = aClusterMap(nodeIds.map(nodeId), [], { epoch: 1 });
+  const client = stubClient({
+    admin: { nodeStatus: async () => ({ ...aNode('n1', []), ...statusAt(clock.nowMs() - startedMs) }) },
+    map: async () => ({
+      map: { ...map, system: { ...map.system, replicas: [] }, level: levelAt(clock.nowMs() - startedMs) },
+      leaders: [],
+    }),
     close: async () => {},
-  } as unknown as RingraftClient;
+  });
   const state = { cluster: 'main', brokers: [], nodes: [{ id: 'n1', pid: 0 }] } as unknown as LocalState;
   const processes = { ...realSystem.processes, isRunning: () => true };
   await waitUntilReady('', state, async () => client, { processes, clock }, onWaiting);

@@ -10,7 +10,7 @@ import { nodeId, RingraftError, systemClock } from '../../../../src/base/index.j
 import { endpoints } from '../../../../src/gateway/api/endpoints.js';
 import { startService } from '../../../../src/gateway/api/index.js';
 import { startJetStream } from '../../../../src/gateway/jetstream-api/index.js';
-import type { ScanOptions } from '../../../../src/protocol/calls/index.js';
+import type { Key, ScanOptions } from '../../../../src/protocol/calls/index.js';
 import { scanBounds } from '../../../../src/protocol/calls/scans/scan-bounds.js';
 import { operationNames, operations } from '../../../../src/protocol/operations/index.js';
 import type { Bus, BusMessage } from '../../../../src/protocol/transport/index.js';
@@ -22,7 +22,7 @@ import {
   raftSubject,
   relaySubject,
 } from '../../../../src/protocol/wire/subjects.js';
-import type { ForwardedOperation, ForwardedTransaction, NodeClient } from '../../../../src/router/index.js';
+import type { ForwardedOperation, RouterParts } from '../../../../src/router/index.js';
 import { type Grant, parseGrant } from '../../../../src/tools/security/grants.js';
 import {
   adminPermissions,
@@ -30,7 +30,9 @@ import {
   isMultiBucketTxnSubject,
   nodePermissions,
 } from '../../../../src/tools/security/permissions.js';
+import { aBucket, aClusterMap } from '../../../support/builders/maps.js';
 import { matches } from '../../../support/fakes/local-bus.js';
+import { stubRouter } from '../../../support/fakes/stubs.js';
 import { fc } from '../../../support/fast-check.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 
@@ -38,7 +40,7 @@ type Roots = { readonly cluster: string; readonly subjectPrefix: string; readonl
 /** `key` is a key, or the common prefix of a range. Without it only the bucket's settings are read. */
 type Access = { readonly method: string; readonly bucket: string; readonly key?: string; readonly isWrite?: boolean };
 type Request = { readonly body?: string | object; readonly headers?: Readonly<Record<string, string>> };
-type Operation = { readonly op: string; readonly key: Buffer };
+type Operation = { readonly op: string; readonly key: Key };
 
 const unlistedBucket = 'never-granted';
 const readMethods = new Set<string>(
@@ -60,8 +62,8 @@ function partsOf(value: unknown): readonly { readonly bucket?: string; readonly 
   return 'key' in value ? [value as { key: Buffer }] : Object.values(value).flatMap(partsOf);
 }
 
-/** An API that calls any other method throws a TypeError, which fails the test. */
-function recordingClient(accesses: Access[]): NodeClient {
+/** An API that calls any other method throws a RangeError, which fails the test. */
+function recordingRouter(accesses: Access[]): RouterParts {
   const stop = (...asked: readonly Access[]): never => {
     for (const access of asked) accesses.push(access);
     throw stopped;
@@ -72,31 +74,29 @@ function recordingClient(accesses: Access[]): NodeClient {
     key: String(key),
     isWrite: !readMethods.has(op),
   });
-  const ofForwarded = (name: string, bucket: string, { method, key }: ForwardedOperation): Access =>
+  const ofForwarded = (name: string, bucket: string, { method, key }: ForwardedOperation<unknown>): Access =>
     ofOperation(name, bucket, { op: operations[method.name].method, key });
-  const ofKey = (op: string) => async (bucket: string, key: Buffer) => stop(ofOperation(op, bucket, { op, key }));
+  const ofKey = (op: string) => async (bucket: string, key: Key) => stop(ofOperation(op, bucket, { op, key }));
   const ofRange =
     (method: string) =>
     (bucket: string, ...rest: readonly unknown[]) =>
       stop({ method, bucket, key: beginningOf(rest.at(-1) as ScanOptions) });
-  const client = {
+  return stubRouter({
     ...Object.fromEntries(['get', 'put', 'delete'].map((method) => [method, ofKey(method)])),
-    lookUp: ofKey('get'),
     ...Object.fromEntries(['scan', 'count', 'find', 'findCount', 'findRank'].map((name) => [name, ofRange(name)])),
-    execute: (bucket: string, operation: ForwardedOperation) => stop(ofForwarded('run', bucket, operation)),
-    executeInOrder: (bucket: string, all: readonly ForwardedOperation[]) =>
-      stop(...all.map((one) => ofForwarded('run', bucket, one))),
-    executeInBulk: async (bucket: string, all: readonly ForwardedOperation[]) =>
-      stop(...all.map((one) => ofForwarded('batch', bucket, one))),
-    executeTransactions: (named: string, all: readonly ForwardedTransaction[]) =>
-      stop(...partsOf(all).map(({ bucket = named, key }) => ofOperation('transact', bucket, { op: 'put', key }))),
-    map: async () => ({ map: { replication: 1, buckets: [{ name: unlistedBucket, ttlMs: 0, maxValueBytes: 0 }] } }),
-    bucketNamed: async (name: string) => {
-      accesses.push({ method: 'bucketNamed', bucket: name });
-      return { name, ttlMs: 0, maxValueBytes: 0 };
+    forwarded: {
+      execute: (bucket, operation) => stop(ofForwarded('run', bucket, operation)),
+      executeInOrder: (bucket, all) => stop(...all.map((one) => ofForwarded('run', bucket, one))),
+      executeInBulk: async (bucket, all) => stop(...all.map((one) => ofForwarded('batch', bucket, one))),
+      executeTransactions: (named, all) =>
+        stop(...partsOf(all).map(({ bucket = named, key }) => ofOperation('transact', bucket, { op: 'put', key }))),
     },
-  };
-  return client as unknown as NodeClient;
+    latestMap: async () => aClusterMap([], [], { replication: 1, buckets: [aBucket({ name: unlistedBucket })] }),
+    bucketNamed: async (name) => {
+      accesses.push({ method: 'bucketNamed', bucket: name });
+      return aBucket({ name });
+    },
+  });
 }
 
 /** Starts both APIs of a node. `send` resolves with the store accesses that the request caused. */
@@ -118,8 +118,8 @@ function startDoors({ cluster, subjectPrefix: prefix, jetstreamDomain: domain }:
       onResponse(payload);
     },
   } as unknown as Bus;
-  const client = recordingClient(accesses);
-  const { responder } = startService(bus, client, {
+  const router = recordingRouter(accesses);
+  const { responder } = startService(bus, router, {
     prefix,
     cluster,
     version: '0',
@@ -134,7 +134,7 @@ function startDoors({ cluster, subjectPrefix: prefix, jetstreamDomain: domain }:
     },
   });
   const delivery = { leaf: undefined, watches: {} as never, clock: systemClock, cluster, maxBytes: 0 };
-  startJetStream(bus, client, { domain, responder, logger: silentLogger, delivery });
+  startJetStream(bus, router, { domain, responder, logger: silentLogger, delivery });
   const send = async (subject: string, { body = '', headers }: Request): Promise<readonly Access[]> => {
     const tokens = subject.split('.');
     const listener = listeners.find(({ pattern }) => matches(pattern, tokens));

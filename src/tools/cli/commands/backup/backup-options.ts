@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { resolve, sep } from 'node:path';
 import { isRingraftError, messageOf, RingraftError } from '../../../../base/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
-import { BackupReporter } from '../../../../router/admin/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
+import { BackupReporter } from '../../../../router/admin-tasks/index.js';
 import { type BackupChain, keyCountOf, type Manifest, totalBytesOf } from '../../../backup/index.js';
 import { openStorage, parseEncryptionKey, type Storage } from '../../../backup-targets/index.js';
 import { type ProgressReporter, startProgress } from '../../../terminal/index.js';
@@ -79,7 +79,7 @@ export const backupFields = (manifest: Manifest): object => ({
 });
 
 /** Lets `kvctl backup` record the last successful backup in the cluster. */
-export const backupReporter = ({ clock, io }: Context, client: RingraftClient, location: string): BackupReporter =>
+export const backupReporter = ({ clock, io }: Context, client: ClusterClient, location: string): BackupReporter =>
   new BackupReporter({
     client,
     clock,

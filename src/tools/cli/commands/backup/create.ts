@@ -83,7 +83,7 @@ export const create = defineCommand({
     const { io, clock, signal, cluster } = context;
     const gauge = startProgressGauge(io, 'backup', 'shards');
     const progressStartMs = clock.nowMs() + progressDelayMs;
-    const { maxPayloadBytes = Number.POSITIVE_INFINITY } = client as { readonly maxPayloadBytes?: number };
+    const { maxPayloadBytes } = client;
     let neededPayloadBytes = 0;
     try {
       const store = openBackupStorage({ io }, args);

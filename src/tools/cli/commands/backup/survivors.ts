@@ -20,8 +20,14 @@ import {
   RingraftError,
 } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
-import { commonRingKey, type ScanItem, type ScanOptions, scanBounds } from '../../../../protocol/calls/index.js';
+import type { DirectClient } from '../../../../client/direct/index.js';
+import {
+  type ClusterClient,
+  commonRingKey,
+  type ScanItem,
+  type ScanOptions,
+  scanBounds,
+} from '../../../../protocol/calls/index.js';
 import { ringHash } from '../../../../protocol/ring/index.js';
 import {
   type ClusterMap,
@@ -35,7 +41,7 @@ import { replicaOf, type SurveyedNode, surveyNodes } from '../../../health/index
 import { formatArcRange } from '../../output/ring-arcs.js';
 
 export type SurvivorsDeps = {
-  readonly client: RingraftClient;
+  readonly client: ClusterClient & Pick<DirectClient, 'scanReplicas'>;
   readonly clock: Clock;
   readonly signal: AbortSignal;
   readonly timeoutMs: number;

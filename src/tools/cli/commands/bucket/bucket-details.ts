@@ -2,7 +2,7 @@
 
 import { formatBytes, formatCount } from '../../../../base/text/index.js';
 import type { MapBucket } from '../../../../protocol/wire/index.js';
-import { type BucketSize, fetchBucket } from '../../../../router/admin/index.js';
+import { type BucketSize, fetchBucket } from '../../../../router/admin-tasks/index.js';
 import type { BucketQuotaUsage, BucketReplicas, IndexProgress } from '../../../health/index.js';
 import { bucketReplicasLines } from '../../diagnostics/replica-differences.js';
 import type { Context } from '../../frame/context.js';

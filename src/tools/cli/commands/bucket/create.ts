@@ -8,7 +8,7 @@ import {
   bucketSettingList,
   type RequestedBucketSettings,
 } from '../../../../protocol/wire/index.js';
-import { createBucketIfMissing, runBucketCommand } from '../../../../router/admin/index.js';
+import { createBucketIfMissing, runBucketCommand } from '../../../../router/admin-tasks/index.js';
 import { choice, flag } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import { bucketFields, bucketOperand, givenSettings, settingOptions } from '../../options/bucket-settings.js';
@@ -84,6 +84,6 @@ export const create = defineCommand({
     const created = ensureResult && { created: ensureResult.isCreated };
     const data = { cluster: context.cluster, epoch, bucket: bucketFields(bucket), ...created };
     await context.printLine(data, didExist ? `bucket ${name} already exists` : `created bucket ${name}`);
-    if (bucket.mode === 'leaderless' && client.hasSingleServer) context.remark(singleServerWarning);
+    if (bucket.mode === 'leaderless' && client.admin.hasSingleServer) context.remark(singleServerWarning);
   },
 });

@@ -1,7 +1,7 @@
 /** kvctl bucket index: creates or drops a secondary index, which `kvctl find` queries. */
 import { RingraftError } from '../../../../base/index.js';
 import { shellQuote } from '../../../../base/text/index.js';
-import { createUniqueIndex, runBucketCommand, type UniqueIndexCommand } from '../../../../router/admin/index.js';
+import { createUniqueIndex, runBucketCommand, type UniqueIndexCommand } from '../../../../router/admin-tasks/index.js';
 import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
 import { flag, operand, optionalOperand } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';

@@ -1,7 +1,7 @@
 /** kvctl bucket info: shows a bucket's settings and size, the build progress of its indexes, and whether its replicas match. */
 import { isRingraftError, notInClusterError, RingraftError } from '../../../../base/index.js';
 import { type ClusterMap, findLiveBucket, type MapBucket } from '../../../../protocol/wire/index.js';
-import { hasBucket, measureBucket, measureCurrentValues } from '../../../../router/admin/index.js';
+import { hasBucket, measureBucket, measureCurrentValues } from '../../../../router/admin-tasks/index.js';
 import {
   bucketComparisonSummary,
   bucketUsageOf,

@@ -2,7 +2,7 @@
 import { RingraftError } from '../../../../base/index.js';
 import { parseCount, pluralize } from '../../../../base/text/index.js';
 import { type ClusterMap, maxShardCount } from '../../../../protocol/wire/index.js';
-import { fetchMap, runAdminCommand, waitUntil } from '../../../../router/admin/index.js';
+import { fetchMap, runAdminCommand, waitUntil } from '../../../../router/admin-tasks/index.js';
 import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
 import { operand, option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';

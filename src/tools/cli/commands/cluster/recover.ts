@@ -1,8 +1,8 @@
 /** kvctl cluster recover: forced recovery from the surviving replicas after a majority is permanently lost. */
 import { isNodeId, isRingraftError, type NodeId, RingraftError, systemRandom } from '../../../../base/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { DirectClient } from '../../../../client/direct/index.js';
 import { type ClusterMap, generationOf } from '../../../../protocol/wire/index.js';
-import { describeDuplicates, runAdminCommand } from '../../../../router/admin/index.js';
+import { describeDuplicates, runAdminCommand } from '../../../../router/admin-tasks/index.js';
 import { checkPostRecoveryState } from '../../../health/index.js';
 import { recordNodeRemoved } from '../../../local-cluster/index.js';
 import {
@@ -76,7 +76,7 @@ async function connectWithoutLostNodes(
   context: Context,
   server: string,
   lost: readonly NodeId[],
-): Promise<RingraftClient> {
+): Promise<DirectClient> {
   const client = await context.connectThrough(server, Math.min(context.timeoutMs, maxLoginWaitMs));
   try {
     await checkLostNodesDown(client, lost);
@@ -88,7 +88,7 @@ async function connectWithoutLostNodes(
 }
 
 /** Returns a client that stays at the first server through which a node responds, but none of the lost ones. */
-async function connectToSurvivors(context: Context, lost: readonly NodeId[]): Promise<RingraftClient> {
+async function connectToSurvivors(context: Context, lost: readonly NodeId[]): Promise<DirectClient> {
   let failure: unknown;
   for (const server of context.connectionSettings.servers) {
     try {
@@ -120,10 +120,10 @@ async function checkThroughEveryServer(context: Context, lost: readonly NodeId[]
 }
 
 /** A node reports `nats` only if its server has routes. */
-async function warnIfOneSideWasAsked(client: RingraftClient, context: Context, { survey, lost }: RecoveryPlan) {
+async function warnIfOneSideWasAsked(client: DirectClient, context: Context, { survey, lost }: RecoveryPlan) {
   const [survivor] = survey.survivors;
   if (survivor === undefined || lost.length === 0 || context.connectionSettings.servers.length > 1) return;
-  const status = await client.nodeStatus(survivor.nodeId, context.timeoutMs).catch(() => undefined);
+  const status = await client.admin.nodeStatus(survivor.nodeId, context.timeoutMs).catch(() => undefined);
   if (status?.nats === undefined) return;
   context.warn(
     `only one nats-server was asked about ${lost.join(', ')}. If they still run behind a partition, both sides would accept writes. Give kvctl all servers`,
@@ -143,7 +143,7 @@ async function run(context: Context, args: RecoverArgs): Promise<number> {
 }
 
 async function recoverThrough(
-  client: RingraftClient,
+  client: DirectClient,
   context: Context,
   args: RecoverArgs,
   lostNodes: readonly NodeId[],

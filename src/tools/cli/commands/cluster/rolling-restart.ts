@@ -4,7 +4,7 @@
  */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
 import { requireServedLevel } from '../../../health/index.js';
 import {
   type LocalState,
@@ -58,7 +58,7 @@ function withRestartProgress(error: unknown, ids: readonly string[], index: numb
 }
 
 /** Returns the nodes that were restarted and have caught up. After Ctrl-C they may be fewer than planned. */
-async function restartAll(context: Context, client: RingraftClient, { ids, pauseMs, timeoutMs }: RollingRestartPlan) {
+async function restartAll(context: Context, client: ClusterClient, { ids, pauseMs, timeoutMs }: RollingRestartPlan) {
   const { io, clock } = context;
   const gauge = startProgressGauge(io, 'restarting', 'nodes');
   const restarted: RestartedNode[] = [];

@@ -1,7 +1,7 @@
 /** kvctl cluster set: changes cluster settings at runtime. */
 
 import type { ClusterMap } from '../../../../protocol/wire/index.js';
-import { runAdminCommand, tryFetchView } from '../../../../router/admin/index.js';
+import { runAdminCommand, tryFetchView } from '../../../../router/admin-tasks/index.js';
 import { colorsFor, write } from '../../../terminal/index.js';
 import { warningLines } from '../../diagnostics/findings.js';
 import { operands } from '../../frame/arguments.js';

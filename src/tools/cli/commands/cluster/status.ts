@@ -2,9 +2,9 @@
 
 import { isRingraftError, RingraftError, type ShardId, systemShardId } from '../../../../base/index.js';
 import { formatAge, formatCount, pluralize } from '../../../../base/text/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
 import type { NodeView } from '../../../../protocol/wire/index.js';
-import { fetchView } from '../../../../router/admin/index.js';
+import { fetchView } from '../../../../router/admin-tasks/index.js';
 import {
   fetchConfirmedHealth,
   findingsOf,
@@ -119,11 +119,11 @@ const statusAsJson = ({ cluster, view, shards, leaderless, problems, warnings }:
 /** Rethrows a failure to fetch the manager's view. A manager that may only be out of reach is not said to be missing. */
 async function explainMissingView(
   cause: unknown,
-  client: RingraftClient,
+  client: ClusterClient,
   { clock }: Context,
   timeoutMs: number,
 ): Promise<never> {
-  if (!isRingraftError(cause, 'NO_LEADER') || client.hasSingleServer) throw cause;
+  if (!isRingraftError(cause, 'NO_LEADER') || client.admin.hasSingleServer) throw cause;
   const health = await fetchConfirmedHealth(client, clock, timeoutMs).catch(() => Promise.reject(cause));
   if (!shardsInUnknownState(health).includes(systemShardId)) throw cause;
   const message =

@@ -39,7 +39,7 @@ export async function lookUpDryRunTarget(
     if (bucket === undefined)
       return { noTargetReason: notInClusterError(context.cluster, 'bucket', context.args.bucket).message };
     const shards = isApplication ? undefined : (await (await context.connect()).map(timeoutMs)).map.shards;
-    const { maxPayloadBytes } = client as { readonly maxPayloadBytes?: number };
+    const { maxPayloadBytes } = client;
     // A file that names no nodes was written for a client, and does not have their limits.
     const config: Partial<ClusterConfig> | undefined = context.connectionSettings.config;
     const configuredLimits = isApplication || (config?.nodes?.length ?? 0) === 0 ? undefined : config?.limits;

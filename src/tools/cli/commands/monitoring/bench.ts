@@ -1,7 +1,7 @@
 /** kvctl bench: measures throughput and latency, and optionally compares them with an earlier run. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseCount, parseSize } from '../../../../base/text/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
 import type { LoadIntensity } from '../../../load-generator/index.js';
 import { colorsFor, exitCodes, startProgress } from '../../../terminal/index.js';
 import { compareRuns, type RunComparison } from '../../bench/comparison.js';
@@ -59,11 +59,7 @@ const workloadOf = ({ args: { bucket, consistency }, timeoutMs }: Context, args:
 /**
  * Defaults to quorum reads for a leaderless bucket, which does not order its writes and so has no linearizable reads.
  */
-async function withDefaultConsistency(
-  { args }: Context,
-  client: RingraftClient,
-  workload: Workload,
-): Promise<Workload> {
+async function withDefaultConsistency({ args }: Context, client: ClusterClient, workload: Workload): Promise<Workload> {
   if (args.consistency !== undefined || workload.operation === 'put') return workload;
   const { map } = await client.map(workload.timeoutMs);
   const bucket = map.buckets.find(({ name, isRemoved }) => name === workload.bucket && !isRemoved);

@@ -1,7 +1,7 @@
 /** kvctl check: runs a load in a bucket of its own, and checks that the cluster keeps its guarantees meanwhile. */
 import { messageOf, RingraftError, systemRandom } from '../../../../base/index.js';
 import { formatAge, formatCount } from '../../../../base/text/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { DirectClient } from '../../../../client/direct/index.js';
 import { type CheckClient, type ClusterCheckResult, checkCluster } from '../../../checker/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { createTemporaryBucket, removalAdvice, removeTemporaryBucket } from '../../connection/temporary-bucket.js';
@@ -46,7 +46,7 @@ type Load = {
   readonly durationMs: number;
   readonly waitMs: number;
 };
-type AdminClient = CheckClient & { readonly client: RingraftClient };
+type AdminClient = CheckClient & { readonly client: DirectClient };
 
 const exitCodeByVerdict = { passed: exitCodes.ok, violated: exitCodes.error, inconclusive: exitCodes.incomplete };
 

@@ -1,7 +1,8 @@
 /** kvctl exporter: a Prometheus exporter that serves the metrics of all nodes and of the cluster at one endpoint. */
 
 import { hasCode, noResponseCodes } from '../../../../base/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { DirectClient } from '../../../../client/direct/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
 import type { ClusterHealth } from '../../../../protocol/health/index.js';
 import {
   type ClusterMetrics,
@@ -11,7 +12,7 @@ import {
   type TextPage,
 } from '../../../../protocol/metrics/index.js';
 import type { ClusterView } from '../../../../protocol/wire/index.js';
-import { tryFetchView } from '../../../../router/admin/index.js';
+import { tryFetchView } from '../../../../router/admin-tasks/index.js';
 import { countClusterProblems, fetchHealth, shardsWithoutLeader } from '../../../health/index.js';
 import { exitCodes, write } from '../../../terminal/index.js';
 import { option } from '../../frame/arguments.js';
@@ -51,7 +52,11 @@ export function clusterGauges(health: ClusterHealth, view: ClusterView | undefin
 const maxRequestTimeoutMs = 2000;
 
 /** Returns the handler of scrapes. An outage is a result too, with gauges that tell NATS and the nodes apart as its cause. */
-export function clusterScraper(client: RingraftClient, cluster: string, timeoutMs: number): () => Promise<TextPage> {
+export function clusterScraper(
+  client: ClusterClient & Pick<DirectClient, 'isConnected'>,
+  cluster: string,
+  timeoutMs: number,
+): () => Promise<TextPage> {
   const requestTimeoutMs = Math.min(timeoutMs, maxRequestTimeoutMs);
   let knownNodes: readonly string[] = [];
   return async () => {
@@ -62,7 +67,7 @@ export function clusterScraper(client: RingraftClient, cluster: string, timeoutM
       // The node metrics are exported even if no manager responds.
       tryFetchView(client, requestTimeoutMs),
     ]);
-    const isConnected = client.isConnected?.() !== false;
+    const isConnected = client.isConnected();
     // Without NATS every node is silent, which says nothing about the nodes.
     const health = isConnected && surveyedHealth ? surveyedHealth : undefined;
     knownNodes = health?.nodes.map(({ id }) => id) ?? knownNodes;

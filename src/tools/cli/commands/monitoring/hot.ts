@@ -1,7 +1,7 @@
 /** kvctl hot: shows the hot keys and hot shards. */
 
 import { formatCount } from '../../../../base/text/index.js';
-import { bucketNameById, fetchTraffic } from '../../../../router/admin/index.js';
+import { bucketNameById, fetchTraffic } from '../../../../router/admin-tasks/index.js';
 import { colorsFor, escapeToOneLine, table } from '../../../terminal/index.js';
 import { hotSpotAdvice, type Rates, summarizeTraffic } from '../../diagnostics/hot-keys.js';
 import { defineCommand } from '../../frame/command.js';

@@ -9,6 +9,6 @@ export const metrics = defineCommand({
   args: { node: operand('Node name') },
   async run(context, args) {
     const client = await context.connect();
-    await write(context.io.out, await client.metrics(args.node, context.timeoutMs));
+    await write(context.io.out, await client.admin.metrics(args.node, context.timeoutMs));
   },
 });

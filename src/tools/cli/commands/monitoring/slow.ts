@@ -3,7 +3,7 @@
 import { formatTime } from '../../../../base/text/index.js';
 import { operationNameOf } from '../../../../protocol/operations/index.js';
 import type { SlowOperation } from '../../../../protocol/wire/index.js';
-import { bucketNameById, fetchTraffic, mainStepsOf, slowestOf } from '../../../../router/admin/index.js';
+import { bucketNameById, fetchTraffic, mainStepsOf, slowestOf } from '../../../../router/admin-tasks/index.js';
 import { escapeToOneLine } from '../../../terminal/index.js';
 import { option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';

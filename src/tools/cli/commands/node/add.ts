@@ -1,9 +1,9 @@
 /** kvctl node add: starts a new local node, which joins the cluster. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseWeight, parseZone, pluralize } from '../../../../base/text/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
 import type { NodeView } from '../../../../protocol/wire/index.js';
-import { fetchView, findNode, remainingMoveCount, waitUntil } from '../../../../router/admin/index.js';
+import { fetchView, findNode, remainingMoveCount, waitUntil } from '../../../../router/admin-tasks/index.js';
 import {
   type LocalNode,
   nodeCrashedError,
@@ -45,7 +45,7 @@ function ensureNodeProcess(context: Context, id: string, zone: string, weight: n
  */
 async function waitUntilMember(
   context: Context,
-  client: RingraftClient,
+  client: ClusterClient,
   nodeProcess: LocalNode,
 ): Promise<NodeView | undefined> {
   const { id } = nodeProcess;
@@ -81,7 +81,7 @@ async function waitUntilMember(
 /** Waits until rebalancing has finished. Returns false after Ctrl-C. */
 async function waitUntilRebalanced(
   context: Context,
-  client: RingraftClient,
+  client: ClusterClient,
   id: string,
   timeoutMs: number | undefined,
   meter: CopyMeter,

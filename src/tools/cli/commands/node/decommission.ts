@@ -1,8 +1,8 @@
 /** kvctl node decommission: permanently removes a node from the cluster. */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
 import type { ManagerRequest } from '../../../../protocol/wire/index.js';
-import { fetchView, findNode, runAdminCommand, waitUntil } from '../../../../router/admin/index.js';
+import { fetchView, findNode, runAdminCommand, waitUntil } from '../../../../router/admin-tasks/index.js';
 import { recordNodeRemoved } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { flag } from '../../frame/arguments.js';
@@ -16,7 +16,7 @@ import { nodeOperand } from './node-options.js';
 type DecommissionRequest = Extract<ManagerRequest, { readonly op: 'decommission' }>;
 
 /** Returns the epoch of the map without the node, or undefined while the node still holds replicas. */
-async function tryDecommission(client: RingraftClient, request: DecommissionRequest, timeoutMs: number) {
+async function tryDecommission(client: ClusterClient, request: DecommissionRequest, timeoutMs: number) {
   try {
     return await runAdminCommand(client, request, timeoutMs);
   } catch (error) {
@@ -31,7 +31,7 @@ async function tryDecommission(client: RingraftClient, request: DecommissionRequ
  */
 async function waitUntilRemoved(
   context: Context,
-  client: RingraftClient,
+  client: ClusterClient,
   request: DecommissionRequest,
   timeoutMs: number | undefined,
   meter: CopyMeter,

@@ -1,7 +1,7 @@
 /** Shows the progress of a node drain. */
 
 import { isRingraftError } from '../../../../base/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
 import { stopBlockerText } from '../../../../protocol/health/index.js';
 import type { NodeView } from '../../../../protocol/wire/index.js';
 import { fetchConfirmedHealth } from '../../../health/index.js';
@@ -44,7 +44,7 @@ export function problemPrinter({ io }: Context): (problems: readonly string[]) =
 /** Warns if a shard depends on a node that is being drained. The drain itself is safe: a voter leaves only for a caught-up one. */
 export async function warnIfNodeRequired(
   { io, clock, timeoutMs }: Context,
-  client: RingraftClient,
+  client: ClusterClient,
   id: string,
 ): Promise<void> {
   try {

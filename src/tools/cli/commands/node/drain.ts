@@ -1,7 +1,7 @@
 /** kvctl node drain: moves all replicas off a node, so that it can be stopped. */
 import { RingraftError } from '../../../../base/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
-import { fetchView, findNode, runAdminCommand, waitUntil } from '../../../../router/admin/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
+import { fetchView, findNode, runAdminCommand, waitUntil } from '../../../../router/admin-tasks/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { defineCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
@@ -13,7 +13,7 @@ import { nodeOperand } from './node-options.js';
 /** Returns false after Ctrl-C. */
 async function waitUntilDrained(
   context: Context,
-  client: RingraftClient,
+  client: ClusterClient,
   id: string,
   timeoutMs: number | undefined,
   meter: CopyMeter,

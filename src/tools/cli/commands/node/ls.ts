@@ -1,7 +1,7 @@
 /** kvctl node ls: one line per node, combining the node's own status with the manager's view, if there is a manager. */
 import { isRingraftError, lowest } from '../../../../base/index.js';
 import { formatAge, formatBytes } from '../../../../base/text/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
 import { ClusterHealth } from '../../../../protocol/health/index.js';
 import type {
   ClusterMap,
@@ -11,7 +11,7 @@ import type {
   MapNode,
   NodeCondition,
 } from '../../../../protocol/wire/index.js';
-import { findNode, tryFetchView } from '../../../../router/admin/index.js';
+import { findNode, tryFetchView } from '../../../../router/admin-tasks/index.js';
 import {
   checkDiskRollbacks,
   checkNodeHealth,
@@ -290,7 +290,7 @@ function render(listing: NodeListing, isWide: boolean, out: Io['out'], colors: C
  * Returns a function that fetches the map on every call, because nodes may join or leave. If no node responds, it
  * returns the last map.
  */
-function mapReader(client: RingraftClient): (timeoutMs: number) => Promise<ClusterMap> {
+function mapReader(client: ClusterClient): (timeoutMs: number) => Promise<ClusterMap> {
   let lastMap: ClusterMap | undefined;
   return async (timeoutMs) => {
     try {

@@ -6,7 +6,7 @@
 import { isRingraftError } from '../../../../base/index.js';
 import { parseNodeId } from '../../../../base/text/index.js';
 import { marginText, shortfallText } from '../../../../protocol/health/index.js';
-import { fetchView, tryFetchView, waitUntil } from '../../../../router/admin/index.js';
+import { fetchView, tryFetchView, waitUntil } from '../../../../router/admin-tasks/index.js';
 import { fetchConfirmedHealth, notRejoinedReason } from '../../../health/index.js';
 import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
 import { operands } from '../../frame/arguments.js';

@@ -1,7 +1,7 @@
 /** kvctl node set: changes the weight, zone, host or region of a node. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseWeight, parseZone } from '../../../../base/text/index.js';
-import { runAdminCommand } from '../../../../router/admin/index.js';
+import { runAdminCommand } from '../../../../router/admin-tasks/index.js';
 import { option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';
 import { nodeOperand } from './node-options.js';

@@ -1,6 +1,6 @@
 /** kvctl node start: starts a stopped node of the local cluster. */
 
-import { waitUntil } from '../../../../router/admin/index.js';
+import { waitUntil } from '../../../../router/admin-tasks/index.js';
 import { nodeCrashedError, requireLocalNode, startLocalNode } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { localControlOf, requireLocalCluster } from '../../connection/local-cluster.js';
@@ -24,7 +24,7 @@ export const start = defineCommand({
       if (hasDied) return true;
       // Connect only after starting the node. If all nodes were stopped, none could respond before.
       const client = await context.connect();
-      return (await client.nodeStatus(id, context.timeoutMs)).pid === node.pid;
+      return (await client.admin.nodeStatus(id, context.timeoutMs)).pid === node.pid;
     };
     const timeoutMessage = () =>
       `${id} is running (process ${node.pid}), but does not respond. See its log in ${stateDirectory}/logs`;

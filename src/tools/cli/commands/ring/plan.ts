@@ -8,7 +8,7 @@ import {
   planPlacement,
   unlimitedSpace,
 } from '../../../../protocol/ring/index.js';
-import { tryFetchView } from '../../../../router/admin/index.js';
+import { tryFetchView } from '../../../../router/admin-tasks/index.js';
 import type { RingLayout } from '../../../ring-view/index.js';
 import { colorsFor, table } from '../../../terminal/index.js';
 import { flag, listOption, option } from '../../frame/arguments.js';

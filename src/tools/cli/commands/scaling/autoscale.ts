@@ -11,7 +11,7 @@ import {
   fetchMap,
   hasBucket,
   runAdminCommand,
-} from '../../../../router/admin/index.js';
+} from '../../../../router/admin-tasks/index.js';
 import {
   type AutoscaleObservation,
   type AutoscalePolicy,

@@ -1,9 +1,9 @@
 /** Shared code of `cluster advice` and `autoscale`: the target load per node, and polling of the current load. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseCount } from '../../../../base/text/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
 import { type ClusterMap, minReportedOpsPerSecond } from '../../../../protocol/wire/index.js';
-import { fetchMap, fetchView } from '../../../../router/admin/index.js';
+import { fetchMap, fetchView } from '../../../../router/admin-tasks/index.js';
 import type { AutoscaleObservation, LoadTargets } from '../../../autoscale/index.js';
 import { type Arguments, option } from '../../frame/arguments.js';
 import { countFrom } from '../../options/parsers.js';
@@ -39,7 +39,7 @@ export function parseLoadTargets(args: Arguments<typeof targetOptions>): LoadTar
 }
 
 /** Returns a function that polls the cluster. It fetches the map only when the epoch has changed. */
-export function clusterLoadPoller(client: RingraftClient, timeoutMs: number): () => Promise<AutoscaleObservation> {
+export function clusterLoadPoller(client: ClusterClient, timeoutMs: number): () => Promise<AutoscaleObservation> {
   let map: ClusterMap | undefined;
   return async () => {
     const view = await fetchView(client, timeoutMs);

@@ -1,9 +1,9 @@
 /** kvctl shard move: moves a replica from one node to another. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseNodeId } from '../../../../base/text/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
 import { allShards, type ClusterView, type MoveView } from '../../../../protocol/wire/index.js';
-import { fetchMap, fetchView, runAdminCommand, waitUntil } from '../../../../router/admin/index.js';
+import { fetchMap, fetchView, runAdminCommand, waitUntil } from '../../../../router/admin-tasks/index.js';
 import type { MoveSnapshotProgress } from '../../../health/index.js';
 import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
 import { type Arguments, flag, operand, option } from '../../frame/arguments.js';
@@ -35,7 +35,7 @@ function parseMove(args: MoveArgs, shard: number): ReplicaMoveRequest {
  * node is no longer listed, which means that the move was cancelled or changed.
  */
 async function isMoveComplete(
-  client: RingraftClient,
+  client: ClusterClient,
   { shard, from, to }: ReplicaMoveRequest,
   timeoutMs: number,
 ): Promise<boolean> {
@@ -52,7 +52,7 @@ async function isMoveComplete(
 }
 
 /** Returns a function for every poll. It asks the nodes less often than that, and repeats their last figures in between. */
-function snapshotSampler({ clock }: Context, client: RingraftClient) {
+function snapshotSampler({ clock }: Context, client: ClusterClient) {
   let sampledMs = Number.NEGATIVE_INFINITY;
   let snapshot: MoveSnapshotProgress | undefined;
   return async (view: ClusterView, move: MoveView): Promise<MoveSnapshotProgress | undefined> => {
@@ -69,7 +69,7 @@ function snapshotSampler({ clock }: Context, client: RingraftClient) {
 /** Returns false after Ctrl-C. */
 async function waitUntilMoved(
   context: Context,
-  client: RingraftClient,
+  client: ClusterClient,
   move: ReplicaMoveRequest,
   waitTimeoutMs: number | undefined,
 ) {

@@ -1,5 +1,5 @@
 /** kvctl shard moves: shows the replica moves in progress. */
-import { fetchView } from '../../../../router/admin/index.js';
+import { fetchView } from '../../../../router/admin-tasks/index.js';
 import { colorsFor } from '../../../terminal/index.js';
 import { defineCommand } from '../../frame/command.js';
 import { type ViewWithSnapshots, withSnapshotProgress } from '../../output/move-snapshots.js';

@@ -1,7 +1,7 @@
 /** kvctl shard rebuild: discards a replica and rebuilds it from the shard's leader. */
 import { hasCode, noResponseCodes, RingraftError } from '../../../../base/index.js';
 import { formatCount } from '../../../../base/text/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
 import type { ShardStatus } from '../../../../protocol/wire/index.js';
 import { escapeToOneLine, exitCodes, type Io, unguardedStream } from '../../../terminal/index.js';
 import { flag, operand, option } from '../../frame/arguments.js';
@@ -30,7 +30,7 @@ export const rebuild = defineCommand({
     const client = await context.connect();
     const deadlineMs = performance.now() + timeoutMs;
     const oldReplica = await fetchReplicaStatus(client, node, shard, timeoutMs);
-    await client.rebuildReplica(shard, node, timeoutMs);
+    await client.admin.rebuildReplica(shard, node, timeoutMs);
     io.err.write(`shard ${shard}: ${node} is discarding its replica and rebuilding it from the leader\n`);
     if (args.wait)
       await waitUntilVoting(context, client, { shard, node, oldReplicaId: oldReplica?.replicaId, deadlineMs });
@@ -39,12 +39,12 @@ export const rebuild = defineCommand({
 });
 
 async function fetchReplicaStatus(
-  client: RingraftClient,
+  client: ClusterClient,
   node: string,
   shard: number,
   timeoutMs: number,
 ): Promise<ShardStatus | undefined> {
-  const { shards } = await client.nodeStatus(node, timeoutMs, shard);
+  const { shards } = await client.admin.nodeStatus(node, timeoutMs, shard);
   return shards.find(({ shardId }) => shardId === shard);
 }
 
@@ -57,7 +57,7 @@ type RebuildTarget = {
 
 async function waitUntilVoting(
   { io, timeoutMs }: Context,
-  client: RingraftClient,
+  client: ClusterClient,
   { shard, node, oldReplicaId, deadlineMs }: RebuildTarget,
 ): Promise<void> {
   const statusLine = createStatusLine(io, `shard ${shard} on ${node}`);

@@ -1,8 +1,8 @@
 /** Requests consistency checks of shards, for both Raft and leaderless replicas, and waits for the results. */
 import type { ShardId } from '../../../../base/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
 import type { ClusterMap, ShardComparison } from '../../../../protocol/wire/index.js';
-import { waitUntil } from '../../../../router/admin/index.js';
+import { waitUntil } from '../../../../router/admin-tasks/index.js';
 import {
   type AllComparisons,
   type ComparisonKind,
@@ -50,7 +50,7 @@ class PendingComparisons {
 /** Returns undefined after Ctrl-C. `previous` holds the earlier results, so that new ones can be recognized. */
 export async function compareShards(
   context: Context,
-  client: RingraftClient,
+  client: ClusterClient,
   map: ClusterMap,
   shards: SelectedShards,
   previous: AllComparisons,

@@ -1,7 +1,7 @@
 /** kvctl shard split: turns the upper part of a shard's range into a new shard. */
 import { notInClusterError } from '../../../../base/index.js';
 import { allShards, defaultSplitPosition, type MapShard } from '../../../../protocol/wire/index.js';
-import { fetchMap, runAdminCommand, waitUntil } from '../../../../router/admin/index.js';
+import { fetchMap, runAdminCommand, waitUntil } from '../../../../router/admin-tasks/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { operand, option } from '../../frame/arguments.js';
 import { defineCommand } from '../../frame/command.js';

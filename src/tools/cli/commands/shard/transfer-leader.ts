@@ -1,6 +1,6 @@
 /** kvctl shard transfer-leader: transfers the Raft leadership of a shard to another replica. */
 import { notInClusterError, RingraftError, systemShardId } from '../../../../base/index.js';
-import type { RingraftClient } from '../../../../client/core/index.js';
+import type { ClusterClient } from '../../../../protocol/calls/index.js';
 import type { MapShard } from '../../../../protocol/wire/index.js';
 import { replicaOf, surveyNodes } from '../../../health/index.js';
 import { type Arguments, operand, option, optionalOperand } from '../../frame/arguments.js';
@@ -17,7 +17,7 @@ function parseTargetNode(args: TransferLeaderArgs): string {
 
 /** Finds the leader of the system shard, which the map response does not include. */
 async function findManagerNode(
-  client: RingraftClient,
+  client: ClusterClient,
   { id, replicas }: MapShard,
   timeoutMs: number,
 ): Promise<string | null> {
@@ -58,7 +58,7 @@ export const transferLeader = defineCommand({
     const from =
       leaders[shardIndex] ?? (shard === systemShardId ? await findManagerNode(client, mapShard, timeoutMs) : null);
     const startedMs = performance.now();
-    await client.transferLeader(shard, to, timeoutMs);
+    await client.admin.transferLeader(shard, to, timeoutMs);
     const tookMs = Math.round(performance.now() - startedMs);
     const outcomeText =
       from === to

@@ -5,8 +5,7 @@
 import { createServer } from 'node:net';
 import test, { type ExecutionContext } from '#ava';
 import type { RingraftError } from '../../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../../src/client/core/index.js';
-import { connectClient } from '../../../../../src/client/direct/index.js';
+import { connectClient, type DirectClient } from '../../../../../src/client/direct/index.js';
 import type { BatchOperation } from '../../../../../src/protocol/calls/index.js';
 import { connectNats } from '../../../../../src/protocol/transport/index.js';
 import { validateNatsOptions } from '../../../../../src/protocol/transport/nats-options.js';
@@ -14,7 +13,7 @@ import { rejectionOf, startFixture } from '../../../../support/fakes/client-fixt
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
-type Calls = Readonly<Record<string, (client: RingraftClient, options: never) => Promise<unknown>>>;
+type Calls = Readonly<Record<string, (client: DirectClient, options: never) => Promise<unknown>>>;
 
 const writes: Calls = {
   put: (client, options) => client.put('default', 'k', 'v', options),

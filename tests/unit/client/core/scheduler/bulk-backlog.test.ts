@@ -72,7 +72,7 @@ test('an abort or a close ends the calls that were not yet created', async (t) =
 test('a frozen NATS server does not make a bulk call fail one window at a time', async (t) => {
   const client = new ScriptedClient();
   const thaws: (() => void)[] = [];
-  client.flush = () => new Promise((resolve) => thaws.push(resolve));
+  client.transport.flush = () => new Promise((resolve) => thaws.push(resolve));
   void client.putMany('b', pairsOf('x'.repeat(10_000), 500));
   await client.clock.advance(5000);
   const failed = client.inFlight.map(timeOut).length;

@@ -156,7 +156,7 @@ async function sendOverSlowLink(client: ScriptedClient) {
     counted = client.turns.length;
     return freeAtMs - clock.nowMs();
   };
-  client.flush = () => pause(clock, backlogMs() + 20);
+  client.transport.flush = () => pause(clock, backlogMs() + 20);
   void client.putMany(
     'b',
     named('k', 1000).map((key) => [key, Buffer.alloc(2000)]),
@@ -188,7 +188,7 @@ test('once a small call has shown the latency, the time that bulk data takes is 
 test('a call that needs no request says nothing about the latency of a distant server', async (t) => {
   const client = new ScriptedClient(10_000);
   await client.getTogether('b', []);
-  client.flush = () => pause(client.clock, 300);
+  client.transport.flush = () => pause(client.clock, 300);
   void client.putMany(
     'b',
     named('k', 1000).map((key) => [key, Buffer.alloc(2000)]),

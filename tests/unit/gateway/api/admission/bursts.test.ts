@@ -22,7 +22,12 @@ async function start(delayMs: number, maxQueuedBytes = 1e6) {
   });
   const { bus, client, clock, service } = fixture;
   const delivery = { leaf: undefined, watches: {} as never, clock, cluster: 'test', maxBytes: 0 };
-  const jetStream = startJetStream(bus, client, { domain: 'd', responder: service.responder, logger, delivery });
+  const jetStream = startJetStream(bus, client.transport, {
+    domain: 'd',
+    responder: service.responder,
+    logger,
+    delivery,
+  });
   bus.delayMs = ({ subject }) => (subject.startsWith('_kv.') ? delayMs : 0);
   return { ...fixture, jetStream, warnings };
 }

@@ -143,7 +143,7 @@ test('values are read in rounds, which stop once a value does not fit', async (t
 async function getWithSlowLastKey(sizes: readonly number[]) {
   const { bus, client, clock } = await startServiceFixture({ maxPayloadBytes: 262_144 });
   const largeValues: WeakRef<object>[] = [];
-  client['transport'].send = (call) =>
+  client.transport.send = (call) =>
     clock.after(String(call.key) === 'slow' ? 200 : 0, () => {
       const value = Buffer.alloc(Number(String(call.key)) || 0, 'x');
       if (value.length > 10_000) largeValues.push(new WeakRef(value));

@@ -27,7 +27,7 @@ test('a new sibling sends no command to another cluster of the same name', async
       stopping: new AbortController().signal,
       nodeMetadata: { savedMap: async () => undefined },
       clusterId: async () => 'own',
-      connect: async () => ({ manage, close: async () => {} }),
+      connect: async () => ({ admin: { manage }, close: async () => {} }),
     },
     { nodeId: nodeId('n1-p2'), directory, role: 'new', first: { nodeId: n1, host: 'h1' }, memoryBytes: undefined },
   );

@@ -70,7 +70,7 @@ test('missed changes are requested from all shards at once', async (t) => {
         replicasOf: (shard) => [leaderOf(shard)],
         setLeaderListener: () => {},
       },
-      client: { getMany: async () => [], scan: async function* () {} },
+      router: { getMany: async () => [], scan: async function* () {} },
     });
   const sendRequest = (watches: Watches, since: string | undefined) => {
     const selection = { prefix: Buffer.alloc(0), isExact: false };

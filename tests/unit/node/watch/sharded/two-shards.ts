@@ -75,7 +75,7 @@ export class Shards {
       replicasOf: () => [node],
       setLeaderListener: () => {},
     },
-    client: {
+    router: {
       getMany: async (_, keys) => {
         const [key = ''] = keys.map(String);
         const shard = Number(key.slice(0, 1));

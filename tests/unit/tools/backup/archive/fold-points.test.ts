@@ -20,6 +20,7 @@ import {
 } from '../../../../../src/tools/backup/manifest.js';
 import { MemoryStorage, type Storage } from '../../../../../src/tools/backup-targets/index.js';
 import { useSyncGzip } from '../../../../support/backup/sync-gzip.js';
+import { stubClient } from '../../../../support/fakes/stubs.js';
 import { sampled } from '../../../../support/sampled.js';
 
 const startMs = Date.parse('2026-12-18T10:00:00Z');
@@ -107,7 +108,7 @@ test('a backup folded from points has the same content as the points', async (t)
     const store = await archived(seed);
     const chain = await findChainAt(store);
     const base = (await readManifest(store, 'first')) as Manifest;
-    const folded = await foldPoints({ client: undefined as never, clock: systemClock, signal, store }, chain, base);
+    const folded = await foldPoints({ client: stubClient(), clock: systemClock, signal, store }, chain, base);
     t.deepEqual(folded.bases, ['first']);
     const other = await openChain(store, folded);
     t.is(other.length, 2);

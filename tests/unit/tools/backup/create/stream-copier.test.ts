@@ -10,6 +10,7 @@ import { ProgressFile } from '../../../../../src/tools/backup/create/progress-fi
 import { StreamCopier } from '../../../../../src/tools/backup/create/stream-copier.js';
 import { filePathOf } from '../../../../../src/tools/backup/manifest.js';
 import { MemoryStorage } from '../../../../../src/tools/backup-targets/index.js';
+import { stubClient } from '../../../../support/fakes/stubs.js';
 
 const lineOf = (key: string) => `{"bucket":1,"key":"${key}"}\n`;
 
@@ -18,7 +19,7 @@ test('a resumed backup overwrites no file when an earlier file was never written
   const put = store.put.bind(store);
   store.put = (name, bytes) => (name.includes('00001') ? Promise.reject(new Error('no room')) : put(name, bytes));
   const unfinished = await ProgressFile.begin(store, { id: 'one' } as never, { name: 'cut', takenAtMs: 0, copies: [] });
-  const deps = { client: undefined as never, clock, store, signal: new AbortController().signal, onRecords() {} };
+  const deps = { client: stubClient(), clock, store, signal: new AbortController().signal, onRecords() {} };
   const streams = ['a', 'b'].map((name) => ({
     name,
     read: async () => ({ lines: Buffer.from(lineOf(name)), records: 1, next: undefined }),
@@ -31,6 +32,6 @@ test('a resumed backup overwrites no file when an earlier file was never written
 
 test('keys of a leaderless bucket that a node sent packed are unpacked', async (t) => {
   const askForBackup = async () => ({ piece: { records: 1, isPacked: true }, lines: gzipSync(lineOf('long')) });
-  const stream = leaderlessStream({ client: { askForBackup }, clock }, ['n1'], { id: 1 } as never, () => {});
+  const stream = leaderlessStream({ client: { admin: { askForBackup } }, clock }, ['n1'], { id: 1 } as never, () => {});
   t.is((await stream.read(undefined)).lines.toString(), lineOf('long'));
 });

@@ -24,10 +24,10 @@ class Merging extends FakeClient {
     return { revision: 0, ...merged, ...(this.result as object) };
   }
 
-  override async run(_bucket: string, operation: BatchOperation): Promise<BatchResult> {
+  override run = async (_bucket: string, operation: BatchOperation): Promise<BatchResult> => {
     this.asked.push(operation);
     return { op: operation.op, result: this.result } as BatchResult;
-  }
+  };
 }
 
 const ran = async (client: FakeClient, ...argv: string[]) => {

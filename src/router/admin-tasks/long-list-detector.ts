@@ -4,8 +4,8 @@
  * count are read.
  */
 import { bytesToMapKey } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
 import { maxIndexedElements, parseIndexSource, uniqueValuesOf } from '../../protocol/indexes/index.js';
+import type { RouterParts } from '../index.js';
 
 const counterCount = 2 ** 22;
 /**
@@ -35,7 +35,7 @@ export class LongListDetector {
 
   /** Reads the keys with a high count, and returns at most `maxKeys` whose lists are too long for the index. */
   async findLongListKeys(
-    client: Pick<RingraftClient, 'bucketNamed' | 'get'>,
+    client: Pick<RouterParts, 'bucketNamed' | 'get'>,
     bucket: string,
     index: string,
     maxKeys: number,

@@ -1,9 +1,8 @@
 /** Collects the leases of a bucket from the leaders of its shards. */
 
-import type { RingraftClient } from '../../client/core/index.js';
+import type { ClusterClient } from '../../protocol/calls/index.js';
 import type { ListedLease } from '../../protocol/wire/index.js';
 import { hasBucket } from './buckets.js';
-import { latestMap } from './manager-requests.js';
 
 export type BucketLeases = {
   /** Sorted by name. */
@@ -14,13 +13,13 @@ export type BucketLeases = {
   readonly isTruncated: boolean;
 };
 
-export async function fetchLeases(client: RingraftClient, bucket: string, timeoutMs: number): Promise<BucketLeases> {
-  const map = await latestMap(client, hasBucket(bucket), timeoutMs);
+export async function fetchLeases(client: ClusterClient, bucket: string, timeoutMs: number): Promise<BucketLeases> {
+  const map = await client.latestMap(hasBucket(bucket), timeoutMs);
   const { id } = await client.bucketNamed(bucket);
   const nodes = [
     ...new Set(map.shards.flatMap(({ replicas, leaving }) => [...replicas.map(({ nodeId }) => nodeId), ...leaving])),
   ];
-  const outcomes = await Promise.allSettled(nodes.map((node) => client.leases(node, id, timeoutMs)));
+  const outcomes = await Promise.allSettled(nodes.map((node) => client.admin.leases(node, id, timeoutMs)));
   const responses = outcomes.flatMap((response) => (response.status === 'fulfilled' ? [response.value] : []));
   const leases = responses
     .flatMap((response) => response.leases)

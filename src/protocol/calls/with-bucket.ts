@@ -1,6 +1,6 @@
 import { isRingraftError } from '../../base/index.js';
-import type { MapBucket } from '../../protocol/wire/index.js';
-import type { RingraftClient } from './client-interface.js';
+import type { MapBucket } from '../wire/index.js';
+import type { ClusterMaps } from './interfaces.js';
 
 /**
  * Calls `action` with the bucket of this name, and rejects with NOT_FOUND if there is none. The cached map may be stale.
@@ -8,7 +8,7 @@ import type { RingraftClient } from './client-interface.js';
  * bucket, the error of `action` reaches the caller.
  */
 export async function withBucket<T>(
-  client: RingraftClient,
+  client: Pick<ClusterMaps, 'bucketNamed' | 'latestMap'>,
   name: string,
   action: (bucket: MapBucket) => Promise<T>,
 ): Promise<T> {
@@ -17,7 +17,7 @@ export async function withBucket<T>(
     return await action(bucket);
   } catch (error) {
     if (!isRingraftError(error, 'NOT_FOUND') || error.happened !== 'no' || bucket.ordered !== true) throw error;
-    await (client.latestMap?.() ?? client.map());
+    await client.latestMap();
     const successor = await client.bucketNamed(name);
     if (successor.id === bucket.id) throw error;
     return action(successor);

@@ -1,6 +1,6 @@
 /** Collects the traffic statistics (hot keys and slow operations) of all nodes. */
 import { isRingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { ClusterClient } from '../../protocol/calls/index.js';
 import type { ClusterMap, NodeTraffic } from '../../protocol/wire/index.js';
 
 export type ClusterTraffic = {
@@ -22,12 +22,12 @@ function usersTraffic(map: ClusterMap, { keys, tags, slow, ...traffic }: NodeTra
   };
 }
 
-export async function fetchTraffic(client: RingraftClient, timeoutMs: number): Promise<ClusterTraffic> {
+export async function fetchTraffic(client: ClusterClient, timeoutMs: number): Promise<ClusterTraffic> {
   const { map } = await client.map(timeoutMs);
   const silent: string[] = [];
   const requests = map.nodes.map(async ({ id: node }) => {
     try {
-      return [{ ...usersTraffic(map, await client.traffic(node, timeoutMs)), node }];
+      return [{ ...usersTraffic(map, await client.admin.traffic(node, timeoutMs)), node }];
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       silent.push(node);

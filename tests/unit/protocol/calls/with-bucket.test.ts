@@ -1,17 +1,18 @@
-/** Goal: a call finds the successor of a removed bucket, also through a client that a program has implemented itself. */
+/** Goal: a call finds the successor of a removed bucket. */
 import test from '#ava';
 import { type BucketId, RingraftError } from '../../../../src/base/index.js';
-import { type RingraftClient, withBucket } from '../../../../src/client/core/index.js';
-import { aBucket } from '../../../support/builders/maps.js';
+import { withBucket } from '../../../../src/protocol/calls/index.js';
+import { aBucket, aClusterMap } from '../../../support/builders/maps.js';
 
-test('a client with only the public methods refreshes its map', async (t) => {
+test('a call on a removed ordered bucket is repeated on its successor', async (t) => {
   let bucket = aBucket({ ordered: true });
   const client = {
     bucketNamed: async () => bucket,
-    map: async () => {
+    latestMap: async () => {
       bucket = { ...bucket, id: 2 as BucketId };
+      return aClusterMap([], [], { buckets: [bucket] });
     },
-  } as unknown as RingraftClient;
+  };
   const usedId = await withBucket(client, 'default', async ({ id }) => {
     if (id === 1) throw new RingraftError('NOT_FOUND', 'the bucket was removed');
     return Number(id);

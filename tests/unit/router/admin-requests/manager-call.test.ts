@@ -13,7 +13,7 @@ async function refusalOf(request: ManagerRequest, lostResponses: number): Promis
   bus.subscribe('client', managerSubject('test'), ({ replyTo }) => {
     if (++requests > lostResponses && replyTo !== undefined) bus.publish('client', replyTo, refusal);
   });
-  return rejectionOf(clock, client.manage(request, 10_000));
+  return rejectionOf(clock, client.admin.manage(request, 10_000));
 }
 
 const order = { op: 'createBucket', name: 'orders' } as const;
@@ -49,17 +49,17 @@ async function withSlowManager(delayMs: number, isPresent: boolean) {
 
 test('the late response of a slow manager counts', async (t) => {
   const { clock, client } = await withSlowManager(5000, false);
-  t.deepEqual(await clock.until(client.manage(order, 20_000)), { done: true, epoch: 7 });
+  t.deepEqual(await clock.until(client.admin.manage(order, 20_000)), { done: true, epoch: 7 });
 });
 
 test('an admin command is definitely refused once a slow manager has refused every attempt', async (t) => {
   const { clock, client } = await withSlowManager(2500, true);
-  t.like(await rejectionOf(clock, client.manage(order, 20_000)), { code: 'CONFLICT', happened: 'no' });
+  t.like(await rejectionOf(clock, client.admin.manage(order, 20_000)), { code: 'CONFLICT', happened: 'no' });
 });
 
 test('an admin command in flight when its client is closed may have happened', async (t) => {
   const { clock, client } = await withSlowManager(1000, false);
-  const refusal = rejectionOf(clock, client.manage(order, 20_000));
+  const refusal = rejectionOf(clock, client.admin.manage(order, 20_000));
   clock.after(500, () => void client.close());
   t.like(await refusal, { code: 'CLOSED', happened: 'unknown' });
 });

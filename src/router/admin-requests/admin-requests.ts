@@ -1,4 +1,4 @@
-/** Admin requests to one node: status, metrics, leadership transfer, replica rebuild, backup and recovery. */
+/** Sends the requests of `Admin`. The tasks that combine them are in `admin-tasks`. */
 
 import {
   type Clock,
@@ -16,10 +16,9 @@ import {
   systemShardId,
   withUnknownOutcome,
 } from '../../base/index.js';
-import { CoreClient } from '../../client/core/index.js';
-import { CallDeadline, checkedTimeoutMs } from '../../protocol/calls/index.js';
+import { type Admin, CallDeadline, checkedTimeoutMs } from '../../protocol/calls/index.js';
 import { ClusterHealth, isVoting, type SurveyedNode } from '../../protocol/health/index.js';
-import type { BusMessage } from '../../protocol/transport/index.js';
+import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import { type Inbox, isNoResponders } from '../../protocol/transport/index.js';
 import {
   type AdminRequest,
@@ -61,20 +60,39 @@ function withField<Field extends string>(response: AdminResponse, field: Field, 
   throw new RingraftError('BAD_REQUEST', message);
 }
 
-export class Administration {
+type AdminRequestsDeps = {
+  readonly cluster: string;
+  readonly bus: Pick<Bus, 'hasSingleServer'>;
+  readonly inbox: Inbox;
+  readonly clock: Clock;
+  readonly maps: MapSource;
+  /** 8 random bytes as a latin1 string. */
+  readonly clientId: string;
+  /** The default timeout of a request. */
+  readonly timeoutMs: number;
+  readonly checkOpen: () => void;
+};
+
+export class AdminRequests implements Admin {
   private commandCount = 0;
 
-  /** @internal */
-  constructor(
-    private readonly cluster: string,
-    private readonly inbox: Inbox,
-    private readonly clock: Clock,
-    private readonly mapSource: MapSource,
-    /** 8 random bytes as a latin1 string. */
-    private readonly clientId: string,
-  ) {}
+  constructor(private readonly deps: AdminRequestsDeps) {}
 
-  async nodeStatus(nodeId: string, timeoutMs: number, shardId?: number): Promise<NodeStatus> {
+  get hasSingleServer(): boolean {
+    return this.deps.bus.hasSingleServer === true;
+  }
+
+  /** Begins a call, and returns its timeout. Throws CLOSED or BAD_REQUEST. */
+  private begin(timeoutMs = this.deps.timeoutMs): number {
+    this.deps.checkOpen();
+    return checkedTimeoutMs(timeoutMs);
+  }
+
+  async nodeStatus(nodeId: string, timeoutMs?: number, shardId?: number): Promise<NodeStatus> {
+    return this.fetchStatus(nodeId, this.begin(timeoutMs), shardId);
+  }
+
+  private async fetchStatus(nodeId: string, timeoutMs: number, shardId?: number): Promise<NodeStatus> {
     const request: AdminRequest = { op: 'status', withVoters: true, ...(shardId !== undefined && { shardId }) };
     const { message, server } = await this.askThroughAnyServer(asNodeId(nodeId), request, timeoutMs);
     const { status } = withField(parseResponse<AdminResponse>(message), 'status', nodeId);
@@ -83,19 +101,20 @@ export class Administration {
 
   async comparisons(
     nodeId: string,
-    timeoutMs: number,
-    order: readonly number[],
-    leaderlessOrder: readonly number[],
+    timeoutMs?: number,
+    order: readonly number[] = [],
+    leaderlessOrder: readonly number[] = [],
   ): Promise<NodeComparisons> {
     const request: AdminRequest = {
       op: 'comparisons',
       ...(order.length === 0 ? {} : { order }),
       ...(leaderlessOrder.length === 0 ? {} : { leaderlessOrder }),
     };
-    return this.query(nodeId, request, 'comparisons', timeoutMs);
+    return this.query(nodeId, request, 'comparisons', this.begin(timeoutMs));
   }
 
-  async leases(nodeId: string, timeoutMs: number, bucket: number): Promise<ListedLeases> {
+  async leases(nodeId: string, bucket: number, givenTimeoutMs?: number): Promise<ListedLeases> {
+    const timeoutMs = this.begin(givenTimeoutMs);
     const pages: ListedLeases[] = [];
     for (;;) {
       const after = pages.at(-1)?.last;
@@ -105,24 +124,24 @@ export class Administration {
     }
   }
 
-  async inspectSource(nodeId: string, { from, bucket }: Mirroring, timeoutMs: number): Promise<InspectedSource> {
-    return this.query(nodeId, { op: 'inspectSource', from, bucket }, 'source', timeoutMs);
+  async inspectSource(nodeId: string, { from, bucket }: Mirroring, timeoutMs?: number): Promise<InspectedSource> {
+    return this.query(nodeId, { op: 'inspectSource', from, bucket }, 'source', this.begin(timeoutMs));
   }
 
-  async metrics(nodeId: string, timeoutMs: number): Promise<string> {
-    return (await this.query(nodeId, { op: 'metrics' }, 'metrics', timeoutMs)).metrics;
+  async metrics(nodeId: string, timeoutMs?: number): Promise<string> {
+    return (await this.query(nodeId, { op: 'metrics' }, 'metrics', this.begin(timeoutMs))).metrics;
   }
 
-  async traffic(nodeId: string, timeoutMs: number): Promise<NodeTraffic> {
-    return (await this.query(nodeId, { op: 'traffic' }, 'traffic', timeoutMs)).traffic;
+  async traffic(nodeId: string, timeoutMs?: number): Promise<NodeTraffic> {
+    return (await this.query(nodeId, { op: 'traffic' }, 'traffic', this.begin(timeoutMs))).traffic;
   }
 
-  async mapEpoch(nodeId: string, timeoutMs: number): Promise<number> {
-    return (await this.query(nodeId, { op: 'map' }, 'map', timeoutMs)).map.epoch;
+  async mapEpoch(nodeId: string, timeoutMs?: number): Promise<number> {
+    return (await this.query(nodeId, { op: 'map' }, 'map', this.begin(timeoutMs))).map.epoch;
   }
 
-  async backup(nodeId: string, request: BackupRequest, timeoutMs: number): Promise<BackupAnswer> {
-    const message = await this.send(asNodeId(nodeId), request, timeoutMs);
+  async askForBackup(nodeId: string, request: BackupRequest, timeoutMs?: number): Promise<BackupAnswer> {
+    const message = await this.send(asNodeId(nodeId), request, this.begin(timeoutMs));
     return decodeCheckpointChunk(message.payload) ?? parseResponse<BackupAnswer>(message);
   }
 
@@ -130,7 +149,8 @@ export class Administration {
     return parseResponse<ScanSnapshotAnswer>(await this.send(asNodeId(nodeId), request, timeoutMs));
   }
 
-  async recovery(nodeId: string, request: RecoveryRequest, timeoutMs: number): Promise<RecoveryAnswer> {
+  async askForRecovery(nodeId: string, request: RecoveryRequest, givenTimeoutMs?: number): Promise<RecoveryAnswer> {
+    const timeoutMs = this.begin(givenTimeoutMs);
     const id = asNodeId(nodeId);
     if (request.step !== 'map') return parseResponse<RecoveryAnswer>(await this.send(id, request, timeoutMs));
     return parseResponse<RecoveryAnswer>((await this.askThroughAnyServer(id, request, timeoutMs)).message);
@@ -152,11 +172,11 @@ export class Administration {
 
   private send(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<BusMessage> {
     const isCommand = adminEntryOf(request.op)?.isCommand === true;
-    return this.sendBy(nodeId, request, (...args) => this.inbox.requestInParts(...args, timeoutMs, isCommand));
+    return this.sendBy(nodeId, request, (...args) => this.deps.inbox.requestInParts(...args, timeoutMs, isCommand));
   }
 
   private askThroughAnyServer(nodeId: NodeId, request: AdminRequest, timeoutMs: number) {
-    return this.sendBy(nodeId, request, (...args) => this.inbox.askThroughAnyServer(...args, timeoutMs));
+    return this.sendBy(nodeId, request, (...args) => this.deps.inbox.askThroughAnyServer(...args, timeoutMs));
   }
 
   private async sendBy<Response>(
@@ -164,20 +184,22 @@ export class Administration {
     request: AdminRequest,
     send: (subject: string, payload: Buffer) => Promise<Response>,
   ): Promise<Response> {
-    const subject = this.inbox.route(adminSubject(this.cluster, nodeId));
+    const subject = this.deps.inbox.route(adminSubject(this.deps.cluster, nodeId));
     try {
       return await send(subject, Buffer.from(JSON.stringify(request)));
     } catch (error) {
       if (!isNoResponders(error)) throw error;
-      const message = `node ${nodeId} of cluster ${this.cluster} is not running or not connected to NATS (no responders on ${subject})`;
+      const message = `node ${nodeId} of cluster ${this.deps.cluster} is not running or not connected to NATS (no responders on ${subject})`;
       throw new RingraftError('UNREACHABLE', message, { cause: error, fields: { subject, nodeId } });
     }
   }
 
-  /** See `RingraftClient.manage`. */
-  manage(request: ManagerRequest, timeoutMs: number): Promise<ManagerAnswer> {
-    const { cluster, inbox, clock } = this;
-    const newCommandId = (): string => `${Buffer.from(this.clientId, 'latin1').toString('hex')}-${++this.commandCount}`;
+  async manage(request: ManagerRequest, givenTimeoutMs?: number): Promise<ManagerAnswer> {
+    checkArgument('a request to the manager', request, optionKinds.object);
+    const timeoutMs = this.begin(givenTimeoutMs);
+    const { cluster, inbox, clock } = this.deps;
+    const newCommandId = (): string =>
+      `${Buffer.from(this.deps.clientId, 'latin1').toString('hex')}-${++this.commandCount}`;
     return new ManagerCall({ cluster, inbox, clock, newCommandId }, request).run(timeoutMs);
   }
 
@@ -186,12 +208,14 @@ export class Administration {
    * Rejects with NO_QUORUM if the other caught-up replicas are not a majority, and with WRONG_SHARD if there is no such shard or
    * replica.
    */
-  async rebuildReplica(shard: number, node: string, timeoutMs: number): Promise<void> {
+  async rebuildReplica(shard: number, node: string, givenTimeoutMs?: number): Promise<void> {
+    checkArgument('shardId', shard, optionKinds.number);
+    const timeoutMs = this.begin(givenTimeoutMs);
     const nodeId = asNodeId(node);
-    const deadline = new CallDeadline(this.clock, timeoutMs);
-    const { map } = await this.mapSource.fetch(timeoutMs);
+    const deadline = new CallDeadline(this.deps.clock, timeoutMs);
+    const { map } = await this.deps.maps.fetch(timeoutMs);
     const mapShard = map.shards.find(({ id }) => id === shard);
-    if (mapShard === undefined) throw notInClusterError(this.cluster, 'shard', shard);
+    if (mapShard === undefined) throw notInClusterError(this.deps.cluster, 'shard', shard);
     const { replicas } = mapShard;
     if (!replicas.some((replica) => replica.nodeId === nodeId)) {
       throw new RingraftError('WRONG_SHARD', `node ${nodeId} holds no replica of shard ${shard}`);
@@ -219,7 +243,7 @@ export class Administration {
 
   private async fetchNodeStateAndStatus(id: NodeId, shard: number, timeoutMs: number): Promise<SurveyedNode> {
     try {
-      return { id, state: 'up', status: await this.nodeStatus(id, timeoutMs, shard) };
+      return { id, state: 'up', status: await this.fetchStatus(id, timeoutMs, shard) };
     } catch (error) {
       if (isRingraftError(error, 'UNREACHABLE')) return { id, state: 'down', status: undefined };
       if (isRingraftError(error, 'TIMEOUT')) return { id, state: 'silent', status: undefined };
@@ -231,15 +255,17 @@ export class Administration {
    * Resolves once `toNode` leads the shard. After the timeout it rejects with TIMEOUT (`happened: 'unknown'`) if the
    * transfer may have started, and otherwise with what prevented it: BUSY or NO_LEADER.
    */
-  async transferLeader(shard: number, toNode: string, timeoutMs: number): Promise<void> {
+  async transferLeader(shard: number, toNode: string, givenTimeoutMs?: number): Promise<void> {
+    checkArgument('shardId', shard, optionKinds.number);
+    const timeoutMs = this.begin(givenTimeoutMs);
     const target = asNodeId(toNode);
-    const deadline = new CallDeadline(this.clock, timeoutMs);
+    const deadline = new CallDeadline(this.deps.clock, timeoutMs);
     let hasStarted = false;
     let isUncertain = false;
     let nextRequestMs = 0;
     let refusal: RingraftError | undefined;
     for (;;) {
-      const remainingMs = deadline.deadlineMs - this.clock.nowMs();
+      const remainingMs = deadline.deadlineMs - this.deps.clock.nowMs();
       if (remainingMs <= 0)
         throw hasStarted || isUncertain
           ? transferTimeoutError(target, shard, timeoutMs)
@@ -247,7 +273,7 @@ export class Administration {
       try {
         const replica = await this.fetchReplicaStatus(target, shard, remainingMs);
         if (replica?.role === 'leader') return;
-        if (!hasStarted || this.clock.nowMs() >= nextRequestMs) {
+        if (!hasStarted || this.deps.clock.nowMs() >= nextRequestMs) {
           const outcome = await this.beginTransfer(shard, target, replica, deadline);
           isUncertain ||= outcome?.happened === 'unknown';
           hasStarted ||= outcome === undefined;
@@ -255,19 +281,19 @@ export class Administration {
           if (refusal === undefined || deadline.hasTimeFor(pollIntervalMs)) refusal = outcome;
           // Request it again later: the transfer may be aborted, or the target may have handed leadership back between
           // two polls.
-          nextRequestMs = this.clock.nowMs() + transferAttemptMs;
+          nextRequestMs = this.deps.clock.nowMs() + transferAttemptMs;
         }
       } catch (error) {
         // The deadline passed during a request. The earlier results give a more useful error than this timeout.
         const isLate = isRingraftError(error, 'TIMEOUT') && (hasStarted || refusal !== undefined);
         if (!isLate) throw hasStarted || isUncertain ? withUnknownOutcome(error, 'the transfer was requested') : error;
       }
-      await pause(this.clock, pollIntervalMs);
+      await pause(this.deps.clock, pollIntervalMs);
     }
   }
 
   private async fetchReplicaStatus(nodeId: NodeId, shard: number, timeoutMs: number): Promise<ShardStatus | undefined> {
-    const { shards } = await this.nodeStatus(nodeId, timeoutMs, shard);
+    const { shards } = await this.fetchStatus(nodeId, timeoutMs, shard);
     return shards.find(({ shardId }) => shardId === shard);
   }
 
@@ -299,9 +325,9 @@ export class Administration {
    * the map response omits its leader.
    */
   private async fetchLeader(shard: number, timeoutMs: number): Promise<NodeId | null | undefined> {
-    const { map, leaders } = await this.mapSource.fetch(timeoutMs);
+    const { map, leaders } = await this.deps.maps.fetch(timeoutMs);
     const index = map.shards.findIndex(({ id }) => id === shard);
-    if (index < 0) throw notInClusterError(this.cluster, 'shard', shard);
+    if (index < 0) throw notInClusterError(this.deps.cluster, 'shard', shard);
     return leaders[index];
   }
 }
@@ -319,72 +345,4 @@ function transferNotStartedError(shard: number, timeoutMs: number, refusal: unkn
   if (isRingraftError(refusal, 'BUSY')) return refusal;
   const message = `no leader of shard ${shard} accepted the transfer within ${timeoutMs} ms: ${messageOf(refusal)}`;
   return new RingraftError('NO_LEADER', message, { cause: refusal });
-}
-
-/** The direct client's admin methods, which send requests to single nodes and to the manager. */
-export abstract class AdministeredClient extends CoreClient {
-  protected abstract readonly timeoutMs: number;
-  /** Throws CLOSED once the client is closed. */
-  protected abstract openAdministration(): Administration;
-
-  async nodeStatus(nodeId: string, timeoutMs = this.timeoutMs, shardId?: number): Promise<NodeStatus> {
-    return this.openAdministration().nodeStatus(nodeId, checkedTimeoutMs(timeoutMs), shardId);
-  }
-
-  async transferLeader(shardId: number, toNode: string, timeoutMs = this.timeoutMs): Promise<void> {
-    checkArgument('shardId', shardId, optionKinds.number);
-    return this.openAdministration().transferLeader(shardId, toNode, checkedTimeoutMs(timeoutMs));
-  }
-
-  async rebuildReplica(shardId: number, nodeId: string, timeoutMs = this.timeoutMs): Promise<void> {
-    checkArgument('shardId', shardId, optionKinds.number);
-    return this.openAdministration().rebuildReplica(shardId, nodeId, checkedTimeoutMs(timeoutMs));
-  }
-
-  async comparisons(
-    nodeId: string,
-    timeoutMs = this.timeoutMs,
-    shardsToCheck: readonly number[] = [],
-    leaderlessShardsToCheck: readonly number[] = [],
-  ): Promise<NodeComparisons> {
-    return this.openAdministration().comparisons(
-      nodeId,
-      checkedTimeoutMs(timeoutMs),
-      shardsToCheck,
-      leaderlessShardsToCheck,
-    );
-  }
-
-  async leases(nodeId: string, bucket: number, timeoutMs = this.timeoutMs): Promise<ListedLeases> {
-    return this.openAdministration().leases(nodeId, checkedTimeoutMs(timeoutMs), bucket);
-  }
-
-  async inspectSource(nodeId: string, source: Mirroring, timeoutMs = this.timeoutMs): Promise<InspectedSource> {
-    return this.openAdministration().inspectSource(nodeId, source, checkedTimeoutMs(timeoutMs));
-  }
-
-  async metrics(nodeId: string, timeoutMs = this.timeoutMs): Promise<string> {
-    return this.openAdministration().metrics(nodeId, checkedTimeoutMs(timeoutMs));
-  }
-
-  async traffic(nodeId: string, timeoutMs = this.timeoutMs): Promise<NodeTraffic> {
-    return this.openAdministration().traffic(nodeId, checkedTimeoutMs(timeoutMs));
-  }
-
-  async mapEpoch(nodeId: string, timeoutMs = this.timeoutMs): Promise<number> {
-    return this.openAdministration().mapEpoch(nodeId, checkedTimeoutMs(timeoutMs));
-  }
-
-  async manage(request: ManagerRequest, timeoutMs = this.timeoutMs): Promise<ManagerAnswer> {
-    checkArgument('a request to the manager', request, optionKinds.object);
-    return this.openAdministration().manage(request, checkedTimeoutMs(timeoutMs));
-  }
-
-  async askForRecovery(nodeId: string, request: RecoveryRequest, timeoutMs = this.timeoutMs): Promise<RecoveryAnswer> {
-    return this.openAdministration().recovery(nodeId, request, checkedTimeoutMs(timeoutMs));
-  }
-
-  async askForBackup(nodeId: string, request: BackupRequest, timeoutMs = this.timeoutMs): Promise<BackupAnswer> {
-    return this.openAdministration().backup(nodeId, request, checkedTimeoutMs(timeoutMs));
-  }
 }

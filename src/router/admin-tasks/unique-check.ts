@@ -6,7 +6,7 @@
  * have ended. A duplicate is therefore either seen or refused.
  */
 import { type Clock, lowest, supports } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { WithAdmin } from '../../protocol/calls/index.js';
 import {
   type BucketIndex,
   type ClusterMap,
@@ -17,9 +17,10 @@ import {
   type NodeStatus,
   type UniqueCheckProgress,
 } from '../../protocol/wire/index.js';
+import type { RouterParts } from '../index.js';
 import { findDuplicateValues } from './duplicate-values.js';
 
-export type IndexClient = Pick<RingraftClient, 'manage' | 'nodeStatus' | 'find' | 'get' | 'bucketNamed'>;
+export type IndexClient = Pick<RouterParts, 'find' | 'get' | 'bucketNamed'> & WithAdmin<'manage' | 'nodeStatus'>;
 
 /** The timeout of a status request. A healthy node responds sooner. */
 const statusTimeoutMs = 2000;
@@ -46,7 +47,7 @@ function fetchLeaderStatuses(client: IndexClient, map: ClusterMap): Promise<read
       if (ledShardsOf(status).some(({ shardId }) => shardIds.has(shardId))) statuses.push(status);
       if (findShardWithoutLeader(map, statuses) === undefined) resolve([...statuses]);
     };
-    const requests = Array.from(nodes, (node) => client.nodeStatus(node, statusTimeoutMs).then(onStatus));
+    const requests = Array.from(nodes, (node) => client.admin.nodeStatus(node, statusTimeoutMs).then(onStatus));
     void Promise.allSettled(requests).then(() => resolve(statuses));
   });
 }

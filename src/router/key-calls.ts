@@ -48,7 +48,7 @@ import { lostHistoryError } from './pipeline/operation-errors.js';
 import type { OperationPipeline } from './pipeline/operation-pipeline.js';
 import { OperationState, type OutcomeSink, PendingOperation } from './pipeline/pending-operation.js';
 import { checkReplicaOptions, isLeaderOnlyRead, type ReadRouter } from './reads/read-router.js';
-import { type CallRouter, RoutedCall } from './routed-call.js';
+import { RoutedCall, type RoutedCallOwner } from './routed-call.js';
 import { StepSink } from './step-sink.js';
 import { isUniqueCheckMissing, type UniqueWrites } from './unique/writes.js';
 import { OperationCall } from './writes/bulk-operations.js';
@@ -57,7 +57,7 @@ import type { OldValueWrites } from './writes/old-value-writes.js';
 /** The maximum number of concurrent writes with a uniqueness check in one multi-key call. */
 const maxUniqueChecksInBulk = 256;
 
-export type KeyRouterDeps = Pick<BusRuntime, 'bus'> &
+export type KeyCallsDeps = Pick<BusRuntime, 'bus'> &
   LevelGateDeps & {
     readonly mapWaits: MapWaits;
     readonly pipeline: OperationPipeline;
@@ -98,10 +98,10 @@ export function turnIntoLoggedRead(operation: Operation, call: KeyCall, bucket: 
   operation.kind = operation.kind === OperationKind.Get ? OperationKind.LoggedGet : OperationKind.LoggedExists;
 }
 
-export class KeyRouter implements CallRouter {
+export class KeyCalls implements RoutedCallOwner {
   private readonly uniqueCheckSlots = new WeakMap<object, TimedSemaphore>();
 
-  constructor(private readonly deps: KeyRouterDeps) {}
+  constructor(private readonly deps: KeyCallsDeps) {}
 
   // Hot path: the methods through which a plain call passes must not create closures.
   send(call: KeyCall): void {

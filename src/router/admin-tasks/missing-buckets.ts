@@ -1,8 +1,7 @@
 /** Creates a bucket unless it exists, for programs of which many instances start at once. */
 import { isDeepStrictEqual } from 'node:util';
 import { isRingraftError, RingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
-import type { CallDeadline } from '../../protocol/calls/index.js';
+import type { CallDeadline, ClusterClient } from '../../protocol/calls/index.js';
 import {
   allowsSetting,
   type BucketKind,
@@ -81,7 +80,7 @@ export function checkSameSettings(bucket: MapBucket, requested: RequestedBucketS
 
 /** The manager creates a name once, so of concurrent callers one creates the bucket and the others find it. */
 export async function createBucketIfMissing(
-  client: RingraftClient,
+  client: ClusterClient,
   name: string,
   settings: RequestedBucketSettings,
   deadline: CallDeadline,

@@ -1,18 +1,13 @@
 /**
- * The client with which a node serves its APIs. Its calls are those of many programs and have passed the node's
- * admission control, so it neither queues them nor copies their arguments.
- *
- * The NATS API hands its parsed requests to the `execute` methods, which pass them straight to the router.
+ * The calls that a node makes for the requests of the NATS API. They are those of many programs and have passed the
+ * node's admission control, so they are not queued, and their arguments are not copied.
  */
-import { checkedOptions } from '../base/index.js';
-import type { CallSink } from '../client/core/index.js';
+import { type Clock, checkedOptions } from '../base/index.js';
 import {
   BulkOutcomes,
   type Call,
   type Change,
-  type ConnectOptions,
   checkTransaction,
-  dispatchTo,
   encodeChanges,
   forwardedOption,
   KeyCall,
@@ -24,27 +19,18 @@ import {
   type TransactionOptions,
   type TransactionRequest,
   type TransactionResult,
+  type Transport,
   type WriteOptions,
 } from '../protocol/calls/index.js';
-import type { Bus } from '../protocol/transport/index.js';
-import {
-  featureLevelOf,
-  type MapBucket,
-  type Mark,
-  type OperationResult,
-  type OrderedCall,
-  type TransactionScope,
-} from '../protocol/wire/index.js';
-import { isBadRequestOutcome, RoutingClient } from './client.js';
-import { findLookupError } from './cluster-map/map-waits.js';
-import { connectRouting } from './connect.js';
+import type { MapBucket, Mark, OperationResult, OrderedCall, TransactionScope } from '../protocol/wire/index.js';
+import type { BucketNames } from './cluster-map/bucket-names.js';
+import { findLookupError, isBadRequestOutcome } from './cluster-map/map-waits.js';
 import { orderedWriteOperation } from './ordered-buckets/ordered-calls.js';
-import type { RoutingDeps } from './wiring.js';
 import { OperationCall } from './writes/bulk-operations.js';
 
 /** An application's operation on one key. Its parser has checked the names and types of the options. */
-export type ForwardedOperation = {
-  readonly method: Method<OperationResult>;
+export type ForwardedOperation<Result = OperationResult> = {
+  readonly method: Method<Result>;
   readonly key: Buffer;
   /** The value, member or amount in wire form, or the changes of an edit. Empty if the operation has none. */
   readonly argument: Buffer | readonly Change[];
@@ -62,7 +48,9 @@ export type ForwardedTransaction = {
   /** It counts only if the options have no request id. */
   readonly session: SessionPlace | undefined;
   readonly isResent: boolean;
+  /** The transaction is refused if the values that it reads exceed this size in JSON. */
   readonly maxJsonBytes: number;
+  /** The stored outcome of a transaction over several buckets is returned only if it is within this scope. */
   readonly allowedScope: TransactionScope | undefined;
   readonly subjectPrefixes: ReadonlyMap<string, Buffer>;
   readonly hasSessionId: boolean;
@@ -73,32 +61,23 @@ export type ForwardedTransaction = {
  * Gets each operation's outcome and index, possibly before `execute` returns. The functions are called without their
  * object, and what `onResult` throws is passed to `onError`.
  */
-export type OperationSink = Pick<BulkOutcomes<OperationResult>, 'onResult' | 'onError'>;
+export type OperationSink<Result = OperationResult> = Pick<BulkOutcomes<Result>, 'onResult' | 'onError'>;
 
-export class NodeClient extends RoutingClient {
-  protected readonly calls: CallSink = {
-    submit: (call) => dispatchTo(this.transport, this.begin(call, undefined), this.deps.clock),
-    close() {},
-    failWaitingCalls() {},
-  };
+type ForwardedCallsDeps = {
+  readonly transport: Transport;
+  readonly clock: Clock;
+  /** The default timeout of a call. */
+  readonly timeoutMs: number;
+  readonly buckets: BucketNames;
+  readonly checkOpen: () => void;
+};
 
-  constructor(deps: RoutingDeps, options: ConnectOptions) {
-    super(deps, options, 'nothing');
-  }
-
-  /** Whether it has operations for a shard whose leader it cannot find. */
-  get waitsForLeader(): boolean {
-    return this.pipeline.waitsForLeader;
-  }
-
-  /** The level in its map, which may be newer or older than the node's own. */
-  get featureLevel(): number {
-    return featureLevelOf(this.deps.routes.map);
-  }
+export class ForwardedCalls {
+  constructor(private readonly deps: ForwardedCallsDeps) {}
 
   execute(bucket: string, operation: ForwardedOperation, sink: OperationSink, index = 0): void {
     const call = this.callOf(bucket, operation, sink, index);
-    if (call !== undefined) this.transport.send(call);
+    if (call !== undefined) this.deps.transport.send(call);
   }
 
   /** The operations must have one key. */
@@ -106,22 +85,25 @@ export class NodeClient extends RoutingClient {
     const calls = operations
       .map((operation, index) => this.callOf(bucket, operation, sink, index))
       .filter((call) => call !== undefined);
-    if (calls.length > 1) this.transport.sendInOrder(calls);
-    else if (calls[0] !== undefined) this.transport.send(calls[0]);
+    if (calls.length > 1) this.deps.transport.sendInOrder(calls);
+    else if (calls[0] !== undefined) this.deps.transport.send(calls[0]);
   }
 
   /** Runs independent operations as one bulk group. Rejects if the bucket is not found, even without a valid operation. */
-  async executeInBulk(bucket: string, operations: readonly ForwardedOperation[]): Promise<Settled<OperationResult>[]> {
-    this.checkOpen();
-    const group = new BulkOutcomes<OperationResult>(operations.length, findLookupError);
+  async executeInBulk<Result>(
+    bucket: string,
+    operations: readonly ForwardedOperation<Result>[],
+  ): Promise<Settled<Result>[]> {
+    this.deps.checkOpen();
+    const group = new BulkOutcomes<Result>(operations.length, findLookupError);
     operations.forEach((operation, index) => {
       const call = this.callOf(bucket, operation, group, index);
       if (call === undefined) return;
       call.bulkGroup = group;
-      this.transport.send(call);
+      this.deps.transport.send(call);
     });
     const outcomes = await group.promise;
-    if (outcomes.every(isBadRequestOutcome)) await this.bucketNamed(bucket);
+    if (outcomes.every(isBadRequestOutcome)) await this.deps.buckets.find(bucket);
     return outcomes;
   }
 
@@ -133,7 +115,7 @@ export class NodeClient extends RoutingClient {
         new Promise<TransactionResult>((resolve, reject) => {
           const { request, options, order, session, isResent, maxJsonBytes, allowedScope, onMergeChange } = transaction;
           checkTransaction(request, options.requestId);
-          const { timeoutMs = this.timeoutMs } = options;
+          const { timeoutMs = this.deps.timeoutMs } = options;
           const callOptions = { [forwardedOption]: { isResent }, ...options };
           const call = new TransactionCall(bucket, request, callOptions, timeoutMs, resolve, reject);
           call.session = session;
@@ -145,18 +127,18 @@ export class NodeClient extends RoutingClient {
           calls.push(this.begin(call, order));
         }),
     );
-    this.transport.transact(calls);
+    this.deps.transport.sendTransactions(calls);
     return results;
   }
 
   /** Undefined if the operation is invalid, which the sink has then been told. */
-  private callOf(
+  private callOf<Result>(
     bucket: string,
-    { method, key, argument, options, order, session, version }: ForwardedOperation,
-    sink: OperationSink,
+    { method, key, argument, options, order, session, version }: ForwardedOperation<Result>,
+    sink: OperationSink<Result>,
     index: number,
   ): KeyCall | undefined {
-    const timeoutMs = options.timeoutMs ?? this.timeoutMs;
+    const timeoutMs = options.timeoutMs ?? this.deps.timeoutMs;
     let call: KeyCall;
     try {
       // The parser reads the options of keys for a lease too, although few of them apply.
@@ -187,6 +169,3 @@ export class NodeClient extends RoutingClient {
     return call;
   }
 }
-
-export const connectNodeClient = (bus: Bus, options: ConnectOptions): Promise<NodeClient> =>
-  connectRouting(bus, options, (deps) => new NodeClient(deps, options));

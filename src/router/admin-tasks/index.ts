@@ -1,4 +1,4 @@
-/** Sends queries and admin commands to the manager, and waits for their effects. */
+/** The tasks of administration, each made of `Admin` requests: read a view, run a command, wait for its effect. */
 export type {
   BucketKind,
   ClusterMapAnswer,
@@ -25,7 +25,6 @@ export {
   fetchMapHistory,
   fetchView,
   findNode,
-  latestMap,
   remainingMoveCount,
   runAdminCommand,
   tryFetchView,

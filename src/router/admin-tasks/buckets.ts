@@ -1,6 +1,6 @@
 /** Queries and admin commands for buckets. */
 import { notInClusterError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { WithAdmin } from '../../protocol/calls/index.js';
 import {
   type BucketAdminCommand,
   type BucketIndex,
@@ -17,11 +17,11 @@ import { fetchMap, unexpectedResponse } from './manager-requests.js';
  * contains the change.
  */
 export async function runBucketCommand(
-  client: Pick<RingraftClient, 'manage'>,
+  client: WithAdmin<'manage'>,
   request: BucketAdminCommand,
   timeoutMs: number,
 ): Promise<{ readonly bucket: MapBucket; readonly epoch: number }> {
-  const response = await client.manage(request, timeoutMs);
+  const response = await client.admin.manage(request, timeoutMs);
   if ('bucket' in response) return { bucket: normalizeBucket(response.bucket), epoch: response.epoch };
   throw unexpectedResponse();
 }
@@ -31,12 +31,12 @@ export const hasBucket =
   ({ buckets }: ClusterMap): boolean =>
     findLiveBucket(buckets, name) !== undefined;
 
-export async function fetchBuckets(client: RingraftClient, timeoutMs: number) {
+export async function fetchBuckets(client: WithAdmin<'manage'>, timeoutMs: number) {
   const { epoch, buckets } = await fetchMap(client, timeoutMs);
   return { epoch, buckets: buckets.map(normalizeBucket).filter(({ isRemoved }) => !isRemoved) };
 }
 
-export async function fetchBucket(client: RingraftClient, cluster: string, name: string, timeoutMs: number) {
+export async function fetchBucket(client: WithAdmin<'manage'>, cluster: string, name: string, timeoutMs: number) {
   const { epoch, buckets } = await fetchBuckets(client, timeoutMs);
   const bucket = findLiveBucket(buckets, name);
   if (bucket !== undefined) return { epoch, bucket };

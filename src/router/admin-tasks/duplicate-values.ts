@@ -1,6 +1,5 @@
 /** Finds the keys that share a value in an index, by a scan in index order. */
 
-import type { RingraftClient } from '../../client/core/index.js';
 import { abortableScanOptions } from '../../protocol/calls/index.js';
 import {
   countsForUniqueness,
@@ -11,6 +10,7 @@ import {
   userKeyOfIndexKey,
 } from '../../protocol/indexes/index.js';
 import type { DuplicateIndexValues } from '../../protocol/wire/index.js';
+import type { RouterParts } from '../index.js';
 import { LongListDetector } from './long-list-detector.js';
 
 /** The maximum number of duplicate values to list, and of keys for each. */
@@ -50,7 +50,7 @@ type DuplicateSearchOptions = {
 };
 
 export async function findDuplicateValues(
-  client: Pick<RingraftClient, 'find' | 'get' | 'bucketNamed'>,
+  client: Pick<RouterParts, 'find' | 'get' | 'bucketNamed'>,
   { name, index }: { readonly name: string; readonly index: string },
   { onRead, signal, comparesDigits = true }: DuplicateSearchOptions = {},
 ): Promise<DuplicateIndexValues> {

@@ -3,8 +3,7 @@
  * transferred, and the nodes read no large one. Like every scan, it is not a snapshot.
  */
 import { type Clock, hasCode, unavailableCodes } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
-import { type ScanItem, type ScanOptions, timeLeft, withSizes } from '../../protocol/calls/index.js';
+import { type Ranges, type ScanItem, type ScanOptions, timeLeft, withSizes } from '../../protocol/calls/index.js';
 
 export type BucketSize = {
   /** The number of keys that a scan lists. Deleted and expired keys do not count. */
@@ -29,7 +28,7 @@ export type SizeLimits = {
   readonly maxKeys?: number;
 };
 
-type ScanClient = Pick<RingraftClient, 'scan'>;
+type ScanClient = Pick<Ranges, 'scan'>;
 
 /**
  * Resolves with lower bounds if a limit is reached or a shard cannot be read. A shard without a leader is read from any

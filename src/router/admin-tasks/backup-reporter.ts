@@ -6,7 +6,7 @@
  * 2. One report is in flight at a time, and only the newest one waits.
  */
 import { type Clock, messageOf } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { ClusterMaps, WithAdmin } from '../../protocol/calls/index.js';
 import { type FinishedBackup, maxBackupLocationLength } from '../../protocol/wire/index.js';
 
 const timeoutMs = 5000;
@@ -14,7 +14,7 @@ const timeoutMs = 5000;
 const minRestorePointIntervalMs = 5000;
 
 export type BackupReporterDeps = {
-  readonly client: Pick<RingraftClient, 'manage' | 'map'>;
+  readonly client: Pick<ClusterMaps, 'map'> & WithAdmin<'manage'>;
   readonly clock: Clock;
   readonly location: string;
   /** Called for the first of a series of failed reports. */
@@ -83,6 +83,6 @@ export class BackupReporter {
     const { client, clock } = this.deps;
     const location = this.deps.location.slice(0, maxBackupLocationLength);
     const ageMs = Math.max(0, Math.round(clock.wallMs() - takenAtMs));
-    await client.manage({ op: 'recordBackup', kind, location, ageMs }, timeoutMs);
+    await client.admin.manage({ op: 'recordBackup', kind, location, ageMs }, timeoutMs);
   }
 }

@@ -119,7 +119,7 @@ async function declareAndWait(
 }
 
 async function fetchCheckState(client: IndexClient, id: number, timeoutMs: number): Promise<UniqueCheckState> {
-  const response = await client.manage({ op: 'uniqueCheck', id }, timeoutMs);
+  const response = await client.admin.manage({ op: 'uniqueCheck', id }, timeoutMs);
   if ('uniqueCheck' in response) return response.uniqueCheck;
   throw unexpectedResponse();
 }

@@ -10,7 +10,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
-const minNodeMajor = 26;
 const lockWaitMs = 10 * 60_000;
 
 /** Well below five seconds, because hashing the sources blocks the timer for a while. */
@@ -50,8 +49,9 @@ async function runQuietly(what, command, args) {
 }
 
 function checkNode() {
-  if (Number.parseInt(process.versions.node, 10) < minNodeMajor)
-    fail(`Ringraft needs Node ${minNodeMajor} or newer; this is ${process.versions.node}.`);
+  const minVersion = readJson('package.json').engines.node.replace('>=', '');
+  if (process.versions.node.localeCompare(minVersion, 'en', { numeric: true }) < 0)
+    fail(`Ringraft needs Node ${minVersion} or newer; this is ${process.versions.node}.`);
 }
 
 /** One set-up at a time; a lock left by a dead process is taken over. */

@@ -49,10 +49,15 @@ write('tools/esbuild/package.json', '{"name":"esbuild","version":"1.0.0","type":
 write('tools/esbuild/index.js', `export * from '${import.meta.resolve('esbuild')}';`);
 write(
   'package.json',
-  '{"type":"module","files":[],"devDependencies":{"typescript":"file:tools/typescript","esbuild":"file:tools/esbuild"}}',
+  '{"type":"module","engines":{"node":">=26.14"},"files":[],"devDependencies":{"typescript":"file:tools/typescript","esbuild":"file:tools/esbuild"}}',
 );
 for (const path of ['src/index.ts', 'tests/one.ts', 'tests/two.ts']) write(path, 'export const value: number = 1;');
 run('npm', ['install', '--package-lock-only', '--no-audit']);
+
+t.test('a version of Node below that of package.json is refused before anything is installed', async (t) => {
+  const NODE_OPTIONS = "--import=data:text/javascript,Object.defineProperty(process.versions,'node',{value:'26.9.0'})";
+  t.same(setUp({ NODE_OPTIONS }), { status: 1, stderr: 'Ringraft needs Node 26.14 or newer; this is 26.9.0.\n' });
+});
 
 t.test('development dependencies are installed in production, and again after they were pruned', async (t) => {
   const compiler = join(checkout, 'node_modules', 'typescript');

@@ -17,6 +17,9 @@ export class RequestForms {
   private readonly permittedSubjects = new Set<string>();
   private readonly keyRestrictedBuckets = new Set<string>();
 
+  /** `prefersKeyForm` is for a client that must work where NATS permits, or an account imports, only subjects with keys. */
+  constructor(private readonly prefersKeyForm = false) {}
+
   /** Whether the body form was denied on this subject. */
   isDenied(subject: string): boolean {
     return this.deniedSubjects.has(subject);
@@ -31,9 +34,9 @@ export class RequestForms {
     addBounded(this.permittedSubjects, subject);
   }
 
-  /** Whether any request in the body form was denied for this bucket, so that others probably will be. */
+  /** Whether requests begin with the key form. If one in the body form was denied for this bucket, others probably will be. */
   isKeyRestricted(bucket: string): boolean {
-    return this.keyRestrictedBuckets.size > 0 && this.keyRestrictedBuckets.has(bucket);
+    return this.prefersKeyForm || (this.keyRestrictedBuckets.size > 0 && this.keyRestrictedBuckets.has(bucket));
   }
 
   recordBucketDenial(bucket: string, subject: string): void {

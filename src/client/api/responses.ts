@@ -248,6 +248,7 @@ function parseVersions(payload: Buffer): NonNullable<PublicSingleKeyResponse['ve
       op: asString(op) ?? '',
       writtenAtMs: asNonNegativeInteger(writtenAtMs) ?? null,
       purged: fields.purged === true,
+      afterGap: fields.afterGap === true,
       value: bytesOfField(fields, 'value') ?? emptyBytes,
     };
   });

@@ -20,12 +20,19 @@ import { AutoBatcher, type AutoBatcherDeps } from './keys/auto-batcher.js';
 import { bucketTraitsCall } from './keys/bucket-traits.js';
 import { KeyApiCall } from './keys/key-call.js';
 import { LifetimeSupport } from './keys/lifetime-support.js';
+import { MarkedApiCall, type Marking, markingOption } from './keys/marked-call.js';
+import { MarkedTurn } from './keys/marked-turn.js';
+import type { MarkedRequest } from './keys/raw-key-batch.js';
 import { SameKeyBatch } from './keys/same-key-batch.js';
 import { RequestForms } from './request-forms.js';
 import { shardLabelOf } from './transactions/transaction-batcher.js';
 import { TransactionSender } from './transactions/transaction-sender.js';
 
-type ApiTransportDeps = Omit<ExchangeDeps, 'onConnected'> & { readonly ownsBus: boolean };
+type ApiTransportDeps = Omit<ExchangeDeps, 'onConnected'> & {
+  readonly ownsBus: boolean;
+  /** See `RequestForms`. */
+  readonly prefersKeyForm?: boolean;
+};
 
 /** Callers may pass any number of bucket names. */
 const maxCachedBatchers = 1000;
@@ -62,7 +69,7 @@ export class ApiTransport implements ClientTransport {
   private readonly deps: AutoBatcherDeps;
   private readonly prefix: string;
   private readonly random: Random;
-  private readonly forms = new RequestForms();
+  private readonly forms: RequestForms;
   private readonly batchers = new Map<string, AutoBatcher>();
   private readonly transactionSender: TransactionSender;
   private readonly downlink = new DownlinkMeasurements();
@@ -72,6 +79,7 @@ export class ApiTransport implements ClientTransport {
     this.exchange = new Exchange({ ...deps, onConnected: () => this.onConnected() });
     this.deps = { bus: deps.bus, clock: deps.clock, exchange: this.exchange };
     this.prefix = deps.prefix;
+    this.forms = new RequestForms(deps.prefersKeyForm);
     this.random = deps.random;
     this.transactionSender = new TransactionSender(this.deps, deps.random, (bucket) => this.targetOf(bucket));
     this.snapshots = new OpenSnapshots(deps.clock);
@@ -90,10 +98,16 @@ export class ApiTransport implements ClientTransport {
     this.exchange.send(pending);
   }
 
+  /** Either all of the calls are marked, or none. */
   sendInOrder(calls: readonly KeyCall[]): void {
     const requests = calls.map((call) => this.openRequest(call, undefined)).filter((pending) => pending !== undefined);
     if (requests[0] === undefined) return;
-    const batch = new SameKeyBatch(this.deps, this.batcherOf(requests[0].call.bucket), requests);
+    const batcher = this.batcherOf(requests[0].call.bucket);
+    if (requests[0].apiCall instanceof MarkedApiCall) {
+      new MarkedTurn(this.deps, batcher, requests as MarkedRequest[]).start();
+      return;
+    }
+    const batch = new SameKeyBatch(this.deps, batcher, requests);
     joinSession(requests);
     for (const pending of requests) {
       pending.sendThrough(batch);
@@ -157,7 +171,12 @@ export class ApiTransport implements ClientTransport {
   private openRequest(call: KeyCall, window: ReadWindow | undefined): PendingKeyRequest | undefined {
     try {
       const batcher = this.batcherOf(call.bucket);
-      const apiCall = new KeyApiCall(batcher.target, call, this.deps.bus.maxPayloadBytes);
+      const { maxPayloadBytes } = this.deps.bus;
+      const marking = (call.options as { readonly [markingOption]?: Marking })[markingOption];
+      const apiCall =
+        marking === undefined
+          ? new KeyApiCall(batcher.target, call, maxPayloadBytes)
+          : new MarkedApiCall(batcher.target, call, maxPayloadBytes, marking);
       const pending = this.exchange.open(
         apiCall,
         call,

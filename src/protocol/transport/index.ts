@@ -17,7 +17,7 @@ export {
   type StreamAddress,
   type StreamPage,
 } from './jetstream/jetstream-stream.js';
-export { borrowConnection } from './lanes/borrowed-lane.js';
+export { borrowConnection, borrowedBus } from './lanes/borrowed-lane.js';
 export { hasMovedBy } from './lanes/client-placer.js';
 export type * from './lanes/movable-lane.js';
 export * from './lanes/server-ranking.js';

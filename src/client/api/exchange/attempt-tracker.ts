@@ -109,9 +109,10 @@ export class AttemptTracker {
     const { pass, resendIntervalMs } = this.reachability;
     attempt.id = this.attemptsById.add(attempt);
     this.openAttempts.add(attempt);
-    const { bus, clock, binding } = this.deps;
+    const { bus, clock, prefix, binding } = this.deps;
     const canBeRelayed = message.payload.length + maxHeaderBytes <= bus.maxPayloadBytes;
-    if (pass !== undefined && canBeRelayed) {
+    // Only the NATS API knows passes. Any other subject would execute each copy.
+    if (pass !== undefined && canBeRelayed && message.subject.startsWith(`${prefix}.`)) {
       const onceValue = `${pass} ${this.inbox}.${receiptTokenPrefix}${attempt.id}`;
       attempt.nodePass = pass;
       attempt.message = { ...message, headers: { ...message.headers, [atMostOnceHeader]: onceValue } };

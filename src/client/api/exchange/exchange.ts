@@ -20,7 +20,13 @@ import {
   waitingSweepIntervalMs,
 } from '../../../protocol/calls/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
-import { callOrderHeader, formatCallOrder, isSessionRefusal, overloadedHeader } from '../../../protocol/wire/index.js';
+import {
+  callOrderHeader,
+  formatCallOrder,
+  isSessionRefusal,
+  overloadedHeader,
+  rawBatchHeader,
+} from '../../../protocol/wire/index.js';
 import type { ClusterBinding } from '../cluster-binding.js';
 import { KeyApiCall } from '../keys/key-call.js';
 import { isTransient, nodeTimeoutMs, responseMarginMs } from '../timeouts.js';
@@ -92,10 +98,13 @@ export class Exchange {
     return this.liveRequests.all.some(({ session, apiCall }) => session !== undefined && apiCall.mayBeLeaderless);
   }
 
-  /** Resolves when no write waits for a connection, a roll call or the attribution of a denial. */
+  /** Whether a write waits for a connection, a roll call or the attribution of a denial. */
+  get hasHeldWrite(): boolean {
+    return this.liveRequests.all.some(isHeldWrite);
+  }
+
   async waitUntilNoWriteIsHeld(): Promise<void> {
-    if (this.liveRequests.all.some(isHeldWrite))
-      await new Promise<void>((resolve) => this.heldWriteWaiters.push(resolve));
+    if (this.hasHeldWrite) await new Promise<void>((resolve) => this.heldWriteWaiters.push(resolve));
   }
 
   /** Sends a request that has no place in the order of calls. Rejects with its error, or with why no response came. */
@@ -318,7 +327,7 @@ export class Exchange {
   }
 
   private wakeHeldWriteWaiters(): void {
-    if (this.heldWriteWaiters.length === 0 || this.liveRequests.all.some(isHeldWrite)) return;
+    if (this.heldWriteWaiters.length === 0 || this.hasHeldWrite) return;
     for (const resolve of this.heldWriteWaiters.splice(0)) resolve();
   }
 
@@ -369,7 +378,8 @@ const isSendableTrace = (value: unknown): value is string => typeof value === 's
 /** Adds the headers for the order of the calls and for their trace. */
 function withOrderAndTraceHeaders(message: OutgoingMessage, requests: readonly PendingRequest[]): OutgoingMessage {
   const traceparent = requests[0]?.traceparent;
-  const hasOrder = requests.some(isLoggedCall);
+  // In a raw batch, each write has an order header of its own.
+  const hasOrder = requests.some(isLoggedCall) && !(rawBatchHeader in message.headers);
   if (!hasOrder && traceparent === undefined) return message;
   const headers = { ...message.headers };
   if (hasOrder) headers[callOrderHeader] ??= formatCallOrder(requests.map(({ call }) => call as Call));

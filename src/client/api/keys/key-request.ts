@@ -20,7 +20,6 @@ import {
   type RequestOption,
   requestOptionsOf,
 } from '../../../protocol/operations/index.js';
-import type { BusHeaders } from '../../../protocol/transport/index.js';
 import {
   fitsHeader,
   isExistingLeaseOperation,
@@ -143,10 +142,11 @@ export function validateKeyForm({ key, options }: SingleKeyRequest, subject: str
 
 export function headersOf(
   { name, options, isWrite }: SingleKeyRequest,
-  timeoutMs: number,
+  timeoutMs: number | undefined,
   session?: string,
-): BusHeaders {
-  const headers: Record<string, string> = { [requestHeaders.timeoutMs]: String(timeoutMs) };
+): Record<string, string> {
+  const headers: Record<string, string> = {};
+  if (timeoutMs !== undefined) headers[requestHeaders.timeoutMs] = String(timeoutMs);
   if (session !== undefined) headers[requestHeaders.session] = session;
   for (const optionName in options) {
     const optionSpec = forwardedOptions[name].get(optionName);

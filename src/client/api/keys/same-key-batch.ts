@@ -35,13 +35,13 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   private needsFence = false;
   private bestEffortRoundTrips = 0;
   private readonly forms: KeyBatchForms;
-  private mayShareMessage = true;
+  protected mayShareMessage = true;
   /** A node has refused a whole message as invalid, as a leaderless bucket does on the subject of transactions. */
   private mustSendSingly = false;
-  private readonly target: ApiBucketTarget;
+  protected readonly target: ApiBucketTarget;
 
   constructor(
-    private readonly deps: AutoBatcherDeps,
+    protected readonly deps: AutoBatcherDeps,
     private readonly sharedBatcher: AutoBatcher,
     private readonly requests: KeyRequests,
   ) {
@@ -99,7 +99,7 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     else this.sendInOrder(dueRequests, nowMs);
   };
 
-  private sendInOrder(dueRequests: KeyRequests, nowMs: number): void {
+  protected sendInOrder(dueRequests: KeyRequests, nowMs: number): void {
     const head = dueRequests[0] as PendingKeyRequest;
     const unbatchedRequests = isWrite(head) ? [head] : takeWhile(dueRequests, isPlainRead);
     const message = this.mustSendSingly ? undefined : this.forms.messageFor(dueRequests);
@@ -120,7 +120,7 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   }
 
   /** Keeps invariant 2. A call with a session or a request id that may have been executed is deduplicated, so it cannot move. */
-  private failOvertaken(): void {
+  protected failOvertaken(): void {
     let isLaterDecided = false;
     let isLaterWritten = false;
     for (const pending of this.requests.slice(this.firstUnsettled).reverse()) {

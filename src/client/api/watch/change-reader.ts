@@ -18,7 +18,7 @@ export type ChangeReaderDeps = RetryDeps & {
   readonly forms: RequestForms;
   /** Resolves with the subject prefix of the NATS API. */
   readonly prefix: () => Promise<string>;
-  readonly keyClient: Pick<KeyClient, 'get'>;
+  readonly keyClient?: Pick<KeyClient, 'get'>;
 };
 
 /** `confirms` is the number of calls of `requestCatchUpCheck` that this page satisfies, or 0. */
@@ -145,6 +145,8 @@ export class ChangeReader {
 
   /** Reads the values that did not fit into the response separately. */
   private async fetchOversizedValues(page: ChangePage): Promise<ChangePage> {
+    const { keyClient } = this.deps;
+    if (keyClient === undefined) return page;
     // After a reset, the same revision may belong to another write.
     if (page.isReset) this.newerRevisions.clear();
     const hasAllValues = page.changes.every(({ op, value }) => op !== 'put' || value !== undefined);
@@ -152,24 +154,28 @@ export class ChangeReader {
     const changes: WatchedChange[] = [];
     for (const change of page.changes) {
       if (this.isAlreadyDelivered(change)) continue;
-      const completeChange = change.op === 'put' && change.value === undefined ? await this.fetchValue(change) : change;
+      const completeChange =
+        change.op === 'put' && change.value === undefined ? await this.fetchValue(keyClient, change) : change;
       if (completeChange !== undefined) changes.push(completeChange);
     }
     return { ...page, changes };
   }
 
   /** Returns undefined if the key was removed in the meantime, which a later page reports. */
-  private async fetchValue(change: WatchedChange): Promise<WatchedChange | undefined> {
+  private async fetchValue(
+    keyClient: Pick<KeyClient, 'get'>,
+    change: WatchedChange,
+  ): Promise<WatchedChange | undefined> {
     const { key, revision, isLeased } = change;
     // A leaderless bucket has no revisions, and no consistency levels.
     const consistencyOptions = revision === 0 ? {} : ({ consistency: 'linearizable', available: false } as const);
     const options = { ...consistencyOptions, [abortSignal]: this.abortController.signal };
     if (change.version !== undefined) {
       // A newer value would break the order of the revisions.
-      const storedVersion = await this.deps.keyClient.get(this.watchedKeys.bucket, key, { ...options, revision });
+      const storedVersion = await keyClient.get(this.watchedKeys.bucket, key, { ...options, revision });
       return storedVersion && { ...change, value: storedVersion.value };
     }
-    const current = await this.deps.keyClient.get(this.watchedKeys.bucket, key, options);
+    const current = await keyClient.get(this.watchedKeys.bucket, key, options);
     if (current === undefined) return undefined;
     // A newer value of a key with a {tag} may be attached to a lease. A read does not show that, so wait until the
     // watch reports the newer value.

@@ -8,6 +8,7 @@ import {
   lineageHeader,
   type Mark,
   markOfName,
+  maxHeaderTokenLength,
   nodeHeader,
   type ResetReason,
   type RevisionGap,
@@ -15,6 +16,7 @@ import {
   resetReasonOf,
   strictLineage,
   traitsOf,
+  updatesOnlyHeader,
   type VersionTraits,
   validateSubjectSuffix,
   versionsHeader,
@@ -37,6 +39,8 @@ export type WatchedKeyRange = {
   readonly filter?: string | undefined;
   /** Return no change until every shard has confirmed that the token belongs to its history. */
   readonly isStrict?: boolean;
+  /** Without a token, begin with the next change instead of the existing keys. */
+  readonly isUpdatesOnly?: boolean;
   /** For an ordered bucket: see `versionsHeader`. */
   readonly versions?: WatchedVersionMode;
 };
@@ -142,12 +146,13 @@ export class WatchCall extends DualFormCall<[timeoutMs: number, beat: string, no
 
   /** The subject and the headers that both forms have. */
   private addressTo(node: string | undefined) {
-    const { isStrict, versions } = this.watchedKeys;
+    const { isStrict, isUpdatesOnly, versions } = this.watchedKeys;
     const subject = node === undefined ? this.subject : `${this.prefix}.watch-at.${this.bucket}`;
     const lineage = isStrict === true ? strictLineage : 'true';
     const commonHeaders = {
       [lineageHeader]: lineage,
       ...(versions && { [versionsHeader]: versions }),
+      ...(isUpdatesOnly && this.parameters.since === undefined && { [updatesOnlyHeader]: 'true' }),
       ...(node === undefined ? {} : { [nodeHeader]: node }),
     };
     return { subject, commonHeaders };
@@ -184,6 +189,7 @@ export class WatchCall extends DualFormCall<[timeoutMs: number, beat: string, no
     const { since, isFresh } = this.parameters;
     const subjectSuffix = subjectSuffixOf(this.watchedKeys);
     if (subjectSuffix === undefined) return 'the watched key or prefix cannot be part of a subject';
+    if (since !== undefined && since.length > maxHeaderTokenLength) return 'the resume token is too long for a header';
     const headers = {
       ...commonHeaders,
       [requestHeaders.timeoutMs]: String(timeoutMs),

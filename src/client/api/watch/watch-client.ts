@@ -16,8 +16,10 @@ export type WatchClientDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> &
   Pick<LiveNodesDeps, 'binding'> & {
     /** Resolves with the subject prefix of the NATS API. It is called until it succeeds once. */
     readonly prefix: () => Promise<string>;
-    /** Reads the values that are too large for a watch response. */
-    readonly keyClient: Pick<KeyClient, 'get'>;
+    /** Reads the values that are too large for a watch response. Without it, such a change has no value. */
+    readonly keyClient?: Pick<KeyClient, 'get'>;
+    /** See `RequestForms`. */
+    readonly prefersKeyForm?: boolean;
     /** Called when a request has failed several times in a row. Retries continue indefinitely. */
     readonly onFailing?: (error: RingraftError, bucket?: string) => void;
   };
@@ -25,12 +27,14 @@ export type WatchClientDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> &
 const describeTimeoutMs = 4000;
 
 export class WatchClient {
-  private readonly forms = new RequestForms();
+  private readonly forms: RequestForms;
   private longPolls: LongPolls | undefined;
   private prefixPromise: Promise<string> | undefined;
   private isClosed = false;
 
-  constructor(private readonly deps: WatchClientDeps) {}
+  constructor(private readonly deps: WatchClientDeps) {
+    this.forms = new RequestForms(deps.prefersKeyForm);
+  }
 
   /** Caches the prefix. Only a failed look-up is repeated. */
   private readonly prefix = (): Promise<string> => {

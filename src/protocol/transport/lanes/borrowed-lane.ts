@@ -25,15 +25,16 @@ class BorrowedLane implements BusLane {
   readonly subscriptions: LaneSubscriptions;
   private readonly borrowedConnection: LibraryConnection;
   private readonly closeController = new AbortController();
+  /** Set by `open`, before which nothing is published. */
+  private createHeaders!: CreateHeaders;
 
   constructor(
     private readonly client: NatsClient,
-    createHeaders: CreateHeaders,
-    private readonly timeoutMs: number,
+    private readonly timeoutMs: number | undefined,
     private readonly events: LaneEvents,
   ) {
     const reportError = (error: RingraftError): void => events.onError('client', error);
-    this.borrowedConnection = new LibraryConnection(client, createHeaders);
+    this.borrowedConnection = new LibraryConnection(client, (...status) => this.createHeaders(...status));
     // The package repeats the subscriptions after a reconnect.
     this.subscriptions = new LaneSubscriptions(() => this.borrowedConnection, this.closeController.signal, reportError);
     this.borrowedConnection.events = {
@@ -62,27 +63,28 @@ class BorrowedLane implements BusLane {
   }
 
   private setConnected(isConnected: boolean): void {
-    if (isConnected === (this.connection !== undefined)) return;
+    if (isConnected === (this.connection !== undefined) || this.createHeaders === undefined) return;
     this.connection = isConnected ? this.borrowedConnection : undefined;
     this.events.onConnectionChange('client', isConnected);
   }
 
   /** Only a round trip shows that the package is not reconnecting. Each of its attempts fails the pending ping. */
   async open(): Promise<void> {
-    const { borrowedConnection } = this;
-    const timer = systemClock.after(this.timeoutMs, () => borrowedConnection.destroy());
+    const { borrowedConnection, timeoutMs } = this;
+    this.createHeaders = (await import('../nats-package.js')).headers;
+    const timer = timeoutMs && systemClock.after(timeoutMs, () => borrowedConnection.destroy());
     try {
       do {
         if (this.client.isClosed() || this.client.isDraining()) throw closedError();
         if (borrowedConnection.isClosed) {
           throw new RingraftError(
             'UNREACHABLE',
-            `no NATS server responded on the given connection within ${this.timeoutMs} ms`,
+            `no NATS server responded on the given connection within ${timeoutMs} ms`,
           );
         }
       } while (!(await borrowedConnection.flush()));
     } finally {
-      timer.cancel();
+      if (timer) timer.cancel();
     }
     this.setConnected(true);
   }
@@ -111,11 +113,18 @@ function inboxPrefixOf(client: NatsClient, requestedPrefix: string | undefined):
   throw new RingraftError('BAD_REQUEST', message, { fields: { option: 'inboxPrefix' } });
 }
 
-/** Returns a bus with the lane `client`. Closing it leaves the connection open. */
-export async function borrowConnection(client: NatsClient, timeoutMs: number, inboxPrefix?: string): Promise<Bus> {
+/**
+ * Returns a bus with the lane `client`, which is disconnected until its `open` resolves. Without a timeout, that waits for
+ * as long as the connection reconnects. Closing the bus leaves the connection open.
+ */
+export function borrowedBus(client: NatsClient, timeoutMs?: number, inboxPrefix?: string): NatsBus {
   const prefix = inboxPrefixOf(client, inboxPrefix);
-  const { headers } = await import('../nats-package.js');
-  const bus = new SharedBus(['client'], (_, events) => new BorrowedLane(client, headers, timeoutMs, events), prefix);
+  return new SharedBus(['client'], (_, events) => new BorrowedLane(client, timeoutMs, events), prefix);
+}
+
+/** Returns an open `borrowedBus`. */
+export async function borrowConnection(client: NatsClient, timeoutMs: number, inboxPrefix?: string): Promise<Bus> {
+  const bus = borrowedBus(client, timeoutMs, inboxPrefix);
   await bus.open();
   return bus;
 }

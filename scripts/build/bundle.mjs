@@ -73,39 +73,6 @@ const lazyStringWidth = {
   },
 };
 
-/**
- * The library and its lazily loaded configuration share the table of bucket settings. If `ringraft/kv` imports it too,
- * it joins the chunk that all entry points share, instead of becoming a chunk of its own.
- */
-const sharedSettings = {
-  name: 'shared-settings',
-  setup({ onLoad }) {
-    onLoad({ filter: /nats-kv\/index\.js$/ }, ({ path }) => ({
-      contents: `import '../../protocol/wire/buckets/bucket-settings.js';\n${readFileSync(path, 'utf8')}`,
-    }));
-  },
-};
-
-/**
- * esbuild puts a file into the chunks of every entry point that can reach it, used or not. Through the core's index.js,
- * `ringraft/kv` would load the whole core and a NATS client.
- */
-const schedulerOnly = {
-  name: 'scheduler-only',
-  setup({ onResolve, onLoad }) {
-    const namespace = 'scheduler-only';
-    onResolve({ filter: /^\.\.\/core\/index\.js$/ }, ({ resolveDir }) =>
-      resolveDir.endsWith('nats-kv') ? { path: 'core', namespace } : undefined,
-    );
-    onLoad({ filter: /^core$/, namespace }, () => ({
-      contents: ['scheduler/scheduler', 'client-sessions']
-        .map((name) => `export * from './${name}.js';`)
-        .join('\n'),
-      resolveDir: join(root, 'dist/src/client/core'),
-    }));
-  },
-};
-
 /** The optional peer dependency, which only the entry point of the same name imports. */
 const peerPackage = 'express-session';
 
@@ -119,7 +86,7 @@ const passedPeer = {
   },
 };
 
-const plugins = [s3Sdk, schedulerOnly, declarations, bindings, sharedSettings];
+const plugins = [s3Sdk, declarations, bindings];
 
 const defaults = {
   absWorkingDir: root,

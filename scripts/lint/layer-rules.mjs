@@ -65,7 +65,7 @@ export const allowed = {
   'client/key-space': ['base', 'client/sdk', 'protocol/wire'],
   'client/keyv': ['base', 'client/key-space', 'client/sdk'],
   'client/express-session': ['base', 'client/key-space', 'client/sdk'],
-  'client/nats-kv': ['base', 'client/core', 'protocol/calls', 'protocol/wire'],
+  'client/nats-kv': ['base', 'client/api', 'client/core', 'protocol/calls', 'protocol/transport', 'protocol/wire'],
   'client/connection': [
     'base',
     'client/api',

@@ -99,12 +99,12 @@ test("the programs leave out OpenTelemetry's metrics, logs and host detector, an
   );
 });
 
-test('ringraft/kv loads the scheduler, but neither the rest of the core nor a NATS client', (t) => {
-  const code = [...loadedBy('../lib/kv.js', true).files].map((path) => readFileSync(path, 'utf8')).join();
-  t.deepEqual(
-    ['CallScheduler', 'CoreClient', 'connectNats'].filter((name) => code.includes(name)),
-    ['CallScheduler'],
-  );
+test('ringraft/kv shares the API client with the library, and loads no other code of a store at startup', (t) => {
+  const filesWith = (entry: string, name: string): readonly string[] =>
+    [...loadedBy(`../lib/${entry}.js`, false).files].filter((path) => readFileSync(path, 'utf8').includes(name));
+  t.is(filesWith('kv', 'ReachabilityProbe').length, 1);
+  t.deepEqual(filesWith('kv', 'ReachabilityProbe'), filesWith('index', 'ReachabilityProbe'));
+  t.deepEqual(filesWith('kv', 'KeptLease'), []);
 });
 
 test('no file of an earlier bundle remains', (t) => {

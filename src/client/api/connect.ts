@@ -52,8 +52,14 @@ export type RequestsOptions = {
 /**
  * Creates a client that needs only an application's permissions, on a bus that has the `client` lane. It sends nothing
  * until it is used. Throws BAD_REQUEST for invalid options. Without a `binding`, any cluster on the prefix may serve it.
+ * `RequestForms` explains `prefersKeyForm`.
  */
-export function connectRequests(bus: Bus, options: RequestsOptions, binding?: ClusterBinding): Client {
+export function connectRequests(
+  bus: Bus,
+  options: RequestsOptions,
+  binding?: ClusterBinding,
+  { prefersKeyForm = false } = {},
+): Client<ApiTransport> {
   const optionError = validateOptions(options, requestsOptions);
   if (optionError !== undefined) throw optionError;
   if (options.prefix === undefined) throw new RingraftError('BAD_REQUEST', 'the option prefix is required');
@@ -63,7 +69,17 @@ export function connectRequests(bus: Bus, options: RequestsOptions, binding?: Cl
   const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
   const maxInFlight = options.maxInFlight ?? defaultMaxInFlight;
   const ownsBus = options.ownsBus ?? false;
-  const transport = new ApiTransport({ bus, binding, prefix, clock, random, maxInFlight, traceparent, ownsBus });
+  const transport = new ApiTransport({
+    bus,
+    binding,
+    prefix,
+    clock,
+    random,
+    maxInFlight,
+    traceparent,
+    ownsBus,
+    prefersKeyForm,
+  });
   const scheduler = createOrderedScheduler(transport, clock, random, {
     maxInFlight,
     maxBulkInFlight:
@@ -77,6 +93,10 @@ export function connectRequests(bus: Bus, options: RequestsOptions, binding?: Cl
     client: { get: (...args) => client.get(...args) },
     checkOpen: () => client.intake.checkOpen(),
   });
-  const client: Client = new Client(transport, scheduler, ranges, { timeoutMs, traceparent, capture: 'all' });
+  const client: Client<ApiTransport> = new Client(transport, scheduler, ranges, {
+    timeoutMs,
+    traceparent,
+    capture: 'all',
+  });
   return client;
 }

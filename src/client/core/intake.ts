@@ -25,7 +25,7 @@ export class CallIntake implements CallSink {
   private isClosing = false;
   private failFast: FailFast | undefined;
 
-  constructor(private readonly scheduler: Scheduler) {}
+  constructor(readonly scheduler: Scheduler) {}
 
   submit(call: Call): void {
     if (this.isClosing && !isLeaseCall(call)) this.failUnsubmitted(call, closedError());

@@ -1,48 +1,46 @@
 /** One bucket with the `KV` interface of `@nats-io/kv`. */
-import { describeValue, emptyBytes, guardCallback, shareAcrossCopies } from '../../base/index.js';
+import { isUtf8 } from 'node:buffer';
+import { describeValue, guardCallback, resultUnlessAborted, shareAcrossCopies } from '../../base/index.js';
+import { abortSignal, type Method, methods, unorderedOption } from '../../protocol/calls/index.js';
 import {
   hasWildcards,
   type KeyFilter,
   markerHeaders,
   maxTtlMs,
-  requestHeaders,
-  responseHeaders,
   type WatchedVersionMode,
 } from '../../protocol/wire/index.js';
-import { BucketBinding } from './bucket-binding.js';
-import { emptyValue, type KvChange, operationOf } from './changes.js';
+import { ignoresMarkers, type MarkedResult, markingOption } from '../api/index.js';
+import type { KvClient, MarkedOptions } from './client.js';
 import type { KvClusterClient } from './cluster-client.js';
 import { decodeError, encodeKey, encodeValue, type KvCodecs, type Payload } from './codecs.js';
-import { decodedEntry, entryWithLazyDecodeErrors, type StoredKvEntry } from './entries.js';
-import { badRequestError, isDenied, isMissingKey } from './errors.js';
-import { fetchVersions } from './history.js';
-import { keyFilter, NoopKvCodecs, validateKey } from './keys.js';
-import { KvCall, type KvKeyRequest } from './kv-call.js';
+import { decodedEntry, entryWithLazyDecodeErrors, operationOf, type StoredKvEntry } from './entries.js';
+import { badRequestError, isMissingVersion, isStoreError } from './errors.js';
+import { fetchOversizedValues, orderedHistory, removedKeys } from './history-entries.js';
+import { keyFilter, NoopKvCodecs, nodeFilterOf, sampleKeyOf, validateKey } from './keys.js';
 import { KvWatchInclude, knownKvOptions, type OptionsOfCall, ttlMsOf, validateOptions } from './options.js';
-import { fetchOversizedValues, orderedHistory, removedKeys } from './ordered-listing.js';
+import { PageSource, type ReceivedChange } from './pages.js';
 import { LazyQueuedIterator } from './queued-iterator.js';
 import { removeAll } from './removal.js';
-import { type ApiRequest, type KvResponse, type Requester, sampleKeyOf, textOf } from './requester.js';
-import { scanKeys } from './scanning.js';
-import { submit } from './scheduling.js';
 import type { BucketMethods, KvEntry, KvStatus, KvWatchEntry, PurgeResponse, QueuedIterator } from './types.js';
-import { WatchRequests } from './watch-requests.js';
-import { beginWatch, type ReceivedChange, resumeWatch, watchChanges } from './watching.js';
+import { beginWatch, resumeWatch, watchChanges } from './watch-entries.js';
 
 /** As in `@nats-io/kv`. */
 const defaultMarkerAgeMs = 30 * 60_000;
 
-type BucketScopedRequest = Omit<ApiRequest, 'bucket'>;
+const emptyValue = new Uint8Array();
+
+const withMarkers = { [markingOption]: { markers: 'true' } } as const;
+const withoutMarkers = { [markingOption]: {} } as const;
+
+const getMethod: Method<MarkedResult> = { ...methods.get, convert: (result) => result };
 
 export type KvBucketDeps = {
-  readonly requester: Requester;
+  readonly client: KvClient;
   readonly clusterClient: KvClusterClient;
   readonly name: string;
   readonly codec: KvCodecs;
   readonly timeoutMs: number | undefined;
 };
-
-const revisionOf = ({ headers }: KvResponse): number => Number(headers.get(responseHeaders.revision));
 
 function invalidTtlError(ttl: unknown): Error {
   const formatted = typeof ttl === 'string' ? JSON.stringify(ttl) : describeValue(ttl);
@@ -68,23 +66,20 @@ function parseMarkerTtlMs(ttl: string | undefined): number | undefined {
 /** For options where 0 and null mean absent. */
 const nonZeroOrUndefined = (value: number | undefined): number | undefined => Number(value ?? 0) || undefined;
 
+const conditionOf = (revision: number | undefined) => (revision === undefined ? {} : { ifRevision: Number(revision) });
+
 export class KvBucket implements BucketMethods {
   static {
     shareAcrossCopies(KvBucket, 'KvBucket');
   }
 
-  private readonly bucketBinding: BucketBinding;
+  /** Undefined until a response has shown the bucket's kind, and again once the bucket was found missing. */
+  private isOrdered: boolean | undefined;
 
-  constructor(private readonly deps: KvBucketDeps) {
-    this.bucketBinding = new BucketBinding(deps.requester, deps.name);
-  }
+  constructor(private readonly deps: KvBucketDeps) {}
 
   get bucket(): string {
     return this.deps.name;
-  }
-
-  private get isOrdered(): boolean | undefined {
-    return this.bucketBinding.kind?.isOrdered;
   }
 
   /** Encodes and validates a key. */
@@ -94,34 +89,35 @@ export class KvBucket implements BucketMethods {
     return storedKey;
   }
 
-  /** Sends a request that has no order. */
-  private async request(bucketRequest: BucketScopedRequest): Promise<KvResponse> {
-    const { bucketBinding } = this;
-    const timeoutMs = bucketRequest.timeoutMs ?? this.deps.timeoutMs;
-    if (bucketBinding.kind === undefined)
-      await bucketBinding.fetchBucketKind(sampleKeyOf(bucketRequest.key), timeoutMs);
-    try {
-      return await bucketBinding.requester.request({ ...bucketRequest, bucket: bucketBinding.name, timeoutMs });
-    } catch (error) {
-      bucketBinding.forgetKindIfBucketGone(error);
-      throw error;
-    }
+  private readonly forgetKindIfGone = (error: unknown): never => {
+    if (isStoreError(error, 'NOT_FOUND') && !isMissingVersion(error)) this.isOrdered = undefined;
+    throw error;
+  };
+
+  private call<T>(
+    method: Method<T>,
+    key: string,
+    options: MarkedOptions,
+    value?: Buffer,
+    timeout?: number,
+  ): Promise<T> {
+    const { client, name, timeoutMs } = this.deps;
+    return client
+      .call(method, name, key, options, nonZeroOrUndefined(timeout) ?? timeoutMs, value)
+      .catch(this.forgetKindIfGone);
   }
 
-  /** Runs after the connection's earlier calls on the key. Resolves with null for a read of a missing key. */
-  private submitCall(
-    callOptions: Pick<KvKeyRequest, 'operation' | 'key' | 'options' | 'markers'> & Partial<KvKeyRequest>,
-  ): Promise<KvResponse | null> {
-    const { operation, key, options, markers, payload = emptyBytes, timeoutMs = this.deps.timeoutMs } = callOptions;
-    const request = { operation, key, options, markers, payload, timeoutMs };
-    return new Promise((resolve, reject) => submit(new KvCall(this.bucketBinding, request, resolve, reject)));
+  /** Asks about a key of the filter, because the login may be limited to those. */
+  private async probe(filter: KeyFilter): ReturnType<KvClient['probe']> {
+    const { client, name, timeoutMs } = this.deps;
+    const result = await client.probe(name, sampleKeyOf(filter), timeoutMs).catch(this.forgetKindIfGone);
+    this.isOrdered = result.isOrdered;
+    return result;
   }
 
   /** Asks again, because a bucket of the other kind may have taken the name. */
-  private async fetchIsOrdered({ prefix, isOneKey }: KeyFilter): Promise<boolean> {
-    return (
-      await this.bucketBinding.fetchBucketKind(sampleKeyOf(isOneKey ? prefix : `${prefix}>`), this.deps.timeoutMs)
-    ).isOrdered;
+  private async fetchIsOrdered(filter: KeyFilter): Promise<boolean> {
+    return (await this.probe(filter)).isOrdered;
   }
 
   /** Like `fetchIsOrdered`, without a request for a bucket that was not ordered. */
@@ -129,51 +125,31 @@ export class KvBucket implements BucketMethods {
     return this.isOrdered !== false && this.fetchIsOrdered(filter);
   }
 
-  private watchRequests(filter: KeyFilter, versions: WatchedVersionMode | undefined): WatchRequests {
-    return new WatchRequests(
-      (bucketRequest) => this.request(bucketRequest),
-      filter,
-      () => this.deps.requester.findLiveNode(),
-      versions,
-    );
+  private pageSource(filter: KeyFilter, versions: WatchedVersionMode | undefined): PageSource {
+    const { client, name, timeoutMs } = this.deps;
+    return new PageSource(client, name, filter, versions, timeoutMs);
   }
 
-  private async write(
-    key: string,
-    value: Payload,
-    options: KvKeyRequest['options'],
-    markers?: 'true',
-    timeout?: number,
-  ): Promise<number> {
+  private async write(key: string, value: Payload, options: MarkedOptions, timeout?: number): Promise<number> {
     const payload = encodeValue(this.deps.codec, value);
-    const timeoutMs = nonZeroOrUndefined(timeout);
-    return revisionOf(
-      (await this.submitCall({
-        operation: 'put',
-        key: this.toStoredKey(key),
-        payload,
-        options,
-        markers,
-        timeoutMs,
-      })) as KvResponse,
-    );
+    return (await this.call(methods.put, this.toStoredKey(key), options, payload, timeout)).revision;
   }
 
   async create(key: string, value: Payload, ttl?: string): Promise<number> {
-    const ttlMs = ttl === undefined || ttl === '' ? undefined : parseTtlMs(ttl);
+    const lifetime = ttl === undefined || ttl === '' ? {} : { ttlMs: parseTtlMs(ttl) };
     // Without `markers`, revision 0 also matches a key that has only a marker.
-    return this.write(key, value, { [requestHeaders.expectedRevision]: 0, [requestHeaders.ttlMs]: ttlMs });
+    return this.write(key, value, { ...withoutMarkers, ...lifetime, ifRevision: 0 });
   }
 
   async update(key: string, value: Payload, revision: number, timeout?: number): Promise<number> {
     if (!(revision > 0)) throw new Error('version must be greater than 0');
     validateOptions({ revision, timeout }, knownKvOptions.update);
-    return this.write(key, value, { [requestHeaders.expectedRevision]: revision }, 'true', timeout);
+    return this.write(key, value, { ...withMarkers, ...conditionOf(revision) }, timeout);
   }
 
   async put(key: string, value: Payload, options: OptionsOfCall['put'] = {}): Promise<number> {
     const { previousSeq, timeout } = validateOptions(options, knownKvOptions.put);
-    return this.write(key, value, { [requestHeaders.expectedRevision]: previousSeq }, 'true', timeout);
+    return this.write(key, value, { ...withMarkers, ...conditionOf(previousSeq) }, timeout);
   }
 
   async get(key: string, options: OptionsOfCall['get'] = {}): Promise<KvEntry | null> {
@@ -183,14 +159,27 @@ export class KvBucket implements BucketMethods {
   }
 
   private async readStored(rawKey: string, revision?: number): Promise<StoredKvEntry | null> {
-    const options = { [requestHeaders.atRevision]: revision };
-    const response = await this.submitCall({ operation: 'get', key: rawKey, options, markers: 'true' });
-    if (response === null) return null;
-    const { headers, data: bytes } = response;
-    const op = (headers.get(markerHeaders.op) ?? 'put') as KvChange['op'];
-    const operation = operationOf({ op, marker: headers.get(markerHeaders.marker) });
-    const writtenAtMs = Number(headers.get(markerHeaders.writtenAtMs) ?? 0);
-    return { rawKey, bytes, revision: revisionOf(response), operation, writtenAtMs };
+    // A node serves a get without markers faster.
+    const marking = this.isOrdered === false ? withoutMarkers : withMarkers;
+    let result: MarkedResult;
+    try {
+      result = await this.call(getMethod, rawKey, revision === undefined ? marking : { ...marking, revision });
+    } catch (error) {
+      if (isMissingVersion(error)) return null;
+      throw error;
+    }
+    if (result.op !== undefined) this.isOrdered = true;
+    else if (marking === withMarkers && ignoresMarkers(result)) this.isOrdered = false;
+    if (!result.found) return null;
+    const { value, op = 'put', mark, writtenAtMs } = result;
+    // The program gets a plain array with its own memory, because several gets may share a result.
+    return {
+      rawKey,
+      bytes: new Uint8Array(value),
+      revision: result.revision,
+      operation: operationOf(op, mark),
+      writtenAtMs,
+    };
   }
 
   async delete(key: string, options: OptionsOfCall['delete'] = {}): Promise<void> {
@@ -224,21 +213,17 @@ export class KvBucket implements BucketMethods {
       purged++;
     }
     await removeAll(keys, async (key) => {
-      const marker = await this.submitCall({
-        operation: 'del',
-        key,
-        options: { [requestHeaders.purge]: true },
-        markers: 'true',
-      });
-      if (this.isOrdered === true) await this.dropVersions(key, revisionOf(marker as KvResponse) + 1);
+      const marker = await this.call(methods.delete, key, { ...withMarkers, purge: true });
+      if (rawBucket.isOrdered === true) await this.dropVersions(key, marker.revision + 1);
     });
     return { success: true, purged };
   }
 
   /** Resolves with the number of dropped versions. */
   private async dropVersions(key: string, below: number): Promise<number> {
-    const options = { [markerHeaders.markers]: true, [markerHeaders.dropBelow]: below };
-    return Number(textOf((await this.request({ operation: 'del', key, options })).data));
+    const { client, name, timeoutMs } = this.deps;
+    const headers = { [markerHeaders.markers]: 'true', [markerHeaders.dropBelow]: String(below) };
+    return Number((await client.request(name, { operation: 'del', key, headers }, timeoutMs)).payload.toString());
   }
 
   async purgeDeletes(olderMillis?: number): Promise<PurgeResponse> {
@@ -246,11 +231,11 @@ export class KvBucket implements BucketMethods {
     const filter = this.toKeyFilter(undefined);
     const isOrdered = await this.fetchIsOrdered(filter).catch((error: unknown) => {
       // This user is limited to some keys of the bucket.
-      if (!isDenied(error) || this.isOrdered === true) throw error;
+      if (!isStoreError(error, 'DENIED') || this.isOrdered === true) throw error;
     });
     if (isOrdered !== true) return { success: true, purged: 0 };
     let purged = 0;
-    const keys = removedKeys(this.watchRequests(filter, 'outline'), filter, olderMillis ?? defaultMarkerAgeMs);
+    const keys = removedKeys(this.pageSource(filter, 'outline'), olderMillis ?? defaultMarkerAgeMs);
     await removeAll(keys, async ({ key, below }) => {
       const dropped = await this.dropVersions(key, below);
       purged += dropped;
@@ -260,32 +245,46 @@ export class KvBucket implements BucketMethods {
 
   private async removeKeys(key: string, { previousSeq, ttl }: OptionsOfCall['purge'], purge?: true): Promise<void> {
     const ttlMs = parseMarkerTtlMs(ttl);
-    const markers = ttlMs === undefined ? 'true' : 'transient';
-    const options = { [requestHeaders.purge]: purge, [markerHeaders.ownTtlMs]: nonZeroOrUndefined(ttlMs) };
+    const marking = {
+      markers: ttlMs === undefined ? 'true' : 'transient',
+      ownTtlMs: nonZeroOrUndefined(ttlMs),
+    } as const;
+    const options = { [markingOption]: marking, ...(purge && { purge }) };
     const expectedRevision = nonZeroOrUndefined(previousSeq);
     if (!hasWildcards(key)) {
-      const condition = { [requestHeaders.expectedRevision]: expectedRevision };
-      await this.submitCall({
-        operation: 'del',
-        key: this.toStoredKey(key),
-        options: { ...options, ...condition },
-        markers,
-      });
+      await this.call(methods.delete, this.toStoredKey(key), { ...options, ...conditionOf(expectedRevision) });
       return;
     }
     if (expectedRevision !== undefined) {
       throw badRequestError('previousSeq cannot be combined with wildcards; name a single key', 'previousSeq');
     }
     const keys = this.storedKeys(this.toKeyFilter(key), new AbortController().signal);
-    await removeAll(keys, (storedKey) => this.submitCall({ operation: 'del', key: storedKey, options, markers }));
+    await removeAll(keys, (storedKey) => this.call(methods.delete, storedKey, options));
   }
 
   private toKeyFilter(key: string | readonly string[] | undefined): KeyFilter {
     return keyFilter(key, (pattern) => encodeKey(this.deps.codec, pattern));
   }
 
-  private storedKeys(filter: KeyFilter, signal: AbortSignal): AsyncGenerator<string> {
-    return scanKeys((bucketRequest) => this.request(bucketRequest), filter, signal);
+  /** Yields the keys in byte order. Binary keys are not valid in JetStream and are skipped. */
+  private async *storedKeys(filter: KeyFilter, signal: AbortSignal): AsyncGenerator<string> {
+    const { client, name, timeoutMs } = this.deps;
+    const { prefix, isOneKey, matches } = filter;
+    if (isOneKey || this.isOrdered === undefined) {
+      const probe = await resultUnlessAborted(this.probe(filter), signal);
+      if (isOneKey && probe?.hasKey) yield prefix;
+      if (isOneKey || probe === undefined) return;
+    }
+    const nodeFilter = nodeFilterOf(filter) === undefined ? {} : { filter: filter.patterns };
+    const options = { prefix: Buffer.from(prefix), ...nodeFilter, ...(timeoutMs && { timeoutMs }) };
+    try {
+      for await (const { key } of client.scanKeys(name, { ...options, [abortSignal]: signal })) {
+        const text = key.toString();
+        if (isUtf8(key) && matches(text)) yield text;
+      }
+    } catch (error) {
+      if (!signal.aborted) await client.rethrow(error).catch(this.forgetKindIfGone);
+    }
   }
 
   async keys(filter?: string | string[], ...extraArgs: readonly unknown[]): Promise<QueuedIterator<string>> {
@@ -315,11 +314,11 @@ export class KvBucket implements BucketMethods {
     const filter = this.toKeyFilter(options.key);
     const toEntry = this.entryFactory(options.headers_only);
     if (await this.isStillOrdered(filter)) {
-      const requests = this.watchRequests(filter, 'all');
+      const source = this.pageSource(filter, 'all');
       const readStored = (rawKey: string, revision?: number): Promise<StoredKvEntry | null> =>
         this.readStored(rawKey, revision);
       return new LazyQueuedIterator(async function* (signal) {
-        for await (const storedEntry of fetchOversizedValues(orderedHistory(requests, filter, signal), readStored))
+        for await (const storedEntry of fetchOversizedValues(orderedHistory(source, signal), readStored))
           yield toEntry(storedEntry);
       });
     }
@@ -344,13 +343,20 @@ export class KvBucket implements BucketMethods {
     });
   }
 
+  /** The versions up to revision `maxRevision`, oldest first. */
   private async fetchVersions(rawKey: string, maxRevision?: number): Promise<readonly StoredKvEntry[]> {
-    try {
-      return await fetchVersions((bucketRequest) => this.request(bucketRequest), rawKey, maxRevision);
-    } catch (error) {
-      if (isMissingKey(error)) return [];
-      throw error;
-    }
+    const options = { ...withoutMarkers, [unorderedOption]: true, ...(maxRevision && { revision: maxRevision }) };
+    const page = await this.call(methods.history, rawKey, options).catch((error: unknown) => {
+      if (!isMissingVersion(error)) throw error;
+    });
+    if (!page?.versions[0]) return [];
+    const olderVersions = page.more ? await this.fetchVersions(rawKey, page.versions[0].revision - 1) : [];
+    return [
+      ...olderVersions,
+      ...page.versions.map(({ op, value, revision, writtenAtMs, afterGap = false }) => {
+        return { rawKey, bytes: new Uint8Array(value), revision, operation: operationOf(op), writtenAtMs, afterGap };
+      }),
+    ];
   }
 
   private entryFactory(isWithoutValues = false): (storedEntry: StoredKvEntry) => KvWatchEntry {
@@ -378,15 +384,15 @@ export class KvBucket implements BucketMethods {
     }
     const isWithHistory = include === KvWatchInclude.AllHistory;
     const versions = isWithHistory || startRevision !== undefined ? 'all' : 'newest';
-    const requests = this.watchRequests(filter, isOrdered ? versions : undefined);
+    const source = this.pageSource(filter, isOrdered ? versions : undefined);
     const watchStart = await (startRevision === undefined
-      ? beginWatch(requests, include === KvWatchInclude.UpdatesOnly)
-      : resumeWatch(requests, startRevision));
+      ? beginWatch(source, include === KvWatchInclude.UpdatesOnly)
+      : resumeWatch(source, startRevision));
     const toStoredEntries = (change: ReceivedChange): Promise<readonly StoredKvEntry[]> =>
       this.completeChange(change, isWithHistory && !isOrdered);
     const toEntry = this.entryFactory(options.headers_only);
     return new LazyQueuedIterator(async function* (signal) {
-      for await (const change of watchChanges(requests, filter, watchStart, signal, initializedFn)) {
+      for await (const change of watchChanges(source, watchStart, signal, initializedFn)) {
         if (ignoreDeletes === true && change.operation === 'DEL') continue;
         for (const storedEntry of await toStoredEntries(change)) yield toEntry(storedEntry);
       }

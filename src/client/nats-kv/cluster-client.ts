@@ -5,29 +5,30 @@
 import {
   bytesHeader,
   type ClusterMap,
-  isPart,
+  discoverySubject,
   type ManagerAnswer,
   type ManagerRequest,
   type MapBucket,
   managerSubject,
   mapSubject,
-  PartJoiner,
+  requestHeaders,
   type SourceDescription,
   sizesHeader,
   updatesOnlyHeader,
   versionsHeader,
+  type WatchedSequence,
 } from '../../protocol/wire/index.js';
-import { badRequestError, errorOf, isDenied, isStoreError, withTimeoutCause } from './errors.js';
-import { defaultTimeoutMs, type Requester, type ServiceInfo, textOf } from './requester.js';
+import type { KvClient } from './client.js';
+import { badRequestError, errorOf, isStoreError } from './errors.js';
 import { type DescribedBucket, type KvBucketTotals, statusOf } from './status.js';
-import type { KvStatus, NatsMessage } from './types.js';
-import type { KvWatchPage } from './watch-requests.js';
+import type { KvStatus } from './types.js';
 
 export type KvBucketCommand = Extract<ManagerRequest, { readonly op: 'createBucket' | 'removeBucket' }>;
 
-/** The connections of `nats` 2 and 3 have this method. */
-type RequestManyConnection = {
-  requestMany(subject: string, payload: string, options: { maxWait: number }): Promise<AsyncIterable<NatsMessage>>;
+/** A node's response to service discovery. */
+type ServiceInfo = {
+  readonly metadata?: { readonly cluster?: string };
+  readonly endpoints?: readonly { readonly subject?: string }[];
 };
 
 type MapResponse = { readonly map: ClusterMap };
@@ -35,14 +36,12 @@ type MapResponse = { readonly map: ClusterMap };
 /** How long a query waits for the manager before it takes a node's copy of the map. */
 const maxManagerWaitMs = 1000;
 
-const toBuffer = (data: Uint8Array): Buffer => Buffer.from(data.buffer, data.byteOffset, data.byteLength);
-
 export class KvClusterClient {
   private name: string | undefined;
 
   /** `name` is needed if several clusters share the NATS servers. */
   constructor(
-    private readonly requester: Requester,
+    readonly client: KvClient,
     name: string | undefined,
     private readonly timeoutMs?: number,
   ) {
@@ -51,17 +50,14 @@ export class KvClusterClient {
 
   /** The same cluster with the timeout of one bucket. */
   withTimeout(timeoutMs: number | undefined): KvClusterClient {
-    return timeoutMs === undefined ? this : new KvClusterClient(this.requester, this.name, timeoutMs);
+    return timeoutMs === undefined ? this : new KvClusterClient(this.client, this.name, timeoutMs);
   }
 
   private async resolveClusterName(): Promise<string> {
     if (this.name !== undefined) return this.name;
-    const { connection, prefix } = this.requester;
-    const subject = '$SRV.INFO.ringraft';
-    const { data } = await connection
-      .request(subject, '', { timeout: this.timeoutMs ?? defaultTimeoutMs })
-      .catch((error: unknown) => Promise.reject(withTimeoutCause(error, subject, 'no')));
-    const { metadata, endpoints = [] } = JSON.parse(textOf(data)) as ServiceInfo;
+    const { prefix } = this.client;
+    const response = await this.client.requestFromCluster(discoverySubject, '', true, this.timeoutMs);
+    const { metadata, endpoints = [] } = JSON.parse(response.toString()) as ServiceInfo;
     const isOwnCluster = endpoints.some((endpoint) => endpoint.subject?.startsWith(`${prefix}.`));
     if (metadata?.cluster === undefined || !isOwnCluster) {
       throw badRequestError(
@@ -77,42 +73,17 @@ export class KvClusterClient {
     subject: string,
     request: ManagerRequest | undefined,
     kvctlCommand: string,
-    timeoutMs = this.timeoutMs ?? defaultTimeoutMs,
+    timeoutMs = this.timeoutMs,
   ): Promise<Result> {
     const isQuery = request === undefined || request.op === 'map';
-    const payload = request === undefined ? '' : JSON.stringify(request);
-    const { connection, carrier } = this.requester;
-    const send = (timeout: number) => connection.request(subject, payload, { timeout });
-    const responsePromise = carrier.send(send, timeoutMs, isQuery);
-    const { data } = await responsePromise.catch((error: unknown) => {
-      throw isDenied(error)
-        ? badRequestError(`this call requires an administrator's login; an administrator can run: ${kvctlCommand}`)
-        : withTimeoutCause(error, subject, isQuery ? 'no' : 'unknown');
+    const body = request === undefined ? '' : JSON.stringify(request);
+    const payload = await this.client.requestFromCluster(subject, body, isQuery, timeoutMs).catch((error: unknown) => {
+      if (!isStoreError(error, 'DENIED')) throw error;
+      throw badRequestError(`this call requires an administrator's login; an administrator can run: ${kvctlCommand}`);
     });
-    const fullPayload = isQuery && isPart(toBuffer(data)) ? await this.requestMultipart(subject, payload) : undefined;
-    const response = JSON.parse(textOf(fullPayload ?? data)) as Result & { readonly error?: object };
+    const response = JSON.parse(payload.toString()) as Result & { readonly error?: object };
     if (response.error !== undefined) throw errorOf(response.error);
     return response;
-  }
-
-  /**
-   * Repeats a query whose response is larger than a message, since `request` yields only the first part.
-   * Returns undefined if the connection cannot read several responses.
-   */
-  private async requestMultipart(subject: string, payload: string): Promise<Buffer | undefined> {
-    const connection = this.requester.connection as Partial<RequestManyConnection>;
-    if (connection.requestMany === undefined) return undefined;
-    const maxWait = this.timeoutMs ?? defaultTimeoutMs;
-    const joiner = new PartJoiner();
-    for await (const { data } of await connection.requestMany(subject, payload, { maxWait })) {
-      const fullPayload = joiner.accept(toBuffer(data));
-      if (fullPayload !== undefined) return fullPayload;
-    }
-    throw errorOf({
-      code: 'TIMEOUT',
-      message: `parts of the response on ${subject} did not arrive within ${maxWait} ms; retry, or raise the timeout`,
-      happened: 'no',
-    });
   }
 
   /** The manager's map, which has every confirmed change. While no manager responds, it is a node's copy. */
@@ -120,7 +91,7 @@ export class KvClusterClient {
     kvctlCommand = 'kvctl bucket ls',
   ): Promise<MapResponse & { readonly isManagerSilent?: boolean }> {
     const cluster = await this.resolveClusterName();
-    const waitMs = Math.min(maxManagerWaitMs, this.timeoutMs ?? defaultTimeoutMs);
+    const waitMs = Math.min(maxManagerWaitMs, this.timeoutMs ?? maxManagerWaitMs);
     try {
       return await this.requestJson<MapResponse>(managerSubject(cluster), { op: 'map' }, kvctlCommand, waitMs);
     } catch (error) {
@@ -147,11 +118,11 @@ export class KvClusterClient {
 
   /** The result is empty if the login may not watch the whole bucket. */
   describeAsWatcher(name: string): Promise<Partial<SourceDescription>> {
-    const request = { operation: 'watch', bucket: name, key: '>', timeoutMs: this.timeoutMs };
-    return this.requester.request({ ...request, options: { 'Kv-Describe': true } }).then(
-      ({ data }) => JSON.parse(textOf(data)).description,
+    const headers = { [requestHeaders.describe]: 'true' };
+    return this.client.request(name, { operation: 'watch', key: '>', headers }, this.timeoutMs).then(
+      ({ payload }) => JSON.parse(payload.toString()).description,
       (error: unknown) => {
-        if (isDenied(error)) return {};
+        if (isStoreError(error, 'DENIED')) return {};
         throw error;
       },
     );
@@ -181,18 +152,18 @@ export class KvClusterClient {
   }
 
   private async totalsOf({ name: bucket, ordered }: MapBucket): Promise<KvBucketTotals> {
-    const target = { bucket, key: '>', timeoutMs: this.timeoutMs };
+    const { client, timeoutMs } = this;
     if (ordered !== true) {
-      const { data, headers } = await this.requester.request({
-        operation: 'count',
-        ...target,
-        options: { [sizesHeader]: true },
-      });
-      return { values: Number(textOf(data)), size: Number(headers.get(bytesHeader)) };
+      const count = await client.request(
+        bucket,
+        { operation: 'count', key: '>', headers: { [sizesHeader]: 'true' } },
+        timeoutMs,
+      );
+      return { values: Number(count.payload.toString()), size: Number(count.headers?.[bytesHeader]) };
     }
-    const options = { [versionsHeader]: 'outline', [updatesOnlyHeader]: true };
-    const { data } = await this.requester.request({ operation: 'watch', ...target, options });
-    const { sequence } = JSON.parse(textOf(data)) as KvWatchPage;
+    const headers = { [versionsHeader]: 'outline', [updatesOnlyHeader]: 'true' };
+    const { payload } = await client.request(bucket, { operation: 'watch', key: '>', headers }, timeoutMs);
+    const { sequence } = JSON.parse(payload.toString()) as { readonly sequence?: WatchedSequence };
     if (sequence === undefined)
       throw errorOf({ code: 'BUSY', message: `bucket ${bucket} has just been replaced; try again` });
     return { values: sequence.versions, size: sequence.bytes };

@@ -1,4 +1,6 @@
 /** `KvEntry` objects: one version of a key, decoded by the bucket's codecs. */
+import { Mark } from '../../protocol/wire/index.js';
+import type { WatchedChange } from '../api/index.js';
 import { decodeError, type KvCodecs } from './codecs.js';
 import type { KvWatchEntry } from './types.js';
 
@@ -17,6 +19,12 @@ export type StoredKvEntry = {
   /** The length of the value, if `bytes` omits it. */
   readonly length?: number;
 };
+
+/** `@nats-io/kv` reports the expiry of a TTL as a purge. */
+const kvOperationByOp = { put: 'PUT', del: 'DEL', expire: 'PURGE' } as const;
+
+export const operationOf = (op: WatchedChange['op'], mark: Mark = Mark.Plain): KvWatchEntry['operation'] =>
+  mark === Mark.Plain ? kvOperationByOp[op] : 'PURGE';
 
 const decoder = new TextDecoder();
 

@@ -26,8 +26,6 @@ export type {
   KvWatchEntry,
   Lister,
   NatsConnection,
-  NatsHeaders,
-  NatsMessage,
   PurgeResponse,
   QueuedIterator,
   RoKV,

@@ -1,5 +1,6 @@
 /** Keys as in JetStream key-value buckets: dot-separated tokens, and filters with wildcards. */
-import { combineFilters, type KeyFilter } from '../../protocol/wire/index.js';
+import { isRingraftError } from '../../base/index.js';
+import { combineFilters, type KeyFilter, WildcardFilter } from '../../protocol/wire/index.js';
 import type { KvCodecs, KvKeyCodec } from './codecs.js';
 import { badRequestError } from './errors.js';
 
@@ -47,3 +48,20 @@ export function keyFilter(filters: string | readonly string[] = '>', encode: (ke
   }
   return combineFilters(patterns);
 }
+
+/**
+ * The filter with which the nodes send only the matching keys. Undefined if the prefix selects exactly those, or if the
+ * nodes do not accept these patterns. The client therefore checks every key in any case.
+ */
+export function nodeFilterOf({ patterns, prefix, isOneKey }: KeyFilter): string | undefined {
+  if (isOneKey || patterns.includes(`${prefix}>`)) return undefined;
+  try {
+    return new WildcardFilter(patterns).text;
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    return undefined;
+  }
+}
+
+/** A key that a login with permission for the filter may ask about. */
+export const sampleKeyOf = ({ prefix, isOneKey }: KeyFilter): string => (isOneKey ? prefix : `${prefix}a`);

@@ -1,13 +1,15 @@
 /** `Kvm`, the bucket manager, as a drop-in replacement for that of `@nats-io/kv`. */
 import { describeValue, warnOnce } from '../../base/index.js';
+import { connectionOption } from '../../protocol/transport/index.js';
+import { borrowClient } from './borrowing.js';
 import { KvBucket as OpenedBucket } from './bucket.js';
+import { KvClient } from './client.js';
 import { KvClusterClient } from './cluster-client.js';
 import { nameToString } from './codecs.js';
 import { type BucketOptions, createBucket, namesOtherStream, warnIfSettingsDiffer } from './creation.js';
-import { badRequestError, isDenied, isStoreError } from './errors.js';
+import { badRequestError, isStoreError } from './errors.js';
 import { NoopKvCodecs, validateBucket } from './keys.js';
 import { type KvmOptions, knownKvOptions, validateOptions } from './options.js';
-import { Requester } from './requester.js';
 import type { BucketMethods, JetStreamClient, KV, KvStatus, Lister, NatsConnection } from './types.js';
 
 /** Throws for a wrong name or option. */
@@ -22,21 +24,30 @@ const timeoutMsOf = ({ timeout }: BucketOptions): number | undefined => (timeout
 
 /** Both packages keep a JetStream client's connection in `nc`, where `@nats-io/kv` reads it too. */
 function connectionOf(source: unknown): NatsConnection {
-  const connection = ((source as { readonly nc?: unknown } | undefined)?.nc ?? source) as NatsConnection | undefined;
-  if (typeof connection?.request === 'function') return connection;
+  const connection = ((source as { readonly nc?: unknown } | undefined)?.nc ?? source) as NatsConnection;
+  if (connectionOption.accepts(connection)) return connection;
   throw badRequestError(`Kvm requires a NATS connection or a JetStream client, not ${describeValue(source)}`);
 }
 
 export class Kvm {
-  private readonly requester: Requester;
-  private readonly cluster: KvClusterClient;
+  /** It holds the login. `util.inspect` and loggers cannot see a private field. */
+  readonly #borrowCluster: () => KvClusterClient;
+  private borrowedCluster: KvClusterClient | undefined;
 
   /** The caller keeps ownership of the connection. */
-  constructor(connectionOrClient: NatsConnection | JetStreamClient, options: KvmOptions = {}) {
-    const connection = connectionOf(connectionOrClient);
+  constructor(connectionOrClient: NatsConnection | JetStreamClient, options?: KvmOptions);
+  /** @internal */
+  constructor(client: KvClient, options?: KvmOptions);
+  constructor(source: NatsConnection | JetStreamClient | KvClient, options: KvmOptions = {}) {
+    const connection = source instanceof KvClient ? source : connectionOf(source);
     const { prefix = 'kv', cluster } = validateOptions(options, knownKvOptions.Kvm);
-    this.requester = new Requester(connection, prefix);
-    this.cluster = new KvClusterClient(this.requester, cluster);
+    this.#borrowCluster = () =>
+      new KvClusterClient(connection instanceof KvClient ? connection : borrowClient(connection, prefix), cluster);
+  }
+
+  private get cluster(): KvClusterClient {
+    this.borrowedCluster ??= this.#borrowCluster();
+    return this.borrowedCluster;
   }
 
   /** Opens a bucket without a request. If the bucket does not exist, the first operation fails. */
@@ -75,7 +86,7 @@ export class Kvm {
     const { codec = NoopKvCodecs() } = options;
     const timeoutMs = timeoutMsOf(options);
     return new OpenedBucket({
-      requester: this.requester,
+      client: this.cluster.client,
       clusterClient: this.cluster.withTimeout(timeoutMs),
       name,
       codec,
@@ -86,7 +97,7 @@ export class Kvm {
   /** Throws if the program relies on an order that the existing bucket lacks. */
   private async bucketExists(name: string, options: BucketOptions): Promise<boolean> {
     try {
-      const { isOrdered } = await this.requester.fetchBucketKind(name, 'a', timeoutMsOf(options));
+      const { isOrdered } = await this.cluster.client.probe(name, 'a', timeoutMsOf(options));
       // A key is read by the nodes' own maps, which may still have a bucket that was just removed.
       const { bucket, isMissing } = await this.cluster.withTimeout(timeoutMsOf(options)).describeAsWatcher(name);
       if (isMissing) return false;
@@ -99,7 +110,7 @@ export class Kvm {
     } catch (error) {
       if (isStoreError(error, 'NOT_FOUND')) return false;
       // This user is limited to some keys of the bucket, so assume that it exists.
-      if (isDenied(error)) return true;
+      if (isStoreError(error, 'DENIED')) return true;
       throw error;
     }
   }

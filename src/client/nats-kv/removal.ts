@@ -1,5 +1,5 @@
 /** A delete with wildcards, `purgeBucket` or `purgeDeletes`: one request for each key. */
-import { isRingraftError, withUnknownOutcome } from '../../base/index.js';
+import { isError, isRingraftError, type RingraftError, withUnknownOutcome } from '../../base/index.js';
 import { JetStreamApiError } from './errors.js';
 
 const maxConcurrentDeletions = 100;
@@ -30,9 +30,13 @@ export async function removeAll<Key>(
   if (failures.length === 0) return;
   const [firstFailure] = failures;
   const isNothingDone = failures.length === startedCount && failures.every(isRefusal);
-  if (isNothingDone || !(firstFailure instanceof JetStreamApiError)) throw firstFailure;
-  const cause = withUnknownOutcome(firstFailure.cause, 'some keys may have been removed');
-  throw isRingraftError(cause) ? new JetStreamApiError(cause) : firstFailure;
+  if (isNothingDone || !isError(firstFailure) || !isRingraftError(firstFailure.cause)) throw firstFailure;
+  const cause = withUnknownOutcome(firstFailure.cause, 'some keys may have been removed') as RingraftError;
+  // Any other error is the NATS client's timeout, which keeps its class.
+  throw firstFailure instanceof JetStreamApiError
+    ? new JetStreamApiError(cause)
+    : Object.assign(firstFailure, { cause });
 }
 
-const isRefusal = (error: unknown): boolean => error instanceof JetStreamApiError && error.api_error.happened === 'no';
+const isRefusal = (error: unknown): boolean =>
+  isError(error) && isRingraftError(error.cause) && error.cause.happened === 'no';

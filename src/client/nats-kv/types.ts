@@ -2,26 +2,11 @@
  * The public types of `ringraft/kv`, named as in `@nats-io/kv`. The connection type is the common subset of `nats` 2
  * and `@nats-io/nats-core` 3, so neither package is imported.
  */
+import type { NatsClient } from '../../protocol/transport/index.js';
 import type { Payload } from './codecs.js';
 import type { OptionsOfCall } from './options.js';
 
-/** Headers of a message. */
-export type NatsHeaders = {
-  get(name: string): string;
-  set(name: string, value: string): void;
-  delete(name: string): void;
-  keys(): string[];
-};
-
-export type NatsMessage = { readonly data: Uint8Array; readonly headers?: NatsHeaders };
-
-export type NatsConnection = {
-  request(
-    subject: string,
-    payload?: Uint8Array | string,
-    options?: { timeout: number; headers?: NatsHeaders },
-  ): Promise<NatsMessage>;
-};
+export type NatsConnection = NatsClient;
 
 /** A JetStream client of `nats` 2 or `@nats-io/jetstream` 3. `Kvm` uses only the connection inside it. */
 export type JetStreamClient = { readonly apiPrefix: string };

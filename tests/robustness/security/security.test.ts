@@ -227,9 +227,10 @@ t.test('ringraft/kv has the same rights, and buckets are made by administrators'
     t.equal(key, 'web.kv');
     break;
   }
-  await t.rejects(carts.get('office.1'), refused);
-  await t.rejects(collect(carts.keys()), refused);
-  await t.rejects((await new Kvm(shop).create('carts')).get('web.1'), refused);
+  const denied = { name: 'JetStreamApiError', cause: { code: 'DENIED', happened: 'no' } };
+  await t.rejects(carts.get('office.1'), denied);
+  await t.rejects(collect(carts.keys()), denied);
+  await t.rejects((await new Kvm(shop).create('carts')).get('web.1'), denied);
   t.has(await orders.status(), { bucket: 'orders', values: 3, replicas: 3 });
   await t.rejects(carts.status(), { message: /an administrator can run: kvctl bucket ls/ });
   await t.rejects(orders.destroy(), { message: /an administrator can run: kvctl bucket rm orders/ });

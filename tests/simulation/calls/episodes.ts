@@ -192,7 +192,7 @@ async function lostWrite({ context, bus, run }: CallsStage, sdk: StoreProgram): 
     });
 }
 
-/** A lost write must not block its key in `ringraft/kv` either, which learns of no lost connection or node. */
+/** A lost write must not block its key in `ringraft/kv` either, even if the connection stays up. */
 async function lostKvWrite({ context, bus, run }: CallsStage): Promise<void> {
   const { world } = context;
   const target = newTarget(context);
@@ -409,7 +409,6 @@ export async function runEpisodes(stage: CallsStage): Promise<void> {
   if (context.clientKind !== 'direct') await borrowedSession(stage);
   await survivedFaults(stage);
   context.isHealthy = false;
-  // This precedes all losses, after which `ringraft/kv` resends its writes.
   if (sdk === undefined) await lostKvWrite(stage);
   await growingValue(stage);
   if (sdk !== undefined) await lostWrite(stage, sdk);

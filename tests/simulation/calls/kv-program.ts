@@ -1,53 +1,14 @@
-/** A program that uses `ringraft/kv`, over a stand-in for a connection of `nats`. */
-import { isRingraftError, RingraftError } from '../../../src/base/index.js';
-import { Kvm } from '../../../src/client/nats-kv/index.js';
-import type { KV, NatsConnection, NatsHeaders } from '../../../src/client/nats-kv/types.js';
+/** A program that uses `ringraft/kv`, on a simulated bus in place of a connection of `nats`. */
+import { isRingraftError } from '../../../src/base/index.js';
+import { type KV, Kvm } from '../../../src/client/nats-kv/index.js';
+import { kvClientOn } from '../../support/fakes/kv-client.js';
 import type { SimEndpoint } from '../world/network.js';
 import { type CallsContext, storeTimeoutMs } from './context.js';
 import { deleteIntent, drawCondition, matchesState, putIntent, type ScriptedCall, withCondition } from './intents.js';
 import type { CallIntent, CallTarget } from './ledger.js';
 import { recordCall } from './recording.js';
 
-class NatsError extends Error {
-  constructor(readonly code: 'TIMEOUT' | '503') {
-    super(code);
-  }
-}
-
-function headersOf(initialValues: Readonly<Record<string, string>>): NatsHeaders {
-  const values = new Map(Object.entries(initialValues));
-  return {
-    get: (name) => values.get(name) ?? '',
-    set: (name, value) => void values.set(name, value),
-    delete: (name) => void values.delete(name),
-    keys: () => [...values.keys()],
-  };
-}
-
-export const connectionOn = (bus: SimEndpoint): NatsConnection => ({
-  request: (subject, payload = '', { timeout, headers } = { timeout: 1000 }) =>
-    new Promise((resolve, reject) => {
-      const replyTo = bus.newInbox();
-      const timer = bus.process.clock.after(timeout, () => {
-        subscription.unsubscribe();
-        reject(new NatsError('TIMEOUT'));
-      });
-      const subscription = bus.subscribe('client', replyTo, (message) => {
-        subscription.unsubscribe();
-        timer.cancel();
-        if (message.noResponders) reject(new NatsError('503'));
-        else resolve({ data: message.payload, ...(message.headers && { headers: headersOf(message.headers) }) });
-      });
-      const headerOptions = headers && {
-        headers: Object.fromEntries(headers.keys().map((name) => [name, headers.get(name)])),
-      };
-      bus.publish('client', subject, Buffer.from(payload), { replyTo, ...headerOptions });
-    }),
-});
-
-/** An error of the NATS client does not say whether the call happened. */
 function rethrowCause(error: unknown): never {
-  if (error instanceof NatsError) throw new RingraftError('TIMEOUT', `NATS: ${error.code}`, { happened: 'unknown' });
   throw error instanceof Error && isRingraftError(error.cause) ? error.cause : error;
 }
 
@@ -61,7 +22,7 @@ export class KvProgram {
   ) {}
 
   static async open(context: CallsContext, bus: SimEndpoint): Promise<KvProgram> {
-    const kvm = new Kvm(connectionOn(bus));
+    const kvm = new Kvm(kvClientOn(bus));
     const buckets = new Map<string, KV>();
     for (const name of context.buckets) buckets.set(name, await kvm.open(name, { timeout: storeTimeoutMs }));
     return new KvProgram(context, buckets);

@@ -4,6 +4,7 @@ import { OverloadDetector } from '../../../src/base/pacing/flow-control.js';
 import { AttemptTracker } from '../../../src/client/api/exchange/attempt-tracker.js';
 import { Exchange } from '../../../src/client/api/exchange/exchange.js';
 import { PendingRequest } from '../../../src/client/api/exchange/pending-request.js';
+import { RawKeyBatch } from '../../../src/client/api/keys/raw-key-batch.js';
 import { LongPolls } from '../../../src/client/api/watch/long-polls.js';
 import { WatchPosition } from '../../../src/client/api/watch/watch-position.js';
 import { Client } from '../../../src/client/core/index.js';
@@ -11,7 +12,6 @@ import { CallAdmission } from '../../../src/client/core/scheduler/admission.js';
 import { LinkWindow } from '../../../src/client/core/scheduler/link-window.js';
 import { StoreLifetime } from '../../../src/client/core/store-lifetime.js';
 import { KeptLease } from '../../../src/client/locks/index.js';
-import { KeyCallRunner } from '../../../src/client/nats-kv/key-call-runner.js';
 import { AdmissionController as NodeAdmission } from '../../../src/gateway/api/admission/admission.js';
 import { Cancellations } from '../../../src/gateway/api/cancellations.js';
 import { LeaderlessRequest } from '../../../src/node/watch/leaderless/leaderless-request.js';
@@ -60,9 +60,11 @@ export const lifetimeMutants = {
 
   /** A request of `ringraft/kv` ends at the earliest deadline of its calls. */
   'batch-shares-timeout'() {
-    const nodeTimeMs = KeyCallRunner.prototype['nodeTimeoutMs'];
-    KeyCallRunner.prototype['nodeTimeoutMs'] = function (calls) {
-      return Math.min(...calls.map((call) => nodeTimeMs.call(this, [call])));
+    const sendInOrder = RawKeyBatch.prototype['sendInOrder'];
+    RawKeyBatch.prototype['sendInOrder'] = function (writes, nowMs) {
+      const deadlineMs = Math.min(...writes.map((write) => write.deadlineMs));
+      for (const write of writes) write['endMs'] = deadlineMs;
+      sendInOrder.call(this, writes, nowMs);
     };
   },
 

@@ -2,14 +2,13 @@
 
 import { DenialTracker } from '../../../src/client/api/exchange/denial-tracker.js';
 import { Exchange } from '../../../src/client/api/exchange/exchange.js';
+import { MarkedTurn } from '../../../src/client/api/keys/marked-turn.js';
 import { SameKeyBatch as ApiKeyBatch } from '../../../src/client/api/keys/same-key-batch.js';
 import { TransactionBatcher } from '../../../src/client/api/transactions/transaction-batcher.js';
 import { ClientSession } from '../../../src/client/core/client-sessions.js';
 import { AbandonedWrites } from '../../../src/client/core/scheduler/abandoned-writes.js';
 import { UncertainRequestTracker } from '../../../src/client/core/scheduler/repeated-writes.js';
 import { CallScheduler } from '../../../src/client/core/scheduler/scheduler.js';
-import { KeyCallRunner } from '../../../src/client/nats-kv/key-call-runner.js';
-import { KvCall } from '../../../src/client/nats-kv/kv-call.js';
 import { text } from '../../../src/client/sdk/codecs.js';
 import { SameKeyOperationChain } from '../../../src/gateway/api/batches/batch-items.js';
 import { BucketSession } from '../../../src/gateway/api/requests/session.js';
@@ -34,9 +33,7 @@ import { setGetter, setReadonly } from '../../support/patching.js';
 
 export const orderMutants = {
   'calls-not-queued': () => setGetter(KeyCall.prototype, 'access', () => []),
-  'kv-calls-not-queued': () => setGetter(KvCall.prototype, 'access', () => []),
   'gets-swap': () => setGetter(KeyCall.prototype, 'asCurrentGet', () => undefined),
-  'kv-gets-swap': () => setGetter(KvCall.prototype, 'asCurrentGet', () => undefined),
 
   'multi-key-read-overtaken'() {
     AbandonedWrites.prototype.has = () => false;
@@ -113,7 +110,11 @@ export const orderMutants = {
   },
 
   'kv-batch-not-fenced'() {
-    KeyCallRunner.prototype['fail'] = (call, error) => call.failWith(error);
+    const startStep = MarkedTurn.prototype['startStep'];
+    MarkedTurn.prototype['startStep'] = function () {
+      this['needsFence'] = false;
+      startStep.call(this);
+    };
   },
 
   /** A shard applies an operation of a batch although the one before it was not decided. */

@@ -4,19 +4,23 @@
  * the NATS client.
  */
 
+import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { jetstream } from '@nats-io/jetstream';
 import { type KV as NatsKv, Kvm as NatsKvm } from '@nats-io/kv';
-import { connect as connectNew } from '@nats-io/transport-node';
-import { connect } from 'nats';
+import { connect as connectNew, TimeoutError } from '@nats-io/transport-node';
+import { connect, NatsError } from 'nats';
 import t from '#tap';
+import { packageRoot } from '../../../src/base/index.js';
 import { Base64KeyCodec, Kvm, NoopKvCodecs } from '../../../src/client/nats-kv/index.js';
 import { type AnyKv, kvChecks } from '../../support/checks/kv-checks.js';
 import { readyCluster } from '../../support/cluster.js';
 import { collect } from '../../support/collect.js';
 import { succeeded } from '../../support/nats/succeeded.js';
+import { until } from '../../support/until.js';
 import { warningWith } from '../../support/warnings.js';
 
 const streams = mkdtempSync(join(tmpdir(), 'ringraft-streams-'));
@@ -67,22 +71,44 @@ t.test('a new bucket has one sequence of revisions and markers, as in JetStream'
 });
 
 t.test("a timeout is the NATS client's own error, and its cause says whether the call happened", async (t) => {
-  for (const [connection, own] of [
-    [old, { code: 'TIMEOUT' }],
-    [current, { name: 'TimeoutError' }],
+  const silence = current.subscribe('silence.>', { callback() {} });
+  await current.flush();
+  for (const [connection, ownClass, own] of [
+    [old, NatsError, { code: 'TIMEOUT' }],
+    [current, TimeoutError, { name: 'TimeoutError' }],
   ] as const) {
-    const silence = connection.subscribe('silence', { callback() {} });
-    let isSilent = false;
-    const request = (subject: string, payload: never, options: { timeout: number }) =>
-      isSilent ? connection.request('silence', '', { timeout: 1 }) : connection.request(subject, payload, options);
-    const kv = await new Kvm({ request } as never).open('default', { timeout });
-    await kv.put('silent', '1');
-    isSilent = true;
+    const kv = await new Kvm(connection, { prefix: 'silence' }).open('default', { timeout: 50 });
+    await until('the client is connected', () => kv.get('a').catch(({ cause }) => cause.code === 'TIMEOUT'));
     await t.rejects(kv.put('silent', '2'), { ...own, cause: { code: 'TIMEOUT', happened: 'unknown' } });
     await t.rejects(kv.get('silent'), { ...own, cause: { code: 'TIMEOUT', happened: 'no' } });
-    silence.unsubscribe();
+    t.ok((await kv.get('silent').catch((error: unknown) => error)) instanceof ownClass);
   }
+  silence.unsubscribe();
 });
+
+for (const library of ['nats', '@nats-io/transport-node']) {
+  for (const end of ['drain', 'close']) {
+    t.test(`${library}: ${end} lets the first writes go, ends a watch, and the program ends by itself`, async (t) => {
+      const key = `${end}.${library.length}`;
+      const program = `
+        import { connect } from '${library}';
+        import { Kvm } from '${import.meta.resolve('../../../src/client/nats-kv/index.js')}';
+        const watching = await connect({ servers: '${cluster.nats.url}' });
+        const entries = Array.fromAsync(await (await new Kvm(watching).open('default')).watch({ key: 'quiet' }));
+        const writing = await connect({ servers: '${cluster.nats.url}' });
+        const kv = await new Kvm(writing).open('default');
+        const puts = Promise.allSettled(['1', '2', '3'].map((value) => kv.put('${key}', value)));
+        await Promise.all([writing.${end}(), watching.${end}(), puts, entries]);
+        console.log((await kv.get('a').catch((error) => error)).cause.code);`;
+      const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program], {
+        cwd: packageRoot(),
+      });
+      t.equal(stdout, 'CLOSED\n');
+      const kv = await kvm.open('default', { timeout });
+      await until('the last write has arrived', async () => (await kv.get(key))?.string() === '3');
+    });
+  }
+}
 
 t.test('Kvm takes a JetStream client, a bucket may have capitals, and purgeDeletes has nothing to do', async (t) => {
   for (const js of [old.jetstream(), jetstream(current)]) {

@@ -282,13 +282,16 @@ for (const ordered of [false, true]) {
 
   t.test(`${name}: a put that was given up does not land after a later one`, async (t) => {
     let deliver: (() => Promise<unknown>) | undefined;
-    const request: typeof nats.request = async (...sent) => {
-      if (String(sent[1]) !== 'late') return nats.request(...sent);
-      deliver = () => nats.request(...sent);
-      throw new Error('timeout');
+    const connection = await connect({ servers: cluster.nats.url });
+    t.teardown(() => connection.close());
+    const publish = connection.publish.bind(connection);
+    connection.publish = (subject, payload, options) => {
+      if (String(payload) !== 'late') return publish(subject, payload, options);
+      deliver = () => nats.request(subject, payload, { headers: options?.headers ?? headers(), timeout });
     };
-    const kv = await new Kvm({ request }).open(name, { timeout });
-    await t.rejects(kv.put('fenced', 'late'));
+    const kv = await new Kvm(connection).open(name, { timeout });
+    await kv.put('fenced', 'first');
+    await t.rejects(kv.put('fenced', 'late', { timeout: 50 }));
     await kv.put('fenced', 'later');
     t.ok(await deliver?.());
     t.equal((await kv.get('fenced'))?.string(), 'later');

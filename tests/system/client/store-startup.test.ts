@@ -377,18 +377,22 @@ t.test('kvctl and ringraft/kv have the nodes apply their filters', async (t) => 
   t.equal(await cluster.output('count', '-b', 'likes', '--filter', `${filter} web.*.3`), '6\n');
 
   const connection = await cluster.connectAs('app-shop');
-  const request = connection.request.bind(connection);
+  const subscribe = connection.subscribe.bind(connection);
   let received = '';
-  connection.request = async (...asked) => {
-    const response = await request(...asked);
-    received += response.string();
-    return response;
-  };
+  connection.subscribe = (subject, options) =>
+    subscribe(subject, {
+      ...options,
+      callback(error, message) {
+        received += message.string();
+        options?.callback?.(error, message);
+      },
+    });
   const queue = await new Kvm(connection as never).open('queue', { timeout });
   t.same(await listOf(await queue.keys(filter)), done);
   const watch = await queue.watch({ key: filter });
   const { value: first } = await watch[Symbol.asyncIterator]().next();
   watch.stop();
   t.match(first.key, /\.done$/);
+  t.match(received, /\.done/);
   t.notMatch(received, /\.open/);
 });

@@ -6,6 +6,7 @@ import { jetstream } from '@nats-io/jetstream';
 import { Kvm } from '@nats-io/kv';
 import { connect } from '@nats-io/transport-node';
 import t from '#tap';
+import { Kvm as OwnKvm } from '../../../src/client/nats-kv/index.js';
 import { readyCluster } from '../../support/cluster.js';
 import { collect } from '../../support/collect.js';
 import { leafListen } from '../../support/nats/nats-server.js';
@@ -18,13 +19,14 @@ no_auth_user: owner
 accounts {
   STORE {
     users: [{ user: owner, password: owner }]
-    exports: [{ service: "$JS.API.>" }, { service: "$KV.>" }, { stream: "guest.>" }]
+    exports: [{ service: "$JS.API.>" }, { service: "$KV.>" }, { service: "kv.>" }, { stream: "guest.>" }]
   }
   GUEST {
     users: [{ user: guest, password: guest }]
     imports: [
       { service: { account: STORE, subject: "$JS.API.>" }, to: "store.>" }
       { service: { account: STORE, subject: "$KV.>" }, to: "store.$KV.>" }
+      { service: { account: STORE, subject: "kv.*.*.>" }, to: "far.*.*.>" }
       { stream: { account: STORE, subject: "guest.>" } }
     ]
   }
@@ -69,3 +71,23 @@ t.test('a write under the prefix of the API is neither done nor answered, as in 
   t.equal(await kv.get('front'), null);
   t.equal(responses.getReceived(), 0);
 });
+
+for (const kind of ['ordered', 'sharded'] as const) {
+  t.test(`${kind}: ringraft/kv needs only the subjects with keys, and no heartbeats`, async (t) => {
+    // No stream is imported for this inbox.
+    const connection = await connect({ servers, user: 'guest', pass: 'guest' });
+    t.teardown(() => connection.close());
+    await new OwnKvm(owner).create(kind, { kind, history: 5, timeout });
+    const kv = await new OwnKvm(connection, { prefix: 'far' }).create(kind, { timeout });
+    const changes = (await kv.watch({ key: 'b' }))[Symbol.asyncIterator]();
+    const change = changes.next();
+    await Promise.all([kv.put('a', '1'), kv.put('a', '2'), kv.delete('a'), kv.put('a', '3')]);
+    t.equal((await kv.get('a'))?.string(), '3');
+    t.same(await collect(kv.keys()), ['a']);
+    t.equal((await collect(kv.history())).length, 4);
+    await kv.put('b', 'first');
+    t.equal((await change).value.string(), 'first');
+    await kv.put('b', 'second');
+    t.equal((await changes.next()).value.string(), 'second');
+  });
+}

@@ -201,6 +201,8 @@ export class Exchange {
     // A large message may have no room for another header.
     if (nowMs > this.reportsOverloadUntilMs || message.payload.length > this.deps.bus.maxPayloadBytes / 2)
       return message;
+    // A node refuses a raw batch with further headers.
+    if (rawBatchHeader in message.headers) return message;
     this.reportsOverloadUntilMs = Number.NEGATIVE_INFINITY;
     return { ...message, headers: { ...message.headers, [overloadedHeader]: 'true' } };
   }

@@ -1,5 +1,5 @@
 /**
- * Decides when a request is sent again, for the direct client, the NATS API client and `ringraft/kv`. Each of them
+ * Decides when a request is sent again, for the direct client and the NATS API client. Each of them
  * supplies a `Carrier`, which knows how to send an attempt and what its link can tell about a missing response.
  *
  * Invariants:

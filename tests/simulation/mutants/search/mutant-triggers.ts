@@ -181,7 +181,6 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'silent-batch-sent-again': storeTrigger('batching', ['write'], 'delay,slow-disk'),
 
   'calls-not-queued': callsTrigger('application', 'healthy', ['order']),
-  'kv-calls-not-queued': callsTrigger('kv', 'healthy', ['order']),
   'transactions-not-queued': callsTrigger('direct', 'healthy', ['order']),
   'get-together-overtaken': callsTrigger('direct', 'healthy', ['order']),
   'mixed-batch-reversed': callsTrigger('direct', 'healthy', ['order', 'result']),
@@ -232,7 +231,6 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'stalled-requests-fill-node': smallWindowsTrigger,
   'stalled-transactions-fill-node': smallWindowsTrigger,
   'gets-swap': callsTrigger('application', 'episodes', ['order']),
-  'kv-gets-swap': callsTrigger('kv', 'episodes', ['order']),
   'multi-key-read-overtaken': callsTrigger('application', 'episodes', ['order']),
   'repeat-refused-as-not-done': callsTrigger('application', 'episodes', ['happened']),
   'transaction-copy-not-awaited': callsTrigger('application', 'episodes', ['happened']),

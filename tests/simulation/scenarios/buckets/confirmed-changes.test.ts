@@ -8,7 +8,7 @@ import { Kvm } from '../../../../src/client/nats-kv/index.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
 import type { ManagerRequest, RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
 import { describeBucket } from '../../../../src/tools/console/buckets.js';
-import { connectionOn } from '../../calls/kv-program.js';
+import { kvClientOn } from '../../../support/fakes/kv-client.js';
 import type { SimEndpoint } from '../../world/network.js';
 import { SimLeaf } from '../../world/sim-leaf.js';
 import type { SimNode } from '../../world/sim-node.js';
@@ -176,7 +176,8 @@ test(
     const { freezeMap } = await start(s);
     await s.manage(create('a'));
     await s.runFor(500);
-    const kvm = new Kvm(connectionOn(s.cluster.network.connect('c2', s.client.process)), { cluster: 'sim' });
+    const { process } = s.client;
+    const kvm = new Kvm(kvClientOn(s.cluster.network.connect('c2', process), process.clock), { cluster: 'sim' });
     await s.wait(kvm.create('a'));
     freezeMap();
     await s.manage({ op: 'removeBucket', name: 'a' });

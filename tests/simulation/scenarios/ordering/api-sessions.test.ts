@@ -3,9 +3,8 @@
  * Method: plain requests and the API client against a simulated cluster.
  */
 import test from '#ava';
-import { QueueDelayEstimator } from '../../../../src/base/index.js';
+import { QueueDelayEstimator, withoutOutcomeClaim } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
-import { errorOfWrite } from '../../../../src/client/nats-kv/errors.js';
 import { maxSequenceWindowSize } from '../../../../src/protocol/calls/index.js';
 import { withoutOperationLabel } from '../../../../src/protocol/calls/transactions/results.js';
 import { encodePublicResponse } from '../../../../src/protocol/wire/index.js';
@@ -180,7 +179,7 @@ test(
     const write = connect(s).client.transact('a', { do: [{ op: 'incr', key: 'n' }] }, { timeoutMs: 1000 });
     t.like(await s.wait(write.catch((cause) => cause)), { message: 'no space', happened: 'unknown' });
     for (const message of [error.message, 'nothing was changed: no space'])
-      t.notRegex(errorOfWrite({ ...error, message }, true).message, /nothing/);
+      t.notRegex(withoutOutcomeClaim(message), /nothing/);
     t.is(withoutOperationLabel('operation 1, incr of n: no space'), 'no space');
   }),
 );

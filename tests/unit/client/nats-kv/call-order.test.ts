@@ -1,106 +1,64 @@
 /**
  * Goal: overlapping calls of `ringraft/kv` keep their order, their own arguments and their own outcomes, and end cleanly.
- * Method: a connection on a virtual clock records each request, and delays, loses or denies it.
+ * Method: a scripted node on a virtual clock records each write. The bus delays, loses or denies requests.
  */
 import test from '#ava';
-import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
-import { KvBucket } from '../../../../src/client/nats-kv/bucket.js';
-import { KvClusterClient } from '../../../../src/client/nats-kv/cluster-client.js';
-import { type NatsConnection, type NatsMessage, NoopKvCodecs } from '../../../../src/client/nats-kv/index.js';
-import { Requester } from '../../../../src/client/nats-kv/requester.js';
+import type { RingraftError } from '../../../../src/base/index.js';
+import { NoopKvCodecs } from '../../../../src/client/nats-kv/index.js';
+import { maxOperationBytes } from '../../../../src/protocol/calls/operation-size.js';
+import type { BusMessage } from '../../../../src/protocol/transport/index.js';
 import {
   callOrderHeader,
   decodeRawBatch,
-  errorHeaders,
   type RawWrite,
   rawBatchHeader,
   requestHeaders,
 } from '../../../../src/protocol/wire/index.js';
+import { type ScriptedResponse, scriptedKvm } from '../../../support/fakes/kv-client.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
-class Headers {
-  constructor(readonly values: Record<string, string> = {}) {}
-  get = (name: string) => this.values[name] ?? '';
-  set = (name: string, value: string) => Reflect.set(this.values, name, value);
-  delete = (name: string) => Reflect.deleteProperty(this.values, name);
-  keys = () => Object.keys(this.values);
-}
-
-const denial = (operation: string) =>
-  Object.assign(new Error('denied'), { code: 'PERMISSIONS_VIOLATION', permissionContext: { operation } });
-
-const conflict = (): NatsMessage => ({
-  data: Buffer.from(JSON.stringify({ error: { code: 'CONFLICT', message: 'another revision', happened: 'no' } })),
-  headers: new Headers({ [errorHeaders.errorCode]: '409' }),
-});
-
-class Connection implements NatsConnection {
+class Connection {
   readonly clock = new VirtualClock();
-  readonly subjects: string[] = [];
-  /** The writes that were sent, and the values that were applied. */
+  readonly scripted: ReturnType<typeof scriptedKvm>;
+  /** The writes that have reached the node, and the values that were applied. */
   readonly writes: RawWrite[] = [];
   readonly applied: string[] = [];
-  info = { max_payload: 1024 * 1024 };
-  /** The delay of a request, or its error. By default a request overtakes the one before it. */
-  fate: (subject: string) => number | Error = () => 5 - 2 * (this.subjects.length % 3);
-  private readonly onClose: (() => void)[] = [];
-  private hasClosed = false;
+  private readonly revisionBySession = new Map<string | undefined, number>();
+  isLost: (subject: string) => boolean = () => false;
 
-  bucket(codec = NoopKvCodecs()): KvBucket {
-    const requester = new Requester(this, 'kv', this.clock, seededRandom(1));
-    return new KvBucket({
-      requester,
-      clusterClient: new KvClusterClient(requester, 'c'),
-      name: 'b',
-      codec,
-      timeoutMs: undefined,
-    });
+  constructor(maxPayloadBytes?: number) {
+    this.scripted = scriptedKvm((operation, request) => this.respond(operation, request), this.clock, maxPayloadBytes);
+    // A message overtakes the one before it.
+    this.scripted.bus.delayMs = () => 5 - 2 * (this.scripted.bus.published.length % 3);
   }
 
-  closed = () => new Promise<void>((resolve) => this.onClose.push(resolve));
-  isClosed = () => this.hasClosed;
-
-  close(): void {
-    this.hasClosed = true;
-    for (const listener of this.onClose) listener();
+  bucket(codec = NoopKvCodecs()) {
+    return this.scripted.kvm.open('b', { codec });
   }
 
-  request: NatsConnection['request'] = async (subject, body = '', { timeout, headers } = { timeout: 0 }) => {
-    if (this.hasClosed || body.length > this.info.max_payload) throw new Error('refused by the NATS client');
-    this.subjects.push(subject);
-    const outcome = this.fate(subject);
-    if (outcome instanceof Error) throw outcome;
-    const [op, payload, isBatch] = [subject.split('.')[1], Buffer.from(body), Boolean(headers?.get(rawBatchHeader))];
-    const writes = isBatch ? decodeRawBatch(payload) : [];
-    const isConflict = Number(headers?.get('Kv-Expected-Revision')) > this.applied.length;
-    if (!isBatch && !isConflict && (op === 'put' || op === 'del'))
-      writes.push({ op, payload, headers: { ...(headers as Headers)?.values } });
+  private respond(op: string, { subject, payload, headers = {} }: BusMessage): ScriptedResponse | undefined {
+    const isBatch = rawBatchHeader in headers;
+    const writes: RawWrite[] = isBatch
+      ? decodeRawBatch(payload)
+      : op === 'put' || op === 'del'
+        ? [{ op, payload, headers }]
+        : [];
     for (const write of writes) this.writes.push(write);
-    return new Promise((resolve, reject) => {
-      const respond = () => resolve(isConflict ? conflict() : this.apply(writes, isBatch));
-      const end = () => (outcome > timeout ? reject(new Error('timeout')) : respond());
-      const timer = this.clock.after(Math.min(outcome, timeout), end);
-      this.onClose.push(
-        () => timer.cancel(),
-        () => reject(new Error('closed')),
-      );
-    });
-  };
-
-  private apply(writes: readonly RawWrite[], isBatch: boolean): NatsMessage {
-    const results = writes.map(({ payload }) => ({ revision: this.applied.push(String(payload)) }));
+    if (this.isLost(subject)) return undefined;
+    const results = writes.map((write) => ({
+      revision: this.revisionBySession.getOrInsertComputed(write.headers[requestHeaders.session], () =>
+        this.applied.push(String(write.payload)),
+      ),
+    }));
     return {
-      data: Buffer.from(isBatch ? JSON.stringify(results) : (this.applied.at(-1) ?? '')),
-      headers: new Headers({
-        'Kv-Revision': `${this.applied.length}`,
-      }),
+      body: isBatch ? results : (this.applied.at(-1) ?? ''),
+      headers: { 'Kv-Revision': `${this.applied.length}`, 'Kv-Consistency': 'linearizable' },
     };
   }
 
-  /** Each call's `ok`, the code and `happened` of its error, or the message of the NATS client's error. */
+  /** Each call's `ok`, or the code and `happened` of its error. */
   outcomes(calls: readonly Promise<unknown>[]): Promise<string[]> {
-    const textOf = ({ cause, message }: { cause?: RingraftError; message: string }) =>
-      cause === undefined ? message : `${cause.code} ${cause.happened}`;
+    const textOf = ({ cause }: { cause: RingraftError }) => `${cause.code} ${cause.happened}`;
     return this.clock.until(Promise.all(calls.map((call) => call.then(() => 'ok', textOf))));
   }
 
@@ -110,44 +68,44 @@ class Connection implements NatsConnection {
 }
 
 const numbers = (count: number): string[] => Array.from({ length: count }, (_, at) => `${at}`);
-const lost = Number.POSITIVE_INFINITY;
 
 test('puts and gets through two buckets of one connection keep their order, in a few requests', async (t) => {
   const nats = new Connection();
-  const [writer, reader] = [nats.bucket(), nats.bucket()];
+  const [writer, reader] = [await nats.bucket(), await nats.bucket()];
   const pairs = numbers(1000).map((value) => Promise.all([writer.put('k', value), reader.get('k')]));
   const results = await nats.clock.until(Promise.all(pairs));
   t.deepEqual(nats.applied, numbers(1000));
   t.true(results.every(([revision, entry], at) => entry?.string() === `${at}` && entry.revision === revision));
-  t.true(nats.subjects.length < 10);
+  t.true(nats.scripted.requests.length < 10);
 });
 
 test('a batch is split to fit max_payload', async (t) => {
-  const nats = new Connection();
-  const kv = nats.bucket();
-  nats.info.max_payload = 8192;
-  const values = numbers(30).map((value, at) => value.padEnd(at === 9 ? 8000 : 1000));
+  const nats = new Connection(8192);
+  const kv = await nats.bucket();
+  const values = numbers(30).map((value, at) => value.padEnd(at === 9 ? maxOperationBytes(8192) - 1 : 1000));
   await nats.outcomes(values.map((value) => kv.put('k', value)));
   t.deepEqual(nats.applied, values);
 });
 
 test('after a write was given up, writes ask for a fence until one succeeds', async (t) => {
   const nats = new Connection();
-  const kv = nats.bucket();
-  nats.fate = (subject) => (subject.includes('.put.') && nats.writes.length === 0 ? lost : 1);
-  t.deepEqual(await nats.outcomes([kv.put('k', '1', { timeout: 50 }), kv.put('k', '2')]), ['timeout', 'ok']);
+  const kv = await nats.bucket();
+  nats.isLost = () => nats.writes.length === 1;
+  t.deepEqual(await nats.outcomes([kv.put('k', '1', { timeout: 50 }), kv.put('k', '2')]), ['TIMEOUT unknown', 'ok']);
   await nats.outcomes([kv.put('k', '3')]);
   // The put and the purge share a turn, but each takes a request of its own.
-  nats.fate = (subject) => (subject.includes('.put.') ? lost : 1);
+  nats.isLost = (subject) => subject.includes('.put.');
   await nats.outcomes([kv.get('k'), kv.put('k', '4', { timeout: 50 }), kv.purge('k')]);
-  t.deepEqual(nats.fences, [false, true, false, false, true]);
+  // A get of an old revision ends the step of the put.
+  await nats.outcomes([kv.get('j'), kv.put('j', '5', { timeout: 50 }), kv.get('j', { revision: 1 }), kv.delete('j')]);
+  t.deepEqual(nats.fences, [false, true, false, false, true, false, true]);
 });
 
 test('a lost write is resent in its session, and the calls behind it wait', async (t) => {
   const nats = new Connection();
-  const kv = nats.bucket();
+  const kv = await nats.bucket();
   await nats.outcomes([kv.get('k')]);
-  nats.fate = (subject) => (subject.includes('.put.') && nats.writes.length === 0 ? lost : 1);
+  nats.isLost = () => nats.writes.length === 1;
   t.deepEqual(await nats.outcomes([kv.put('k', '0'), kv.put('k', '1'), kv.get('k')]), ['ok', 'ok', 'ok']);
   const [first, copy, next] = nats.writes.map(({ headers }) => headers[requestHeaders.session]);
   t.true(first !== undefined && first === copy && first !== next);
@@ -156,19 +114,19 @@ test('a lost write is resent in its session, and the calls behind it wait', asyn
 
 test('a slow write keeps its time, although later calls wait for it', async (t) => {
   const nats = new Connection();
-  const kv = nats.bucket();
+  const kv = await nats.bucket();
   await nats.outcomes([kv.get('k')]);
   const endMs = nats.clock.nowMs() + 4000;
-  nats.fate = () => Math.max(1, endMs - nats.clock.nowMs());
+  nats.scripted.bus.delayMs = () => Math.max(1, endMs - nats.clock.nowMs());
   t.deepEqual(await nats.outcomes([kv.put('k', '0'), kv.put('k', '1')]), ['ok', 'ok']);
   t.false(nats.fences.includes(true));
 });
 
 test('a call ends at its own timeout, and is not sent afterwards', async (t) => {
   const nats = new Connection();
-  const kv = nats.bucket();
+  const kv = await nats.bucket();
   await nats.outcomes([kv.get('k')]);
-  nats.fate = () => 200;
+  nats.scripted.bus.delayMs = () => 100;
   const put = (value: string, timeout: number) => kv.put('k', value, { timeout });
   const calls = [
     put('first', 5000),
@@ -184,26 +142,22 @@ test('a call ends at its own timeout, and is not sent afterwards', async (t) => 
 
 test('a denied or silent key fails no first call on another key', async (t) => {
   const nats = new Connection();
-  const kv = nats.bucket();
-  nats.fate = (subject) => ({ secret: denial('publish'), down: lost })[subject.split('.')[3] as string] ?? 1;
+  const kv = await nats.bucket();
+  nats.scripted.deny(/secret/);
+  nats.isLost = (subject) => subject.endsWith('down');
   t.deepEqual(await nats.outcomes(['secret', 'down', 'own'].map((key) => kv.put(key, key))), [
-    'denied',
-    'timeout',
+    'DENIED no',
+    'TIMEOUT unknown',
     'ok',
   ]);
 });
 
-test('a batch of puts and deletes is sent again in parts only if NATS has refused to deliver it', async (t) => {
-  for (const [operation, applied] of [
-    ['publish', ['1', '', '2']],
-    ['subscription', ['1']],
-  ] as const) {
-    const nats = new Connection();
-    const kv = nats.bucket();
-    nats.fate = (subject) => (subject.includes('.txn.') ? denial(operation) : 1);
-    await nats.outcomes([kv.put('k', '1'), kv.delete('k'), kv.put('k', '2')]);
-    t.deepEqual(nats.applied, [...applied]);
-  }
+test('a batch of puts and deletes is sent again in parts if NATS refuses the subject of transactions', async (t) => {
+  const nats = new Connection();
+  const kv = await nats.bucket();
+  nats.scripted.deny(/\.txn\./);
+  t.deepEqual(await nats.outcomes([kv.put('k', '1'), kv.delete('k'), kv.put('k', '2')]), ['ok', 'ok', 'ok']);
+  t.deepEqual(nats.applied, ['1', '', '2']);
 });
 
 test('a put owns its bytes, and keys that a codec would merge are refused', async (t) => {
@@ -217,7 +171,8 @@ test('a put owns its bytes, and keys that a codec would merge are refused', asyn
       },
     });
   const value = Buffer.from('kept');
-  const calls = [inHex('utf8').put('a\ud83d', value), inHex('utf16le').put('a\ud83d', value)];
+  const buckets = [await inHex('utf8'), await inHex('utf16le')];
+  const calls = buckets.map((bucket) => bucket.put('a\ud83d', value));
   value.fill('x');
   t.deepEqual(await nats.outcomes(calls), ['BAD_REQUEST no', 'ok']);
   t.deepEqual(nats.applied, ['kept']);
@@ -225,25 +180,22 @@ test('a put owns its bytes, and keys that a codec would merge are refused', asyn
 
 test('a closed connection ends every call and timer', async (t) => {
   const nats = new Connection();
-  const kv = nats.bucket();
-  nats.fate = () => lost;
+  const kv = await nats.bucket();
+  nats.scripted.bus.filter = () => false;
   const calls = [kv.put('k', '1'), kv.put('k', '2')];
-  // The connection ends by itself, as after its last attempt to reconnect.
-  Connection.prototype.close.call(nats);
-  t.deepEqual(await nats.outcomes([...calls, kv.get('k')]), ['closed', 'CLOSED no', 'refused by the NATS client']);
+  nats.scripted.client.close();
+  t.deepEqual(await nats.outcomes([...calls, kv.get('k')]), ['CLOSED unknown', 'CLOSED no', 'CLOSED no']);
   t.is(nats.clock.pendingTimers, 0);
 });
 
-test('drain and close let the writes that wait for their key go first, but not for ever', async (t) => {
-  for (const method of ['drain', 'close'] as const) {
-    for (const delayMs of [5, lost]) {
-      const nats = Object.assign(new Connection(), { drain: Connection.prototype.close });
-      const bucket = nats.bucket();
-      nats.fate = () => delayMs;
-      const puts = numbers(10).map((value) => bucket.put('k', value));
-      await nats.outcomes([...puts, Promise.resolve(nats[method]())]);
-      t.deepEqual(nats.applied, delayMs === lost ? [] : numbers(10));
-      t.true(nats.isClosed() && nats.clock.nowMs() < 3000);
-    }
+test('a connection that is to be closed waits for the writes that wait for their key, but not for ever', async (t) => {
+  for (const isLost of [false, true]) {
+    const nats = new Connection();
+    const bucket = await nats.bucket();
+    nats.isLost = () => isLost;
+    for (const value of numbers(10)) bucket.put('k', value).catch(() => {});
+    await nats.clock.until(Promise.resolve(nats.scripted.client.waitForUnsentWrites()));
+    t.deepEqual(nats.applied, isLost ? [] : numbers(10));
+    t.true(nats.clock.nowMs() < 3000);
   }
 });

@@ -3,7 +3,7 @@
  * and filters.
  */
 import test from '#ava';
-import { Base64KeyCodec, keyFilter } from '../../../../src/client/nats-kv/keys.js';
+import { Base64KeyCodec, keyFilter, nodeFilterOf } from '../../../../src/client/nats-kv/keys.js';
 import { matches } from '../../../support/fakes/local-bus.js';
 import { fc } from '../../../support/fast-check.js';
 
@@ -43,4 +43,10 @@ test('a codec leaves wildcards and dots as they are', async (t) => {
       },
     ),
   );
+});
+
+test('a filter is sent unless the prefix says as much, or the nodes would refuse its form', (t) => {
+  const sent = (...patterns: string[]) => nodeFilterOf(keyFilter(patterns, (key) => key));
+  t.is(sent('b.>', 'a.*.c'), 'a.*.c b.>');
+  for (const pattern of ['>', 'a.>', 'a.b', 'a*.*']) t.is(sent(pattern), undefined, pattern);
 });

@@ -1,18 +1,14 @@
 /**
  * Goal: every call of `ringraft/kv` honours, refuses or warns about all that it is given, and a watch outlives an entry that its codec cannot decode.
- * Method: a connection that records requests and answers from a script. The compiler holds the option names against both NATS packages.
+ * Method: a bus that records requests and answers from a script. The compiler holds the option names against both NATS packages.
  */
 import type * as current from '@nats-io/kv';
 import type * as older from 'nats';
 import test from '#ava';
-import {
-  Base64KeyCodec,
-  Kvm,
-  type KvStatus,
-  type NatsConnection,
-  NoopKvCodecs,
-} from '../../../../src/client/nats-kv/index.js';
+import { Base64KeyCodec, Kvm, type KvStatus, NoopKvCodecs } from '../../../../src/client/nats-kv/index.js';
 import type { OptionsOfCall } from '../../../../src/client/nats-kv/options.js';
+import { scriptedKvm } from '../../../support/fakes/kv-client.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
 import { warningWith } from '../../../support/warnings.js';
 
 type Undescribed<Theirs, Call extends keyof OptionsOfCall> = Exclude<keyof Theirs, keyof OptionsOfCall[Call]>;
@@ -33,41 +29,29 @@ void hasEveryField;
 const isComplete: [Missing] extends [never] ? true : Missing = true;
 void isComplete;
 
-type Sent = { readonly subject: string; readonly headers: Record<string, string>; readonly timeout: unknown };
+type Sent = { readonly subject: string; readonly headers: Record<string, string> };
 
-const headersOfEveryWrite = ['Kv-Session', 'Ringraft-Order'];
+const unchosenHeaders = ['Kv-Session', 'Ringraft-Order', 'Kv-Timeout-Ms'];
 
 /** `bodies` holds the response to each operation, keyed by the second token of its subject. */
 function scripted(bodies: Readonly<Record<string, object>> = {}) {
   const sent: Sent[] = [];
-  const connection: NatsConnection = {
-    async request(subject, _payload, options) {
-      const given = options?.headers;
-      const names = given?.keys().filter((name) => !headersOfEveryWrite.includes(name)) ?? [];
-      const headers = Object.fromEntries(names.map((name) => [name, given?.get(name) ?? '']));
-      sent.push({ subject, headers, timeout: options?.timeout });
-      const body = bodies[subject.split('.')[1] ?? ''] ?? { description: {} };
-      const map = new Map('error' in body ? [['Nats-Service-Error-Code', '404']] : []);
-      return {
-        data: Buffer.from(JSON.stringify(body)),
-        headers: {
-          get: (name) => map.get(name) ?? '',
-          set: (name, value) => map.set(name, value),
-          delete: (name) => map.delete(name),
-          keys: () => [...map.keys()],
-        },
-      };
-    },
-  };
-  return { sent, connection, kvm: new Kvm(connection, { cluster: 'c' }) };
+  const { kvm, client } = scriptedKvm((operation, { subject, headers: given = {} }) => {
+    const headers = Object.fromEntries(Object.entries(given).filter(([name]) => !unchosenHeaders.includes(name)));
+    sent.push({ subject, headers });
+    return { body: bodies[operation] ?? { description: {} } };
+  });
+  return { sent, client, kvm };
 }
+
+const markers = { 'Ringraft-Markers': 'true' };
 
 /** Calls a method as untyped JavaScript does. */
 const call = (target: object, method: string, ...args: unknown[]): Promise<unknown> =>
   Reflect.apply(Reflect.get(target, method), target, args);
 
 test('a wrong argument or option is refused by name, and nothing is sent', async (t) => {
-  const { kvm, connection, sent } = scripted();
+  const { kvm, client, sent } = scripted();
   const kv = await kvm.open('b');
   for (const [target, method, args, message] of [
     [kvm, 'create', ['b', { histroy: 5 }], /histroy.* history\?/],
@@ -103,8 +87,8 @@ test('a wrong argument or option is refused by name, and nothing is sent', async
   ] as const) {
     await t.throwsAsync(call(target, method, ...args), { name: 'JetStreamApiError', code: 10003, message });
   }
-  t.throws(() => Reflect.construct(Kvm, [connection, { prefx: 'a' }]), { message: /did you mean prefix/ });
-  t.throws(() => Reflect.construct(Kvm, [Promise.resolve(connection)]), {
+  t.throws(() => Reflect.construct(Kvm, [client, { prefx: 'a' }]), { message: /did you mean prefix/ });
+  t.throws(() => Reflect.construct(Kvm, [Promise.resolve(client)]), {
     message: /connection or a JetStream client, not a Promise/,
   });
   t.deepEqual(sent, []);
@@ -130,11 +114,16 @@ test('undefined is absent, and loosely typed arguments with one meaning are hono
   const kv = await kvm.create('b', labels);
   for (const [method, args, subject, headers] of [
     ['put', ['k', 'v', { timeout: undefined, other: undefined }], 'kv.put.b.k', {}],
-    ['put', [17, '', { previousSeq: 0 }], 'kv.put.b.17', { 'Kv-Expected-Revision': '0' }],
-    ['update', ['k', 'v', '12'], 'kv.put.b.k', { 'Kv-Expected-Revision': '12' }],
-    ['delete', ['k', { previousSeq: 0 }], 'kv.del.b.k', {}],
-    ['purge', ['k', { ttl: '1h' }], 'kv.del.b.k', { 'Kv-Purge': 'true' }],
-    ['get', ['k', { revision: null }], 'kv.get.b.k', {}],
+    ['put', [17, '', { previousSeq: 0 }], 'kv.put.b.17', { ...markers, 'Kv-Expected-Revision': '0' }],
+    ['update', ['k', 'v', '12'], 'kv.put.b.k', { ...markers, 'Kv-Expected-Revision': '12' }],
+    ['delete', ['k', { previousSeq: 0 }], 'kv.del.b.k', markers],
+    [
+      'purge',
+      ['k', { ttl: '1h' }],
+      'kv.del.b.k',
+      { 'Ringraft-Markers': 'transient', 'Ringraft-Marker-Ttl': '3600000', 'Kv-Purge': 'true' },
+    ],
+    ['get', ['k', { revision: null }], 'kv.get.b.k', markers],
   ] as const) {
     await call(kv, method, ...args);
     t.deepEqual([sent.at(-1)?.subject, sent.at(-1)?.headers], [subject, headers]);
@@ -142,15 +131,15 @@ test('undefined is absent, and loosely typed arguments with one meaning are hono
 });
 
 test('one object of options serves several calls, which warn about what they ignore', async (t) => {
-  const { connection, sent } = scripted({ history: [{ op: 'put', value: 'v', revision: 4 }] });
+  const { kvm, sent } = scripted({ history: [{ op: 'put', value: 'v', revision: 4 }] });
   const config = { storage: 'File', markerTTL: -1, streamName: 'KV_other' };
-  const kv = await new Kvm(connection, { cluster: 'c' }).open('b', config);
+  const kv = await kvm.open('b', config);
   const write = { previousSeq: 4, timeout: 100, ttl: 'soon' };
   await kv.delete('k', write);
-  t.deepEqual(sent.at(-1)?.headers, { 'Kv-Expected-Revision': '4' });
+  t.deepEqual(sent.at(-1)?.headers, { ...markers, 'Kv-Expected-Revision': '4' });
   await t.throwsAsync(kv.purge('k', write), { message: /invalid TTL: "soon"/ });
   await kv.purge('k', { ...write, ttl: undefined });
-  t.deepEqual(sent.at(-1)?.headers, { 'Kv-Expected-Revision': '4', 'Kv-Purge': 'true' });
+  t.deepEqual(sent.at(-1)?.headers, { ...markers, 'Kv-Expected-Revision': '4', 'Kv-Purge': 'true' });
   const watch = { key: 'k', include: 'history' };
   for await (const entry of await kv.history(watch)) await kv.get(entry.key, { revision: entry.revision });
   t.deepEqual([sent.at(-1)?.subject, Object.values(sent.at(-1)?.headers ?? {})], ['kv.get.b.k', ['4']]);
@@ -161,16 +150,14 @@ test('one object of options serves several calls, which warn about what they ign
 });
 
 test("a bucket's timeout limits every request", async (t) => {
-  const { kvm, sent } = scripted();
-  const kv = await kvm.create('b', { timeout: 100_000 });
-  await kv.put('k', 'v');
-  await kv.destroy();
-  const [check, ...others] = sent.map(({ timeout }) => Math.round(Number(timeout)));
-  t.deepEqual([check, others.pop(), others.length], [115_000, 100_000, 3]);
-  t.true(
-    others.every((timeout) => timeout <= 115_000 && timeout > 5750),
-    'the put and its check share one timeout',
-  );
+  const clock = new VirtualClock();
+  const kv = await scriptedKvm(() => undefined, clock).kvm.open('b', { timeout: 20_000 });
+  const keys = async () => Array.fromAsync(await kv.keys());
+  for (const call of [() => kv.put('k', 'v'), () => kv.get('k'), keys, () => kv.status(), () => kv.destroy()]) {
+    const startedMs = clock.nowMs();
+    t.like(await t.throwsAsync(clock.until<unknown>(call())), { cause: { code: 'TIMEOUT' } });
+    t.is(Math.round((clock.nowMs() - startedMs) / 100), 200);
+  }
 });
 
 test('a watch continues after an entry that its codec cannot decode, and the error names the key', async (t) => {

@@ -3,9 +3,8 @@
  * Method: one scripted page, and scripted results of gets.
  */
 import test from '#ava';
-import { systemClock as clock } from '../../../../src/base/index.js';
-import { KvBucket } from '../../../../src/client/nats-kv/bucket.js';
-import { NoopKvCodecs } from '../../../../src/client/nats-kv/keys.js';
+import { requestHeaders } from '../../../../src/protocol/wire/index.js';
+import { scriptedKvm } from '../../../support/fakes/kv-client.js';
 
 /** The page lacks the values of the keys that begin with `large`. `current` has the only retained revision of those keys. */
 async function historyOf(keys: readonly string[], current: Record<string, number>): Promise<readonly string[]> {
@@ -17,17 +16,15 @@ async function historyOf(keys: readonly string[], current: Record<string, number
     ...(!key.startsWith('large') && { value: 'v' }),
   }));
   const page = { events, since: '1', caughtUp: true, sequence: { ttlMs: 0, nowMs: 1 } };
-  const requester = {
-    clock,
-    fetchBucketKind: async () => ({ isOrdered: true }),
-    findLiveNode: async () => undefined,
-    request: async () => ({ data: Buffer.from(JSON.stringify(page)), headers: new Map() }),
-  };
-  const bucket = new KvBucket({ requester, name: 'b', codec: NoopKvCodecs() } as never);
-  bucket['readStored'] = async (rawKey, revision = current[rawKey]) =>
-    revision !== undefined && revision === current[rawKey]
-      ? { rawKey, revision, bytes: new Uint8Array(), operation: 'PUT' }
-      : null;
+  const { kvm } = scriptedKvm((operation, { subject, headers }) => {
+    if (operation !== 'get') return { body: page, headers: { 'Ringraft-Ordered': 'true' } };
+    const revision = String(current[subject.split('.')[3] as string]);
+    const isRetained = revision !== 'undefined' && revision === (headers?.[requestHeaders.atRevision] ?? revision);
+    return isRetained
+      ? { headers: { 'Kv-Revision': revision } }
+      : { body: { error: { code: 'NOT_FOUND', missing: 'key' } } };
+  });
+  const bucket = await kvm.open('b');
   const lines: string[] = [];
   for await (const { key, revision, delta } of await bucket.history()) lines.push(`${key} ${revision} ${delta}`);
   return lines;

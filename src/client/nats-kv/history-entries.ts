@@ -1,57 +1,53 @@
-/** Lists the versions of an ordered bucket in the order of their revisions, with the requests of a watch. */
+/** Turns the pages of a watch into the history of an ordered bucket, in the order of its revisions. */
 import { resultUnlessAborted } from '../../base/index.js';
-import type { KeyFilter } from '../../protocol/wire/index.js';
-import { isRetained } from './changes.js';
+import { Mark, type WatchedSequence } from '../../protocol/wire/index.js';
 import type { StoredKvEntry } from './entries.js';
 import { errorOf } from './errors.js';
-import type { KvWatchPage, WatchRequests } from './watch-requests.js';
-import { fetchPageWithRetry, matchingChanges, type ReceivedChange, toReceivedChange } from './watching.js';
+import { isRetained, type KeyedChange, type PageSource, type ReceivedChange, toReceivedChange } from './pages.js';
 
 /** Unlike a watch, a listing fails in an outage. */
 async function* iteratePages(
-  requests: WatchRequests,
+  source: PageSource,
   signal: AbortSignal,
-): AsyncGenerator<Required<Pick<KvWatchPage, 'sequence'>> & KvWatchPage> {
-  for (let since: string | undefined, failures = 0; ;) {
-    const page: KvWatchPage | undefined = await resultUnlessAborted(
-      fetchPageWithRetry(requests, since, false, signal),
-      signal,
-    );
-    if (page === undefined) return;
-    const { sequence, noLeader, reset, caughtUp } = page;
-    if (noLeader === true) {
-      // The first node that has no leader names others to ask.
-      if (failures++ > 0) throw errorOf({ code: 'NO_LEADER', message: 'the shard of the bucket has no leader' });
-      continue;
+): AsyncGenerator<{ readonly changes: readonly KeyedChange[]; readonly sequence: WatchedSequence }> {
+  const reader = source.openReader();
+  try {
+    for (let failures = 0; !signal.aborted;) {
+      const page = await resultUnlessAborted(source.nextInTime(reader), signal);
+      if (page === undefined) return;
+      const { sequence, isLeaderUnreachable, isReset, isCaughtUp } = page;
+      if (isLeaderUnreachable) {
+        // After the first node that has no leader, the reader asks the others.
+        if (failures++ > 0) throw errorOf({ code: 'NO_LEADER', message: 'the shard of the bucket has no leader' });
+        continue;
+      }
+      if (isReset || sequence === undefined)
+        throw errorOf({
+          code: 'BUSY',
+          message: 'the bucket was replaced or rolled back during the listing; try again',
+        });
+      yield { changes: source.matchingChanges(page), sequence };
+      if (isCaughtUp) return;
+      failures = 0;
     }
-    if (reset === true || sequence === undefined)
-      throw errorOf({ code: 'BUSY', message: 'the bucket was replaced or rolled back during the listing; try again' });
-    yield { ...page, sequence };
-    if (caughtUp) return;
-    ({ since } = page);
-    failures = 0;
+  } finally {
+    reader.close();
   }
 }
 
 /** Every retained version. `delta` counts the versions that follow in the same page, so it is a lower bound. */
-export async function* orderedHistory(
-  requests: WatchRequests,
-  filter: KeyFilter,
-  signal: AbortSignal,
-): AsyncGenerator<ReceivedChange> {
+export async function* orderedHistory(source: PageSource, signal: AbortSignal): AsyncGenerator<ReceivedChange> {
   // A page is held until the next one is known, since `delta` is 0 only if nothing follows.
-  let bufferedVersions: readonly ReturnType<typeof toReceivedChange>[] = [];
+  let bufferedChanges: readonly KeyedChange[] = [];
   const flushBuffered = (followingCount: number): readonly ReceivedChange[] =>
-    bufferedVersions.map((version, index) => ({
-      ...version,
-      isUpdate: false,
-      delta: bufferedVersions.length - 1 - index + followingCount,
-    }));
-  for await (const page of iteratePages(requests, signal)) {
-    const retainedChanges = matchingChanges(page, filter).filter((change) => isRetained(change, page.sequence));
+    bufferedChanges.map((change, index) =>
+      toReceivedChange(change, bufferedChanges.length - 1 - index + followingCount),
+    );
+  for await (const { changes, sequence } of iteratePages(source, signal)) {
+    const retainedChanges = changes.filter((change) => isRetained(change, sequence));
     if (retainedChanges.length === 0) continue;
     yield* flushBuffered(retainedChanges.length);
-    bufferedVersions = retainedChanges.map(toReceivedChange);
+    bufferedChanges = retainedChanges;
   }
   yield* flushBuffered(0);
 }
@@ -88,14 +84,13 @@ export async function* fetchOversizedValues(
 
 /** For each removed key, the revision below which its versions are dropped: with the marker once that has this age. */
 export async function* removedKeys(
-  requests: WatchRequests,
-  filter: KeyFilter,
+  source: PageSource,
   minAgeMs: number,
 ): AsyncGenerator<{ readonly key: string; readonly below: number }> {
-  for await (const page of iteratePages(requests, new AbortController().signal)) {
-    for (const { op, key, revision, marker, superseded, writtenAtMs = 0 } of matchingChanges(page, filter)) {
-      if (op === 'put' || superseded === true || marker === 'hidden') continue;
-      const isOld = Math.max(0, page.sequence.nowMs - writtenAtMs) >= minAgeMs;
+  for await (const { changes, sequence } of iteratePages(source, new AbortController().signal)) {
+    for (const { op, key, revision, version } of changes) {
+      if (op === 'put' || version === undefined || version.isSuperseded || version.mark === Mark.Hidden) continue;
+      const isOld = Math.max(0, sequence.nowMs - version.writtenAtMs) >= minAgeMs;
       yield { key, below: isOld ? revision + 1 : revision };
     }
   }

@@ -13,6 +13,7 @@ import { commandTimeoutMs, SimSite } from '../store/site.js';
 import { WorkloadSet } from '../workloads/workload.js';
 import { drawFaults, type FaultKind, type SimFault } from '../world/faults/faults.js';
 import { logIn } from '../world/login.js';
+import { useFixedProcessIdentity } from '../world/process-identity.js';
 import { SimProcess } from '../world/sim-process.js';
 import { useSequentialUuids } from '../world/uuids.js';
 import type { SimTrace, SimWorld } from '../world/world.js';
@@ -199,7 +200,7 @@ export class CallsSimulation implements Simulation {
 
   async run(): Promise<void> {
     const { world } = this;
-    const undos = [useSequentialUuids(), this.timers.install(world, this.bus.process)];
+    const undos = [useSequentialUuids(), useFixedProcessIdentity(), this.timers.install(world, this.bus.process)];
     let isDone = false;
     try {
       this.runProgram().then(

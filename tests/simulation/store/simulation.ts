@@ -11,6 +11,7 @@ import { drawNodeSettings, smallValueLimits, tinySessionLimits } from '../node-s
 import type { SimRunCounts } from '../run.js';
 import { WorkloadSet } from '../workloads/workload.js';
 import { isAction, type SimFault, serverFaultKinds } from '../world/faults/faults.js';
+import { useFixedProcessIdentity } from '../world/process-identity.js';
 import { SharedNetwork } from '../world/servers/shared-network.js';
 import { useSequentialUuids } from '../world/uuids.js';
 import type { SimTrace, SimWorld } from '../world/world.js';
@@ -55,6 +56,7 @@ export class StoreSimulation implements Simulation {
     Object.assign(gzip, syncGzip);
     defer(() => Object.assign(gzip, originalGzip));
     defer(useSequentialUuids());
+    defer(useFixedProcessIdentity());
     this.world = world;
     this.trace = trace;
     const features = drawFeatures(world, options.preset ?? {});

@@ -15,7 +15,6 @@ import {
   findServingClusterIds,
   openJetStream,
   readChanges,
-  readJetStream,
 } from '../../src/client/connection/index.js';
 import { run } from '../../src/tools/cli/index.js';
 
@@ -62,7 +61,6 @@ const thisBuild =
       connect,
       connectApplication: connectForChanges,
       readChanges,
-      readJetStream,
       openJetStream,
       findClusterNames,
       findRunningFounders,

@@ -7,11 +7,9 @@ import {
   CredentialExpiryCheck,
   connectNats,
   gather,
-  type JetStreamEntry,
   type JetStreamStream,
   type NatsOptions,
   openJetStreamStream,
-  readJetStreamBucket,
   type StreamAddress,
   tlsServersOf,
 } from '../../protocol/transport/index.js';
@@ -61,12 +59,6 @@ export function checkCredentials({ config, servers }: Pick<ConnectRequest, 'conf
   const login = { ...config?.nats, servers };
   return new CredentialExpiryCheck(login, clock).run(tlsServersOf(login));
 }
-
-/** Reads every key of a JetStream key-value bucket. */
-export const readJetStream = (
-  request: Omit<ConnectRequest, 'cluster'>,
-  bucket: string,
-): AsyncIterable<JetStreamEntry> => readJetStreamBucket(natsOptions(request), bucket);
 
 /** Opens the stream of a JetStream key-value bucket. */
 export const openJetStream = (

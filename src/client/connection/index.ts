@@ -1,5 +1,5 @@
 /** Creates a client from server addresses and a cluster name. */
-export type { JetStreamEntry, JetStreamStream, StreamAddress } from '../../protocol/transport/index.js';
+export type { JetStreamStream, StreamAddress } from '../../protocol/transport/index.js';
 export {
   type ChangePage,
   type ResetReason,
@@ -21,6 +21,5 @@ export {
   openJetStream,
   type ReadChangesOptions,
   readChanges,
-  readJetStream,
   remoteConnectRequest,
 } from './connect.js';

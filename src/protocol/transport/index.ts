@@ -6,7 +6,6 @@ export { CredentialExpiryMonitor } from './credentials/credential-watch.js';
 export { LoginReloader } from './credentials/login-reloader.js';
 export type { Secret } from './credentials/secret-values.js';
 export { ackedStreamName, Inbox, isNoResponders, missingPartsMessage, streamCaptureMessage } from './inbox.js';
-export { type JetStreamEntry, readJetStreamBucket } from './jetstream/jetstream-bucket.js';
 export { isMarkerMessage, lifetimeMsOf, ownTtlMsOf, type StreamTtl } from './jetstream/jetstream-messages.js';
 export type { StreamMessage } from './jetstream/jetstream-requests.js';
 export {

@@ -11,7 +11,6 @@ import {
   findServingClusterIds,
   openJetStream,
   readChanges,
-  readJetStream,
 } from '../../client/connection/index.js';
 import { exitCodes } from '../terminal/index.js';
 import { Interrupts } from './frame/interrupts.js';
@@ -65,7 +64,6 @@ export async function main(): Promise<void> {
     connect,
     connectApplication: connectForChanges,
     readChanges,
-    readJetStream,
     openJetStream,
     findClusterNames,
     findRunningFounders,

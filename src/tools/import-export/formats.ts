@@ -53,10 +53,9 @@ function refuseFlag(flag: string | undefined, applicableFormat: string, formatNa
 
 const rowsFlagIn = ({ rows }: JsonOptions): string | undefined => (rows === undefined ? undefined : '--rows');
 
-/**
- * Refuses the table and JSON options for a source that defines its own keys and values, such as a Redis dump.
- */
-export function refuseTableAndJsonOptions(formatName: string, options: ImportOptions): void {
+/** A Redis dump defines its own keys and values. */
+function refuseTableAndJsonOptions(options: ImportOptions): void {
+  const formatName = 'a Redis dump';
   refuseFlag(tableFlagIn(options), 'tables', formatName);
   refuseFlag(rowsFlagIn(options), 'JSON', formatName);
   warnOfUnusedColumns(formatName, options);
@@ -85,7 +84,7 @@ export async function openRecords(input: AsyncIterable<Uint8Array>, options: Imp
   await refuseAppendOnlyPath(options.path);
   const { head, stream } = await decompress(input);
   if (isRedisFile(head)) {
-    refuseTableAndJsonOptions('a Redis dump', options);
+    refuseTableAndJsonOptions(options);
     if (options.redisLeftOut !== undefined) await refuseIfUnrelatedFile(options.redisLeftOut);
     return { description: 'a Redis file', records: readRedis(stream, options), isBinary: true };
   }

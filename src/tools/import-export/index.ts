@@ -11,7 +11,6 @@ export {
   type ImportOptions,
   importFormats,
   openRecords,
-  refuseTableAndJsonOptions,
 } from './formats.js';
 export {
   isInputError,
@@ -28,7 +27,6 @@ export {
   type ImportedRecord,
   type ImportSource,
   isBadRecord,
-  type ParsedRecord,
   type RecordGroups,
 } from './record.js';
 export { checkExportMarkers, filterRecords, leftOutReasons } from './record-filter.js';

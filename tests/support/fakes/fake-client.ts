@@ -1,7 +1,7 @@
 /** A fake client over an in-memory map, and a way to run kvctl against it without a cluster or a process. */
 import { PassThrough, Readable } from 'node:stream';
 import { type Clock, RingraftError } from '../../../src/base/index.js';
-import type { ChangePage, JetStreamEntry } from '../../../src/client/connection/index.js';
+import type { ChangePage } from '../../../src/client/connection/index.js';
 import type { DirectClient } from '../../../src/client/direct/index.js';
 import type {
   Admin,
@@ -361,10 +361,6 @@ export type FakeRunResult = {
 export type FakeRunOptions = {
   readonly onInterruptTimeoutDisabled?: () => void;
   readonly onConnect?: () => void;
-  /** The content of a JetStream bucket. */
-  readonly jetStream?: readonly JetStreamEntry[];
-  /** Called with the connection settings with which it is read. */
-  readonly onJetStream?: (request: object) => void;
   /** The changes that a watch receives before it waits for Ctrl-C. */
   readonly changes?: AsyncIterable<ChangePage>;
   readonly client?: FakeClient;
@@ -438,10 +434,6 @@ export async function kvctl(argv: readonly string[], options: FakeRunOptions = {
       return client;
     },
     openJetStream: () => Promise.reject(new Error('the fake has no JetStream stream')),
-    readJetStream: async function* (request) {
-      options.onJetStream?.(request);
-      yield* options.jetStream ?? [];
-    },
     readChanges: async function* (_request, watched, since, { signal }) {
       client.calls.push({ method: 'watch', bucket: watched.bucket, options: { ...watched, since } });
       yield* options.changes ?? [];

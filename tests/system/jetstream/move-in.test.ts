@@ -330,13 +330,6 @@ t.test('Ringraft is refused as the source, as when --from is forgotten', async (
   await t.rejects(client.bucketNamed('converted'), { code: 'NOT_FOUND' });
 });
 
-t.test('an import reads a sharded bucket of Ringraft, although its stream counts no messages', async (t) => {
-  for (const name of ['plain', 'filled']) await cluster.output('bucket', 'create', name);
-  await client.put('plain', 'a', 'x');
-  await cluster.output('import', '-b', 'filled', '--from-nats-kv', 'plain');
-  t.equal((await client.get('filled', 'a'))?.value.toString(), 'x');
-});
-
 t.test('a copy is not equal if the source delivers fewer messages than it counts', async (t) => {
   const source = await createKv(there, 'damaged');
   for (const key of ['a', 'lost', 'b']) await source.put(key, 'x');

@@ -64,7 +64,7 @@ const maxConcurrentProbes = 32;
 const consumerNotFoundCode = 10014;
 const messageNotFoundCode = 10037;
 
-export class JetStreamReader {
+class JetStreamReader {
   private readonly requests: JetStreamRequests;
   private consumer: ReaderConsumer | undefined;
   private createdMs: number | undefined;

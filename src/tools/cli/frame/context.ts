@@ -16,7 +16,6 @@ import type {
   ConnectRequest,
   checkPublicSubjects,
   findRunningFounders,
-  JetStreamEntry,
   JetStreamStream,
   ReadChangesOptions,
   StreamAddress,
@@ -79,8 +78,6 @@ export type CliDependencies = {
   findRunningFounders?: typeof findRunningFounders;
   /** The names of the clusters on the servers, at least one. Without it, a command needs the cluster's name. */
   findClusterNames?(request: Omit<ConnectRequest, 'cluster'>): Promise<readonly string[]>;
-  /** Reads every key of a JetStream key-value bucket. */
-  readJetStream(request: Omit<ConnectRequest, 'cluster'>, bucket: string): AsyncIterable<JetStreamEntry>;
   openJetStream(request: Omit<ConnectRequest, 'cluster'>, address: StreamAddress): Promise<JetStreamStream>;
   /** Lifts the time limit that the process has after the first Ctrl-C. */
   disableInterruptTimeout?(): void;
@@ -457,19 +454,6 @@ export class Context {
   private findRemote(remoteName: string | undefined): ClusterConfig['nats'] | undefined {
     const remotes = this.args.config === undefined ? undefined : loadClientConfig(this.configPath).remotes;
     return Object.entries(remotes ?? {}).find(([name]) => name === remoteName)?.[1];
-  }
-
-  /**
-   * Reads a JetStream key-value bucket. `server` is a name under `remotes` or a list of servers, and by default the
-   * cluster's NATS.
-   */
-  readJetStreamBucket(bucket: string, server: string | undefined): AsyncIterable<JetStreamEntry> {
-    const nats = this.findRemote(server);
-    const { config, servers } =
-      server === undefined
-        ? this.connectionTarget()
-        : { config: nats && { nats }, servers: nats?.servers ?? server.split(',') };
-    return this.dependencies.readJetStream({ config, servers, timeoutMs: this.timeoutMs }, bucket);
   }
 
   /**

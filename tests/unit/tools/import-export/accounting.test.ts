@@ -85,13 +85,6 @@ test('the error of a record names its key, in every format', async (t) => {
     [etcdWith('{"key":"Yg==","value":"?"}'), '', /line 1, key "b": the value is not valid base64/],
   ] as const)
     t.regex((await runImport(text, args.split(' ').filter(Boolean))).err, said);
-  const jetStream = ['a', long].map((key) => ({
-    key: Buffer.from(key),
-    value: Buffer.from('1'),
-    expiresAtMs: undefined,
-  }));
-  const { err } = await kvctl(['import', '--from-nats-kv', 'old'], { jetStream });
-  t.regex(err, /correct record 2 and .*\n.*record 2, key "k+"\.+: key too long/);
 });
 
 test('the error of an import says `happened: no` only if no key was stored', async (t) => {

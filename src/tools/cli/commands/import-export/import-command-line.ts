@@ -10,7 +10,7 @@ const maskCredentials = (urls: string): string => urls.replace(/^([a-z]+:\/\/)?.
 function optionArguments(name: string, value: unknown): readonly string[] {
   if (value === undefined || (name.endsWith('-encoding') && value === 'utf8')) return [];
   if (typeof value === 'boolean') return [value ? `--${name}` : `--no-${name}`];
-  const text = name.endsWith('server') ? maskCredentials(String(value)) : String(value);
+  const text = name === 'server' ? maskCredentials(String(value)) : String(value);
   if (name === 'delimiter' && text === '\t') return ['--delimiter tab'];
   if (text.startsWith('-')) return [`--${name}=${shellQuote(text)}`];
   return [`${name === 'bucket' ? '-b' : `--${name}`} ${shellQuote(text)}`];

@@ -64,20 +64,15 @@ const writeOptions = {
   maxRate: option('Maximum records per second', { parse: countFrom(1) }),
 };
 
-/** The sources that are other stores: Redis and JetStream. */
-const foreignStoreOptions = {
+const redisOptions = {
   redisDatabase: option('Database number in a Redis file [default: the first with keys]', {
     selects: true,
     parse: countFrom(0),
   }),
   redisLeftOut: option('Write each skipped Redis key, with the reason, to this file'),
-  fromNatsKv: option('Import this JetStream key-value bucket instead of a file', { selects: true }),
-  fromServer: option(
-    'NATS URL for --from-nats-kv, or a name under "remotes" in --config [default: the servers of the cluster]',
-  ),
 };
 
-export const importArgs = { ...formatArgs, ...parsingOptions, ...writeOptions, ...foreignStoreOptions };
+export const importArgs = { ...formatArgs, ...parsingOptions, ...writeOptions, ...redisOptions };
 
 export type ImportArgs = Arguments<typeof importArgs>;
 

@@ -1,4 +1,4 @@
-/** kvctl import: bulk-loads a bucket from a file, from standard input or from a JetStream key-value bucket. */
+/** kvctl import: bulk-loads a bucket from a file or from standard input. */
 import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
@@ -11,7 +11,6 @@ import {
   withUnknownOutcome,
 } from '../../../../base/index.js';
 import { formatCount, pluralize, shellQuote } from '../../../../base/text/index.js';
-import type { JetStreamEntry } from '../../../../client/connection/index.js';
 import type { MapBucket } from '../../../../protocol/wire/index.js';
 import {
   balanceText,
@@ -22,18 +21,15 @@ import {
   filterRecords,
   type ImportOptions,
   type ImportSource,
-  inGroups,
   isInputError,
   leftOutReasons,
   openRecords,
-  type ParsedRecord,
   parseTypes,
   peekFirstKey,
   type RecordGroups,
   RejectsFile,
   type RowBalance,
   RowLedger,
-  refuseTableAndJsonOptions,
   type StoreRecordsOptions,
   type StoreRecordsResult,
   storeOptionsFor,
@@ -159,12 +155,6 @@ function importOptions(context: Context, args: ImportArgs, { notes, rowLedger, l
   };
 }
 
-/** Numbers the JetStream entries. An entry's number is used where a file would have a line number. */
-async function* withLineNumbers(entries: AsyncIterable<JetStreamEntry>): AsyncGenerator<ParsedRecord> {
-  let line = 0;
-  for await (const entry of entries) yield { ...entry, isExpiryStated: true, line: ++line };
-}
-
 async function runImport(context: Context, args: ImportArgs): Promise<number> {
   let mayHaveStored = false;
   const onPossiblyStored = (): void => {
@@ -190,21 +180,6 @@ async function importFromSource(context: Context, args: ImportArgs, report: Impo
   const outputPaths = [options.redisLeftOut, args.skipErrors].map((path) => path && resolve(path));
   if (outputPaths[0] !== undefined && outputPaths[0] === outputPaths[1] && !outputPaths[0].startsWith('/dev/')) {
     throw new RingraftError('BAD_REQUEST', '--skip-errors and --redis-left-out cannot use the same file');
-  }
-  const natsBucket = args.fromNatsKv;
-  if (natsBucket !== undefined) {
-    if (args.file !== undefined)
-      throw new RingraftError('BAD_REQUEST', '--from-nats-kv cannot be combined with a file');
-    refuseTableAndJsonOptions('a JetStream bucket', options);
-    const entries = context.readJetStreamBucket(natsBucket, args.fromServer);
-    const progress = startImportProgress(context, undefined);
-    return runImportJob(
-      context,
-      args,
-      { description: `bucket ${natsBucket} of JetStream`, records: inGroups(withLineNumbers(entries)), isBinary: true },
-      progress,
-      report,
-    );
   }
   const { input, totalBytes } = await openInput(context, args.file);
   const progress = startImportProgress(context, totalBytes);
@@ -261,7 +236,7 @@ async function runImportJob(
     const hasAllRows = !args.dryRun && selection.fromLine === 1 && selection.prefix === undefined;
     const hasLosses = report.losses.size > 0;
     const isOk = exitCode === exitCodes.ok;
-    const hasReadNothing = report.rowLedger.isEmpty && !(isOk && (args.file ?? args.fromNatsKv) !== undefined);
+    const hasReadNothing = report.rowLedger.isEmpty && !(isOk && args.file !== undefined);
     await rejectsFile?.close(err, { hasStoredAll: isOk && hasAllRows && !hasLosses, hasReadNothing });
   }
 }
@@ -466,7 +441,7 @@ async function runDryRun(
 
 export const importCommand = defineCommand({
   name: 'import',
-  describe: 'Import keys from a file or JetStream bucket (reads standard input by default)',
+  describe: 'Import keys from a file (reads standard input by default)',
   takesData: true,
   args: importArgs,
   examples: importExamples,

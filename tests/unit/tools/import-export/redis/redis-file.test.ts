@@ -71,7 +71,7 @@ test('a dump with keys that are not imported exits as partial, unless an option 
 
 test('an error names the key and its number, because a dump has no lines', async (t) => {
   const { err } = await imported(saved(database(0), typed(0, 'a', text('1')), typed(0, 'k'.repeat(101), text('2'))));
-  t.regex(err, /record 2, key "k+"\.+: key too long/);
+  t.regex(err, /correct record 2 and .*\n.*record 2, key "k+"\.+: key too long/);
   t.notRegex(err, / line \d/);
 });
 

@@ -124,7 +124,6 @@ test('del --prefix prompts on a terminal, and takes anything but yes for no', as
       version: '0',
       connect: async () => client,
       openJetStream: () => Promise.reject(new Error('not used')),
-      readJetStream: async function* () {},
       readChanges: async function* () {},
     });
     t.is(code, left);

@@ -82,10 +82,17 @@ function smallBucket(settings: object = {}) {
       : { versions: [versionOf('k2', 2), versionOf('late', 3)], upTo: 3, head: { revision: 3 } };
   const calls = {
     trim: async (_bucket: unknown, trims: readonly VersionTrim[]) =>
-      trims.map(({ key }) => ({ ok: true as const, result: trimmed.push(key.toString()) })),
+      trims.map(({ key }) => {
+        trimmed.push(key.toString());
+        return { ok: true as const, result: 1 };
+      }),
     write: () => Promise.reject(new RingraftError('BUSY', 'the shard is overloaded')),
   };
-  const router = stubRouter({ bucketNamed: async () => ({ ...bucket, ...settings }), ordered: calls });
+  const router = stubRouter({
+    bucketNamed: async () => ({ ...bucket, ...settings }),
+    latestMap: async () => aClusterMap([], []),
+    ordered: calls,
+  });
   return { trimmed, deps: depsOf(router, read) };
 }
 

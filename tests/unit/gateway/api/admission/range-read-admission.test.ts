@@ -135,7 +135,7 @@ test('a find with a key prefix in the subject reveals no position of another key
     };
     return { [Symbol.asyncIterator]: () => ({ next }) };
   };
-  Object.assign(client, { find });
+  Object.assign(client.transport, { find });
   const whole = await request('kv.find.default', { where: { age: {} }, prefix: 'eu.' });
   t.like(JSON.parse(whole.body), { more: true, resumeAfter: place.toString('base64url') });
   t.is(codeIn((await request('kv.find.default.eu.>', { age: {} })).body), 'TIMEOUT');

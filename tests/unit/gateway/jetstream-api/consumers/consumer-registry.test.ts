@@ -4,6 +4,8 @@ import { RingraftError } from '../../../../../src/base/index.js';
 import { ConsumerRegistry } from '../../../../../src/gateway/jetstream-api/consumers/consumer-registry.js';
 import { consumerNotFound } from '../../../../../src/gateway/jetstream-api/errors.js';
 import type { PublishOptions } from '../../../../../src/protocol/transport/index.js';
+import { aBucket, aClusterMap } from '../../../../support/builders/maps.js';
+import { stubRouter } from '../../../../support/fakes/stubs.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
@@ -48,7 +50,7 @@ function start(changes: number, maxBytes: number) {
         return { unsubscribe: () => live.delete(name) };
       },
     },
-    client: { bucketNamed: async () => ({ id: 1, name: 'b' }) },
+    router: stubRouter({ bucketNamed: async () => aBucket({ name: 'b' }), latestMap: async () => aClusterMap([], []) }),
     watches: {
       watchOnce: ({ since }: { since?: string }) =>
         since === undefined || (since === 'listed' && changes > 0)

@@ -7,6 +7,8 @@ import {
   type PullSettings,
   parseConsumerSettings,
 } from '../../../../../src/gateway/jetstream-api/consumers/settings.js';
+import { aBucket, aClusterMap } from '../../../../support/builders/maps.js';
+import { stubRouter } from '../../../../support/fakes/stubs.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
@@ -54,7 +56,7 @@ function start({ maxBytes = 1_000_000, reaches: hasSubscriber = (_: string): boo
         return { unsubscribe: () => live.delete(name) };
       },
     },
-    client: { bucketNamed: async () => ({ id: 1, name: 'b' }) },
+    router: stubRouter({ bucketNamed: async () => aBucket({ name: 'b' }), latestMap: async () => aClusterMap([], []) }),
     watches: {
       watchOnce: async ({ since }: { since?: string }) =>
         since ? page() : { entries: [], since: 'a', isCaughtUp: true },

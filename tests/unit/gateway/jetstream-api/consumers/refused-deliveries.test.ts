@@ -2,6 +2,8 @@
 import test from '#ava';
 import { ConsumerRegistry } from '../../../../../src/gateway/jetstream-api/consumers/consumer-registry.js';
 import type { PublishOptions } from '../../../../../src/protocol/transport/index.js';
+import { aBucket, aClusterMap } from '../../../../support/builders/maps.js';
+import { stubRouter } from '../../../../support/fakes/stubs.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
@@ -39,7 +41,7 @@ function start() {
       publish: () => {},
     },
     leaf: { hasSubscriber: () => true, publish: receive, flush: async () => {} },
-    client: { bucketNamed: async () => ({ id: 1, name: 'b' }) },
+    router: stubRouter({ bucketNamed: async () => aBucket({ name: 'b' }), latestMap: async () => aClusterMap([], []) }),
     watches: {
       watchOnce: async ({ since }: { since?: string }) =>
         since ? nextPage.promise : { entries: [], since: 'a', isCaughtUp: true },

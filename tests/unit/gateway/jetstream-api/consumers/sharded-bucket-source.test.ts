@@ -4,6 +4,8 @@ import { systemClock } from '../../../../../src/base/index.js';
 import { ConsumerMemoryBudget } from '../../../../../src/gateway/jetstream-api/consumers/budget.js';
 import { parseConsumerSettings } from '../../../../../src/gateway/jetstream-api/consumers/settings.js';
 import { ShardedBucketSource } from '../../../../../src/gateway/jetstream-api/consumers/sharded-bucket-source.js';
+import { aBucket } from '../../../../support/builders/maps.js';
+import { served, stubRouter } from '../../../../support/fakes/stubs.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 
 test('values that grew after the listing are read a few at a time', async (t) => {
@@ -15,16 +17,16 @@ test('values that grew after the listing are read a few at a time', async (t) =>
     revision: at + 1,
     valueBytes: at ? 10 : 300_000,
   }));
-  const bucket = { id: 1, name: 'b' };
-  const result = { value: Buffer.alloc(300_000), revision: 1000 };
-  const client = {
+  const bucket = aBucket({ name: 'b' });
+  const result = { ...served, value: Buffer.alloc(300_000), revision: 1000 };
+  const router = stubRouter({
     bucketNamed: async () => bucket,
-    getMany: async (_: string, asked: string[]) => asked.map(() => ({ ok: true, result })),
-  };
+    getMany: async (_, asked) => asked.map(() => ({ ok: true, result })),
+  });
   const watches = { watchOnce: async () => ({ entries, since: 'token', isCaughtUp: true }) };
   const budget = () => new ConsumerMemoryBudget(2 ** 30, () => false);
   const deps = {
-    client,
+    router,
     watches,
     clock: systemClock,
     logger: silentLogger,
@@ -38,7 +40,7 @@ test('values that grew after the listing are read a few at a time', async (t) =>
     config,
     'name',
   );
-  const source = new ShardedBucketSource(deps as never, bucket as never, settings as never);
+  const source = new ShardedBucketSource(deps as never, bucket, settings as never);
   await source.open();
   const pages = [];
   while (source.pending > 0) pages.push(((await source.next()) ?? []).map(({ key }) => key));
@@ -47,7 +49,7 @@ test('values that grew after the listing are read a few at a time', async (t) =>
 });
 
 test('a source that the budget ends to make space for its own page stays charged with nothing', async (t) => {
-  const bucket = { id: 1, name: 'b' };
+  const bucket = aBucket({ name: 'b' });
   const entries = [{ op: 'put', key: 'a', revision: 1, value: Buffer.alloc(0), valueBytes: 0 }];
   const pageBudget: ConsumerMemoryBudget = new ConsumerMemoryBudget(1000, () => {
     source.close();
@@ -59,7 +61,7 @@ test('a source that the budget ends to make space for its own page stays charged
     logger: silentLogger,
     listingBudget: new ConsumerMemoryBudget(1000, () => false),
     pageBudget,
-    client: { bucketNamed: async () => bucket },
+    router: stubRouter({ bucketNamed: async () => bucket }),
     watches: { watchOnce: async () => ({ entries, since: 'token', isCaughtUp: true }) },
   };
   const config = { ack_policy: 'none', deliver_policy: 'last_per_subject' };
@@ -69,7 +71,7 @@ test('a source that the budget ends to make space for its own page stays charged
     config,
     'name',
   );
-  const source = new ShardedBucketSource(deps as never, bucket as never, settings as never);
+  const source = new ShardedBucketSource(deps as never, bucket, settings as never);
   await source.open();
   pageBudget.charge(1000);
   await source.next();

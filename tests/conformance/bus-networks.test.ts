@@ -1,7 +1,7 @@
 /**
  * Goal: connections follow the system's resolver, reach a server that begins with TLS, and warn of WebSocket addresses.
  * Method: real servers. The resolver is replaced by a table. A nats-server before 2.10.4 has no `handshake_first`, so
- * it gets a TLS proxy in front of it, which behaves the same way.
+ * it gets a TLS proxy in front of it, which behaves the same way. A minimal server chooses its certificate by name.
  */
 
 import { execFile, execFileSync } from 'node:child_process';
@@ -9,10 +9,10 @@ import dns from 'node:dns/promises';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
-import { type AddressInfo, connect } from 'node:net';
+import { type AddressInfo, connect, createServer as createTcpServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { createServer } from 'node:tls';
+import { createSecureContext, createServer, TLSSocket } from 'node:tls';
 import { promisify } from 'node:util';
 import test from '#ava';
 import { systemClock } from '../../src/base/index.js';
@@ -198,22 +198,41 @@ testDiallingSerially(
   },
 );
 
-test('TLS that only the server demands is verified against the address', async (t) => {
-  const forAddress = await issueServerCertificate(authority, ['127.0.0.1'], Date.now());
-  const own = `cert_file: "${file('ip.pem', forAddress.certificatePem)}", key_file: "${file('ip.key', forAddress.keyPem)}"`;
-  const ports = [await startServer(t, `tls { ${own}, timeout: 60 }`), await startServer(t, defaultTls)];
-  // Without the option tls, only the environment can add a CA.
+/** Makes one attempt at each URL without the option `tls`. Only the environment of a new process can then add a CA. */
+async function outcomesWithoutTlsOption(urls: readonly string[]): Promise<string> {
   const transport = new URL('../../src/protocol/transport/', import.meta.url);
   const program = `import { dialLibrary } from '${transport}nats-js/library-dial.js';
     import { ServerPool } from '${transport}lanes/server-pool.js';
-    for (const port of [${ports}]) {
+    for (const url of ${JSON.stringify(urls)}) {
       const settings = { lane: 'client', timeoutMs: 60000, signal: new AbortController().signal };
-      const servers = ['nats://127.0.0.1:' + port];
-      const attempt = await dialLibrary(new ServerPool(servers).next(), { name: 'test', servers }, settings);
+      const attempt = await dialLibrary(new ServerPool([url]).next(), { name: 'test', servers: [url] }, settings);
       console.log(attempt.messageTemplate ?? attempt.isEncrypted);
       attempt.destroy?.();
     }`;
   const env = { ...process.env, NODE_EXTRA_CA_CERTS: caFile };
-  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program], { env });
-  t.regex(stdout, /true.*\ncannot trust .*altnames/);
+  return (await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program], { env })).stdout;
+}
+
+test('TLS that only the server demands is verified against the address', async (t) => {
+  const forAddress = await issueServerCertificate(authority, ['127.0.0.1'], Date.now());
+  const own = `cert_file: "${file('ip.pem', forAddress.certificatePem)}", key_file: "${file('ip.key', forAddress.keyPem)}"`;
+  const ports = [await startServer(t, `tls { ${own}, timeout: 60 }`), await startServer(t, defaultTls)];
+  t.regex(
+    await outcomesWithoutTlsOption(ports.map((port) => `nats://127.0.0.1:${port}`)),
+    /true.*\ncannot trust .*altnames/,
+  );
+});
+
+test('TLS that only the server demands sends the name, by which the server may choose its certificate', async (t) => {
+  const server = createTcpServer((socket) => {
+    socket.on('error', () => {}).write('INFO {"version":"2.9.10","max_payload":1000000,"tls_required":true}\r\n');
+    const secure = new TLSSocket(socket, {
+      isServer: true,
+      SNICallback: (name, done) => done(null, createSecureContext(name === 'localhost' ? { cert, key } : {})),
+    });
+    secure.on('error', () => {}).on('data', (bytes) => `${bytes}`.includes('PING') && secure.write('PONG\r\n'));
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => void server.close());
+  t.regex(await outcomesWithoutTlsOption([`nats://localhost:${(server.address() as AddressInfo).port}`]), /true\S*\n$/);
 });

@@ -57,6 +57,11 @@ class LibraryDialAttempt implements DialProgress {
     private readonly target: DialTarget,
   ) {}
 
+  /** The server offers TLS to an attempt without TLS options. The package would send no name, and verify "localhost". */
+  get isMissingTlsOptions(): boolean {
+    return this.isEncrypted && !this.target.requiresTls;
+  }
+
   async run(): Promise<DialAttempt<LibraryConnection>> {
     const { abortSignal, settings } = this.target;
     abortSignal.addEventListener('abort', () => this.closeSocket());
@@ -108,9 +113,6 @@ class LibraryDialAttempt implements DialProgress {
     this.socket = socket;
     socket.once('connect', () => {
       this.hasConnected = true;
-      // The package takes TLS options only together with the requirement of TLS. If the server alone asks for TLS,
-      // Node.js verifies the certificate against this field, or else against "localhost".
-      Object.assign(socket, { _host: this.target.server.certificateName });
       // The package removes all listeners now, and again after the greeting.
       nextTick(() => socket.on('data', (bytes: Buffer) => this.onGreeting(bytes)));
     });
@@ -131,6 +133,7 @@ class LibraryDialAttempt implements DialProgress {
     this.isEncrypted = info.tls_required === true || info.tls_available === true;
     // A server at its connection limit hangs up at once, and the package reports only its failed write.
     this.lastError = error && unquoteServerError(error);
+    if (this.isMissingTlsOptions) this.closeSocket();
   }
 
   private connectOptions(): ConnectionOptions {
@@ -204,6 +207,13 @@ class LibraryDialAttempt implements DialProgress {
   }
 }
 
+/** The package takes TLS options only as a requirement of TLS, so a server that alone asks for TLS is dialled again. */
+async function openConnection(nats: NatsPackage, target: DialTarget): Promise<DialAttempt<Connection>> {
+  const attempt = new LibraryDialAttempt(nats, target);
+  const outcome = await attempt.run();
+  return attempt.isMissingTlsOptions ? openConnection(nats, { ...target, requiresTls: true }) : outcome;
+}
+
 /**
  * A client's dial. Two settings need Ringraft's own code instead of the package. With `handshakeFirst`, a proxy may end
  * TLS, and the package refuses a greeting that does not mention TLS. And it cannot parse an IPv6 address with a zone.
@@ -215,5 +225,5 @@ export const dialLibrary: Dial<Connection> = async (server, baseOptions, setting
     return dialWire(server, baseOptions, settings);
   }
   const nats = await import('../nats-package.js');
-  return dialAddresses(server, options, settings, (target) => new LibraryDialAttempt(nats, target).run());
+  return dialAddresses(server, options, settings, (target) => openConnection(nats, target));
 };

@@ -8,8 +8,10 @@ const rankOf = (version: string): number => {
   return major * 1000 + minor;
 };
 
-/** Returns undefined if the version is new enough. */
-export const nodeVersionProblem = (): string | undefined =>
-  rankOf(process.versions.node) < rankOf(minNodeVersion)
-    ? `Ringraft requires Node.js ${minNodeVersion} or newer, and this is ${process.versions.node}`
-    : undefined;
+/** Returns undefined if the version is new enough, and has `requiredGlobal`, which a build of Node.js may leave out. */
+export function nodeVersionProblem(requiredGlobal?: 'Temporal'): string | undefined {
+  if (rankOf(process.versions.node) < rankOf(minNodeVersion))
+    return `Ringraft requires Node.js ${minNodeVersion} or newer, and this is ${process.versions.node}`;
+  if (requiredGlobal === undefined || requiredGlobal in globalThis) return undefined;
+  return `this build of Node.js has no ${requiredGlobal}; use one that has it, such as those from nodejs.org`;
+}

@@ -153,3 +153,12 @@ test('on an older Node.js, kvctl and kvd refuse to start, and the library warns'
   const library = JSON.stringify(join(directory, '..', 'lib', 'index.js'));
   t.regex(run('-e', `require(${library}).connect('none://').catch(() => {})`).stderr, problem);
 });
+
+test('on a build of Node.js without Temporal, kvctl names the cause, and kvd starts', (t) => {
+  const run = (program: string) =>
+    spawnSync(process.execPath, ['--no-harmony-temporal', join(directory, program), '--version'], { encoding: 'utf8' });
+  const { status, stderr } = run('kvctl.js');
+  t.is(status, 2);
+  t.regex(stderr, /^kvctl: this build of Node\.js has no Temporal/);
+  t.is(run('kvd.js').status, 0);
+});

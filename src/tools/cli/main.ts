@@ -29,7 +29,7 @@ const setHeapGrowth = (percent: number): void =>
 const largeBufferHeapGrowthPercent = 400;
 
 export async function main(): Promise<void> {
-  const versionProblem = nodeVersionProblem();
+  const versionProblem = nodeVersionProblem('Temporal');
   if (versionProblem !== undefined) {
     process.stderr.write(`kvctl: ${versionProblem}\n`);
     process.exit(exitCodes.usage);

@@ -109,6 +109,11 @@ async function measureTransactions(countMode: 'copies' | 'unoptimized'): Promise
         costsByName[name] = { 'bytes of heap, unoptimized': bytes / shortRun.operations };
         continue;
       }
+      // This is the first workload of an application's transactions.
+      if (name === 'application txn') {
+        await runner.probe();
+        await cluster.loop.runFor(flushMs);
+      }
       const flushedCounts = countsOf(cluster);
       await work();
       await cluster.loop.runFor(settleMs);
@@ -119,18 +124,6 @@ async function measureTransactions(countMode: 'copies' | 'unoptimized'): Promise
       await cluster.loop.runFor(flushMs);
       const engineCosts = engineWriteCostsOf(flushedCounts, countsOf(cluster), 2 * operations);
       costsByName[name] = { ...costs, ...engineCosts, ...copyCosts };
-    }
-    if (countMode === 'unoptimized' || clientKind === 'direct') continue;
-    // After a pause, an application's second burst of transactions takes a few more turns than later ones.
-    const workload = applicationWorkloads['application txn'];
-    const costs = costsByName['application txn'] as CostMetrics;
-    const metric = 'turns of the nodes';
-    for (let run = 0; run < 4; run++) {
-      const countsBefore = countsOf(cluster);
-      await runner.run(workload);
-      const turns = costsPerOperation(countsBefore, countsOf(cluster), workload.operations)[metric] as number;
-      costs[metric] = Math.min(costs[metric] as number, turns);
-      await cluster.loop.runFor(settleMs);
     }
   }
   return costsByName;

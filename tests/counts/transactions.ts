@@ -12,6 +12,9 @@ type KeyPair = readonly [Buffer, Buffer];
 
 const transactionCount = applicationWorkloads['application txn'].operations;
 
+/** With the probe itself, these are a multiple of three requests, so each later request goes to the same node as without them. */
+const probingTransactions = 32;
+
 /** Pairs each key with the next unused one that `fits` it. */
 function pairsOf(fits: (first: Buffer, second: Buffer) => boolean): readonly KeyPair[] {
   const unusedKeys = [...keys];
@@ -57,6 +60,17 @@ export class TransactionRunner {
   async prepare(): Promise<void> {
     const puts = [...this.usedKeys].map((key) => this.client.put(bucket, key, values[0] as Buffer));
     await runUntilSettled(this.cluster.loop, Promise.all(puts));
+  }
+
+  /**
+   * An application's first transactions go singly, until it has probed whether the nodes take batches. The nodes pace their own
+   * batches by the mean response time, so such a run is no warm-up for the next. These transactions write nothing.
+   */
+  async probe(): Promise<void> {
+    const results = this.requests.txn
+      .slice(0, probingTransactions)
+      .map((request) => this.client.transact(bucket, { ...request, do: [] }));
+    await runUntilSettled(this.cluster.loop, Promise.all(results));
   }
 
   async run({ op, operations, inFlight }: TransactionWorkload): Promise<void> {

@@ -2,10 +2,10 @@
 
 export { CallReporter } from './call-reporter.js';
 export { type ConnectStepRunner, connectRouter, connectRouting } from './connect.js';
-export {
-  type ForwardedOperation,
-  type ForwardedTransaction,
-  type OperationSink,
+export type {
+  ForwardedOperation,
+  ForwardedTransaction,
+  OperationSink,
 } from './forwarded-calls.js';
 export {
   type CopyStep,
@@ -14,7 +14,7 @@ export {
   type ReplayedVersion,
   type VersionTrim,
 } from './ordered-buckets/ordered-calls.js';
-export { type StampedCalls } from './ordered-buckets/stamped-calls.js';
+export type { StampedCalls } from './ordered-buckets/stamped-calls.js';
 export { Router, type RouterParts } from './router.js';
 export type { SubmitOperation } from './transactions/steps.js';
 export { isUniqueCheckMissing } from './unique/writes.js';

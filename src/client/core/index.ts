@@ -23,6 +23,5 @@ export { type ClusterIdentity, type Origin, originKey, originOf, refuseOtherClus
 export { createOrderedScheduler } from './scheduler/create.js';
 export { LinkWindowEstimator, minWindowBytes } from './scheduler/link-estimate.js';
 export { hashTagLabelOf } from './scheduler/mixed-batches.js';
-export { CallScheduler } from './scheduler/scheduler.js';
 export type { StoreEventMap, StoreState } from './store-events.js';
 export { StoreLifetime } from './store-lifetime.js';

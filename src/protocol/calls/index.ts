@@ -4,7 +4,7 @@
  */
 export { addAbortListener, removeAbortListener } from './abort-listeners.js';
 export { type Abortable, abortedError, abortSignal } from './aborts.js';
-export { type BulkErrorFinder, BulkOutcomes } from './bulk-outcomes.js';
+export { BulkOutcomes } from './bulk-outcomes.js';
 export {
   accessesOf,
   type BulkGroup,
@@ -31,7 +31,7 @@ export { RequestIdTable } from './collections/request-id-table.js';
 export { TimedSemaphore } from './collections/timed-semaphore.js';
 export { encodeChanges } from './edits.js';
 export type { Admin, ClusterClient, ClusterMaps, Keys, Ranges, WithAdmin } from './interfaces.js';
-export { KeyCall, type OutcomeCallback, unorderedOption } from './key-call.js';
+export { KeyCall, unorderedOption } from './key-call.js';
 export { leaderlessOperation, requiresLeaderlessError, unsupportedConsistencyError } from './leaderless-operations.js';
 export { type Method, methods } from './methods.js';
 export {
@@ -40,7 +40,6 @@ export {
   checkQuorumAndStaleness,
   checkReadOptions,
   checkSize,
-  checkWellFormed,
   checkWriteOptions,
   encodeAmount,
   keyBytes,
@@ -64,14 +63,13 @@ export {
   noOptions,
   replicaScanOptions,
   scanOptions,
-  transactionOptions,
   validateBatchFields,
   validateConnectOptions,
 } from './options/accepted-options.js';
-export { type CaptureMode, captureBytes, captureFields, captureTransaction, copyIfBytes } from './options/capture.js';
+export { type CaptureMode, captureBytes, copyIfBytes } from './options/capture.js';
 export { filterOptionKinds } from './options/option-descriptions.js';
 export { type RequestOptionKinds, sdkOptionKinds, sdkWriteFlagKinds } from './options/request-option-kinds.js';
-export { type CurrentGet, type GetOverlapState, OverlappingGets } from './overlapping-gets.js';
+export { type CurrentGet, OverlappingGets } from './overlapping-gets.js';
 export { maxSequenceWindowSize, OpenSequences } from './resending/open-sequences.js';
 export { OperationState, type Resendable, Resender } from './resending/resender.js';
 export { castsDoubt, isUnserved } from './resending/unserved.js';

@@ -30,7 +30,7 @@ function asLookupError(error: Error): Error {
   return error;
 }
 
-export const hadNoEffect = (outcome: Settled<unknown>): outcome is Settled<unknown> & { readonly ok: false } =>
+const hadNoEffect = (outcome: Settled<unknown>): outcome is Settled<unknown> & { readonly ok: false } =>
   !outcome.ok && !(isRingraftError(outcome.error) && outcome.error.happened !== 'no');
 
 export const isBadRequestOutcome = (outcome: Settled<unknown>): boolean =>

@@ -138,7 +138,7 @@ test('mget prints every key it finds, names the others, and ends with exit code 
     { key: 'a', value: 'one', revision: 1, consistency: 'linearizable', maybeStale: false },
     { key: 'none', error: { code: 'NOT_FOUND', message: 'no such key: none', happened: 'no' } },
   ]);
-  client.getMany = async () => [{ ok: false as const, error: new RingraftError('TIMEOUT', 'no answer') }] as never;
+  client.getMany = async () => [{ ok: false as const, error: new RingraftError('TIMEOUT', 'no answer') }];
   const failed = await kvctl(['mget', 'a'], { client });
   t.is(failed.code, 6);
   t.is(failed.err, 'kvctl: TIMEOUT: no answer\n');
@@ -181,7 +181,7 @@ test('options of reads and the request id reach the client', async (t) => {
 test('a possibly stale value is flagged on standard error, or in fields', async (t) => {
   const client = new FakeClient();
   const served = { consistency: 'one', maybeStale: true, stalenessMs: 12, expiresAtMs: 7 } as const;
-  client.get = async () => ({ value: Buffer.from('v'), revision: 3, ...served }) as never;
+  client.get = async () => ({ value: Buffer.from('v'), revision: 3, ...served });
   const plain = await kvctl(['get', 'k'], { client });
   t.is(plain.out.toString(), 'v');
   t.is(plain.err, 'kvctl: possibly stale: read with consistency one, at most 12 ms old\n');

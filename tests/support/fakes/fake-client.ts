@@ -197,7 +197,7 @@ export class FakeClient implements DirectClient, Admin {
     return undefined;
   }
 
-  async getMany(bucket: string, keys: readonly Key[], options: object = {}) {
+  async getMany(bucket: string, keys: readonly Key[], options: object = {}): ReturnType<DirectClient['getMany']> {
     const outcomes = [];
     for (const key of keys) outcomes.push({ ok: true as const, result: await this.get(bucket, key, options) });
     return outcomes;

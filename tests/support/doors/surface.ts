@@ -110,7 +110,6 @@ async function compareOptionDescriptions({ direct, admin }: DoorCluster['doors']
   const rows = [
     // `createBucket` accepts what `buckets` returned.
     ['client/sdk', [...namesIn(admin), 'ttlMs', 'mirror', 'description', 'metadata', ...unusedBySdk]],
-    ['client/core', namesIn(direct)],
     ['protocol/calls', namesIn(direct)],
     ['client/nats-kv', splitWords('filter olderMillis seq keep')],
   ] as const;

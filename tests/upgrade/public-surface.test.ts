@@ -61,7 +61,7 @@ t.test("changes of today's declarations are found", async (t) => {
     ['export declare type Duration', 'declare type Duration', /^Duration: removed$/],
     ["ttl: Duration | 'forever'", 'ttl: string[]', /\(ttl\): lost string$/],
     [/(type PutResult = [^}]*? revision: )number/, '$1string', /^PutResult\.revision: was number, is string$/],
-    [/(class Store \{[\s\S]*?\n\t)close\(/, '$1private close(', /\.close: removed$/],
+    [/(class Store \{[\s\S]*?\n {4})close\(/, '$1private close(', /\.close: removed$/],
   ];
   const changed = changes.reduce((text, [from, to]) => text.replace(from, to), declarations);
   const [verdict] = compareDeclarations([{ released: declarations, present: changed, values: Object.keys(module) }]);

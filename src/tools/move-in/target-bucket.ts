@@ -102,7 +102,7 @@ function checkSourceMovable({ config, state, isRingraft }: JetStreamInfo, warn: 
     );
   if (state.last_seq >= 2 ** 47)
     throw refusal(
-      `its revision is ${state.last_seq}, but the revisions of a bucket must be below 2^47. To copy only the current values, use kvctl import --from-nats-kv`,
+      `its revision is ${state.last_seq}, but the revisions of a bucket must be below 2^47. Put its current values into a new JetStream bucket, and move that in`,
     );
   if (limitOrZero(config.max_msg_size) > maxSettingValue('maxValueBytes'))
     warn(

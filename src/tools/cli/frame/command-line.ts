@@ -50,9 +50,12 @@ type Reading = {
 const wordsBeforeSeparator = (argv: readonly string[]): readonly string[] =>
   argv.includes('--') ? argv.slice(0, argv.indexOf('--')) : argv;
 
-/** yargs takes every value of a switch but `true` for false, so `--dry-run=yes` would really delete. */
-function withBooleanValue({ word, spelling, argument, attachedValue }: OptionWord): string {
+/** Rewrites an option that yargs would misread. */
+function wordForYargs({ word, spelling, argument, attachedValue }: OptionWord): string {
+  // yargs reads `-help` as four options, of which the last takes the next word as its value.
+  if (argument === undefined && isBareOption(word)) return '--unknown';
   if (argument?.kind !== 'flag' || attachedValue === undefined) return word;
+  // yargs takes every value of a switch but `true` for false, so `--dry-run=yes` would really delete.
   return `${spelling}=${tryParseSwitch(attachedValue) ?? attachedValue}`;
 }
 
@@ -62,7 +65,7 @@ function readAs(argv: readonly string[], candidate: Candidate): readonly Reading
   const words = wordsBeforeSeparator(argv);
   const declared = argumentsOf(path.at(-1));
   const typedOptions = optionWordsOf(declared, words);
-  const rewritten = new Map(typedOptions.map((option) => [option.word, withBooleanValue(option)]));
+  const rewritten = new Map(typedOptions.map((option) => [option.word, wordForYargs(option)]));
   const { given, otherWords } = parseWords(
     declared,
     words.map((word) => rewritten.get(word) ?? word),

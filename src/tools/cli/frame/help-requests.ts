@@ -44,7 +44,7 @@ function requestByFirstWord({ argv, path, operands, options }: CommandLine): Hel
   // Only the list of all commands describes `completion`.
   return ['all', completionCommand].includes(words.join(' '))
     ? { wants: 'all commands', words: [] }
-    : { wants: 'help', words };
+    : { wants: 'help', words: words[0] === 'help' ? [] : words };
 }
 
 /** `kvctl COMMAND help`. For a command that takes data, only a write with `help` directly after its name may ask for help. */

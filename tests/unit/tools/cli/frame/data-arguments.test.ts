@@ -98,6 +98,8 @@ test('a line that may mean something else fails, and says what to type', async (
     ['put k -hello', /unknown option -hello\. If it is an argument, put it after --/],
     ['put k -Xmx512m', /unknown option -Xmx512m\. If it is an argument, put it after --/],
     ['put k v -ttl 5s', /unknown option -ttl\. Did you mean --ttl\?/],
+    ['-help get k', /unknown option -help\. Did you mean --help\?/],
+    ['-yes del k', /unknown option -yes\. Did you mean --yes\?/],
     ['lock job ls -l', /unknown option -l\. Put the command after --/],
     ['lock job df -h', /nothing was done, because -h/],
     ['nonsense --help', /unknown command "nonsense"/],

@@ -58,7 +58,7 @@ test('a value may be `help`; after a command that takes no data it requests help
     t.is(code, 0);
     t.regex(out.toString(), /Options:/, argv.join(' '));
   }
-  t.deepEqual((await kvctl(['help'])).out, (await kvctl(['--help'])).out);
+  for (const argv of [['help'], ['help', 'help']]) t.deepEqual((await kvctl(argv)).out, (await kvctl(['--help'])).out);
 });
 
 test('surplus arguments after -- are reported as they were typed', async (t) => {

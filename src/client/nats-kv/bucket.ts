@@ -267,12 +267,16 @@ export class KvBucket implements BucketMethods {
   }
 
   /** Yields the keys in byte order. Binary keys are not valid in JetStream and are skipped. */
-  private async *storedKeys(filter: KeyFilter, signal: AbortSignal): AsyncGenerator<string> {
+  private async *storedKeys(
+    filter: KeyFilter,
+    signal: AbortSignal,
+    decode = (key: string) => key,
+  ): AsyncGenerator<string> {
     const { client, name, timeoutMs } = this.deps;
     const { prefix, isOneKey, matches } = filter;
     if (isOneKey || this.isOrdered === undefined) {
       const probe = await resultUnlessAborted(this.probe(filter), signal);
-      if (isOneKey && probe?.hasKey) yield prefix;
+      if (isOneKey && probe?.hasKey) yield decode(prefix);
       if (isOneKey || probe === undefined) return;
     }
     const nodeFilter = nodeFilterOf(filter) === undefined ? {} : { filter: filter.patterns };
@@ -280,7 +284,7 @@ export class KvBucket implements BucketMethods {
     try {
       for await (const { key } of client.scanKeys(name, { ...options, [abortSignal]: signal })) {
         const text = key.toString();
-        if (isUtf8(key) && matches(text)) yield text;
+        if (matches(text) && (!text.includes('\ufffd') || isUtf8(key))) yield decode(text);
       }
     } catch (error) {
       if (!signal.aborted) await client.rethrow(error).catch(this.forgetKindIfGone);
@@ -294,11 +298,7 @@ export class KvBucket implements BucketMethods {
       throw badRequestError('keys takes one argument: pass several filters as an array');
     }
     const requestedFilter = this.toKeyFilter(filter);
-    const decode = (rawKey: string): string => this.decodedKey(rawKey);
-    const storedKeys = (signal: AbortSignal): AsyncGenerator<string> => this.storedKeys(requestedFilter, signal);
-    return new LazyQueuedIterator(async function* (signal) {
-      for await (const key of storedKeys(signal)) yield decode(key);
-    });
+    return new LazyQueuedIterator((signal) => this.storedKeys(requestedFilter, signal, (key) => this.decodedKey(key)));
   }
 
   private decodedKey(rawKey: string): string {

@@ -1,6 +1,6 @@
 /** The request for one page of a scan, with a protobuf body or with the key prefix in the subject. */
 import { isUtf8 } from 'node:buffer';
-import { asBuffer, bytesOfField, emptyBytes, fromJsonBytes, withAdviceIfDenied } from '../../../base/index.js';
+import { asBuffer, emptyBytes, fromJsonBytes, withAdviceIfDenied } from '../../../base/index.js';
 import type { ScanBounds } from '../../../protocol/calls/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
@@ -181,11 +181,11 @@ export const toWireSiblings = (siblings: readonly Buffer[] | undefined): NonNull
 
 type JsonItem = Readonly<Record<string, unknown>>;
 
-const parseLifetimes = (fields: JsonItem) => ({
-  lease: bytesOfField(fields, 'lease') ?? null,
-  leaseRevision: Number(fields.leaseRevision ?? 0),
-  memberExpiries: fields.memberExpiries === undefined ? null : JSON.stringify(fields.memberExpiries),
-});
+/** Like `bytesOfField`, which is slow for the many items of a page because it computes the name of a field. */
+function bytesOf(text: unknown, base64: unknown): Buffer | null {
+  if (typeof text === 'string') return Buffer.from(text);
+  return typeof base64 === 'string' ? Buffer.from(base64, 'base64') : null;
+}
 
 function parseJsonPage(message: BusMessage, subject: string): ReturnType<typeof decodeResponse<'KvScanAnswer'>> {
   const page = parseObject(message.payload);
@@ -193,18 +193,25 @@ function parseJsonPage(message: BusMessage, subject: string): ReturnType<typeof 
     throw invalidResponseError(subject, 'it is not a scan page', false);
   const items = page.items.map((item: unknown) => {
     const fields = (typeof item === 'object' && item !== null ? item : {}) as JsonItem;
-    const key = bytesOfField(fields, 'key');
-    if (key === undefined) throw invalidResponseError(subject, 'an item has no key', false);
-    const numbers = { revision: Number(fields.revision ?? 0), expiresAtMs: Number(fields.expiresAtMs ?? 0) };
-    const parsedItem = { key, value: bytesOfField(fields, 'value') ?? null, ...numbers, ...parseLifetimes(fields) };
-    return Array.isArray(fields.siblings)
-      ? { ...parsedItem, siblings: fields.siblings.map((sibling) => fromJsonBytes(sibling) ?? emptyBytes) }
-      : parsedItem;
+    const key = bytesOf(fields.key, fields.keyB64);
+    if (key === null) throw invalidResponseError(subject, 'an item has no key', false);
+    const { revision, expiresAtMs, leaseRevision, memberExpiries, siblings } = fields;
+    // Hot path: spreading would cost more than parsing.
+    return {
+      key,
+      value: bytesOf(fields.value, fields.valueB64),
+      revision: Number(revision ?? 0),
+      expiresAtMs: Number(expiresAtMs ?? 0),
+      lease: bytesOf(fields.lease, fields.leaseB64),
+      leaseRevision: Number(leaseRevision ?? 0),
+      memberExpiries: memberExpiries === undefined ? null : JSON.stringify(memberExpiries),
+      siblings: Array.isArray(siblings) ? siblings.map((sibling) => fromJsonBytes(sibling) ?? emptyBytes) : null,
+    };
   });
   return {
     items,
     more: page.more === true,
-    resumeAfter: bytesOfField(page, 'resumeAfter') ?? null,
+    resumeAfter: bytesOf(page.resumeAfter, page.resumeAfterB64),
     consistency: typeof page.consistency === 'string' ? page.consistency : null,
     snapshotId: typeof page.snapshotId === 'string' ? page.snapshotId : null,
   };

@@ -185,11 +185,10 @@ function stamped(stamp, hash, work) {
   };
 }
 
+/** The stamp is in `dist`, because the build of an earlier release overwrites the messages, and empties only that. */
 function messages() {
   const hash = hashOfInputs(...filesIn('src/protocol/proto', /\.proto$/), ...buildScripts(/proto|^generate-/));
-  return stamped('src/protocol/proto/generated/.stamp', hash, () =>
-    runNode('Generating messages', 'scripts/build/build-proto.mjs'),
-  );
+  return stamped('dist/.messages', hash, () => runNode('Generating messages', 'scripts/build/build-proto.mjs'));
 }
 
 function nativeBuilds() {
@@ -244,7 +243,7 @@ const hashOfBundleInputs = () =>
 /** Removes outdated bundles and types, so that a test cannot use them, even if they are not built again. */
 function withoutStaleBundles() {
   if (readStamp(join(root, 'dist', '.bundled')) === hashOfBundleInputs()) return undefined;
-  const kept = ['src', 'tests', 'rocksdb', 'leveldb', '.native'];
+  const kept = ['src', 'tests', 'rocksdb', 'leveldb', '.messages', '.native'];
   const stale = readdirSync(join(root, 'dist')).filter((name) => !kept.includes(name));
   if (stale.length === 0) return undefined;
   // The stamps go first.

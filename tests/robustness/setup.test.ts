@@ -103,6 +103,11 @@ t.test('unit tests and simulations need only compiled code, and find no outdated
   t.same(stepsOfTests('unit'), ['Generating messages']);
 });
 
+t.test('the messages are generated again after another build has emptied dist', async (t) => {
+  rmSync(join(checkout, 'dist'), { recursive: true });
+  t.match(setUp(), { status: 0, stderr: /^Generating messages/ });
+});
+
 t.test('building the product does not build its tests', async (t) => {
   rmSync(join(checkout, 'dist'), { recursive: true });
   for (const script of ['scripts/prepare.mjs', 'scripts/bootstrap.mjs'])

@@ -176,7 +176,8 @@ export async function describedNames(build: Build): Promise<Readonly<Record<stri
   return {
     'exports and programs of the package': await packageContents(build),
     'subjects that are sent to': await sentSubjects(build),
-    headers: sourcesOf(build, '.ts').flatMap((text) => matchesOf(text, /'((?:Kv|KV|Nats|Snap)-[\w-]+)'/g)),
+    // The gateway derives the base64 form of a header from its name, so the sources need not spell that form.
+    headers: sourcesOf(build, '.ts').flatMap((text) => matchesOf(text, /'((?:Kv|KV|Nats|Snap)-[\w-]+?)(?:-B64)?'/g)),
     'error codes': await errorCodes(build),
     'protobuf fields': sourcesOf(build, '.proto').flatMap((text) => protobufFields(protobuf.parse(text).root)),
     'configuration keys': await configurationKeys(build),

@@ -435,7 +435,7 @@ function bucketKindRefusal(bucket: MapBucket, { seek, filter }: ConsumerSettings
 }
 
 const hiddenClientMessage =
-  "NATS does not announce the router's inbox on the leaf link. Turn off leafnodes.isolate_leafnode_interest, " +
+  "NATS does not announce the client's inbox on the leaf link. Turn off leafnodes.isolate_leafnode_interest, " +
   "or check that the nodes' user may publish to the inbox";
 
 /**

@@ -99,7 +99,7 @@ test('neither an announced subscriber nor a subject of the server is probed', as
 test('a consumer without flow control is refused only if its own client is hidden', async (t) => {
   for (const config of [{}, push]) {
     const { clock, state, create } = start();
-    const refusal = { code: 'UNREACHABLE', message: /leafnodes\.isolate_leafnode_interest/ };
+    const refusal = { code: 'UNREACHABLE', message: /the client's inbox .* leafnodes\.isolate_leafnode_interest/ };
     await Promise.all([...[1, 2].map(() => t.throwsAsync(create(config), refusal)), clock.advance(3000)]);
     t.is(state.warnings, 1);
     for (const inbox of ['_INBOX.a.1', '_INBOX.a.*', '_INBOX.*.*', '_INBOX.a.>'])

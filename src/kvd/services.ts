@@ -1,5 +1,5 @@
 /**
- * The services that a node runs beside its shards: its own client, watches, the NATS API, the JetStream API and
+ * The services that a node runs beside its shards: its router, watches, the NATS API, the JetStream API and
  * mirrors. kvd, the simulations and the tests of counts all start them here, each with its own ports.
  */
 import {

@@ -1,4 +1,4 @@
-/** Creates the routing layer on a bus and fetches its first cluster map. */
+/** Creates a router on a bus and fetches its first cluster map. */
 import { systemClock, systemRandom } from '../base/index.js';
 import type { ConnectOptions } from '../protocol/calls/index.js';
 import { ClosableClock, defaultTimeoutMs, validateConnectOptions } from '../protocol/calls/index.js';

@@ -1,4 +1,4 @@
-/** The routing layer's state of one single-key call. It is on the hot path, so its fields are mutable. */
+/** The router's state of one single-key call. It is on the hot path, so its fields are mutable. */
 import { type Happened, RingraftError } from '../base/index.js';
 import type { Cancellable, KeyCall } from '../protocol/calls/index.js';
 import { type MapBucket, type OperationResult, OrderRefusal } from '../protocol/wire/index.js';

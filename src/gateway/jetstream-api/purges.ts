@@ -61,7 +61,7 @@ async function executeTrims(
   trims: readonly VersionTrim[],
 ): Promise<number> {
   let count = 0;
-  // A node's client starts the timeouts of all its calls at once.
+  // A node's router starts the timeouts of all its calls at once.
   for (let offset = 0; offset < trims.length; offset += maxTrimsInFlight) {
     for (const outcome of await router.ordered.trim(bucket, trims.slice(offset, offset + maxTrimsInFlight))) {
       if (!outcome.ok) throw trims.length === 1 ? outcome.error : withUnknownOutcome(outcome.error);

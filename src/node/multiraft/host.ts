@@ -53,7 +53,7 @@ export class Host {
   readonly clusterClock: Clock;
   readonly localMap: LocalMap;
   readonly systemShard: SystemShard;
-  /** The in-process channel for this node's own client. */
+  /** The in-process channel for this node's router. */
   readonly localChannel: LocalChannel;
   /** The source of changes for this node's watchers. */
   readonly changeServer: ChangeServer;

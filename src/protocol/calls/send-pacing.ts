@@ -23,7 +23,7 @@ const sendThresholdFraction = 2 / 3;
 const batchDelayFactor = 3 / 2;
 const minBatchDelayMs = 1;
 const defaultMaxBatchDelayMs = 10;
-/** The maximum for a node's own client while the node paces its proposals, since a write would otherwise wait twice. */
+/** The maximum for a node's router while the node paces its proposals, since a write would otherwise wait twice. */
 const maxPacedBatchDelayMs = 3;
 /** The weight of a new sample in the moving average of the response time. */
 const responseTimeWeight = 1 / 64;

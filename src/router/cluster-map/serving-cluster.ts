@@ -3,7 +3,7 @@
  * (docs/internals/recovery.md, "Strays"). Only a cluster with a majority has a manager that responds with its map.
  *
  * Invariants:
- * 1. The client leaves a cluster with an id only for one that shows a majority. A node's own client never does.
+ * 1. The client leaves a cluster with an id only for one that shows a majority. A node's router never does.
  * 2. It uses scoped subjects only once it knows of a stray and has had a response on one. A login or an account import
  *    may list the plain subjects one by one.
  */

@@ -1,5 +1,5 @@
 /**
- * The request pipeline of the routing layer: sequences, batching per node, responses and redirects.
+ * The request pipeline of the router: sequences, batching per node, responses and redirects.
  *
  * Invariants:
  * 1. An operation is settled exactly once. A write keeps its sequence over all attempts; a read has none.

@@ -30,7 +30,7 @@ export function judgeOverdueAttempt(
   // The operation is not resent, so an early verdict adds no load.
   if (!isRepeatable) return lastHeardMs < sentMs ? 'nodeSilent' : 'lost';
 
-  // A node's own client gets only the time that a request has left, which is short under overload.
+  // A node's router gets only the time that a request has left, which is short under overload.
   const fullTimeoutMs = Math.max(timeoutMs, isClientOfNode ? defaultTimeoutMs : 0);
   // A node that has been silent for this long may have failed, and another one needs the rest of the timeout.
   const mayPostpone = nowMs - Math.max(sentMs, lastHeardMs) < fullTimeoutMs / 4;

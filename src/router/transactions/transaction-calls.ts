@@ -1,5 +1,5 @@
 /**
- * Runs the transactions that the client's core dispatches, and settles their calls.
+ * Runs the transactions of a direct client or of a node's gateway, and settles their calls.
  *
  * Invariants:
  * 1. Calls with one request id, or one sequence of a session, run one after the other, so that a resent request does not compete with its first copy.

@@ -1,4 +1,4 @@
-/** Limits on the requests whose responses are large, which the core's admission cannot know. */
+/** Limits on the requests whose responses are large, which the scheduler's admission cannot know. */
 import type { Clock } from '../../../base/index.js';
 import { LinkWindowEstimator, minWindowBytes } from '../../core/index.js';
 import type { PendingRequest, RequestWindow } from './pending-request.js';

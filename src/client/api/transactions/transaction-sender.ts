@@ -1,5 +1,5 @@
 /**
- * Turns the transactions that the client's core dispatches into requests. Those that wait for each other go as an ordered
+ * Turns the transactions that the scheduler dispatches into requests. Those that wait for each other go as an ordered
  * batch, and the others may share a streamed one.
  */
 import { isRingraftError, type Random } from '../../../base/index.js';

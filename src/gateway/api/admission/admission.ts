@@ -74,7 +74,7 @@ export const queueTimeoutError = new RingraftError(
 
 const tickMs = 100;
 /**
- * The window's target time. The node's own client would resend slower requests, and they would outlive the young
+ * The window's target time. The node's router would resend slower requests, and they would outlive the young
  * generation of the heap, which makes each of them dearer.
  */
 const targetMs = 300;

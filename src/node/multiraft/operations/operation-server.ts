@@ -77,7 +77,7 @@ export class OperationServer {
     this.subscription?.unsubscribe();
   }
 
-  /** The in-process channel for this node's own client. */
+  /** The in-process channel for this node's router. */
   get localChannel(): LocalChannel {
     const { groups, options, reads, writes } = this.deps;
     return {

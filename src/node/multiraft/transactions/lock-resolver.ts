@@ -39,7 +39,7 @@ export type TransactionClient = {
 };
 
 export type LockResolverDeps = HostContext & {
-  /** Returns undefined until the node's client is connected. */
+  /** Returns undefined until the node's router is connected. */
   readonly client: () => TransactionClient | undefined;
 };
 

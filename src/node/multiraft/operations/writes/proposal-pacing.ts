@@ -4,7 +4,7 @@
  * each round would carry a few writes. While many writes arrive and the node competes for a core, a round therefore
  * waits until it is large, or until twice the usual commit time has passed since the last one.
  *
- * Writes from other processes arrive in batches. While all writes come from the node's own client, nothing has batched
+ * Writes from other processes arrive in batches. While all writes come from the node's router, nothing has batched
  * them, so rounds grow larger. Such a round also ends once it has most of the writes that were recently in flight,
  * because callers that await their responses send no more.
  *
@@ -79,7 +79,7 @@ export class ProposalPacing {
     this.addWrite(valueBytes, false);
   }
 
-  /** Records a write from the node's own client. `inFlight` counts the node's unanswered writes, with this one. */
+  /** Records a write from the node's router. `inFlight` counts the node's unanswered writes, with this one. */
   recordLocalWrite(valueBytes: number, inFlight: number): void {
     this.inFlight = inFlight;
     this.peakInFlight = Math.max(this.peakInFlight, inFlight);

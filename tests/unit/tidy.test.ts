@@ -37,7 +37,7 @@ test('the check finds violations of the rules', (t) => {
     /imports src\/storage\/wal: not allowed/,
   );
   t.regex(breach('src/base/a.ts', "import { x } from '../../tests/support/x.js';\n"), /outside src/);
-  t.regex(breach('src/node/a.ts', "import { x } from '../client/sdk/index.js';\n"), /imports src\/client\/sdk/);
+  t.regex(breach('src/kvd/a.ts', "import { x } from '../client/sdk/index.js';\n"), /imports src\/client\/sdk/);
   for (const call of ['Math.max(0, ...ages)', 'list.push(\n  ...rows,\n)', 'String.fromCharCode(...bytes)']) {
     t.regex(breach('src/base/a.ts', `${call};\n`), /a list the arguments of a call/, call);
   }
@@ -80,7 +80,7 @@ test('a file may move within its module without a change of the rules', (t) => {
   t.is(breach('src/node/multiraft/new/a.ts', "import { x } from '../groups/b.js';\n"), '');
   t.is(breach('src/node/multiraft/groups/a.ts', "import { x } from '../new/b.js';\n"), '');
   t.is(breach('src/protocol/transport/new/a.ts', "import { connect } from 'nats';\n"), '');
-  t.is(breach('src/node/a.ts', "import { x } from '../storage/engine/index.js';\n"), '');
+  t.is(breach('src/kvd/a.ts', "import { x } from '../storage/engine/index.js';\n"), '');
 });
 
 test('files do not import each other in a cycle, even for types', (t) => {

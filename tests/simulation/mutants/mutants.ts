@@ -394,6 +394,7 @@ const scriptedMutants = [
   'requests-name-no-cluster',
   'overload-taken-for-burst',
   'close-skips-clean-up',
+  'lost-write-blocks-key',
 ] as const satisfies readonly MutantName[];
 
 export type SeededMutantName = Exclude<MutantName, (typeof scriptedMutants)[number]>;

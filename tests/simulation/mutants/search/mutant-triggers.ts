@@ -223,7 +223,6 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'unseen-snapshot-kept': callsTrigger('application', 'episodes', ['leftover']),
   'aborted-scan-awaits-page': callsTrigger('direct', 'episodes', ['leftover']),
   'strict-removal-overtaken': callsTrigger('direct', 'healthy', ['order']),
-  'lost-write-blocks-key': callsTrigger('application', 'episodes', ['starvation']),
   'batch-shares-timeout': callsTrigger('kv', 'episodes', ['result']),
   'renewals-not-urgent': callsTrigger('application', 'episodes', ['starvation']),
   'operation-resent-into-backlog': callsTrigger('direct', 'episodes', ['resending']),

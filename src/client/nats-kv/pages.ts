@@ -44,7 +44,8 @@ export class PageSource {
     try {
       const page = await withDeadline<ChangePage | undefined>(this.client.clock, timeoutMs, reader.next(), undefined);
       if (page !== undefined) return page;
-      throw new RingraftError('TIMEOUT', `no node has served the keys of bucket ${this.bucket} within ${timeoutMs} ms`);
+      const message = `no node has served the keys of bucket ${this.bucket} within ${timeoutMs} ms`;
+      throw reader.lastFailure ?? new RingraftError('TIMEOUT', message);
     } catch (error) {
       reader.close();
       return this.client.rethrow(error);

@@ -6,7 +6,7 @@
  * 1. `since` is the token of the last page that was returned. A failed request is retried with it.
  * 2. For each key, no change is returned that is older than one returned before.
  */
-import { bytesToMapKey, resultUnlessAborted } from '../../../base/index.js';
+import { bytesToMapKey, type RingraftError, resultUnlessAborted } from '../../../base/index.js';
 import { abortSignal } from '../../../protocol/calls/index.js';
 import type { KeyClient } from '../../core/index.js';
 import type { RequestForms } from '../request-forms.js';
@@ -75,6 +75,11 @@ export class ChangeReader {
       !this.nodeSelector.isLeaderContactUncertain &&
       this.deps.longPolls.isConnected
     );
+  }
+
+  /** Why the pending request is being retried, if it is. */
+  get lastFailure(): RingraftError | undefined {
+    return this.retry.lastFailure;
   }
 
   /**

@@ -16,6 +16,8 @@ export type RetryDeps = Pick<Runtime, 'clock' | 'random'> & {
 export class Retry {
   /** The number of failures in a row. */
   consecutiveFailures = 0;
+  /** The last of these failures. */
+  lastFailure: RingraftError | undefined;
 
   constructor(
     private readonly deps: RetryDeps,
@@ -29,9 +31,11 @@ export class Retry {
       try {
         const result = await attempt();
         this.consecutiveFailures = 0;
+        this.lastFailure = undefined;
         return result;
       } catch (error) {
         if (signal.aborted || longPolls.isClosed || !isRingraftError(error) || !isTransient(error)) throw error;
+        this.lastFailure = error;
         if (retries > 0) longPolls.reviewServer();
         if (++this.consecutiveFailures === failuresBeforeReport) onFailing?.(error, this.bucket);
       }

@@ -82,3 +82,9 @@ test('a permanent error ends the watch', async (t) => {
   const gone = { error: { code: 'NOT_FOUND', message: 'no bucket', happened: 'no' } };
   await t.throwsAsync(watch([{ events: [], since: '1', caughtUp: true }, gone]), { message: 'stream not found' });
 });
+
+test('a watch that the nodes keep refusing fails with their reason', async (t) => {
+  const refusal = { error: { code: 'NO_LEADER', message: 'no leader', happened: 'no' } };
+  const error = await t.throwsAsync(watch(Array(1000).fill(refusal)));
+  t.like(error, { cause: { code: 'NO_LEADER', happened: 'no' } });
+});

@@ -67,6 +67,7 @@ const unexported: Readonly<Record<string, readonly string[]>> = {
     'ExactOptionsOf',
     'JetStreamError',
     'MeaningOfUndefined',
+    'NatsClient',
     'OptionKind',
     'OptionsOf',
     'OptionsOfCall',

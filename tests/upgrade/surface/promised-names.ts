@@ -30,7 +30,7 @@ export const unpromisedExports = `
   TransactionComparison TransactionOptions TransactionReceipt TransactionRequest TransactionResult TransactionWork
   Conditions HangingOptions LeaderlessCallOptions PurgeOptions TtlOptions
   Bus BusHeaders BusMessage BusSubscription Lane MessageStatus NatsOptions PublishOptions SubscribeOptions TlsServer
-  ManagerAnswer ManagerRequest UnservedApi`
+  ManagerAnswer ManagerRequest UnservedApi NatsHeaders NatsMessage`
   .trim()
   .split(/\s+/);
 
@@ -54,12 +54,16 @@ const unpromisedMembers: Readonly<Record<string, string>> = {
   ringraftBucketOptions: 'ordered',
 };
 
-/** The manual gives a bucket its kind only with `kind`, and calls `nodeStatus` for a whole node. */
+/**
+ * The manual gives a bucket its kind only with `kind`, and calls `nodeStatus` for a whole node. It gives `Kvm` only the
+ * connections of the NATS packages, which the type check of the other tests covers.
+ */
 const unpromisedParts: readonly (readonly [from: string | RegExp, to: string])[] = [
   ['mode: OptionKind<"available" | "consistent" | "leaderless">', 'mode: OptionKind<"available" | "consistent">'],
   ["OfOrdered = 'ordered' | ", "OfOrdered = 'mode' | "],
   [/(?<=\tnodeStatus\(.*), shardId\?: number/g, ''],
   [' implements Pick<RingraftClient, Passed>', ''],
+  [/(?<=type NatsConnection = )\{[\s\S]*?\n\}/g, 'never'],
 ];
 
 /** A member is one line, or ends with the first closing brace of its own indentation. */

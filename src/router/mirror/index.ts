@@ -20,10 +20,8 @@ export { adoptRules, commandTimeoutMs, fetchStoredMirrorRules, RuleAdopter } fro
 export { catchUpCheckIntervalMs, decodeStatus, encodeStatus, type MirrorStatus } from './status.js';
 export {
   hasDiverged,
-  type KeyWithRevision,
   type MirroredChange,
   MirrorSupersededError,
   type MirrorTarget,
-  type StoredProgress,
 } from './target.js';
 export { describeCycle, describeThirdSite, isLeaderlessSource, kindMismatchMessage, linkTo } from './topology.js';

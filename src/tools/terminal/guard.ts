@@ -19,7 +19,7 @@ const markedSequence = new RegExp(`${trustMarker}(\\x1b\\[[\\d;]*[A-Za-z])`);
 
 const terminalByGuardedStream = new WeakMap<object, Stream>();
 
-export const isGuarded = (stream: object): boolean => terminalByGuardedStream.has(stream);
+const isGuarded = (stream: object): boolean => terminalByGuardedStream.has(stream);
 
 /**
  * Returns the underlying terminal, for writers that print no keys or values: progress bars, and commands that the user

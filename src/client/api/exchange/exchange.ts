@@ -165,6 +165,8 @@ export class Exchange {
     const nowMs = clock.nowMs();
     if (
       !bus.isConnected('client') ||
+      // The next sweep fails it.
+      (pending.apiCall.isWrite && nowMs >= pending.deadlineMs) ||
       pending.window?.admits(pending, nowMs) === false ||
       this.attempts.mustWait(pending, nowMs)
     ) {

@@ -9,6 +9,7 @@ import { pause, systemClock } from '../../../../src/base/index.js';
 import { bytes } from '../../../../src/client/sdk/index.js';
 import { timeLeft } from '../../../../src/protocol/calls/index.js';
 import { setReadonly } from '../../../support/patching.js';
+import { openGate } from '../../calls/client-process.js';
 import type { ClusterScenario } from '../cluster-scenario.js';
 import { startNodeServices } from '../scenario-service.js';
 import { bucketKinds, logins, storeScenario } from '../store-scenario.js';
@@ -309,5 +310,21 @@ test.serial(
     const error = await s.wait(t.throwsAsync(bucket.putMany(pairs, { timeout: 200 })));
     t.like(error, { code: 'UNREACHABLE', happened: 'no' });
     t.true(s.world.nowMs - startMs < 600, `${s.world.nowMs - startMs} ms`);
+  }),
+);
+
+test.serial(
+  "a transaction is not sent if its login's prefixes are learned just after its deadline",
+  storeScenario({ grants: logins['an application'] }, async (t, s, { store, bus }) => {
+    const bucket = store.bucket('sharded');
+    const timeout = 503;
+    const deadlineMs = s.world.nowMs + timeout;
+    // The response comes before the client's next sweep finds the call overdue.
+    bus.responseGate = (_, forward) => s.world.schedule(deadlineMs + 1 - s.world.nowMs, forward);
+    const transaction = store.transact((writes) => writes.put(bucket, 'late', 'value'), { requestId: 'id', timeout });
+    await t.throwsAsync(s.wait(transaction), { code: 'TIMEOUT' });
+    bus.responseGate = openGate;
+    await s.runFor(100);
+    t.is(await s.wait(bucket.get('late')), undefined);
   }),
 );

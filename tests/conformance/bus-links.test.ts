@@ -116,9 +116,12 @@ for (const [stage, text] of Object.entries(stalls)) {
     const program = closingProgram(connectBus.name, url);
     const running = promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program]);
     t.teardown(() => void running.child.kill());
-    await until('the reconnect stalls', () => sockets[1] !== undefined && (text === '' || sockets[1].bytesRead > 0));
+    // A client of the `nats` package dials again when it learns that the server requires TLS.
+    const isStalled = (socket: Socket): boolean => text === '' || socket.bytesRead > 0;
+    await until('the reconnect stalls', () => sockets.slice(1).some(isStalled));
+    const dialCount = sockets.length;
     running.child.stdin?.end();
     t.is((await running).stdout, '[]');
-    t.is(sockets.length, 2);
+    t.is(sockets.length, dialCount);
   });
 }

@@ -66,8 +66,13 @@ function readAs(argv: readonly string[], candidate: Candidate): readonly Reading
   const declared = argumentsOf(path.at(-1));
   const typedOptions = optionWordsOf(declared, words);
   const rewritten = new Map(typedOptions.map((option) => [option.word, wordForYargs(option)]));
+  // yargs takes a word such as `-` or `-5s` as a value only if the option requires one.
+  const isBeforeDash = (argument: NamedArgument): boolean =>
+    typedOptions.some(
+      (option) => option.argument === argument && isBareOption(option.word) && option.nextWord?.[0] === '-',
+    );
   const { given, otherWords } = parseWords(
-    declared,
+    declared.map((argument) => (isBeforeDash(argument) ? { ...argument, isValueOptional: false } : argument)),
     words.map((word) => rewritten.get(word) ?? word),
   );
   const isNameAt = (word: string | undefined, depth: number): boolean =>

@@ -12,6 +12,7 @@ import {
   StepKind,
 } from '../../../../src/protocol/wire/index.js';
 import { stubClient } from '../../../support/fakes/stubs.js';
+import { clientOver } from '../../../support/node-client.js';
 import { createBucket } from '../../workloads/quota-load.js';
 import type { SimDelivery } from '../../world/network.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
@@ -23,7 +24,6 @@ import {
   testBothTransports,
   transactionFixtureOf,
 } from './transaction-fixture.js';
-import { clientOver } from '../../../support/node-client.js';
 
 const oneNode = { founders: 1, replication: 1, shards: 4, seeds: [1] };
 const upTo = (length: number): number[] => Array.from({ length }, (_, at) => at + 1);

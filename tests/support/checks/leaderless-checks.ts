@@ -40,28 +40,8 @@ async function scanUntilCount(client: KeyClient, prefix: string, count: number):
   return items;
 }
 
-const maxAttempts = 3;
-
-/**
- * On a busy machine a client resends a put to another node, and the context of the response may not cover the other copy.
- * So a check that finds a sibling too many is repeated with new keys.
- */
-const allowingForResends =
-  (check: LeaderlessCheck): LeaderlessCheck =>
-  async (client, root) => {
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return await check(client, `${root}${attempt}/`);
-      } catch (error) {
-        const { actual, expected } = error as { actual?: unknown; expected?: readonly unknown[] };
-        const hasExtraSibling = Array.isArray(actual) && actual.length > (expected?.length ?? 1);
-        if (!hasExtraSibling || attempt === maxAttempts) throw error;
-      }
-    }
-  };
-
 export const leaderlessChecks: Readonly<Record<string, LeaderlessCheck>> = {
-  'a scan has all values that stand side by side': allowingForResends(async (client, root) => {
+  async 'a scan has all values that stand side by side'(client, root) {
     const prefix = `${root}scan/`;
     const { context = '' } = await client.put('siblings', `${prefix}a`, 'apples');
     await client.put('siblings', `${prefix}a`, 'pears', { context });
@@ -75,9 +55,9 @@ export const leaderlessChecks: Readonly<Record<string, LeaderlessCheck>> = {
     for await (const item of client.scan('siblings', { prefix: Buffer.from(prefix), keysOnly: true })) {
       assert.deepEqual([item.value.length, item.siblings], [0, undefined]);
     }
-  }),
+  },
 
-  'siblings stand side by side until somebody has seen them all': allowingForResends(async (client, root) => {
+  async 'siblings stand side by side until somebody has seen them all'(client, root) {
     const key = `${root}cart`;
     const first = await client.put('siblings', key, 'apples');
     assert.equal(first.revision, 0);
@@ -98,7 +78,7 @@ export const leaderlessChecks: Readonly<Record<string, LeaderlessCheck>> = {
     const missing = await client.lookUp('siblings', key);
     assert.equal(missing.item, undefined);
     assert(missing.context !== undefined && missing.copies !== undefined);
-  }),
+  },
 
   async 'of the newest there is one'(client, root) {
     const { context } = await client.put('newest', `${root}k`, 'one');

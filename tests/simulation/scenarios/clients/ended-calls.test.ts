@@ -321,7 +321,10 @@ test.serial(
     const deadlineMs = s.world.nowMs + timeout;
     // The response comes before the client's next sweep finds the call overdue.
     bus.responseGate = (_, forward) => s.world.schedule(deadlineMs + 1 - s.world.nowMs, forward);
-    const transaction = store.transact((writes) => writes.put(bucket, 'late', 'value'), { requestId: 'id', timeout });
+    const transaction = store.transact(async (writes) => writes.put(bucket, 'late', 'value'), {
+      requestId: 'id',
+      timeout,
+    });
     await t.throwsAsync(s.wait(transaction), { code: 'TIMEOUT' });
     bus.responseGate = openGate;
     await s.runFor(100);

@@ -394,6 +394,7 @@ const scriptedMutants = [
   'requests-name-no-cluster',
   'overload-taken-for-burst',
   'close-skips-clean-up',
+  'silent-batch-sent-again',
   'lost-write-blocks-key',
 ] as const satisfies readonly MutantName[];
 

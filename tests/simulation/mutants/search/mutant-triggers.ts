@@ -178,7 +178,6 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
     triesSeed: hasPinnedNodes,
   },
   'client-stays-at-cut-off-server': storeTrigger('servers', ['availability'], 'server-cut-off'),
-  'silent-batch-sent-again': storeTrigger('batching', ['write'], 'delay,slow-disk'),
 
   'calls-not-queued': callsTrigger('application', 'healthy', ['order']),
   'transactions-not-queued': callsTrigger('direct', 'healthy', ['order']),

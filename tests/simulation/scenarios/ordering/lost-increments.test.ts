@@ -1,12 +1,13 @@
 /**
- * Goal: a write that cannot be resent does not hold up the later calls on its key once it is lost.
- * Method: a program increments a leaderless counter, which has no sessions, and loses its connection. Its login is limited
- * to keys, so a get between two increments puts them into separate messages.
+ * Goal: a write that cannot be resent is applied once if it is slow, and holds up no later call on its key if it is lost.
+ * Method: a program increments leaderless counters, which have no sessions, while its link is slow or breaks.
  */
 import test from '#ava';
+import { openGate } from '../../calls/client-process.js';
 import { findsMutant } from '../../mutants/finds-mutant.js';
 import { storeScenario } from '../store-scenario.js';
 
+/** The login is limited to keys, so a get between two increments puts them into separate messages. */
 const goesOnAfterLostIncrement = storeScenario({ grants: ['carts.web.>'] }, async (t, s, { store, bus }) => {
   await s.manage({ op: 'createBucket', name: 'carts', mode: 'leaderless', merge: 'counter' });
   const carts = store.bucket('carts');
@@ -34,4 +35,26 @@ test.serial('an increment that is lost with the connection lets a later one go',
 test.serial(
   'with the mutant lost-write-blocks-key, the later increment times out',
   findsMutant('lost-write-blocks-key', /^the last increment is sent/, goesOnAfterLostIncrement),
+);
+
+const countsSlowBatchOnce = storeScenario({ grants: ['carts'] }, async (t, s, { store, bus }) => {
+  await s.manage({ op: 'createBucket', name: 'carts', mode: 'leaderless', merge: 'counter' });
+  const carts = store.bucket('carts');
+  const keys = Array.from({ length: 40 }, (_, index) => `cart${index}`);
+  const incrementAll = () => s.wait(Promise.allSettled(keys.map((key) => carts.incr(key))));
+  // The client learns the bucket's kind, and that the node takes batches.
+  await incrementAll();
+  await incrementAll();
+  bus.responseGate = (_, forward) => s.world.schedule(200, forward);
+  await incrementAll();
+  bus.responseGate = openGate;
+  const totals = await s.wait(Promise.all(keys.map(async (key) => (await carts.incr(key)).value)));
+  t.deepEqual([...new Set(totals)], [4], 'each increment counts once');
+});
+
+test.serial('a batch of increments whose response is late is not sent again', countsSlowBatchOnce);
+
+test.serial(
+  'with the mutant silent-batch-sent-again, those increments count twice',
+  findsMutant('silent-batch-sent-again', /^each increment counts once/, countsSlowBatchOnce),
 );
